@@ -232,7 +232,8 @@ final class Publisher {
     return shown.joined(separator: ", ") + (rest > 0 ? ", and \(rest) more" : "")
   }
 
-  private static let noInstance = "the service has no instance"
+  /// Older agents do not say that they have hidden something.
+  static let noInstance = "the service has no instance that this token may read"
 
   private var isConsul: Bool { status.source == .consul }
 }

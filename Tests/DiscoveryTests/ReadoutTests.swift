@@ -86,7 +86,7 @@ struct ReadoutTests {
     let empty = try StandIn([.consul("", index: 1)])
     #expect(
       NodeTable.ask(try configuration(empty.authority), log: log).reason
-        == "the service has no instance")
+        == "the service has no instance that this token may read")
     let sealed = try StandIn([.vault(503)])
     let source = try ProbeSource(
       addresses: [try VaultAddress("http://\(sealed.authority)")], security: OutboundSecurity())

@@ -149,7 +149,7 @@ struct VerificationTests {
     #expect(table.rows[0].verdict == "no: \(reason)")
     #expect(table.reason == "no node can be used: \(reason)")
     try fixture.consul(consulAnswer(""))
-    #expect(fixture.status.lastError == "the service has no instance")
+    #expect(fixture.status.lastError == "the service has no instance that this token may read")
   }
 
   @Test(

@@ -47,6 +47,8 @@ def redirector(binary: str, tmp_path: pathlib.Path) -> Iterator[Callable[..., Re
     yield start
     for run in runs:
         run.kill()
+    for run in runs:
+        run.end()
 
 
 @pytest.fixture(scope="session")
@@ -90,7 +92,7 @@ def serving_once(request, binary, certificates, vault, tmp_path_factory) -> Iter
     run = Redirector(*words, binary=binary, log=log, listeners=2)
     run.wait_for_line("active vault node changed")
     yield run
-    run.kill()
+    run.end()
 
 
 @pytest.fixture(params=["tls", "plain"])
@@ -153,7 +155,7 @@ def every_metric(binary, certificates, vault, tmp_path_factory) -> Metrics:
             run.wait_for_line("active vault node changed")
             return scrape(run)
         finally:
-            run.kill()
+            run.end()
 
 
 @pytest.fixture(scope="session")

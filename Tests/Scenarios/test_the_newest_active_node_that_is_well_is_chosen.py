@@ -90,7 +90,8 @@ def test_nobody_visible_may_be_the_tokens_fault_and_nobody_there_is_a_fact(watch
     watching.follow("vault-a")
     consul.set([])
     watching.follow(None)
-    assert watching.health()[1]["discovery"]["last_error"] == "the service has no instance"
+    assert watching.health()[1]["discovery"]["last_error"] == (
+        "the service has no instance that this token may read")
 
 
 def test_the_active_tag_may_be_another(watch, consul):

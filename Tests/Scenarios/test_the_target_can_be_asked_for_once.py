@@ -74,7 +74,8 @@ def test_nobody_is_active(ask, consul):
     code, text = ask(consul.address)
     assert (code, text.splitlines()[-1]) == (69, "no target: no node is active")
     consul.set([])
-    assert ask(consul.address) == (69, "no target: the service has no instance\n")
+    assert ask(consul.address) == (
+        69, "no target: the service has no instance that this token may read\n")
 
 
 @pytest.mark.parametrize("form", [(), ("--json",)])

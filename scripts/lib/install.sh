@@ -107,6 +107,21 @@ unpack_systemd() {
   rm -rf "$directory"
 }
 
+# Installs a real Consul and a real Vault, which Debian does not have. Without them, the tests that need
+# them are skipped.
+install_hashicorp() {
+  local directory=$root/.tools/hashicorp
+  [ -d "$directory" ] && return
+  if command -v consul && command -v vault; then return; fi >/dev/null
+  command -v micromamba >/dev/null || return 0
+  echo "installing consul and vault (conda-forge, in .tools)" >&2
+  if micromamba create -y -q -p "$directory.new" -c conda-forge consul vault; then
+    mv "$directory.new" "$directory"
+  else
+    rm -rf "$directory.new"
+  fi >/dev/null 2>&1
+}
+
 # fresh_system VERSION CODENAME PACKAGE: makes a small Debian in .tools, with systemd and with all that
 # this package depends on, but without the package. Prints its path.
 fresh_system() {
@@ -166,6 +181,7 @@ need_test() {
   command -v promtool >/dev/null || unpack_promtool
   [ -d "$root/.tools/systemd" ] || ! systemctl --version | grep -q '^systemd 252 .*deb12' ||
     unpack_systemd
+  install_hashicorp
   [ "${REDIRECTOR_SLOW_TESTS:-}" != 1 ] || command -v testssl >/dev/null ||
     install_packages testssl.sh bsdextrautils
   install_python pytest 'pytest>=8'

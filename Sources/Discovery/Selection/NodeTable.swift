@@ -118,7 +118,7 @@ extension NodeTable {
     }
     reason =
       machine.publisher.status.lastError ?? selection.forbidden.first
-      ?? (rows.isEmpty ? "the service has no instance" : "no node is active")
+      ?? (rows.isEmpty ? Publisher.noInstance : "no node is active")
   }
 }
 

@@ -68,10 +68,17 @@ class Node:
 
 
 class Cluster:
-    """Nodes `bao-1` to `bao-3`. `start`, `initialize` and `unseal_all` make the cluster serve."""
+    """Nodes `bao-1` to `bao-3`. `start`, `initialize` and `unseal_all` make the cluster serve.
 
-    def __init__(self, scratch: pathlib.Path, certificates: Certificates, size: int = 3):
+    `program` may name a Vault instead. `settings` are added to the configuration of each node.
+    """
+
+    def __init__(
+        self, scratch: pathlib.Path, certificates: Certificates, size: int = 3,
+        program: str | None = None, settings: str = "",
+    ):
         self.certificates = certificates
+        self._program, self._settings = program or binary(), settings
         self.root_token = ""
         self._unseal_key = ""
         self._opener = urllib.request.build_opener(
@@ -243,12 +250,12 @@ class Cluster:
             api=node.api, port=node.port, cluster_port=cluster_port, name=node.name,
             directory=node.directory, certificates=self.certificates,
         )
-        (node.directory / "node.hcl").write_text(text)
+        (node.directory / "node.hcl").write_text(text + self._settings)
 
     def _launch(self, node: Node):
         with node.log.open("ab") as log:
             node.process = subprocess.Popen(
-                [binary(), "server", "-config", node.directory / "node.hcl"],
+                [self._program, "server", "-config", node.directory / "node.hcl"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 start_new_session=True,
             )

@@ -20,6 +20,8 @@ LISTENING = re.compile(
     r'.*\blistener(?:=|":")(\w+)\b.*\btransport(?:=|":")(\w+)')
 
 SETTINGS = "starting with these settings"
+CRASHES = {
+    signal.SIGILL, signal.SIGTRAP, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -145,6 +147,18 @@ class Redirector:
         if self.process.poll() is None:
             self.process.kill()
         self.wait()
+
+    def end(self):
+        """Kills it after its test, which fails if the run has crashed or logged an internal error.
+
+        Prints the end of the log, which pytest shows if the test has failed.
+        """
+        self.kill()
+        print(*self._all_lines[-40:], sep="\n")
+        code = self.process.returncode
+        # A shell or a sandbox in front of the program returns 128 + the signal's number.
+        assert not {-code, code - 128} & CRASHES, f"the program crashed: {code}"
+        assert not [line for line in self._all_lines if "internal error" in line]
 
     def memory(self) -> dict[str, int]:
         """Bytes by the kernel's names, such as `Rss`, `Anonymous` and `Private_Dirty`."""
