@@ -54,6 +54,28 @@ extension Connection {
     return close(worker, reason)
   }
 
+  /// Whether the client could lose something if the connection were closed now. This decides both
+  /// whom a drain waits for, and whom it counts as cut.
+  var isUnderWay: Bool {
+    switch phase {
+    case .readingProxyHeader, .handshaking(.due): transport.hasReceived
+    case .readingHead(.due), .readingHead(.idle), .closed: false
+    case .handshaking, .readingHead(.begun), .holding, .writingResponse, .discardingBody: true
+    // Nobody knows where a refused request ends.
+    case .lingering(.badRequest, _), .lingering(.clientCertificate, _): true
+    // Many clients read the answer only when they have sent all of the body. And what a client
+    // sends after the close destroys answers that wait in the kernel.
+    case .lingering: !body.isFinished || transport.unsentBytes > 0 || !transport.isOnItsWay
+    }
+  }
+
+  /// Closes the connection, because a drain has no time left.
+  func cut(on worker: Worker) {
+    let reason: CloseReason =
+      if case .lingering(let earlier, _) = phase { earlier } else { .drained }
+    close(worker, isUnderWay ? .drainTimeout : reason)
+  }
+
   /// Ends the connection after a failed read. A TLS alert may still have to be sent.
   func closeBroken(_ worker: Worker, _ reason: CloseReason, _ failure: TLSFailure?) -> Step {
     if let failure { worker.connectionLog.failed(failure, self) }

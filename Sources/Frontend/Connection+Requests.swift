@@ -71,7 +71,7 @@ extension Connection {
   ) {
     let keepsAlive = mayKeepAlive(head, worker) && !worker.needsPlaceOfActive()
     let hasHold =
-      !worker.isStopping && worker.limits.holdTimeout > .zero
+      worker.now < worker.holdsEnd && worker.limits.holdTimeout > .zero
       && (heldSince != nil || worker.admission.hasHoldLeft)
     let context = ResponseContext(
       keepsAlive: keepsAlive, version: head.version, isHead: head.method == .head,

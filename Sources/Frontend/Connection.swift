@@ -23,7 +23,8 @@ import TLS
 /// ```
 ///
 /// The first request has one deadline for `due` and `begun` together. Where the table says
-/// close_notify, a connection whose last answers are still in the kernel lingers first.
+/// close_notify, a connection whose last answers are still in the kernel lingers first. In a drain,
+/// a connection that is not `isUnderWay` has one second, and holds end at `Worker.holdsEnd`.
 ///
 /// Any phase can leave unsent bytes: handshake messages, session tickets, the answer to a key
 /// update. `send` sends them after each step. While some remain, the connection reads nothing and
@@ -171,7 +172,7 @@ final class Connection {
     receive.settle(spare: Transport.readBytesMin)
     transport.settle()
     worker.keepWarm(self)
-    worker.deadlines.set(slot, at: since + timeout(worker))
+    setDeadline(worker)
     switch step {
     case .yield: worker.resumeLater(self)
     case .queue: worker.handshakes.arrivals.append(token)
@@ -191,11 +192,19 @@ final class Connection {
     }
   }
 
-  /// How long the phase may last. In a drain, the rest of a PROXY header or of a ClientHello still
-  /// has its full time.
+  /// Makes the worker call `expire` when the phase's time is over.
+  @inline(__always)
+  func setDeadline(_ worker: Worker) {
+    worker.deadlines.set(slot, at: since + timeout(worker))
+  }
+
+  /// How long the phase may last. A drain hurries only connections that have nothing to lose, and
+  /// held requests, which get their answer.
   private func timeout(_ worker: Worker) -> Timeout {
-    let isDraining = worker.isDraining && !(phase.isOpening && transport.hasReceived)
-    return phase.timeout(worker.limits, isDraining: isDraining)
+    let usual = phase.timeout(worker.limits)
+    guard worker.isDraining else { return usual }
+    if case .holding = phase { return min(usual, Timeout(worker.holdsEnd - since)) }
+    return isUnderWay ? usual : min(usual, worker.limits.drainSilenceTimeout)
   }
 
   /// Handles the end of the phase's deadline. It first reads what arrived in time, and sends what

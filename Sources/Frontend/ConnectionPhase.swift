@@ -104,19 +104,11 @@ extension ConnectionPhase {
   }
 
   /// How long the phase may last.
-  ///
-  /// - Parameter isDraining: nobody may wait for a client that says nothing.
-  func timeout(_ limits: FrontendLimits, isDraining: Bool) -> Timeout {
+  func timeout(_ limits: FrontendLimits) -> Timeout {
     switch self {
-    case .readingHead(.begun): limits.headTimeout
-    case .readingProxyHeader where isDraining: limits.drainSilenceTimeout
-    case .handshaking(.due) where isDraining: limits.drainSilenceTimeout
-    case .readingHead where isDraining: limits.drainSilenceTimeout
     case .readingProxyHeader: limits.proxyHeaderTimeout
     case .handshaking: limits.handshakeTimeout
-    // The client has its answer and our FIN, and has sent its whole request.
-    case .lingering(.drained, finIsSent: true) where isDraining: limits.drainSilenceTimeout
-    case .readingHead(.due): limits.headTimeout
+    case .readingHead(.due), .readingHead(.begun): limits.headTimeout
     case .readingHead(.idle): limits.keepAliveTimeout
     case .holding: limits.holdTimeout
     case .writingResponse: limits.writeTimeout
@@ -142,20 +134,7 @@ extension ConnectionPhase {
   }
 
   var isHandshaking: Bool { if case .handshaking = self { true } else { false } }
-  /// The connection has no session yet, or none that can carry requests.
-  var isOpening: Bool { if case .readingProxyHeader = self { true } else { isHandshaking } }
   var isWaitingForTurn: Bool { if case .handshaking(.waiting) = self { true } else { false } }
-
-  /// The close reason if the worker has no time left. Only an open request is cut, also where the
-  /// answer is sent: a client that is still sending its body may take that for a failure.
-  func reason(ifCut reason: CloseReason) -> CloseReason {
-    switch self {
-    case .readingHead(.begun), .holding, .writingResponse, .discardingBody: reason
-    // The last answer is sent.
-    case .lingering(let earlier, _): earlier
-    default: .drained
-    }
-  }
 
   /// The close reason if the socket fails in this phase.
   var reasonWhenBroken: CloseReason {

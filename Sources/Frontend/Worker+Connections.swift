@@ -38,7 +38,7 @@ extension Worker {
     }
     do {
       try watch(number, connection.interest, token: token)
-      deadlines.set(slot, at: now + connection.phase.timeout(limits, isDraining: isDraining))
+      connection.setDeadline(self)
     } catch {
       log.error(
         "cannot watch a connection for events; it was closed", metadata: ["reason": "\(error)"])

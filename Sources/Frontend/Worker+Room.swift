@@ -17,7 +17,7 @@ extension Worker {
     while let idle = connections.first(.idle), idle.hasJustSent {
       // Its next request has arrived, and gets its turn after the others.
       idle.enter(.readingHead(.begun), since: now, self)
-      deadlines.set(idle.slot, at: now + idle.phase.timeout(limits, isDraining: isDraining))
+      idle.setDeadline(self)
       resumeLater(idle)
     }
     let unfinished = SlotLists.List.unfinished.compactMap { connections.first($0) }

@@ -24,6 +24,9 @@ final class Worker {
   private var dateSeconds: Int64
   /// How far the stop of the frontend is, as the worker knows.
   private var stage = FrontendState.Stage.running
+  /// From when on no request waits for an active node. A drain leaves clients the time to send the
+  /// rest of their bodies after that, and to read their answers.
+  private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
   let connections = ConnectionTable()
   var rests: RestLimit
 
@@ -97,9 +100,7 @@ final class Worker {
   /// checks fail. It begins before a drain, or with it.
   var isLeaving: Bool { stage != .running }
   /// Idle connections are being closed, and no more are accepted.
-  var isDraining: Bool { stage == .draining || isStopping }
-  /// All connections are being closed, so nothing may wait any more.
-  var isStopping: Bool { stage == .stopping }
+  var isDraining: Bool { stage == .draining || stage == .stopping }
 
   /// The worker is draining and its last connection is closed.
   var isFinished: Bool { isDraining && acceptor.isStopped && connections.count == 0 }
@@ -184,7 +185,7 @@ final class Worker {
     switch wanted {
     case .running, .leaving: stage = wanted
     case .draining: beginDrain()
-    case .stopping: closeAll(.drainTimeout)
+    case .stopping: closeAll()
     }
   }
 
@@ -233,6 +234,8 @@ final class Worker {
   private func beginDrain() {
     guard !isDraining else { return }
     stage = .draining
+    let whole = limits.drainTimeout.nanoseconds
+    holdsEnd = now + .nanoseconds(max(whole / 2, whole - limits.discardTimeout.nanoseconds))
     for connection in connections.all {
       // A request may have arrived since the last event.
       _ = connection.transport.lookAgain()
@@ -255,15 +258,16 @@ final class Worker {
 
   /// Closes all connections, because the time for the drain is over. Held requests are answered
   /// first, without an active node.
-  private func closeAll(_ reason: CloseReason) {
+  private func closeAll() {
     stage = .stopping
+    holdsEnd = now
     acceptor.stop(at: now, self)
     for connection in connections.all {
       if case .holding = connection.phase {
         connection.answerHeld(self, mayHold: false)
         connection.advance(on: self)
       }
-      connection.close(self, connection.phase.reason(ifCut: reason))
+      connection.cut(on: self)
     }
   }
 }
