@@ -54,22 +54,21 @@ final class OperationsResponder: Responder {
     if health.isHealthPath(head.target, in: bytes) {
       return health.respond(to: head, bytes: bytes, context: context, into: &output)
     }
-    let path = head.target.range.lowerBound..<head.target.pathEnd
-    let fields = String(decoding: (0..<head.headBytes).map { bytes[$0] }, as: UTF8.self)
-      .split(whereSeparator: \.isNewline).dropFirst()
     let answer =
-      isMisled(fields)
-      ? .error(421, "ask for localhost or an IP address: any other name may be a web page's")
-      : self.answer(
-        String(decoding: path.map { bytes[$0] }, as: UTF8.self), head.method, fields, context)
+      sources.map { self.answer(head, bytes, from: $0, context) }
+      ?? .error(404, "only /vault-redirector-health is served here")
     let server = self.server
     return output.append(answer, server: server.span, context: context)
   }
 
   private func answer(
-    _ path: String, _ method: Method, _ fields: ArraySlice<Substring>, _ context: ResponseContext
+    _ head: RequestHead, _ bytes: Span<UInt8>, from sources: Sources, _ context: ResponseContext
   ) -> Answer {
-    guard let sources else { return .error(404, "only /vault-redirector-health is served here") }
+    let (method, fields) = (head.method, Fields(head, bytes))
+    if isMisled(fields) {
+      return .error(421, "ask for localhost or an IP address: any other name may be a web page's")
+    }
+    let path = Fields.text(bytes, head.target.range.lowerBound..<head.target.pathEnd)
     switch path {
     case "/drain", "/undrain":
       return drain(path, method, fields)
@@ -83,7 +82,7 @@ final class OperationsResponder: Responder {
     let readiness = health.readiness(context)
     switch path {
     case "/metrics":
-      let format = MetricsFormat(accept: values(of: "accept", in: fields).joined(separator: ","))
+      let format = MetricsFormat(accept: fields.values(of: "accept").joined(separator: ","))
       return metrics(sources.metrics.render(as: format), format)
     case "/livez":
       let isAlive = sources.pulse.load().isAlive(at: readiness.now.monotonic)
@@ -105,10 +104,10 @@ final class OperationsResponder: Responder {
 
   /// Whether a web page may have sent its visitor's browser here, by a name of its own that it has
   /// pointed to a loopback address (DNS rebinding). The browser would let it read the answer.
-  private func isMisled(_ fields: ArraySlice<Substring>) -> Bool {
-    guard sources != nil, address.isLoopback, address.family != .unix else { return false }
-    return values(of: "host", in: fields).contains { value in
-      let host = value.lowercased().filter { $0 != " " && $0 != "\t" }
+  private func isMisled(_ fields: Fields) -> Bool {
+    guard address.isLoopback, address.family != .unix else { return false }
+    return fields.values(of: "host").contains { value in
+      let host = value.lowercased()
       // An IPv6 address has colons, and ends with a bracket.
       let name = host.firstIndex(of: "]").map { host[...$0] } ?? host.prefix { $0 != ":" }
       // No browser sends an empty name.
@@ -116,7 +115,7 @@ final class OperationsResponder: Responder {
     }
   }
 
-  private func drain(_ path: String, _ method: Method, _ fields: ArraySlice<Substring>) -> Answer {
+  private func drain(_ path: String, _ method: Method, _ fields: Fields) -> Answer {
     guard method == .post else {
       return .error(405, "only POST is allowed", fields: "Allow: POST\r\n")
     }
@@ -124,7 +123,7 @@ final class OperationsResponder: Responder {
       return .error(403, "--admin must be a loopback address for this")
     }
     // A browser sends this field for a page, which can be anybody's (Fetch, §3.2).
-    guard values(of: "origin", in: fields).isEmpty else {
+    guard fields.values(of: "origin").isEmpty else {
       return .error(403, "web pages may not do this")
     }
     guard path == "/drain" || sources?.pulse.load().isStopping != true else {
@@ -133,11 +132,6 @@ final class OperationsResponder: Responder {
     sources?.wantsDrain.publish(path == "/drain")
     SignalReader.send(SignalReader.drainRequest)
     return Answer(status: 200, body: Array("{}\n".utf8))
-  }
-
-  /// The values of all fields with this name, which is in lower case.
-  private func values(of name: String, in fields: ArraySlice<Substring>) -> [Substring] {
-    fields.filter { $0.lowercased().hasPrefix(name + ":") }.map { $0.dropFirst(name.count + 1) }
   }
 
   /// An answer for programs that look only at the status, with a line for people.
@@ -164,4 +158,35 @@ final class OperationsResponder: Responder {
   }
 
   private static let allow: StaticString = "Allow: GET, HEAD\r\n"
+}
+
+/// The fields of a request as text. Text is slow to work with, so only the start of each is kept.
+private struct Fields {
+  /// More than any path, name of a host or `Accept` that matters here.
+  private static let textBytesMax = 512
+
+  private var lines: [String] = []
+
+  init(_ head: RequestHead, _ bytes: Span<UInt8>) {
+    var start = head.target.range.upperBound
+    for end in start..<head.headBytes where bytes[end] == UInt8(ascii: "\n") {
+      lines.append(Self.text(bytes, start..<end))
+      start = end + 1
+    }
+  }
+
+  /// The first visible ASCII characters in `range`, without white space; `?` for other bytes.
+  static func text(_ bytes: Span<UInt8>, _ range: Range<Int>) -> String {
+    var text: [UInt8] = []
+    for index in range where bytes[index] > 0x20 && text.count < textBytesMax {
+      text.append(bytes[index] < 0x80 ? bytes[index] : UInt8(ascii: "?"))
+    }
+    return String(decoding: text, as: UTF8.self)
+  }
+
+  /// The values of all fields with this name, which is in lower case.
+  func values(of name: String) -> [Substring] {
+    lines.filter { $0.prefix(name.count + 1).lowercased() == name + ":" }
+      .map { $0.dropFirst(name.count + 1) }
+  }
 }

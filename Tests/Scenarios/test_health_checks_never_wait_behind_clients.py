@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import pathlib
 import signal
 
 import pytest
@@ -134,3 +135,22 @@ def test_a_stop_refuses_it_at_once(checked, dial):
         client.send(b"\r\n")
         assert client.response().status == 307
     assert run.wait() == 0
+
+
+@pytest.mark.parametrize("listener", [1, 2])
+def test_a_head_that_is_no_text_is_little_work(checked, listener):
+    """Compares the processor time for the same heads, which health ignores, on another path."""
+    run = checked()
+
+    def work(path: bytes) -> int:
+        tasks = list(pathlib.Path(f"/proc/{run.pid}/task").glob("*/schedstat"))
+        used = lambda: sum(int(task.read_text().split()[0]) for task in tasks)
+        before = used()
+        with Connection(run.listeners[listener].port) as client:
+            for _ in range(100):
+                client.send(
+                    b"GET %s HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n" % (path, 32000 * b"\xff"))
+                client.response()
+        return used() - before
+
+    assert any(work(b"/x") < 10 * work(b"/vault-redirector-health") for _ in range(3))
