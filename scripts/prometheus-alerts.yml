@@ -21,13 +21,15 @@ groups:
             {{ $labels.instance }} knows no active Vault node{{ if $value }}, because it gets no
             usable answer from Consul, or from any Vault node{{ end }}
           description: >-
-            {{ if $value }}Vault itself may be well.{{ else }}No node has been active for longer
-            than an election takes.{{ end }} Clients wait for --hold, and then get 503.
+            {{ if $value }}Vault itself may be well.{{ else }}No node that it may use has been
+            active for longer than an election takes.{{ end }} Clients wait for --hold, and then get
+            503.
           runbook: >-
             {{ if $value }}Read last_error in /vault-redirector-health. Then mend Consul's agent,
             its token, or the network to the nodes. Restart Vault only if its nodes are down. Do not
             restart redirectors: they would forget the last known node.{{ else }}Ask for
-            /vault-redirector-health: it gives the reason for each node that is not used. Then
+            /vault-redirector-health: it gives the reason for each node that is not used. If that is a
+            certificate or --allow-target, mend the options. Otherwise
             unseal or restart those nodes. If one works, but its health check times out, raise
             --probe-timeout. If other redirectors know an active node, compare what Consul, the
             network and the options are for this one.{{ end }}

@@ -45,7 +45,7 @@ final class FrontendCounts: Sendable {
   let otherAnswers = Counters<Method>()
 
   private static let statuses = [
-    200, 400, 403, 404, 405, 408, 414, 417, 421, 431, 500, 501, 503, 505, 508,
+    200, 400, 403, 404, 405, 408, 409, 414, 417, 421, 431, 500, 501, 503, 505, 508,
   ]
 
   init() {

@@ -138,7 +138,7 @@ package final class WorkerPool: Sendable {
   }
 
   /// The number of open connections.
-  package var connections: Int {
+  private var connections: Int {
     controls.reduce(0) { $0 + Int($1.counts.levels[.connections]) }
   }
 

@@ -43,8 +43,13 @@ package struct Readiness: Sendable {
     }
   }
 
-  /// Whether the source says that no node is active. Without an answer, one may well be.
-  package var knowsNone: Bool { snapshot.node == nil && snapshot.status.state == .current }
+  /// Whether the source says that no node is active. Without an answer, one may well be. So may a
+  /// node that is not allowed, or whose own answer is missing.
+  package var knowsNone: Bool {
+    let doubtful = ["active", "untrusted", "unreachable", "unexpected", "unknown"]
+    return snapshot.node == nil && snapshot.status.state == .current
+      && !snapshot.status.nodes.contains { doubtful.contains($0.state) }
+  }
 
   /// Whether health is 200, and not 503.
   package var isReady: Bool { (snapshot.node != nil || isInGrace) && !isStale && !isLeaving }

@@ -60,7 +60,13 @@ extension Configuration {
   private func redirectResponder(
     cell: ActiveNodeCell, log: Log
   ) -> @Sendable () -> RedirectResponder {
-    let settings = RedirectSettings(
+    let settings = redirectSettings(log: log)
+    return { RedirectResponder(cell: cell, settings: settings, time: .system) }
+  }
+
+  /// What redirects and health go by.
+  func redirectSettings(log: Log) -> RedirectSettings {
+    RedirectSettings(
       version: Version.number, sourceURL: Version.sourceURL, consulHostPort: consulHostPort,
       healthGrace: healthGrace, healthStale: healthStale,
       reportLoop: { node in
@@ -68,7 +74,6 @@ extension Configuration {
           "request refused: its Host is the active node itself, a redirect would be a loop",
           metadata: ["node": "\(node.name)", "target": "\(node.target.origin)"])
       })
-    return { RedirectResponder(cell: cell, settings: settings, time: .system) }
   }
 
   /// Makes the socket of a listener, or takes it from the service manager.

@@ -17,12 +17,10 @@ final class ServiceLink {
   /// that serves clients.
   private var untold: [[String]] = []
   private var hangs = false
-  private var told: ActiveNodeSnapshot?
+  private var isStopping = false
+  /// The last status, without the number of connections.
+  private var told = ""
   private var nextStatus = MonotonicTime.zero
-  /// Health checks fail, so that new clients go to other servers. The status says so at once.
-  var isDraining = false {
-    didSet { nextStatus = .zero }
-  }
   /// When the manager must hear again that the process lives; nil where it does not care.
   private(set) var nextSign: MonotonicTime?
 
@@ -54,21 +52,19 @@ final class ServiceLink {
   /// The process ends within `limit`, which may be longer than the manager would wait.
   func stopping(within limit: Duration) {
     tellStage("STOPPING=1", "EXTEND_TIMEOUT_USEC=\(limit.wholeNanoseconds / 1000)")
+    isStopping = true
   }
 
   /// Tells what is due. Call it at least once a second, and at `nextSign`.
   ///
   /// - Parameter isAlive: whether all workers turn their loops.
-  func turn(_ snapshot: ActiveNodeSnapshot, connections: Int, isAlive: Bool) {
+  func turn(_ readiness: Readiness, connections: Int, isAlive: Bool) {
     let now = MonotonicTime.now()
     tellUntold()
-    let isNews =
-      snapshot.node != told?.node || snapshot.since != told?.since
-      || snapshot.status.state != told?.status.state
-    if isNews || now >= nextStatus {
-      let drain = isDraining ? "draining: " : ""
-      if tell(["STATUS=\(drain)\(snapshot.line); \(connections) connections"]) {
-        told = snapshot
+    let line = readiness.line
+    if line != told || now >= nextStatus {
+      if tell(["STATUS=\(line); \(connections) connections"]) {
+        told = line
         nextStatus = now + Self.statusPeriod
       }
     }
@@ -86,8 +82,9 @@ final class ServiceLink {
   }
 
   /// Tells a stage of this process, now or in a later turn. A newer message of the same kind takes
-  /// the place of one that is not told yet.
+  /// the place of one that is not told yet. No stage follows the stop.
   private func tellStage(_ assignments: String...) {
+    if isStopping { return }
     untold.removeAll { $0.first == assignments.first }
     untold.append(assignments)
     tellUntold()
@@ -114,16 +111,19 @@ final class ServiceLink {
   }
 }
 
-extension ActiveNodeSnapshot {
+extension Readiness {
   /// One line for an operator.
   fileprivate var line: String {
-    let time = since.map { " since \(WallClock.text($0.epochSeconds))" } ?? ""
-    guard let node else {
-      return "no active node" + time + (status.lastError.map { ": \($0)" } ?? "")
+    let (status, drain) = (snapshot.status, isLeaving ? "draining: " : "")
+    let time = snapshot.since.map { " since \(WallClock.text($0.epochSeconds))" } ?? ""
+    guard let node = snapshot.node else {
+      return "\(drain)no active node\(knowsNone ? "" : " is known")\(time)"
+        + (status.lastError.map { ": \($0)" } ?? "")
     }
     let source = status.source == .consul ? "Consul" : "Vault"
-    let isDoubtful = status.state == .silent
-    return "redirecting to \(node.target.origin) (\(node.name))\(time), according to \(source)"
-      + (isDoubtful ? ", which does not answer now: \(status.lastError ?? "")" : "")
+    return "\(drain)redirecting to \(node.target.origin) (\(node.name))\(time)"
+      + ", according to \(source)"
+      + (status.state == .silent ? ", which does not answer now: \(status.lastError ?? "")" : "")
+      + (isStale ? "; not confirmed for too long, so health checks fail" : "")
   }
 }

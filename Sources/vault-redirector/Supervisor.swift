@@ -201,8 +201,14 @@ final class Supervisor {
             flaws: credentials?.counts.flaws ?? [], traffic, at: .now())
         }
       }
-      service?.turn(cell.load(), connections: pool.connections, isAlive: pool.isAlive)
+      service?.turn(readiness, connections: pool.traffic.connections, isAlive: pool.isAlive)
     }
+  }
+
+  private var readiness: Readiness {
+    Readiness(
+      cell.load(), settings: configuration.redirectSettings(log: log), now: cell.time.now(),
+      isLeaving: leavingSince != nil)
   }
 
   private func answer(_ signal: Int32) {
@@ -245,7 +251,6 @@ final class Supervisor {
   private func setLeaving(_ isLeaving: Bool) {
     leavingSince = isLeaving ? .now() : nil
     pool.setLeaving(isLeaving)
-    service?.isDraining = isLeaving
   }
 
   /// When the workers begin to drain; nil until a signal has stopped the process, and after that

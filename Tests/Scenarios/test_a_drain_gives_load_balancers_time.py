@@ -127,6 +127,7 @@ def test_a_stop_begins_with_one(serving, dial, healthy, clock):
         assert new.request("GET", "/v1/x").status == 307
     # Nobody can end this one, and who tries is told so.
     assert [post(run, path).status for path in ("/undrain", "/drain")] == [409, 200]
+    assert scrape(run)("http_requests_total", code="409") == 1
     clock.move(DELAY, passed=DELAY)
     assert run.wait() == 0
 

@@ -12,6 +12,7 @@ from harness.http import Connection
 from harness.manager import Manager
 from harness.polling import wait_until
 from harness.preload import HANDSHAKES, Hold
+from harness.vault import StandInVault
 
 
 def microseconds() -> int:
@@ -73,6 +74,33 @@ def test_of_a_drain(serving, tmp_path):
             run.signal(number)
             wait_until("the status", lambda: manager.wait_for("STATUS")[-1]["STATUS"].startswith(
                 f"{words}redirecting to "))
+
+
+def test_of_a_node_that_nothing_confirms(redirector, certificates, tmp_path):
+    with (Manager(tmp_path) as manager, StandInVault(certificates) as active,
+          StandInVault(certificates, 429) as standby):
+        run = redirector(
+            "--bind", "127.0.0.1", "--vault-addr", active.origin, "--vault-addr", standby.origin,
+            "--vault-cacert", certificates.ca, "--health-stale", "2", "--probe-timeout", "60",
+            environment=manager.environment)
+        run.wait_for_line("active vault node changed")
+        active.status, active.body = 502, b"Bad Gateway"
+        wait_until("the status", lambda: (
+            "health checks fail" in manager.wait_for("STATUS")[-1]["STATUS"]))
+
+
+def test_of_no_reload_and_no_operator_in_a_stop(serving, tmp_path):
+    with Manager(tmp_path) as manager:
+        run = serving("--drain-delay", "600", tls=False, environment=manager.environment)
+        with Connection(run.admin_port) as operator:
+            operator.request("GET", "/livez")
+            run.signal(signal.SIGTERM)
+            manager.wait_for("STOPPING")
+            run.signal(signal.SIGHUP)
+            run.signal(signal.SIGUSR1)
+            run.wait_for_line("logging enabled")
+        assert manager.order() == ["READY", "STOPPING"]
+        assert manager.wait_for("STATUS")[-1]["STATUS"].endswith("; 0 connections")
 
 
 def test_that_it_lives_until_a_worker_hangs(serving, tmp_path):

@@ -90,6 +90,14 @@ struct StatusReportTests {
     #expect(text(unknown.page(bytesMax: 1 << 17)).contains("<h1>No active node is known</h1>"))
   }
 
+  @Test(
+    "Nor does anybody while a node that is not used may be active",
+    arguments: [("active", false), ("untrusted", false), ("unreachable", false), ("sealed", true)])
+  func unusable(state: String, knowsNone: Bool) throws {
+    let node = NodeReport(name: "a", address: "a:8200", state: state, reason: "not used")
+    #expect(try report(active: nil, nodes: [node]).readiness.knowsNone == knowsNone)
+  }
+
   @Test("A silent Consul is a warning, and an alarm when the active node is not confirmed either")
   func silence() throws {
     let confirmed = try report(after: 999, silence: 300).problems
