@@ -25,19 +25,18 @@ package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
   /// The path; nil for a name in the abstract namespace.
   fileprivate var path: String? { bytes.first == 0 ? nil : description }
 
-  /// Finds out whether a process of this user could listen here. It does not listen. A process that
-  /// listens here already is no error, because it may be the one to be replaced.
+  /// Finds out whether a process of this user could listen here, and changes no file. A socket that
+  /// is here already is no error, because it may be that of the process to be replaced.
   ///
-  /// - Throws: the error of the call that failed, such as EADDRINUSE if there is another kind of
-  ///   file.
-  package func bindBriefly() throws(SystemError) {
-    do throws(SystemError) {
-      _ = try ListeningSocket.bind(self)
-      path.flatMap { SocketFile(path: $0) }?.remove()
-    } catch {
-      let isSocket = path.map { SocketFile(path: $0) != nil } ?? true
-      guard error.code == EADDRINUSE, isSocket else { throw error }
+  /// - Throws: EADDRINUSE if there is another kind of file, or why the directory takes no new one.
+  package func check() throws(SystemError) {
+    guard let path, SocketFile(path: path) == nil, let slash = path.utf8.lastIndex(of: 0x2F) else {
+      return
     }
+    var status = stat()
+    // Both calls use their pointers only until they return.
+    if unsafe lstat(path, &status) == 0 { throw SystemError("bind", code: EADDRINUSE) }
+    _ = try systemCall("access") { unsafe access("\(path[..<slash])/", W_OK | X_OK) }
   }
 
   /// Passes the address to `body` in the form that system calls take.
@@ -80,7 +79,7 @@ extension ListeningSocket {
   }
 
   /// A socket at the address, on which nobody can connect yet. One that was left there is replaced.
-  fileprivate static func bind(_ address: UnixAddress) throws(SystemError) -> FileDescriptor {
+  private static func bind(_ address: UnixAddress) throws(SystemError) -> FileDescriptor {
     let descriptor = try unixSocket()
     do throws(SystemError) {
       try bind(descriptor.number, to: address)

@@ -63,6 +63,25 @@ package struct TLSConfiguration: Equatable, Sendable {
     if let ticketKeys = files.ticketKeys { tickets.replace(with: ticketKeys) }
     return context
   }
+
+  /// What is wrong with each file by itself, where `load` stops at the first error.
+  package var fileErrors: [TLSError] {
+    var errors: [TLSError] = []
+    func check(_ path: String?, _ read: (String) throws(TLSError) -> Void) {
+      do { if let path { try read(path) } } catch { errors.append(error) }
+    }
+    for path in credentials.map(\.certificate) + [clients?.authoritiesPath] {
+      check(path) { (path) throws(TLSError) in _ = try PEMFile(path: path).certificates() }
+    }
+    for path in credentials.map(\.key) {
+      check(path) { (path) throws(TLSError) in _ = try PEMFile(path: path).privateKey() }
+    }
+    check(clients?.revocationListsPath) { (path) throws(TLSError) in
+      _ = try PEMFile(path: path, bytesMax: PEMFile.revocationListBytesMax)
+    }
+    check(ticketKeyPath) { (path) throws(TLSError) in _ = try TicketKeyFile(path: path) }
+    return errors
+  }
 }
 
 /// How client certificates are verified.

@@ -75,6 +75,23 @@ struct Options: ParsableCommand {
     }
   }
 
+  /// An error for each value that its option does not take. The parser stops at the first one.
+  static func wrongValues(_ settings: Settings) -> [StartupError] {
+    settings.all.compactMap { setting in
+      guard let flag = setting.flag, flags[flag] != nil, let value = setting.value, !value.isEmpty
+      else { return nil }
+      let word = setting.word.text
+      let words = awaitsValue(word) ? [word, value] : [word]
+      do {
+        try refuseContents(words)
+        _ = try parse(words)
+        return nil
+      } catch {
+        return StartupError(exitCode: .usage, message: line(message(for: error), settings))
+      }
+    }
+  }
+
   /// Refuses `--option=` and `-o=`, for which the parser would take the next word as the value, and
   /// an empty word after an option.
   private static func refuseEmptyValues(_ words: [String]) throws {

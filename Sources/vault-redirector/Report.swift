@@ -25,12 +25,15 @@ struct Report {
     environment: [String: String]
   ) {
     var errors: [String] = []
+    func note(_ error: StartupError) {
+      let line = "error: \(settings.located(error).message)"
+      if !errors.contains(line) { errors.append(line) }
+    }
     func attempt<Value>(_ body: () throws(StartupError) -> Value) -> Value? {
       do {
         return try body()
       } catch {
-        let line = "error: \(settings.located(error).message)"
-        if !errors.contains(line) { errors.append(line) }
+        note(error)
         return nil
       }
     }
@@ -38,6 +41,7 @@ struct Report {
       try options.get().withCredentials(from: environment)
     }
     guard let options = named else {
+      Options.wrongValues(settings).forEach(note)
       self.init(errors, .configuration)
       return
     }
@@ -61,12 +65,10 @@ struct Report {
       if let context = attempt({ () throws(StartupError) in try Self.load(tls) }) {
         warnings += context.findings(at: WallClock.now()).map { "\($0)" }
         facts = context.describe()
+      } else {
+        for error in tls.fileErrors { note(StartupError(tls: error, in: tls)) }
       }
-      if let path = tls.ticketStatePath,
-        let finding = TicketKeyState.finding(path: path, at: WallClock.now())
-      {
-        warnings.append("--ticket-key-state: \(finding)")
-      }
+      warnings += Self.ticketStateFindings(tls)
     }
     if let configuration {
       warnings = configuration.findings + warnings
@@ -122,6 +124,13 @@ struct Report {
     }
   }
 
+  private static func ticketStateFindings(_ tls: TLSConfiguration) -> [String] {
+    guard let path = tls.ticketStatePath,
+      let finding = TicketKeyState.finding(path: path, at: WallClock.now())
+    else { return [] }
+    return ["--ticket-key-state: \(finding)"]
+  }
+
   /// Whether this machine has the address, and this user may listen there. If the port is in use,
   /// that may be by the process that is to be replaced.
   ///
@@ -134,7 +143,7 @@ struct Report {
       case .manager: break
       case .file(let file):
         name = file.description
-        try file.bindBriefly()
+        try file.check()
       case .address(let isDualStack):
         // Each host has IPv4.
         let address = isDualStack ? SocketAddress(ipv4: 0, port: place.address.port) : place.address

@@ -163,6 +163,23 @@ def test_each_error_has_a_line(check, certificates, tmp_path):
     assert code == 78 and line.startswith("error: --bind, --port: cannot listen on 192.0.2.1:1")
 
 
+@pytest.mark.parametrize("flags", [
+    ["--workers", "--hold", "--log-format"],
+    ["--cert-path", "--key-path", "--client-ca", "--client-crl", "--ticket-key-file"],
+])
+def test_each_wrong_value_and_each_file_has_a_line(check, flags):
+    code, lines = check("-S", *(f"{flag}=/none/{n}" for n, flag in enumerate(flags)), CONSUL)
+    assert (code, len(lines)) == (78, len(flags))
+    assert all(any(flag in line for line in lines) for flag in flags)
+
+
+def test_a_socket_that_was_left_stays(check, tmp_path):
+    with socket.socket(socket.AF_UNIX) as left:
+        left.bind(str(tmp_path / "socket"))
+    assert check("--admin", f"unix:{tmp_path}/socket", CONSUL)[0] == 0
+    assert (tmp_path / "socket").is_socket()
+
+
 def test_a_port_in_use_may_be_the_running_process_s(check):
     with socket.create_server(("127.0.0.1", 0)) as server:
         place = "127.0.0.1:%d" % server.getsockname()[1]

@@ -89,15 +89,16 @@ struct UnixSocketTests {
 
   @Test func aCheckLeavesEverythingAsItIs() throws {
     let place = try #require(UnixAddress(path))
-    try place.bindBriefly()
+    try place.check()
     #expect(mode == nil)
     let listener = try listen(at: path)
-    try place.bindBriefly()
+    try place.check()
     _ = try connect(to: path)
     listener.stop()
     for (text, code) in [(directory, EADDRINUSE), ("\(directory)/none/socket", ENOENT)] {
       let place = try #require(UnixAddress(text))
-      #expect(throws: SystemError("bind", code: code)) { try place.bindBriefly() }
+      let error = #expect(throws: SystemError.self) { try place.check() }
+      #expect(error?.code == code)
     }
   }
 
