@@ -9,8 +9,8 @@ final class DiscoveryMetrics: Sendable {
   struct Values {
     /// By source and result.
     var requests: [DiscoveryStatus.Source: [String: UInt64]] = [:]
-    /// Total duration of answered requests, by source.
-    var seconds: [DiscoveryStatus.Source: Double] = [:]
+    /// How long answered requests took, by source.
+    var durations: [DiscoveryStatus.Source: DurationHistogram] = [:]
     /// The key is true for lookups that were answered.
     var lookups: [Bool: UInt64] = [:]
     var changes: UInt64 = 0
@@ -42,7 +42,8 @@ final class DiscoveryMetrics: Sendable {
     update { values in
       values.requests[source, default: [:]][name, default: 0] += 1
       if case .success = result {
-        values.seconds[source, default: 0] += duration.decimalSeconds
+        if values.durations[source] == nil { values.durations[source] = DurationHistogram() }
+        values.durations[source]?.add(duration)
       }
     }
   }
@@ -117,10 +118,10 @@ final class DiscoveryMetrics: Sendable {
           }
         }),
       MetricFamily(
-        "discovery_request_duration_seconds_total", .counter,
-        help: "Total duration of answered requests; Consul's include its waiting time.",
-        values.seconds.sorted { $0.key.rawValue < $1.key.rawValue }.map {
-          MetricSample($0.value, [("source", $0.key.rawValue)])
+        "discovery_request_duration_seconds", .histogram,
+        help: "Duration of answered requests; Consul's include its waiting time.",
+        values.durations.sorted { $0.key.rawValue < $1.key.rawValue }.flatMap {
+          DurationHistogram.samples([$0.value], [("source", $0.key.rawValue)])
         }),
       MetricFamily(
         "discovery_lookups_total", .counter,

@@ -121,6 +121,7 @@ extension Connection {
     endHandshake(on: worker)
     guard let version = transport.tlsVersion else { return }
     worker.control.counts.handshakes.add(HandshakeKind(version, isResumed: transport.isResumed))
+    worker.control.counts.handshakeDurations.add(worker.now - since)
   }
 
   /// The handshake counts no more for the client.

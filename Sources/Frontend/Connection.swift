@@ -109,6 +109,9 @@ final class Connection {
     let (old, new) = (list, next.list(demand, canResume: canResume))
     // The working ones are also ordered by when their phase began.
     let keepsPlace = old == new && !(new == .working && self.since < since)
+    if case .holding = phase, new?.isHeld != true {
+      worker.control.counts.holdDurations.add(worker.now - self.since)
+    }
     phase = next
     self.since = since
     hasExtraTime = false

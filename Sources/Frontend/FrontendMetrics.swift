@@ -21,7 +21,7 @@ final class FrontendCounts: Sendable {
 
   /// Numbers that rise and fall.
   enum Level: CaseIterable {
-    case connections, heldRequests
+    case connections, idleConnections, heldRequests
     /// TLS handshakes that wait for their turn, or are begun and not finished.
     case handshakes
   }
@@ -35,6 +35,10 @@ final class FrontendCounts: Sendable {
   let handshakes = Counters<HandshakeKind>()
   /// How long TLS handshakes waited for their turn.
   let handshakeWaits = DurationHistogram()
+  let handshakeDurations = DurationHistogram()
+  let requestDurations = DurationHistogram()
+  let holdDurations = DurationHistogram()
+  let turnDurations = DurationHistogram()
   let handshakeFailures = Counters<TLSFailure.Reason>()
   let badRequests = Counters<RequestError>()
   /// Answers with 307. They have their own counter because they are by far the most frequent.
@@ -80,6 +84,21 @@ extension [FrontendCounts] {
     return traffic
   }
 
+  /// The open connections of a listener's workers, by state.
+  func openConnections(of listener: Listener.Name) -> [MetricSample] {
+    // The workers go on meanwhile, and yet the parts must add up to the whole.
+    var rest = map(\.levels).sum(.connections)
+    let states: [(String, FrontendCounts.Level?)] = [
+      ("handshake", .handshakes), ("idle", .idleConnections), ("held", .heldRequests),
+      ("active", nil),
+    ]
+    return states.map { state, level in
+      let count = level.map { Swift.min(rest, map(\.levels).sum($0)) } ?? rest
+      rest -= count
+      return MetricSample(count, [("listener", listener.rawValue), ("state", state)])
+    }
+  }
+
   /// All metric families, summed over the workers.
   ///
   /// - Parameter listeners: the names that are in use.
@@ -92,6 +111,10 @@ extension [FrontendCounts] {
           + map(\.proxyErrors).samples {
             [("version", ""), ("command", ""), ("result", $0.rawValue)]
           }),
+      MetricFamily(
+        "event_loop_lag_seconds",
+        help: "Duration of the turns of event loops: what arrives meanwhile has to wait.",
+        map(\.turnDurations)),
       MetricFamily(
         "internal_errors_total", .counter,
         help: "Connections closed because of a bug in this program; the log names each bug.",
@@ -121,8 +144,6 @@ extension [FrontendCounts] {
         Listener.Name.allCases.filter(listeners.contains).map { name in
           MetricSample(map(\.accepted).sum(name), [("listener", name.rawValue)])
         }),
-      MetricFamily(
-        "connections_active", .gauge, help: "Connections open now.", [sample(.connections)]),
       MetricFamily(
         "connections_rejected_total", .counter,
         help: "Connections refused, or made to wait, by reason.",
@@ -160,6 +181,13 @@ extension [FrontendCounts] {
       MetricFamily(
         "http_requests_held_total", .counter,
         help: "Requests that had to wait for an active node.", [sample(.hold)]),
+      MetricFamily(
+        "http_hold_duration_seconds", help: "How long requests waited for an active node.",
+        map(\.holdDurations)),
+      MetricFamily(
+        "http_request_duration_seconds",
+        help: "For each answer, how long the turn of the event loop took that wrote it.",
+        map(\.requestDurations)),
     ]
   }
 
@@ -190,6 +218,10 @@ extension [FrontendCounts] {
         "tls_handshake_wait_seconds",
         help: "From when the worker saw a client's first TLS message until it had time for it.",
         map(\.handshakeWaits)),
+      MetricFamily(
+        "tls_handshake_duration_seconds",
+        help: "From accepting a connection, or its PROXY header, to the end of its TLS handshake.",
+        map(\.handshakeDurations)),
       MetricFamily(
         "tls_handshakes_shed_total", .counter,
         help: "Connections that too many others have kept from finishing their TLS handshake.",

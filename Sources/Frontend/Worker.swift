@@ -42,6 +42,7 @@ final class Worker {
   var handshakes: HandshakeQueue
   /// Handshakes have waited for too long, and the log or the kernel's filter must hear the end.
   private var isStormy = false
+  private var answersInTurn: UInt64 = 0
 
   private static let wakeupToken = UInt64.max
   let time: TimeSource
@@ -125,8 +126,25 @@ final class Worker {
       isStormy =
         handshakes.isCrowded || handshakes.gate.passing < 1 || connectionLog.crowd != nil
     }
+    countTurn()
+  }
+
+  /// Counts an answer of this turn.
+  @inline(__always)
+  func countAnswer(status: Int, method: Method) {
+    answersInTurn &+= 1
+    control.counts.countAnswer(status: status, method: method)
+  }
+
+  /// All answers of a turn share its duration, so that no request has to read the clock.
+  private func countTurn() {
+    let (counts, length) = (control.counts, time.now().monotonic.nanoseconds - now.nanoseconds)
+    counts.turnDurations.add(nanoseconds: length)
+    counts.requestDurations.add(nanoseconds: length, times: answersInTurn)
+    answersInTurn = 0
+    counts.levels.set(.idleConnections, to: connections.count(.idle))
     let unfinished = connections.count(.waiting) + connections.count(.begun)
-    control.counts.levels.set(.handshakes, to: unfinished)
+    counts.levels.set(.handshakes, to: unfinished)
   }
 
   /// There is work that no event will report.

@@ -120,6 +120,9 @@ package final class WorkerPool: Sendable {
     controls.map(\.counts).families(
       listeners: Set(configuration.listeners.map(\.name)), log: configuration.logWriter) + [
         MetricFamily(
+          "connections_active", .gauge, help: "Connections open now.",
+          groups.flatMap { $0.controls.map(\.counts).openConnections(of: $0.name) }),
+        MetricFamily(
           "draining", .gauge, help: "1 while new clients should go to other servers, or it stops.",
           [MetricSample(state.stage == .running ? 0 : 1)]),
         MetricFamily(

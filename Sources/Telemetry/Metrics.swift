@@ -147,15 +147,16 @@ extension Array {
   }
 }
 
-/// Counts durations by their length, from 1 ms to 10 s. One thread adds to it, and any thread may
+/// Counts durations by their length, from 50 µs to 10 s. One thread adds to it, and any thread may
 /// read it.
 package final class DurationHistogram: Sendable {
-  /// The upper bounds in milliseconds. Longer durations have a counter of their own, the last.
+  /// The upper bounds in microseconds. Longer durations have a counter of their own, the last.
   private static let bounds: [Int64] = [
-    1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000,
+    50, 100, 250, 500, 1000, 2000, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
+    1_000_000, 2_500_000, 5_000_000, 10_000_000,
   ]
 
-  private let counts: InlineArray<14, Atomic<UInt64>>
+  private let counts: InlineArray<18, Atomic<UInt64>>
   private let nanoseconds = Atomic<UInt64>(0)
 
   /// Empty.
@@ -165,11 +166,15 @@ package final class DurationHistogram: Sendable {
 
   /// Adds a duration of 0 or more. Only the owning thread may call this.
   package func add(_ duration: Duration) {
-    let length = duration.wholeNanoseconds
+    add(nanoseconds: duration.wholeNanoseconds)
+  }
+
+  /// Adds a duration `times` times. This is faster than with a `Duration`, which has 128 bits.
+  package func add(nanoseconds length: Int64, times: UInt64 = 1) {
     var place = 0
-    while place < Self.bounds.count, length > Self.bounds[place] * 1_000_000 { place += 1 }
-    Self.add(1, to: counts[place])
-    Self.add(UInt64(max(0, length)), to: nanoseconds)
+    while place < Self.bounds.count, length > Self.bounds[place] * 1000 { place += 1 }
+    Self.add(times, to: counts[place])
+    Self.add(UInt64(max(0, length)) &* times, to: nanoseconds)
   }
 
   /// As in `Counters`: one thread writes, so that a load and a store are enough.
@@ -179,17 +184,20 @@ package final class DurationHistogram: Sendable {
 
   /// The samples of a Prometheus histogram: the number of durations up to each bound, their sum in
   /// seconds, and their number.
-  fileprivate static func samples(_ histograms: [DurationHistogram]) -> [MetricSample] {
+  package static func samples(
+    _ histograms: [DurationHistogram], _ labels: [(name: String, value: String)] = []
+  ) -> [MetricSample] {
     var samples: [MetricSample] = []
     var total = 0.0
     for place in 0...bounds.count {
       total += histograms.reduce(0) { $0 + Double($1.counts[place].load(ordering: .relaxed)) }
-      let bound = place < bounds.count ? rendered(Double(bounds[place]) / 1000) : "+Inf"
-      samples.append(MetricSample(total, [("le", bound)], suffix: "_bucket"))
+      let bound = place < bounds.count ? rendered(Double(bounds[place]) / 1e6) : "+Inf"
+      samples.append(MetricSample(total, labels + [("le", bound)], suffix: "_bucket"))
     }
     let sum = histograms.reduce(0) { $0 + Double($1.nanoseconds.load(ordering: .relaxed)) }
     return samples + [
-      MetricSample(sum / 1e9, suffix: "_sum"), MetricSample(total, suffix: "_count"),
+      MetricSample(sum / 1e9, labels, suffix: "_sum"),
+      MetricSample(total, labels, suffix: "_count"),
     ]
   }
 }

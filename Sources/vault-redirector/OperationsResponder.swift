@@ -37,7 +37,7 @@ final class OperationsResponder: Responder {
     self.sources = sources
     self.address = address
     self.health = health
-    // Four times the size of about 300 samples with about 100 bytes each.
+    // Three times the size of about 400 samples with about 100 bytes each.
     responseBytesMax = sources == nil ? health.responseBytesMax : 128 << 10
   }
 
