@@ -1,0 +1,83 @@
+package import HTTP1
+package import ProxyProtocol
+package import Sys
+package import TLS
+
+/// A listening socket, and the protocols of its connections.
+package struct Listener: Sendable {
+  /// The listener's name in metrics and logs.
+  package enum Name: String, Sendable, CaseIterable {
+    /// For clients.
+    case `public`
+    /// For operators.
+    case admin
+    /// For the health checks of load balancers.
+    case health
+  }
+
+  /// Whether connections use TLS.
+  package enum Security: Sendable {
+    case plain
+    /// Each new connection uses the context that was published last.
+    case tls(Published<TLSContext>)
+  }
+
+  /// The name in metrics and logs.
+  package let name: Name
+  /// The bound socket. The workers for clients share each public one.
+  package let socket: ListeningSocket
+  /// Whether connections use TLS, and with which context.
+  package let security: Security
+  /// Whether connections begin with a PROXY header.
+  package let proxyProtocol: ProxyPolicy
+  /// Creates a worker's responder. Each worker calls it once on its own thread.
+  package let makeResponder: @Sendable () -> any Responder
+
+  /// Describes a listener. `socket` is bound already.
+  package init(
+    name: Name, socket: ListeningSocket, security: Security, proxyProtocol: ProxyPolicy = .off,
+    makeResponder: @escaping @Sendable () -> any Responder
+  ) {
+    self.name = name
+    self.socket = socket
+    self.security = security
+    self.proxyProtocol = proxyProtocol
+    self.makeResponder = makeResponder
+  }
+
+  /// Connections begin with a TLS handshake, after a PROXY header where one is expected.
+  package var isTLS: Bool {
+    if case .tls = security { true } else { false }
+  }
+
+  /// The phase in which connections begin.
+  var firstPhase: ConnectionPhase {
+    if !proxyProtocol.isOff { return .readingProxyHeader }
+    return isTLS ? .handshaking(.due) : .readingHead(.due)
+  }
+
+  /// Whether a connection from `peer` must be refused, because it would need a PROXY header that
+  /// `peer` may not send.
+  func refusesHeader(from peer: SocketAddress) -> Bool {
+    !proxyProtocol.isOff && !proxyProtocol.sources.contains { $0.contains(peer) }
+  }
+}
+
+/// Whether connections begin with a PROXY header, and who may send one.
+package struct ProxyPolicy: Sendable {
+  /// Nil where no header is expected.
+  let parser: ProxyHeaderParser?
+  /// The addresses that may connect where a header is expected. All others are refused.
+  let sources: [AddressBlock]
+
+  /// No PROXY header is expected.
+  package static let off = ProxyPolicy(mode: .off, sources: [])
+
+  /// - Parameter sources: the load balancers' addresses.
+  package init(mode: ProxyProtocolMode, sources: [AddressBlock]) {
+    parser = ProxyHeaderParser(mode: mode)
+    self.sources = sources
+  }
+
+  var isOff: Bool { parser == nil }
+}
