@@ -11,6 +11,9 @@ let safety: [SwiftSetting] = [
   .enableUpcomingFeature("InternalImportsByDefault"),
 ]
 
+// For modules that no client's request passes through: they are compiled for size, not for speed.
+let small = safety + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+
 let package = Package(
   name: "vault-redirector",
   products: [.executable(name: "vault-redirector", targets: ["vault-redirector"])],
@@ -43,10 +46,10 @@ let package = Package(
       swiftSettings: safety),
     .target(
       name: "Discovery", dependencies: ["CCurl", "TLS", "Redirect", "Telemetry", "Sys"],
-      swiftSettings: safety),
+      swiftSettings: small),
     .target(
       name: "Status", dependencies: ["Redirect", "TLS", "Telemetry", "Sys"],
-      swiftSettings: safety),
+      swiftSettings: small),
 
     // Floor 4
     .executableTarget(
@@ -56,7 +59,7 @@ let package = Package(
         "Telemetry",
         .product(name: "ArgumentParser", package: "swift-argument-parser"),
       ],
-      swiftSettings: safety),
+      swiftSettings: small),
 
     // What tests of two floors share.
     .target(name: "GuardPage", path: "Tests/GuardPage", swiftSettings: safety),
