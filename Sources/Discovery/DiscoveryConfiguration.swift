@@ -77,7 +77,9 @@ package struct DiscoveryConfiguration: Sendable {
   /// The files with the certificates that are shown to Consul and to the nodes.
   package var certificateFiles: Set<String> {
     var files = [probeSettings?.security.certificateFile]
-    if case .consul(let source) = source { files.append(source.access.security.certificateFile) }
+    if case .consul(let source) = source, source.access.endpoints.contains(where: \.usesTLS) {
+      files.append(source.access.security.certificateFile)
+    }
     return Set(files.compactMap(\.self))
   }
 

@@ -126,6 +126,13 @@ package final class FileContents {
     unsafe storage.deallocate()
   }
 
+  /// Whether there is something else than a regular file at this path. It opens nothing.
+  package static func isSpecial(_ path: String) -> Bool {
+    var status = stat()
+    // stat(2) fills `status` where it returns 0.
+    return unsafe stat(path, &status) == 0 && kind(ofSpecial: status.st_mode) != nil
+  }
+
   /// The name for a file that is not regular, by its mode in stat(2); nil for a regular file.
   private static func kind(ofSpecial mode: mode_t) -> String? {
     switch mode & S_IFMT {

@@ -241,7 +241,9 @@ extension ProbeSource {
     for url in given.vaultAddr { addresses.append(try VaultAddress(url)) }
     let template: TargetTemplate? =
       if let url = given.targetTemplate { try TargetTemplate(url) } else { nil }
-    let settings = try ProbeSettings(given, environment: environment)
+    // Vault's variables are all about TLS, and may be set for other programs.
+    let usesTLS = addresses.contains { $0.target.scheme == .https }
+    let settings = try ProbeSettings(given, environment: usesTLS ? environment : Environment([:]))
     try self.init(
       addresses: addresses, template: template, security: settings.security,
       interval: settings.interval, timeout: settings.timeout)

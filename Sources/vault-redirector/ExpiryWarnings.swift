@@ -29,7 +29,7 @@ final class ShownCertificates: Sendable {
   private let files: Set<String>
   private let log: Log
   private let logWriter: LogWriter
-  private let state = Mutex((warnings: ExpiryWarnings(), expiring: [Expiring]()))
+  private let state = Mutex((warnings: ExpiryWarnings(), expiring: [String: [Expiring]]()))
 
   /// Reads no file yet.
   init(_ files: Set<String>, log: Log, logWriter: LogWriter, metrics: MetricsRegistry) {
@@ -42,15 +42,18 @@ final class ShownCertificates: Sendable {
     }
   }
 
-  /// What the files had at the last check.
-  var expiring: [Expiring] { state.withLock { $0.expiring } }
+  /// What the files had when they could last be read.
+  var expiring: [Expiring] { state.withLock { $0.expiring.values.flatMap(\.self) } }
 
   /// Reads the files. Call it every minute, on the thread on which libcurl reads them, too.
   func check() {
-    // Discovery itself tells why a file cannot be used.
-    let expiring = files.flatMap { (try? Expiring.shown(in: $0)) ?? [] }
+    for file in files {
+      // Discovery tells why libcurl cannot use a file. One that it still takes keeps its dates.
+      guard let found = try? Expiring.shown(in: file) else { continue }
+      state.withLock { $0.expiring[file] = found }
+    }
+    let expiring = expiring
     state.withLock { state in
-      state.expiring = expiring
       // While the log is off, nobody would see a warning, so it comes later.
       if logWriter.isEnabled { state.warnings.warn(of: expiring, in: log) }
     }

@@ -139,6 +139,8 @@ def test_vaults_files_are_read_only_where_vault_is_asked(binary):
     done = start(binary, "--verify-target", "-S", **missing)
     assert done.returncode == 78
     assert "/missing" in done.stdout
+    in_clear = [binary, "--check-config", "--vault-addr", "http://127.0.0.1:1"]
+    assert subprocess.run(in_clear, env=missing, capture_output=True).returncode == 0
 
 
 RAISE = r"""

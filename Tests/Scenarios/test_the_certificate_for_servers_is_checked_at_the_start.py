@@ -11,6 +11,7 @@ import subprocess
 import pytest
 
 from harness.authority import Authority
+from harness.metrics import scrape
 from harness.vault import StandInVault
 
 SERVERS = {"CONSUL": ["https://127.0.0.1:1"], "VAULT": ["--vault-addr", "https://127.0.0.1:1"]}
@@ -102,3 +103,34 @@ def test_a_key_that_is_replaced_by_an_encrypted_one_stops_nothing(
         pair.key.write_bytes(plain)
         run.signal(signal.SIGHUP)
         run.wait_for_line("a vault node answers again")
+
+
+@pytest.mark.parametrize("variable", ["VAULT_CACERT", "VAULT_CLIENT_CERT", "VAULT_CLIENT_KEY"])
+def test_a_file_that_is_replaced_by_a_fifo_stops_nothing(
+    redirector, certificates, root, tmp_path, variable
+):
+    pair, authority, aside = root.issue(), tmp_path / "ca", tmp_path / "aside"
+    authority.write_bytes(certificates.ca.read_bytes())
+    files = {
+        "VAULT_CACERT": str(authority), "VAULT_CLIENT_CERT": str(pair.certificate),
+        "VAULT_CLIENT_KEY": str(pair.key)}
+    with StandInVault(certificates, client_ca=root.certificate) as vault:
+        run = redirector(
+            "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-addr", vault.origin,
+            "--probe-timeout", "60", environment=files, listeners=2)
+        run.wait_for_line("active vault node changed")
+        os.replace(files[variable], aside)
+        os.mkfifo(files[variable])
+        run.signal(signal.SIGHUP)
+        run.wait_for_line("no vault node answers")
+        assert scrape(run)("tls_certificate_lifetime_seconds", role="shown") > 0
+        os.replace(aside, files[variable])
+        run.wait_for_line("a vault node answers again")
+
+
+def test_a_certificate_that_no_connection_needs_has_no_alert(watch, root):
+    pair = root.issue()
+    watching = watch(environment={
+        "CONSUL_CLIENT_CERT": str(pair.certificate), "CONSUL_CLIENT_KEY": str(pair.key)})
+    watching.consul.wait_until_heard()
+    assert watching.metrics()("tls_certificate_lifetime_seconds", role="shown") == 0

@@ -1,5 +1,6 @@
 import CCurl
 import Glibc
+import Sys
 import TLS
 
 /// One GET request, run by a `TransferLoop`, which keeps the connection for the next one.
@@ -124,11 +125,11 @@ final class Transfer {
     if security.authorityFile != nil || security.authorityDirectory != nil {
       // Both are set, because libcurl would use the system's CAs for the missing one, and trust
       // them as well.
-      set(CURLOPT_CAINFO, security.authorityFile)
+      set(CURLOPT_CAINFO, security.authorityFile.map(regular))
       set(CURLOPT_CAPATH, security.authorityDirectory)
     }
-    if let file = security.certificateFile { set(CURLOPT_SSLCERT, file) }
-    if let file = security.keyFile { set(CURLOPT_SSLKEY, file) }
+    if let file = security.certificateFile { set(CURLOPT_SSLCERT, regular(file)) }
+    if let file = security.keyFile { set(CURLOPT_SSLKEY, regular(file)) }
     // An encrypted key is refused at the start, but the file may be replaced by one. Without a
     // password here, OpenSSL would ask for it on the terminal or at standard input, and wait.
     set(CURLOPT_KEYPASSWD, "")
@@ -138,6 +139,12 @@ final class Transfer {
         unsafe limitServerMessages(of: context)
         return CURLE_OK
       })
+  }
+
+  /// libcurl would wait for ever to open a FIFO. With a slash behind its name, that fails at once,
+  /// and the error names the file.
+  private func regular(_ path: String) -> String {
+    FileContents.isSpecial(path) ? path + "/" : path
   }
 
   private func setCallbacks() {
