@@ -65,6 +65,9 @@ package struct CredentialWatch {
     useTicketKeys()
   }
 
+  /// The last reload has put off a certificate that was not valid then, and it is time for another.
+  package var isDue: Bool { firstUse.map { $0 <= WallClock.now() } ?? false }
+
   /// Checks the files for changes. Loads them if they have changed, and are the same as at the last
   /// look, or if one can be read that could not be read before.
   package mutating func look() -> Look {
@@ -72,7 +75,6 @@ package struct CredentialWatch {
     if now == attempted {
       pending = nil
       changes = 0
-      let isDue = firstUse.map { $0 <= WallClock.now() } ?? false
       return isDue || unread.contains(where: isReadable) ? .reloaded(reload()) : .unchanged
     }
     if now != pending, changes < Self.changesMax {

@@ -92,6 +92,7 @@ final class CredentialRotation {
   func turn() {
     let now = MonotonicTime.now()
     if isWatching, now >= nextLook { look(now) }
+    if !isWatching, watch.isDue { reload() }
     if ticketKeys.turn(now) { counts.rotatedTicketKeys() }
     if now >= nextExpiryCheck {
       nextExpiryCheck = now + Self.expiryCheck
