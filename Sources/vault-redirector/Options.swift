@@ -59,6 +59,7 @@ struct Options: ParsableCommand {
       let words = settings.words.map(\.text)
       try refuseContents(words)
       try refuseEmptyValues(words)
+      try refuseUnknownLetters(words)
       try refuseRepeated(settings)
       let options = try parse(words)
       if options.inherited.version { return .show(Version.text) }
@@ -89,6 +90,16 @@ struct Options: ParsableCommand {
       } catch {
         return StartupError(exitCode: .usage, message: line(message(for: error), settings))
       }
+    }
+  }
+
+  /// Refuses a word such as `-hold`, in which the parser would find `-h`, and exit with success.
+  private static func refuseUnknownLetters(_ words: [String]) throws {
+    for name in words.prefix(while: { $0 != "--" }).map({ $0.prefix { $0 != "=" } })
+    where name.hasPrefix("-") && !name.hasPrefix("--") && name.count > 2 && name.contains("h") {
+      // The rest of an unknown word may be a secret.
+      let shown = flags["-\(name)"] != nil || name == "-help" ? name : name.prefix(2)
+      throw ValidationError("Unknown option '\(shown)'. A long name begins with two dashes.")
     }
   }
 

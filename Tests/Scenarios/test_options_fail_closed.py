@@ -132,6 +132,12 @@ def test_a_stricter_level_of_the_system_stays(binary, certificates, tmp_path):
     assert "is too weak" in done.stdout
 
 
+@pytest.mark.parametrize("word", ["-hold", "-shutdown-timeout", "-xh"])
+def test_a_missing_dash_is_no_question_for_help(binary, word):
+    done = subprocess.run([binary, word, "5", "127.0.0.1:1"], capture_output=True, timeout=60)
+    assert (done.returncode, done.stdout) == (64, b"")
+
+
 def test_vaults_files_are_read_only_where_vault_is_asked(binary):
     names = ["VAULT_CACERT", "VAULT_CAPATH", "BAO_CACERT"]
     missing = {name: "/missing" for name in names}
