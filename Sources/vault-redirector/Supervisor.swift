@@ -51,6 +51,7 @@ final class Supervisor {
   private var isStopping = false
   /// When connections that are still open are closed; nil until the workers drain.
   private var drainEnd: MonotonicTime?
+  private var isCutting = false
   /// When to check again whether another thread hangs.
   private var nextCheck = MonotonicTime.now()
 
@@ -133,11 +134,11 @@ final class Supervisor {
     pool.join()
     // Nobody reads signals from here on, so a second one ends the process by itself.
     SignalReader.unblock([SIGTERM, SIGINT])
-    if !discovery.stop(within: .seconds(1)) {
+    if !discovery.stop(within: patience) {
       log.warning("discovery hangs: the process ends without waiting for it")
     }
     // A journal may pause for a while, and the last lines are often the ones that are wanted.
-    defer { logWriter.stop(within: .seconds(1)) }
+    defer { logWriter.stop(within: patience) }
     if let failure = pool.startFailure {
       throw StartupError(exitCode: .osError, message: "workers: \(failure)")
     }
@@ -177,7 +178,8 @@ final class Supervisor {
       try poller.add(credentials.reloaded.number, .read, token: Self.reloadedToken)
     }
     while true {
-      let times = [nextCheck, service?.nextSign, leavingEnd, drainEnd].compactMap(\.self)
+      let times = [nextCheck, service?.nextSign, leavingEnd, isCutting ? nil : drainEnd]
+        .compactMap(\.self)
       let count = try poller.wait(until: times.min() ?? nextCheck)
       for index in 0..<count {
         switch poller.event(index).token {
@@ -260,16 +262,22 @@ final class Supervisor {
     return leavingSince + configuration.drainDelay
   }
 
+  /// How long the end waits for another thread: a second, if `--shutdown-timeout` has that left,
+  /// and always long enough for one that does not hang.
+  private var patience: Duration {
+    max(.milliseconds(100), min(.seconds(1), drainEnd.map { $0 - .now() } ?? .seconds(1)))
+  }
+
   /// Ends the stages whose time is over.
   private func endStages() {
     let now = MonotonicTime.now()
     if let end = leavingEnd, now >= end {
       pool.drain()
       drainEnd = now + configuration.limits.drainTimeout
-    } else if let end = drainEnd, now >= end {
+    } else if let end = drainEnd, now >= end, !isCutting {
       log.warning("shutdown timeout: open connections are closed now")
       pool.stop()
-      drainEnd = now + configuration.limits.drainTimeout
+      isCutting = true
     }
   }
 
