@@ -74,3 +74,10 @@ int getaddrinfo(const char *restrict name, const char *restrict service,
   _res.options |= RES_IGNTC | RES_USE_EDNS0;
   return original(name, service, hints, list);
 }
+
+// Debian's libcurl loads GnuTLS for LDAP and RTMP, which this program never speaks. With this
+// function, GnuTLS sets itself up only if somebody asks it to (GNUTLS_SKIP_GLOBAL_INIT in
+// gnutls.h), which saves 0.6 MiB. scripts/build exports it.
+int _gnutls_global_init_skip(void) {
+  return 1;
+}

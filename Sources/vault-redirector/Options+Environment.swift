@@ -136,10 +136,13 @@ extension Options {
 
   /// The words of an option's name: `max` and `head` for `_maxHead`, the property of `--max-head`.
   private static func words(_ label: String) -> [String] {
-    label.dropFirst().reduce(into: [""]) { words, letter in
-      if letter.isUppercase { words.append("") }
-      words[words.count - 1] += letter.lowercased()
+    // By bytes: each start does this for each option, and Unicode's tables are slow to load.
+    var words: [[UInt8]] = [[]]
+    for letter in label.utf8.dropFirst() {
+      if (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(letter) { words.append([]) }
+      words[words.count - 1].append(letter | 0x20)
     }
+    return words.map { String(decoding: $0, as: UTF8.self) }
   }
 
   /// True where the environment asks for `--check-config`.

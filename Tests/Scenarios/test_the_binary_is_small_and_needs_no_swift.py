@@ -16,3 +16,9 @@ def test_memory_after_the_start(serving):
     memory = serving().memory()
     assert memory["Rss"] < 24 << 20
     assert memory["Anonymous"] < 6 << 20
+
+
+def test_gnutls_is_not_set_up(binary):
+    """libcurl may load it. It would say that it has enabled its log."""
+    done = subprocess.run([binary, "--version"], env={"GNUTLS_DEBUG_LEVEL": "9"}, capture_output=True)
+    assert (done.returncode, done.stderr) == (0, b"")
