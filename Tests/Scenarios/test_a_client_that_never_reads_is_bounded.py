@@ -1,12 +1,9 @@
 """A client that pipelines and never reads takes little memory, until --write-timeout ends it."""
 
-import contextlib
-import ssl
-
-from harness.late import server_end
+from harness.late import Narrow, server_end
 from harness.metrics import wait_for_count
+from harness.polling import wait_until
 
-SMALL = 20_000
 REQUESTS = 500 * (b"GET /" + 900 * b"x" + b" HTTP/1.1\r\nHost: x\r\n\r\n")
 
 
@@ -47,15 +44,13 @@ def test_it_is_closed(serving, dial, transport):
     assert run.memory()["Rss"] - before < 6 << 20
 
 
-def test_one_that_reads_slowly_is_served_whole(serving, dial, transport):
-    run = serving("--write-timeout", "30", tls=transport == "tls")
-    with dial(run, seconds=60) as connection:
-        left = memoryview(SMALL * b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-        for _ in range(SMALL):
-            # A full socket holds many of these pieces, so that an answer always comes.
-            connection.socket.setblocking(False)
-            with contextlib.suppress(BlockingIOError, ssl.SSLWantWriteError):
-                while left:
-                    left = left[connection.socket.send(left[:1000]):]
-            connection.socket.settimeout(60)
-            assert connection.response().status == 307
+def test_one_that_reads_slowly_is_served_whole(serving, certificates, transport):
+    """The requests of a round fit into the server's socket, and their answers into no socket."""
+    run = serving("--write-timeout", "600", "--head-timeout", "600", tls=transport == "tls")
+    tls = certificates.client_context() if transport == "tls" else None
+    with Narrow(run, tls, receive_buffer=16 << 10, segment=1460) as connection:
+        for _ in range(10):
+            connection.send(b"".join(b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n" % n for n in range(1000)))
+            wait_until("answers to wait", lambda: server_end(run, connection.socket).unsent)
+            for number in range(1000):
+                assert connection.response()["Location"].endswith(f"/{number}")
