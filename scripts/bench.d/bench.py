@@ -62,7 +62,7 @@ def parse_options() -> argparse.Namespace:
         epilog="Performance.md says what each scenario means.")
     parser.add_argument("--quick", action="store_true", help="few short rounds: 3 minutes, hints")
     parser.add_argument("--rounds", type=int, default=21)
-    parser.add_argument("--seconds", type=float, default=1, help="of a round; wrk's: 1 or more")
+    parser.add_argument("--seconds", type=float, default=1, help="of a round")
     parser.add_argument("--connections", type=int, default=64, help="at a time; of new ones 16")
     parser.add_argument("--idle", type=int, default=10000, help="connections that stay")
     parser.add_argument("--changes", type=int, default=60, help="of the active node, for publish")

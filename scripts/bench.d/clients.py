@@ -76,8 +76,10 @@ class Clients:
     ) -> dict[str, int]:
         """Persistent connections that ask again after each answer; a thread for each core."""
         pinned = ["taskset", "-c", ",".join(map(str, cores))] if cores else []
+        # wrk counts in whole seconds, and reports also if it is interrupted.
+        short = ["timeout", "--preserve-status", "-sINT", str(seconds)] if seconds < 1 else []
         command = [
-            *pinned, "wrk", f"-t{len(cores or [0])}", f"-c{connections}",
+            *pinned, *short, "wrk", f"-t{len(cores or [0])}", f"-c{connections}",
             f"-d{max(1, round(seconds))}"]
         for name, value in HEADERS.items():
             command += ["-H", f"{name}: {value}"]
