@@ -101,14 +101,6 @@ package final class Heartbeat: Sendable {
   }
 }
 
-/// Lowers the priority of the calling thread. When there are fewer free processors than threads
-/// that want one, the others get most of the time.
-package func lowerPriority() {
-  // On Linux this changes only the calling thread (nice(2)). If a sandbox forbids it, the priority
-  // stays as it is.
-  _ = nice(10)
-}
-
 /// The kernel's number of a thread (gettid(2)); 0 until it runs.
 private final class ThreadNumber: Sendable {
   let value = Atomic<Int32>(0)

@@ -93,7 +93,6 @@ final class CredentialThread: Sendable {
   }
 
   private func run(_ rotation: CredentialRotation, _ poller: Poller) {
-    lowerPriority()
     // What the start has left.
     MemoryLimit.returnFreeMemory()
     while true {

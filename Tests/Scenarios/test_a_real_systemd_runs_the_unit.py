@@ -45,6 +45,13 @@ def test_a_start_ends_when_clients_are_served(systemd, tls):
         "redirecting to https://192.0.2.1:8200 (vault-a)"))
 
 
+def test_a_port_below_1024(systemd, tls):
+    systemd.port = 443
+    systemd.add((FILES / "low-port.conf").read_text() + "Environment=VAULT_REDIRECTOR_PORT=443\n")
+    systemd.systemctl("start")
+    assert fetch(systemd, tls)[0].status == 307
+
+
 def test_a_reload_takes_a_new_certificate_and_no_broken_one(systemd, tmp_path):
     systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_CERT_WATCH=off\n")
     systemd.systemctl("start")
@@ -114,7 +121,7 @@ def test_a_stop_fails_no_request(systemd, tls):
 
 
 def test_a_drain_gets_the_time_that_it_needs(systemd, tls):
-    """With nlb.conf, but a drain takes 10 s instead of 60, and a stop may take 2 s instead of 30."""
+    """With nlb.conf, but a drain takes 10 s instead of 60, and a stop may take 2 s instead of 90."""
     text = (FILES / "nlb.conf").read_text()
     assert text.endswith("=60\n")
     systemd.add(text.replace("=60\n", "=10\nTimeoutStopSec=2s\n"))

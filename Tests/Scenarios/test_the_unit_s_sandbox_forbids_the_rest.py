@@ -102,11 +102,10 @@ def installed(binary, tmp_path) -> pathlib.Path:
     return tmp_path
 
 
-def with_its_socket(installed: pathlib.Path):
-    """Makes the service use vault-redirector.socket."""
+def add_drop_in(installed: pathlib.Path, name: str):
     folder = installed / f"{UNIT_FILE.name}.d"
     folder.mkdir()
-    (installed / "socket.conf").rename(folder / "socket.conf")
+    (installed / name).rename(folder / name)
 
 
 def judge(*words: str, folder: pathlib.Path) -> subprocess.CompletedProcess:
@@ -115,11 +114,12 @@ def judge(*words: str, folder: pathlib.Path) -> subprocess.CompletedProcess:
 
 
 @needs_sandbox
-@pytest.mark.parametrize(("has_socket", "exposure"), [(False, 1.2), (True, 1.1)])
-def test_systemd_s_own_judgement(installed, has_socket, exposure):
+@pytest.mark.parametrize(
+    ("drop_in", "exposure"), [(None, 1.1), ("socket.conf", 1.0), ("low-port.conf", 1.4)])
+def test_systemd_s_own_judgement(installed, drop_in, exposure):
     """systemd-analyze takes ten times the exposure as its threshold."""
-    if has_socket:
-        with_its_socket(installed)
+    if drop_in:
+        add_drop_in(installed, drop_in)
     threshold = f"--threshold={10 * exposure:.0f}"
     done = judge("security", "--offline=true", threshold, f"./{UNIT_FILE.name}", folder=installed)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -127,7 +127,7 @@ def test_systemd_s_own_judgement(installed, has_socket, exposure):
 
 @needs_sandbox
 def test_systemd_understands_every_line(installed):
-    with_its_socket(installed)
+    add_drop_in(installed, "socket.conf")
     units = [f"./{path.name}" for path in installed.iterdir() if path.suffix in (".service", ".socket")]
     assert len(units) == 3
     done = judge("verify", *units, folder=installed)
