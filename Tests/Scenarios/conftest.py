@@ -105,6 +105,8 @@ def transport(request) -> str:
 def dial(certificates: Certificates) -> Callable[..., Connection]:
     """Connects to a run's first listener, with TLS if it speaks TLS."""
     context = certificates.client_context()
+    # Some machines prefer P-384, with which thousands of handshakes take ten times as long.
+    context.set_ecdh_curve("prime256v1")
 
     def connect(run: Redirector, **options) -> Connection:
         tls = context if run.listeners[0].transport == "tls" else None

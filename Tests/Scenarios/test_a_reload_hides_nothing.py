@@ -1,5 +1,6 @@
 """Whatever a reload leaves as it was, or makes weaker, is told."""
 
+import datetime
 import signal
 import threading
 
@@ -58,15 +59,17 @@ def test_a_file_that_is_always_written_keeps_no_other_back(serving, certificates
         writer.join()
 
 
-def test_an_error_while_the_log_was_off(serving, certificates, tmp_path):
+def test_an_error_while_the_log_was_off(serving, certificates, clock, tmp_path):
     chain = join(tmp_path / "chain.pem", certificates.chain)
-    run = serving("-c", chain, "-k", certificates.key, tls=False)
+    run = serving("-c", chain, "-k", certificates.key, tls=False, environment=clock.environment)
     run.signal(signal.SIGUSR2)
     run.wait_for_line("logging disabled")
     chain.write_text("nonsense")
     wait_until("a failed reload", lambda: scrape(run)("tls_reload_consecutive_failures") > 0)
     run.signal(signal.SIGUSR1)
-    assert f"{chain}: " in run.wait_for_line("certificates not reloaded", seconds=120)
+    run.wait_for_line("logging enabled")
+    clock.move(datetime.timedelta(), passed=datetime.timedelta(minutes=1))
+    assert f"{chain}: " in run.wait_for_line("certificates not reloaded")
 
 
 def test_the_same_certificate(serving):
