@@ -50,11 +50,14 @@ struct DemandCounter {
   ///   the kernel has dropped the others.
   mutating func add(_ address: SocketAddress, weight: Int, now: MonotonicTime) -> Demand {
     if now >= nextHalving { fade(now) }
-    let places = Array(zip(rows.indices, hashes(address)))
-    let before = places.map { row, place in rows[row][place] }.min() ?? 0
+    var before = UInt16.max
+    for row in rows.indices { before = min(before, rows[row][hashes.hash(row, of: address)]) }
     let added = before < Demand.highCount ? 1 : UInt16(clamping: max(1, weight))
     let total = UInt16(clamping: Int(before) + Int(added))
-    for (row, place) in places { rows[row][place] = max(rows[row][place], total) }
+    for row in rows.indices {
+      let place = hashes.hash(row, of: address)
+      rows[row][place] = max(rows[row][place], total)
+    }
     return Demand(count: total)
   }
 

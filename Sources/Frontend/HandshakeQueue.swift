@@ -64,7 +64,7 @@ extension Worker {
     var start = time.now().monotonic
     // Or as long as everything else in this turn.
     let end = start + max(limits.turnHandshakeTime, start - now)
-    for _ in 0..<limits.turnHandshakesMax {
+    for _ in 0..<min(limits.turnHandshakesMax, connections.count(.waiting)) {
       guard let next = nextHandshake() else { break }
       if !handshakes.isCrowded, now - next.lastProgress > limits.handshakeDelayTarget {
         handshakes.crowdedSince = now

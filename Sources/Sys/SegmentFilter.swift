@@ -26,16 +26,19 @@ package struct AddressHashes: Sendable {
 
   /// The hashes of an address. The port does not matter.
   package func callAsFunction(_ address: SocketAddress) -> [Int] {
+    (0..<Self.count).map { hash($0, of: address) }
+  }
+
+  /// One of them, by its index from 0 to less than `count`.
+  package func hash(_ index: Int, of address: SocketAddress) -> Int {
     let (upper, lower) = (
       UInt32(address.high >> 32), UInt32(truncatingIfNeeded: address.high)
     )
     // Without the seed, the owner of a large network could choose one with the same result.
     let folded =
       address.family == .ipv4 ? upper : (upper ^ foldingSeed) &* Self.factors[0] &+ lower
-    return (0..<Self.count).map { index in
-      let product = (folded ^ seeds[index]) &* Self.factors[index]
-      return Int(((product ^ (product >> Self.mixShift)) &* Self.mixFactor) >> Self.shift)
-    }
+    let product = (folded ^ seeds[index]) &* Self.factors[index]
+    return Int(((product ^ (product >> Self.mixShift)) &* Self.mixFactor) >> Self.shift)
   }
 }
 
