@@ -173,6 +173,14 @@ def test_each_wrong_value_and_each_file_has_a_line(check, flags):
     assert all(any(flag in line for line in lines) for flag in flags)
 
 
+def test_revocation_lists_have_a_limit(check, certificates, tmp_path):
+    with (tmp_path / "lists").open("wb") as file:
+        file.truncate((64 << 20) + 1)
+    code, [line] = check(
+        *tls(certificates), "--client-ca", certificates.ca, "--client-crl", file.name, CONSUL)
+    assert code == 78 and line.startswith("error: --client-crl: ") and "too large" in line
+
+
 def test_a_socket_that_was_left_stays(check, tmp_path):
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(tmp_path / "socket"))
