@@ -244,7 +244,7 @@ private func firstLink(in path: String) -> (path: String, resolved: String)? {
     // readlink(2) writes at most `target.count` bytes. EINVAL means that this is not a link.
     let count = unsafe readlink(link, &target, target.count)
     guard count > 0 else { continue }
-    let bytes = target[..<count].map(UInt8.init(bitPattern:))
+    let bytes = target[..<count].map(UInt8.init(truncatingIfNeeded:))
     let text = String(decoding: bytes, as: UTF8.self)
     let start = text.hasPrefix("/") ? "" : directory(of: link) + "/"
     return (link, start + text + path[end...])

@@ -28,7 +28,8 @@ package struct SystemError: Error, Hashable, CustomStringConvertible {
 extension String {
   /// The text in a C buffer up to its first NUL.
   package init(untilNUL buffer: [CChar]) {
-    self.init(decoding: buffer.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    self.init(
+      decoding: buffer.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
   }
 }
 

@@ -182,7 +182,8 @@ package struct CertificateFacts: Hashable, Sendable {
     guard unsafe EVP_PKEY_get_group_name(key, &name, name.count, &count) == 1 else {
       return "ECDSA"
     }
-    let group = String(decoding: name.prefix(count).map(UInt8.init(bitPattern:)), as: UTF8.self)
+    let group = String(
+      decoding: name.prefix(count).map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
     let common = ["prime256v1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"]
     return "ECDSA \(common[group] ?? group)"
   }
