@@ -29,6 +29,20 @@ static inline int copenssl_set_groups(SSL_CTX *context, const char *list) {
   return (int)SSL_CTX_set1_groups_list(context, list);
 }
 
+/// The key exchange group of a finished handshake: OpenSSL's NID, or for a group that has none,
+/// IANA's number with `TLSEXT_nid_unknown` added.
+static inline int copenssl_negotiated_group(SSL *ssl) { return (int)SSL_get_negotiated_group(ssl); }
+
+/// Connects two sessions in memory, with room for the longest certificate chain; returns 1 on
+/// success, and 0 if one of them is null.
+static inline int copenssl_join(SSL *client, SSL *server) {
+  BIO *near, *far;
+  if (!client || !server || !BIO_new_bio_pair(&near, 0, &far, 1 << 18)) return 0;
+  SSL_set_bio(client, near, near);
+  SSL_set_bio(server, far, far);
+  return 1;
+}
+
 /// Sets the maximum number of bytes in a sent record; returns 1 on success.
 static inline int copenssl_set_send_bytes(SSL_CTX *context, int bytes) {
   return (int)SSL_CTX_set_max_send_fragment(context, bytes);

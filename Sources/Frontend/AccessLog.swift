@@ -59,6 +59,7 @@ extension Connection {
     let microseconds = (MonotonicTime.now() - start).wholeNanoseconds / 1000
     line.append("dur_us", "\(microseconds)")
     if let version = transport.tlsVersion { line.append("tls", version.label) }
+    if let group = transport.group { line.append("group", group.rawValue) }
     return line
   }
 }

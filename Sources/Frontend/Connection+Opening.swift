@@ -121,6 +121,7 @@ extension Connection {
     endHandshake(on: worker)
     guard let version = transport.tlsVersion else { return }
     worker.control.counts.handshakes.add(HandshakeKind(version, isResumed: transport.isResumed))
+    if let group = transport.group { worker.control.counts.keyExchanges.add(group) }
     worker.control.counts.handshakeDurations.add(worker.now - since)
   }
 

@@ -33,6 +33,7 @@ final class FrontendCounts: Sendable {
   let proxyHeaders = Counters<ProxyHeaderKind>()
   let proxyErrors = Counters<ProxyHeaderError>()
   let handshakes = Counters<HandshakeKind>()
+  let keyExchanges = Counters<TLSGroup>()
   /// How long TLS handshakes waited for their turn.
   let handshakeWaits = DurationHistogram()
   let handshakeDurations = DurationHistogram()
@@ -210,6 +211,10 @@ extension [FrontendCounts] {
       MetricFamily(
         "tls_handshakes_total", .counter, help: "TLS handshakes completed.",
         map(\.handshakes).samples(\.labels)),
+      MetricFamily(
+        "tls_key_exchanges_total", .counter,
+        help: "Key exchanges of completed TLS handshakes, by group.",
+        map(\.keyExchanges).samples { [("group", $0.rawValue)] }),
       MetricFamily(
         "tls_handshakes_in_progress", .gauge,
         help: "TLS handshakes that a client has begun, and that are not finished.",

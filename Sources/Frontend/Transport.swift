@@ -82,9 +82,7 @@ final class Transport {
 
   /// Ends the turn: unsent bytes move from the borrowed block to the buffer's own memory.
   @inline(__always)
-  func settle() {
-    unsent.settle(spare: 0)
-  }
+  func settle() { unsent.settle(spare: 0) }
 
   // MARK: Reading
 
@@ -287,6 +285,7 @@ extension Transport {
 
   /// Nil without TLS.
   var tlsVersion: TLSVersion? { session?.protocolVersion }
+  var group: TLSGroup? { session?.group }
   var isResumed: Bool { session?.isResumed ?? false }
 
   /// Whether the client's certificate is still accepted; true where it sent none.

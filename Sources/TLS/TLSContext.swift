@@ -124,7 +124,8 @@ extension TLSContext {
     if policy.minimumVersion == .tls12 {
       lines.append("TLS 1.2 ciphers: " + cipherNames { !$0.isTLS13 }.joined(separator: ", "))
     }
-    lines.append("groups: " + groups.split(separator: ":").joined(separator: ", "))
+    lines.append("groups: " + groups.split { $0 == ":" || $0 == "/" }.joined(separator: ", "))
+    lines.append("a modern client gets: \(groupOfModernClient)")
     for one in credentials {
       lines.append(
         "certificate: \(one.facts.key), \(one.facts.subject), serial \(one.facts.serial), "
@@ -132,6 +133,37 @@ extension TLSContext {
     }
     lines.append("client certificates: \(clients?.load().description ?? "not asked for")")
     return lines
+  }
+
+  /// The group that a client gets which offers what Go and the browsers do. This begins a handshake
+  /// in memory, because the rules for the choice depend on OpenSSL's version.
+  private var groupOfModernClient: String {
+    // The callbacks of the real context need a `TLSWire`. All that is created here is freed here,
+    // and the sessions own the two ends of the pipe.
+    guard let bare = unsafe SSL_CTX_new(TLS_method()) else { return "unknown" }
+    defer { unsafe SSL_CTX_free(bare) }
+    defer { ERR_clear_error() }
+    // `*` marks the key shares that are sent. OpenSSL before 3.5 refuses the first list, and with
+    // FIPS 140 also the second one.
+    let lists = ["*X25519MLKEM768:*X25519:P-256:P-384", "X25519:P-256:P-384", "P-256:P-384"]
+    // Policy and certificates were accepted in `init`, so only memory can be lacking.
+    guard (try? unsafe policy.install(in: bare)) != nil,
+      (try? unsafe Self.install(credentials, in: bare)) != nil
+    else { return "unknown" }
+    unsafe copenssl_set_behaviour(bare)
+    let server = unsafe SSL_new(bare)
+    defer { unsafe SSL_free(server) }
+    _ = lists.first { unsafe copenssl_set_groups(bare, $0) == 1 }
+    let client = unsafe SSL_new(bare)
+    defer { unsafe SSL_free(client) }
+    guard unsafe copenssl_join(client, server) == 1 else { return "unknown" }
+    // One more round than usual, for a HelloRetryRequest.
+    for _ in 0..<3 {
+      _ = unsafe SSL_connect(client)
+      guard unsafe SSL_accept(server) == 1 else { continue }
+      return unsafe TLSGroup(number: copenssl_negotiated_group(server)).rawValue
+    }
+    return "no connection"
   }
 
   /// Whether a cipher for TLS 1.2 fits one of the keys.

@@ -83,7 +83,10 @@ package struct TLSPolicy: Equatable, Sendable {
     }
     // OpenSSL refuses a whole list if it does not know one name in it, so each name is tried alone.
     let known = Self.mozillasGroups.filter { unsafe copenssl_set_groups(context, $0) == 1 }
-    let list = known.joined(separator: ":")
+    // A client that knows a group before a slash gets it, even if it has sent only a key share for
+    // a later one, and so needs another round trip (SSL_CTX_set1_groups_list(3)).
+    let separated = known.map { $0 + ($0 == TLSGroup.x25519MLKEM768.rawValue ? "/" : ":") }
+    let list = String(separated.joined().dropLast())
     if !known.isEmpty, unsafe copenssl_set_groups(context, list) == 1 { return list }
     throw .policy(option: "--tls-groups", value: Self.mozillasGroups.joined(separator: ":"))
   }
@@ -111,6 +114,29 @@ package enum TLSVersion: Int32, Comparable, Sendable, CaseIterable {
   /// The older version is the lesser one.
   package static func < (left: TLSVersion, right: TLSVersion) -> Bool {
     left.rawValue < right.rawValue
+  }
+}
+
+/// The key exchange groups that metrics and the log tell apart, by their names there.
+package enum TLSGroup: String, CaseIterable, Sendable {
+  case x25519MLKEM768 = "X25519MLKEM768"
+  case p256MLKEM768 = "SecP256r1MLKEM768"
+  case x25519 = "X25519"
+  case p256 = "P-256"
+  case p384 = "P-384"
+  case other
+
+  /// - Parameter number: as SSL_get_negotiated_group(3) returns it.
+  init(number: Int32) {
+    self =
+      switch number {
+      case TLSEXT_nid_unknown | 0x11EC: .x25519MLKEM768
+      case TLSEXT_nid_unknown | 0x11EB: .p256MLKEM768
+      case NID_X25519: .x25519
+      case NID_X9_62_prime256v1: .p256
+      case NID_secp384r1: .p384
+      default: .other
+      }
   }
 }
 

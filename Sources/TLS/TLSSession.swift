@@ -204,6 +204,13 @@ extension TLSSession {
   /// True if the handshake resumed an earlier session with a ticket.
   package var isResumed: Bool { unsafe SSL_session_reused(ssl) == 1 }
 
+  /// The group of the finished handshake's key exchange; nil for a resumed session of TLS 1.2,
+  /// which has none.
+  package var group: TLSGroup? {
+    if isResumed, protocolVersion == .tls12 { return nil }
+    return unsafe TLSGroup(number: copenssl_negotiated_group(ssl))
+  }
+
   /// True if the client would still be accepted, or has sent no certificate. Verifies the
   /// certificate again if authorities or revocation lists were replaced since the last time, or if
   /// that was more than a minute before `now`.
