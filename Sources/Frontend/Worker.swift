@@ -70,7 +70,7 @@ final class Worker {
     let start = time.now()
     now = start.monotonic
     dateSeconds = start.epochSeconds
-    date = HTTPDate(secondsSinceEpoch: dateSeconds)
+    date = HTTPDate(WallClock.httpText(dateSeconds))
     deadlines = DeadlineQueue(now: now)
     rests = RestLimit(admission.placesForEachWorker)
     handshakes = HandshakeQueue(now: now, hasTLS: listeners.contains(where: \.isTLS))
@@ -239,7 +239,7 @@ final class Worker {
     now = moment.monotonic
     if moment.epochSeconds != dateSeconds {
       dateSeconds = moment.epochSeconds
-      date = HTTPDate(secondsSinceEpoch: dateSeconds)
+      date = HTTPDate(WallClock.httpText(dateSeconds))
     }
   }
 

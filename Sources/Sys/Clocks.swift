@@ -103,13 +103,25 @@ package enum WallClock {
   ///
   /// - Parameter seconds: since 1970-01-01T00:00:00Z.
   package static func text(_ seconds: Int64) -> String {
+    text(seconds, format: "%Y-%m-%dT%H:%M:%SZ")
+  }
+
+  /// A time in the format of RFC 9110 §5.6.7: `Sun, 06 Nov 1994 08:49:37 GMT`. The names are
+  /// English, because the program never calls setlocale(3).
+  ///
+  /// - Parameter seconds: since 1970-01-01T00:00:00Z.
+  package static func httpText(_ seconds: Int64) -> String {
+    text(seconds, format: "%a, %d %b %Y %H:%M:%S GMT")
+  }
+
+  private static func text(_ seconds: Int64, format: String) -> String {
     var time = time_t(seconds)
     // gmtime_r fills `parts`, and fails only for years that do not fit into an int. strftime writes
     // at most as much as the array holds, and returns how much that was.
     var parts = unsafe tm()
     guard unsafe gmtime_r(&time, &parts) != nil else { return "\(seconds)" }
     var text = [CChar](repeating: 0, count: 64)
-    let count = unsafe strftime(&text, text.count, "%Y-%m-%dT%H:%M:%SZ", &parts)
+    let count = unsafe strftime(&text, text.count, format, &parts)
     return String(decoding: text.prefix(count).map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
   }
 }

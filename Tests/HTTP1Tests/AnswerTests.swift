@@ -2,7 +2,7 @@ import Testing
 
 @testable import HTTP1
 
-private let date = HTTPDate(secondsSinceEpoch: 784_111_777)
+private let date = HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT")
 
 private func written(_ write: (inout OutputSpan<UInt8>) -> Void) -> String {
   String(decoding: [UInt8](capacity: 2048) { write(&$0) }, as: UTF8.self)

@@ -77,7 +77,7 @@ final class Fixture {
       host: end..<bytes.count, headBytes: bytes.count)
     let context = ResponseContext(
       keepsAlive: asked.keepsAlive, version: asked.version, isHead: asked.method == .head,
-      date: HTTPDate(secondsSinceEpoch: 784_111_777), mayHold: asked.mayHold,
+      date: HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT"), mayHold: asked.mayHold,
       isLeaving: asked.isLeaving)
     var outcome = ResponderOutcome.hold
     let output = [UInt8](capacity: responder.responseBytesMax + end) { span in

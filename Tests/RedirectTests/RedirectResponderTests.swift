@@ -114,7 +114,7 @@ struct RedirectResponderTests {
   func refuses(status: Int) {
     let fixture = Fixture()
     let context = ResponseContext(
-      keepsAlive: false, date: HTTPDate(secondsSinceEpoch: 784_111_777))
+      keepsAlive: false, date: HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT"))
     let bytes = [UInt8](capacity: fixture.responder.responseBytesMax) { output in
       fixture.responder.refuse(status: status, message: "why", context: context, into: &output)
     }
