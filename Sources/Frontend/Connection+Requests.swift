@@ -98,7 +98,7 @@ extension Connection {
       let cost = 1 + bytes / worker.limits.turnAnswerBytes
       requestsLeft = max(0, requestsLeft - cost)
       requests += 1
-      worker.countAnswer(status: status, method: head.method)
+      worker.countAnswer(status: status, method: receive.withBytes { MethodLabel(head, $0) })
       if worker.accessLog != .off, worker.logWriter.isEnabled {
         let start = heldSince ?? worker.now
         receive.withBytes { bytes in
@@ -249,7 +249,7 @@ extension Connection {
     _ method: Method?, _ status: Int, _ message: StaticString, reason: CloseReason,
     _ worker: Worker
   ) -> Step {
-    worker.countAnswer(status: status, method: method ?? .other)
+    worker.countAnswer(status: status, method: MethodLabel(method ?? .other))
     if worker.accessLog != .off, worker.logWriter.isEnabled { logRefusal(status: status, worker) }
     let context = ResponseContext(
       keepsAlive: false, isHead: method == .head, date: worker.date)

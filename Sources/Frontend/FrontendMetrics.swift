@@ -43,11 +43,11 @@ final class FrontendCounts: Sendable {
   let handshakeFailures = Counters<TLSFailure.Reason>()
   let badRequests = Counters<RequestError>()
   /// Answers with 307. They have their own counter because they are by far the most frequent.
-  let redirects = Counters<Method>()
+  let redirects = Counters<MethodLabel>()
   /// All other answers, by status.
-  let answers: [Int: Counters<Method>]
+  let answers: [Int: Counters<MethodLabel>]
   /// Answers with a status that `statuses` does not list.
-  let otherAnswers = Counters<Method>()
+  let otherAnswers = Counters<MethodLabel>()
 
   private static let statuses = [
     200, 400, 403, 404, 405, 408, 409, 414, 417, 421, 431, 500, 501, 503, 505, 508,
@@ -58,7 +58,7 @@ final class FrontendCounts: Sendable {
   }
 
   @inline(__always)
-  func countAnswer(status: Int, method: Method) {
+  func countAnswer(status: Int, method: MethodLabel) {
     if status == 307 { return redirects.add(method) }
     (answers[status] ?? otherAnswers).add(method)
   }
@@ -201,7 +201,7 @@ extension [FrontendCounts] {
     return all.flatMap { code, counts in
       counts.samples { [("code", code), ("method", $0.token)] }.filter { sample in
         sample.value > 0
-          || (code == "307" || code == "508") && sample.labels.last?.value == Method.get.token
+          || (code == "307" || code == "508") && sample.labels.last?.value == MethodLabel.get.token
       }
     }
   }
@@ -240,6 +240,37 @@ extension [FrontendCounts] {
         map(\.handshakeFailures).samples { [("reason", $0.rawValue)] }),
     ]
   }
+}
+
+/// The methods that metrics tell apart: those of HTTP, Vault's LIST, and OpenBao's SCAN.
+enum MethodLabel: String, CaseIterable {
+  case get, head, post, put, patch, delete, options, list, scan, trace, connect, other
+
+  init(_ method: Method) {
+    self =
+      switch method {
+      case .get: .get
+      case .head: .head
+      case .post: .post
+      case .put: .put
+      case .patch: .patch
+      case .delete: .delete
+      case .options: .options
+      case .trace: .trace
+      case .connect: .connect
+      case .other: .other
+      }
+  }
+
+  /// - Parameter bytes: begin with the head.
+  init(_ head: RequestHead, _ bytes: Span<UInt8>) {
+    self.init(head.method)
+    guard case .other = self else { return }
+    if bytes.matches(head.methodRange, "LIST") { self = .list }
+    if bytes.matches(head.methodRange, "SCAN") { self = .scan }
+  }
+
+  var token: String { self == .other ? rawValue : rawValue.uppercased() }
 }
 
 /// Completed handshakes, by TLS version and whether the session was resumed.

@@ -131,7 +131,7 @@ final class Worker {
 
   /// Counts an answer of this turn.
   @inline(__always)
-  func countAnswer(status: Int, method: Method) {
+  func countAnswer(status: Int, method: MethodLabel) {
     answersInTurn &+= 1
     control.counts.countAnswer(status: status, method: method)
   }

@@ -118,7 +118,7 @@ extension Span<UInt8> {
   }
 
   /// True if the bytes of `range` are exactly `literal`.
-  func matches(_ range: Range<Int>, _ literal: StaticString) -> Bool {
+  package func matches(_ range: Range<Int>, _ literal: StaticString) -> Bool {
     guard range.count == literal.utf8CodeUnitCount else { return false }
     for index in 0..<range.count {
       // A StaticString of several bytes points to constant memory. Its length was compared above.

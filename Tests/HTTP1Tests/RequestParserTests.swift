@@ -23,9 +23,9 @@ private let expectations: [Expectation] = [
     input: "\r\nHEAD //evil.example HTTP/1.1\r\nHoSt:\t [::1]:80 \r\n\r\n", method: .head,
     target: "//evil.example", path: "//evil.example", host: "[::1]:80"),
   Expectation(
-    input: "LIST /? HTTP/1.7\r\nHost: a\r\n\r\n", method: .list, target: "/?", path: "/"),
+    input: "LIST /? HTTP/1.7\r\nHost: a\r\n\r\n", method: .other, target: "/?", path: "/"),
   Expectation(
-    input: "SCAN hTTp://u.example:1/p?q HTTP/1.1\r\nHost: a\r\n\r\n", method: .scan,
+    input: "SCAN hTTp://u.example:1/p?q HTTP/1.1\r\nHost: a\r\n\r\n", method: .other,
     target: "/p?q", path: "/p"),
   Expectation(
     input: "GET https://u.example HTTP/1.1\r\nHost: a\r\n\r\n", target: "", path: "",
@@ -125,7 +125,7 @@ func methodAfterError() {
 
 @Test("Every method is recognised by its token", arguments: Method.allCases)
 func methodTokens(_ method: Method) {
-  let input = bytes("\(method.token) / HTTP/1.1\r\nHost: a\r\n\r\n")
+  let input = bytes("\(method)".uppercased() + " / HTTP/1.1\r\nHost: a\r\n\r\n")
   switch parse(input) {
   case .complete(let head): #expect(head.method == method)
   case .failed(let error):
