@@ -197,7 +197,8 @@ extension Connection {
       enter(.discardingBody(then: reason), since: worker.now, worker)
     case .close(let reason):
       transport.shutdownWriting()
-      if transport.isOnItsWay { return close(worker, reason) }
+      hasNoRest = transport.isOnItsWay
+      if hasNoRest { return close(worker, reason) }
       beginLingering(worker, reason, finIsSent: true)
     case .linger(let reason):
       beginLingering(worker, reason)

@@ -65,7 +65,7 @@ final class Connection {
   var canResume = false
   /// When the client's first TLS message came, its handshake was begun, or enough of a body came.
   var lastProgress: MonotonicTime
-  /// The kernel discards what it has not sent when the connection is closed.
+  /// The kernel keeps nothing to send after the close: it has sent all, or discards the rest.
   var hasNoRest = false
   /// When the client last took a part of an answer that did not fit into the socket.
   private var lastTaken = MonotonicTime.zero
@@ -189,7 +189,7 @@ final class Connection {
       wanted.remove(.read)
       wanted.insert(.write)
     }
-    if wanted != interest {
+    if wanted.rawValue != interest.rawValue {
       interest = wanted
       worker.register(self, wanted)
     }

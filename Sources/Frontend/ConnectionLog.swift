@@ -5,8 +5,10 @@ import Telemetry
 
 /// What a worker logs about connections, apart from the access log. Each worker logs warnings that
 /// peers can cause at will at most once in 10 s, and each bug of this program once.
-struct ConnectionLog {
+final class ConnectionLog {
   private let log: Log
+  /// Asking `log` for its level would copy its handler, for each connection.
+  private let tellsOfEach: Bool
   private var proxyErrors = LogLimiter()
   private var scarcity = LogLimiter()
   /// The crowd of waiting handshakes that the log has told of: when it was seen last, and how many
@@ -17,9 +19,10 @@ struct ConnectionLog {
 
   init(_ log: Log) {
     self.log = log
+    tellsOfEach = log.logLevel <= .debug
   }
 
-  mutating func refused(
+  func refused(
     _ error: ProxyHeaderError, from peer: SocketAddress, now: MonotonicTime
   ) {
     guard let suppressed = proxyErrors.permit(now) else { return }
@@ -30,14 +33,14 @@ struct ConnectionLog {
       ])
   }
 
-  mutating func refusedSource(_ peer: SocketAddress, now: MonotonicTime) {
+  func refusedSource(_ peer: SocketAddress, now: MonotonicTime) {
     guard let suppressed = proxyErrors.permit(now) else { return }
     log.warning(
       "connection refused: its address is not in --proxy-protocol-from",
       metadata: ["peer": "\(peer)", "suppressed": "\(suppressed)"])
   }
 
-  mutating func cannotAccept(_ error: SystemError, now: MonotonicTime) {
+  func cannotAccept(_ error: SystemError, now: MonotonicTime) {
     guard let suppressed = scarcity.permit(now) else { return }
     log.warning(
       "cannot accept connections; raise LimitNOFILE or lower --max-connections",
@@ -45,7 +48,7 @@ struct ConnectionLog {
   }
 
   /// Tells that TLS handshakes wait for too long, once until `isCalm` tells the end.
-  mutating func isCrowded(_ counts: FrontendCounts, now: MonotonicTime) {
+  func isCrowded(_ counts: FrontendCounts, now: MonotonicTime) {
     defer { crowd?.last = now }
     if crowd != nil { return }
     crowd = (last: now, lostBefore: Self.lost(counts))
@@ -53,7 +56,7 @@ struct ConnectionLog {
   }
 
   /// Tells that no handshake waits any more, when this has lasted for ten seconds.
-  mutating func isCalm(_ counts: FrontendCounts, now: MonotonicTime) {
+  func isCalm(_ counts: FrontendCounts, now: MonotonicTime) {
     guard let crowd, now - crowd.last >= Self.calmTime else { return }
     self.crowd = nil
     log.warning(
@@ -76,7 +79,7 @@ struct ConnectionLog {
   }
 
   /// Logs a bug of this program that closed this connection and no other.
-  mutating func report(_ fault: StaticString, _ connection: Connection) {
+  func report(_ fault: StaticString, _ connection: Connection) {
     let name = "\(fault)"
     guard reportedFaults.insert(name).inserted else { return }
     log.error(
@@ -87,6 +90,7 @@ struct ConnectionLog {
   }
 
   func closed(_ connection: Connection, _ reason: CloseReason) {
+    guard tellsOfEach else { return }
     log.debug(
       "connection closed",
       metadata: [

@@ -72,6 +72,9 @@ struct DemandCounter {
     nextHalving = nextHalving + .seconds(seconds)
     // After 15 seconds, at most one is left of any count.
     let shift = UInt16(min(15, seconds))
-    rows = rows.map { row in row.map { $0 &>> shift } }
+    for row in rows.indices {
+      var counts = rows[row].mutableSpan
+      for place in counts.indices { counts[place] &>>= shift }
+    }
   }
 }

@@ -61,7 +61,7 @@ extension Worker {
   }
 
   private func beginSome() {
-    var start = time.now().monotonic
+    var start = time.monotonic()
     // Or as long as everything else in this turn.
     let end = start + max(limits.turnHandshakeTime, start - now)
     for _ in 0..<min(limits.turnHandshakesMax, connections.count(.waiting)) {
@@ -71,7 +71,7 @@ extension Worker {
       }
       limitUnfinished()
       next.beginHandshake(on: self)
-      let time = time.now().monotonic
+      let time = time.monotonic()
       // Health checks only end here, and some clients send their first message in several parts.
       if next.transport.hasAnsweredHello {
         handshakes.gate.begun += 1

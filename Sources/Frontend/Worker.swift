@@ -17,7 +17,7 @@ final class Worker {
   /// Empty memory blocks, which connections borrow while they have bytes to store.
   let buffers: BufferPool
 
-  var deadlines: DeadlineQueue
+  let deadlines: DeadlineQueue
   /// The time at the start of this turn of the loop.
   private(set) var now: MonotonicTime
   private(set) var date: HTTPDate
@@ -38,7 +38,7 @@ final class Worker {
   var queue: [UInt64] = []
   /// Tokens of connections whose held request must be tried again, because something was published.
   private(set) var waiting: ArraySlice<UInt64> = []
-  var connectionLog: ConnectionLog
+  let connectionLog: ConnectionLog
   var handshakes: HandshakeQueue
   /// Handshakes have waited for too long, and the log or the kernel's filter must hear the end.
   private var isStormy = false
@@ -119,7 +119,7 @@ final class Worker {
     answerWaiting()
     expireDeadlines()
     acceptor.retry(self)
-    // Reading either structure costs a check by the runtime, which most turns are spared.
+    // Reading `handshakes` costs a check by the runtime, which most turns are spared.
     if isStormy || connections.count(.waiting) > 0 {
       beginHandshakes()
       updateGate()
@@ -138,7 +138,7 @@ final class Worker {
 
   /// All answers of a turn share its duration, so that no request has to read the clock.
   private func countTurn() {
-    let (counts, length) = (control.counts, time.now().monotonic.nanoseconds - now.nanoseconds)
+    let (counts, length) = (control.counts, time.monotonic().nanoseconds - now.nanoseconds)
     counts.turnDurations.add(nanoseconds: length)
     counts.requestDurations.add(nanoseconds: length, times: answersInTurn)
     answersInTurn = 0

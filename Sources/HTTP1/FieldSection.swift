@@ -36,22 +36,24 @@ struct FieldSection {
   /// first byte that it has not read.
   mutating func read(_ bytes: Span<UInt8>, _ position: inout Int) throws(RequestError) {
     while position < bytes.count, phase != .done {
-      switch phase {
-      case .lineStart: try readLineStart(bytes, &position)
-      case .name: try readName(bytes, &position)
-      case .value: try readValue(bytes, &position)
-      case .lineFeed:
-        guard bytes[position] == UInt8(ascii: "\n") else { throw .bareCarriageReturn }
-        try takeField(bytes, name: nameStart..<colon, value: (colon &+ 1)..<(position &- 1))
-        position &+= 1
-        phase = .lineStart
-      case .lastLineFeed:
-        guard bytes[position] == UInt8(ascii: "\n") else { throw .bareCarriageReturn }
-        position &+= 1
-        phase = .done
-      case .done: return
-      }
+      // A whole line takes one round.
+      if phase == .lineStart { try readLineStart(bytes, &position) }
+      if phase == .name { try readName(bytes, &position) }
+      if phase == .value { try readValue(bytes, &position) }
+      if position < bytes.count { try readLineFeed(bytes, &position) }
     }
+  }
+
+  @inline(__always)
+  private mutating func readLineFeed(
+    _ bytes: Span<UInt8>, _ position: inout Int
+  ) throws(RequestError) {
+    guard bytes[position] == UInt8(ascii: "\n") else { throw .bareCarriageReturn }
+    if phase == .lineFeed {
+      try takeField(bytes, name: nameStart..<colon, value: (colon &+ 1)..<(position &- 1))
+    }
+    position &+= 1
+    phase = phase == .lineFeed ? .lineStart : .done
   }
 
   private mutating func readLineStart(
@@ -88,6 +90,7 @@ struct FieldSection {
     phase = .value
   }
 
+  @inline(__always)
   private mutating func readValue(
     _ bytes: Span<UInt8>, _ position: inout Int
   ) throws(RequestError) {

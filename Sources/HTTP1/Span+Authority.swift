@@ -21,7 +21,7 @@ extension Span<UInt8> {
   /// The offset of the first `:`, or the end of `range`; nil if a byte before it is not allowed in
   /// a name.
   private func endOfRegisteredName(_ range: Range<Int>) -> Int? {
-    var index = range.lowerBound
+    var index = min(skip(from: range.lowerBound, \.nameBytes), range.upperBound)
     while index < range.upperBound {
       switch self[index] {
       case UInt8(ascii: ":"):

@@ -34,44 +34,46 @@ extension UInt8 {
   var lowercased: UInt8 { self &- UInt8(ascii: "A") < 26 ? self | 0x20 : self }
 }
 
-/// Tests eight bytes at once, with Mycroft's method: a subtraction borrows from the highest bit of
-/// a byte only if that byte is too small.
+/// Tests eight bytes at once. A result has the highest bit of each byte set that passes the test.
 extension UInt64 {
   @inline(__always)
-  private static func eight(_ byte: UInt8) -> UInt64 { 0x0101_0101_0101_0101 &* UInt64(byte) }
+  fileprivate static func eight(_ byte: UInt8) -> UInt64 { 0x0101_0101_0101_0101 &* UInt64(byte) }
 
-  /// True if one of the bytes is below `limit`, which must be at most 0x80.
+  /// The bytes from `first` to `last`, both ASCII. Seven bits of a byte are added to, so that the
+  /// sum carries into its eighth, and never into the next byte.
   @inline(__always)
-  private func hasByte(below limit: UInt8) -> Bool {
-    (self &- Self.eight(limit)) & ~self & Self.eight(0x80) != 0
+  private func bytes(_ first: Unicode.Scalar, _ last: Unicode.Scalar) -> UInt64 {
+    let low = self & .eight(0x7F)
+    let fromFirst = low &+ .eight(0x80 - UInt8(ascii: first))
+    let aboveLast = low &+ .eight(0x7F - UInt8(ascii: last))
+    return fromFirst & ~aboveLast & ~self
   }
 
+  /// Letters, `-` and `.`: most bytes of the names of fields and hosts.
   @inline(__always)
-  private func hasByte(_ byte: UInt8) -> Bool { (self ^ Self.eight(byte)).hasByte(below: 1) }
+  var nameBytes: UInt64 { (self | .eight(0x20)).bytes("a", "z") | bytes("-", ".") }
 
-  /// True if none of the bytes ends a part of a request target.
+  /// Visible bytes after `#`, without `?`: most bytes of a request target.
   @inline(__always)
-  fileprivate var isTargetPart: Bool {
-    self & Self.eight(0x80) == 0 && !hasByte(below: 0x21) && !hasByte(0x7F)
-      && !hasByte(UInt8(ascii: "?")) && !hasByte(UInt8(ascii: "#"))
-  }
+  fileprivate var targetBytes: UInt64 { bytes("$", ">") | bytes("@", "~") }
 
-  /// True if none of the bytes is a control byte.
+  /// All but control bytes.
   @inline(__always)
-  fileprivate var isFieldValue: Bool { !hasByte(below: 0x20) && !hasByte(0x7F) }
+  fileprivate var valueBytes: UInt64 { bytes(" ", "~") | self }
 }
 
 extension Span<UInt8> {
-  /// Skips bytes from `start`, eight at a time, as long as `isPlain` returns true for all eight.
-  /// Returns the offset after them.
+  /// Skips the bytes from `start` that pass `test`, eight at a time. Returns the offset of the first
+  /// one that does not, or an earlier one where fewer than eight are left.
   @inline(__always)
-  private func skipWords(from start: Int, while isPlain: (UInt64) -> Bool) -> Int {
+  func skip(from start: Int, _ test: (UInt64) -> UInt64) -> Int {
     var index = start
     while index &+ 8 <= count {
       // The loop condition proves that these 8 bytes are in the span, and every bit pattern is a
       // valid number.
       let word = unsafe bytes.unsafeLoadUnaligned(fromUncheckedByteOffset: index, as: UInt64.self)
-      if !isPlain(word) { break }
+      let failed = ~test(UInt64(littleEndian: word)) & .eight(0x80)
+      if failed != 0 { return index &+ failed.trailingZeroBitCount / 8 }
       index &+= 8
     }
     return index
@@ -80,7 +82,7 @@ extension Span<UInt8> {
   /// The offset of the first byte at or after `start` that is not a token byte, or the end.
   @inline(__always)
   func endOfToken(from start: Int) -> Int {
-    var index = start
+    var index = skip(from: start, \.nameBytes)
     while index < count, self[index].isTokenByte { index &+= 1 }
     return index
   }
@@ -89,7 +91,7 @@ extension Span<UInt8> {
   /// control byte but HTAB ends it; spaces, visible ASCII and obs-text do not (RFC 9110 §5.5).
   @inline(__always)
   func endOfFieldValue(from start: Int) -> Int {
-    var index = skipWords(from: start, while: \.isFieldValue)
+    var index = skip(from: start, \.valueBytes)
     while index < count, !self[index].isForbiddenControl { index &+= 1 }
     return index
   }
@@ -98,7 +100,7 @@ extension Span<UInt8> {
   /// or the end.
   @inline(__always)
   func endOfTargetPart(from start: Int) -> Int {
-    var index = skipWords(from: start, while: \.isTargetPart)
+    var index = skip(from: start, \.targetBytes)
     while index < count {
       let byte = self[index]
       if byte &- 0x21 > 0x7E - 0x21 || byte == UInt8(ascii: "?") || byte == UInt8(ascii: "#") {
@@ -118,6 +120,7 @@ extension Span<UInt8> {
   }
 
   /// True if the bytes of `range` are exactly `literal`.
+  @inline(__always)
   package func matches(_ range: Range<Int>, _ literal: StaticString) -> Bool {
     guard range.count == literal.utf8CodeUnitCount else { return false }
     for index in 0..<range.count {

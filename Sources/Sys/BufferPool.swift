@@ -4,7 +4,7 @@
 /// Blocks in the pool hold only zeros, because `give` clears every byte that was written. So no
 /// byte of one client can reach another, even after a mistake elsewhere, and no token stays here
 /// after its request.
-@safe
+@safe @usableFromInline
 package final class BufferPool {
   /// The size of a block in bytes: two TLS records, or the answers to a pipelining client in one
   /// turn.
@@ -73,32 +73,31 @@ package final class BufferPool {
   /// cleared afterwards.
   ///
   /// - Parameter bytes: the least room in bytes; may be more than a block.
-  @inline(__always)
+  @inlinable @inline(__always)
   package func withScratch<Result>(
     atLeast bytes: Int, _ body: (inout OutputSpan<UInt8>) -> Result
   ) -> Result {
-    guard bytes <= Self.blockBytes else { return withLargeScratch(bytes, body) }
-    let block = unsafe take()
-    let free = unsafe UnsafeMutableBufferPointer(start: block, count: Self.blockBytes)
+    let free = unsafe takeScratch(bytes)
     var output = unsafe OutputSpan(buffer: free, initializedCount: 0)
     let result = body(&output)
-    // `finalize` returns how much of the block `body` has written.
-    unsafe give(block, used: output.finalize(for: free))
+    // `finalize` returns how much of the memory `body` has written.
+    unsafe giveScratch(free, used: output.finalize(for: free))
     return result
   }
 
-  @inline(never)
-  private func withLargeScratch<Result>(
-    _ bytes: Int, _ body: (inout OutputSpan<UInt8>) -> Result
-  ) -> Result {
-    let free = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: bytes)
-    var output = unsafe OutputSpan(buffer: free, initializedCount: 0)
-    let result = body(&output)
-    // The memory is cleared and freed here, where it was allocated.
-    let used = unsafe output.finalize(for: free)
-    unsafe free.baseAddress?.update(repeating: 0, count: used)
-    unsafe free.deallocate()
-    return result
+  @usableFromInline
+  func takeScratch(_ bytes: Int) -> UnsafeMutableBufferPointer<UInt8> {
+    if bytes > Self.blockBytes { return .allocate(capacity: bytes) }
+    return unsafe UnsafeMutableBufferPointer(start: take(), count: Self.blockBytes)
+  }
+
+  /// Takes back what `takeScratch` has returned, whose size tells where it came from.
+  @usableFromInline
+  func giveScratch(_ scratch: UnsafeMutableBufferPointer<UInt8>, used: Int) {
+    guard let base = scratch.baseAddress else { return }
+    if scratch.count == Self.blockBytes { return unsafe give(base, used: used) }
+    unsafe base.update(repeating: 0, count: used)
+    unsafe base.deallocate()
   }
 
   /// Whether all blocks in the pool hold only zeros. The simulation checks this after each step.

@@ -8,7 +8,10 @@
 /// This class checks by itself (`isShown`) that its bytes do not change while they are in use.
 /// Every request accesses it a dozen times; for a structure inside a class, each access would call
 /// Swift's runtime for that check.
-@safe
+///
+/// Functions that take a closure are `@inlinable`, or other modules would call them unspecialized.
+/// They touch no property, because only private ones are spared the runtime's check.
+@safe @usableFromInline
 package final class ByteBuffer {
   private let pool: BufferPool
   /// The most bytes it holds, and so the most that a peer can make this process store in it.
@@ -52,15 +55,23 @@ package final class ByteBuffer {
   package var isEmpty: Bool { end == start }
 
   /// Lets `body` read the bytes, which stay in the buffer.
-  @inline(__always)
+  @inlinable @inline(__always)
   package func withBytes<Result>(_ body: (Span<UInt8>) -> Result) -> Result {
-    let wasShown = isShown
-    isShown = true
-    defer { isShown = wasShown }
-    // start..<end is initialized, and every change of it is refused while `isShown`.
-    let bytes = unsafe UnsafeBufferPointer(start: base.map { unsafe $0 + Int(start) }, count: count)
+    let (bytes, wasShown) = unsafe beginReading()
+    defer { endReading(wasShown: wasShown) }
     return body(unsafe Span(_unsafeElements: bytes))
   }
+
+  @usableFromInline
+  func beginReading() -> (bytes: UnsafeBufferPointer<UInt8>, wasShown: Bool) {
+    defer { isShown = true }
+    // start..<end is initialized, and every change of it is refused while `isShown`.
+    let bytes = unsafe UnsafeBufferPointer(start: base.map { unsafe $0 + Int(start) }, count: count)
+    return unsafe (bytes, isShown)
+  }
+
+  @usableFromInline
+  func endReading(wasShown: Bool) { isShown = wasShown }
 
   /// Removes the first `bytes` bytes. When the last byte is removed, the buffer releases its
   /// memory.
@@ -84,23 +95,33 @@ package final class ByteBuffer {
   ///
   /// - Parameter bytes: the least free space that `body` gets.
   /// - Returns: nil, with nothing appended, where the buffer would hold more than `bytesMax`.
-  @inline(__always)
+  @inlinable @inline(__always)
   package func withFreeSpace<Result>(
     atLeast bytes: Int, _ body: (inout OutputSpan<UInt8>) -> Result
   ) -> Result? {
+    guard let free = unsafe beginWriting(atLeast: bytes) else { return nil }
+    var output = unsafe OutputSpan(buffer: free, initializedCount: 0)
+    let result = body(&output)
+    // `finalize` returns how much of the free space `body` initialized.
+    endWriting(unsafe output.finalize(for: free))
+    return result
+  }
+
+  @usableFromInline
+  func beginWriting(atLeast bytes: Int) -> UnsafeMutableBufferPointer<UInt8>? {
     let permitted = Int(bytesMax) - count
     guard bytes <= permitted, room >= bytes || makeRoom(for: bytes) else { return nil }
     isShown = true
-    // end..<capacity is owned or lent, and not in use. `finalize` returns how much of it `body`
-    // initialized.
-    let free = unsafe UnsafeMutableBufferPointer(
+    // end..<capacity is owned or lent, and not in use.
+    return unsafe UnsafeMutableBufferPointer(
       start: base.map { unsafe $0 + Int(end) }, count: min(room, permitted))
-    var output = unsafe OutputSpan(buffer: free, initializedCount: 0)
-    let result = body(&output)
-    end += unsafe Int32(truncatingIfNeeded: output.finalize(for: free))
+  }
+
+  @usableFromInline
+  func endWriting(_ bytes: Int) {
+    end += Int32(truncatingIfNeeded: bytes)
     isShown = false
     if isEmpty { release() }
-    return result
   }
 
   /// Appends a copy of `bytes`. Returns false, with nothing appended, where the buffer would hold

@@ -24,6 +24,9 @@ package struct MonotonicTime: Comparable, Hashable, Sendable {
     left.nanoseconds < right.nanoseconds
   }
 
+  /// Whether `left` is not earlier. Other modules would reach `Comparable`'s through the runtime.
+  package static func >= (left: MonotonicTime, right: MonotonicTime) -> Bool { !(left < right) }
+
   /// The time `duration` later.
   package static func + (time: MonotonicTime, duration: Duration) -> MonotonicTime {
     MonotonicTime(nanoseconds: time.nanoseconds + duration.wholeNanoseconds)
@@ -42,7 +45,7 @@ package struct MonotonicTime: Comparable, Hashable, Sendable {
 
   /// The duration from `earlier` to `later`; negative where they are the other way round.
   package static func - (later: MonotonicTime, earlier: MonotonicTime) -> Duration {
-    .nanoseconds(later.nanoseconds - earlier.nanoseconds)
+    Duration(attoseconds: Int128(later.nanoseconds - earlier.nanoseconds) &* 1_000_000_000)
   }
 }
 
@@ -65,6 +68,9 @@ package struct Timeout: Comparable, Hashable, Sendable {
   /// Zero seconds.
   package static let zero = Timeout(.zero)
 
+  /// Whether `left` is longer. Other modules would reach `Comparable`'s through the runtime.
+  package static func > (left: Timeout, right: Timeout) -> Bool { right < left }
+
   /// Whether `left` is shorter.
   @inline(__always)
   package static func < (left: Timeout, right: Timeout) -> Bool {
@@ -75,7 +81,9 @@ package struct Timeout: Comparable, Hashable, Sendable {
 extension Duration {
   /// The duration in whole nanoseconds; at most 292 years.
   package var wholeNanoseconds: Int64 {
-    components.seconds * 1_000_000_000 + components.attoseconds / 1_000_000_000
+    // Up to 9 seconds, it takes no division of 128 bits.
+    if let short = Int64(exactly: attoseconds) { return short / 1_000_000_000 }
+    return Int64(attoseconds / 1_000_000_000)
   }
 
   /// The duration as a decimal number of seconds.
@@ -144,16 +152,22 @@ package struct Moment: Equatable, Sendable {
 package struct TimeSource: Sendable {
   /// Reads both clocks. May be called from any thread.
   package let now: @Sendable () -> Moment
+  /// Reads only the clock for durations. May be called from any thread.
+  package let monotonic: @Sendable () -> MonotonicTime
 
   /// Uses `now` in place of the system's clocks.
   package init(now: @escaping @Sendable () -> Moment) {
     self.now = now
+    monotonic = { now().monotonic }
+  }
+
+  private init() {
+    now = { Moment(monotonic: .now(), epochSeconds: WallClock.now()) }
+    monotonic = { .now() }
   }
 
   /// The system's clocks.
-  package static let system = TimeSource {
-    Moment(monotonic: .now(), epochSeconds: WallClock.now())
-  }
+  package static let system = TimeSource()
 }
 
 /// Reads a clock of clock_gettime(2), in nanoseconds.

@@ -4,7 +4,7 @@
 /// To set, move or clear a deadline takes a few stores, and never allocates once the queue has
 /// grown to the largest slot. A deadline fires in the tick after it is due: up to
 /// `tickMilliseconds` late, never early.
-package struct DeadlineQueue {
+package final class DeadlineQueue {
   /// The length of a tick. By default, every deadline of a connection is 1 s or more; options allow
   /// 50 ms.
   package static let tickMilliseconds: Int64 = 32
@@ -22,8 +22,7 @@ package struct DeadlineQueue {
   private var buckets = [Int32](repeating: DeadlineQueue.nothing, count: DeadlineQueue.bucketCount)
   /// All ticks up to and including this one have been checked.
   private var currentTick: Int64
-  /// How many slots have a deadline.
-  package private(set) var count = 0
+  private var setCount = 0
   /// Where the search for the next occupied bucket begins: all buckets between `currentTick` and
   /// this tick are empty.
   private var nextTick: Int64 = 0
@@ -35,11 +34,14 @@ package struct DeadlineQueue {
     currentTick = Self.tick(of: now)
   }
 
+  /// How many slots have a deadline.
+  package var count: Int { setCount }
+
   /// Whether `slot` has a deadline.
   package func isSet(_ slot: Int) -> Bool { slot < entries.count && entries[slot].tick != 0 }
 
   /// Sets or moves the deadline of `slot` (0 or more).
-  package mutating func set(_ slot: Int, at time: MonotonicTime) {
+  package func set(_ slot: Int, at time: MonotonicTime) {
     while entries.count <= slot { entries.append(Entry()) }
     let tick = max(Self.tick(of: time) + 1, currentTick + 1)
     if entries[slot].tick == tick { return }
@@ -49,12 +51,12 @@ package struct DeadlineQueue {
     entries[slot] = Entry(tick: tick, previous: Self.nothing, next: first)
     if first != Self.nothing { entries[Int(first)].previous = Int32(slot) }
     buckets[bucket] = Int32(slot)
-    count += 1
+    setCount += 1
     nextTick = min(nextTick, currentTick + 1 + (tick - currentTick - 1) % Int64(Self.bucketCount))
   }
 
   /// Removes the deadline of `slot`, if it has one.
-  package mutating func clear(_ slot: Int) {
+  package func clear(_ slot: Int) {
     guard slot < entries.count, entries[slot].tick != 0 else { return }
     let entry = entries[slot]
     if entry.previous == Self.nothing {
@@ -64,11 +66,11 @@ package struct DeadlineQueue {
     }
     if entry.next != Self.nothing { entries[Int(entry.next)].previous = entry.previous }
     entries[slot] = Entry()
-    count -= 1
+    setCount -= 1
   }
 
   /// Removes all deadlines that are due, and appends their slots to `due`.
-  package mutating func expire(now: MonotonicTime, into due: inout [Int]) {
+  package func expire(now: MonotonicTime, into due: inout [Int]) {
     let target = Self.tick(of: now)
     if count == 0 {
       currentTick = max(currentTick, target)
@@ -93,7 +95,7 @@ package struct DeadlineQueue {
 
   /// How long a poller may sleep, in milliseconds: until the next occupied bucket, which is never
   /// later than the next deadline; -1 where no deadline is set.
-  package mutating func sleepMilliseconds(now: MonotonicTime) -> Int32 {
+  package func sleepMilliseconds(now: MonotonicTime) -> Int32 {
     guard count > 0 else { return -1 }
     // This ends: at least one bucket is occupied, and every bucket comes round within `bucketCount`
     // ticks.

@@ -96,6 +96,7 @@ package struct StreamSocket: ~Copyable {
     return code == EAGAIN || code == EINTR ? .wouldBlock : .failed(SystemError("recv", code: code))
   }
 
+  @inline(__always)
   private func receive(
     into output: inout OutputSpan<UInt8>, flags: Int32
   ) -> TransferResult {

@@ -1,6 +1,6 @@
 import CLinux
 import Glibc
-import Synchronization
+public import Synchronization
 
 /// A thread with a name. Its owner joins or detaches it.
 package final class NamedThread: Sendable {
@@ -156,10 +156,11 @@ package final class Wakeup: Sendable {
 
 /// A value that one thread publishes and other threads use. With `Latest`, they compare a number at
 /// each use, and take the lock only after a change.
+@usableFromInline
 package final class Published<Value: Sendable>: Sendable {
   // Declared before `current`, so that its offset does not depend on `Value`.
   private let count = Atomic<UInt64>(1)
-  private let current: Mutex<Value>
+  @usableFromInline let current: Mutex<Value>
 
   /// Starts with `value` as generation 1.
   package init(_ value: Value) {
@@ -173,6 +174,7 @@ package final class Published<Value: Sendable>: Sendable {
 
   /// Returns the value that was published last. It may wait for a publisher, but only for a few
   /// assignments.
+  @inlinable
   package func load() -> Value {
     current.withLock { $0 }
   }

@@ -35,10 +35,10 @@ enum WipedMemory {
   /// is used for anything else; otherwise it refuses (CRYPTO_set_mem_functions(3)), nothing is
   /// wiped, and everything else works.
   static func install() {
-    // Each function behaves as malloc(3) specifies. OpenSSL passes only pointers that these
-    // functions returned, and expects null for 0 bytes.
+    // Each function behaves as malloc(3) specifies. OpenSSL keeps its own first function, which
+    // calls malloc, and expects null for 0 bytes.
     _ = unsafe CRYPTO_set_mem_functions(
-      { size, _, _ in size == 0 ? nil : unsafe malloc(size) },
+      nil,
       { pointer, size, _, _ in unsafe WipedMemory.resize(pointer, to: size) },
       { pointer, _, _ in unsafe WipedMemory.release(pointer) })
   }
@@ -52,10 +52,15 @@ enum WipedMemory {
 
   private static func release(_ pointer: UnsafeMutableRawPointer?) {
     guard let pointer = unsafe pointer else { return }
-    if readers.load(ordering: .relaxed) != 0 {
-      // The owner may write to all bytes that malloc returned until it frees them.
-      unsafe explicit_bzero(pointer, malloc_usable_size(pointer))
-    }
+    if readers.load(ordering: .relaxed) == 0 { return unsafe free(pointer) }
+    unsafe wipeAndFree(pointer)
+  }
+
+  /// Not inlined, so that the 700 calls of `release` in a handshake need no stack frame.
+  @inline(never)
+  private static func wipeAndFree(_ pointer: UnsafeMutableRawPointer) {
+    // The owner may write to all bytes that malloc returned until it frees them.
+    unsafe explicit_bzero(pointer, malloc_usable_size(pointer))
     unsafe free(pointer)
   }
 

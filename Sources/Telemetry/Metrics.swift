@@ -1,4 +1,4 @@
-import Synchronization
+public import Synchronization
 import Sys
 
 /// All sources of metrics. They are asked only when the metrics are read.
@@ -90,8 +90,9 @@ package struct MetricSample: Sendable {
 /// Because only one thread adds, a plain load and store is enough, without a lock or a bus-locked
 /// instruction. Code that counts on several threads needs one of these for each thread, and sums
 /// them up when they are read.
+@usableFromInline
 package final class Counters<Label: Sendable>: Sendable {
-  private let counts: InlineArray<64, Atomic<UInt64>>
+  @usableFromInline let counts: InlineArray<64, Atomic<UInt64>>
 
   /// All counters start at 0. `Label` must be an enum without payloads, of 2 to 64 cases; a debug
   /// build traps otherwise.
@@ -105,7 +106,7 @@ package final class Counters<Label: Sendable>: Sendable {
   }
 
   /// Adds 1 to the counter of `label`. Only the owning thread may call this.
-  @inline(__always)
+  @inlinable
   package func add(_ label: Label) {
     let index = Self.index(label)
     let value = counts[index].load(ordering: .relaxed)
@@ -113,7 +114,7 @@ package final class Counters<Label: Sendable>: Sendable {
   }
 
   /// Sets the counter of `label`, for a gauge. Only the owning thread may call this.
-  @inline(__always)
+  @inlinable
   package func set(_ label: Label, to value: Int) {
     counts[Self.index(label)].store(UInt64(value), ordering: .relaxed)
   }
@@ -125,8 +126,8 @@ package final class Counters<Label: Sendable>: Sendable {
 
   /// An enum without payloads is stored as the number of its case, which `init` has checked. A
   /// search in `allCases` would allocate an array for each request.
-  @inline(__always)
-  private static func index(_ label: Label) -> Int {
+  @inlinable
+  static func index(_ label: Label) -> Int {
     Int(unsafe unsafeBitCast(label, to: UInt8.self))
   }
 }

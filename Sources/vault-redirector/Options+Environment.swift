@@ -18,7 +18,7 @@ extension Options {
     }
     if variables.isEmpty { return [] }
     var arguments: [String] = []
-    for property in Mirror(reflecting: InheritedOptions()).children + ownProperties {
+    for property in properties {
       // The positional argument has no flag, and `--version` no variable: a service that prints its
       // version and exits would look as if it had served.
       guard let label = property.label, !(property.value is Argument<String?>), label != "_version"
@@ -61,10 +61,10 @@ extension Options {
     return text
   }
 
-  /// The properties of the options that vault-redirector 0.2.0 does not have.
-  private static var ownProperties: [Mirror.Child] {
+  /// The properties of all options.
+  private static var properties: [Mirror.Child] {
     let groups: [any ParsableArguments] = [
-      ListeningOptions(), TLSOptions(), DiscoveryOptions(), LimitOptions(),
+      InheritedOptions(), ListeningOptions(), TLSOptions(), DiscoveryOptions(), LimitOptions(),
     ]
     return groups.flatMap { Mirror(reflecting: $0).children }
   }
@@ -74,16 +74,15 @@ extension Options {
 
   /// All flags by their long names, except `--help`.
   static let flags: [String: Values] = Dictionary(
-    uniqueKeysWithValues: (Mirror(reflecting: InheritedOptions()).children + ownProperties)
-      .compactMap { property in
-        let flag = "--" + words(property.label ?? "").joined(separator: "-")
-        return switch property.value {
-        case is Argument<String?>: nil
-        case is Flag<Bool>, is Flag<Int>: (flag, .none)
-        case is Option<[String]>: (flag, .list)
-        default: (flag, .one)
-        }
-      })
+    uniqueKeysWithValues: properties.compactMap { property in
+      let flag = "--" + words(property.label ?? "").joined(separator: "-")
+      return switch property.value {
+      case is Argument<String?>: nil
+      case is Flag<Bool>, is Flag<Int>: (flag, .none)
+      case is Option<[String]>: (flag, .list)
+      default: (flag, .one)
+      }
+    })
 
   /// Whether an option may be given several times.
   static func isRepeatable(_ flag: String) -> Bool {

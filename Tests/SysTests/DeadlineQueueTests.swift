@@ -7,7 +7,7 @@ struct DeadlineQueueTests {
   private let start = MonotonicTime(nanoseconds: 5_000_000_000)
 
   @Test func aDeadlineFiresOnceAndNotBeforeItIsDue() {
-    var queue = DeadlineQueue(now: start)
+    let queue = DeadlineQueue(now: start)
     queue.set(3, at: start + .seconds(1))
     var due: [Int] = []
     queue.expire(now: start + .milliseconds(999), into: &due)
@@ -21,7 +21,7 @@ struct DeadlineQueueTests {
 
   @Test(arguments: [75, 600, 86_400])
   func aDeadlineBeyondOneTurnOfTheWheelWaitsForItsTurn(seconds: Int) {
-    var queue = DeadlineQueue(now: start)
+    let queue = DeadlineQueue(now: start)
     queue.set(0, at: start + .seconds(seconds))
     var due: [Int] = []
     for second in stride(from: 1, to: seconds, by: max(1, seconds / 300)) {
@@ -33,7 +33,7 @@ struct DeadlineQueueTests {
   }
 
   @Test func movingAndClearingLeaveNothingBehind() {
-    var queue = DeadlineQueue(now: start)
+    let queue = DeadlineQueue(now: start)
     queue.set(1, at: start + .seconds(1))
     queue.set(2, at: start + .seconds(1))
     queue.set(1, at: start + .seconds(9))
@@ -48,7 +48,7 @@ struct DeadlineQueueTests {
   }
 
   @Test func theSleepIsNeverLongerThanTheNextDeadline() {
-    var queue = DeadlineQueue(now: start)
+    let queue = DeadlineQueue(now: start)
     #expect(queue.sleepMilliseconds(now: start) == -1)
     for seconds in [40, 7, 300] {
       queue.set(seconds, at: start + .seconds(seconds))
@@ -58,7 +58,7 @@ struct DeadlineQueueTests {
   }
 
   @Test func aLongSleepMissesNothing() {
-    var queue = DeadlineQueue(now: start)
+    let queue = DeadlineQueue(now: start)
     for slot in 0..<2000 { queue.set(slot, at: start + .milliseconds(slot * 37)) }
     var due: [Int] = []
     queue.expire(now: start + .seconds(1000), into: &due)
@@ -68,7 +68,7 @@ struct DeadlineQueueTests {
   @Test(arguments: [UInt64(1), 2, 3])
   func randomWorkAgreesWithAPlainList(seed: UInt64) {
     var random = SplitMix(state: seed)
-    var queue = DeadlineQueue(now: start)
+    let queue = DeadlineQueue(now: start)
     var model: [Int: MonotonicTime] = [:]
     var now = start
     for _ in 0..<5000 {
@@ -101,7 +101,7 @@ struct DeadlineQueueTests {
   }
 
   @Test func theSleepIsNotShorterThanItMustBe() {
-    var queue = DeadlineQueue(now: start)
+    let queue = DeadlineQueue(now: start)
     queue.set(0, at: start + .seconds(5))
     queue.set(1, at: start + .seconds(20))
     _ = queue.sleepMilliseconds(now: start)
