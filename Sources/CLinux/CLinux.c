@@ -46,6 +46,15 @@ uint64_t clinux_memory_bytes(void) {
 
 char **clinux_environment(void) { return environ; }
 
+static char **arguments;
+
+// glibc calls constructors with the arguments of main.
+__attribute__((constructor)) static void keep_arguments(int count, char **list) {
+  arguments = list;
+}
+
+char **clinux_arguments(void) { return arguments; }
+
 int clinux_join(pthread_t thread, int64_t nanoseconds) {
   struct timespec end;
   clock_gettime(CLOCK_MONOTONIC, &end);

@@ -84,17 +84,25 @@ package final class SignalReader: Sendable {
 /// it.
 package func processEnvironment() -> [String: String] {
   var variables: [String: String] = [:]
-  // environ(7) is an array of C strings that ends with a null pointer. Nothing writes to it during
-  // this loop.
-  guard var entry = unsafe clinux_environment() else { return [:] }
-  while let text = unsafe entry.pointee {
-    let text = unsafe String(cString: text)
+  for text in unsafe strings(clinux_environment()) {
     if let equals = text.utf8.firstIndex(of: UInt8(ascii: "=")) {
       variables[String(text[..<equals])] = String(text[text.index(after: equals)...])
     }
-    unsafe entry += 1
   }
   return variables
+}
+
+/// The arguments after the program's name. Swift's `CommandLine` looks for them by means of /proc,
+/// and silently has none where that is not mounted.
+package func processArguments() -> [String] {
+  Array(unsafe strings(clinux_arguments()).dropFirst())
+}
+
+/// Copies an array of C strings that ends with a null pointer, while nothing writes to it.
+private func strings(_ list: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?) -> [String] {
+  var strings: [String] = []
+  while let text = unsafe list?[strings.count] { strings.append(unsafe String(cString: text)) }
+  return strings
 }
 
 /// Makes this process not dumpable (prctl(2), PR_SET_DUMPABLE). It leaves no core, and other

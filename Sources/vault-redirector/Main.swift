@@ -18,7 +18,7 @@ struct Main {
     // This must happen before any secret is read. If a sandbox forbids it, the program prints a
     // warning and serves nevertheless.
     do { try forbidDumps() } catch { warnOfDumps(error) }
-    var settings = Settings(Array(CommandLine.arguments.dropFirst()))
+    var settings = Settings(processArguments())
     // This must happen before anything else uses OpenSSL. Otherwise libcurl would start it with an
     // exit handler.
     startOpenSSL()

@@ -20,6 +20,9 @@ int clinux_accept4(int listener, struct sockaddr *_Nullable address, socklen_t *
 /// The number of processors that this process may run on (sched_getaffinity(2)); -1 on failure.
 int clinux_processors(void);
 
+/// The arguments of this process, which end with a null pointer.
+char *_Nullable *_Nullable clinux_arguments(void);
+
 /// The environment of this process, as in environ(7).
 char *_Nullable *_Nullable clinux_environment(void);
 
