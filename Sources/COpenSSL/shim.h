@@ -73,9 +73,8 @@ static inline void copenssl_wipe_plaintext(SSL *ssl, int wipes) {
 /// Refuses compressed certificates (RFC 8879), which OpenSSL 3.2 and newer accept by default.
 /// Nobody could look into them before OpenSSL parses them.
 static inline void copenssl_refuse_compressed_certificates(SSL_CTX *context) {
-#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
-  SSL_CTX_set_options(context, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
-#endif
+  // SSL_OP_NO_RX_CERTIFICATE_COMPRESSION, by its value: the library may be newer than its headers.
+  if (OpenSSL_version_num() >= 0x30200000L) SSL_CTX_set_options(context, (uint64_t)1 << 33);
 }
 
 /// Sets the maximum size in bytes of the certificates that a peer sends.

@@ -80,7 +80,9 @@ extension TLSSession {
     phase = .open
     unsafe SSL_set_msg_callback(ssl, nil)
     unsafe TLSWire.limitIdleMessages(of: ssl)
-    return .done(hasMore: hasPendingBytes)
+    // From 3.2 on, OpenSSL does not read ahead in a handshake. A request that came with the
+    // client's last message is then still in the kernel.
+    return .done(hasMore: hasPendingBytes || OpenSSL_version_num() >= 0x3020_0000)
   }
 
   /// Decrypts data from the client and appends it to `output`: at least 1 byte, at most one record,

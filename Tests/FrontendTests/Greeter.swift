@@ -82,7 +82,8 @@ extension Listener.Security {
     var template = Array("/tmp/frontend-tests-XXXXXX".utf8CString)
     // mkdtemp(3) replaces the last six characters of the array.
     try #require(unsafe mkdtemp(&template) != nil)
-    let folder = String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    let folder = String(
+      decoding: template.dropLast().map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
     // system(3) reads the text during the call.
     defer { _ = unsafe system("rm -r \(folder)") }
     let (certificate, key) = ("\(folder)/certificate", "\(folder)/key")

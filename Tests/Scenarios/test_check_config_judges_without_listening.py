@@ -56,9 +56,10 @@ def test_both_types_of_key_and_the_policy_are_shown(check, certificates):
     # From OpenSSL 3.5 on, the post-quantum group is there, and comes first.
     groups = lines[3].removeprefix("groups: ").removeprefix("X25519MLKEM768, ")
     assert groups == "X25519, prime256v1, secp384r1"
-    assert lines[4].startswith("certificate: ECDSA P-256, CN=localhost, serial ")
-    assert lines[5].startswith("certificate: RSA 2048, CN=localhost, serial ")
-    assert lines[6:] == ["client certificates: not asked for"]
+    assert lines[4].startswith("a modern client gets: X25519")
+    assert lines[5].startswith("certificate: ECDSA P-256, CN=localhost, serial ")
+    assert lines[6].startswith("certificate: RSA 2048, CN=localhost, serial ")
+    assert lines[7:] == ["client certificates: not asked for"]
 
 
 def test_modern_is_tls_1_3_alone(check, certificates):

@@ -75,7 +75,7 @@ final class Materials {
     guard unsafe mkdtemp(&template) != nil else {
       throw Violation("set-up", "cannot create a directory in /tmp")
     }
-    return String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    return String(decoding: template.dropLast().map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
   }
 
   /// The certificate and key that a client sends; nil for none.

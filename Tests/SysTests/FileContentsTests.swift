@@ -11,7 +11,8 @@ struct FileContentsTests {
       var template = Array("/tmp/file-contents-XXXXXX".utf8CString)
       // mkdtemp(3) replaces the last six characters of the array.
       try #require(unsafe mkdtemp(&template) != nil)
-      path = String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
+      path = String(
+        decoding: template.dropLast().map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
     }
 
     func file(_ name: String, _ bytes: [UInt8]) throws -> String {

@@ -14,7 +14,8 @@ struct MemoryLimitTests {
       var template = Array("/tmp/memory-limit-XXXXXX".utf8CString)
       // mkdtemp(3) replaces the last six characters of the array.
       try #require(unsafe mkdtemp(&template) != nil)
-      path = String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
+      path = String(
+        decoding: template.dropLast().map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
       for (name, text) in files { try add(name, text) }
     }
 
