@@ -1,11 +1,12 @@
 """The Debian package in a fresh Debian: installed, configured, upgraded under load, and purged.
 
-scripts/test-package builds the package, makes the system, and runs this. dpkg and systemd are real,
+scripts/test-in builds the package, makes the system, and runs this. dpkg and systemd are real,
 and so are the files that the package installs.
 """
 
 import os
 import pathlib
+import re
 import subprocess
 
 import pytest
@@ -26,13 +27,12 @@ TOLD_TO_HOOKS = [
     ["LEGO_CERT_PATH=/srv/fullchain.pem", "LEGO_CERT_KEY_PATH=/srv/privkey.pem"],
     ["LEGO_HOOK_CERT_PATH=/srv/fullchain.pem", "LEGO_HOOK_CERT_KEY_PATH=/srv/privkey.pem"]]
 
-pytestmark = [
-    pytest.mark.skipif(not PACKAGE, reason="needs a package: run scripts/test-package"),
-    pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+pytestmark = pytest.mark.skipif(not SYSTEM, reason="runs alone: scripts/test-in … --package")
 
 
 @pytest.fixture
 def system():
+    assert obstacle() is None
     with FreshSystem(SYSTEM) as system:
         consul = StandInConsul()
         consul.port = 8500  # The unit asks this one, and nobody else has it in this network.
@@ -73,6 +73,18 @@ def states(system: FreshSystem) -> list[str]:
             for unit in UNITS for verb in ("is-enabled", "is-active")]
 
 
+def print_sizes(system: FreshSystem):
+    """Of the package, of its files, and of the service while no client is connected."""
+    installed = system.run("dpkg-query", "-Wf", "${Installed-Size}", "vault-redirector")
+    status = system.run("cat", f"/proc/{system.show('MainPID')[0]}/status")
+    memory = dict(re.findall(r"(\w+):\s+(\d+) kB", status))
+    kibibytes = {
+        "package size": os.path.getsize(PACKAGE) // 1024, "installed size": installed,
+        "resident memory at rest": memory["VmRSS"], "of that, anonymous": memory["RssAnon"]}
+    for name, size in kibibytes.items():
+        print(f"{name}: {int(size) / 1024:.1f} MiB")
+
+
 def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
     before = files(system)
     install(system, older(tmp_path))
@@ -87,6 +99,7 @@ def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
         report = system.run("vault-redirector", "--check-config", *OPTIONS)
     system.run("rm", "/srv/fullchain.pem", "/srv/privkey.pem")
     print(report)
+    assert not [path for path in before if "libswift" in path]
 
     system.run("sh", "-c", f"echo 'OPTIONS={' '.join(OPTIONS)}' >>/etc/default/vault-redirector")
     system.run("systemctl", "enable", "--now", *UNITS)
@@ -95,6 +108,7 @@ def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
     # With the options in the unit, it would be the address.
     assert location == "https://vault-a:8200/v1/sys/health"
     print("redirects to", location)
+    print_sizes(system)
 
     load = Load(system, tls, keep_alive=0)
     replaced = system.show("MainPID")

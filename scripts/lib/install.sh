@@ -123,15 +123,17 @@ install_hashicorp() {
 }
 
 # fresh_system VERSION CODENAME PACKAGE: makes a small Debian in .tools, with systemd and with all that
-# this package depends on, but without the package. Prints its path.
+# this package depends on, but without the package. Prints its path. VERSION only names the
+# directory.
 fresh_system() {
   local system=$root/.tools/debian-$1 mirror depends
   if [ ! -d "$system" ]; then
     echo "making a fresh Debian $1 (in .tools)" >&2
-    mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $2" 'Created-By: Packages')
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' \
+      'Label: Debian' 'Created-By: Packages')
     as_root rm -rf "$system.new" # of a download that was interrupted
-    quietly as_root debootstrap --variant=minbase --include=systemd "$2" "$system.new" \
-      "${mirror%%$'\n'*}"
+    quietly as_root unshare --mount --propagation private \
+      debootstrap --variant=minbase --include=systemd "$2" "$system.new" "${mirror%%$'\n'*}"
     mv "$system.new" "$system"
   fi
   depends=$(dpkg-deb --field "$3" Depends)
