@@ -6,10 +6,14 @@ An idle TLS connection keeps no record buffers.
 import pytest
 
 from harness.metrics import wait_for_count
+from harness.openssl import VERSION
+
+# A bare session of OpenSSL 3.5 has 7.2 KiB more than one of 3.0. Record buffers would add 21.
+TLS_BYTES = (18 if VERSION == (3, 0) else 26) << 10
 
 
 @pytest.mark.parametrize(("tls", "count", "bytes_each"), [
-    (False, 5000, 2 << 10), (True, 1000, 18 << 10)])
+    (False, 5000, 2 << 10), (True, 1000, TLS_BYTES)])
 def test_idle(serving, dial, many_descriptors, tls, count, bytes_each):
     # Each worker keeps the buffers of its last sessions, and the kernel chooses who accepts.
     run = serving("--workers", "1", "--keep-alive-timeout", "600", tls=tls)

@@ -29,6 +29,8 @@ def share(group: int, size: int) -> bytes:
 
 X25519, UNKNOWN = 0x001D, 0x4A4A
 SHARES = share(X25519, 32)
+# A key of ML-KEM has numbers below 3329, which random bytes are not. A seed and X25519 follow.
+HYBRID_SHARE = words(0x11EC) + counted(bytes(1152) + os.urandom(64))
 
 
 def hello(
@@ -80,9 +82,11 @@ TOO_MUCH = {
 }
 ENOUGH = {
     "nothing unusual": hello(),
+    # Each share must be for one of the groups (RFC 8446 §4.2.8).
     "groups and shares": hello(
-        groups=[X25519, 0x0017, 0x0018, *range(0x0100, 0x0110)], shares=SHARES + share(UNKNOWN, 1)),
-    "a post-quantum share": hello(groups=[0x11EC, X25519], shares=share(0x11EC, 1216) + SHARES),
+        groups=[X25519, UNKNOWN, 0x0017, 0x0018, *range(0x0100, 0x0110)],
+        shares=SHARES + share(UNKNOWN, 1)),
+    "a post-quantum share": hello(groups=[0x11EC, X25519], shares=HYBRID_SHARE + SHARES),
     "every cipher suite of a scanner": hello(ciphers=[0x1301, *range(0x0001, 0x0180)]),
     "names of CAs": hello(more=extension(47, counted(EMPTY_NAME * 200))),
     "padding": hello(more=extension(21, bytes(16_000))),

@@ -3,18 +3,15 @@
 Under FIPS 140, for example, there is no X25519.
 """
 
-import ctypes
 import subprocess
 
 import pytest
 
 from harness.http import Connection
+from harness.openssl import HAS_POST_QUANTUM
 from harness.preload import preload
 
 CONSUL = "127.0.0.1:8500"
-LIBRARY = ctypes.CDLL("libssl.so.3")
-LIBRARY.OpenSSL_version_num.restype = ctypes.c_ulong
-HAS_POST_QUANTUM = LIBRARY.OpenSSL_version_num() >= 0x30500000
 
 # libssl asks for the key type of each group, and leaves out the groups whose type no provider has.
 # This library makes libssl see a provider without some of these types.

@@ -20,6 +20,7 @@ _BYTES = ctypes.c_char_p
 
 _VERSIONS = {"1.2": 0x0303, "1.3": 0x0304}
 _SET_MIN_VERSION, _SET_MAX_VERSION = 123, 124
+_SET_GROUPS_LIST = 92
 _WANT_READ, _ZERO_RETURN, _SYSCALL = 2, 6, 5
 _UPDATE_NOT_REQUESTED, _UPDATE_REQUESTED = 0, 1
 _GCM_GET_TAG = 0x10
@@ -66,6 +67,11 @@ _declare(
     EVP_EncryptUpdate=[_POINTER, _POINTER, _POINTER, _BYTES, _INT],
     EVP_EncryptFinal_ex=[_POINTER, _POINTER, _POINTER],
     EVP_CIPHER_CTX_ctrl=[_POINTER, _INT, _INT, _POINTER])
+_declare(_crypto, ctypes.c_ulong, OpenSSL_version_num=[])
+
+# Of the library that the program uses. Python may have another one.
+VERSION = divmod(_crypto.OpenSSL_version_num() >> 20, 256)
+HAS_POST_QUANTUM = VERSION >= (3, 5)
 
 
 class TLSFailed(Exception):
@@ -80,7 +86,8 @@ class Session:
     """
 
     def __init__(
-        self, version: str = "1.3", padding: int = 0, certificates: Certificates | None = None
+        self, version: str = "1.3", padding: int = 0, certificates: Certificates | None = None,
+        groups: str = "",
     ):
         method = _ssl.TLS_server_method if certificates else _ssl.TLS_client_method
         context = _ssl.SSL_CTX_new(method())
@@ -89,6 +96,8 @@ class Session:
         # `renegotiations` makes TLS 1.2 records itself, and knows only these ciphers.
         assert _ssl.SSL_CTX_set_cipher_list(
             context, b"ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256") == 1
+        if groups:
+            assert _ssl.SSL_CTX_ctrl(context, _SET_GROUPS_LIST, 0, groups.encode()) == 1
         if padding:
             assert _ssl.SSL_CTX_set_block_padding(context, padding) == 1
         if certificates:

@@ -34,7 +34,7 @@ class Systemd:
         self, folder: pathlib.Path, binary: str, certificates: Certificates, newest: bool = False
     ):
         etc, usr = folder / "etc", folder / "usr"
-        self._usr = [usr, *([NEWER] if newest and NEWER.exists() else [])]
+        self._usr = [usr, *([NEWER] if newest and NEWER.exists() and _own_version() < 253 else [])]
         self._etc, self._drop_ins = etc, etc / f"systemd/system/{UNIT}.d"
         self.files = etc / "vault-redirector"
         for directory in (self._drop_ins, self.files, usr / "local/bin"):
@@ -136,6 +136,11 @@ class FreshSystem(Systemd):
         copy = f"/proc/{self._process}/root{path}"
         shutil.copy(source, copy)
         os.chown(copy, FIRST_ID, FIRST_ID)
+
+
+def _own_version() -> int:
+    """Of the machine's systemd."""
+    return int(subprocess.check_output(["systemctl", "--version"]).split()[1])
 
 
 @contextlib.contextmanager
