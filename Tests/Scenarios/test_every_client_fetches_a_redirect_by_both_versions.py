@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+from harness.certs import REPOSITORY
 from harness.http import Connection
 
 TARGET = "/v1/secret/data/app?version=2"
@@ -110,17 +111,24 @@ def test_gnutls(run, certificates, vault, version):
         sends=REQUEST), vault)
 
 
-def test_go(run, certificates, vault, tmp_path):
+def go(run, certificates, tmp_path):
+    """Fetches twice with each version of TLS, and returns a line about each answer."""
     if not shutil.which("go"):
         pytest.skip("there is no Go here")
     (tmp_path / "fetch.go").write_text(GO)
     # Go before 1.17 makes no module for a single file. The program uses only Go's own library.
     environment = os.environ | {
-        "GO111MODULE": "off", "GOFLAGS": "", "GOCACHE": str(tmp_path / "cache"),
+        "GO111MODULE": "off", "GOFLAGS": "", "GOCACHE": str(REPOSITORY / ".tools/go-cache"),
         "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"}
-    output = client(
+    # Without a module, Go behaves like 1.20, which had no post-quantum group.
+    environment["GODEBUG"] = "tlsmlkem=1"
+    return client(
         "go", "run", tmp_path / "fetch.go", f"https://127.0.0.1:{run.port}{TARGET}", certificates.ca,
         environment=environment)
+
+
+def test_go(run, certificates, vault, tmp_path):
+    output = go(run, certificates, tmp_path)
     location = f"{vault.origin}{TARGET}"
     for version in VERSIONS:
         # The second connection resumes the first one's session.

@@ -1,0 +1,137 @@
+"""The metric and the access log name the group that was agreed on, and --check-config foresees it.
+
+A client that knows a post-quantum group gets it. One that does not pays no round trip for that.
+"""
+
+import re
+
+import pytest
+
+from harness.metrics import wait_for_count
+from harness.openssl import HAS_POST_QUANTUM
+from harness.tls import fetch, s_client, versioned
+from test_every_client_fetches_a_redirect_by_both_versions import REQUEST, TARGET, check, client, go
+
+HYBRID, NIST_HYBRID = "X25519MLKEM768", "SecP256r1MLKEM768"
+LOGGED = ("--access-log", "on")
+post_quantum = pytest.mark.skipif(not HAS_POST_QUANTUM, reason="needs OpenSSL 3.5")
+
+
+def ask(run, groups: str, *arguments: object) -> str:
+    """Fetches a redirect. The client sends a share for each group with a `*`, or for the first."""
+    output = s_client(run, "-groups", groups, "-msg", "-ign_eof", *arguments, sends=REQUEST)
+    assert "HTTP/1.1 307 " in output, output
+    return output
+
+
+def hellos(output: str) -> int:
+    return output.count(", ClientHello")
+
+
+def check_agreed(run, *groups: str):
+    """Stops a run with an access log. It must have had one client for each of these groups."""
+    metrics = wait_for_count(run, "tls_key_exchanges_total", len(groups))
+    counted = metrics.nonzero("tls_key_exchanges_total", "group")
+    assert counted == {group: groups.count(group) for group in groups}
+    assert run.stop() == 0  # The log is complete now.
+    logged = re.findall(r"msg=request .* group=(\S+)", "\n".join(run.lines))
+    assert sorted(logged) == sorted(groups)
+
+
+@pytest.mark.parametrize(("groups", "expected"), [
+    ("", HYBRID if HAS_POST_QUANTUM else "X25519"), ("secp384r1", "P-384"),
+    ("P-256:X25519", "X25519"),  # The client has sent a share for the second one.
+    ("P-521", "no connection"),
+    pytest.param("P-256/X25519", "P-256", marks=post_quantum),
+    pytest.param(f"{NIST_HYBRID}:P-256", "P-256", marks=post_quantum)])
+def test_check_config_names_the_group_of_a_modern_client(binary, certificates, groups, expected):
+    report = client(
+        binary, "--check-config", "-c", certificates.chain, "-k", certificates.key,
+        *(["--tls-groups", groups] if groups else []), "-P", "0", "-S", "127.0.0.1:8500")
+    assert f"a modern client gets: {expected}" in report.splitlines()
+
+
+@pytest.mark.parametrize("version", ["-tls1_2", "-tls1_3"])
+def test_classical_groups_cost_no_round_trip(serving, certificates, version):
+    # With an ECDSA key, a client of TLS 1.2 would have to offer its curve, too.
+    run = serving(*LOGGED, "-c", certificates.rsa_chain, "-k", certificates.rsa_key, tls=False)
+    groups = ["X25519"] + 2 * ["P-256"] + 3 * ["P-384"]
+    for group in groups:
+        assert hellos(ask(run, group, version)) == 1
+    check_agreed(run, *groups)
+
+
+def test_a_classical_share_is_not_refused_for_a_better_classical_one(serving):
+    run = serving(*LOGGED)
+    assert hellos(ask(run, "P-256:X25519")) == 1
+    check_agreed(run, "P-256")
+
+
+def test_a_rare_group_is_another_one(serving):
+    run = serving(*LOGGED, "--tls-groups", "P-521")
+    ask(run, "P-521")
+    check_agreed(run, "other")
+
+
+@pytest.mark.parametrize(("version", "exchanges"), [("1.2", 1), ("1.3", 2)])
+def test_only_tls_1_3_exchanges_keys_when_it_resumes(serving, certificates, version, exchanges):
+    run = serving()
+    context = versioned(certificates.client_context(), version)
+    _, session, _ = fetch(run, context)
+    assert fetch(run, context, session)[2]
+    assert wait_for_count(run, "tls_handshakes_total", 2)("tls_key_exchanges_total") == exchanges
+
+
+def test_no_group_is_logged_in_clear(serving, dial):
+    run = serving(*LOGGED, tls=False)
+    with dial(run) as connection:
+        assert connection.request("GET", "/v1/x").status == 307
+    assert " group=" not in run.wait_for_line("msg=request")
+
+
+@post_quantum
+@pytest.mark.parametrize(
+    ("groups", "count"),
+    [(HYBRID, 1), (f"*{HYBRID}:*X25519", 1), (f"*X25519:*{HYBRID}", 1),
+     (f"{HYBRID}:*X25519", 2), (f"*X25519:{HYBRID}", 2)])
+def test_who_offers_the_hybrid_gets_it_even_without_a_share(serving, groups, count):
+    run = serving(*LOGGED)
+    output = ask(run, groups)
+    assert f"Negotiated TLS1.3 group: {HYBRID}" in output
+    assert hellos(output) == count
+    check_agreed(run, HYBRID)
+
+
+@post_quantum
+def test_a_list_without_a_slash_takes_the_share_that_came(serving):
+    run = serving(*LOGGED, "--tls-groups", f"{HYBRID}:X25519")
+    assert hellos(ask(run, f"{HYBRID}:*X25519")) == 1
+    check_agreed(run, "X25519")
+
+
+@post_quantum
+def test_the_hybrid_with_p_256_may_be_asked_for(serving):
+    assert "handshake failure" in s_client(serving(), "-tls1_3", "-groups", NIST_HYBRID)
+    run = serving(*LOGGED, "--tls-groups", f"{NIST_HYBRID}:P-256")
+    assert f"Negotiated TLS1.3 group: {NIST_HYBRID}" in ask(run, NIST_HYBRID)
+    check_agreed(run, NIST_HYBRID)
+
+
+@post_quantum
+def test_curl_gets_the_hybrid_by_default(serving, certificates, vault):
+    run = serving(*LOGGED)
+    check(client(
+        "curl", "-q", "--silent", "--show-error", "--include", "--cacert", certificates.ca,
+        f"https://127.0.0.1:{run.port}{TARGET}"), vault)
+    check_agreed(run, HYBRID)
+
+
+@post_quantum
+def test_go_gets_the_hybrid_also_when_it_resumes(serving, certificates, tmp_path):
+    if "go1.24" not in client("go", "list", "-f", "{{context.ReleaseTags}}", "runtime"):
+        pytest.skip("needs Go 1.24")
+    run = serving(*LOGGED)
+    go(run, certificates, tmp_path)
+    wait_for_count(run, "tls_key_exchanges_total", 2, group=HYBRID)
+    assert run.stop() == 0
+    assert sum(" tls=1.3" in line and f" group={HYBRID}" in line for line in run.lines) == 2
