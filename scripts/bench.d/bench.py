@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 
 import chart
 import failover
@@ -24,6 +25,7 @@ import table
 import unread
 from clients import Clients
 from harness.certs import REPOSITORY, Certificates
+from harness.openssl import HAS_POST_QUANTUM
 from machine import Machine, Noise, allow_descriptors
 from scenarios import Bench, Cost, Workers
 
@@ -31,6 +33,8 @@ QUICK = {"rounds": 3, "seconds": 0.5, "idle": 1000, "changes": 15}
 
 # 0.2.0 runs on Twisted with session tickets switched off: it has nothing to resume.
 RESUMED = {"client": "resumed", "without": ("seed",)}
+# It also brings an OpenSSL of its own, which is too old for this group.
+HYBRID = {"group": servers.HYBRID, "without": ("seed",)}
 
 # By name, in the order of the table. Each has a `title` and `run(bench)`.
 SCENARIOS = {
@@ -38,6 +42,7 @@ SCENARIOS = {
     "tls": Cost("TLS keep-alive", "wrk", "1.3"),
     "new13": Cost("new TLS 1.3 connection", "new", "1.3"),
     "new13-rsa": Cost("new TLS 1.3, RSA-2048", "new", "1.3", "rsa"),
+    "new13-hybrid": Cost("new TLS 1.3, X25519MLKEM768", "new", "1.3", **HYBRID),
     "new12": Cost("new TLS 1.2 connection", "new", "1.2"),
     "resumed13": Cost("resumed TLS 1.3", tls="1.3", **RESUMED),
     "resumed12": Cost("resumed TLS 1.2", tls="1.2", **RESUMED),
@@ -52,11 +57,23 @@ SCENARIOS = {
     "unread": unread.UnreadLog(),
     "storm": storm.Storms(),
 }
+if not HAS_POST_QUANTUM:
+    del SCENARIOS["new13-hybrid"]
 BY_DEFAULT = [name for name in SCENARIOS if name != "storm"]  # which takes as long as the others
 
 
+def names(known: dict) -> Callable[[str], list[str]]:
+    """The type of an option that lists some of these keys."""
+
+    def parse(text: str) -> list[str]:
+        if unknown := [name for name in text.split(",") if name not in known]:
+            raise argparse.ArgumentTypeError(f"no {unknown[0]} here, only {','.join(known)}")
+        return text.split(",")
+
+    return parse
+
+
 def parse_options() -> argparse.Namespace:
-    names = lambda known: lambda text: [known[name] and name for name in text.split(",")]
     parser = argparse.ArgumentParser(
         prog="scripts/bench", description=__doc__,
         epilog="Performance.md says what each scenario means.")

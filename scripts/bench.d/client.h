@@ -20,6 +20,7 @@
 
 static struct sockaddr_in server = {.sin_family = AF_INET};
 static SSL_CTX *context;
+static const char *group = "X25519";  // of every key exchange; change it before `prepare`
 static char request[4096];
 static int request_length;
 
@@ -48,8 +49,21 @@ static inline void prepare(const char *port, const char *path, int version) {
   context = SSL_CTX_new(TLS_client_method());
   SSL_CTX_set_min_proto_version(context, version);
   SSL_CTX_set_max_proto_version(context, version);
-  // What this machine's OpenSSL prefers may cost ten times as much. P-256 is for the certificate.
-  SSL_CTX_set1_groups_list(context, "X25519:P-256");
+  // Another group may cost ten times as much. TLS 1.2 also needs the curve of the certificate.
+  char groups[64];
+  snprintf(groups, sizeof groups, "%s%s", group, version == TLS1_2_VERSION ? ":P-256" : "");
+  if (!SSL_CTX_set1_groups_list(context, groups)) {
+    fprintf(stderr, "this OpenSSL does not have %s\n", group);
+    exit(1);
+  }
+}
+
+// Ends the process if the server has chosen another group: its work could not be compared.
+static inline void verify_group(SSL *session) {
+  const char *agreed = SSL_group_to_name(session, (int)SSL_get_negotiated_group(session));
+  if (agreed && strcasecmp(agreed, group) == 0) return;
+  fprintf(stderr, "the server has chosen %s, not %s\n", agreed ? agreed : "no group", group);
+  exit(1);
 }
 
 // A connected socket that waits WAIT_SECONDS at most; -1 if the connection is refused.

@@ -79,6 +79,7 @@ class Clients:
         # wrk counts in whole seconds, and reports also if it is interrupted.
         short = ["timeout", "--preserve-status", "-sINT", str(seconds)] if seconds < 1 else []
         command = [
+            "env", f"OPENSSL_CONF={servers.HERE / 'wrk-openssl.cnf'}",
             *pinned, *short, "wrk", f"-t{len(cores or [0])}", f"-c{connections}",
             f"-d{max(1, round(seconds))}"]
         for name, value in HEADERS.items():
@@ -88,11 +89,12 @@ class Clients:
 
     def connect(
         self, port: int, kind: str, version: str, concurrency: int, seconds: float,
+        group: str = servers.CLASSICAL,
     ) -> dict[str, int]:
         """Makes one connection for each request, `new` or `resumed`."""
         command = [
             self.program("connect"), str(port), self._last_request, kind, version,
-            str(concurrency), str(seconds)]
+            str(concurrency), str(seconds), group]
         return self._run(command, seconds)
 
     def load(self, port: int, connections: int, busy: int) -> Load:

@@ -1,6 +1,6 @@
 // Makes new connections, which wrk cannot do: wrk resumes its sessions.
 //
-//   connect PORT REQUEST-FILE new|resumed 1.2|1.3 CONCURRENCY SECONDS
+//   connect PORT REQUEST-FILE new|resumed 1.2|1.3 CONCURRENCY SECONDS GROUP
 //
 // Each connection sends one request, and reads until the server closes; CONCURRENCY of them are
 // open at a time. With `resumed`, each one uses the ticket of the one before. Prints a line of
@@ -38,6 +38,7 @@ static void open_slot(Slot *slot) {
 
 static void close_slot(Slot *slot) {
   int right = slot->length > 12 && is_redirect(slot->answer);
+  if (right) verify_group(slot->session);
   answered += right;
   failed += !right;
   resumed += SSL_session_reused(slot->session);
@@ -99,8 +100,9 @@ static void run(int concurrency, double seconds) {
 }
 
 int main(int count, char **arguments) {
-  if (count != 7) return fputs("usage: see the top of connect.c\n", stderr), 64;
+  if (count != 8) return fputs("usage: see the top of connect.c\n", stderr), 64;
   int version = strcmp(arguments[4], "1.2") == 0 ? TLS1_2_VERSION : TLS1_3_VERSION;
+  group = arguments[7];
   prepare(arguments[1], arguments[2], version);
   resumes = strcmp(arguments[3], "resumed") == 0;
   slot_index = SSL_get_ex_new_index(0, NULL, NULL, NULL, NULL);

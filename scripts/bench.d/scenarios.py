@@ -47,9 +47,10 @@ class Cost:
     tls: str = ""  # the version; empty for plain
     key_type: str = "ecdsa"
     without: tuple[str, ...] = ()
+    group: str = servers.CLASSICAL
 
     def run(self, bench: Bench) -> list[Row]:
-        setting = bench.setting(key_type=self.key_type)
+        setting = bench.setting(key_type=self.key_type, group=self.group)
         with bench.running(setting, *self.without) as running:
             rows = {server: Row(self.title, server.name, "µs") for server in running}
             for server in running:
@@ -79,7 +80,7 @@ class Cost:
             scheme, port = ("https", server.tls_port) if self.tls else ("http", server.plain_port)
             return bench.clients.wrk(scheme, port, connections, seconds)
         return bench.clients.connect(
-            server.tls_port, self.client, self.tls, min(connections, 16), seconds)
+            server.tls_port, self.client, self.tls, min(connections, 16), seconds, self.group)
 
 
 class Workers:

@@ -22,6 +22,7 @@ from harness.ports import Port
 
 HERE = pathlib.Path(__file__).parent
 TARGET = "/v1/secret/data/bench?version=3"
+CLASSICAL, HYBRID = "X25519", "X25519MLKEM768"  # groups for the key exchange
 
 
 class StandInNode:
@@ -61,11 +62,17 @@ class Setting:
     target: str  # the active node's address
     cores: tuple[int, ...]
     key_type: str = "ecdsa"
+    group: str = CLASSICAL  # what clients offer; ours and the floor accept both by default
     workers: int = 1
     tls_only: bool = False  # no second process for the plain port
     health: bool = False  # the plain port for health checks, where ours has --health-listen
     consul: str = ""  # for ours: asked instead of the node itself
     standbys: tuple[str, ...] = ()  # further nodes to ask
+
+    @property
+    def groups(self) -> str:
+        """The list for nginx and HAProxy. P-256 is for the certificate."""
+        return ":".join(dict.fromkeys([self.group, CLASSICAL, "P-256"]))
 
     @property
     def chain(self) -> pathlib.Path:
@@ -150,7 +157,7 @@ class Server:
         path.write_text((HERE / template).read_text().format(
             directory=self.directory, target=self.setting.target, workers=self.setting.workers,
             plain_port=self.plain_port, tls_port=self.tls_port, backlog=self.backlog,
-            connections=self.connections, **values))
+            connections=self.connections, groups=self.setting.groups, **values))
         return path
 
     def pids(self) -> list[int]:
@@ -185,6 +192,8 @@ class Server:
                 raise RuntimeError(f"{self.name} ended: {(self.directory / 'log').read_text()}")
         port = self.tls_port if tls else self.plain_port
         context = self.setting.certificates.client_context() if tls else None
+        if context:
+            context.set_ecdh_curve(CLASSICAL)  # The memory at rest depends on this handshake.
         with contextlib.suppress(ConnectionRefusedError), Connection(port, tls=context) as client:
             response = client.request("GET", TARGET)
             return response.status == 307 and response["Location"] == self.setting.target + TARGET
