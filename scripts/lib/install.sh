@@ -192,6 +192,31 @@ need_test() {
   install_python prometheus_client 'prometheus-client>=0.21'
 }
 
+need_image() {
+  command -v python3 >/dev/null || install_packages python3
+  command -v readelf >/dev/null || install_packages binutils
+  apt-get download --print-uris base-files >/dev/null 2>&1 || quietly update_packages
+}
+
+need_signing() {
+  command -v ssh-keygen >/dev/null || install_packages openssh-client
+}
+
+need_release_test() {
+  need_package
+  need_image
+  need_signing
+  need_certificates
+  install_packages skopeo umoci
+  install_python pytest 'pytest>=8'
+  # These bring some fifty packages, which must not replace those that the scenarios use.
+  local python_tools=$root/.tools/validators
+  PYTHONPATH=$python_tools:$PYTHONPATH
+  install_python 'spdx_tools, cyclonedx, kubernetes_validate, cloudcoil' 'spdx-tools>=0.8' \
+    'cyclonedx-python-lib[json-validation]>=8' 'kubernetes-validate>=1.30' \
+    cloudcoil-models-prometheus-operator
+}
+
 need_package() {
   need_build
   command -v python3 >/dev/null || install_packages python3
