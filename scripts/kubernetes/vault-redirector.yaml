@@ -1,0 +1,123 @@
+# Redirectors for a Vault in the namespace `vault`, whose headless service is `vault-internal`.
+# Installing.md in the handbook says what to change, and which secrets to make.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: vault-redirector
+  namespace: vault
+spec:
+  replicas: 3
+  strategy:
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  selector:
+    matchLabels: {app.kubernetes.io/name: vault-redirector}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: vault-redirector}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # More than --drain-delay and --shutdown-timeout together.
+      terminationGracePeriodSeconds: 30
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: vault-redirector}
+      containers:
+        - name: vault-redirector
+          image: registry.example.com/vault-redirector:1.0.0
+          args:
+            - --verbose
+            - --port=8080
+            - --cert-path=/etc/vault-redirector/tls.crt
+            - --key-path=/etc/vault-redirector/tls.key
+            - --vault-addr=https://vault-internal.vault.svc.cluster.local:8200
+            - --vault-cacert=/etc/vault-redirector/ca.crt
+            - --target-template=https://{node}.vault-internal.vault.svc.cluster.local:{port}
+            - --health-listen=0.0.0.0:8081
+            - --admin=0.0.0.0:9090
+            - --admin-allow-remote
+            # A service without a ready pod sends clients nowhere: stay ready while there is a node.
+            - --health-stale=0
+            # Clients still arrive until every host has heard that this pod stops.
+            - --drain-delay=5
+            - --shutdown-timeout=20
+            # The default is one for each CPU of the host.
+            - --workers=2
+          ports:
+            - {name: https, containerPort: 8080}
+            - {name: health, containerPort: 8081}
+            - {name: admin, containerPort: 9090}
+          startupProbe:
+            tcpSocket: {port: health}
+            periodSeconds: 1
+            failureThreshold: 30
+          readinessProbe:
+            httpGet: {port: health, path: /vault-redirector-health}
+            periodSeconds: 2
+          # Not the health path: that fails while Vault is sealed, which no restart would mend.
+          livenessProbe:
+            httpGet: {port: admin, path: /livez}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 100m, memory: 64Mi}
+            limits: {memory: 256Mi}
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: tls, mountPath: /etc/vault-redirector, readOnly: true}
+      volumes:
+        - name: tls
+          projected:
+            defaultMode: 288 # 0440
+            sources:
+              - secret:
+                  name: vault-redirector-tls
+                  items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+              - secret:
+                  name: vault-ca
+                  items: [{key: ca.crt, path: ca.crt}]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: vault-redirector
+  namespace: vault
+spec:
+  selector: {app.kubernetes.io/name: vault-redirector}
+  ports:
+    - {name: https, port: 443, targetPort: https}
+---
+# A service of its own, so that making the other one a load balancer does not publish the metrics.
+apiVersion: v1
+kind: Service
+metadata:
+  name: vault-redirector-metrics
+  namespace: vault
+  labels: {app.kubernetes.io/name: vault-redirector-metrics}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: vault-redirector}
+  ports:
+    - {name: admin, port: 9090, targetPort: admin}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: vault-redirector
+  namespace: vault
+spec:
+  maxUnavailable: 1
+  # While Vault is sealed no pod is ready, which must not keep hosts from being drained.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {app.kubernetes.io/name: vault-redirector}
