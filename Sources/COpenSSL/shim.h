@@ -107,6 +107,21 @@ static inline int copenssl_prepare_ticket(EVP_CIPHER_CTX *cipher, EVP_MAC_CTX *m
          EVP_CipherInit_ex(cipher, algorithm, NULL, key, iv, encrypt);
 }
 
+/// Reads the first private key of a PEM file, if it has the same type as the key of `certificate`;
+/// returns null otherwise. The caller owns the key.
+static inline EVP_PKEY *copenssl_read_key_for(X509 *certificate, BIO *file, pem_password_cb *ask) {
+  EVP_PKEY *public = X509_get0_pubkey(certificate);
+  unsigned char *bytes;
+  long count;
+  if (!public || !PEM_bytes_read_bio(&bytes, &count, NULL, PEM_STRING_EVP_PKEY, file, ask, NULL)) {
+    return NULL;
+  }
+  const unsigned char *next = bytes;
+  EVP_PKEY *key = d2i_PrivateKey(EVP_PKEY_get_base_id(public), NULL, &next, count);
+  OPENSSL_clear_free(bytes, (size_t)count);
+  return key;
+}
+
 /// Writes a name in the form of RFC 2253, but in UTF-8. Control characters and separators are
 /// escaped.
 static inline int copenssl_print_name(BIO *bio, const X509_NAME *name) {

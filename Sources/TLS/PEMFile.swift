@@ -131,6 +131,17 @@ struct PEMFile {
     return unsafe found
   }
 
+  /// Like `privateKey()`, but first tries the type of the leaf's key. Without a type, OpenSSL 3.0
+  /// compares all its decoders with all types, which takes longer than a handshake.
+  func privateKey(for chain: CertificateChain) throws(TLSError) -> PrivateKey {
+    // The chain owns its leaf. The key is a new object that `PrivateKey` takes over.
+    let key = unsafe withReader { reader in
+      unsafe WipedMemory.whileReading { unsafe copenssl_read_key_for(chain.leaf, reader, refuse) }
+    }
+    if let key = unsafe key { return unsafe PrivateKey(owning: key) }
+    return try privateKey()
+  }
+
   /// The first private key of the file.
   ///
   /// - Throws: `.encryptedKey`, `.notPEM` or `.damaged`.

@@ -22,7 +22,7 @@ final class TLSCredentials: Sendable {
     self.certificatePath = certificatePath
     self.keyPath = keyPath
     chain = try PEMFile(path: certificatePath).certificates()
-    key = try keyFile.privateKey()
+    key = try keyFile.privateKey(for: chain)
     secrecyFinding = keyFile.secrecyFinding
     facts = unsafe CertificateFacts(chain.leaf)
     // All pointers are valid as long as this object exists.
