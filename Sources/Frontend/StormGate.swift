@@ -13,8 +13,9 @@ struct StormGate {
   fileprivate static let firstInterval: Duration = .seconds(1)
   /// Handshakes that clients ask for, for each one that is begun. With fewer, those that wait are
   /// served too, late; with more, closing them takes too much time.
-  private static let arrivalsPerHandshake = 1.35
-  private static let toleratedArrivals = 1.2...1.55
+  private static let arrivalsPerHandshake = 1.45
+  /// Wide enough for a shared core, whose speed changes by a third from second to second.
+  private static let toleratedArrivals = 1.1...1.8
   /// How much an update leaves of the counts.
   private static let keptShare = 0.85
   /// Even the worst storm leaves a few, so that its end is noticed.
@@ -33,6 +34,8 @@ struct StormGate {
   /// Handshakes begun in the same time.
   var begun = 0.0
   fileprivate var nextUpdate: MonotonicTime?
+  /// What the last filter was made from. The kernel takes a millisecond to compile one.
+  fileprivate var installed: (passing: Double, busy: [[Bool]]) = (1, [])
 
   /// How many milliseconds the worker may sleep before the next update; -1: no limit.
   func sleepMilliseconds(now: MonotonicTime) -> Int32 {
@@ -110,7 +113,10 @@ extension Worker {
     let demands = handshakes.demands
     let isWide = demands.busyCount >= StormGate.leastClients
     if passing < 1, isWide, !sockets.isEmpty, hadFilter || state.takeFilter() {
-      let filter = SegmentFilter(demands.hashes, busy: demands.busy, passing: passing)
+      let busy = demands.busy
+      if hadFilter, handshakes.gate.installed == (passing, busy) { return }
+      handshakes.gate.installed = (passing, busy)
+      let filter = SegmentFilter(demands.hashes, busy: busy, passing: passing)
       state.busyConnectionWeight = Int(1 / passing)
       if sockets.allSatisfy({ filter.install(on: $0) }) { return }
     } else if !hadFilter {

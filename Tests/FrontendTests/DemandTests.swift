@@ -73,7 +73,7 @@ struct StormGateTests {
     offered: Double
   ) {
     storm(offered)
-    #expect((1.2...1.55).contains(gate.passing * offered))
+    #expect((1.1...1.8).contains(gate.passing * offered))
     let passing = gate.passing
     storm(offered)
     #expect(gate.passing == passing)
