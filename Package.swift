@@ -1,8 +1,8 @@
 // swift-tools-version: 6.3
 import PackageDescription
 
-// The dependency list of a target is the floor plan: an import that is not drawn here does not build.
-// `scripts/check` holds the same plan against every `import` line.
+// The dependency list of a target is the floor plan: an import that is not drawn here does not
+// build. `scripts/check` holds the same plan against every `import` line.
 
 let safety: [SwiftSetting] = [
   .strictMemorySafety(),

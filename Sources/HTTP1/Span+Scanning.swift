@@ -63,8 +63,8 @@ extension UInt64 {
 }
 
 extension Span<UInt8> {
-  /// Skips the bytes from `start` that pass `test`, eight at a time. Returns the offset of the first
-  /// one that does not, or an earlier one where fewer than eight are left.
+  /// Skips the bytes from `start` that pass `test`, eight at a time. Returns the offset of the
+  /// first one that does not, or an earlier one where fewer than eight are left.
   @inline(__always)
   func skip(from start: Int, _ test: (UInt64) -> UInt64) -> Int {
     var index = start

@@ -18,7 +18,8 @@ extension StatusReport {
     <meta name="viewport" content="width=device-width">
     <meta name="color-scheme" content="light dark">
     <meta http-equiv="refresh" content="5">
-    <title>\(severity.sign) \(snapshot.node.map { label($0.name) } ?? "no active node") – vault-redirector</title>
+    <title>\(severity.sign) \(snapshot.node.map { label($0.name) } ?? "no active node") \
+    – vault-redirector</title>
     <style>\(HTML(stringLiteral: Self.style))</style>
     </head>
     <body>
@@ -180,7 +181,8 @@ extension StatusReport {
         <li class="\(severity.rawValue)"><span class="name"><bdi>\(one.name)</bdi>
         <small>\(one.kind), until \(date(one.end))</small></span>
         <span class="role">\(word)\(left)</span>
-        <meter max="100" low="\(low)" high="\(high)" optimum="100" value="\(min(99, share))">\(share) %</meter></li>
+        <meter max="100" low="\(low)" high="\(high)" optimum="100" \
+        value="\(min(99, share))">\(share) %</meter></li>
 
         """
     }

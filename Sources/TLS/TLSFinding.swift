@@ -76,7 +76,8 @@ extension TLSFinding: CustomStringConvertible {
       without another one, clients with certificates of this CA are refused
       """
     case .revocationListsLost(let path, let issuer):
-      "\(path): a revocation list of `\(issuer)` is gone: it keeps out none of the clients that it revoked"
+      "\(path): a revocation list of `\(issuer)` is gone: "
+        + "it keeps out none of the clients that it revoked"
     case .clientAuthorityLost(let path, let authority):
       "\(path): the client CA `\(authority)` is gone: its clients are refused, unless they show a "
         + "chain to another CA of the file"

@@ -13,7 +13,8 @@ extension Duration {
 struct LimitOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp(
-      "Maximum connections at once; a new one replaces one that is idle or slow. (default: as many as RLIMIT_NOFILE "
+      "Maximum connections at once; a new one replaces one that is idle or slow. "
+        + "(default: as many as RLIMIT_NOFILE "
         + "allows, and as half of the memory has room for)", valueName: "number"))
   var maxConnections: Int?
 

@@ -66,7 +66,8 @@ struct Main {
 
   private static func warnOfDumps(_ error: SystemError) {
     writeToStandardError(
-      "\(priority(of: .warning))vault-redirector: \(error): other processes of this user can read the memory of this one; "
+      "\(priority(of: .warning))vault-redirector: \(error): "
+        + "other processes of this user can read the memory of this one; "
         + "allow prctl(2) in the sandbox\n")
   }
 }

@@ -45,7 +45,8 @@ struct Supervisor {
     guard let failure = attempt.failure else {
       for case .ended(let scripts, let lives) in attempt.reports {
         Main.say(
-          "\(lives) connections, \(scripts) scripts, seed \(options.seed), \(processorSeconds() - start) s: "
+          "\(lives) connections, \(scripts) scripts, seed \(options.seed), "
+            + "\(processorSeconds() - start) s: "
             + "nothing found\n")
       }
       return 0

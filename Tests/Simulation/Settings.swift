@@ -80,7 +80,8 @@ extension Settings: CustomStringConvertible {
       + "\(sendBytes.map { "\($0)" } ?? "-"), SO_RCVBUF \(receiveBytes.map { "\($0)" } ?? "-"), "
       + "gather \(gatherBytesMax), turns of \(turnBytesMax) bytes, \(turnReadsMax) reads and "
       + "\(turnRequestsMax) requests, \(turnHandshakesMax) handshakes a turn, "
-      + "\(handshakesMax) unfinished, unsent \(unsentBytesMax), of a client \(handshakesPerAddressMax), "
+      + "\(handshakesMax) unfinished, unsent \(unsentBytesMax), "
+      + "of a client \(handshakesPerAddressMax), "
       + "node \(firstNode.map { "\($0)" } ?? "none"), grace \(healthGraceSeconds) s, long chain "
       + "\(hasLongChain), certificates \(requiresClientCertificates ? "required" : "optional")"
   }

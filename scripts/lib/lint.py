@@ -146,12 +146,10 @@ def python_functions(source: str):
 
 
 def wide_lines(path: pathlib.Path, source: str):
-    """Lines that are too long. A line that is too long only because of a string is allowed."""
+    """Lines that are too long."""
     for number, line in enumerate(source.splitlines(), 1):
         if len(line) > COLUMNS_MAX and path.suffix in COLUMNS_CHECKED_IN:
-            is_comment = line.lstrip().startswith("//")
-            if is_comment or len(SHORT_STRING.sub("", line)) > COLUMNS_MAX:
-                yield number, f"{len(line)} columns, more than {COLUMNS_MAX}"
+            yield number, f"{len(line)} columns, more than {COLUMNS_MAX}"
 
 
 def findings(path: pathlib.Path, may_import: set[str] | None):

@@ -76,7 +76,8 @@ extension OutboundSecurity {
     } else if let path = try environment.path(directory) {
       if try !Self.hasHashes(path, option: directory), verifies {
         findings = [
-          "\(directory): \(path): no CA is found by its hash there: run `openssl rehash` with it, or "
+          "\(directory): \(path): no CA is found by its hash there: "
+            + "run `openssl rehash` with it, or "
             + "name a file with \(file)"
         ]
       }

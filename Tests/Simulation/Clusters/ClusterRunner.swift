@@ -26,7 +26,8 @@ struct ClusterRunner {
       seed &+= 1
     }
     Main.say(
-      "\(histories) clusters, seed \(options.seed), \(processorSeconds() - start) s: nothing found\n"
+      "\(histories) clusters, seed \(options.seed), \(processorSeconds() - start) s: "
+        + "nothing found\n"
     )
     return 0
   }
