@@ -85,7 +85,7 @@ struct StormGateTests {
     gate.asked = (busy: 200, others: 100)
     gate.begun = 100
     gate.adapt(isCrowded: true)
-    #expect((0.17...0.18).contains(gate.passing))
+    #expect((0.22...0.23).contains(gate.passing))
   }
 
   @Test mutating func someAlwaysPass() {

@@ -17,6 +17,17 @@ struct FrontendMetricsTests {
     #expect(requests.samples.reduce(0) { $0 + $1.value } == 1)
   }
 
+  @Test(arguments: [
+    "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "LIST", "SCAN", "other",
+  ])
+  func aMethodIsItsOwnLabel(method: String) {
+    let bytes = Array("\(method) / HTTP/1.0\r\n\r\n".utf8)
+    var parser = RequestParser()
+    var label: MethodLabel?
+    if case .complete(let head) = parser.parse(bytes.span) { label = MethodLabel(head, bytes.span) }
+    #expect(label?.token == method)
+  }
+
   @Test func onlyListenersThatAreThereAreShown() throws {
     let writer = try LogWriter(descriptor: 2, style: .plain)
     let families = [FrontendCounts()].families(listeners: [.public], log: writer)

@@ -50,11 +50,11 @@ import Testing
         + "ECDHE-ECDSA-CHACHA20-POLY1305, ECDHE-RSA-CHACHA20-POLY1305")
     #expect(lines[3].hasSuffix("X25519, prime256v1, secp384r1"))
     #expect(
-      lines[4] == "certificate: ECDSA P-256, CN=localhost,O=Example, serial \(ecdsa.serial), "
+      lines[5] == "certificate: ECDSA P-256, CN=localhost,O=Example, serial \(ecdsa.serial), "
         + "valid until \(WallClock.text(ecdsa.notAfter))")
     #expect(
-      lines[5].hasPrefix("certificate: RSA 2048, CN=localhost,O=Example, serial \(rsa.serial)"))
-    #expect(lines[6] == "client certificates: not asked for")
+      lines[6].hasPrefix("certificate: RSA 2048, CN=localhost,O=Example, serial \(rsa.serial)"))
+    #expect(lines[7] == "client certificates: not asked for")
   }
 
   /// Otherwise a session of one policy could be resumed under another one.
