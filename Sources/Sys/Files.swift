@@ -92,8 +92,9 @@ package final class FileContents {
     if unsafe fstat(descriptor.number, &status) != 0 { throw .unreadable(errno) }
     if let kind = Self.kind(ofSpecial: status.st_mode) { throw .notRegular(kind: kind) }
     if status.st_size > bytesMax { throw .tooLarge }
-    // One byte more than the file has now, to notice if it grows meanwhile.
-    let capacity = Int(status.st_size) + 1
+    // One byte more than the file has now, to notice if it grows meanwhile. The kernel's own files
+    // claim to have none.
+    let capacity = (status.st_size > 0 ? Int(status.st_size) : min(bytesMax, 64 << 10)) + 1
     let storage = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
     var count = 0
     var failure: Failure?

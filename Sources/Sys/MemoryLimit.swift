@@ -122,21 +122,9 @@ package struct MemoryLimit: Equatable, Sendable {
   /// Reads a short file of the kernel, which does not tell its size; nil where it cannot be read or
   /// is longer than 64 KiB.
   static func shortText(_ path: String) -> String? {
-    let number = unsafe open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)
-    if number < 0 { return nil }
-    let descriptor = FileDescriptor(owning: number)
-    var text = [UInt8](repeating: 0, count: 64 << 10)
-    var count = 0
-    while count < text.count {
-      // read(2) writes at most as many bytes as the array has left.
-      let result = unsafe text.withUnsafeMutableBytes {
-        unsafe read(descriptor.number, $0.baseAddress.map { unsafe $0 + count }, $0.count - count)
-      }
-      if result < 0, errno == EINTR { continue }
-      if result < 0 { return nil }
-      if result == 0 { return String(decoding: text.prefix(count), as: UTF8.self) }
-      count += result
+    // A file that is missing, or that a sandbox hides, sets no limit.
+    try? FileContents(path: path, bytesMax: 64 << 10).withBytes { bytes in
+      String(decoding: bytes.indices.map { bytes[$0] }, as: UTF8.self)
     }
-    return nil
   }
 }
