@@ -19,10 +19,6 @@ package struct Answer: Sendable {
     self.fields = fields
     self.body = body
   }
-
-  /// The maximum size of an answer in bytes, without its body, its own fields and the name of the
-  /// server.
-  package static let frameBytesMax = 320
 }
 
 extension OutputSpan<UInt8> {

@@ -68,7 +68,7 @@ struct Configuration {
       options, limits: limits, workers: workers, listeners: places.count, operations: operations,
       discovery: discovery.descriptorsMax)
     limits.connectionsMax = connections.connections
-    // Requests that wait must leave places for health checks, and for clients who hear 503 at once.
+    // Requests that wait must leave places for health checks, and for clients who get 503 at once.
     limits.heldMax = min(limits.heldMax, max(1, connections.connections / 2))
     self.limits = limits
     drainDelay = options.limits.drainDelay
@@ -85,7 +85,7 @@ struct Configuration {
       return discovery.findings
     }
     return discovery.findings + [
-      "--max-connections: \(connections.connections) connections, each at its worst, take "
+      "--max-connections: \(connections.connections) connections can take "
         + "more than half of the memory; \(fitting) fit, at \(limits.connectionBytesMax) bytes each"
     ]
   }

@@ -249,11 +249,11 @@ struct CatalogueTests {
     let deep = String(repeating: "[", count: 10_000) + String(repeating: "]", count: 10_000)
     let zeros = String(repeating: "0", count: 199)
     let many = [String](repeating: #"{"Node":{},"Service":{}}"#, count: 1001)
-    let wrong: [(String, ServiceHealthError)] = [
+    let wrong: [(String, ServiceEntryError)] = [
       ("[\(many.joined(separator: ","))]", .tooMany(1001)),
-      ("", .notJSON), ("ACL not found", .notJSON), ("[", .notJSON), ("{}", .notServiceHealth),
-      (#"[{"Node":{},"Service":{"Port":"8200"}}]"#, .notServiceHealth), ("[1]", .notServiceHealth),
-      (deep, .nestedTooDeep), (#"[{"Service":{}}]"#, .notServiceHealth),
+      ("", .notJSON), ("ACL not found", .notJSON), ("[", .notJSON), ("{}", .notEntries),
+      (#"[{"Node":{},"Service":{"Port":"8200"}}]"#, .notEntries), ("[1]", .notEntries),
+      (deep, .nestedTooDeep), (#"[{"Service":{}}]"#, .notEntries),
       // Foundation's decoder ends the process with each of these.
       (#"[{"Node":{},"Service":{"Port":0.\#(zeros)1e216}}]"#, .notJSON),
       (#"[{"Node":{},"Service":{"Port":1\#(zeros)e-182}}]"#, .notJSON),
@@ -263,7 +263,7 @@ struct CatalogueTests {
       #expect(throws: expected) { try ServiceEntry.list(from: Array(text.utf8)) }
     }
     let tags = [String](repeating: #""a""#, count: 501).joined(separator: ",")
-    #expect(throws: ServiceHealthError.notServiceHealth) {
+    #expect(throws: ServiceEntryError.notEntries) {
       try ServiceEntry.list(from: Array(#"[{"Node":{},"Service":{"Tags":[\#(tags)]}}]"#.utf8))
     }
     // Comparing a long run of combining marks takes Swift minutes.

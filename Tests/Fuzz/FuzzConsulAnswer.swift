@@ -13,7 +13,7 @@ func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
       state == .unexpected(status) || state.status == status, "the state keeps the answer's status")
   }
   let entries: [ServiceEntry]
-  do throws(ServiceHealthError) {
+  do throws(ServiceEntryError) {
     entries = try ServiceEntry.list(from: body)
   } catch {
     check(

@@ -34,15 +34,6 @@ func wholeAnswer() {
   #expect(head + "ab" == whole)
 }
 
-@Test("An answer without body and server name has at most `frameBytesMax` bytes")
-func frame() {
-  for error in RequestError.allCases {
-    let answer = Answer(status: error.status, body: Array(repeating: 0, count: 1000))
-    let context = ResponseContext(keepsAlive: true, version: .http10, isHead: true, date: date)
-    #expect(written(answer, context).utf8.count <= Answer.frameBytesMax + 22)
-  }
-}
-
 @Test(
   "An answer has a Connection field only if it needs one",
   arguments: [

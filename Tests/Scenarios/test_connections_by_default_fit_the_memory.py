@@ -140,7 +140,7 @@ def test_a_control_group_that_limits_nothing(redirector, in_a_group, text):
     assert "cgroup" not in limit_of(run)[1]
 
 
-WARNING = "--max-connections: 100 connections, each at its worst, take more than half of the memory"
+WARNING = "--max-connections: 100 connections can take more than half of the memory"
 
 
 def test_more_than_fit_are_a_warning(redirector, binary):

@@ -43,7 +43,7 @@ extension ServiceEntry {
   /// Longer lists of an instance's checks or tags are refused.
   fileprivate static let listMax = 500
 
-  static func list(from body: [UInt8]) throws(ServiceHealthError) -> [ServiceEntry] {
+  static func list(from body: [UInt8]) throws(ServiceEntryError) -> [ServiceEntry] {
     let entries: [ServiceEntry]
     do throws(JSONError) {
       entries = try decodeJSON(body)
@@ -51,7 +51,7 @@ extension ServiceEntry {
       switch error {
       case .nestedTooDeep: throw .nestedTooDeep
       case .invalid: throw .notJSON
-      case .unexpected: throw .notServiceHealth
+      case .unexpected: throw .notEntries
       }
     }
     guard entries.count <= instancesMax else { throw .tooMany(entries.count) }
@@ -122,10 +122,10 @@ extension ServiceEntry.Check: Decodable {
 }
 
 /// Why a body is not Consul's list of instances.
-enum ServiceHealthError: Error, Equatable {
+enum ServiceEntryError: Error, Equatable {
   case nestedTooDeep
   case notJSON
-  case notServiceHealth
+  case notEntries
   /// The number of instances.
   case tooMany(Int)
 
@@ -133,7 +133,7 @@ enum ServiceHealthError: Error, Equatable {
     switch self {
     case .nestedTooDeep: "the answer is nested deeper than \(JSONLimits.nestingMax) levels"
     case .notJSON: "the answer is not JSON"
-    case .notServiceHealth: "the answer is not a list of service instances"
+    case .notEntries: "the answer is not a list of service instances"
     case .tooMany(let count):
       "the answer has \(count) instances, and the limit is \(ServiceEntry.instancesMax)"
     }

@@ -1,0 +1,135 @@
+package import Sys
+
+/// The active node of the cluster.
+package struct ActiveNode: Hashable, Sendable {
+  /// Where clients are sent.
+  package let target: RedirectTarget
+  /// The node's name for operators: Consul's node name, or the probed URL.
+  package let name: String
+
+  /// Each parameter sets the property of its name.
+  package init(target: RedirectTarget, name: String) {
+    self.target = target
+    self.name = name
+  }
+}
+
+/// Where clients are sent. Scheme, host and port are valid, and can be written into an answer as
+/// they are.
+package struct RedirectTarget: Hashable, Sendable {
+  /// `http` or `https`.
+  package enum Scheme: String, Sendable {
+    case http, https
+  }
+
+  /// The scheme of the redirect.
+  package let scheme: Scheme
+  /// A DNS name, an IPv4 address, or an IPv6 address without brackets.
+  package let host: String
+  /// Never 0.
+  package let port: UInt16
+
+  /// Nil if `port` is 0, or if `host` cannot stand in a URL (RFC 3986 §3.2.2: letters, digits, `-`,
+  /// `.`, `_`, or an IPv6 address).
+  package init?(scheme: Scheme, host: String, port: UInt16) {
+    guard port > 0, Self.isValid(host: host) else { return nil }
+    self.scheme = scheme
+    self.host = host
+    self.port = port
+  }
+
+  /// A name or an IPv4 address may have letters, digits, `-`, `.` and `_`; an IPv6 address
+  /// hexadecimal digits, `:` and `.`.
+  private static func isValid(host: String) -> Bool {
+    let bytes = Array(host.utf8)
+    guard !bytes.isEmpty, bytes.count <= 253 else { return false }
+    let isIPv6 = bytes.contains(UInt8(ascii: ":"))
+    return bytes.allSatisfy { byte in
+      switch byte {
+      case UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "."): true
+      case UInt8(ascii: "a")...UInt8(ascii: "f"), UInt8(ascii: "A")...UInt8(ascii: "F"): true
+      case UInt8(ascii: ":"): isIPv6
+      case UInt8(ascii: "g")...UInt8(ascii: "z"), UInt8(ascii: "G")...UInt8(ascii: "Z"),
+        UInt8(ascii: "-"), UInt8(ascii: "_"):
+        !isIPv6
+      default: false
+      }
+    }
+  }
+
+  /// `host:port`, with an IPv6 address in brackets (RFC 3986 §3.2.2).
+  package var authority: String {
+    host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)"
+  }
+
+  /// `https://host:port`
+  package var origin: String { "\(scheme.rawValue)://\(authority)" }
+}
+
+/// The state of discovery, for health, metrics and the log. Requests do not depend on it.
+package struct DiscoveryStatus: Equatable, Sendable {
+  /// The servers that discovery asks.
+  package enum Source: String, Sendable {
+    case consul, probe
+  }
+
+  /// The result of the last attempts.
+  package enum State: String, Sendable {
+    /// No answer yet.
+    case starting
+    /// The last attempt was answered.
+    case current
+    /// The last attempt failed, or its answer was incomplete or old, or discovery itself hangs.
+    /// What was known before stays in use.
+    case silent
+    /// No answer for longer than the stale limit. What was known before is not used any more.
+    case expired
+  }
+
+  /// Consul, or the nodes themselves.
+  package var source: Source
+  /// The result of the last attempts.
+  package var state: State
+  /// When the source last answered.
+  package var lastSuccess: Moment?
+  /// When the source, or the published node itself, last confirmed the published state.
+  package var lastKnown: Moment?
+  /// Why the last attempt failed, or what was unusual about the last answer: printable ASCII of at
+  /// most `errorBytesMax` bytes, without tokens and query strings.
+  package var lastError: String?
+  /// Consul's index in the last answer, if it had one.
+  package var index: UInt64?
+  /// The state of each node, in a fixed order.
+  package var nodes: [NodeReport] = []
+
+  /// The most bytes of `lastError`.
+  package static let errorBytesMax = 256
+
+  /// Each parameter sets the property of its name.
+  package init(source: Source, state: State = .starting, lastError: String? = nil) {
+    self.source = source
+    self.state = state
+    self.lastError = lastError
+  }
+}
+
+/// The state of one node.
+package struct NodeReport: Equatable, Sendable {
+  /// Consul's node name, or the probed URL.
+  package let name: String
+  /// `host:port`, or empty if the node has no usable address.
+  package let address: String
+  /// `active`, `standby`, `sealed`, … or why the state is not known.
+  package let state: String
+  /// Why clients are not sent there. Nil for the node that they are sent to, and for one that could
+  /// be chosen as well.
+  package let reason: String?
+
+  /// Each parameter sets the property of its name.
+  package init(name: String, address: String, state: String, reason: String? = nil) {
+    self.name = name
+    self.address = address
+    self.state = state
+    self.reason = reason
+  }
+}

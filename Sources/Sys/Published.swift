@@ -1,0 +1,78 @@
+public import Synchronization
+
+/// A value that one thread publishes and other threads use. With `Latest`, they compare a number at
+/// each use, and take the lock only after a change.
+@usableFromInline
+package final class Published<Value: Sendable>: Sendable {
+  // Declared before `current`, so that its offset does not depend on `Value`.
+  private let count = Atomic<UInt64>(1)
+  @usableFromInline let current: Mutex<Value>
+
+  /// Starts with `value` as generation 1.
+  package init(_ value: Value) {
+    current = Mutex(value)
+  }
+
+  /// The number of publications. A thread that reads it before `load` may load the same value
+  /// twice, but never misses a new one.
+  @inline(__always)
+  package var generation: UInt64 { count.load(ordering: .acquiring) }
+
+  /// Returns the value that was published last. It may wait for a publisher, but only for a few
+  /// assignments.
+  @inlinable
+  package func load() -> Value {
+    current.withLock { $0 }
+  }
+
+  /// Replaces the value.
+  ///
+  /// - Returns: the previous value.
+  @discardableResult
+  package func publish(_ value: Value) -> Value {
+    update { current in
+      defer { current = value }
+      return current
+    }
+  }
+
+  /// Changes the value in place and publishes it.
+  ///
+  /// - Returns: the result of `change`.
+  package func update<Result>(_ change: (inout Value) -> Result) -> Result {
+    defer { count.add(1, ordering: .releasing) }
+    return current.withLock { change(&$0) }
+  }
+}
+
+/// One thread's copy of a published value.
+package final class Latest<Value: Sendable> {
+  private let source: Published<Value>
+  private var generation: UInt64
+  /// The value at the last call of `refresh`.
+  package private(set) var value: Value
+
+  /// Loads the current value.
+  package init(of source: Published<Value>) {
+    self.source = source
+    generation = source.generation
+    value = source.load()
+  }
+
+  /// Loads the value again if a new one was published. Otherwise it costs one atomic load.
+  ///
+  /// - Returns: whether a new value was loaded.
+  @inline(__always)
+  package func refresh() -> Bool {
+    let published = source.generation
+    if published == generation { return false }
+    reload(published)
+    return true
+  }
+
+  @inline(never)
+  private func reload(_ published: UInt64) {
+    generation = published
+    value = source.load()
+  }
+}
