@@ -32,6 +32,20 @@ struct WorkerPoolTests {
     return Listener(name: name, socket: socket, security: .plain) { Mute() }
   }
 
+  @Test func eachWorkerTellsHowBusyItIs() throws {
+    let pool = try WorkerPool(
+      FrontendConfiguration(
+        listeners: [listener(.public)], workers: 2, limits: FrontendLimits(), accessLog: .off,
+        log: .silent, logWriter: LogWriter(descriptor: 2, style: .plain)))
+    try pool.start()
+    let families = pool.metrics()
+    pool.drain()
+    pool.join()
+    let busy = try #require(families.first { $0.name == "event_loop_busy_ratio" }).samples
+    #expect(busy.map { $0.labels[0].value } == ["worker-0", "worker-1"])
+    #expect(busy.allSatisfy { (0...1).contains($0.value) })
+  }
+
   @Test func operatorsAndHealthChecksHaveTheirOwnWorkerAndPlaces() throws {
     var limits = FrontendLimits()
     limits.connectionsMax = 5

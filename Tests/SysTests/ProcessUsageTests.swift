@@ -1,0 +1,16 @@
+import Glibc
+import Testing
+
+@testable import Sys
+
+@Test func `the usage of the process is read from the kernel`() throws {
+  let usage = ProcessUsage.current()
+  let memory = try #require(usage.memory)
+  #expect(memory.resident > 1 << 20 && memory.resident < memory.mapped)
+  #expect((3...usage.descriptorsMax).contains(try #require(usage.descriptors)))
+}
+
+@Test func `the process knows its number and its arguments`() {
+  #expect(MemoryLimit.shortText("/proc/self/stat")?.hasPrefix("\(getpid()) ") == true)
+  #expect(processArguments() == Array(CommandLine.arguments.dropFirst()))
+}
