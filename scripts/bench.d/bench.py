@@ -89,6 +89,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--storms", type=names(storm.STORMS), default=list(storm.STORMS),
         help=f"for the scenario storm, of {', '.join(storm.STORMS)}")
+    parser.add_argument("--storm-rounds", type=int, default=1, help="of each storm and server")
     parser.add_argument(
         "--servers", type=names(servers.ALL), default=list(servers.ALL),
         help=f"of {','.join(servers.ALL)}; ratios are the first one's to each other's")

@@ -44,21 +44,31 @@ TUNED = {"nginx": [TunedNginx], "haproxy": [TunedHAProxy]}
 
 
 class Storms:
-    """Each storm meets a new server. Its capacity was measured before, untuned and without one."""
+    """Each storm meets a new server. Its capacity is measured untuned, right before and after.
+
+    The speed of a shared core changes by a third within seconds, so that an older figure, or the
+    best of several, would say more about the machine than about the server.
+    """
 
     title = "storms"
 
     def run(self, bench: Bench) -> list[Row]:
-        settings, capacities, rows = self._settings(bench), {}, []
+        settings, rows = self._settings(bench), {}
         for name in bench.options.storms:
             setting = settings[STORMS[name].key]
             for kind in bench.kinds("floor", "seed"):
-                if (kind, setting) not in capacities:
-                    capacities[kind, setting] = self._capacity(bench, kind(setting))
-                for variant in (kind, *TUNED.get(kind.name, [])):
+                before = self._capacity(bench, kind(setting))
+                for variant in (kind, *TUNED.get(kind.name, [])) * bench.options.storm_rounds:
                     figures.progress(f"{name}: {variant.name}")
-                    rows += self._measure(bench, name, variant(setting), capacities[kind, setting])
-        return rows
+                    label, answered, found = self._measure(bench, name, variant(setting), before)
+                    after = self._capacity(bench, kind(setting))
+                    capacity, before = (before + after) / 2, after
+                    shares = [100 * answered / capacity] if STORMS[name].times else []
+                    first = {("capacity", "1/s"): [capacity], ("in time", "% of it"): shares}
+                    for (column, unit), values in (first | found).items():
+                        row = Row(name, label, unit, column=column)
+                        rows.setdefault((name, label, column), row).values.extend(values)
+        return list(rows.values())
 
     @staticmethod
     def _settings(bench: Bench) -> dict[str, servers.Setting]:
@@ -71,19 +81,17 @@ class Storms:
 
     @staticmethod
     def _capacity(bench: Bench, server: servers.Server) -> float:
-        """Answers a second, with 16 clients at a time: the best of three tries.
-
-        Whatever else runs on the machine can only lower it.
-        """
+        """Answers a second, with 16 clients at a time."""
         with server:
-            tries = [
-                bench.clients.storm(
-                    server.tls_port, "closed", 16, patience=10, warm_up=1, seconds=2)
-                for _ in range(3)]
-        return max(counts["storm"]["answered"] for counts in tries) / 2
+            counts = bench.clients.storm(
+                server.tls_port, "closed", 16, patience=10, warm_up=0.25, seconds=1.5)
+        return counts["storm"]["answered"] / 1.5
 
     @staticmethod
-    def _measure(bench: Bench, name: str, server: servers.Server, capacity: float) -> list[Row]:
+    def _measure(
+        bench: Bench, name: str, server: servers.Server, capacity: float
+    ) -> tuple[str, float, dict]:
+        """The server's label, its answers a second, and the other figures by column and unit."""
         storm, seconds = STORMS[name], 5 * bench.options.seconds
         rate = max(storm.times * capacity - WATCHED, 1) if storm.times else HELLOS
         with server:
@@ -96,16 +104,12 @@ class Storms:
                 server.plain_port if server.answers_plain_checks() else None)
             # One client at a time, from a second after the storm.
             later = bench.clients.storm(
-                server.tls_port, "closed", 1, patience=1, warm_up=1, seconds=1.5)
+                server.tls_port, "closed", 1, patience=1, warm_up=1, seconds=0.5)
             after = server.memory()
         crowd, honest, health = (counts[kind] for kind in ("storm", "honest", "health"))
-        found = {("capacity", "1/s"): [capacity]}
-        if storm.times:
-            answered = sum(each["answered"] for each in (crowd, honest, health)) / seconds
-            found |= {
-                ("in time", "% of it"): [100 * answered / capacity],
-                ("p50", "ms"): latency(crowd, "p50"), ("p99", "ms"): latency(crowd, "p99")}
-        found |= {
+        answered = sum(each["answered"] for each in (crowd, honest, health)) / seconds
+        found = {
+            ("p50", "ms"): latency(crowd, "p50"), ("p99", "ms"): latency(crowd, "p99"),
             ("honest p99", "ms"): latency(honest, "p99"), ("honest failed", "%"): failed(honest),
             ("health failed", "%"): failed(health)}
         if plain := counts.get("plain"):
@@ -116,9 +120,7 @@ class Storms:
             ("1 s later", "ms"): latency(later["storm"], "p50"),
             ("memory before", "MiB"): [before / 2**20], ("after", "MiB"): [after / 2**20]}
         label = server.name if counts["kept"] else f"{server.name}, client too slow"
-        return [
-            Row(name, label, unit, values, column=column)
-            for (column, unit), values in found.items()]
+        return label, answered, found
 
 
 def latency(counts: dict[str, float], share: str) -> list[float]:
