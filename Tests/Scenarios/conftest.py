@@ -25,7 +25,8 @@ from harness.watching import Watching
 def binary() -> str:
     """The release binary: scripts/test builds it and names it in REDIRECTOR_BINARY."""
     path = os.environ.get("REDIRECTOR_BINARY", "")
-    assert os.access(path, os.X_OK), "REDIRECTOR_BINARY names no program: run scripts/test --scenarios"
+    assert os.access(path, os.X_OK), (
+        "REDIRECTOR_BINARY names no program: run scripts/test --scenarios")
     return path
 
 
@@ -59,7 +60,9 @@ def vault(certificates: Certificates) -> Iterator[StandInVault]:
 
 
 @pytest.fixture
-def serving(redirector, certificates: Certificates, vault: StandInVault) -> Callable[..., Redirector]:
+def serving(
+    redirector, certificates: Certificates, vault: StandInVault
+) -> Callable[..., Redirector]:
     """Starts the binary with TLS (unless `tls=False`), /metrics, and `vault` as its active node.
 
     Returns when the binary knows that `vault` is active.

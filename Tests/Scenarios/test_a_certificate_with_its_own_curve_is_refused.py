@@ -1,10 +1,11 @@
 """Certificates that would take OpenSSL seconds are refused, before it parses or verifies them.
 
-One can define its own elliptic curve: with a chosen one, it takes OpenSSL a second. These tests use the
-numbers of a standard curve. OpenSSL parses them fast, then refuses them too, but for another reason.
+One can define its own elliptic curve: with a chosen one, it takes OpenSSL a second. These tests use
+the numbers of a standard curve. OpenSSL parses them fast, then refuses them too, but for another
+reason.
 
-Another can name its revocation lists relative to its issuer. OpenSSL then copies the issuer's name for
-each of them.
+Another can name its revocation lists relative to its issuer. OpenSSL then copies the issuer's name
+for each of them.
 """
 
 import ssl

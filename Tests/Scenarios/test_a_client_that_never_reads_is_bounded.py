@@ -50,7 +50,8 @@ def test_one_that_reads_slowly_is_served_whole(serving, certificates, transport)
     tls = certificates.client_context() if transport == "tls" else None
     with Narrow(run, tls, receive_buffer=16 << 10, segment=1460) as connection:
         for _ in range(10):
-            connection.send(b"".join(b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n" % n for n in range(1000)))
+            connection.send(
+                b"".join(b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n" % n for n in range(1000)))
             wait_until("answers to wait", lambda: server_end(run, connection.socket).unsent)
             for number in range(1000):
                 assert connection.response()["Location"].endswith(f"/{number}")

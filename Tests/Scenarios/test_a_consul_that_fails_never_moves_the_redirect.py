@@ -15,7 +15,8 @@ FAULTS = {
     "429, then close": (
         lambda consul: consul.status(429, "too many connections", Connection="close"),
         "status 429: too many connections"),
-    "500": (lambda consul: consul.status(500, "No cluster leader"), "status 500: No cluster leader"),
+    "500": (
+        lambda consul: consul.status(500, "No cluster leader"), "status 500: No cluster leader"),
     "503": (lambda consul: consul.status(503, "Unavailable"), "status 503"),
     "reset in the body": (StandInConsul.reset, "reset"),
     "end in the body": (StandInConsul.truncate, "127.0.0.1"),
@@ -24,7 +25,8 @@ FAULTS = {
     "a page": (StandInConsul.html, "not JSON"),
     "an object": (lambda consul: consul.body(b"{}"), "not a list of service instances"),
     "strange types": (
-        lambda consul: consul.body(b'[{"Node":7,"Service":[]}]'), "not a list of service instances"),
+        lambda consul: consul.body(b'[{"Node":7,"Service":[]}]'),
+        "not a list of service instances"),
     "1,001 instances": (
         lambda consul: consul.body(b"[" + b",".join([b'{"Node":{},"Service":{}}'] * 1001) + b"]"),
         "the answer has 1001 instances, and the limit is 1000"),
@@ -33,7 +35,8 @@ FAULTS = {
         lambda consul: consul.status(301, Location="http://127.0.0.1:1/"),
         "redirects are not followed"),
     "control characters": (
-        lambda consul: consul.status(500, "a\x1b[31m\r\nts=1 level=info msg=forged"), "status 500: a"),
+        lambda consul: consul.status(500, "a\x1b[31m\r\nts=1 level=info msg=forged"),
+        "status 500: a"),
 }
 
 

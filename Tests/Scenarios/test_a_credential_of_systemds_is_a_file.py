@@ -19,7 +19,9 @@ def directory(certificates, tmp_path):
     """What systemd makes of `LoadCredential=` lines."""
     directory = tmp_path / "credentials"
     directory.mkdir()
-    for name, path in (("chain", certificates.chain), ("key", certificates.key), ("ca", certificates.ca)):
+    for name, path in (
+        ("chain", certificates.chain), ("key", certificates.key), ("ca", certificates.ca)
+    ):
         shutil.copy(path, directory / name)
     keys = [base64.b64encode(os.urandom(80)) + b"\n" for _ in range(3)]
     (directory / "tickets").write_bytes(b"".join(keys))
@@ -29,9 +31,10 @@ def directory(certificates, tmp_path):
 
 def test_they_are_read_and_read_again(redirector, certificates, directory):
     run = redirector(
-        "-S", "-c", "cred:chain", "-k", "cred:key", "--ticket-key-file", "cred:tickets", "--client-ca",
-        "cred:ca", "--client-verify", "optional", "--vault-cacert", "cred:ca", "--verify-target",
-        "--cert-watch", "off", CONSUL, environment={"CREDENTIALS_DIRECTORY": str(directory)})
+        "-S", "-c", "cred:chain", "-k", "cred:key", "--ticket-key-file", "cred:tickets",
+        "--client-ca", "cred:ca", "--client-verify", "optional", "--vault-cacert", "cred:ca",
+        "--verify-target", "--cert-watch", "off", CONSUL,
+        environment={"CREDENTIALS_DIRECTORY": str(directory)})
     tls = certificates.client_context()
     assert leaf(run, tls) == leaf_of(certificates.chain)
     shutil.copy(certificates.rsa_chain, directory / "chain")
@@ -83,4 +86,5 @@ def test_a_missing_one_is_an_error_that_names_its_path(binary, certificates, dir
 
 def test_what_is_written_cannot_be_one(binary, certificates, directory):
     refusal(
-        binary, certificates, "--ticket-key-state", "cred:keys", CREDENTIALS_DIRECTORY=str(directory))
+        binary, certificates, "--ticket-key-state", "cred:keys",
+        CREDENTIALS_DIRECTORY=str(directory))

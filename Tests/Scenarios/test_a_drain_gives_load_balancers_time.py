@@ -69,7 +69,9 @@ CHUNKED = b"PUT /v1/x HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
     (b"PUT /v1/x HTTP/1.1\r\nHost: x\r\nContent-Length: 300000\r\n\r\n", 300_000 * b"x"),
     (CHUNKED, b"493e0\r\n" + 300_000 * b"x" + b"\r\n0\r\n\r\n"),
 ])
-def test_clients_that_upload_are_told_to_leave(serving, dial, healthy, transport, clock, head, rest):
+def test_clients_that_upload_are_told_to_leave(
+    serving, dial, healthy, transport, clock, head, rest
+):
     run = serving(
         "--workers", "1", "--body-timeout", "600", tls=transport == "tls",
         environment=clock.environment)
@@ -106,7 +108,8 @@ def wait_for_signals(run):
 def test_the_last_request_decides(serving):
     run = serving(tls=False)
     both = b"".join(
-        f"POST {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode() for path in ("/undrain", "/drain"))
+        f"POST {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
+        for path in ("/undrain", "/drain"))
     for _ in range(10):
         with Connection(run.admin_port) as connection:
             connection.send(both)

@@ -45,7 +45,8 @@ def files(tmp_path_factory):
 # with -c; the option, the file and the words in the line.
 TABLE = [
     (66, "-c {missing} -k {key}", "--cert-path", "missing", "cannot be read: No such file"),
-    (66, "-c {chain} -k {directory}", "--key-path", "directory", "is a directory and not a regular file"),
+    (66, "-c {chain} -k {directory}", "--key-path", "directory",
+     "is a directory and not a regular file"),
     (66, "-c {fifo} -k {key}", "--cert-path", "fifo", "is a FIFO and not a regular file"),
     (66, "-c {chain} -k {fifo}", "--key-path", "fifo", "is a FIFO and not a regular file"),
     (66, "--client-ca {fifo}", "--client-ca", "fifo", "is a FIFO and not a regular file"),
@@ -77,7 +78,8 @@ TABLE = [
 
 def test_a_token_file_that_is_a_fifo(binary, files):
     done = subprocess.run(
-        [binary, "-S", CONSUL], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60,
+        [binary, "-S", CONSUL], stdin=subprocess.DEVNULL, capture_output=True, text=True,
+        timeout=60,
         env={"CONSUL_HTTP_TOKEN_FILE": str(files["fifo"]), "VAULT_REDIRECTOR_PORT": "0"})
     assert done.returncode == 66
     [line] = done.stderr.splitlines()

@@ -28,12 +28,15 @@ FLAWS = {
         {}, (), 0o600,
         "the issuer of `CN=localhost` is missing: add the certificate of `CN=Between`"),
     "future": (
-        {"start": DAYS, "end": 9 * DAYS}, ("between",), 0o600, "`CN=localhost` is not valid before "),
+        {"start": DAYS, "end": 9 * DAYS}, ("between",), 0o600,
+        "`CN=localhost` is not valid before "),
     "name": ({"extensions": NAMELESS}, ("between",), 0o600, "no subject alternative name"),
     "purpose": (
         {"extensions": f"{CLIENT}subjectAltName=DNS:localhost\n"}, ("between",), 0o600,
         "the leaf is not for servers"),
-    "key": ({}, ("between",), 0o644, "every user can read or change this secret (mode 0644): use chmod 0600"),
+    "key": (
+        {}, ("between",), 0o644,
+        "every user can read or change this secret (mode 0644): use chmod 0600"),
 }
 
 

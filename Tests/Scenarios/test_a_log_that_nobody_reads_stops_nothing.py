@@ -39,7 +39,8 @@ class Deaf:
             piece = self.pipe.read(4096)
             assert piece, text.decode()
             text += piece
-        ports = [int(match[2]) for match in map(LISTENING.search, text.decode().splitlines()) if match]
+        ports = [
+            int(match[2]) for match in map(LISTENING.search, text.decode().splitlines()) if match]
         self.port, self.admin_port = ports
 
     def fill(self):
@@ -94,7 +95,8 @@ def test_last_words_wait_for_nobody(binary, unread):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
         done = subprocess.run(
-            [binary, "--vault-addr", "https://127.0.0.1:1", "--bind", "127.0.0.1", "-P", port], **words)
+            [binary, "--vault-addr", "https://127.0.0.1:1", "--bind", "127.0.0.1", "-P", port],
+            **words)
         assert done.returncode == 71
 
 

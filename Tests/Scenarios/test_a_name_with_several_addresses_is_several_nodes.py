@@ -38,7 +38,8 @@ def nodes(named):
         for _ in range(100):
             try:
                 first = StandInVault(named, status=429, host=A)
-                rest = [StandInVault(named, status=429, host=each, port=first.port) for each in (B, C)]
+                rest = [
+                    StandInVault(named, status=429, host=each, port=first.port) for each in (B, C)]
                 break
             except OSError as error:
                 assert error.errno == errno.EADDRINUSE
@@ -52,7 +53,8 @@ def start(redirector, named, nodes, hosts):
     def start(*arguments, address=f"https://{NAME}") -> Watching:
         run = redirector(
             "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-cacert", named.ca,
-            "--vault-addr", f"{address}:{nodes[0].port}", *arguments, prefix=hosts.prefix, listeners=2)
+            "--vault-addr", f"{address}:{nodes[0].port}", *arguments, prefix=hosts.prefix,
+            listeners=2)
         runs.append(Watching(run, None))
         return runs[-1]
 
@@ -292,8 +294,10 @@ def test_print_target_asks_at_every_address(binary, hosts, named, nodes):
 
 
 @pytest.mark.parametrize(("template", "what"), [
-    ("https://vault.example.com", "names one target for all nodes; write {node}, {ip} or {address}"),
-    ("https://{node}.{dc}.example.com", "{dc} is known only to Consul, which --vault-addr does not ask"),
+    ("https://vault.example.com",
+     "names one target for all nodes; write {node}, {ip} or {address}"),
+    ("https://{node}.{dc}.example.com",
+     "{dc} is known only to Consul, which --vault-addr does not ask"),
 ])
 def test_a_template_that_does_not_fit_is_wrong_use(binary, template, what):
     result = subprocess.run(

@@ -58,7 +58,8 @@ def pour(connection, data: bytes) -> memoryview:
 
 
 def answered_before(run, path: str, start: int) -> int:
-    """How many requests of the flood the log has from byte `start` on, before the one for `path`."""
+    """How many requests of the flood the log has from byte `start` on, before the one for
+    `path`."""
 
     def lines_before() -> bytes:
         with run.log.open("rb") as log:

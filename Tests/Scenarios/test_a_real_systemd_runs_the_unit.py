@@ -112,7 +112,8 @@ class Load:
         for client in self.clients:
             client.join(60)
             assert client.failure is None
-        assert systemd.show("ActiveState", "Result", "ExecMainStatus") == ["inactive", "success", "0"]
+        assert systemd.show("ActiveState", "Result", "ExecMainStatus") == [
+            "inactive", "success", "0"]
 
 
 def test_a_stop_fails_no_request(systemd, tls):
@@ -121,7 +122,8 @@ def test_a_stop_fails_no_request(systemd, tls):
 
 
 def test_a_drain_gets_the_time_that_it_needs(systemd, tls):
-    """With nlb.conf, but a drain takes 10 s instead of 60, and a stop may take 2 s instead of 90."""
+    """With nlb.conf, but a drain takes 10 s instead of 60, and a stop may take 2 s instead of
+    90."""
     text = (FILES / "nlb.conf").read_text()
     assert text.endswith("=60\n")
     systemd.add(text.replace("=60\n", "=10\nTimeoutStopSec=2s\n"))

@@ -24,7 +24,9 @@ def cluster(tmp_path_factory, certificates, agent):
 @pytest.fixture(params=["by tag", "verified"])
 def follow(request, redirector, certificates, cluster, agent):
     """Waits until clients are redirected to the active node, and returns that node."""
-    words = ["--verify-target", "--vault-cacert", certificates.ca] if request.param == "verified" else []
+    words = (
+        ["--verify-target", "--vault-cacert", certificates.ca]
+        if request.param == "verified" else [])
     run = redirector(
         "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key, "-S", *words,
         agent.address, environment={"CONSUL_HTTP_TOKEN": agent.master})
@@ -71,5 +73,6 @@ def test_after_consul_has_forgotten_everything(cluster, agent, follow):
 def test_without_a_token_consul_hides_vault(watch, cluster, agent):
     wait_until("Vault to register", lambda: agent.instances("vault"))
     watching = watch(address=agent.address)
-    assert "token" in wait_until("a reason", lambda: watching.health()[1]["discovery"]["last_error"])
+    assert "token" in wait_until(
+        "a reason", lambda: watching.health()[1]["discovery"]["last_error"])
     assert watching.origin() is None

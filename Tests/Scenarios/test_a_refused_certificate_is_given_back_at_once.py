@@ -26,8 +26,8 @@ def stranger(tmp_path_factory):
     directory = tmp_path_factory.mktemp("stranger")
     certificate, key = directory / "certificate.pem", directory / "key.pem"
     subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-         "-config", "/dev/null", "-subj", "/CN=mallory" + UNITS * "/OU=x", "-days", "9",
+        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+         "-nodes", "-config", "/dev/null", "-subj", "/CN=mallory" + UNITS * "/OU=x", "-days", "9",
          "-keyout", key, "-out", certificate], check=True, capture_output=True)
     return certificate, key
 

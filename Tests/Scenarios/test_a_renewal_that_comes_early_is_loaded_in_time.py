@@ -1,4 +1,5 @@
-"""A certificate that is not valid yet at SIGHUP is served once it is, also if no file is watched."""
+"""A certificate that is not valid yet at SIGHUP is served once it is, also if no file is
+watched."""
 
 import datetime
 import os

@@ -90,7 +90,8 @@ def test_under_load(start, certificates, transport):
 
 def connections_waiting(listener: socket.socket) -> int:
     """How many connections no process has accepted yet: `tcpi_unacked` of tcp(7)'s TCP_INFO."""
-    return struct.unpack_from("=I", listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 28), 24)[0]
+    return struct.unpack_from(
+        "=I", listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 28), 24)[0]
 
 
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])

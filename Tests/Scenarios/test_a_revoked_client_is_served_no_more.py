@@ -37,7 +37,8 @@ def files(authorities, tmp_path):
 def asking(serving, files):
     trusted, lists = files
     return lambda *words: serving(
-        "--client-ca", trusted, "--client-crl", lists, "--cert-watch", "off", "--workers", "1", *words)
+        "--client-ca", trusted, "--client-crl", lists, "--cert-watch", "off", "--workers", "1",
+        *words)
 
 
 @pytest.fixture
@@ -209,8 +210,10 @@ def vault_that_rests(vault):
 
 # Extensions that make a list unusable, although it has the right issuer.
 UNASKED = {
-    "some reasons": "issuingDistributionPoint=critical,@point\n[point]\nonlysomereasons=keyCompromise\n",
-    "another scope": "issuingDistributionPoint=critical,@point\n[point]\nfullname=URI:http://a/crl\n",
+    "some reasons":
+        "issuingDistributionPoint=critical,@point\n[point]\nonlysomereasons=keyCompromise\n",
+    "another scope":
+        "issuingDistributionPoint=critical,@point\n[point]\nfullname=URI:http://a/crl\n",
 }
 
 

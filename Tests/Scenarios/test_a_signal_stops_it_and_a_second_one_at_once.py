@@ -56,7 +56,8 @@ def test_the_first_signal_exits_0(serving, dial, number, transport):
     assert "msg=stopped" in run.lines[-1]
 
 
-@pytest.mark.parametrize("options", [["--proxy-protocol=v2", "--proxy-protocol-from=127.0.0.1"], []])
+@pytest.mark.parametrize(
+    "options", [["--proxy-protocol=v2", "--proxy-protocol-from=127.0.0.1"], []])
 def test_nobody_waits_for_clients_that_say_nothing(serving, transport, options):
     long = [f"--{name}-timeout=3600" for name in ("head", "handshake", "shutdown")]
     long += ["--proxy-header-timeout=3600"] if options else []
@@ -70,7 +71,8 @@ def test_nobody_waits_for_clients_that_say_nothing(serving, transport, options):
 def test_half_a_hello_is_waited_for(serving, certificates, clock):
     run = serving("--handshake-timeout", "600", environment=clock.environment)
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-    session = certificates.client_context().wrap_bio(incoming, outgoing, server_hostname="localhost")
+    session = certificates.client_context().wrap_bio(
+        incoming, outgoing, server_hostname="localhost")
     with pytest.raises(ssl.SSLWantReadError):
         session.do_handshake()
     hello = outgoing.read()
@@ -155,7 +157,8 @@ def test_a_file_that_is_never_read_keeps_no_signal_back(binary, certificates, tm
     hold = Hold(tmp_path, OPENS)
     hold.begin()
     run = subprocess.Popen(
-        [binary, "-P", "0", "-S", "-c", certificates.chain, "-k", certificates.key, "127.0.0.1:8500"],
+        [binary, "-P", "0", "-S", "-c", certificates.chain, "-k", certificates.key,
+         "127.0.0.1:8500"],
         env={**os.environ, **hold.environment, "HELD": str(certificates.chain)},
         stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:

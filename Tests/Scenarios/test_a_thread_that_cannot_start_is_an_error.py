@@ -20,7 +20,8 @@ REFUSE = r"""
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
-int pthread_create(pthread_t *thread, const pthread_attr_t *how, void *(*body)(void *), void *argument) {
+int pthread_create(
+    pthread_t *thread, const pthread_attr_t *how, void *(*body)(void *), void *argument) {
   static int calls, callers;
   char name[16] = "";
   const char *caller = getenv("REFUSED_TO");

@@ -16,7 +16,9 @@ def data_segments(connection: socket.socket) -> int:
 
 def test_a_request_together_with_the_last_flight(serving):
     session = Session("1.3")
-    with socket.create_connection(("127.0.0.1", serving("--workers", "1").port), timeout=60) as connection:
+    with socket.create_connection(
+        ("127.0.0.1", serving("--workers", "1").port), timeout=60
+    ) as connection:
         connection.sendall(session.handshake(connection) + session.sealed(REQUEST))
         received = b""
         while not received.endswith(b"\r\n\r\n"):

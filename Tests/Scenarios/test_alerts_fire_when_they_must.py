@@ -267,7 +267,8 @@ def test_what_fires_when(every_metric, tmp_path, case):
 
 # Texts that depend on the value: a case, its alert, and what that says.
 SAID = [
-    ("no active node", "NoActiveNode", "knows no active Vault node\"", "unseal or restart those nodes"),
+    ("no active node", "NoActiveNode", "knows no active Vault node\"",
+     "unseal or restart those nodes"),
     ("no active node, because nothing answers", "NoActiveNode",
      "knows no active Vault node, because it gets no usable answer from Consul",
      "Vault itself may be well. Clients wait", "Do not restart redirectors"),

@@ -40,7 +40,8 @@ def test_a_service_without_vaults_tags(watch, consul, arguments, chosen):
 
 @pytest.mark.parametrize("tags", ["active", "standby", "performance-standby", "initialized"])
 def test_one_of_vaults_tags_ends_the_choice_by_check(watch, consul, tags):
-    consul.set([entry("vault-a", tags=None, checks=WELL), entry("vault-b", tags=(tags,), checks=WELL)])
+    consul.set(
+        [entry("vault-a", tags=None, checks=WELL), entry("vault-b", tags=(tags,), checks=WELL)])
     watching = watch()
     consul.wait_for_requests(2)
     assert watching.node() == ("vault-b" if tags == "active" else None)

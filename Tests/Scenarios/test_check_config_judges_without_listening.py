@@ -128,7 +128,8 @@ def test_every_warning_names_its_file_and_stops_nothing(check, pki):
     between = intermediate.certificate
     findings = {
         chain(good): (
-            good.key, "the issuer of `CN=localhost` is missing: add the certificate of `CN=Intermediate`"),
+            good.key,
+            "the issuer of `CN=localhost` is missing: add the certificate of `CN=Intermediate`"),
         chain(good, other.certificate, between): (good.key, "the chain is out of order"),
         chain(expired, between): (expired.key, "`CN=localhost` expired at "),
         chain(future, between): (future.key, "`CN=localhost` is not valid before "),
@@ -142,7 +143,8 @@ def test_every_warning_names_its_file_and_stops_nothing(check, pki):
     code, lines = check("-S", "-c", chain(open_key, between), "-k", open_key.key, CONSUL)
     assert code == 0
     assert lines[0] == (
-        f"warning: {open_key.key}: every user can read or change this secret (mode 0644): use chmod 0600")
+        f"warning: {open_key.key}: every user can read or change this secret (mode 0644): "
+        "use chmod 0600")
 
 
 def test_a_chain_that_fits_gives_no_warning(check, pki):
@@ -214,7 +216,8 @@ def test_the_path_of_a_unix_socket_is_judged(check, tmp_path):
 
 def test_a_ca_that_verifies_no_node_is_noticed(binary, pki, tmp_path):
     root = pki[0].certificate.read_text()
-    expired = Authority(tmp_path / "other").issue("Old", extensions=AUTHORITY, start=-9 * DAYS, end=-DAYS)
+    expired = Authority(tmp_path / "other").issue(
+        "Old", extensions=AUTHORITY, start=-9 * DAYS, end=-DAYS)
     hashed, plain = tmp_path / "hashed", tmp_path / "plain"
     for directory in (hashed, plain):
         directory.mkdir()
@@ -233,15 +236,18 @@ def test_a_ca_that_verifies_no_node_is_noticed(binary, pki, tmp_path):
 
     old = expired.certificate.read_text()
     trusted = subprocess.run(
-        ["openssl", "x509", "-trustout"], input=root, check=True, capture_output=True, text=True).stdout
+        ["openssl", "x509", "-trustout"], input=root, check=True, capture_output=True,
+        text=True).stdout
     for name, value, code, words in [
         ("VAULT_CACERT", root, 0, "TLS: none"), ("VAULT_CACERT", old + root, 0, "TLS: none"),
         ("VAULT_CACERT", old, 0, "`CN=Old` expired at "),
         ("VAULT_CACERT", root.replace("\n", "\n  "), 78, "is damaged"),
         ("VAULT_CACERT", " " + root, 78, "is not at the beginning of its line"),
         ("VAULT_CACERT", root[:400], 78, "is damaged"),
-        ("VAULT_CACERT", "#" + old + root, 0, "TLS: none"), ("VAULT_CACERT", trusted, 0, "TLS: none"),
-        ("VAULT_CAPATH", hashed, 0, "TLS: none"), ("VAULT_CAPATH", plain, 0, "run `openssl rehash`"),
+        ("VAULT_CACERT", "#" + old + root, 0, "TLS: none"),
+        ("VAULT_CACERT", trusted, 0, "TLS: none"),
+        ("VAULT_CAPATH", hashed, 0, "TLS: none"),
+        ("VAULT_CAPATH", plain, 0, "run `openssl rehash`"),
     ]:
         result, line = run(name, value)
         assert (result, words in line) == (code, True), line
@@ -254,11 +260,14 @@ def test_the_file_of_ticket_keys_is_judged(check, certificates, tmp_path):
     assert not state.exists()
     state.write_text("something else")
     for path, reason in {
-        state: "has other content", tmp_path: "is a directory", tmp_path / "none/state": "does not exist",
+        state: "has other content", tmp_path: "is a directory",
+        tmp_path / "none/state": "does not exist",
     }.items():
         code, lines = check(*words, path, CONSUL)
         assert code == 0
-        assert lines[0].startswith(f"warning: --ticket-key-state: {path}: ") and reason in lines[0], lines
+        assert (
+            lines[0].startswith(f"warning: --ticket-key-state: {path}: ") and reason in lines[0]
+        ), lines
     os.chown(state, 61184, -1)
     # The service may run as that user.
     assert not any("warning" in line for line in check(*words, state, CONSUL)[1])

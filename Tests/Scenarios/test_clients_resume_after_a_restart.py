@@ -54,7 +54,8 @@ def test_all_of_many_clients_resume(serving, certificates, kept, version):
     context = versioned(certificates.client_context(), version)
     run = start(serving, kept)
     with concurrent.futures.ThreadPoolExecutor(16) as clients:
-        sessions = [session for _, session, _ in clients.map(lambda _: fetch(run, context), range(CLIENTS))]
+        sessions = [
+            session for _, session, _ in clients.map(lambda _: fetch(run, context), range(CLIENTS))]
         run.kill()
         run = start(serving, kept)
         answers = list(clients.map(lambda session: fetch(run, context, session), sessions))

@@ -178,7 +178,9 @@ def assert_nobody_is_named_after_it_was_found_gone(run: Redirector, answers):
 
 def parse(line: str) -> tuple[float, str, dict[str, str]]:
     stamp, quoted, bare, rest = LINE.match(line).groups()
-    return datetime.datetime.fromisoformat(stamp).timestamp(), quoted or bare, dict(PAIR.findall(rest))
+    return (
+        datetime.datetime.fromisoformat(stamp).timestamp(), quoted or bare,
+        dict(PAIR.findall(rest)))
 
 
 def figures(delays: dict[str, list[float]], ledger) -> str:

@@ -42,12 +42,14 @@ def fits(connections: int, each: int, size: int) -> bool:
 def test_its_own_limits(redirector, option, name):
     size = 1024 * MIB
     run = redirector(
-        *NODE, "--workers", "3", prefix=("prlimit", f"--stack={STACK}:{STACK}", f"{option}={size}:{size}"))
+        *NODE, "--workers", "3",
+        prefix=("prlimit", f"--stack={STACK}:{STACK}", f"{option}={size}:{size}"))
     connections, source, each = limit_of(run)
     assert source == name and fits(connections, each, size)
 
 
-@pytest.mark.parametrize(("option", "size"), [("--as", 100), ("--as", 160), ("--data", 64), ("--data", 100)])
+@pytest.mark.parametrize(
+    ("option", "size"), [("--as", 100), ("--as", 160), ("--data", 64), ("--data", 100)])
 def test_greedy_clients_in_every_place_end_nothing(serving, certificates, option, size):
     """The clients read no answers, and send the next heads almost whole.
 
@@ -76,8 +78,8 @@ def test_greedy_clients_in_every_place_end_nothing(serving, certificates, option
 def test_the_limit_is_in_force(redirector):
     size = 80 * MIB
     run = redirector(
-        *NODE, "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--head-timeout", "600", "--workers", "1",
-        prefix=("prlimit", f"--data={size}:{size}"), listeners=2)
+        *NODE, "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--head-timeout", "600",
+        "--workers", "1", prefix=("prlimit", f"--data={size}:{size}"), listeners=2)
     connections, _, each = limit_of(run)
     assert connections <= max(64, size // 2 // each)
     busy = [Connection(run.port, seconds=60) for _ in range(connections + 10)]
@@ -99,7 +101,9 @@ def test_what_each_may_take_counts(redirector, more):
     prefix = ("prlimit", f"--stack={STACK}:{STACK}", f"--data={size}:{size}")
     run = redirector(*NODE, "--workers", "3", *more, prefix=prefix)
     connections, _, each = limit_of(run)
-    grown = {(): 0, ("--max-head", "262144"): 262144 - 32768, ("--max-request-line", "32768"): 16384}[more]
+    grown = {
+        (): 0, ("--max-head", "262144"): 262144 - 32768,
+        ("--max-request-line", "32768"): 16384}[more]
     assert each == (368 << 10) + grown and fits(connections, each, size)
 
 

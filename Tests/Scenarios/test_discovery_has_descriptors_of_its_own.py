@@ -38,8 +38,8 @@ def words_for(nodes, certificates):
 def least_limit(binary, words) -> int:
     """The RLIMIT_NOFILE that the program asks for when it has too few descriptors."""
     done = subprocess.run(
-        ["prlimit", "--nofile=12:12", binary, *map(str, words), "-P", "0"], stdin=subprocess.DEVNULL,
-        capture_output=True, text=True, timeout=60)
+        ["prlimit", "--nofile=12:12", binary, *map(str, words), "-P", "0"],
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)
     assert done.returncode == 71
     return int(re.search(r"raise it to (\d+) at least", done.stderr)[1])
 

@@ -38,7 +38,9 @@ func main() {
         // As Vault's api package does: h2 is offered before http/1.1.
         transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}
         client := &http.Client{Transport: transport,
-            CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+            CheckRedirect: func(*http.Request, []*http.Request) error {
+                return http.ErrUseLastResponse
+            }}
         for attempt := 0; attempt < 2; attempt++ {
             response, err := client.Get(os.Args[1])
             if err != nil {
@@ -48,7 +50,8 @@ func main() {
             response.Body.Close()
             client.CloseIdleConnections()
             fmt.Println(name, response.StatusCode, response.Header.Get("Location"), response.Proto,
-                response.TLS.Version == version, response.TLS.NegotiatedProtocol, response.TLS.DidResume)
+                response.TLS.Version == version, response.TLS.NegotiatedProtocol,
+                response.TLS.DidResume)
         }
     }
 }
@@ -80,7 +83,8 @@ def check(output, vault):
 @pytest.mark.parametrize("version", VERSIONS)
 def test_python(run, certificates, vault, version):
     context = certificates.client_context()
-    context.minimum_version = context.maximum_version = ssl.TLSVersion[f"TLSv{version}".replace(".", "_")]
+    context.minimum_version = context.maximum_version = (
+        ssl.TLSVersion[f"TLSv{version}".replace(".", "_")])
     with Connection(run.port, tls=context) as connection:
         assert connection.socket.version() == f"TLSv{version}"
         response = connection.request("GET", TARGET)
@@ -98,7 +102,8 @@ def test_curl(run, certificates, vault, version):
 @pytest.mark.parametrize("version", VERSIONS)
 def test_openssl(run, certificates, vault, version):
     check(client(
-        "openssl", "s_client", "-quiet", "-connect", f"127.0.0.1:{run.port}", "-verify_return_error",
+        "openssl", "s_client", "-quiet", "-connect", f"127.0.0.1:{run.port}",
+        "-verify_return_error",
         "-verify_hostname", "localhost", "-CAfile", certificates.ca, "-ign_eof",
         f"-tls{version}".replace(".", "_"), sends=REQUEST), vault)
 
@@ -123,8 +128,8 @@ def go(run, certificates, tmp_path):
     # Without a module, Go behaves like 1.20, which had no post-quantum group.
     environment["GODEBUG"] = "tlsmlkem=1"
     return client(
-        "go", "run", tmp_path / "fetch.go", f"https://127.0.0.1:{run.port}{TARGET}", certificates.ca,
-        environment=environment)
+        "go", "run", tmp_path / "fetch.go", f"https://127.0.0.1:{run.port}{TARGET}",
+        certificates.ca, environment=environment)
 
 
 def test_go(run, certificates, vault, tmp_path):

@@ -141,7 +141,8 @@ def test_a_flag_that_needs_others_is_refused_alone(binary, environment, flag):
 
 @pytest.mark.parametrize("flag", [flag for flag in VALUES if VALUES[flag][0] is not None])
 def test_a_flag_for_consul_is_refused_beside_vault_addr(binary, environment, flag):
-    variables = {"vault-addr": "https://127.0.0.1:1", **COMPANY.get(flag, {}), flag: VALUES[flag][0]}
+    variables = {
+        "vault-addr": "https://127.0.0.1:1", **COMPANY.get(flag, {}), flag: VALUES[flag][0]}
     done = run(binary, environment(variables), "--check-config")
     assert refuses(done, flag, ["vault-addr"]) == (flag in CONSULS)
 
@@ -171,7 +172,8 @@ def test_each_letter_of_the_help_stands_for_its_flag(binary):
 
 @pytest.mark.parametrize(("name", "value", "flags"), [
     ("port", "http", ["-P0"]), ("workers", "0", ["--workers", "1"]), ("hold", "", ["--hold=1"]),
-    ("https", "maybe", ["-SI"]), ("verbose", "often", ["-lv"]), ("require-tag", ",", ["--require-tag=a"])])
+    ("https", "maybe", ["-SI"]), ("verbose", "often", ["-lv"]),
+    ("require-tag", ",", ["--require-tag=a"])])
 def test_a_wrong_value_beside_its_flag_does_no_harm(binary, name, value, flags):
     done = run(binary, {variable(name): value}, "--check-config", *flags, CONSUL)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout

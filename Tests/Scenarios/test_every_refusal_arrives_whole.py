@@ -88,7 +88,9 @@ def test_plain_http_on_the_tls_port_is_told_so_in_clear(serving, vault):
 
 def test_garbage_on_the_tls_port_gets_an_alert_or_nothing(serving, dial):
     run = serving()
-    for garbage in (b"\0" * 100, b"\x16\x03\x01\xff\xff" + 100 * b"x", b"\x80\x2e\x01\x00\x02", b"x"):
+    for garbage in (
+        b"\0" * 100, b"\x16\x03\x01\xff\xff" + 100 * b"x", b"\x80\x2e\x01\x00\x02", b"x"
+    ):
         with Connection(run.port) as connection:
             connection.send(garbage)
             try:

@@ -83,7 +83,8 @@ def test_clients_are_served_without_x25519(serving, certificates, without):
     offer = ["openssl", "s_client", "-connect", f"127.0.0.1:{run.port}", "-tls1_3", "-groups"]
 
     def shake(group):
-        return subprocess.run([*offer, group], stdin=subprocess.DEVNULL, capture_output=True, timeout=60)
+        return subprocess.run(
+            [*offer, group], stdin=subprocess.DEVNULL, capture_output=True, timeout=60)
 
     assert shake("X25519").returncode != 0
     assert shake("P-256").returncode == 0

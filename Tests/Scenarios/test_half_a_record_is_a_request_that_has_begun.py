@@ -1,4 +1,5 @@
-"""Over TLS, a request of which only a part of its record has come is as safe as one in clear text."""
+"""Over TLS, a request of which only a part of its record has come is as safe as one in clear
+text."""
 
 import signal
 

@@ -46,14 +46,17 @@ def test_it_is_what_the_public_port_says(checked, dial, transport):
 
 
 def test_without_an_active_node_it_is_503(redirector):
-    run = redirector("--bind", "127.0.0.1", "--health-listen", "127.0.0.1:0", "127.0.0.1:1", listeners=2)
+    run = redirector(
+        "--bind", "127.0.0.1", "--health-listen", "127.0.0.1:0", "127.0.0.1:1", listeners=2)
     assert check(run) == 503
 
 
 def test_nothing_else_is_there(checked, vault):
     run = checked(tls=False)
     with Connection(run.health_port) as connection:
-        for target in ("/", "/v1/x", "/metrics", HEALTH + "/", "/v1" + HEALTH, vault.origin + "/v1/x"):
+        for target in (
+            "/", "/v1/x", "/metrics", HEALTH + "/", "/v1" + HEALTH, vault.origin + "/v1/x"
+        ):
             for method in ("GET", "HEAD", "PUT", "LIST"):
                 response = connection.request(method, target)
                 assert response.status == 404 and "Location" not in response
@@ -149,7 +152,8 @@ def test_a_head_that_is_no_text_is_little_work(checked, listener):
         with Connection(run.listeners[listener].port) as client:
             for _ in range(100):
                 client.send(
-                    b"GET %s HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n" % (path, 32000 * b"\xff"))
+                    b"GET %s HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n"
+                    % (path, 32000 * b"\xff"))
                 client.response()
         return used() - before
 

@@ -20,7 +20,9 @@ from harness.redirector import Redirector
 
 NOBODY = 65534
 SECRET = "hvs.not-for-other-processes"
-READ = 'for name in "$@"; do head -c 1 "$name" >/dev/null 2>&1 && echo "$name"; done; ls "$0" 2>/dev/null'
+READ = (
+    'for name in "$@"; do head -c 1 "$name" >/dev/null 2>&1 && echo "$name"; done; '
+    'ls "$0" 2>/dev/null')
 
 AS_NOBODY = (
     ("setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups")
@@ -37,7 +39,9 @@ def open_to_all():
 
 def readable(pid: int) -> list[str]:
     """What an unprivileged process of the same user can read of that process."""
-    files = [f"/proc/{pid}/{name}" for name in ("environ", "mem", "maps", "smaps_rollup", "auxv", "stat")]
+    files = [
+        f"/proc/{pid}/{name}"
+        for name in ("environ", "mem", "maps", "smaps_rollup", "auxv", "stat")]
     done = subprocess.run(
         [*AS_NOBODY, "sh", "-c", READ, f"/proc/{pid}/fd", *files], capture_output=True, text=True)
     return [path.removeprefix(f"/proc/{pid}/") for path in done.stdout.split()]
@@ -51,7 +55,8 @@ def test_nothing_is_to_be_seen(binary, certificates, vault, open_to_all):
             os.chown(copy, NOBODY, NOBODY)
     run = Redirector(
         "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "-c", open_to_all / "chain.pem", "-k",
-        open_to_all / "key.pem", "--vault-addr", vault.origin, "--vault-cacert", open_to_all / "ca.pem",
+        open_to_all / "key.pem", "--vault-addr", vault.origin,
+        "--vault-cacert", open_to_all / "ca.pem",
         binary=program, log=open_to_all / "log", listeners=2, prefix=AS_NOBODY,
         environment={"VAULT_TOKEN": SECRET})
     with contextlib.ExitStack() as stack:

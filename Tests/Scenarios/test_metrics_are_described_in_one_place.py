@@ -1,4 +1,5 @@
-"""The page Metrics describes each metric of the program, each label and its values, and no others."""
+"""The page Metrics describes each metric of the program, each label and its values, and no
+others."""
 
 import re
 

@@ -1,4 +1,5 @@
-"""/metrics in Prometheus' text format or in OpenMetrics 1.0, as the client's own parser reads them."""
+"""/metrics in Prometheus' text format or in OpenMetrics 1.0, as the client's own parser reads
+them."""
 
 import contextlib
 
@@ -27,7 +28,8 @@ def test_metrics_come_as_the_client_asks(serving, dial, accept):
         check_format(text)
         families = list(prometheus.text_string_to_metric_families(text))
     else:
-        assert response["Content-Type"] == "application/openmetrics-text; version=1.0.0; charset=utf-8"
+        assert response["Content-Type"] == (
+            "application/openmetrics-text; version=1.0.0; charset=utf-8")
         families = list(openmetrics.text_string_to_metric_families(text))
     found = {sample.name: sample.value for family in families for sample in family.samples}
     assert found["vault_redirector_tls_handshake_wait_seconds_count"] == 1

@@ -155,9 +155,12 @@ def test_keys_that_are_kept_for_the_next_process(serving, tmp_path, hoarding):
 
 def assert_only_keys_in_use(serving, tmp_path, size, is_combined=False, **options):
     files = Files(tmp_path, size, is_combined)
-    names = ("-c", "ec.pem", "-k", "ec.key", "-c", "rsa.pem", "-k", "rsa.key", "--ticket-key-file", "tickets")
+    names = (
+        "-c", "ec.pem", "-k", "ec.key", "-c", "rsa.pem", "-k", "rsa.key",
+        "--ticket-key-file", "tickets")
     run = serving(
-        *(name if name.startswith("-") else tmp_path / name for name in names), tls=False, **options)
+        *(name if name.startswith("-") else tmp_path / name for name in names),
+        tls=False, **options)
     forbidden, unused = [], []
     for count in range(RELOADS + 1):
         if count:

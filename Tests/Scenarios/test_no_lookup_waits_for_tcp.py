@@ -25,7 +25,8 @@ class CutOff(socketserver.BaseRequestHandler):
         found = query[end - 4:end - 2] == b"\0\1"
         record = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4" + socket.inet_aton(A) if found else b""
         counts = bytes([0, 1, 0, found, 0, 0, 0, 0])
-        server.sendto(query[:2] + b"\x83\x80" + counts + query[12:end] + record, self.client_address)
+        server.sendto(
+            query[:2] + b"\x83\x80" + counts + query[12:end] + record, self.client_address)
 
 
 @pytest.fixture

@@ -65,13 +65,16 @@ def test_a_message_in_countless_records(redirector, certificates):
     hello = b"\x02" + len(hello).to_bytes(3, "big") + hello
     size = 100 << 10
     certificate = b"\x16\x03\x03\x00\x04\x0b" + size.to_bytes(3, "big")
-    part = 20 * b"\x16\x03\x03\x00\x00" + b"\x15\x03\x03\x00\x02\x01\x70" + b"\x16\x03\x03\x00\x01\x00"
+    part = (
+        20 * b"\x16\x03\x03\x00\x00" + b"\x15\x03\x03\x00\x02\x01\x70"
+        + b"\x16\x03\x03\x00\x01\x00")
     is_refused = threading.Event()
 
     def flood(connection):
         connection.recv(65536)
         try:
-            connection.sendall(b"\x16\x03\x03" + len(hello).to_bytes(2, "big") + hello + certificate)
+            connection.sendall(
+                b"\x16\x03\x03" + len(hello).to_bytes(2, "big") + hello + certificate)
             for _ in range(size // 1024):
                 connection.sendall(1024 * part)
         except OSError:
@@ -120,7 +123,8 @@ def layers() -> bytes:
 
 def test_an_answer_that_takes_hours_to_decode(redirector):
     body = layers()
-    bad = b"Transfer-Encoding: gzip, gzip, gzip, chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n" % (len(body), body)
+    bad = b"Transfer-Encoding: gzip, gzip, gzip, chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n" % (
+        len(body), body)
     catalogue = json.dumps([entry("vault-a")]).encode()
     good = b"X-Consul-Index: 2\r\nContent-Length: %d\r\n\r\n%s" % (len(catalogue), catalogue)
     answers = iter([bad])

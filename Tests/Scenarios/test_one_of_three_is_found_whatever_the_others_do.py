@@ -55,8 +55,8 @@ def test_in_any_order(redirector, dial, certificates, vault, order):
         nodes = {"hung": hung, "refusing": refusing, "resetting": resetting, "active": vault.origin}
         words = [word for name in order for word in ("--vault-addr", nodes[name])]
         run = redirector(
-            "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-cacert", certificates.ca, *words,
-            "--probe-interval", "0.2", "--probe-timeout", "3600", listeners=2)
+            "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-cacert", certificates.ca,
+            *words, "--probe-interval", "0.2", "--probe-timeout", "3600", listeners=2)
         with dial(run) as connection:
             location = lambda: dict(connection.request("GET", "/v1/x").fields).get("Location")
             # The hung node may take an hour to answer: the redirector does not wait for it.

@@ -33,7 +33,8 @@ def test_the_manual_page_has_every_option(binary, command):
     shown = subprocess.run([binary, "--help"], capture_output=True, text=True, check=True).stdout
     flags = re.findall(r"^  (?:-\w, )?(--[a-z-]+)", shown, re.MULTILINE)
     page = options.manual(command).replace("\\-", "-")
-    assert re.findall(r"(?m)^(?:\\fB-\w\\fR, )?\\fB(--[a-z-]+)\\fR", page) == ["--help", *flags[:-1]]
+    assert re.findall(r"(?m)^(?:\\fB-\w\\fR, )?\\fB(--[a-z-]+)\\fR", page) == [
+        "--help", *flags[:-1]]
     # A line that begins with a dot is an instruction to the formatter.
     assert set(re.findall(r"(?m)^[.'][A-Z]*", page)) <= {".TH", ".SH", ".SS", ".TP", ".B"}
 
@@ -46,14 +47,17 @@ def test_the_manual_page_has_every_option(binary, command):
 ])
 def test_a_shell_completes_them(binary, words, offered):
     script = subprocess.run(
-        [binary, "--generate-completion-script", "bash"], capture_output=True, text=True, check=True)
+        [binary, "--generate-completion-script", "bash"], capture_output=True, text=True,
+        check=True)
     ask = """
-COMP_WORDS=(vault-redirector "$@") COMP_CWORD=$# COMP_LINE="${COMP_WORDS[*]}" COMP_POINT=${#COMP_LINE}
+COMP_WORDS=(vault-redirector "$@") COMP_CWORD=$# COMP_LINE="${COMP_WORDS[*]}" \
+COMP_POINT=${#COMP_LINE}
 _vault-redirector vault-redirector "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"
 printf '%s\\n' "${COMPREPLY[@]}"
 """
     done = subprocess.run(
-        ["bash", "--norc", "-c", script.stdout + ask, "bash", *words], capture_output=True, text=True)
+        ["bash", "--norc", "-c", script.stdout + ask, "bash", *words], capture_output=True,
+        text=True)
     assert (done.stdout.split(), done.stderr) == (offered, "")
 
 

@@ -1,4 +1,5 @@
-"""@FILE stands for the options in that file, one on each line, as if they were on the command line."""
+"""@FILE stands for the options in that file, one on each line, as if they were on the command
+line."""
 
 import os
 import pathlib
@@ -105,8 +106,8 @@ def test_what_is_no_file_of_options_is_an_error_at_once(binary, tmp_path, kind):
     make(path, kind)
     for check in ([], ["--check-config"]):
         done = subprocess.run(
-            [binary, *check, f"@{path}", CONSUL], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-            timeout=60)
+            [binary, *check, f"@{path}", CONSUL], stdin=subprocess.DEVNULL, capture_output=True,
+            text=True, timeout=60)
         assert done.returncode == (78 if check else 66)
         [line] = (done.stdout + done.stderr).splitlines()
         assert f"{path}: " in line and kind in line
@@ -122,8 +123,8 @@ def test_the_sandbox_of_the_unit_lets_it_read_them(binary, tmp_path):
         etc.mkdir()
         (etc / "options").write_text(f"--bind 127.0.0.1\n{CONSUL}\n")
         run = Sandboxed(
-            Sandbox(Unit(UNIT), folder / "sandbox", binary, etc), f"@{FILES}/options", binary=binary,
-            log=tmp_path / "log")
+            Sandbox(Unit(UNIT), folder / "sandbox", binary, etc), f"@{FILES}/options",
+            binary=binary, log=tmp_path / "log")
         try:
             assert run.listeners[0].address == "127.0.0.1"
         finally:

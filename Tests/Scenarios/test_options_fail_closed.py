@@ -26,17 +26,19 @@ def start(binary, *arguments, **environment):
 
 
 @pytest.mark.parametrize("value", ["", ","])
-@pytest.mark.parametrize("name", ["CLIENT_CA", "ALLOW_TARGET", "PORT", "HTTPS", "PROXY_PROTOCOL_FROM"])
+@pytest.mark.parametrize(
+    "name", ["CLIENT_CA", "ALLOW_TARGET", "PORT", "HTTPS", "PROXY_PROTOCOL_FROM"])
 def test_a_variable_that_is_set_and_empty_is_wrong_use(binary, name, value):
     done = start(binary, **{PREFIX + name: value})
     assert done.returncode == 64
     [line] = done.stderr.splitlines()
-    assert line == f"vault-redirector: {PREFIX}{name}: is set, and empty: give it a value, or unset it"
+    assert line == (
+        f"vault-redirector: {PREFIX}{name}: is set, and empty: give it a value, or unset it")
 
 
 @pytest.mark.parametrize("name", [
-    "CLIENT_CERT_CA", "PORTS", "", "client_ca", "PORT_443_TCP_ADDRESS", "PORT_x_TCP", "SERVICE_HOSTS",
-    "ADMIN_PORT", "METRICS_PORT_443"])
+    "CLIENT_CERT_CA", "PORTS", "", "client_ca", "PORT_443_TCP_ADDRESS", "PORT_x_TCP",
+    "SERVICE_HOSTS", "ADMIN_PORT", "METRICS_PORT_443"])
 def test_a_variable_of_no_option_is_wrong_use(binary, name):
     done = start(binary, **{PREFIX + name: "x"})
     assert done.returncode == 64
@@ -55,7 +57,8 @@ def test_what_kubernetes_sets_for_a_service_of_this_name_is_no_option(binary, mo
     assert (done.returncode, done.stderr) == (0, "")
 
 
-@pytest.mark.parametrize("flag", ["--require-tag", "--active-tag", "--checkid", "--datacenter", "-C"])
+@pytest.mark.parametrize(
+    "flag", ["--require-tag", "--active-tag", "--checkid", "--datacenter", "-C"])
 def test_an_empty_value_is_wrong_use(binary, flag):
     done = start(binary, flag, "")
     assert done.returncode == 78
@@ -82,8 +85,8 @@ def test_ciphers_of_tls_1_2_need_tls_1_2(binary, certificates):
 
 def test_shared_ticket_keys_leave_none_to_keep(binary, certificates):
     done = start(
-        binary, "-S", "-c", certificates.chain, "-k", certificates.key, "--ticket-key-file", "/missing",
-        "--ticket-key-state", "/missing")
+        binary, "-S", "-c", certificates.chain, "-k", certificates.key,
+        "--ticket-key-file", "/missing", "--ticket-key-state", "/missing")
     assert done.returncode == 78
     assert done.stdout == "error: --ticket-key-state: has no effect with --ticket-key-file\n"
 
@@ -186,7 +189,8 @@ def test_a_stop_during_the_start_ends_it(binary, tmp_path, number, prefix):
 
 
 FORMS = {
-    "escaped": lambda key: key.replace("\n", "\\n"), "spaces": lambda key: " ".join(key.split("\n")),
+    "escaped": lambda key: key.replace("\n", "\\n"),
+    "spaces": lambda key: " ".join(key.split("\n")),
     "body": lambda key: "".join(key.splitlines()[1:-1]),
     "base64": lambda key: base64.b64encode(key.encode()).decode()}
 
@@ -195,21 +199,26 @@ FORMS = {
 @pytest.mark.parametrize(("name", "words"), [
     ("--key-path", ["-c", "{chain}", "--key-path", "{key}"]),
     ("--ticket-key-file", ["-c", "{chain}", "-k", "{file}", "--ticket-key-file", "{key}"]),
-    ("--port", ["-P", "{key}"]), ("--bind", ["--bind", "{key}"]), ("--allow-target", ["--allow-target", "{key}"]),
+    ("--port", ["-P", "{key}"]), ("--bind", ["--bind", "{key}"]),
+    ("--allow-target", ["--allow-target", "{key}"]),
     ("{key}", ["{key}"]), ("VAULT_CACERT", ["--verify-target"]),
     ("CONSUL_CLIENT_KEY", []), ("CONSUL_CACERT", []), ("CONSUL_CAPATH", []),
     ("CONSUL_HTTP_TOKEN_FILE", [])])
-def test_a_key_on_one_line_in_place_of_its_file_is_not_printed(binary, certificates, form, name, words):
+def test_a_key_on_one_line_in_place_of_its_file_is_not_printed(
+    binary, certificates, form, name, words
+):
     """As environment files, JSON and Kubernetes have them."""
     secret = FORMS[form](certificates.key.read_text())
-    words = [word.format(key=secret, chain=certificates.chain, file=certificates.key) for word in words]
-    environment = {} if "-" in name else {name: secret, "CONSUL_CLIENT_CERT": str(certificates.chain)}
+    words = [
+        word.format(key=secret, chain=certificates.chain, file=certificates.key) for word in words]
+    environment = (
+        {} if "-" in name else {name: secret, "CONSUL_CLIENT_CERT": str(certificates.chain)})
     if name != "CONSUL_CLIENT_KEY":
         environment.pop("CONSUL_CLIENT_CERT", None)
     for check in (["--check-config"], []):
         done = subprocess.run(
-            [binary, "-S", *check, *words, CONSUL], text=True, env={PREFIX + "PORT": "0", **environment},
-            capture_output=True, timeout=60)
+            [binary, "-S", *check, *words, CONSUL], text=True,
+            env={PREFIX + "PORT": "0", **environment}, capture_output=True, timeout=60)
         assert done.returncode in (64, 66, 78)
         [line] = (done.stdout + done.stderr).splitlines()
         assert secret[40:60] not in line
@@ -219,11 +228,12 @@ def test_a_key_on_one_line_in_place_of_its_file_is_not_printed(binary, certifica
 def test_vaults_ca_and_no_verification_contradict_each_other(binary, certificates):
     words = ["-S", "--vault-addr", "https://127.0.0.1:1", "--check-config"]
     run = lambda *more, **environment: subprocess.run(
-        [binary, *words, *more], env={PREFIX + "PORT": "0", **environment}, capture_output=True, text=True,
-        timeout=60)
+        [binary, *words, *more], env={PREFIX + "PORT": "0", **environment}, capture_output=True,
+        text=True, timeout=60)
     done = run("--vault-cacert", certificates.ca, VAULT_SKIP_VERIFY="1")
     assert done.returncode == 78
-    assert done.stdout == "error: --vault-cacert: has no effect with VAULT_SKIP_VERIFY: unset one of them\n"
+    assert done.stdout == (
+        "error: --vault-cacert: has no effect with VAULT_SKIP_VERIFY: unset one of them\n")
     # The Vault CLI accepts these two.
     done = run(VAULT_CACERT=str(certificates.ca), VAULT_SKIP_VERIFY="1")
     assert done.returncode == 0
@@ -246,7 +256,8 @@ def pending(pid):
 def test_an_option_that_takes_one_value_is_given_once(binary, words):
     done = start(binary, *words)
     flag = words[0].partition("=")[0]
-    assert (done.returncode, done.stdout) == (78, f"error: {flag}: is given twice, and takes one value\n")
+    assert (done.returncode, done.stdout) == (
+        78, f"error: {flag}: is given twice, and takes one value\n")
 
 
 def test_a_line_feed_at_the_end_is_none(binary):
@@ -255,7 +266,8 @@ def test_a_line_feed_at_the_end_is_none(binary):
 
 
 def test_what_may_be_repeated(binary):
-    """Lists, switches, and all options of vault-redirector 0.2.0, of which the last value counts."""
+    """Lists, switches, and all options of vault-redirector 0.2.0, of which the last value
+    counts."""
     done = start(
         binary, "-P", "1", "-P", "0", "--bind", "127.0.0.1", "--bind", "::1", "-SS", "-v", "-v",
         "--verify-target", "--verify-target")
@@ -276,8 +288,9 @@ def test_a_secret_in_place_of_its_file_is_not_printed(binary, certificates, word
         environment["CONSUL_CLIENT_CERT"] = certificates.chain
     for check in (["--check-config"], []):
         done = subprocess.run(
-            [binary, *check, *(word.format(key=secret, line=" ".join(secret.split())) for word in words), CONSUL], text=True,
-            env={PREFIX + "PORT": "0", **environment}, capture_output=True, timeout=60)
+            [binary, *check,
+             *(word.format(key=secret, line=" ".join(secret.split())) for word in words), CONSUL],
+            text=True, env={PREFIX + "PORT": "0", **environment}, capture_output=True, timeout=60)
         assert done.returncode in (64, 66, 78)
         [line] = (done.stdout + done.stderr).splitlines()
         assert name.removeprefix(PREFIX).replace("KEY_PATH", "--key-path") in line

@@ -113,7 +113,9 @@ def test_a_damaged_key_file_keeps_the_old_keys(serving, contexts, tmp_path):
     ("{0}\n{1}\nnot base64\n", "line 3: not base64"),
     ("{0}\n{1}\nQUJD\n", "line 3: 3 bytes, and a key has 48 or 80"),
 ])
-def test_a_file_that_is_none_is_refused_at_the_start(binary, certificates, tmp_path, content, words):
+def test_a_file_that_is_none_is_refused_at_the_start(
+    binary, certificates, tmp_path, content, words
+):
     keys = TicketKeys(tmp_path / "tickets")
     keys.path.write_text(content.format(*keys.lines))
     done = subprocess.run(

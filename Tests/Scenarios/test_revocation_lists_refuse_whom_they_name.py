@@ -65,7 +65,8 @@ def test_an_intermediate_beside_the_list_of_its_root(is_served, root, team, has_
     team.revoke(leaving)
     ofTeam = team.revocation_list(extensions=extensions)
     for scope in ("", USERS):
-        _, ask = is_served(authorities, [root.revocation_list(extensions=extensions + scope), ofTeam])
+        _, ask = is_served(
+            authorities, [root.revocation_list(extensions=extensions + scope), ofTeam])
         assert ask(member) and ask(member, team.certificate)
         assert not ask(leaving)
     root.revoke(team.pair)
@@ -103,7 +104,8 @@ def test_two_lists_of_one_ca_revoke_together(is_served, root):
 def test_a_new_key_revokes_what_the_old_one_has_signed(is_served, root, team, tmp_path):
     """The CA has one database, and signs its only list with the new key."""
     new = Authority(tmp_path / "new")
-    member, leaving = (team.issue("member", extensions=CLIENT), root.issue("one", extensions=CLIENT))
+    member, leaving = (
+        team.issue("member", extensions=CLIENT), root.issue("one", extensions=CLIENT))
     last = root.revocation_list(start=-2 * DAYS, extensions=NAMED)
     root.revoke(team.pair)
     root.revoke(leaving)
@@ -130,7 +132,9 @@ def test_the_list_of_a_new_key_beside_that_of_the_old_one(is_served, root, tmp_p
 
 @pytest.mark.parametrize("extensions", ["", NAMED], ids=["nameless", "named"])
 @pytest.mark.parametrize("start", [-4 * DAYS, DAYS], ids=["expired", "early"])
-def test_an_intermediate_beside_an_invalid_list_of_its_root(is_served, root, team, start, extensions):
+def test_an_intermediate_beside_an_invalid_list_of_its_root(
+    is_served, root, team, start, extensions
+):
     """Roots are often offline, and their lists late."""
     late = root.revocation_list(start=start, end=start + 3 * DAYS, extensions=extensions)
     _, ask = is_served(
@@ -141,7 +145,8 @@ def test_an_intermediate_beside_an_invalid_list_of_its_root(is_served, root, tea
 def test_a_ca_renewed_with_its_key(is_served, root, tmp_path):
     """Clients and lists name the certificate that issued them, not only its key."""
     named = "authorityKeyIdentifier=keyid:always,issuer:always\n"
-    new = root.issue("Root", extensions=f"{AUTHORITY}subjectKeyIdentifier=hash\n", key=root.pair.key)
+    new = root.issue(
+        "Root", extensions=f"{AUTHORITY}subjectKeyIdentifier=hash\n", key=root.pair.key)
     files, clients, lists = [], [], []
     for number, certificate in enumerate([root.certificate, new.certificate]):
         files.append(join(tmp_path / f"root-{number}.pem", certificate))
@@ -209,7 +214,9 @@ def test_what_refuses_all_clients_of_a_ca_is_a_warning(is_served, root, team, tm
     assert FLAWS[flaw] in line and f"{tmp_path}/ca.pem: " in line and "level=warning" in line
 
 
-def test_the_warning_names_the_certificate_whose_clients_are_refused(is_served, root, team, tmp_path):
+def test_the_warning_names_the_certificate_whose_clients_are_refused(
+    is_served, root, team, tmp_path
+):
     """The file has an intermediate's old certificate; clients send its new one, and are served."""
     new = Authority(tmp_path / "new", "Team", issuer=root)
     run, ask = is_served([root.certificate, team.certificate], [new.revocation_list()])
@@ -229,7 +236,9 @@ def test_a_sound_ca_of_each_key_is_no_warning(is_served, root, tmp_path):
 
 
 @pytest.mark.parametrize("indented", ["ca", "crl"])
-def test_a_block_that_does_not_begin_its_line(redirector, certificates, root, team, tmp_path, indented):
+def test_a_block_that_does_not_begin_its_line(
+    redirector, certificates, root, team, tmp_path, indented
+):
     """OpenSSL would leave it out, and with it what the list revokes."""
     files = {"ca": [root.certificate, team.certificate],
              "crl": [team.revocation_list(), root.revocation_list()]}

@@ -16,9 +16,11 @@ def answered(dial, run, path):
 
 
 def wait_until_it_is_off(run):
-    """The log is off a moment after it says so: before the main thread waits for the next signal."""
+    """The log is off a moment after it says so: before the main thread waits for the next
+    signal."""
     stat = pathlib.Path(f"/proc/{run.pid}/stat")
-    wait_until("the main thread to wait", lambda: stat.read_text().rpartition(")")[2].split()[0] == "S")
+    wait_until(
+        "the main thread to wait", lambda: stat.read_text().rpartition(")")[2].split()[0] == "S")
 
 
 def test_a_log_disabled_from_the_start(redirector, dial, vault, certificates):

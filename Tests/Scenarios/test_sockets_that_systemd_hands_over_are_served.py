@@ -95,12 +95,14 @@ WRONG = {
     "a connection": (("http", socket.socket), [], "Accept=no"),
     "a Unix socket for clients": (("http", unix), [], "ListenStream="),
     "https without certificates": (("https", listening), [], "--cert-path"),
-    "http with certificates": (("http", listening), ["-S", "-c", "{chain}", "-k", "{key}"], "FileDescriptorName=https"),
+    "http with certificates": (
+        ("http", listening), ["-S", "-c", "{chain}", "-k", "{key}"], "FileDescriptorName=https"),
     "an address for all": (("admin", lambda: listening("0.0.0.0")), [], "--admin-allow-remote"),
     "a port beside it": (("http", listening), ["--port", "1"], "--port"),
     "an address beside it": (("http", listening), ["--bind", "127.0.0.1"], "--bind"),
     "another one for operators": (("admin", listening), ["--admin", "127.0.0.1:0"], "--admin"),
-    "another one for checks": (("health", listening), ["--health-listen", "127.0.0.1:0"], "--health-listen"),
+    "another one for checks": (
+        ("health", listening), ["--health-listen", "127.0.0.1:0"], "--health-listen"),
 }
 
 
@@ -130,8 +132,8 @@ def test_systemds_own_tool_is_understood(binary, tmp_path):
     with listening() as found:
         port = port_of(found)
     process = subprocess.Popen(
-        ["systemd-socket-activate", "--listen", f"127.0.0.1:{port}", "--fdname=http", binary, CONSUL,
-         "--hold", "0"], stderr=subprocess.PIPE, text=True)
+        ["systemd-socket-activate", "--listen", f"127.0.0.1:{port}", "--fdname=http", binary,
+         CONSUL, "--hold", "0"], stderr=subprocess.PIPE, text=True)
     try:
         assert "Listening on" in process.stderr.readline()
         assert status(port, "/v1/x") == 503

@@ -16,8 +16,8 @@ def curl(place: str, path: str, *words: str) -> tuple[int, str]:
     """The status and the body that curl gets over the Unix socket."""
     kind = "--abstract-unix-socket" if place.startswith("@") else "--unix-socket"
     done = subprocess.run(
-        ["curl", "--silent", "--show-error", "--max-time", "60", "--write-out", "\n%{http_code}", kind,
-         place.removeprefix("@"), *words, f"http://localhost{path}"],
+        ["curl", "--silent", "--show-error", "--max-time", "60", "--write-out", "\n%{http_code}",
+         kind, place.removeprefix("@"), *words, f"http://localhost{path}"],
         capture_output=True, text=True, timeout=90)
     assert done.returncode == 0, done.stderr
     body, _, status = done.stdout.rpartition("\n")
@@ -39,7 +39,8 @@ def served(request, redirector, tmp_path):
 def test_everything_works(served):
     run, place = served
     status, text = curl(place, "/metrics")
-    assert status == 200 and 'vault_redirector_connections_accepted_total{listener="admin"} 1' in text
+    assert status == 200 and (
+        'vault_redirector_connections_accepted_total{listener="admin"} 1' in text)
     status, text = curl(place, "/vault-redirector-health")
     assert status == 503 and json.loads(text)["healthy"] is False
     # A body is read to its end.
@@ -69,8 +70,8 @@ def test_what_a_dead_process_has_left_is_replaced(redirector, tmp_path):
 
 def refusal(binary, place: str) -> tuple[int, str]:
     done = subprocess.run(
-        [binary, "-P", "0", "--admin", place, CONSUL], stdin=subprocess.DEVNULL, capture_output=True,
-        text=True, timeout=60)
+        [binary, "-P", "0", "--admin", place, CONSUL], stdin=subprocess.DEVNULL,
+        capture_output=True, text=True, timeout=60)
     [line] = done.stderr.splitlines()
     return done.returncode, line
 

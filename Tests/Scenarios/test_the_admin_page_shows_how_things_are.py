@@ -46,10 +46,12 @@ def test_only_operators_are_served(serving, dial):
 
 
 def test_the_facts(serving, dial, vault, certificates):
-    run = serving("--max-connections", "321", "--client-ca", certificates.ca, "--client-verify", "optional")
+    run = serving(
+        "--max-connections", "321", "--client-ca", certificates.ca, "--client-verify", "optional")
     with dial(run) as client:
         for _ in range(3):
-            client.request("GET", "/v1/secret-path?token=secret-token", X_Vault_Token="secret-token")
+            client.request(
+                "GET", "/v1/secret-path?token=secret-token", X_Vault_Token="secret-token")
         shown = wait_until("the requests", lambda: (
             found := status(run))["redirects"]["total"] == 3 and found)
         page = Page(run)
@@ -73,7 +75,8 @@ def test_the_facts(serving, dial, vault, certificates):
 def test_a_silent_consul_is_no_alarm_while_the_active_node_answers(watch, consul, certificates):
     with StandInVault(certificates) as node:
         consul.set([entry("vault-a", port=node.port)])
-        watching = watch("-I", "--verify-target", "--vault-cacert", certificates.ca, "--health-stale", "2")
+        watching = watch(
+            "-I", "--verify-target", "--vault-cacert", certificates.ca, "--health-stale", "2")
         wait_until("the node", lambda: watching.origin() == node.origin)
         consul.refuse()
 
@@ -98,7 +101,8 @@ def test_a_ca_whose_clients_are_all_refused_is_an_alarm(serving, tmp_path):
     run = serving("--client-ca", ours.certificate, "--client-crl", lists)
     text = (f"All clients of the CA CN=ours (serial {ours.pair.serial}) are refused: "
             "unable to get certificate CRL")
-    wait_until("the alarm", lambda: status(run)["problems"] == [{"severity": "alarm", "text": text}])
+    wait_until(
+        "the alarm", lambda: status(run)["problems"] == [{"severity": "alarm", "text": text}])
     os.replace(ours.revocation_list(), lists)
     wait_until("its end", lambda: status(run)["severity"] == "fine")
 
@@ -117,7 +121,8 @@ def test_the_page_loads_and_runs_nothing(serving):
 
 
 def test_no_web_page_reads_it_by_a_name_of_its_own(serving):
-    """A page can have its name point to 127.0.0.1, and then read what its visitor's browser gets."""
+    """A page can have its name point to 127.0.0.1, and then read what its visitor's browser
+    gets."""
     run = serving(tls=False)
 
     def ask(host: str, path: str = "/status") -> int:
@@ -128,7 +133,8 @@ def test_no_web_page_reads_it_by_a_name_of_its_own(serving):
     port = run.admin_port
     assert {ask(f"{host}:{port}") for host in ("localhost", "127.0.0.1", "[::1]")} == {200}
     for path in ("/", "/status", "/metrics"):
-        assert {ask(f"{host}:{port}", path) for host in ("rebound.example", "wpad1", "a.lan2")} == {421}
+        assert {
+            ask(f"{host}:{port}", path) for host in ("rebound.example", "wpad1", "a.lan2")} == {421}
         assert ask("127.0.0.1", path) == 200
     assert ask("127.0.0.1.example") == 421
     assert scrape(run)("http_requests_total", code="421") == 10

@@ -20,5 +20,6 @@ def test_memory_after_the_start(serving):
 
 def test_gnutls_is_not_set_up(binary):
     """libcurl may load it. It would say that it has enabled its log."""
-    done = subprocess.run([binary, "--version"], env={"GNUTLS_DEBUG_LEVEL": "9"}, capture_output=True)
+    done = subprocess.run(
+        [binary, "--version"], env={"GNUTLS_DEBUG_LEVEL": "9"}, capture_output=True)
     assert (done.returncode, done.stderr) == (0, b"")

@@ -34,8 +34,8 @@ def encrypted(key):
 
 def run(binary, variables, certificate, key, *words, servers=()):
     return subprocess.run(
-        [binary, *words, *(servers or SERVERS[variables])], stdin=subprocess.DEVNULL, capture_output=True,
-        text=True, timeout=60, env={
+        [binary, *words, *(servers or SERVERS[variables])], stdin=subprocess.DEVNULL,
+        capture_output=True, text=True, timeout=60, env={
             "VAULT_REDIRECTOR_PORT": "0", f"{variables}_CLIENT_CERT": str(certificate),
             f"{variables}_CLIENT_KEY": str(key)})
 

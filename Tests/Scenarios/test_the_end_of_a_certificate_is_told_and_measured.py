@@ -163,14 +163,16 @@ def test_one_that_is_shown_to_vault(serving, authority, clock, tls):
     ) == seconds_of(pair, "enddate")
     check_format(metrics.text)
     clock.move(datetime.timedelta(days=2), passed=datetime.timedelta(minutes=1))
-    line = run.wait_for_line(lambda line: "certificate expires soon" in line and pair.serial in line)
+    line = run.wait_for_line(
+        lambda line: "certificate expires soon" in line and pair.serial in line)
     assert "role=shown" in line
     assert len(warnings(run, pair)) == 1
     shown = status(run)
     assert any(
         "The certificate of CN=redirector expires in " in problem["text"]
         for problem in shown["problems"])
-    assert "CN=redirector" in [one["subject"] for one in shown["certificates"] if one["role"] == "shown"]
+    assert "CN=redirector" in [
+        one["subject"] for one in shown["certificates"] if one["role"] == "shown"]
 
 
 def test_both_pairs_are_measured(serving, authority):

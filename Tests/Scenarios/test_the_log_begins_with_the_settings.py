@@ -1,4 +1,5 @@
-"""The first line of the log has all that was set, and where, also without -v; no secret is in it."""
+"""The first line of the log has all that was set, and where, also without -v; no secret is in
+it."""
 
 import shlex
 import subprocess
@@ -14,8 +15,8 @@ def first_line(binary):
 
     def start(*arguments, **environment) -> dict[str, str]:
         process = subprocess.Popen(
-            [binary, *map(str, arguments)], stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
-            env=environment)
+            [binary, *map(str, arguments)], stdin=subprocess.DEVNULL, stderr=subprocess.PIPE,
+            text=True, env=environment)
         try:
             line = process.stderr.readline()
         finally:
@@ -32,8 +33,8 @@ def test_all_places_are_told_apart(first_line, tmp_path):
     options.write_text("--hold 7\n--require-tag 'two words'\n-p 3\n")
     line = first_line(
         "-S", "-P1", "-P", "0", f"@{options}", "--workers=1", "-p4", "127.0.0.1:1",
-        VAULT_REDIRECTOR_PORT="1", VAULT_REDIRECTOR_SERVICE="openbao", CONSUL_HTTP_ADDR="127.0.0.1:2",
-        CONSUL_NAMESPACE="team", VAULT_SKIP_VERIFY="1")
+        VAULT_REDIRECTOR_PORT="1", VAULT_REDIRECTOR_SERVICE="openbao",
+        CONSUL_HTTP_ADDR="127.0.0.1:2", CONSUL_NAMESPACE="team", VAULT_SKIP_VERIFY="1")
     assert line["level"] == "info" and line["workers"] == "1" and line["connections"].isdigit()
     # Without the values that others replace, and without variables that are not in force.
     assert line["command_line"] == "--https --port=0 --workers=1 --poll-interval=4 127.0.0.1:1"
@@ -52,7 +53,8 @@ def test_command_lines_of_0_2_0_are_understood(first_line, words, meant):
 
 def test_secrets_are_masked(first_line):
     line = first_line(
-        "-P0", CONSUL_HTTP_ADDR="127.0.0.1:1", CONSUL_HTTP_TOKEN=SECRET, CONSUL_HTTP_AUTH=f"me:{SECRET}")
+        "-P0", CONSUL_HTTP_ADDR="127.0.0.1:1", CONSUL_HTTP_TOKEN=SECRET,
+        CONSUL_HTTP_AUTH=f"me:{SECRET}")
     assert line["environment"] == (
         "CONSUL_HTTP_ADDR=127.0.0.1:1 CONSUL_HTTP_AUTH=*** CONSUL_HTTP_TOKEN=***")
     assert SECRET not in str(line)
@@ -66,5 +68,6 @@ def test_what_asks_vault(first_line, certificates):
 
 
 def test_a_long_list_is_whole(first_line):
-    nodes = [f"--vault-addr=https://vault-{number}.{'x' * 60}.example.com:8200" for number in range(100)]
+    nodes = [
+        f"--vault-addr=https://vault-{number}.{'x' * 60}.example.com:8200" for number in range(100)]
     assert first_line("-P0", *nodes)["command_line"] == " ".join(["--port=0", *nodes])

@@ -35,7 +35,8 @@ def test_what_clients_send(serving, dial):
     run = serving("-v", "-v", "--access-log", "on", *JSON, tls=False)
     chooser = random.Random(16)
     paths = ['/v1/a"b\\c', "/v1/" + 5000 * '"', "/v1/\x7f", "/v1/%00%0a{}:,"]
-    paths += ["/" + "".join(chr(chooser.randrange(0x21, 0x100)) for _ in range(20)) for _ in range(200)]
+    paths += [
+        "/" + "".join(chr(chooser.randrange(0x21, 0x100)) for _ in range(20)) for _ in range(200)]
     served = []
     for path in paths:
         with dial(run) as client:

@@ -23,7 +23,8 @@ def test_one_is_down_from_the_start(watch, consul, second):
 
 
 @pytest.mark.parametrize("fault", [
-    StandInConsul.refuse, StandInConsul.reset, lambda consul: consul.status(500, "No cluster leader")],
+    StandInConsul.refuse, StandInConsul.reset,
+    lambda consul: consul.status(500, "No cluster leader")],
     ids=["refused", "reset", "500"])
 def test_one_fails_later(watch, consul, second, fault):
     consul.set([entry("vault-a")], index=100)

@@ -143,7 +143,8 @@ def test_the_agents_restart_one_after_the_other_under_load(
 
     def register(without: str | None = None) -> list[dict]:
         rest = [name for name in names if name != without]
-        entries = [at(place[name], name, **({"tags": tags[name]} if name in tags else {})) for name in rest]
+        entries = [at(place[name], name, **({"tags": tags[name]} if name in tags else {}))
+                   for name in rest]
         if without and how == "critical":
             entries.append(at(place[without], without, checks=AGENT_IS_DOWN))
         return entries
@@ -162,9 +163,8 @@ def test_maintenance_goes_before_the_nodes_word(verifying, consul, a, b):
     consul.set([at(a, "vault-a"), at(b, "vault-b", tags=STANDBY)])
     watching = verifying()
     goes_to(watching, a)
-    consul.set([
-        at(a, "vault-a", checks=(("_node_maintenance", "critical"),)),
-        at(b, "vault-b", tags=STANDBY)])
+    consul.set([at(a, "vault-a", checks=(("_node_maintenance", "critical"),)),
+                at(b, "vault-b", tags=STANDBY)])
     goes_to(watching, None)
     b.status = 200
     goes_to(watching, b)
@@ -332,8 +332,8 @@ def test_vaults_own_check_promotes_no_standby_whose_tags_are_gone(watch, consul)
 
 
 def test_a_required_tag_keeps_another_clusters_nodes_out(watch, consul):
-    consul.set([
-        entry("dr", tags=("active",), modify_index=99), entry("vault-a", tags=("active", "primary"))])
+    consul.set([entry("dr", tags=("active",), modify_index=99),
+                entry("vault-a", tags=("active", "primary"))])
     watching = watch("--require-tag", "primary")
     watching.follow("vault-a")
     assert "it has no tag primary" in [
@@ -345,8 +345,8 @@ def test_by_default_a_request_waits_for_the_node(redirector, certificates, b):
         "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-addr", b.origin,
         "--vault-cacert", certificates.ca, listeners=2, holds=True)
     asked = subprocess.Popen(
-        ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", f"http://127.0.0.1:{run.port}/v1/x"],
-        stdout=subprocess.PIPE, text=True)
+        ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}",
+         f"http://127.0.0.1:{run.port}/v1/x"], stdout=subprocess.PIPE, text=True)
     wait_until("the request to wait", lambda: _held(run) == 1)
     b.status = 200
     assert asked.communicate(timeout=60)[0] == "307"

@@ -50,8 +50,8 @@ def older(folder: pathlib.Path) -> pathlib.Path:
     control.write_text("\n".join(lines) + "\n")
     package = folder / "older.deb"
     subprocess.run(
-        ["dpkg-deb", "--root-owner-group", "-Znone", "--build", folder / "tree", package], check=True,
-        stdout=subprocess.DEVNULL)
+        ["dpkg-deb", "--root-owner-group", "-Znone", "--build", folder / "tree", package],
+        check=True, stdout=subprocess.DEVNULL)
     return package
 
 
@@ -62,7 +62,8 @@ def install(system: FreshSystem, package: str | pathlib.Path):
 
 
 def files(system: FreshSystem) -> set[str]:
-    """All files but the records of dpkg and of systemd, and the place for units' own directories."""
+    """All files but the records of dpkg and of systemd, and the place for units' own
+    directories."""
     others = ["/var/lib/dpkg/*", "/run/systemd/*", "/run/log/journal/*", "/run/private"]
     words = [word for path in others for word in ("-not", "-path", path)]
     return set(system.run("find", "/", "/run", "-xdev", *words).splitlines())
@@ -118,7 +119,8 @@ def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
     assert fetch(system, tls)[0]["Location"] == location
     load.wait()
     load.stop(system, UNITS[0])
-    print("answers during the upgrade:", sum(client.answers for client in load.clients), "refused: 0")
+    print(
+        "answers during the upgrade:", sum(client.answers for client in load.clients), "refused: 0")
 
     system.run("systemctl", "start", *UNITS)
     system.run("dpkg", "--purge", "vault-redirector")

@@ -51,7 +51,8 @@ def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     certs = tmp_path / "certs"
     certs.mkdir()
     for name, path in (
-        ("chain.pem", certificates.chain), ("key.pem", certificates.key), ("ca.pem", certificates.ca)
+        ("chain.pem", certificates.chain), ("key.pem", certificates.key),
+        ("ca.pem", certificates.ca)
     ):
         (certs / name).symlink_to(path)
     words = [word.replace("/etc/vault-redirector/", "certs/") for word in shlex.split(command)[1:]]

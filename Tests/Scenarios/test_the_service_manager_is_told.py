@@ -1,4 +1,5 @@
-"""systemd learns when the process is ready, reloads and stops, which node is active, and that it lives."""
+"""systemd learns when the process is ready, reloads and stops, which node is active, and that
+it lives."""
 
 import contextlib
 import os
@@ -41,7 +42,8 @@ def test_also_of_a_reload_that_fails(serving, certificates, tmp_path):
     chain = tmp_path / "chain.pem"
     chain.write_bytes(certificates.chain.read_bytes())
     with Manager(tmp_path) as manager:
-        run = serving("-c", chain, "-k", certificates.key, tls=False, environment=manager.environment)
+        run = serving(
+            "-c", chain, "-k", certificates.key, tls=False, environment=manager.environment)
         manager.wait_for("READY")
         chain.write_text("nonsense")
         run.signal(signal.SIGHUP)

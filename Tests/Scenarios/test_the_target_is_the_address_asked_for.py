@@ -29,7 +29,8 @@ def ipv6() -> dict:
     (("--target", "lan"), "https://10.9.9.9:8200"),
     (("--target-template", "https://{node}.vault.example.com:{port}"),
      "https://vault-a.vault.example.com:8200"),
-    (("--target-template", "https://{node}.{dc}.example.com"), "https://vault-a.dc1.example.com:8200"),
+    (("--target-template", "https://{node}.{dc}.example.com"),
+     "https://vault-a.dc1.example.com:8200"),
     (("--target-template", "https://{address}:8300"), "https://vault-a.example.com:8300"),
     (("--target-template", "https://{ip}:443"), "https://10.0.1.11:443"),
 ])

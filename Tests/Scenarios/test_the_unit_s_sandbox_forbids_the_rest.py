@@ -58,7 +58,8 @@ int main(void) {
 }
 """
 FORBIDDEN = {
-    "RestrictAddressFamilies": "EAFNOSUPPORT", "RestrictNamespaces": "EPERM", "RestrictRealtime": "EPERM",
+    "RestrictAddressFamilies": "EAFNOSUPPORT", "RestrictNamespaces": "EPERM",
+    "RestrictRealtime": "EPERM",
     "RestrictSUIDSGID": "EPERM", "LockPersonality": "EPERM", "MemoryDenyWriteExecute": "EPERM",
     "ProtectClock": "EPERM", "ProtectHostname": "EPERM", "ProtectKernelLogs": "EPERM",
     "ProtectKernelModules": "EPERM", "SystemCallFilter": "EPERM", "ProtectSystem": "EROFS",
@@ -84,8 +85,8 @@ def test_the_sandbox_holds(binary, certificates, tmp_path):
 
 
 @pytest.mark.parametrize("line", [
-    "ProtectEverything=yes", "PrivateTmp=no", "PrivateTmp=yes\nPrivateTmp=yes", "ProtectSystem=full",
-    "CapabilityBoundingSet=CAP_NET_BIND_SERVICE", "no words"])
+    "ProtectEverything=yes", "PrivateTmp=no", "PrivateTmp=yes\nPrivateTmp=yes",
+    "ProtectSystem=full", "CapabilityBoundingSet=CAP_NET_BIND_SERVICE", "no words"])
 def test_what_it_cannot_make_is_an_error(line):
     name = line.partition("=")[0]
     kept = [each for each in UNIT.splitlines() if not each.startswith(name + "=")]
@@ -128,7 +129,8 @@ def test_systemd_s_own_judgement(installed, drop_in, exposure):
 @needs_sandbox
 def test_systemd_understands_every_line(installed):
     add_drop_in(installed, "socket.conf")
-    units = [f"./{path.name}" for path in installed.iterdir() if path.suffix in (".service", ".socket")]
+    units = [
+        f"./{path.name}" for path in installed.iterdir() if path.suffix in (".service", ".socket")]
     assert len(units) == 3
     done = judge("verify", *units, folder=installed)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")

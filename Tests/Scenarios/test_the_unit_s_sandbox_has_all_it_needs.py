@@ -97,7 +97,8 @@ class Scenario:
 def is_as_the_unit_says(run: Sandboxed, sandbox: Sandbox):
     """Checks what the kernel reports about the process."""
     status = dict(
-        line.split(":", 1) for line in pathlib.Path(f"/proc/{run.pid}/status").read_text().splitlines())
+        line.split(":", 1)
+        for line in pathlib.Path(f"/proc/{run.pid}/status").read_text().splitlines())
     status = {name: value.strip() for name, value in status.items()}
     assert set(status["Uid"].split()) == {str(USER)} and status["Groups"] == str(KEY_GROUP)
     for name in ("CapInh", "CapPrm", "CapEff", "CapBnd", "CapAmb"):
@@ -105,7 +106,9 @@ def is_as_the_unit_says(run: Sandboxed, sandbox: Sandbox):
     assert (status["NoNewPrivs"], status["Seccomp"], status["Seccomp_filters"]) == ("1", "2", "2")
     assert int(status["Umask"], 8) == int(sandbox.unit["UMask"], 8)
     limits = pathlib.Path(f"/proc/{run.pid}/limits").read_text()
-    for name, limit in (("open files", sandbox.descriptors), ("core file size", sandbox.unit["LimitCORE"])):
+    for name, limit in (
+        ("open files", sandbox.descriptors), ("core file size", sandbox.unit["LimitCORE"])
+    ):
         assert re.search(rf"^Max {name} +{limit} +{limit} ", limits, re.MULTILINE), limits
 
 
@@ -189,7 +192,8 @@ def counts_its_memory(scenario: Scenario):
     assert f"bytes_each={each << 10} " in line
     machine = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     has_group = re.search("^0::", pathlib.Path("/proc/self/cgroup").read_text(), re.MULTILINE)
-    if has_group and machine > scenario.sandbox.memory_max and scenario.sandbox.descriptors > number + 200:
+    if (has_group and machine > scenario.sandbox.memory_max
+            and scenario.sandbox.descriptors > number + 200):
         assert "memory.max" in line and f"connections={number} " in line
 
 
@@ -209,7 +213,8 @@ def as_it_is(folder: pathlib.Path, binary: str, kills: bool = False):
         scenario.run.wait_for_line("logging enabled")
         serves(scenario)
         ends(scenario)
-        assert not any("ermission" in line or "not permitted" in line for line in scenario.run.lines)
+        assert not any(
+            "ermission" in line or "not permitted" in line for line in scenario.run.lines)
     finally:
         scenario.run.kill()
         scenario.consul.stop()

@@ -30,7 +30,8 @@ def run(command: str, binary, directory: pathlib.Path, *more: str) -> int:
     """The exit code of a command in the unit, with `directory` as /etc/vault-redirector."""
     _, *words = shlex.split(command.replace("/etc/vault-redirector", str(directory)))
     return subprocess.run(
-        [binary, *words, *more], stdin=subprocess.DEVNULL, capture_output=True, timeout=60).returncode
+        [binary, *words, *more], stdin=subprocess.DEVNULL, capture_output=True,
+        timeout=60).returncode
 
 
 @pytest.fixture
@@ -49,8 +50,8 @@ def test_the_options_are_judged_before_a_start(binary, directory):
     assert run(before, binary, directory) == 78
 
 
-# Faults at a start: the exit code, and whether another start can help. An agent may not have written
-# a file yet, or only one of two that belong together.
+# Faults at a start: the exit code, and whether another start can help. An agent may not have
+# written a file yet, or only one of two that belong together.
 FAULTS = {
     "wrong use": (64, False, lambda directory: None, ["--no-such-option"]),
     "a missing file": (66, True, lambda directory: (directory / "key.pem").unlink(), []),
@@ -78,7 +79,8 @@ def test_only_what_can_never_start_is_not_tried_again(binary, directory, why):
 
 def test_it_leaves_no_core_and_knows_this_machines_addresses():
     assert value("LimitCORE") == "0"
-    assert {"AF_INET", "AF_INET6", "AF_UNIX", "AF_NETLINK"} == set(value("RestrictAddressFamilies").split())
+    assert {"AF_INET", "AF_INET6", "AF_UNIX", "AF_NETLINK"} == (
+        set(value("RestrictAddressFamilies").split()))
 
 
 def test_the_example_of_an_environment_is_understood(binary, tmp_path):

@@ -46,8 +46,8 @@ def test_the_named_authority_is_trusted_alone(redirector, vault, certificates, t
     """Only the given CA counts, and not the system's, which could include the right one."""
     other, key = tmp_path / "other.pem", tmp_path / "other.key"
     subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-         "-subj", "/CN=other", "-keyout", key, "-out", other, "-days", "2"],
+        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+         "-nodes", "-subj", "/CN=other", "-keyout", key, "-out", other, "-days", "2"],
         check=True, stderr=subprocess.DEVNULL)
     run = start(redirector, vault, VAULT_CACERT=str(other), SSL_CERT_FILE=str(certificates.ca))
     run.wait_for_line("no vault node answers")

@@ -56,7 +56,8 @@ def test_a_revocation_list(serving, root, left):
     end, _, words = LEFT[left]
     crl = root.revocation_list(start=end - 60 * DAYS, end=end)
     # An older list of the same issuer is in the file, too: the newer one counts.
-    both = join(crl.with_suffix(".both"), root.revocation_list(start=-90 * DAYS, end=-80 * DAYS), crl)
+    both = join(
+        crl.with_suffix(".both"), root.revocation_list(start=-90 * DAYS, end=-80 * DAYS), crl)
     run = serving("--client-ca", root.certificate, "--client-crl", both)
     metrics = scrape(run)
     assert metrics("tls_crl_lifetime_seconds", issuer="CN=Root") == 60 * 86400

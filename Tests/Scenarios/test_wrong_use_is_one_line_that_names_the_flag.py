@@ -171,7 +171,8 @@ def test_wrong_use(binary, words, taken, code, arguments, flag):
 
 @pytest.mark.parametrize(("flag", "words"), [
     ("--proxy-protocol", ["off", "v1", "v2", "any"]), ("--access-log", ["on", "off"]),
-    ("--log-path", ["off", "path"]), ("--log-format", ["logfmt", "json"]), ("--tls-policy", ["intermediate", "modern"]),
+    ("--log-path", ["off", "path"]), ("--log-format", ["logfmt", "json"]),
+    ("--tls-policy", ["intermediate", "modern"]),
     ("--tls-min", ["1.2", "1.3"]), ("--cert-watch", ["on", "off"]),
     ("--client-verify", ["optional", "required"]), ("--select", ["auto", "tag", "check"]),
     ("--target", ["node", "ip", "service", "wan", "lan"]),
@@ -206,8 +207,8 @@ def test_an_encrypted_key_is_refused_on_a_terminal_without_a_prompt(binary, word
 
 @pytest.mark.parametrize("name", ["CONSUL_HTTP_ADDR", "VAULT_REDIRECTOR_VAULT_ADDR"])
 @pytest.mark.parametrize("rest", [
-    f"{SECRET}", f"{SECRET},x@127.0.0.1:1", f"x{SECRET}?,x@127.0.0.1:1", f"80,{SECRET} x,x@127.0.0.1:1",
-    f"80/{SECRET}@127.0.0.1:1"])
+    f"{SECRET}", f"{SECRET},x@127.0.0.1:1", f"x{SECRET}?,x@127.0.0.1:1",
+    f"80,{SECRET} x,x@127.0.0.1:1", f"80/{SECRET}@127.0.0.1:1"])
 def test_no_part_of_a_password_in_an_address_is_shown(binary, name, rest):
     """A comma in it splits the address, and each part looks like another one."""
     done = subprocess.run(

@@ -85,7 +85,8 @@ def main():
         context.set_ecdh_curve("X25519")  # what clients offer first, unless a distribution differs
         with StandInVault(certificates) as vault:
             run = Redirector(
-                "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--workers", "1", "--cert-watch", "off",
+                "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--workers", "1",
+                "--cert-watch", "off",
                 "--vault-addr", vault.origin, "--vault-cacert", certificates.ca,
                 "-c", certificates.chain, "-k", certificates.key,
                 "--client-ca", staff.certificate, "--client-crl", crl,

@@ -51,7 +51,9 @@ class UnreadLog:
     def run(self, bench: Bench) -> list[Row]:
         setting = bench.setting(tls_only=True)
         with Logged(setting) as read, Unread(setting) as unread:
-            rows = {server: Row(self.title, f"ours, to {server.log}", "µs") for server in (read, unread)}
+            rows = {
+                server: Row(self.title, f"ours, to {server.log}", "µs")
+                for server in (read, unread)}
             bench.alternate(self.title, list(rows), lambda server: self._measure(
                 bench, server, rows[server]))
         return list(rows.values())

@@ -40,7 +40,8 @@ def main():
     for module in sorted({path.relative_to(sources).parts[0] for path in sources.rglob("*.swift")}):
         if files := modules[module]:
             shares = [percent([counts[path] for path in files]) for counts in (units, both)]
-            print(row(module, sum(units[path][1] for path in files), *map("{:.1f} %".format, shares)))
+            print(
+                row(module, sum(units[path][1] for path in files), *map("{:.1f} %".format, shares)))
         else:
             print(f"{module:18} no unit has it: the scenarios run the program")
     print(f"\nbelow {ENOUGH} % by the units, and with the simulation:")

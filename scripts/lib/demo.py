@@ -27,7 +27,8 @@ def say(text: str = ""):
 
 def shorten(line: str) -> str:
     """Shortens a JSON answer of Vault's to its `data`. Other lines stay as they are."""
-    return f'{{… "data": {json.dumps(json.loads(line)["data"])} …}}' if line.startswith("{") else line
+    return (
+        f'{{… "data": {json.dumps(json.loads(line)["data"])} …}}' if line.startswith("{") else line)
 
 
 class Watch(threading.Thread):
@@ -96,7 +97,8 @@ class Demo:
     def write_and_read(self, when: str):
         step = {"before": 3, "after": 5}[when]
         say(f"\n{step}. A secret, written and read through the redirect: curl -L, then the bao CLI")
-        curl = ("curl", "-sSfL", "--cacert", self.certificates.ca, "-H", "X-Vault-Token: $BAO_TOKEN")
+        curl = (
+            "curl", "-sSfL", "--cacert", self.certificates.ca, "-H", "X-Vault-Token: $BAO_TOKEN")
         url = self.address + SECRET
         if when == "after":
             self.run(*curl, url, expect='"colour":"before"')
@@ -158,7 +160,8 @@ class Demo:
     def run(self, *command: object, expect: str = ""):
         """Prints a command, runs it and prints its output, which must contain `expect`."""
         words = [str(word) for word in command]
-        shown = shlex.join(words).replace("'X-Vault-Token: $BAO_TOKEN'", '"X-Vault-Token: $BAO_TOKEN"')
+        shown = shlex.join(words).replace(
+            "'X-Vault-Token: $BAO_TOKEN'", '"X-Vault-Token: $BAO_TOKEN"')
         say(f"   $ {shown.replace(f'{REPOSITORY}/', '')}")
         words = [word.replace("$BAO_TOKEN", self.cluster.root_token) for word in words]
         if words[0] == "bao":
@@ -185,7 +188,8 @@ class Demo:
         for name, value in self.environment().items():
             say(f"   export {name}={value}")
         say(f"   {bao_binary()} kv get -mount=secret demo-after")
-        say(f"   curl -L --cacert $BAO_CACERT -H \"X-Vault-Token: $BAO_TOKEN\" {self.address}{SECRET}")
+        say("   curl -L --cacert $BAO_CACERT -H \"X-Vault-Token: $BAO_TOKEN\" "
+            f"{self.address}{SECRET}")
         say(f"   tail -f {self.redirector.log}")
         say("To stop it:")
         say(f"   kill {' '.join(map(str, processes))}; sleep 2; rm -rf {self.scratch}")
@@ -211,7 +215,8 @@ def main() -> int:
         told = True
         if not keep:
             code = demo.redirector.stop()
-            say(f"\n6. The redirector is stopped with SIGTERM: it exits {code}; everything is cleaned up")
+            say(f"\n6. The redirector is stopped with SIGTERM: it exits {code}; "
+                "everything is cleaned up")
             return code
         demo.leave_running()
         return 0

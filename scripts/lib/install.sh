@@ -85,8 +85,8 @@ unpack_promtool() {
   rm -rf "$directory"
 }
 
-# Takes a newer systemd out of Debian's backports: Debian 12 has 252, and notify-reload.conf needs 253.
-# Only a test runs it, in a container. Without it, that test is skipped.
+# Takes a newer systemd out of Debian's backports: Debian 12 has 252, and notify-reload.conf needs
+# 253. Only a test runs it, in a container. Without it, that test is skipped.
 unpack_systemd() {
   local directory options package
   echo "unpacking a newer systemd (in .tools)" >&2
@@ -107,8 +107,8 @@ unpack_systemd() {
   rm -rf "$directory"
 }
 
-# Installs a real Consul and a real Vault, which Debian does not have. Without them, the tests that need
-# them are skipped.
+# Installs a real Consul and a real Vault, which Debian does not have. Without them, the tests that
+# need them are skipped.
 install_hashicorp() {
   local directory=$root/.tools/hashicorp
   [ -d "$directory" ] && return
@@ -122,8 +122,8 @@ install_hashicorp() {
   fi >/dev/null 2>&1
 }
 
-# fresh_system VERSION CODENAME PACKAGE: makes a small Debian in .tools, with systemd and with all that
-# this package depends on, but without the package. Prints its path. VERSION only names the
+# fresh_system VERSION CODENAME PACKAGE: makes a small Debian in .tools, with systemd and with all
+# that this package depends on, but without the package. Prints its path. VERSION only names the
 # directory.
 fresh_system() {
   local system=$root/.tools/debian-$1 mirror depends

@@ -18,7 +18,6 @@ FILE_LINES_MAX = 400
 FUNCTION_LINES_MAX = 70
 
 COLUMNS_MAX = 100
-COLUMNS_CHECKED_IN = (".swift", ".c", ".h")
 
 # The system's modules that each module may import. `Package.swift` lists only our own.
 SYSTEM_MODULES = {
@@ -36,9 +35,9 @@ IMPORT = re.compile(
     r"import[ \t]+(?:(?:struct|class|enum|protocol|func|var|let|typealias)[ \t]+)?(\w+)",
     re.MULTILINE,
 )
-FUNCTION = re.compile(r"\b(?:func[ \t]+(\S+?)(?=[(<\s])|(init)[?!]?(?=[(<])|(deinit)|(subscript)\b)")
+FUNCTION = re.compile(
+    r"\b(?:func[ \t]+(\S+?)(?=[(<\s])|(init)[?!]?(?=[(<])|(deinit)|(subscript)\b)")
 STRING_START = re.compile(r'(#*)("""|")')
-SHORT_STRING = re.compile(r'"(?:[^"\\]|\\.)*"')
 
 
 def floors(root: pathlib.Path) -> dict[str, set[str]]:
@@ -145,10 +144,10 @@ def python_functions(source: str):
             yield node.name, node.lineno, node.end_lineno
 
 
-def wide_lines(path: pathlib.Path, source: str):
+def wide_lines(source: str):
     """Lines that are too long."""
     for number, line in enumerate(source.splitlines(), 1):
-        if len(line) > COLUMNS_MAX and path.suffix in COLUMNS_CHECKED_IN:
+        if len(line) > COLUMNS_MAX:
             yield number, f"{len(line)} columns, more than {COLUMNS_MAX}"
 
 
@@ -158,7 +157,7 @@ def findings(path: pathlib.Path, may_import: set[str] | None):
     lines = source.count("\n")
     if lines > FILE_LINES_MAX:
         yield 1, f"{lines} lines, more than {FILE_LINES_MAX}"
-    yield from wide_lines(path, source)
+    yield from wide_lines(source)
     functions = []
     if path.suffix == ".swift":
         code = blank_strings_and_comments(source)
@@ -174,23 +173,29 @@ def findings(path: pathlib.Path, may_import: set[str] | None):
             yield first, f"{name} has {last - first + 1} lines, more than {FUNCTION_LINES_MAX}"
 
 
+def checked_files(root: pathlib.Path):
+    """All code: Swift, C, Python, and the scripts."""
+    yield root / "Package.swift"
+    for top in ("Sources", "Tests", "scripts"):
+        scripts = ("", ".postrm") if top == "scripts" else ()
+        for path in sorted((root / top).rglob("*")):
+            if not path.is_file() or "Fixtures" in path.parts or "__pycache__" in path.parts:
+                continue
+            if path.suffix in (".swift", ".c", ".h", ".py", ".sh", *scripts):
+                yield path
+
+
 def main() -> int:
     root = pathlib.Path(sys.argv[1])
     allowed = {name: imports | SYSTEM_MODULES.get(name, set())
                for name, imports in floors(root).items()}
     found = 0
-    for top in ("Sources", "Tests", "scripts"):
-        for path in sorted((root / top).rglob("*")):
-            if not path.is_file() or "Fixtures" in path.parts or "__pycache__" in path.parts:
-                continue
-            scripts = ("", ".sh") if top == "scripts" else ()
-            if path.suffix not in (".swift", ".c", ".h", ".py", *scripts):
-                continue
-            module = path.relative_to(root).parts[1]
-            may_import = allowed.get(module, set()) if top == "Sources" else None
-            for line, what in findings(path, may_import):
-                print(f"{path.relative_to(root)}:{line}: {what}")
-                found += 1
+    for path in checked_files(root):
+        name = path.relative_to(root)
+        may_import = allowed.get(name.parts[1], set()) if name.parts[0] == "Sources" else None
+        for line, what in findings(path, may_import):
+            print(f"{name}:{line}: {what}")
+            found += 1
     return 1 if found else 0
 
 

@@ -34,7 +34,8 @@ def compare(what: str, written: list[str], found: dict[str, str]):
     """Each name in `found` must be written once, and no other. Its value says where it is from."""
     for name, origin in sorted(found.items()):
         if written.count(name) != 1:
-            yield f"{written.count(name) or 'no'} {what} `{name}`, and there should be one: {origin}"
+            yield (
+                f"{written.count(name) or 'no'} {what} `{name}`, and there should be one: {origin}")
     for name in sorted(set(written) - found.keys()):
         yield f"the {what} `{name}` is left over: nothing in Sources calls for it"
 
@@ -42,7 +43,8 @@ def compare(what: str, written: list[str], found: dict[str, str]):
 def floors(text: str, imports: dict[str, set[str]]):
     """Each module must be drawn once, and not below a module that it imports."""
     drawn = [
-        (name, int(number)) for number, line in re.findall(r"^floor (\d+) (.*)$", text, re.MULTILINE)
+        (name, int(number))
+        for number, line in re.findall(r"^floor (\d+) (.*)$", text, re.MULTILINE)
         for name in re.findall(r"[\w-]+", line) if name in imports]
     yield from compare(
         "place on a floor for", [name for name, _ in drawn],

@@ -14,7 +14,8 @@ import typing
 README = pathlib.Path(__file__).resolve().parents[2] / "README.md"
 
 # The parts of a text that need backticks: flags, variables, paths, URLs and placeholders.
-CODE = re.compile(r"--[a-z][a-z-]+|\b[A-Z]+_[A-Z]+\b|(?<!\S)/[a-z-]{3,}|\w+://[^\s;,]+|\{\w+\}|[*?](?= )")
+CODE = re.compile(
+    r"--[a-z][a-z-]+|\b[A-Z]+_[A-Z]+\b|(?<!\S)/[a-z-]{3,}|\w+://[^\s;,]+|\{\w+\}|[*?](?= )")
 
 
 class Option(typing.NamedTuple):
@@ -69,7 +70,8 @@ def with_tables(readme: str, command: dict) -> str:
             if option.words:
                 meaning += f" ({', '.join(f'`{word}`' for word in option.words)})"
             names = ", ".join(f"`{name}`" for name in option.names)
-            rows.append(f"| {names} | {meaning} | {marked(option.default)} |".replace("|  |", "| |"))
+            rows.append(
+                f"| {names} | {meaning} | {marked(option.default)} |".replace("|  |", "| |"))
         table = "\n".join(rows) + "\n"
         heading = rf"(?m)^\| {re.escape(group)} \| meaning \| default \|\n(\|.*\n)*"
         readme, count = re.subn(heading, lambda _: table, readme)

@@ -141,7 +141,8 @@ def join(path: pathlib.Path, *parts: pathlib.Path) -> pathlib.Path:
 
 
 def _times(*offsets: datetime.timedelta) -> list[str]:
-    """As far apart as the offsets are: counted from one moment, or a second may pass between two."""
+    """As far apart as the offsets are: counted from one moment, or a second may pass between
+    two."""
     now = datetime.datetime.now(datetime.timezone.utc)
     return [f"{now + offset:%Y%m%d%H%M%SZ}" for offset in offsets]
 

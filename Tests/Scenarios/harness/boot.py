@@ -3,16 +3,16 @@
     unshare --mount --propagation private python3 -B -m harness.boot ETC USR...
     unshare --mount --propagation private python3 -B -m harness.boot --system DIRECTORY
 
-ETC is the container's /etc. Its /usr is the machine's, with the files of each USR in front, the first
-one foremost. Both are read-only, and everything else is in memory. DIRECTORY has a whole system of its
-own: the container may change everything, in memory. Prints systemd's process ID.
+ETC is the container's /etc. Its /usr is the machine's, with the files of each USR in front, the
+first one foremost. Both are read-only, and everything else is in memory. DIRECTORY has a whole
+system of its own: the container may change everything, in memory. Prints systemd's process ID.
 
 Standard input ends with the process that holds its other end, however that ends. So nothing of the
 container outlives a test, not even after a SIGKILL.
 
-The container cannot change the machine. Its root is an unprivileged user of the machine, and sees no
-control group but its own. That one is in the unified hierarchy, and no other hierarchy is mounted:
-systemd would make groups there, too.
+The container cannot change the machine. Its root is an unprivileged user of the machine, and sees
+no control group but its own. That one is in the unified hierarchy, and no other hierarchy is
+mounted: systemd would make groups there, too.
 """
 
 import contextlib
@@ -71,7 +71,8 @@ def _mount(*words: object):
 
 @contextlib.contextmanager
 def control_group():
-    """A control group that belongs to the container's root. At the end, its processes are killed."""
+    """A control group that belongs to the container's root. At the end, its processes are
+    killed."""
     lines = pathlib.Path("/proc/self/cgroup").read_text().splitlines()
     own = next(line for line in lines if line.startswith("0::/")).removeprefix("0::/")
     group = STAGE / "groups" / own / f"vault-redirector-test-{os.getpid()}"

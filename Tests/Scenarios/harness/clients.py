@@ -171,7 +171,8 @@ class CurlClient(Client):
         location = re.search(r"^Location: (\S+)", run.stderr, re.M)
         if statuses:
             self.ledger.took(asked, statuses[0], location and location[1])
-        assert run.returncode == 0 and statuses == [307, 200], f"{statuses} {run.stderr} {run.stdout}"
+        assert run.returncode == 0 and statuses == [307, 200], (
+            f"{statuses} {run.stderr} {run.stdout}")
         return run.stdout
 
 
@@ -191,7 +192,8 @@ class HvacClient(Client):
                 return response
 
         self._client = hvac.Client(
-            url=place.origin, token=place.token, verify=str(place.certificates.ca), timeout=PATIENCE)
+            url=place.origin, token=place.token, verify=str(place.certificates.ca),
+            timeout=PATIENCE)
         # The longest prefix wins: this adapter does not see requests to the nodes themselves.
         self._client.session.mount(place.origin, Seen())
 

@@ -16,7 +16,9 @@ from .redirector import Redirector
 _TIMESTAMPS = 12  # bytes of TCP's options in a segment on loopback
 
 
-def connect(port: int, receive_buffer: int = 0, segment: int = 0, seconds: float = 60) -> socket.socket:
+def connect(
+    port: int, receive_buffer: int = 0, segment: int = 0, seconds: float = 60
+) -> socket.socket:
     """A connected socket, with a small receive buffer or segment size where one is given, in bytes.
 
     Its congestion control is Reno, which never paces what it sends.

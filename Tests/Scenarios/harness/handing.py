@@ -22,7 +22,9 @@ class Handed:
         # These numbers are far from those that the run gets.
         self.descriptors = tuple(
             fcntl.fcntl(each, fcntl.F_DUPFD_CLOEXEC, 100) for each in self.sockets)
-        moves = [f"{FIRST + index}<&{number} {number}<&-" for index, number in enumerate(self.descriptors)]
+        moves = [
+            f"{FIRST + index}<&{number} {number}<&-"
+            for index, number in enumerate(self.descriptors)]
         names = ":".join(name for name, _ in sockets)
         script = (
             f"exec {' '.join(moves)}; export LISTEN_PID=$$ LISTEN_FDS={len(sockets)} "

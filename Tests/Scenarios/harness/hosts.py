@@ -36,7 +36,8 @@ class Hosts:
         servers.write_text(f"nameserver {server}\n")
         self.prefix = (
             *OWN_MOUNTS, "sh", "-c",
-            'mount --bind "$0" /etc/hosts && mount --bind "$1" /etc/resolv.conf && shift && exec "$@"',
+            'mount --bind "$0" /etc/hosts && mount --bind "$1" /etc/resolv.conf '
+            '&& shift && exec "$@"',
             str(self._file), str(servers))
 
     def may_be_had(self) -> bool:

@@ -127,7 +127,8 @@ class Cluster:
         self.unseal(first)
         self.wait_for_active()
         path = "sys/storage/raft/autopilot/configuration"
-        wait_until("autopilot to be set", lambda: self.call(first, "POST", path, AUTOPILOT).status == 204)
+        wait_until(
+            "autopilot to be set", lambda: self.call(first, "POST", path, AUTOPILOT).status == 204)
         leader = {"leader_api_addr": first.api, "leader_ca_cert": self.certificates.ca.read_text()}
         for node in others:
             self._expect(self.call(node, "POST", "sys/storage/raft/join", leader), 200)

@@ -37,8 +37,8 @@ def _declare(library, result, **functions):
 
 
 _declare(
-    _ssl, _POINTER, TLS_client_method=[], TLS_server_method=[], SSL_CTX_new=[_POINTER], SSL_new=[_POINTER],
-    SSL_get_session=[_POINTER])
+    _ssl, _POINTER, TLS_client_method=[], TLS_server_method=[], SSL_CTX_new=[_POINTER],
+    SSL_new=[_POINTER], SSL_get_session=[_POINTER])
 _declare(
     _ssl, None, SSL_CTX_free=[_POINTER], SSL_free=[_POINTER], SSL_set_connect_state=[_POINTER],
     SSL_set_accept_state=[_POINTER],

@@ -93,7 +93,9 @@ class ConsulAgent:
             f"http://{self.address}/v1/health/service/{service}",
             headers={"X-Consul-Token": self.master})
         try:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as answer:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+                request
+            ) as answer:
                 return json.load(answer)
         except OSError:
             return []

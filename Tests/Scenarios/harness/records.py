@@ -7,7 +7,8 @@ from .http import Connection
 
 
 class RecordClient(Connection):
-    """A `Connection` whose `seal` returns the bytes that go over the wire, instead of sending them."""
+    """A `Connection` whose `seal` returns the bytes that go over the wire, instead of sending
+    them."""
 
     def __init__(self, port: int, tls: ssl.SSLContext | None, seconds: float = 60):
         super().__init__(port, seconds=seconds)

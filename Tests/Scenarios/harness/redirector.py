@@ -65,7 +65,8 @@ class Redirector:
         words = [str(argument) for argument in arguments]
         if not port_from_environment and not {"-P", "--port"} & set(words):
             words = ["-P", "0", *words]
-        if not holds and "--hold" not in words and "VAULT_REDIRECTOR_HOLD" not in (environment or {}):
+        if (not holds and "--hold" not in words
+                and "VAULT_REDIRECTOR_HOLD" not in (environment or {})):
             words = ["--hold", "0", *words]
         self.log = log
         with log.open("wb") as file:

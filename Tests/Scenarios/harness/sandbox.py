@@ -35,7 +35,8 @@ FILES, PROGRAM = f"{STAGE}/etc", f"{STAGE}/bin/vault-redirector"
 RUNTIME = f"{STAGE}/run"
 
 NOT_HAD = {
-    "RemoveIPC": "what System V IPC a user left is removed when the unit stops: the program makes none",
+    "RemoveIPC":
+        "what System V IPC a user left is removed when the unit stops: the program makes none",
     "KeyringMode": "systemd joins a new session keyring before it executes: the program uses none",
     "OOMScoreAdjust":
         "needs CAP_SYS_RESOURCE, which the root of a container lacks; it changes nothing within",
@@ -44,9 +45,9 @@ NOT_HAD = {
         "tells of it",
 }
 _OF_THE_SUPERVISOR = {
-    "Type", "Environment", "EnvironmentFile", "ExecStartPre", "ExecStart", "ExecReload", "Restart", "RestartSec",
-    "RestartPreventExitStatus", "SuccessExitStatus", "TimeoutStopSec", "RuntimeDirectoryPreserve",
-    "WatchdogSec"}
+    "Type", "Environment", "EnvironmentFile", "ExecStartPre", "ExecStart", "ExecReload", "Restart",
+    "RestartSec", "RestartPreventExitStatus", "SuccessExitStatus", "TimeoutStopSec",
+    "RuntimeDirectoryPreserve", "WatchdogSec"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -77,7 +78,8 @@ _DIRECTIVES = {
     "ProtectHostname": Means((("--unshare-uts",),), calls=("sethostname", "setdomainname")),
     "ProtectKernelLogs": Means(calls=("syslog",)),
     "ProtectKernelModules": Means((("--tmpfs", "/usr/lib/modules"),), calls=("@module",)),
-    "ProtectKernelTunables": Means(otherwise="/sys is read-only with /, and /proc/sys is not there"),
+    "ProtectKernelTunables": Means(
+        otherwise="/sys is read-only with /, and /proc/sys is not there"),
     "ProtectControlGroups": Means(otherwise="mounted read-only"),
     "RestrictNamespaces": Means(rule="restrict_namespaces"),
     "RestrictRealtime": Means(rule="restrict_realtime"),
@@ -89,8 +91,8 @@ _VALUES = {  # The only values that the sandbox supports.
     "ProtectSystem": "strict", "ProtectProc": "invisible", "ProcSubset": "pid",
     "SystemCallArchitectures": "native", "RuntimeDirectory": "vault-redirector"}
 _WRITTEN = {
-    "SystemCallFilter", "SystemCallErrorNumber", "RestrictAddressFamilies", "LimitNOFILE", "LimitCORE",
-    "UMask", "SupplementaryGroups", "MemoryMax"}
+    "SystemCallFilter", "SystemCallErrorNumber", "RestrictAddressFamilies", "LimitNOFILE",
+    "LimitCORE", "UMask", "SupplementaryGroups", "MemoryMax"}
 
 
 class Unit:
@@ -170,8 +172,9 @@ class Sandbox:
 
         The path of the program and its arguments must follow.
         """
-        return ("unshare", "--mount", "--propagation", "private", "bash", "-c", self._script(program),
-                "sandbox")
+        return (
+            "unshare", "--mount", "--propagation", "private", "bash", "-c", self._script(program),
+            "sandbox")
 
     def _script(self, program: str) -> str:
         unit, q = self.unit, lambda path: shlex.quote(str(path))
@@ -257,7 +260,9 @@ class Sandbox:
 class Sandboxed(Redirector):
     """A run of the binary in a sandbox; `pid` and signals are the program's, not bubblewrap's."""
 
-    def __init__(self, sandbox: Sandbox, *arguments: object, binary: str, log: pathlib.Path, **options):
+    def __init__(
+        self, sandbox: Sandbox, *arguments: object, binary: str, log: pathlib.Path, **options
+    ):
         super().__init__(*arguments, binary=binary, log=log, prefix=sandbox.prefix(), **options)
         self.pid = sandbox.process()
 

@@ -44,7 +44,8 @@ _POLICIES_BEYOND = 5  # SCHED_IDLE; below it, SCHED_FIFO and SCHED_RR are real-t
 def groups() -> dict[str, list[str]]:
     """systemd's groups of system calls, as the installed version lists them."""
     text = subprocess.run(
-        ["systemd-analyze", "--no-pager", "syscall-filter"], capture_output=True, text=True, check=True
+        ["systemd-analyze", "--no-pager", "syscall-filter"],
+        capture_output=True, text=True, check=True
     ).stdout
     found: dict[str, list[str]] = {}
     for line in text.splitlines():
@@ -113,7 +114,8 @@ class Filters:
         """Each value lists allowed calls; one that begins with `~` removes earlier ones."""
         for value in values:
             names = set().union(*map(calls, value.removeprefix("~").split()))
-            self._allowed = self._allowed - names if value.startswith("~") else self._allowed | names
+            self._allowed = (
+                self._allowed - names if value.startswith("~") else self._allowed | names)
 
     def restrict_address_families(self, value: str):
         families = sorted(int(getattr(socket, name)) for name in value.split())
@@ -139,8 +141,8 @@ class Filters:
     def restrict_suid_sgid(self):
         self._lack("openat2")
         modes = {
-            "chmod": 1, "fchmod": 1, "fchmodat": 2, "mkdir": 1, "mkdirat": 2, "mknod": 1, "mknodat": 2,
-            "creat": 1}
+            "chmod": 1, "fchmod": 1, "fchmodat": 2, "mkdir": 1, "mkdirat": 2, "mknod": 1,
+            "mknodat": 2, "creat": 1}
         for bit in _SETID:
             for name, argument in modes.items():
                 self._forbid(name, (argument, _MASKED, bit, bit))

@@ -16,8 +16,8 @@ from .polling import wait_until
 FILES = REPOSITORY / "scripts/systemd"
 UNIT = "vault-redirector.service"
 KEY_GROUP = 101
-# From systemd 253 on, `Type=notify-reload` exists. scripts/test unpacks one here if the machine's own
-# is older.
+# From systemd 253 on, `Type=notify-reload` exists. scripts/test unpacks one here if the machine's
+# own is older.
 NEWER = REPOSITORY / ".tools/systemd"
 
 
@@ -51,7 +51,8 @@ class Systemd:
         shutil.copy(FILES / name, self._drop_ins.parent)
 
     def replace(self, **files: pathlib.Path):
-        """Replaces `chain` or `key` by a copy of another file, which only the unit's group may read."""
+        """Replaces `chain` or `key` by a copy of another file, which only the unit's group may
+        read."""
         for name, source in files.items():
             new = self.files / f"{name}.new"
             shutil.copy(source, new)
@@ -95,7 +96,8 @@ class Systemd:
             assert booted.wait(60) == 0
 
     def run(self, *words: str, check: bool = True) -> str:
-        """Runs a command in the container; with `check` it must succeed. Returns all that it prints."""
+        """Runs a command in the container; with `check` it must succeed. Returns all that it
+        prints."""
         done = subprocess.run(
             ["nsenter", "--target", str(self._process), "--all", *words], stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300)

@@ -12,7 +12,8 @@ from .redirector import Redirector
 
 def versioned(context: ssl.SSLContext, version: str) -> ssl.SSLContext:
     """Limits the context to TLS `1.2` or `1.3`, and returns it."""
-    context.minimum_version = context.maximum_version = ssl.TLSVersion["TLSv" + version.replace(".", "_")]
+    context.minimum_version = context.maximum_version = (
+        ssl.TLSVersion["TLSv" + version.replace(".", "_")])
     return context
 
 
