@@ -55,6 +55,9 @@ static inline CURLcode ccurl_get_long(CURL *handle, CURLINFO info, long *value) 
 
 /// Whether the name of the server was looked up, or needed no lookup: 1 or 0.
 static inline int ccurl_knows_address(CURL *handle) {
+  // Newer versions tell no time for a connection that is used again.
+  long sent = 0;
+  if (curl_easy_getinfo(handle, CURLINFO_REQUEST_SIZE, &sent) == CURLE_OK && sent > 0) return 1;
   curl_off_t microseconds = 0;
   return curl_easy_getinfo(handle, CURLINFO_NAMELOOKUP_TIME_T, &microseconds) == CURLE_OK &&
          microseconds > 0;

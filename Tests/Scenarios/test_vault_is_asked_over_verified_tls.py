@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from harness.http import Connection
+from harness.metrics import wait_for_count
 from harness.polling import wait_until
 from harness.vault import StandInVault
 
@@ -96,3 +97,17 @@ def test_a_client_certificate_is_shown(redirector, certificates):
             VAULT_CLIENT_CERT=str(certificates.chain), VAULT_CLIENT_KEY=str(certificates.key))
         wait_until("a redirect", lambda: status(run) == 307)
         assert status(bare) == 503
+
+
+def test_each_connection_shows_its_certificate(redirector, vault, certificates):
+    vault.keeps_alive = False
+    start(redirector, vault, VAULT_CACERT=str(certificates.ca))
+    wait_until("five connections", lambda: vault.connections >= 5)
+    assert vault.resumed == 0
+
+
+def test_silence_on_an_open_connection_is_no_fault_of_dns(serving, vault):
+    run = serving("--probe-timeout", "5")
+    vault.is_silent = True
+    metrics = wait_for_count(run, "discovery_requests_total", 1, result="timeout")
+    assert metrics("discovery_requests_total", result="unresolved") == 0

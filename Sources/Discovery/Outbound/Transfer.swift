@@ -122,6 +122,9 @@ final class Transfer {
     set(CURLOPT_SSL_VERIFYPEER, security.verifies ? 1 : 0)
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2))
+    // A resumed session shows no certificate: one that has expired, or whose CA is no longer
+    // trusted, would go unnoticed. Newer versions of libcurl share sessions among all transfers.
+    set(CURLOPT_SSL_SESSIONID_CACHE, 0)
     if security.authorityFile != nil || security.authorityDirectory != nil {
       // Both are set, because libcurl would use the system's CAs for the missing one, and trust
       // them as well.

@@ -24,10 +24,10 @@ class StandInVault:
 
     `status`, `body` and `active_time` may change at any time; `body` replaces what Vault says with
     the status. With `client_ca`, clients need a certificate of that CA. Without `keeps_alive`, a
-    connection takes one request.
+    connection takes one request. While it `is_silent`, requests get no answer.
 
     `hosts` and `names` are the Host fields and the SNI names received, `fields` the names of all
-    fields in lower case. `connections` and `requests`
+    fields in lower case. `connections`, `resumed` sessions and `requests`
     are counts. `answers` are the times (time.monotonic()) and statuses of the answers to
     /v1/sys/health, recorded just before each is sent.
     """
@@ -40,7 +40,8 @@ class StandInVault:
         self.body: bytes | None = None
         self.keeps_alive = keeps_alive
         self.active_time: str | None = None
-        self.requests = self.connections = 0
+        self.requests = self.connections = self.resumed = 0
+        self.is_silent = False
         self.hosts: list[str] = []
         self.fields: set[str] = set()
         self.answers: list[tuple[float, int]] = []
@@ -72,6 +73,7 @@ class _Server(http.server.ThreadingHTTPServer):
     def finish_request(self, request, client_address):
         # In the connection's own thread, so that a failed handshake stops no other connection.
         with self.context.wrap_socket(request, server_side=True) as connection:
+            self.vault.resumed += connection.session_reused
             self.vault.connections += 1
             super().finish_request(connection, client_address)
 
@@ -87,6 +89,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         vault = self.server.vault
         vault.requests += 1
+        if vault.is_silent:
+            return
         vault.hosts.append(self.headers["Host"])
         vault.fields |= {name.lower() for name in self.headers}
         status, body = 404, {}
