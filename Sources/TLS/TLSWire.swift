@@ -37,8 +37,7 @@ package final class TLSWire {
   private(set) var systemError: Int32 = 0
   /// The ClientHello, or one of its lists, is longer than any client needs.
   private(set) var hasRefusedHello = false
-  /// Bytes received before the first byte was sent. A server receives the ClientHello before it
-  /// sends anything.
+  /// Bytes received before the ClientHello was answered; of both, if the server asked for another.
   private var helloBytes = 0
   private var sentBytes = 0
   /// A request for another ClientHello has about 100 bytes, every other answer more.
@@ -114,7 +113,7 @@ package final class TLSWire {
       let result = unsafe recv(descriptor, pointer, bytes, 0)
       if result > 0 {
         budget -= result
-        if sentBytes == 0, isHelloTooLong(result) { return .end }
+        if !hasAnsweredHello, isHelloTooLong(result) { return .end }
         return .bytes(result)
       }
       if result == 0 {
