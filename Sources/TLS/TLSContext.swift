@@ -109,6 +109,11 @@ extension TLSContext {
     let weak = policy.minimumVersion == .tls13 ? [] : cipherNames { !$0.isInMozillasPolicy }
     if !weak.isEmpty { findings.append(.weakCiphers(names: weak)) }
     if policy.minimumVersion == .tls12, !hasCipherForKeys { findings.append(.noCipherForKeys) }
+    if policy.groups != nil {
+      let hasOld = policy.minimumVersion == .tls12 && hasCipherForKeys
+      let versions: [TLSVersion] = hasOld ? [.tls12, .tls13] : [.tls13]
+      findings += versions.filter { groupOfClient(upTo: $0) == nil }.map { .noUsualGroup($0) }
+    }
     findings += clients?.load().findings(at: now) ?? []
     if let ticketFinding { findings.append(ticketFinding) }
     return findings
@@ -125,7 +130,7 @@ extension TLSContext {
       lines.append("TLS 1.2 ciphers: " + cipherNames { !$0.isTLS13 }.joined(separator: ", "))
     }
     lines.append("groups: " + groups.split { $0 == ":" || $0 == "/" }.joined(separator: ", "))
-    lines.append("a modern client gets: \(groupOfModernClient)")
+    lines.append("a modern client gets: \(groupOfClient(upTo: .tls13) ?? "no connection")")
     for one in credentials {
       lines.append(
         "certificate: \(one.facts.key), \(one.facts.subject), serial \(one.facts.serial), "
@@ -135,9 +140,11 @@ extension TLSContext {
     return lines
   }
 
-  /// The group that a client gets which offers what Go and the browsers do. This begins a handshake
+  /// The group that a client gets which offers what Go does. This begins a handshake
   /// in memory, because the rules for the choice depend on OpenSSL's version.
-  private var groupOfModernClient: String {
+  ///
+  /// - Returns: nil if the handshake fails.
+  private func groupOfClient(upTo version: TLSVersion) -> String? {
     // The callbacks of the real context need a `TLSWire`. All that is created here is freed here,
     // and the sessions own the two ends of the pipe.
     guard let bare = unsafe SSL_CTX_new(TLS_method()) else { return "unknown" }
@@ -145,7 +152,7 @@ extension TLSContext {
     defer { ERR_clear_error() }
     // `*` marks the key shares that are sent. OpenSSL before 3.5 refuses the first list, and with
     // FIPS 140 also the second one.
-    let lists = ["*X25519MLKEM768:*X25519:P-256:P-384", "X25519:P-256:P-384", "P-256:P-384"]
+    let lists = ["*X25519MLKEM768:*X25519:", "X25519:", ""]
     // Policy and certificates were accepted in `init`, so only memory can be lacking.
     guard (try? unsafe policy.install(in: bare)) != nil,
       (try? unsafe Self.install(credentials, in: bare)) != nil
@@ -153,7 +160,8 @@ extension TLSContext {
     unsafe copenssl_set_behaviour(bare)
     let server = unsafe SSL_new(bare)
     defer { unsafe SSL_free(server) }
-    _ = lists.first { unsafe copenssl_set_groups(bare, $0) == 1 }
+    _ = lists.first { unsafe copenssl_set_groups(bare, $0 + "P-256:P-384:P-521") == 1 }
+    _ = unsafe copenssl_set_protocol_versions(bare, version.rawValue, version.rawValue)
     let client = unsafe SSL_new(bare)
     defer { unsafe SSL_free(client) }
     guard unsafe copenssl_join(client, server) == 1 else { return "unknown" }
@@ -163,7 +171,7 @@ extension TLSContext {
       guard unsafe SSL_accept(server) == 1 else { continue }
       return unsafe TLSGroup(number: copenssl_negotiated_group(server)).rawValue
     }
-    return "no connection"
+    return nil
   }
 
   /// Whether a cipher for TLS 1.2 fits one of the keys.

@@ -19,6 +19,8 @@ package enum TLSFinding: Hashable, Sendable {
   case notForServers(path: String)
   /// No cipher for TLS 1.2 fits the key of any certificate: such clients cannot connect.
   case noCipherForKeys
+  /// Usual clients of this version offer none of the operator's key exchange groups.
+  case noUsualGroup(TLSVersion)
   /// Every user of the machine can read or change a file with a secret. The mode is the last nine
   /// bits of the mode in stat(2).
   case secretOpenToAll(path: String, mode: UInt32)
@@ -66,6 +68,8 @@ extension TLSFinding: CustomStringConvertible {
       "\(path): the leaf is not for servers (extended key usage): clients refuse it"
     case .noCipherForKeys:
       "--tls-ciphers: no cipher fits the key of a certificate: clients with TLS 1.2 are refused"
+    case .noUsualGroup(let version):
+      "--tls-groups: most clients with TLS \(version.label) offer none of them: add X25519 or P-256"
     case .secretOpenToAll(let path, let mode):
       "\(path): every user can read or change this secret (mode \(octal(mode))): use chmod 0600"
     case .weakCiphers(let names):

@@ -206,11 +206,12 @@ extension TLSSession {
   /// True if the handshake resumed an earlier session with a ticket.
   package var isResumed: Bool { unsafe SSL_session_reused(ssl) == 1 }
 
-  /// The group of the finished handshake's key exchange; nil for a resumed session of TLS 1.2,
-  /// which has none.
+  /// The group of the finished handshake's key exchange; nil where TLS 1.2 has none: in a resumed
+  /// session, and with RSA's key exchange.
   package var group: TLSGroup? {
     if isResumed, protocolVersion == .tls12 { return nil }
-    return unsafe TLSGroup(number: copenssl_negotiated_group(ssl))
+    let number = unsafe copenssl_negotiated_group(ssl)
+    return number == NID_undef ? nil : TLSGroup(number: number)
   }
 
   /// True if the client would still be accepted, or has sent no certificate. Verifies the

@@ -23,8 +23,9 @@ struct TLSOptions: ParsableArguments {
 
   @Option(
     help: ArgumentHelp(
-      "Key exchange groups, separated by colons. (default: X25519MLKEM768 where OpenSSL has it, "
-        + "X25519, P-256, P-384)", valueName: "list"))
+      "Key exchange groups, separated by colons. With OpenSSL 3.5, those before a slash win even "
+        + "if that takes another round trip. (default: X25519MLKEM768/X25519:P-256:P-384, "
+        + "as far as OpenSSL has them)", valueName: "list"))
   var tlsGroups: String?
 
   @Option(help: "Load certificates, keys and other TLS files again when they are replaced.")

@@ -41,7 +41,7 @@ def check_agreed(run, *groups: str):
 @pytest.mark.parametrize(("groups", "expected"), [
     ("", HYBRID if HAS_POST_QUANTUM else "X25519"), ("secp384r1", "P-384"),
     ("P-256:X25519", "X25519"),  # The client has sent a share for the second one.
-    ("P-521", "no connection"),
+    ("P-521", "other"),
     pytest.param("P-256/X25519", "P-256", marks=post_quantum),
     pytest.param(f"{NIST_HYBRID}:P-256", "P-256", marks=post_quantum)])
 def test_check_config_names_the_group_of_a_modern_client(binary, certificates, groups, expected):
@@ -49,6 +49,21 @@ def test_check_config_names_the_group_of_a_modern_client(binary, certificates, g
         binary, "--check-config", "-c", certificates.chain, "-k", certificates.key,
         *(["--tls-groups", groups] if groups else []), "-P", "0", "-S", "127.0.0.1:8500")
     assert f"a modern client gets: {expected}" in report.splitlines()
+
+
+@pytest.mark.parametrize(("groups", "version"), [
+    ("X448", "1.3"), pytest.param(HYBRID, "1.2", marks=post_quantum)])
+def test_groups_that_lock_clients_out_are_warned_of(serving, groups, version):
+    serving("--tls-groups", groups).wait_for_line(f"most clients with TLS {version} offer none")
+
+
+def test_the_key_exchange_of_rsa_has_no_group(serving, certificates):
+    cipher = "AES128-GCM-SHA256"
+    run = serving(
+        *LOGGED, "-c", certificates.rsa_chain, "-k", certificates.rsa_key, "--tls-ciphers", cipher,
+        tls=False)
+    ask(run, "X25519", "-tls1_2", "-cipher", cipher)
+    check_agreed(run)
 
 
 @pytest.mark.parametrize("version", ["-tls1_2", "-tls1_3"])
