@@ -49,6 +49,13 @@ def test_a_package_under_another_name_is_refused(download):
     assert verify(download).returncode != 0
 
 
+def test_an_added_package_is_refused(download):
+    """apt would take it for the newer one."""
+    (download / "vault-redirector_9_all.deb").touch()
+    done = verify(download)
+    assert done.returncode != 0 and "vault-redirector_9_all.deb" in done.stdout
+
+
 @pytest.mark.parametrize("forgery", [
     NEW_SUMS, f"{NEW_SUMS}; rm SHA256SUMS.sig",
     f"{NEW_SUMS}; {NEW_KEY}; ssh-keygen -Y sign -n vault-redirector-release -f key SHA256SUMS",
