@@ -73,6 +73,8 @@ extension Connection {
       if !isHandshakeCounted { return close(worker, .addressLimit) }
     }
     if !transport.hasSession { worker.handshakes.gate.add(demand) }
+    // Each part makes it the newest again, and takes a turn from others.
+    if helloPartsLeft > 0 { helloPartsLeft -= 1 } else { demand = .extreme }
     lastProgress = worker.now
     canResume = worker.handshakes.sortsByResumption && transport.offersSession
     enter(.handshaking(.waiting), since: since, worker)

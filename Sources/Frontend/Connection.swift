@@ -61,6 +61,8 @@ final class Connection {
   var isHandshakeCounted = false
   /// How many connections the client has opened lately.
   var demand = Demand.low
+  /// How many more parts of its first TLS message may wait for a turn with that demand.
+  var helloPartsLeft: UInt8 = 8
   /// The client offers to resume a TLS session. Looked for only while handshakes have to wait.
   var canResume = false
   /// When the client's first TLS message came, its handshake was begun, or enough of a body came.

@@ -24,6 +24,17 @@ struct HandshakeQueue {
   /// Clients that offer to resume a session come before others.
   var sortsByResumption: Bool { isCrowded && cost > Self.highCost }
 
+  /// Whose handshakes this turn prefers. Each demand comes first now and then, so none starves.
+  fileprivate var order: [Demand] {
+    let (round, turn) = turns.quotientAndRemainder(dividingBy: StormGate.turnsForEachBusy)
+    return switch (turn, round % 3) {
+    case (0, 0): [.raised, .high, .extreme, .low]
+    case (0, 1): [.extreme, .high, .raised, .low]
+    case (0, _): [.high, .extreme, .raised, .low]
+    default: Demand.allCases
+    }
+  }
+
   /// - Parameter hasTLS: without it, there are no handshakes.
   init(now: MonotonicTime, hasTLS: Bool) {
     cost = hasTLS ? Timeout(.milliseconds(5)) : .zero
@@ -44,7 +55,7 @@ extension Worker {
   /// more than everything after it, 5 ms with an RSA-4096 key, and would delay all other
   /// connections.
   ///
-  /// Clients with little demand come first, but every seventh turn is for those with the greatest:
+  /// Clients with little demand come first, but every seventh turn is for one of the others:
   /// one address may stand for a whole office. Among equals every second one is a client that
   /// offers to resume a session. The others are served in the order in which they came, until one
   /// has waited for longer than `handshakeDelayTarget`. From then on the newest come first: serving
@@ -90,8 +101,7 @@ extension Worker {
 
   private func nextHandshake() -> Connection? {
     handshakes.turns &+= 1
-    let isForBusy = handshakes.turns % StormGate.turnsForEachBusy == 0
-    for demand in isForBusy ? Demand.allCases.reversed() : Demand.allCases {
+    for demand in handshakes.order {
       // Nothing proves that a client can resume, so the others have every second turn.
       let first = handshakes.turns & 1 == 0
       for canResume in [first, !first] {

@@ -73,6 +73,23 @@ struct HandshakeQueueTests {
     #expect(try begin(9, of: clients, fixture.worker) == [4, 5, 6, 7, 8, 9, 3, 10, 11])
   }
 
+  @Test func noDemandStarvesBetweenTwoOthers() throws {
+    let fixture = try fixture()
+    let clients = try (0..<24).map { _ in try Greeter(fixture) }
+    for (client, demand) in zip(clients, [Demand.raised, .high, .extreme, .extreme, .extreme]) {
+      client.connection.demand = demand
+    }
+    for client in clients { try client.greet() }
+    #expect(try begin(21, of: clients, fixture.worker).filter { $0 < 5 } == [2, 1, 0])
+  }
+
+  @Test(arguments: [8, 9]) func aMessageInManyPartsComesLast(parts: Int) throws {
+    let fixture = try fixture()
+    let client = try Greeter(fixture)
+    try client.greet(inParts: parts) { try fixture.worker.turn(waiting: 0) }
+    #expect(client.isBegun && client.connection.demand == (parts > 8 ? .extreme : .low))
+  }
+
   @Test func clientsWithLittleDemandComeBeforeOthers() throws {
     let fixture = try fixture()
     let busy = try (0..<5).map { _ in try Greeter(fixture, from: 0x7F00_0005) }
