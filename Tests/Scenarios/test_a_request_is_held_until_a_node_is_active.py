@@ -115,8 +115,8 @@ def test_one_that_goes_away_gives_its_place_back(holding, dial, standby):
         for connection in hold(stack, dial, run, 2):
             # A reset: a client that only shuts down its side still waits for the answer.
             reset(connection.socket)
-        metrics = wait_for_count(run, "http_requests_held", 0)
-        assert metrics.closed("abandoned_hold") == 2
+        wait_for_count(run, "http_requests_held", 0)
+        wait_for_count(run, "connections_closed_total", 2, reason="abandoned_hold")
         held = hold(stack, dial, run, 2)
         standby.status = 200
         assert [connection.response().status for connection in held] == [307] * 2
