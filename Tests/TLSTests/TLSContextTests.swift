@@ -57,6 +57,31 @@ import Testing
     #expect(lines[7] == "client certificates: not asked for")
   }
 
+  @Test(arguments: [("P-256", "P-256"), ("P-384", "P-384"), ("P-521", "other"), ("X448", nil)])
+  func `foresees the group of a client`(groups: String, expected: String?) throws {
+    var policy = TLSPolicy.intermediate
+    policy.groups = groups
+    let context = try fixtures.context(policy: policy)
+    #expect(context.describe().contains("a modern client gets: \(expected ?? "no connection")"))
+    let warnings = context.findings(at: WallClock.now()).map(\.description)
+    #expect(warnings.count { $0.hasPrefix("--tls-groups: ") } == (expected == nil ? 2 : 0))
+  }
+
+  @Test(arguments: [
+    TLSFinding.notYetValid(path: "/file", subject: "CN=a", notBefore: 0),
+    .chainOutOfOrder(path: "/file", subject: "CN=a"),
+    .revocationListExpired(path: "/file", issuer: "CN=a", nextUpdate: 0),
+    .revocationListsLost(path: "/file", issuer: "CN=a"),
+    .clientAuthorityLost(path: "/file", authority: "CN=a"),
+    .revocationListUnverified(path: "/file", issuer: "CN=a"),
+    .clientsRefused(path: "/file", authority: "CN=a", serial: "1F", reason: "no list"),
+  ])
+  func `a warning is one line with the file and the name`(finding: TLSFinding) {
+    let text = finding.description
+    #expect(text.hasPrefix("/file: ") && text.contains("`CN=a`") && !text.contains("\n"))
+    #expect(finding.isOfExpiry == text.contains(" expired "))
+  }
+
   /// Otherwise a session of one policy could be resumed under another one.
   @Test func `the identity of a policy covers all its settings`() {
     var policies = Array(repeating: TLSPolicy.intermediate, count: 5)
