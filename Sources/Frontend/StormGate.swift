@@ -13,9 +13,11 @@ struct StormGate {
   fileprivate static let firstInterval: Duration = .seconds(1)
   /// Handshakes that clients ask for, for each one that is begun. With fewer, those that wait are
   /// served too, late; with more, closing them takes too much time.
-  private static let arrivalsPerHandshake = 1.45
+  private static let arrivalsPerHandshake = 1.55
   /// Wide enough for a shared core, whose speed changes by a third from second to second.
-  private static let toleratedArrivals = 1.1...1.8
+  private static let toleratedArrivals = 1.15...2.1
+  /// Two seconds: one in which dropped clients try again, and one in which their count fades.
+  private static let steadyUpdatesAfterRise = 20
   /// How much an update leaves of the counts.
   private static let keptShare = 0.85
   /// Even the worst storm leaves a few, so that its end is noticed.
@@ -33,6 +35,9 @@ struct StormGate {
   var asked = (busy: 0.0, others: 0.0)
   /// Handshakes begun in the same time.
   var begun = 0.0
+  /// For so many more updates the share does not fall. After a rise, those who were dropped in the
+  /// seconds before come all at once; to take them for more load would undo the rise each time.
+  private var steadyUpdates = 0
   fileprivate var nextUpdate: MonotonicTime?
   /// What the last filter was made from. The kernel takes a millisecond to compile one.
   fileprivate var installed: (passing: Double, busy: [[Bool]]) = (1, [])
@@ -52,6 +57,7 @@ struct StormGate {
   mutating func begin() {
     asked = (0, 0)
     begun = 0
+    steadyUpdates = 0
   }
 
   /// Adapts the share to what was asked for and begun. It changes only if it has to: a connection
@@ -62,6 +68,7 @@ struct StormGate {
     defer {
       asked = (Self.keptShare * asked.busy, Self.keptShare * asked.others)
       begun *= Self.keptShare
+      steadyUpdates = max(0, steadyUpdates - 1)
     }
     guard isCrowded, asked.busy >= 1 else {
       passing = min(1, 2 * passing)
@@ -73,6 +80,8 @@ struct StormGate {
     let served = Self.arrivalsPerHandshake * begun
     let room = max(served / Double(Self.turnsForEachBusy), served - asked.others)
     let next = min(1, max(Self.leastPassing, passing * room / asked.busy))
+    if next < passing, steadyUpdates > 0 { return }
+    if next > passing { steadyUpdates = Self.steadyUpdatesAfterRise }
     asked.busy *= next / passing
     passing = next
   }

@@ -59,9 +59,9 @@ struct DemandTests {
 struct StormGateTests {
   private var gate = StormGate()
 
-  /// Lets ten seconds pass in which `offered` connections arrive for each one that can be served.
-  private mutating func storm(_ offered: Double) {
-    for _ in 0..<100 {
+  /// Lets time pass in which `offered` connections arrive for each one that can be served.
+  private mutating func storm(_ offered: Double, seconds: Int = 10) {
+    for _ in 0..<10 * seconds {
       let arriving = 100 * offered * gate.passing
       gate.asked.busy += arriving
       gate.begun += min(100, arriving)
@@ -69,11 +69,11 @@ struct StormGateTests {
     }
   }
 
-  @Test(arguments: [2, 3, 20, 50]) mutating func aLittleMoreThanCanBeServedPasses(
+  @Test(arguments: [2.5, 3, 20, 50]) mutating func aLittleMoreThanCanBeServedPasses(
     offered: Double
   ) {
     storm(offered)
-    #expect((1.1...1.8).contains(gate.passing * offered))
+    #expect((1.15...2.1).contains(gate.passing * offered))
     let passing = gate.passing
     storm(offered)
     #expect(gate.passing == passing)
@@ -85,7 +85,18 @@ struct StormGateTests {
     gate.asked = (busy: 200, others: 100)
     gate.begun = 100
     gate.adapt(isCrowded: true)
-    #expect((0.22...0.23).contains(gate.passing))
+    #expect((0.27...0.28).contains(gate.passing))
+  }
+
+  @Test mutating func thoseWhoTryAgainDoNotUndoARise() {
+    storm(6)
+    let before = gate.passing
+    storm(4, seconds: 1)
+    let risen = gate.passing
+    storm(9, seconds: 1)
+    #expect(risen > before && gate.passing == risen)
+    storm(9, seconds: 2)
+    #expect(gate.passing < risen)
   }
 
   @Test mutating func someAlwaysPass() {
