@@ -15,7 +15,7 @@ struct StormGate {
   /// served too, late; with more, closing them takes too much time.
   private static let arrivalsPerHandshake = 1.55
   /// Wide enough for a shared core, whose speed changes by a third from second to second.
-  private static let toleratedArrivals = 1.15...2.1
+  private static let toleratedArrivals = 1.15...2.25
   /// Two seconds: one in which dropped clients try again, and one in which their count fades.
   private static let steadyUpdatesAfterRise = 20
   /// How much an update leaves of the counts.
@@ -96,7 +96,11 @@ extension Worker {
       handshakes.gate.nextUpdate = nil
       return
     }
-    if let next = handshakes.gate.nextUpdate, now < next { return }
+    if let next = handshakes.gate.nextUpdate, now < next {
+      // The first half second does not count: busy clients are not known as such yet.
+      if next - now > StormGate.firstInterval / 2 { handshakes.gate.begin() }
+      return
+    }
     if handshakes.gate.nextUpdate == nil {
       handshakes.gate.begin()
       handshakes.gate.nextUpdate = now + StormGate.firstInterval

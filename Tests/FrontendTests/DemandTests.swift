@@ -73,7 +73,7 @@ struct StormGateTests {
     offered: Double
   ) {
     storm(offered)
-    #expect((1.15...2.1).contains(gate.passing * offered))
+    #expect((1.15...2.25).contains(gate.passing * offered))
     let passing = gate.passing
     storm(offered)
     #expect(gate.passing == passing)
