@@ -5,6 +5,7 @@ program, and nothing but such a file is ever replaced.
 """
 
 import concurrent.futures
+import contextlib
 import datetime
 import os
 import pathlib
@@ -12,6 +13,7 @@ import pathlib
 import pytest
 
 from harness.hosts import OWN_MOUNTS
+from harness.http import ConnectionEnded
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
 from harness.tls import fetch, versioned
@@ -65,6 +67,28 @@ def test_all_of_many_clients_resume(serving, certificates, kept, version):
     assert metrics("tls_handshakes_total", resumed="false") == 0
     assert not warnings(run)
     assert list(kept.parent.iterdir()) == [kept] and kept.stat().st_mode & 0o777 == 0o600
+
+
+def test_they_resume_though_the_stop_came_under_load(serving, certificates, kept):
+    context = certificates.client_context()
+    old, begun = start(serving, kept), []
+
+    def last_session():
+        session = fetch(old, context)[1]
+        begun.append(session)
+        with contextlib.suppress(OSError, ConnectionEnded):
+            while old.process.poll() is None:
+                session = fetch(old, context, session)[1]
+        return session
+
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        clients = [pool.submit(last_session) for _ in range(16)]
+        try:
+            wait_until("all clients", lambda: len(begun) == 16)
+        finally:
+            old.stop()
+    new = start(serving, kept)
+    assert all(fetch(new, context, client.result())[2] for client in clients)
 
 
 @pytest.mark.parametrize(("hours", "is_resumed", "words"), [
