@@ -76,6 +76,7 @@ extension TLSSession {
   package mutating func handshake() -> TLSProgress {
     guard phase == .handshaking else { return outOfOrder("a handshake continued after its end") }
     let waiting = unsafe attempt { ssl in unsafe SSL_do_handshake(ssl) }
+    if !wire.hasAnsweredHello, isResumed, protocolVersion == .tls12 { wire.noteResumption() }
     if let waiting { return waiting }
     phase = .open
     unsafe SSL_set_msg_callback(ssl, nil)

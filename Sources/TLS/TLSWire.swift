@@ -40,8 +40,10 @@ package final class TLSWire {
   /// Bytes received before the ClientHello was answered; of both, if the server asked for another.
   private var helloBytes = 0
   private var sentBytes = 0
-  /// A request for another ClientHello has about 100 bytes, every other answer more.
+  /// A request for another ClientHello has about 100 bytes. Every other answer has more, unless it
+  /// resumes a session of TLS 1.2.
   private static let helloRetryBytesMax = 110
+  private var hasResumed = false
   /// The session tried to write more than the send buffer may contain.
   private(set) var hasOverflowed = false
   /// Steps after the handshake for messages without data.
@@ -66,7 +68,10 @@ package final class TLSWire {
 
   /// True if the server has answered the ClientHello, and not just asked for another one (RFC 8446
   /// §4.1.4).
-  package var hasAnsweredHello: Bool { sentBytes > Self.helloRetryBytesMax }
+  package var hasAnsweredHello: Bool { sentBytes > Self.helloRetryBytesMax || hasResumed }
+
+  /// Records that the answer to the ClientHello has resumed a session of TLS 1.2.
+  func noteResumption() { hasResumed = true }
 
   /// Starts a new turn, in which the session may read `bytes` bytes.
   @inline(__always)
