@@ -69,7 +69,8 @@ extension TLSFinding: CustomStringConvertible {
     case .noCipherForKeys:
       "--tls-ciphers: no cipher fits the key of a certificate: clients with TLS 1.2 are refused"
     case .noUsualGroup(let version):
-      "--tls-groups: most clients with TLS \(version.label) offer none of them: add X25519 or P-256"
+      "--tls-groups: most clients with TLS \(version.label) offer none of them, "
+        + "or not the curve of the certificate: use P-256"
     case .secretOpenToAll(let path, let mode):
       "\(path): every user can read or change this secret (mode \(octal(mode))): use chmod 0600"
     case .weakCiphers(let names):
