@@ -90,7 +90,9 @@ extension Connection {
   fileprivate func giveWay(_ worker: Worker) {
     switch phase {
     case .handshaking: close(worker, .overload)
-    case .lingering(let reason, _): close(worker, reason)
+    case .lingering(let reason, _):
+      // Its first reason would hide that the client may lose answers.
+      close(worker, transport.unsentBytes == 0 && transport.isOnItsWay ? reason : .reclaimed)
     default: giveWay(worker, .reclaimed)
     }
   }
