@@ -22,7 +22,10 @@ extension Worker {
     }
     let unfinished = SlotLists.List.unfinished.compactMap { connections.first($0) }
       .filter { now - $0.stillSince >= limits.firstRequestTime && !$0.hasJustSent }
-    let all = unfinished + [connections.first(.idle)].compactMap(\.self)
+    // The last answers of an idle one may still be in the kernel, which would discard them.
+    let idle = [connections.first(.idle)].compactMap(\.self)
+      .filter { now - $0.stillSince >= limits.firstRequestTime || $0.transport.isOnItsWay }
+    let all = unfinished + idle
     guard let stillest = all.min(by: { $0.stillSince < $1.stillSince }) else { return false }
     stillest.giveWay(self)
     return true

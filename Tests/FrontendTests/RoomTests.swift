@@ -55,6 +55,21 @@ struct RoomTests {
     #expect(worker.makeRoom() && silent.end == .reclaimed)
   }
 
+  @Test func answersInTheKernelHaveASecond() throws {
+    let fixture = try fixture()
+    let (worker, client) = (fixture.worker, try connect(fixture))
+    // Twice as many answers as the client's kernel takes.
+    for round in 1...160 {
+      try client.send(Array(String(repeating: Self.request, count: 50).utf8))
+      while client.connection.requests < 50 * round { try worker.turn(waiting: 60_000) }
+    }
+    try #require(client.connection.list == .idle && !client.connection.transport.isOnItsWay)
+    #expect(!worker.makeRoom())
+    clock.advance(.seconds(1))
+    try worker.turn(waiting: 0)
+    #expect(worker.makeRoom() && client.end == .reclaimed)
+  }
+
   /// Otherwise a few clients could keep every place, and everybody else out.
   @Test(
     arguments: [
