@@ -27,54 +27,63 @@ enum Demand: Int32, CaseIterable {
   fileprivate static let highCount: UInt16 = 16
 }
 
-/// Counts the new connections of each client. The counts are halved each second, so that they fade.
+/// Counts the new connections of each client. The counts fade to half within a second.
 ///
 /// This is a count-min sketch (Cormode and Muthukrishnan 2005): a client has three counters, which
 /// it shares with others by chance, and its count is the lowest of them.
 struct DemandCounter {
-  private static let halving: Duration = .seconds(1)
+  /// In this time the counts lose a sixteenth. With large steps, steady clients would change their
+  /// demand back and forth, all at once, and their old handshakes would come before their new ones.
+  private static let fadeStep: Duration = .milliseconds(90)
+  /// After so many steps, nothing is left of any count.
+  private static let fadesMax = 172
+  /// What one connection adds to a counter.
+  private static let unit: UInt16 = 32
+  private static let busyLevel = Demand.highCount * unit
 
   let hashes = AddressHashes()
   private var rows = [[UInt16]](
     repeating: [UInt16](repeating: 0, count: AddressHashes.valueCount),
     count: AddressHashes.count)
-  private var nextHalving: MonotonicTime
+  private var nextFade: MonotonicTime
 
   init(now: MonotonicTime) {
-    nextHalving = now + Self.halving
+    nextFade = now + Self.fadeStep
   }
 
   /// Counts a connection, and returns the client's demand with it.
   ///
   /// - Parameter weight: how many connections this one stands for if the client is busy, because
   ///   the kernel has dropped the others.
-  mutating func add(_ address: SocketAddress, weight: Int, now: MonotonicTime) -> Demand {
-    if now >= nextHalving { fade(now) }
+  mutating func add(_ address: SocketAddress, weight: Double, now: MonotonicTime) -> Demand {
+    if now >= nextFade { fade(now) }
     var before = UInt16.max
     for row in rows.indices { before = min(before, rows[row][hashes.hash(row, of: address)]) }
-    let added = before < Demand.highCount ? 1 : UInt16(clamping: max(1, weight))
-    let total = UInt16(clamping: Int(before) + Int(added))
+    let added = Double(Self.unit) * (before < Self.busyLevel ? 1 : max(1, weight))
+    let total = UInt16(min(Double(UInt16.max), Double(before) + added))
     for row in rows.indices {
       let place = hashes.hash(row, of: address)
       rows[row][place] = max(rows[row][place], total)
     }
-    return Demand(count: total)
+    return Demand(count: total / Self.unit)
   }
 
   /// For each hash, whether clients with this value have a high demand.
-  var busy: [[Bool]] { rows.map { row in row.map { $0 >= Demand.highCount } } }
+  var busy: [[Bool]] { rows.map { row in row.map { $0 >= Self.busyLevel } } }
 
   /// About how many clients have a high demand.
-  var busyCount: Int { rows.map { row in row.count { $0 >= Demand.highCount } }.min() ?? 0 }
+  var busyCount: Int { rows.map { row in row.count { $0 >= Self.busyLevel } }.min() ?? 0 }
 
   private mutating func fade(_ now: MonotonicTime) {
-    let seconds = 1 + (now - nextHalving).components.seconds
-    nextHalving = nextHalving + .seconds(seconds)
-    // After 15 seconds, at most one is left of any count.
-    let shift = UInt16(min(15, seconds))
+    let steps = 1 + Int((now - nextFade) / Self.fadeStep)
+    nextFade = nextFade + Self.fadeStep * steps
+    // In parts of 65,536.
+    let kept = (0..<min(steps, Self.fadesMax)).reduce(UInt32(1 << 16)) { kept, _ in kept * 15 / 16 }
     for row in rows.indices {
       var counts = rows[row].mutableSpan
-      for place in counts.indices { counts[place] &>>= shift }
+      for place in counts.indices {
+        counts[place] = UInt16(truncatingIfNeeded: (UInt32(counts[place]) &* kept) >> 16)
+      }
     }
   }
 }

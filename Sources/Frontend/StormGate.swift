@@ -130,7 +130,7 @@ extension Worker {
       if hadFilter, handshakes.gate.installed == (passing, busy) { return }
       handshakes.gate.installed = (passing, busy)
       let filter = SegmentFilter(demands.hashes, busy: busy, passing: passing)
-      state.busyConnectionWeight = Int(1 / passing)
+      state.busyConnectionWeight = 1 / passing
       if sockets.allSatisfy({ filter.install(on: $0) }) { return }
     } else if !hadFilter {
       handshakes.gate.passing = 1

@@ -191,7 +191,7 @@ final class FrontendState: Sendable {
   private let lastConnectionID = Atomic<UInt64>(0)
   /// How many connections of a busy client one stands for, because the kernel drops the others; 0
   /// while it drops none.
-  private let weight = Atomic<Int>(0)
+  private let weight = Atomic<Double>(0)
 
   /// - Parameter workers: how many will call `stoppedAccepting` with public listeners.
   init(workers: Int) {
@@ -216,7 +216,7 @@ final class FrontendState: Sendable {
   }
 
   /// Only the worker that controls the filter sets this; 0 gives the control back.
-  var busyConnectionWeight: Int {
+  var busyConnectionWeight: Double {
     get { weight.load(ordering: .relaxed) }
     set { weight.store(newValue, ordering: .relaxed) }
   }

@@ -32,13 +32,29 @@ struct DemandTests {
     }
   }
 
+  /// Otherwise its old handshakes would wait in a list that comes before that of its new ones.
+  @Test(arguments: [(9, Demand.raised), (13, .high), (36, .high), (50, .extreme)])
+  mutating func aSteadyClientKeepsItsDemand(eachSecond: Int, demand: Demand) {
+    let demands = (0..<20 * eachSecond).map {
+      counter.add(client, weight: 1, now: .zero + .seconds($0) / eachSecond)
+    }
+    #expect(Set(demands[(10 * eachSecond)...]) == [demand])
+  }
+
+  @Test(arguments: [1, 0.55, 0.4]) mutating func theGateDoesNotChangeADemand(passing: Double) {
+    let demands = (0..<500).map {
+      counter.add(client, weight: 1 / passing, now: .zero + .seconds($0) / (50 * passing))
+    }
+    #expect(Set(demands[400...]) == [.extreme])
+  }
+
   /// Only a busy client's connections were dropped before one has passed.
   @Test mutating func oneStandsForThoseThatWereDropped() {
     for _ in 0..<15 { #expect(counter.add(client, weight: 100, now: .zero) != .high) }
     #expect(counter.add(client, weight: 100, now: .zero) == .high)
     #expect(counter.add(client, weight: 100, now: .zero) == .extreme)
-    for _ in 0..<1000 { _ = counter.add(client, weight: .max, now: .zero) }
-    #expect(counter.add(client, weight: .max, now: .zero) == .extreme)
+    for _ in 0..<1000 { _ = counter.add(client, weight: .infinity, now: .zero) }
+    #expect(counter.add(client, weight: .infinity, now: .zero) == .extreme)
   }
 
   @Test mutating func aClientBesideHundredsOfBusyOnesIsHardlyEverTakenForBusy() {
