@@ -27,8 +27,6 @@ final class Acceptor {
   /// When it stops for good; nil while no end is known.
   private var end: MonotonicTime?
   private(set) var isStopped = false
-  /// The other workers were asked to close a connection.
-  private var hasAsked = false
 
   init(listeners: Int) {
     modes = Array(repeating: .stopped, count: listeners)
@@ -90,6 +88,7 @@ final class Acceptor {
     // Trying to accept a connection that is not there costs the kernel ten times as much as asking
     // how many wait. At least one is tried, because the caller expects one.
     let waiting = max(1, listener.socket.connectionsWaiting)
+    defer { if worker.admission.fullSince != nil { worker.countWaiting() } }
     for _ in 0..<min(budget, waiting) {
       guard case .watching = modes[index] else { return }
       if !worker.admission.takePlace() {
@@ -107,7 +106,6 @@ final class Acceptor {
       switch listener.socket.accept() {
       case .connection(let socket, let peer):
         pause = Self.firstPause
-        if hasAsked { withdrawRequest(worker) }
         worker.open(socket, peer: peer, listenerIndex: index)
       case .aborted:
         worker.admission.giveBackPlace()
@@ -125,18 +123,10 @@ final class Acceptor {
   }
 
   private func pauseAccepting(_ index: Int, _ worker: Worker) {
-    hasAsked = true
     worker.admission.askForRoom(now: worker.now)
     leave(index, for: .paused(until: worker.now + pause), worker)
     pause = min(pause * 2, Self.lastPause)
     worker.control.counts.events.add(.acceptPause)
-  }
-
-  /// Withdraws the request for room, because there is room again. Otherwise a worker would later
-  /// close a connection for nothing.
-  private func withdrawRequest(_ worker: Worker) {
-    hasAsked = false
-    _ = worker.admission.takeRoomRequest()
   }
 
   // MARK: Pauses

@@ -9,8 +9,10 @@ final class Admission: Sendable {
   private let wakeups: [Wakeup]
   private let places = Atomic<Int>(0)
   private let held = Atomic<Int>(0)
-  /// Since when a worker has needed a place and found none, in nanoseconds; 0: none does.
-  private let roomIsWantedSince = Atomic<Int64>(0)
+  /// A worker asks the others to close a connection.
+  private let isRoomRequested = Atomic(false)
+  /// `fullSince` in nanoseconds; 0 for nil.
+  private let fullSinceNanoseconds = Atomic<Int64>(0)
   /// Limits the connections of each client.
   let connections: ClientLimit
   /// Limits the TLS handshakes of each client that are not finished.
@@ -39,31 +41,37 @@ final class Admission: Sendable {
 
   /// Asks all workers to close a connection, because the calling worker has none that it can close.
   func askForRoom(now: MonotonicTime) {
-    // An earlier request counts on.
-    _ = roomIsWantedSince.compareExchange(
-      expected: 0, desired: now.nanoseconds, ordering: .releasing)
+    _ = fullSinceNanoseconds.compareExchange(
+      expected: 0, desired: now.nanoseconds, ordering: .relaxed)
+    returnRoomRequest()
     for wakeup in wakeups { wakeup.signal() }
   }
 
-  /// A worker needs a place.
-  @inline(__always)
-  var isRoomWanted: Bool { roomIsWantedSince.load(ordering: .relaxed) != 0 }
-
-  /// Since when a worker has needed a place; nil where none does. The caller that gets a time must
-  /// handle the request or return it.
-  ///
-  /// - Parameter end: leaves later requests alone.
-  func takeRoomRequest(until end: MonotonicTime? = nil) -> MonotonicTime? {
-    let since = roomIsWantedSince.load(ordering: .relaxed)
-    if since == 0 || end.map({ since > $0.nanoseconds }) ?? false { return nil }
-    let taken = roomIsWantedSince.exchange(0, ordering: .acquiringAndReleasing)
-    return taken == 0 ? nil : MonotonicTime(nanoseconds: taken)
+  /// Whether a worker asks for room. If so, the caller must make room or return the request.
+  func takeRoomRequest() -> Bool {
+    isRoomRequested.exchange(false, ordering: .acquiringAndReleasing)
   }
 
   /// Leaves the request to the other workers, which `askForRoom` has woken.
-  func returnRoomRequest(since: MonotonicTime) {
-    roomIsWantedSince.store(since.nanoseconds, ordering: .releasing)
+  func returnRoomRequest() {
+    isRoomRequested.store(true, ordering: .releasing)
   }
+
+  /// Since when new connections have waited for room without a break; nil where none does.
+  @inline(__always)
+  var fullSince: MonotonicTime? {
+    let since = fullSinceNanoseconds.load(ordering: .relaxed)
+    return since == 0 ? nil : MonotonicTime(nanoseconds: since)
+  }
+
+  /// Nobody waits for room any more.
+  func withdrawRoomRequest() {
+    fullSinceNanoseconds.store(0, ordering: .relaxed)
+    _ = takeRoomRequest()
+  }
+
+  /// One worker's share of `count`, rounded up.
+  func share(of count: Int) -> Int { (count + wakeups.count - 1) / wakeups.count }
 
   // MARK: Clients
 

@@ -48,5 +48,7 @@ extension Connection {
     guard bodyBytes >= worker.limits.bodyProgressBytes else { return }
     bodyBytes = 0
     lastProgress = worker.now
+    // Only the oldest of a list is asked to make room, and it must not hide the others.
+    worker.connections.move(self, to: list)
   }
 }

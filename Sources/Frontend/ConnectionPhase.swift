@@ -126,7 +126,7 @@ extension ConnectionPhase {
     case .readingHead(.idle): .idle
     case .holding(let peerHasFinished): peerHasFinished ? .left : .held
     case .handshaking(.waiting): .waiting(demand, canResume: canResume)
-    case .handshaking(.begun): SlotLists.List(.begun, rank: demand.rawValue)
+    case .handshaking(.begun): .begun(demand)
     case .readingProxyHeader, .handshaking(.due), .readingHead(.due): .silent(demand)
     case .readingHead(.begun), .writingResponse, .discardingBody, .lingering: .working
     case .closed: nil

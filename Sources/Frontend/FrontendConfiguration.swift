@@ -148,6 +148,9 @@ package struct FrontendLimits: Sendable {
   package var handshakesMax = 4096
   /// How long TLS handshakes may wait before the worker begins the newest first.
   package var handshakeDelayTarget: Duration = .milliseconds(50)
+  /// The most connections that continue in one turn of the loop, of those that had more to do. A
+  /// turn takes a limited number of events, so with all of them, others would wait for many rounds.
+  package var turnQueuedMax = 16
   /// The most held requests that a worker tries to answer in one turn of its loop.
   package var heldAnswersMax = 128
   /// The worker sends its gathered answers when they have this many bytes.

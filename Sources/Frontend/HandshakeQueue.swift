@@ -117,9 +117,7 @@ extension Worker {
   /// the oldest of the clients with the greatest demand.
   private func limitUnfinished() {
     guard connections.count(.begun) >= limits.handshakesMax else { return }
-    let oldest = Demand.allCases.reversed().compactMap { demand in
-      connections.first(SlotLists.List(.begun, rank: demand.rawValue))
-    }
+    let oldest = Demand.allCases.reversed().compactMap { connections.first(.begun($0)) }
     guard let first = oldest.min(by: { $0.since < $1.since }) else { return }
     (now - first.since >= limits.firstRequestTime ? first : oldest[0]).close(self, .overload)
   }
@@ -149,6 +147,9 @@ extension SlotLists.List {
   static func waiting(_ demand: Demand, canResume: Bool) -> Self {
     Self(.waiting, rank: 2 * demand.rawValue + (canResume ? 0 : 1))
   }
+
+  /// Handshakes that the client must continue.
+  static func begun(_ demand: Demand) -> Self { Self(.begun, rank: demand.rawValue) }
 
   /// Clients that have sent nothing yet that the worker could work on.
   static func silent(_ demand: Demand) -> Self { Self(.silent, rank: demand.rawValue) }

@@ -99,7 +99,7 @@ extension Worker {
     acceptor.connectionClosed(self)
   }
 
-  /// Gives the connection another turn in the next turn of the loop. A connection is queued only
+  /// Gives the connection another turn, after those in the queue. A connection is queued only
   /// once, even if an expired deadline gives it a turn in between.
   func resumeLater(_ connection: Connection) {
     if connection.isQueued { return }

@@ -6,7 +6,8 @@ extension Worker {
   /// Closes a connection to make room: the one on which nothing has happened for longest.
   ///
   /// A handshake, a request or an answer that is under way is safe for `firstRequestTime`. Only in
-  /// a storm that has lasted for as long, handshakes that wait for their turn are closed at once.
+  /// a storm that has lasted for as long, handshakes that wait for their turn are closed at once;
+  /// and see `closeNewestOfBusy`.
   ///
   /// - Returns: false where there is none yet. New connections wait in the kernel meanwhile.
   func makeRoom() -> Bool {
@@ -26,8 +27,24 @@ extension Worker {
     let idle = [connections.first(.idle)].compactMap(\.self)
       .filter { now - $0.stillSince >= limits.firstRequestTime || $0.transport.isOnItsWay }
     let all = unfinished + idle
-    guard let stillest = all.min(by: { $0.stillSince < $1.stillSince }) else { return false }
+    guard let stillest = all.min(by: { $0.stillSince < $1.stillSince }) else {
+      return closeNewestOfBusy()
+    }
     stillest.giveWay(self)
+    return true
+  }
+
+  /// Closes the newest connection of a busy client, if more keep waiting than there are places.
+  /// The kernel's queue cannot be reordered, and would move by only one connection a second for
+  /// each place. Older connections keep their time, so that busy clients are still served.
+  private func closeNewestOfBusy() -> Bool {
+    guard isFullForLong, countWaiting() > limits.connectionsMax else { return false }
+    let opening: [SlotLists.List] = Demand.allCases.reversed().filter(\.isBusy).flatMap { demand in
+      [.silent(demand), .waiting(demand, canResume: false), .begun(demand)]
+    }
+    let newest = (opening + [.working]).compactMap { connections.first($0, youngest: true) }
+    guard let connection = newest.first(where: \.demand.isBusy) else { return false }
+    connection.giveWay(self)
     return true
   }
 
@@ -46,26 +63,42 @@ extension Worker {
   }
 
   /// Whether a connection must end with its answer, though its client may be sending requests all
-  /// the time: a new one has waited for `firstRequestTime`, and none could be closed for it.
+  /// the time: new ones have waited for `firstRequestTime`, and none could be closed for them.
   @inline(__always)
-  func needsPlaceOfActive() -> Bool {
-    admission.isRoomWanted
-      && admission.takeRoomRequest(until: now - limits.firstRequestTime) != nil
-      && isSomebodyWaiting
+  func needsPlaceOfActive() -> Bool { isFullForLong && takeEnding() }
+
+  /// Within `firstRequestTime`, as many connections may end as wait at its beginning.
+  @inline(never)
+  private func takeEnding() -> Bool {
+    if now >= endings.until {
+      endings = (admission.share(of: countWaiting()), now + limits.firstRequestTime)
+    }
+    guard endings.left > 0 else { return false }
+    endings.left -= 1
+    return true
+  }
+
+  @inline(__always)
+  private var isFullForLong: Bool {
+    admission.fullSince.map { now - $0 >= limits.firstRequestTime } ?? false
   }
 
   /// Closes a connection, because another worker has a new one to accept and none that it can
   /// close. The worker that accepts first takes the place.
-  ///
-  /// - Parameter since: when the other worker first asked.
-  func makeRoomForOthers(since: MonotonicTime) {
-    guard isSomebodyWaiting else { return }
-    guard makeRoom() else { return admission.returnRoomRequest(since: since) }
+  func makeRoomForOthers() {
+    guard countWaiting() > 0 else { return }
+    guard makeRoom() else { return admission.returnRoomRequest() }
     for index in listeners.indices { acceptor.accept(index, budget: 1, on: self) }
   }
 
-  /// Whoever asked for room may have left since, or another worker may have accepted it.
-  private var isSomebodyWaiting: Bool { listeners.contains { $0.socket.isReadable } }
+  /// Counts the connections that wait in the kernel. If there is none, the request for room is
+  /// withdrawn: a worker would later close a connection for nothing.
+  @discardableResult
+  func countWaiting() -> Int {
+    let sockets = listeners.map(\.socket).filter(\.isReadable)
+    if sockets.isEmpty { admission.withdrawRoomRequest() }
+    return sockets.reduce(0) { $0 + max(1, $1.connectionsWaiting) }
+  }
 }
 
 extension Connection {

@@ -29,12 +29,14 @@ final class Worker {
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
   let connections = ConnectionTable()
   var rests: RestLimit
+  /// How many more active connections may end for new ones, and until when that holds.
+  var endings = (left: 0, until: MonotonicTime.zero)
 
   let poller: Poller
   var warm = WarmSessions()
   let acceptor: Acceptor
   private var due: [Int] = []
-  /// Tokens of connections that have more to do and continue in the next turn of the loop.
+  /// Tokens of connections that have more to do, and continue in this order in the next turns.
   var queue: [UInt64] = []
   /// Tokens of connections whose held request must be tried again, because something was published.
   private(set) var waiting: ArraySlice<UInt64> = []
@@ -113,7 +115,10 @@ final class Worker {
     let count = try poller.wait(milliseconds: milliseconds)
     readClocks()
     var left: [UInt64] = []
-    if !queue.isEmpty { swap(&left, &queue) }
+    if !queue.isEmpty {
+      left = Array(queue.prefix(limits.turnQueuedMax))
+      queue.removeFirst(left.count)
+    }
     for index in 0..<count { handle(poller.event(index)) }
     for token in left { goOn(token) }
     answerWaiting()
@@ -198,7 +203,7 @@ final class Worker {
     if control.takeNews() {
       waiting = (connections.all(.held) + connections.all(.left)).map(\.token)[...]
     }
-    if let since = admission.takeRoomRequest() { makeRoomForOthers(since: since) }
+    if admission.takeRoomRequest() { makeRoomForOthers() }
     let wanted = state.stage
     switch wanted {
     case .running, .leaving: stage = wanted

@@ -96,8 +96,8 @@ struct RoomTests {
     let client = try connect(fixture, "G")
     let admission = fixture.worker.admission
     let newcomer = isTaken ? nil : try fixture.connect()
-    if isTaken { admission.returnRoomRequest(since: fixture.worker.now) }
-    while !admission.isRoomWanted { try fixture.worker.turn(waiting: 60_000) }
+    if isTaken { admission.askForRoom(now: fixture.worker.now) }
+    while admission.fullSince == nil { try fixture.worker.turn(waiting: 60_000) }
     for count in 1...3 {
       if count == 3 { clock.advance(.seconds(1)) }
       try client.send(Array("\(Self.request.dropFirst())G".utf8))
@@ -105,8 +105,75 @@ struct RoomTests {
       let keepsPlace = if case .readingHead = client.connection.phase { true } else { false }
       #expect(keepsPlace == (isTaken || count < 3))
     }
-    #expect(!admission.isRoomWanted)
+    #expect((admission.fullSince == nil) == isTaken)
     withExtendedLifetime(newcomer) {}
+  }
+
+  /// Lets so many connections wait in the kernel, until the worker has found no room for them.
+  private func crowd(_ fixture: WorkerFixture, with count: Int, from source: UInt32) throws {
+    // A connection stays in the kernel's queue when its client closes it.
+    for _ in 0..<count { _ = try fixture.connect(from: source) }
+    while fixture.worker.admission.fullSince == nil || fixture.worker.countWaiting() < count {
+      try fixture.worker.turn(waiting: 1)
+    }
+  }
+
+  @Test func asManyEndWithTheirAnswersAsWait() throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 5 }) {
+      MisbehavingResponder()
+    }
+    let clients = try (0..<5).map { _ in try connect(fixture, "G") }
+    try crowd(fixture, with: 3, from: 0x7F00_0009)
+    for count in 1...2 {
+      clock.advance(.milliseconds(600))
+      for client in clients {
+        try client.send(Array("\(Self.request.dropFirst())G".utf8))
+        while client.connection.requests < count { try fixture.worker.turn(waiting: 60_000) }
+      }
+    }
+    #expect(clients.count { if case .lingering = $0.connection.phase { true } else { false } } == 3)
+  }
+
+  /// - Parameter isBusy: one client has all places, and not one client each.
+  @Test(arguments: [20, 21], [false, true])
+  func aLongQueueMovesAtTheCostOfBusyClients(waiting: Int, isBusy: Bool) throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 20 }) {
+      MisbehavingResponder()
+    }
+    let worker = fixture.worker
+    clock.advance(.seconds(1))
+    let clients = try (0..<20).map { try Greeter(fixture, from: 0x7F00_0101 + (isBusy ? 0 : $0)) }
+    try crowd(fixture, with: waiting, from: 0x7F00_0101)
+    #expect(!worker.makeRoom())
+    // The queue has not been empty since before these clients were accepted.
+    worker.admission.withdrawRoomRequest()
+    worker.admission.askForRoom(now: worker.now - .seconds(1))
+    let moves = isBusy && waiting > 20
+    #expect(worker.makeRoom() == moves)
+    #expect(clients.indices.filter { clients[$0].end != nil } == (moves ? [19] : []))
+  }
+
+  @Test func aBodyThatArrivesHidesNobody() throws {
+    let fixture = try fixture()
+    let text = "PUT /ok HTTP/1.1\r\nHost: a\r\nContent-Length: 99999\r\n\r\n"
+    let upload = try connect(fixture, text)
+    let slow = try connect(fixture, "G")
+    clock.advance(.seconds(1))
+    try upload.send(Array(repeating: 1, count: 16 << 10))
+    while upload.connection.transport.hasUnreadBytes { try fixture.worker.turn(waiting: 60_000) }
+    #expect(fixture.worker.makeRoom() && slow.end == .reclaimed)
+  }
+
+  @Test func manyWhoPipelineTakeTurns() throws {
+    let fixture = try WorkerFixture(
+      time: clock.source, change: { ($0.turnQueuedMax, $0.turnRequestsMax) = (2, 1) }
+    ) { MisbehavingResponder() }
+    let clients = try (0..<6).map { _ in
+      try connect(fixture, String(repeating: Self.request, count: 50))
+    }
+    let before = clients.map(\.connection.requests)
+    for _ in 0..<3 { try fixture.worker.turn(waiting: 0) }
+    #expect(clients.map(\.connection.requests) == before.map { $0 + 1 })
   }
 
   @Test(arguments: [1, 16 << 10])
