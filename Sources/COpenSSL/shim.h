@@ -82,6 +82,27 @@ static inline void copenssl_set_peer_certificate_bytes(SSL_CTX *context, long by
   SSL_CTX_set_max_cert_list(context, bytes);
 }
 
+/// Frees the names of CAs that the client has sent (RFC 8446 §4.2.4). A server has no use for them
+/// once it has chosen its certificate. The session keeps the empty stack.
+static inline void copenssl_forget_peer_authorities(SSL *ssl) {
+  STACK_OF(X509_NAME) *names = (STACK_OF(X509_NAME) *)SSL_get0_peer_CA_list(ssl);
+  while (sk_X509_NAME_num(names) > 0) X509_NAME_free(sk_X509_NAME_pop(names));
+}
+
+/// After a successful verification, frees those of the peer's certificates that are not in the
+/// chain, and removes them from their stack.
+static inline void copenssl_forget_unused_certificates(X509_STORE_CTX *verification) {
+  STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(verification);
+  STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(verification);
+  for (int index = sk_X509_num(sent) - 1; index >= 0; index--) {
+    int is_used = 0;
+    for (int link = 0; link < sk_X509_num(chain); link++) {
+      is_used |= X509_cmp(sk_X509_value(sent, index), sk_X509_value(chain, link)) == 0;
+    }
+    if (!is_used) X509_free(sk_X509_delete(sent, index));
+  }
+}
+
 /// Adds an error to the error queue of this thread. This program's own errors have the library
 /// `ERR_LIB_USER`.
 static inline void copenssl_raise(int library, int reason) { ERR_raise(library, reason); }

@@ -47,7 +47,9 @@ final class ClientTrust: @unchecked Sendable {
   /// Verifies a client certificate at this moment.
   ///
   /// - Parameters:
-  ///   - intermediates: a stack of the other certificates that the client sent; nil for none.
+  ///   - intermediates: a stack of the other certificates that the client sent; nil for none. Those
+  ///     that its chain does not need are removed and freed: anybody can send them with another's
+  ///     certificate, and parsed they take up to sixty times their size.
   ///   - securityLevel: OpenSSL's security level, which keys and signatures must reach.
   ///   - adapt: may change the verification before it begins.
   /// - Returns: OpenSSL's result: `X509_V_OK` or an error.
@@ -73,6 +75,7 @@ final class ClientTrust: @unchecked Sendable {
       X509_STORE_CTX_get0_param(verification), securityLevel)
     unsafe adapt(verification)
     if unsafe X509_verify_cert(verification) == 1 {
+      unsafe copenssl_forget_unused_certificates(verification)
       let isRevoked = unsafe revokes(X509_STORE_CTX_get0_chain(verification))
       return isRevoked ? X509_V_ERR_CERT_REVOKED : X509_V_OK
     }

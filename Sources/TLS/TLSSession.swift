@@ -59,7 +59,8 @@ package struct TLSSession: ~Copyable {
 
   deinit {
     // Wipes decrypted data that nobody has read, together with the record buffer that contains it.
-    if unsafe SSL_pending(ssl) > 0 { unsafe copenssl_wipe_plaintext(ssl, 1) }
+    // A record that was refused may have been decrypted there, or have come in plain text.
+    if unsafe phase == .failed || SSL_pending(ssl) > 0 { unsafe copenssl_wipe_plaintext(ssl, 1) }
     unsafe SSL_free(ssl)
   }
 
@@ -76,6 +77,8 @@ extension TLSSession {
   package mutating func handshake() -> TLSProgress {
     guard phase == .handshaking else { return outOfOrder("a handshake continued after its end") }
     let waiting = unsafe attempt { ssl in unsafe SSL_do_handshake(ssl) }
+    // Parsed, they can take thirty times their size, for the life of the session.
+    unsafe copenssl_forget_peer_authorities(ssl)
     if !wire.hasAnsweredHello, isResumed, protocolVersion == .tls12 { wire.noteResumption() }
     if let waiting { return waiting }
     phase = .open

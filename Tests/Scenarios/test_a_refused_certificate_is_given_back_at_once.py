@@ -1,4 +1,4 @@
-"""A refused client certificate leaves the memory at once, not when its connection ends."""
+"""A refused or needless client certificate leaves the memory at once, not with its connection."""
 
 import contextlib
 import socket
@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness.authority import Authority
+from harness.authority import CLIENT, Authority, join
 from harness.metrics import wait_for_count
 from harness.tls import client_context, versioned
 
@@ -53,3 +53,20 @@ def test_memory(serving, certificates, stranger, tmp_path, version):
                 before = run.memory()["Anonymous"]
         growth = run.memory()["Anonymous"] - before
         assert growth < GROWTH
+
+
+@pytest.mark.parametrize("version", ["1.2", "1.3"])
+def test_one_that_the_chain_does_not_need(serving, certificates, stranger, tmp_path, version):
+    known = Authority(tmp_path / "known", "Known")
+    pair = known.issue("alice", extensions=CLIENT)
+    chain = join(tmp_path / "chain.pem", pair.certificate, stranger[0])
+    run = serving("--client-ca", known.certificate, "--workers", "1")
+    context = versioned(client_context(certificates.ca, chain, pair.key), version)
+    before = run.memory()["Anonymous"]
+    with contextlib.ExitStack() as clients:
+        for _ in range(CLIENTS):
+            client = socket.create_connection(("127.0.0.1", run.port), timeout=60)
+            client = clients.enter_context(context.wrap_socket(client, server_hostname="localhost"))
+            client.sendall(b"GET /v1/x HTTP/1.1\r\nHost: x\r\n\r\n")
+            assert client.recv(12) == b"HTTP/1.1 307"
+        assert run.memory()["Anonymous"] - before < GROWTH
