@@ -53,7 +53,7 @@ def root(image, tmp_path_factory) -> pathlib.Path:
 
 @pytest.fixture(scope="session")
 def certificates(tmp_path_factory) -> Certificates:
-    return Certificates.make(tmp_path_factory.mktemp("certs"), SERVICE)
+    return Certificates.make(tmp_path_factory.mktemp("certs"), SERVICE, *NODES.values())
 
 
 @pytest.fixture

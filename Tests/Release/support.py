@@ -1,7 +1,6 @@
 """Commands, files, and a name server that answers as Kubernetes does for a headless service."""
 
 import contextlib
-import ipaddress
 import os
 import pathlib
 import socket
@@ -12,7 +11,7 @@ import threading
 
 SERVICE = "vault-internal.vault.svc.cluster.local"
 NODES = {"127.0.1.31": f"vault-0.{SERVICE}", "127.0.1.32": f"vault-1.{SERVICE}"}
-A, PTR = 1, 12
+A = 1
 
 
 def said(*command: object) -> str:
@@ -31,8 +30,7 @@ def encoded(name: str) -> bytes:
 class Headless(socketserver.BaseRequestHandler):
     records = {
         (encoded(SERVICE), A): [socket.inet_aton(address) for address in NODES],
-        **{(encoded(ipaddress.ip_address(address).reverse_pointer), PTR): [encoded(name)]
-           for address, name in NODES.items()}}
+        **{(encoded(name), A): [socket.inet_aton(address)] for address, name in NODES.items()}}
 
     def handle(self):
         query, server = self.request

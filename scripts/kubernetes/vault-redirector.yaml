@@ -37,9 +37,11 @@ spec:
             - --port=8080
             - --cert-path=/etc/vault-redirector/tls.crt
             - --key-path=/etc/vault-redirector/tls.key
-            - --vault-addr=https://vault-internal.vault.svc.cluster.local:8200
+            # One for each pod of Vault.
+            - --vault-addr=https://vault-0.vault-internal.vault.svc.cluster.local:8200
+            - --vault-addr=https://vault-1.vault-internal.vault.svc.cluster.local:8200
+            - --vault-addr=https://vault-2.vault-internal.vault.svc.cluster.local:8200
             - --vault-cacert=/etc/vault-redirector/ca.crt
-            - --target-template=https://{node}.vault-internal.vault.svc.cluster.local:{port}
             - --health-listen=0.0.0.0:8081
             - --admin=0.0.0.0:9090
             - --admin-allow-remote
