@@ -28,6 +28,8 @@ extension DiscoveryMachine {
         // The node must answer for itself. With `consistency_missing_header_forward`, a standby of
         // OpenBao 2.7 forwards requests without this field, and so says that it is active.
         ("X-Vault-Inconsistent", "fail"),
+        // An agent with `require_request_header` refuses requests without it.
+        ("X-Vault-Request", "true"),
       ],
       timeout: settings.timeout, connectTimeout: settings.timeout,
       bodyBytesMax: VaultState.bodyBytesMax, security: settings.security,

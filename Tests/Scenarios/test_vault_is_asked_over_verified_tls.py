@@ -60,7 +60,8 @@ def test_no_node_gets_a_token(redirector, vault, certificates):
         redirector, vault, VAULT_CACERT=str(certificates.ca), VAULT_TOKEN="hvs.secret",
         CONSUL_HTTP_TOKEN="secret", CONSUL_HTTP_AUTH="user:secret")
     wait_until("a redirect", lambda: status(run) == 307)
-    assert vault.fields <= {"host", "user-agent", "accept", "connection", "x-vault-inconsistent"}
+    assert vault.fields - {"connection"} == {
+        "host", "user-agent", "accept", "x-vault-inconsistent", "x-vault-request"}
 
 
 def test_unless_verification_is_skipped(redirector, vault):
