@@ -24,6 +24,12 @@ static inline int copenssl_set_protocol_versions(SSL_CTX *context, int min, int 
   return SSL_CTX_set_min_proto_version(context, min) && SSL_CTX_set_max_proto_version(context, max);
 }
 
+/// Returns 1 if `Protocol` in the system's openssl.cnf has switched off TLS 1.2 or 1.3.
+static inline int copenssl_is_off(SSL_CTX *context, int version) {
+  uint64_t option = version == TLS1_2_VERSION ? SSL_OP_NO_TLSv1_2 : SSL_OP_NO_TLSv1_3;
+  return (SSL_CTX_get_options(context) & option) != 0;
+}
+
 /// Sets the key exchange groups, separated by colons; returns 1 on success.
 static inline int copenssl_set_groups(SSL_CTX *context, const char *list) {
   return (int)SSL_CTX_set1_groups_list(context, list);

@@ -104,6 +104,8 @@ extension Connection {
       }
     } else if case .readingProxyHeader = phase, transport.hasReceived {
       reason = .reset
+    } else if case .handshaking(.due) = phase, transport.hasSession {
+      reason = .reset
     }
     return close(worker, reason)
   }

@@ -81,6 +81,7 @@ extension [FrontendCounts] {
       ) { $0 + $1.total }
       traffic.loops += counts.answers[508]?.total ?? 0
       traffic.handshakes += counts.handshakes.total
+      traffic.shed += counts.closed[.overload] + counts.closed[.abandonedHandshake]
     }
     return traffic
   }
@@ -147,7 +148,7 @@ extension [FrontendCounts] {
         }),
       MetricFamily(
         "connections_rejected_total", .counter,
-        help: "Connections refused, or made to wait, by reason.",
+        help: "Connections refused, by reason; for the limit, how often none could be accepted.",
         [
           sample(.limitReached, [("reason", "limit")]),
           sample(.refusedProxySource, [("reason", "proxy_source")]),
@@ -217,7 +218,7 @@ extension [FrontendCounts] {
         map(\.keyExchanges).samples { [("group", $0.rawValue)] }),
       MetricFamily(
         "tls_handshakes_in_progress", .gauge,
-        help: "TLS handshakes that a client has begun, and that are not finished.",
+        help: "TLS handshakes that wait for their turn, or for the client to finish them.",
         [sample(.handshakes)]),
       MetricFamily(
         "tls_handshake_wait_seconds",

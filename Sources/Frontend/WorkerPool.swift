@@ -18,6 +18,8 @@ package final class WorkerPool: Sendable {
   private let load = WorkerLoad()
   private let memory = Mutex(MemoryReturn())
   private let hangs = Atomic<Bool>(false)
+  /// The reasons for which clients should go to other servers.
+  private let leaving = Mutex((isAsked: false, servesNobody: false))
   /// Signalled when the last worker has ended.
   package let finished: Wakeup
 
@@ -88,7 +90,12 @@ package final class WorkerPool: Sendable {
   /// and each answer closes its connection. Connections are accepted all the time. It does nothing
   /// in a drain.
   package func setLeaving(_ isLeaving: Bool) {
-    state.setLeaving(isLeaving)
+    leaving.withLock { $0.isAsked = isLeaving }
+    announceLeaving()
+  }
+
+  private func announceLeaving() {
+    leaving.withLock { state.setLeaving($0.isAsked || $0.servesNobody) }
     for control in controls { control.wakeup.signal() }
   }
 
@@ -133,11 +140,25 @@ package final class WorkerPool: Sendable {
   }
 
   /// Gives memory back to the system if it is time, and checks whether a worker hangs. Call it once
-  /// a second.
+  /// a second. While all workers for clients hang, the pool is leaving: a load balancer that asks
+  /// another port would not notice otherwise.
   package func check() {
     memory.withLock { $0.check(connections: connections) }
-    let areAlive = controls.map { $0.checkSign() }
-    hangs.store(areAlive.contains(false), ordering: .relaxed)
+    let hanging = groups.flatMap { group in
+      group.controls.filter { !$0.checkSign() }.map { _ in group.name }
+    }
+    let servesNobody = hanging.count { $0 == .public } == configuration.workers
+    if leaving.withLock({ exchange(&$0.servesNobody, with: servesNobody) }) != servesNobody {
+      announceLeaving()
+    }
+    let hung = hangs.exchange(!hanging.isEmpty, ordering: .relaxed)
+    if let name = hanging.first, !hung {
+      configuration.log.error(
+        "a worker hangs; while none serves clients, this redirector drains",
+        metadata: ["listener": "\(name.rawValue)"])
+    } else if hanging.isEmpty, hung {
+      configuration.log.warning("all workers run again")
+    }
   }
 
   /// The number of open connections.

@@ -42,6 +42,11 @@ extension StatusReport {
       let text = "Clients come back with the active node's name: check that it does not lead here"
       found.append(Problem(severity: .warning, text: text))
     }
+    let shed = pulse.traffic.perSecond { $0.shed }
+    if shed > max(1, pulse.traffic.perSecond { $0.handshakes } / 20) {
+      let text = "More clients connect than can be served: TLS handshakes are shed"
+      found.append(Problem(severity: .warning, text: text))
+    }
     if pulse.traffic.perSecond({ $0.lostLines }) > 0 {
       let text = "Lines of the log are lost: see whether what reads it works, and has room"
       found.append(Problem(severity: .warning, text: text))

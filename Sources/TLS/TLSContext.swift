@@ -122,7 +122,9 @@ extension TLSContext {
   /// The settings in force, one line each: versions, ciphers, groups, certificates and client
   /// verification.
   package func describe() -> [String] {
-    let versions = TLSVersion.allCases.filter { $0 >= policy.minimumVersion }
+    let versions = TLSVersion.allCases.filter { version in
+      unsafe version >= policy.minimumVersion && copenssl_is_off(context, version.rawValue) == 0
+    }
     var lines = ["versions: " + versions.map { "TLS \($0.label)" }.joined(separator: ", ")]
     lines.append(
       "TLS 1.3 cipher suites: " + cipherNames { $0.isTLS13 }.joined(separator: ", "))
@@ -160,8 +162,11 @@ extension TLSContext {
     unsafe copenssl_set_behaviour(bare)
     let server = unsafe SSL_new(bare)
     defer { unsafe SSL_free(server) }
+    // Without a list of its own, the server would follow the context's, which changes below.
+    _ = unsafe SSL_set_ciphersuites(server, policy.cipherSuites)
     _ = lists.first { unsafe copenssl_set_groups(bare, $0 + "P-256:P-384:P-521") == 1 }
     _ = unsafe copenssl_set_protocol_versions(bare, version.rawValue, version.rawValue)
+    _ = unsafe SSL_CTX_set_ciphersuites(bare, OSSL_default_ciphersuites())
     let client = unsafe SSL_new(bare)
     defer { unsafe SSL_free(client) }
     guard unsafe copenssl_join(client, server) == 1 else { return "unknown" }

@@ -73,8 +73,10 @@ package struct TLSPolicy: Equatable, Sendable {
     guard unsafe SSL_CTX_get_security_level(context) >= Self.leastSecurityLevel,
       unsafe !Cipher.all(in: context).contains(where: \.isOpen)
     else { throw .weakPolicy(option: "--tls-ciphers", value: ciphers) }
-    // OpenSSL accepts an empty list, and then disables TLS 1.3 without an error.
-    guard !cipherSuites.isEmpty, unsafe SSL_CTX_set_ciphersuites(context, cipherSuites) == 1 else {
+    // OpenSSL accepts an empty list, and names of TLS 1.2. No handshake of TLS 1.3 succeeds then.
+    guard unsafe SSL_CTX_set_ciphersuites(context, cipherSuites) == 1,
+      unsafe Cipher.all(in: context).contains(where: \.isTLS13)
+    else {
       throw .policy(option: "--tls-ciphersuites", value: cipherSuites)
     }
     if let groups {

@@ -105,7 +105,9 @@ struct DiscoveryOptions: ParsableArguments {
     orZero: true)
   var hold = Duration.seconds(10)
 
-  @Option(help: "Maximum requests that wait for an active node at once.", in: 1...1_000_000)
+  @Option(
+    help: "Maximum requests that wait for an active node; at most half of --max-connections.",
+    in: 1...1_000_000)
   var holdMax = 1024
 
   @Option(

@@ -16,7 +16,6 @@ final class ServiceLink {
   /// What the manager must hear, but has not taken yet. Without it, the manager could end a process
   /// that serves clients.
   private var untold: [[String]] = []
-  private var hangs = false
   private var isStopping = false
   /// The last status, without the number of connections.
   private var told = ""
@@ -69,15 +68,9 @@ final class ServiceLink {
       }
     }
     if let timeout = manager.watchdogTimeout, let next = nextSign, now >= next {
-      let hangs = !isAlive
-      let isTold = !hangs && tell(["WATCHDOG=1"])
+      let isTold = isAlive && tell(["WATCHDOG=1"])
       // Otherwise the next sign is late already.
       nextSign = now + (isTold ? timeout / 2 : min(.seconds(1), timeout / 8))
-      if hangs != self.hangs {
-        log.error(
-          hangs ? "a worker hangs: the watchdog is not told that all is well" : "all workers run")
-      }
-      self.hangs = hangs
     }
   }
 

@@ -40,7 +40,7 @@ struct TicketKeyRotation {
     if let state {
       ring = try TicketKeyRing(state, at: now)
       log.info(
-        "session tickets from before the restart are valid",
+        "the ticket keys from before the restart are in use",
         metadata: ["newest_key": "\(WallClock.text(state.rotated))"])
     } else {
       ring = try TicketKeyRing(at: now)

@@ -72,10 +72,14 @@ def test_while_the_only_worker_is_in_a_handshake(checked, certificates, tmp_path
     with Connection(run.port, seconds=60) as client:
         client.send(b"\x16")
         hold.wait()
-        for _ in range(5):
-            assert check(run) == 200
-            assert scrape(run)("tls_handshakes_total") == 0
+        assert check(run) == 200 or scrape(run)("draining") == 1
+        assert scrape(run)("tls_handshakes_total") == 0
+        # If that goes on, nobody is served, and load balancers must know.
+        run.wait_for_line("a worker hangs")
+        wait_until("the check to fail", lambda: check(run) == 503)
         hold.end()
+    run.wait_for_line("all workers run again")
+    wait_until("the check to pass", lambda: check(run) == 200)
     with Connection(run.port, tls=certificates.client_context(), seconds=60) as client:
         assert client.request("GET", "/v1/x").status == 307
 

@@ -9,6 +9,7 @@ from harness.floods import reset
 from harness.http import Connection
 from harness.metrics import wait_for_count
 from harness.polling import wait_until
+from harness.records import RecordClient
 from harness.redirector import for_root
 from harness.tls import versioned
 
@@ -94,4 +95,17 @@ def test_tokens(serving, client_tls, what, end):
     wait_for_count(run, "connections_accepted_total", CLIENTS, listener="public")
     wait_for_count(run, "connections_active", 1)
     # The last connection is counted as closed a moment before its memory is wiped.
+    wait_until("no token to be left", lambda: not tokens_in_memory(run))
+
+
+def test_tokens_in_a_record_that_was_changed_on_its_way(serving, certificates):
+    """OpenSSL decrypts a record before it finds that out."""
+    run = serving()
+    clients = [RecordClient(run.port, certificates.client_context()) for _ in range(CLIENTS)]
+    for number, client in enumerate(clients):
+        record = client.seal(put(number, 5000))
+        client.send_sealed(record[:-1] + bytes([record[-1] ^ 1]))
+    wait_for_count(run, "connections_closed_total", CLIENTS, reason="tls_error")
+    for client in clients:
+        client.socket.close()
     wait_until("no token to be left", lambda: not tokens_in_memory(run))

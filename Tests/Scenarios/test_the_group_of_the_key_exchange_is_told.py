@@ -4,6 +4,7 @@ A client that knows a post-quantum group gets it. One that does not pays no roun
 """
 
 import re
+import subprocess
 
 import pytest
 
@@ -49,6 +50,24 @@ def test_check_config_names_the_group_of_a_modern_client(binary, certificates, g
         binary, "--check-config", "-c", certificates.chain, "-k", certificates.key,
         *(["--tls-groups", groups] if groups else []), "-P", "0", "-S", "127.0.0.1:8500")
     assert f"a modern client gets: {expected}" in report.splitlines()
+
+
+@pytest.mark.parametrize(("suites", "system", "code", "said"), [
+    ("TLS_AES_128_CCM_SHA256", "", 0, "a modern client gets: no connection"),
+    ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "", 78, "--tls-ciphersuites"),
+    ("TLS_AES_128_GCM_SHA256", "Protocol = -TLSv1.2", 0, "versions: TLS 1.3")])
+def test_check_config_says_who_cannot_connect(
+    binary, certificates, tmp_path, suites, system, code, said
+):
+    settings = tmp_path / "openssl.cnf"
+    settings.write_text(
+        "openssl_conf = all\n[all]\nssl_conf = ssl\n[ssl]\nsystem_default = system\n"
+        f"[system]\nMinProtocol = TLSv1.2\n{system}\n")
+    done = subprocess.run(
+        [binary, "--check-config", "-c", certificates.chain, "-k", certificates.key,
+         "--tls-ciphersuites", suites, "-P", "0", "-S", "127.0.0.1:8500"],
+        env={"OPENSSL_CONF": settings}, capture_output=True, text=True, timeout=60)
+    assert done.returncode == code and said in done.stdout + done.stderr
 
 
 @pytest.mark.parametrize(("groups", "version"), [

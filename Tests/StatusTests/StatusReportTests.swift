@@ -19,7 +19,7 @@ struct StatusReportTests {
     after seconds: Int64 = 60, active: String? = "vault-a", grace: Duration = .seconds(15),
     nodes: [NodeReport] = [], expiring: [Expiring] = [], isLeaving: Bool = false,
     hasFailedReload: Bool = false, flaws: [TLSFinding] = [], loops: UInt64 = 0,
-    lostLines: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0
+    lostLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
     let now = moment(seconds)
@@ -41,6 +41,7 @@ struct StatusReportTests {
     var pulse = Pulse(since: start.monotonic)
     var traffic = Traffic()
     traffic.loops = loops
+    traffic.shed = shed
     traffic.lostLines = lostLines
     pulse.renew(
       areThreadsAlive: true, hasFailedReload: hasFailedReload, flaws: flaws, traffic,
@@ -146,6 +147,12 @@ struct StatusReportTests {
     #expect(try report(hasFailedReload: true).problems.map(\.severity) == [.warning])
     #expect(try report(loops: 1).problems.map(\.severity) == [.warning])
     #expect(try report(lostLines: 1).problems.map(\.severity) == [.warning])
+  }
+
+  @Test("A storm is a warning, and a few clients that leave are none")
+  func storm() throws {
+    #expect(try report(shed: 61).problems.map(\.severity) == [.warning])
+    #expect(try report(shed: 60).problems.isEmpty)
   }
 
   @Test(
