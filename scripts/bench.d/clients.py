@@ -11,7 +11,6 @@ HEADERS = {
     "X-Vault-Token": "s.0123456789abcdef01234567",
 }
 MARGIN = 60  # seconds that a client may take longer than it was told to run
-HOSTS = 100  # that a storm comes from
 
 
 class Load:
@@ -102,12 +101,12 @@ class Clients:
 
     def storm(
         self, port: int, kind: str, rate: float, patience: float, warm_up: float, seconds: float,
-        health_port: int | None = None,
+        health_port: int | None = None, hosts: int = 100,
     ) -> dict:
         """New connections, `whole` or only `hello`, `rate` a second, or `closed`: at a time."""
         command = [
             self.program("storm"), port, self._last_request, kind, rate, patience, warm_up, seconds,
-            HOSTS]
+            hosts]
         if health_port:
             command.append(health_port)
         return self._run(list(map(str, command)), warm_up + seconds)

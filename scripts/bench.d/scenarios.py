@@ -22,6 +22,12 @@ class Bench:
     def kinds(self, *without: str) -> list[type]:
         return [kind for name, kind in self._kinds.items() if name not in without]
 
+    def default_kinds(self, *without: str) -> list[type]:
+        """Like `kinds`, for scenarios in which nginx needs no room for many connections."""
+        return [
+            servers.DefaultNginx if kind is servers.Nginx else kind
+            for kind in self.kinds(*without)]
+
     @contextlib.contextmanager
     def running(self, setting: servers.Setting, *without: str) -> Iterator[list[servers.Server]]:
         """Runs all servers at once, from start to end of the block."""

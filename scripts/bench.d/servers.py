@@ -239,11 +239,19 @@ class Before(Ours):
 
 class Nginx(Server):
     name = "nginx"
-    backlog, connections = 4096, 32768
+    backlog, connections, multi_accept = 4096, 32768, "on"
 
     def commands(self) -> list[list[object]]:
-        path = self.fill("nginx.conf", chain=self.setting.chain, key=self.setting.key)
+        path = self.fill(
+            "nginx.conf", chain=self.setting.chain, key=self.setting.key,
+            multi_accept=self.multi_accept)
         return [["nginx", "-p", self.directory, "-c", path, "-e", self.directory / "error.log"]]
+
+
+class DefaultNginx(Nginx):
+    """As Debian sets it up. Room for more connections costs memory, and harms in a storm."""
+
+    backlog, connections, multi_accept = 511, 768, "off"
 
 
 class HAProxy(Server):

@@ -30,7 +30,7 @@ class Start:
         rows = []
         with sources(bench) as settings:
             for source, setting in settings.items():
-                kinds = bench.kinds()
+                kinds = bench.default_kinds()
                 first = [Row(self.title + source, kind.name, "ms") for kind in kinds]
                 redirect = [Row("start to first 307" + source, kind.name, "ms") for kind in kinds]
                 bench.alternate(
@@ -65,7 +65,8 @@ class AtRest:
         with sources(bench) as settings:
             rows = {
                 (source, name, kind): Row(title + source, kind.name, "MiB")
-                for source in settings for name, title in names.items() for kind in bench.kinds()}
+                for source in settings for name, title in names.items()
+                for kind in bench.default_kinds()}
 
             def measure(kind: type):
                 for source, setting in settings.items():
@@ -74,5 +75,5 @@ class AtRest:
                             rows[source, name, kind].values.append(server.memory(name) / 2**20)
 
             # Which pages are mapped together depends on the random addresses of each start.
-            bench.alternate(self.title, bench.kinds(), measure)
+            bench.alternate(self.title, bench.default_kinds(), measure)
         return list(rows.values())

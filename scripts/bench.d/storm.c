@@ -39,6 +39,8 @@ typedef struct {
   char *plain_port;         // NULL for TLS
   int only_hello;
   long at_a_time;  // in place of a rate
+  int is_beside;   // each comes at a random time in its interval, or it might always be the newest
+  double delay;    // of the next one, in intervals
   long number, open;
   TAILQ_HEAD(, Connection) connections;  // the oldest first
   Results *results;                      // of all our processes
@@ -195,9 +197,10 @@ static void begin(Kind *kind, double due) {
 
 static void begin_what_is_due(Kind *kind, double time) {
   for (int turn = 0; turn < 64; turn++) {  // then it is the turn of those who have an answer
-    double due = started + (double)(kind->number * parts + part + 1) / kind->rate;
+    double due = started + ((double)(kind->number * parts + part + 1) + kind->delay) / kind->rate;
     if (kind->at_a_time ? kind->open >= kind->at_a_time : due > time) return;
     begin(kind, kind->at_a_time ? time : due);
+    if (kind->is_beside) kind->delay = drand48();
   }
 }
 
@@ -271,6 +274,7 @@ int main(int count, char **arguments) {
   kinds[0].at_a_time = is_closed ? (long)rate : 0;
   int many = is_closed ? 1 : count == 10 ? 4 : 3;
   for (int index = 0; index < many; index++) {
+    kinds[index].is_beside = index > 0;
     TAILQ_INIT(&kinds[index].connections);
     kinds[index].results = mmap(
         NULL, sizeof(Results), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);

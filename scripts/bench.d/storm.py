@@ -20,11 +20,14 @@ class Storm:
     key: str
     patience: int
     times: int
+    hosts: int = 100  # addresses that they come from
 
 
 STORMS = {
     f"{key}-{times}x-{patience}s": Storm(key, patience, times)
     for key in ("rsa4096", "p256") for patience in (1, 5) for times in (1, 2, 3, 5)
+} | {
+    f"{key}-wide": Storm(key, 1, 3, hosts=60_000) for key in ("rsa4096", "p256")
 } | {"p256-hello": Storm("p256", 1, 0)}
 
 
@@ -56,7 +59,7 @@ class Storms:
         settings, rows = self._settings(bench), {}
         for name in bench.options.storms:
             setting = settings[STORMS[name].key]
-            for kind in bench.kinds("floor", "seed"):
+            for kind in bench.default_kinds("floor", "seed"):
                 before = self._capacity(bench, kind(setting))
                 for variant in (kind, *TUNED.get(kind.name, [])) * bench.options.storm_rounds:
                     figures.progress(f"{name}: {variant.name}")
@@ -101,7 +104,7 @@ class Storms:
             counts = bench.clients.storm(
                 server.tls_port, "whole" if storm.times else "hello", rate, storm.patience,
                 max(2 * storm.patience, HONEST_PATIENCE), seconds,
-                server.plain_port if server.answers_plain_checks() else None)
+                server.plain_port if server.answers_plain_checks() else None, storm.hosts)
             # One client at a time, from a second after the storm.
             later = bench.clients.storm(
                 server.tls_port, "closed", 1, patience=1, warm_up=1, seconds=0.5)
