@@ -94,3 +94,13 @@ def test_the_example_of_an_environment_is_understood(binary, tmp_path):
         [binary, "--check-config", "127.0.0.1:8500"], capture_output=True, text=True, timeout=60,
         env={**settings, "CONSUL_HTTP_TOKEN_FILE": str(token)})
     assert len(settings) == 3 and done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_socket_outlasts_the_service_s_own_attempts():
+    """Otherwise a key that comes a minute late would leave the service down for ever."""
+    text = "".join(
+        (ROOT / "scripts/systemd" / name).read_text()
+        for name in ("vault-redirector.socket", "socket.conf"))
+    number = lambda pattern: int(re.search(rf"^{pattern}$", text, re.MULTILINE)[1])
+    attempts = 60 * number(r"TriggerLimitIntervalSec=(\d+)min") / number(r"RestartSec=(\d+)s")
+    assert number(r"TriggerLimitBurst=(\d+)") > attempts
