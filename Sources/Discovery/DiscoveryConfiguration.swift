@@ -67,10 +67,23 @@ package struct DiscoveryConfiguration: Sendable {
   /// usually has five.
   private static let reckonedNodes = 16
 
-  /// Warnings about the certificates that are shown to Consul and to the nodes.
+  /// Warnings about TLS towards Consul and the nodes.
   package var findings: [String] {
     var findings = probeSettings?.security.findings ?? []
-    if case .consul(let source) = source { findings += source.access.security.findings }
+    guard case .consul(let source) = source else { return findings }
+    findings += source.access.security.findings
+    if source.access.security.authorityFile != nil,
+      !source.access.endpoints.contains(where: { $0.usesTLS || $0.unixSocket != nil })
+    {
+      findings.append(
+        "CONSUL_CACERT: has no effect: \(source.access.description) is asked without TLS; "
+          + "an address on the command line comes before CONSUL_HTTP_ADDR")
+    }
+    if source.verification?.security.serverName != nil, targets.allowed == nil {
+      findings.append(
+        "--verify-target: with VAULT_TLS_SERVER_NAME, any host passes that relays the probe "
+          + "to a node; add --allow-target")
+    }
     return findings
   }
 

@@ -33,10 +33,10 @@ extension Duration {
 /// An address as the operator wrote it, for an error's text. The part before `@`, the query and the
 /// fragment can be secrets and are left out, and so is what follows the host and is no port. If the
 /// address has both `@` and a query or fragment, it is unclear where each part ends, so nothing is
-/// shown. Nor is a key in place of an address.
+/// shown. Nor is a key in place of an address, or the value in `NAME=value`.
 func quotedAddress(_ text: some StringProtocol) -> String {
   let text = String(text)
-  let query = text.firstIndex { $0 == "?" || $0 == "#" }.map { text.index(after: $0) }
+  let query = text.firstIndex { "?#=".contains($0) }.map { text.index(after: $0) }
   let shown: String =
     if looksLikeKey(text) {
       "..."

@@ -8,6 +8,7 @@ struct TargetGuardTests {
   @Test(
     "Patterns of --allow-target",
     arguments: [
+      ("10.0.*.*", "10.0.1.2", true), ("10.0.*.*", "10.0.example.com", false),
       ("*.vault.example.com", "a.vault.example.com", true),
       ("*.vault.example.com", "A.VAULT.example.COM", true),
       ("*.vault.example.com", "vault.example.com", false),

@@ -186,6 +186,7 @@ def test_a_check_that_the_environment_asks_for_reports_what_is_wrong(binary):
 
 
 @pytest.mark.parametrize("words", [
+    ["CONSUL_HTTP_TOKEN=secret"],
     [CONSUL, "http://user:secret@b:8500"], ["--allow-target", "https://user:secret@b", CONSUL],
     ["--workers", "user:a secret@b", CONSUL]])
 def test_an_error_shows_no_password(binary, words):

@@ -86,3 +86,14 @@ def test_a_request_that_came_back_is_a_loop(watch, consul, dial):
     assert watching.run.stop() == 0  # The log is complete now.
     lines = [line for line in watching.run.lines if "level=error" in line or "loop" in line.lower()]
     assert len(lines) == 1, lines
+
+
+def test_a_ca_for_a_consul_without_tls_is_warned_of(redirector, certificates):
+    variables = {"CONSUL_HTTP_ADDR": "https://127.0.0.1:2", "CONSUL_CACERT": str(certificates.ca)}
+    redirector("127.0.0.1:1", environment=variables).wait_for_line("is asked without TLS")
+
+
+def test_one_name_for_all_targets_is_warned_of(redirector):
+    variables = {"VAULT_TLS_SERVER_NAME": "vault.example.com"}
+    run = redirector("-S", "--verify-target", "127.0.0.1:1", environment=variables)
+    run.wait_for_line("any host passes that relays the probe")

@@ -71,6 +71,8 @@ package struct TargetPattern: Hashable, Sendable {
     case block(AddressBlock)
     /// In lower case.
     case glob([UInt8])
+    /// Such as `10.0.*.*`, which must not match the name `10.0.example.com`.
+    case addresses([UInt8])
   }
 
   private let form: Form
@@ -98,7 +100,10 @@ package struct TargetPattern: Hashable, Sendable {
           "\(quotedAddress(text)) is neither a host pattern like *.vault.example.com nor a CIDR "
           + "range like 10.0.0.0/8")
     }
-    form = .glob(Array(text.lowercased().utf8))
+    let pattern = Array(text.lowercased().utf8)
+    let literals = text.filter { !".*?".contains($0) }
+    let isNumeric = !literals.isEmpty && literals.allSatisfy(\.isNumber)
+    form = isNumeric ? .addresses(pattern) : .glob(pattern)
   }
 
   /// Whether the pattern matches `host`, a name or an address without brackets.
@@ -108,6 +113,8 @@ package struct TargetPattern: Hashable, Sendable {
       SocketAddress(numeric: host, port: 0).map(block.contains) ?? false
     case .glob(let pattern):
       glob(pattern, matches: Array(host.lowercased().utf8))
+    case .addresses(let pattern):
+      SocketAddress(numeric: host, port: 0) != nil && glob(pattern, matches: Array(host.utf8))
     }
   }
 }
