@@ -89,7 +89,8 @@ final class Acceptor {
     // how many wait. At least one is tried, because the caller expects one.
     let waiting = max(1, listener.socket.connectionsWaiting)
     defer { if worker.admission.fullSince != nil { worker.countWaiting() } }
-    for _ in 0..<min(budget, waiting) {
+    let isFlood = worker.limits.oldestGivesWay && waiting > worker.limits.floodWaiting
+    for _ in 0..<min(isFlood ? max(budget, worker.limits.floodWaiting) : budget, waiting) {
       guard case .watching = modes[index] else { return }
       if !worker.admission.takePlace() {
         // Closes another connection only where a new one really waits.

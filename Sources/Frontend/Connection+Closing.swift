@@ -93,14 +93,15 @@ extension Connection {
     var reason = phase.reasonWhenBroken
     if case .handshaking(.begun) = phase, transport.hasSession {
       transport.becomeReadable()
-      switch transport.handshake() {
+      switch worker.stepHandshake(of: self) {
       case .failed(let failure):
         noteFailedHandshake(failure, worker)
         reason = failure.reason == .connectionReset ? .reset : .handshakeFailed
       case .done:
         noteHandshake(worker)
         reason = .reset
-      case .wantsRead, .budgetSpent, .closed: break
+      case .budgetSpent: reason = .reset
+      case .wantsRead, .closed: break
       }
     } else if case .readingProxyHeader = phase, transport.hasReceived {
       reason = .reset

@@ -95,7 +95,7 @@ extension Connection {
   /// Continues the TLS handshake with the bytes that have arrived.
   func handshake(_ worker: Worker) -> Step {
     if !transport.hasSession, !beginSession(worker) { return close(worker, .handshakeFailed) }
-    switch transport.handshake() {
+    switch worker.stepHandshake(of: self) {
     case .done:
       noteHandshake(worker)
       enter(.readingHead(.due), since: worker.now, worker)
@@ -103,11 +103,16 @@ extension Connection {
       // then leaves together with the session tickets.
       return transport.isReadable ? readHead(worker) : .again
     case .wantsRead:
+      putOffSince = nil
       // The costly part is still to come: only a part of the first message has arrived, or the
       // client must send another one (HelloRetryRequest, RFC 8446 §4.1.4).
       if !transport.hasAnsweredHello { enter(.handshaking(.due), since: since, worker) }
       return .wait
-    case .budgetSpent: return .yield
+    case .budgetSpent:
+      // Those that are put off keep others of their demand from beginning.
+      let since = putOffSince ?? worker.now
+      putOffSince = since
+      return worker.now - since < worker.limits.firstRequestTime ? .yield : close(worker, .overload)
     case .closed:
       return close(worker, reasonForSilence)
     case .failed(let failure):

@@ -34,6 +34,10 @@ extension Connection {
         if transport.isInRecord {
           beginHead(worker)
         } else if requests > 0, receive.isEmpty || !parser.hasBegun {
+          // Bytes that were no request must not keep a place: each would begin a new head.
+          if requestsLeft == worker.limits.turnRequestsMax, worker.needsPlaceOfActive() {
+            return closeGracefully(worker, .reclaimed)
+          }
           becomeIdle(worker)
         }
         return .wait

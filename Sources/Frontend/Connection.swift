@@ -67,6 +67,8 @@ final class Connection {
   var canResume = false
   /// When the client's first TLS message came, its handshake was begun, or enough of a body came.
   var lastProgress: MonotonicTime
+  /// Since when the worker has had no time to continue the handshake.
+  var putOffSince: MonotonicTime?
   /// The kernel keeps nothing to send after the close: it has sent all, or discards the rest.
   var hasNoRest = false
   /// When the client last took a part of an answer that did not fit into the socket.

@@ -77,6 +77,9 @@ package struct FrontendLimits: Sendable {
   /// How long a handshake, a request head or an answer may take when the connection's place is
   /// needed, and how long a storm lasts before waiting handshakes are closed for it.
   package var firstRequestTime: Duration = .seconds(1)
+  /// If new connections have waited for room for this long, places count as blocked, whatever their
+  /// clients do. It is half of the time that Go's clients give a TLS handshake.
+  package var fullTimeMax: Duration = .seconds(5)
   /// How much of a body must arrive within `firstRequestTime` when the connection's place is
   /// needed.
   package var bodyProgressBytes = 16 << 10
@@ -114,9 +117,11 @@ package struct FrontendLimits: Sendable {
   /// can connect when `connectionsMax` is reached.
   package var reservedConnections = 16
   /// When every place is taken, the oldest connection is closed for a new one, whatever it does: of
-  /// the client that has most.
-  /// This is for few places that strangers can take.
+  /// a busy client, or the one that has most. This is for few places that strangers can take.
   package var oldestGivesWay = false
+  /// With `oldestGivesWay`: if more connections than this wait in the kernel, it is a flood. This
+  /// many are then accepted in one turn, so that the queue moves, whatever their requests cost.
+  package var floodWaiting = 128
   /// The most connections at the same time from one client: an IPv4 address, or the /64 of an IPv6
   /// address. 0: no limit.
   package var connectionsPerAddressMax = 0
@@ -143,6 +148,9 @@ package struct FrontendLimits: Sendable {
   /// it begins no more.
   package var turnHandshakesMax = 16
   package var turnHandshakeTime: Duration = .milliseconds(1)
+  /// The time in one turn after which no more handshakes are continued, for each `Demand`. A
+  /// client's certificates can cost more than its first message, and it can save up thousands.
+  package var turnContinuationTime: Duration = .milliseconds(5)
   /// The most TLS handshakes of a worker that are begun and not finished. Real clients take up to
   /// half a second to continue, and a core begins some thousand in that time.
   package var handshakesMax = 4096

@@ -65,7 +65,7 @@ final class FrontendCounts: Sendable {
 }
 
 extension Counters where Label: CaseIterable {
-  fileprivate var total: UInt64 { Label.allCases.reduce(0) { $0 + self[$1] } }
+  var total: UInt64 { Label.allCases.reduce(0) { $0 + self[$1] } }
 }
 
 extension [FrontendCounts] {

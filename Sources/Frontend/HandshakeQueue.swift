@@ -1,4 +1,5 @@
 import Sys
+import TLS
 
 /// The state of a worker's handshakes that wait for their turn.
 struct HandshakeQueue {
@@ -16,6 +17,8 @@ struct HandshakeQueue {
   /// nobody knows: an RSA-4096 key takes 5 ms.
   private(set) var cost: Timeout
   private var isCostKnown = false
+  /// For each demand, the last turn in which handshakes were continued, and how long that took.
+  fileprivate var continued = Demand.allCases.map { _ in (turn: UInt64(0), time: Duration.zero) }
 
   /// To resume a session costs 0.1 ms. Below this cost of a full handshake, it is hardly worth to
   /// look for clients that can.
@@ -101,7 +104,8 @@ extension Worker {
 
   private func nextHandshake() -> Connection? {
     handshakes.turns &+= 1
-    for demand in handshakes.order {
+    // Who cannot finish its handshakes does not begin more.
+    for demand in handshakes.order where continuationTime(demand) <= limits.turnContinuationTime {
       // Nothing proves that a client can resume, so the others have every second turn.
       let first = handshakes.turns & 1 == 0
       for canResume in [first, !first] {
@@ -110,6 +114,25 @@ extension Worker {
       }
     }
     return nil
+  }
+
+  /// Takes the next step of a handshake, if this turn has time left for clients of its demand.
+  func stepHandshake(of connection: Connection) -> TLSProgress {
+    // `beginHandshakes` has given the first message its time.
+    guard connection.transport.hasAnsweredHello else { return connection.transport.handshake() }
+    let spent = continuationTime(connection.demand)
+    if spent > limits.turnContinuationTime { return .budgetSpent }
+    let start = time.monotonic()
+    let progress = connection.transport.handshake()
+    // It counts even if the clock is too coarse to show it.
+    let taken = max(time.monotonic() - start, .nanoseconds(1))
+    handshakes.continued[Int(connection.demand.rawValue)] = (turnNumber, spent + taken)
+    return progress
+  }
+
+  private func continuationTime(_ demand: Demand) -> Duration {
+    let last = handshakes.continued[Int(demand.rawValue)]
+    return last.turn == turnNumber ? last.time : .zero
   }
 
   /// Handshakes that clients begin and never finish hold more memory than anything else. Where

@@ -2,12 +2,23 @@ import Sys
 
 // What a worker does when a new connection waits and every place is taken.
 
+/// What a worker remembers while places are short.
+struct Shortage {
+  /// How many more active connections may end for new ones, and until when that holds.
+  fileprivate var endings = (left: 0, until: MonotonicTime.zero)
+  /// How many connections were closed because their clients did not go on, and until when more are
+  /// added to them.
+  fileprivate var stalls = (count: 0, until: MonotonicTime.zero)
+  /// Until this time, places count as blocked: they do not come free by themselves.
+  fileprivate var blockedUntil = MonotonicTime.zero
+}
+
 extension Worker {
   /// Closes a connection to make room: the one on which nothing has happened for longest.
   ///
   /// A handshake, a request or an answer that is under way is safe for `firstRequestTime`. Only in
   /// a storm that has lasted for as long, handshakes that wait for their turn are closed at once;
-  /// and see `closeNewestOfBusy`.
+  /// and see `closeNewest`.
   ///
   /// - Returns: false where there is none yet. New connections wait in the kernel meanwhile.
   func makeRoom() -> Bool {
@@ -28,34 +39,52 @@ extension Worker {
       .filter { now - $0.stillSince >= limits.firstRequestTime || $0.transport.isOnItsWay }
     let all = unfinished + idle
     guard let stillest = all.min(by: { $0.stillSince < $1.stillSince }) else {
-      return closeNewestOfBusy()
+      return closeNewest()
     }
+    if stillest.list != .idle, !stillest.phase.isWaitingForTurn { noteStall() }
     stillest.giveWay(self)
     return true
   }
 
-  /// Closes the newest connection of a busy client, if more keep waiting than there are places.
-  /// The kernel's queue cannot be reordered, and would move by only one connection a second for
-  /// each place. Older connections keep their time, so that busy clients are still served.
-  private func closeNewestOfBusy() -> Bool {
-    guard isFullForLong, countWaiting() > limits.connectionsMax else { return false }
-    let opening: [SlotLists.List] = Demand.allCases.reversed().filter(\.isBusy).flatMap { demand in
+  /// Places are blocked if half of them were taken from stalled clients within twice their time.
+  private func noteStall() {
+    let end = now + limits.firstRequestTime * 2
+    if now >= shortage.stalls.until { shortage.stalls = (0, end) }
+    shortage.stalls.count += 1
+    if 2 * shortage.stalls.count >= admission.placesForEachWorker { shortage.blockedUntil = end }
+  }
+
+  /// Closes the newest connection of a client that opens many, if places are blocked and more
+  /// connections wait than there are places. The kernel's queue cannot be reordered, and would move
+  /// by only one connection a second for each place. Older connections keep their time, so that
+  /// such clients are still served.
+  private func closeNewest() -> Bool {
+    let isEndless = admission.fullSince.map { now - $0 >= limits.fullTimeMax } ?? false
+    let isBlocked = isEndless || now < shortage.blockedUntil
+    guard isBlocked, countWaiting() > limits.connectionsMax else { return false }
+    let opening: [SlotLists.List] = [Demand.extreme, .high, .raised].flatMap { demand in
       [.silent(demand), .waiting(demand, canResume: false), .begun(demand)]
     }
     let newest = (opening + [.working]).compactMap { connections.first($0, youngest: true) }
-    guard let connection = newest.first(where: \.demand.isBusy) else { return false }
+    guard let connection = newest.first(where: { $0.demand != .low }) else { return false }
     connection.giveWay(self)
     return true
   }
 
-  /// Closes the connection that has been in its phase for longest, of the clients that have most.
-  /// One whose bytes have just arrived has a turn first, but only for its first request.
+  /// Closes the connection that has been in its phase for longest, of the clients that have most;
+  /// of busy clients, if there are any. One whose bytes have just arrived has a turn first, but
+  /// only for its first request, and not if it is part of a flood.
   ///
   /// - Returns: false where all of them have that turn to come.
   private func closeOldest() -> Bool {
-    let clients = Dictionary(grouping: connections.all) { Admission.Client($0.client) }.values
+    let all = Array(Dictionary(grouping: connections.all) { Admission.Client($0.client) }.values)
+    let busy = all.filter { $0.contains(where: \.demand.isBusy) }
+    let clients = busy.isEmpty ? all : busy
     let most = clients.map(\.count).max() ?? 0
     let oldest = clients.filter { $0.count == most }.joined().sorted { $0.since < $1.since }
+    if !busy.isEmpty, countWaiting() > limits.floodWaiting {
+      return oldest.first?.close(self, .reclaimed) != nil
+    }
     let next = oldest.first { !($0.interest.contains(.read) && $0.transport.lookAgain()) }
     guard let next = next ?? oldest.first(where: { $0.requests > 0 }) else { return false }
     next.close(self, .reclaimed)
@@ -70,11 +99,11 @@ extension Worker {
   /// Within `firstRequestTime`, as many connections may end as wait at its beginning.
   @inline(never)
   private func takeEnding() -> Bool {
-    if now >= endings.until {
-      endings = (admission.share(of: countWaiting()), now + limits.firstRequestTime)
+    if now >= shortage.endings.until {
+      shortage.endings = (admission.share(of: countWaiting()), now + limits.firstRequestTime)
     }
-    guard endings.left > 0 else { return false }
-    endings.left -= 1
+    guard shortage.endings.left > 0 else { return false }
+    shortage.endings.left -= 1
     return true
   }
 
@@ -125,6 +154,9 @@ extension Connection {
   /// Ends the connection because another one needs its place.
   fileprivate func giveWay(_ worker: Worker) {
     switch phase {
+    // No handshake is shed.
+    case .handshaking(.due) where !transport.hasReceived && !transport.hasUnreadBytes:
+      close(worker, .reclaimed)
     case .handshaking: close(worker, .overload)
     case .lingering(let reason, _):
       // Its first reason would hide that the client may lose answers.

@@ -29,8 +29,7 @@ final class Worker {
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
   let connections = ConnectionTable()
   var rests: RestLimit
-  /// How many more active connections may end for new ones, and until when that holds.
-  var endings = (left: 0, until: MonotonicTime.zero)
+  var shortage = Shortage()
 
   let poller: Poller
   var warm = WarmSessions()
@@ -44,6 +43,8 @@ final class Worker {
   var handshakes: HandshakeQueue
   /// Handshakes have waited for too long, and the log or the kernel's filter must hear the end.
   private var isStormy = false
+  /// The number of this turn of the loop.
+  private(set) var turnNumber: UInt64 = 0
   private var answersInTurn: UInt64 = 0
 
   private static let wakeupToken = UInt64.max
@@ -114,6 +115,7 @@ final class Worker {
   func turn(waiting milliseconds: Int32) throws(SystemError) {
     let count = try poller.wait(milliseconds: milliseconds)
     readClocks()
+    turnNumber &+= 1
     var left: [UInt64] = []
     if !queue.isEmpty {
       left = Array(queue.prefix(limits.turnQueuedMax))

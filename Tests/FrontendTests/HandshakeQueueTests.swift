@@ -63,6 +63,32 @@ struct HandshakeQueueTests {
     #expect(!fixture.worker.handshakes.isCrowded)
   }
 
+  /// - Parameter resets: what a client has sent before its reset is read as well.
+  @Test(arguments: [false, true]) func secondMessagesThatWereSavedUpTakeTurns(resets: Bool) throws {
+    let fixture = try fixture { $0.turnContinuationTime = .zero }
+    let worker = fixture.worker
+    let clients = try (0..<5).map { _ in try Greeter(fixture) }
+    for client in clients[1...] { client.connection.demand = .extreme }
+    for client in clients[..<4] { try client.greet() }
+    _ = try begin(4, of: clients, worker)
+    try clients[4].greet()
+    for client in clients[..<4].reversed() {
+      // An empty ClientKeyExchange.
+      try client.send([22, 3, 3, 0, 4, 16, 0, 0, 0])
+      if resets { client.leave(withReset: true) }
+    }
+    // The one with little demand, and one of the others in each turn.
+    for count in resets ? [2] : [2, 3] {
+      try worker.turn(waiting: 0)
+      #expect(worker.control.counts.handshakeFailures.total == count)
+      #expect(!clients[0].isBegun && !clients[4].isBegun)
+      clock.advance(.seconds(1))
+    }
+    // The last one was put off for too long.
+    #expect(clients[1].end == (resets ? .reset : .overload))
+    #expect(try begin(1, of: clients, worker) == [4])
+  }
+
   /// One address may stand for a whole office.
   @Test func everySeventhTurnIsForTheBusiest() throws {
     let fixture = try fixture()

@@ -1,3 +1,4 @@
+import Glibc
 import Sys
 import Testing
 
@@ -109,13 +110,11 @@ struct RoomTests {
     withExtendedLifetime(newcomer) {}
   }
 
-  /// Lets so many connections wait in the kernel, until the worker has found no room for them.
-  private func crowd(_ fixture: WorkerFixture, with count: Int, from source: UInt32) throws {
+  /// Lets so many connections wait in the kernel.
+  private func crowd(_ fixture: WorkerFixture, with count: Int) throws {
     // A connection stays in the kernel's queue when its client closes it.
-    for _ in 0..<count { _ = try fixture.connect(from: source) }
-    while fixture.worker.admission.fullSince == nil || fixture.worker.countWaiting() < count {
-      try fixture.worker.turn(waiting: 1)
-    }
+    for _ in 0..<count { _ = try fixture.connect() }
+    while fixture.worker.countWaiting() < count { sched_yield() }
   }
 
   @Test func asManyEndWithTheirAnswersAsWait() throws {
@@ -123,7 +122,8 @@ struct RoomTests {
       MisbehavingResponder()
     }
     let clients = try (0..<5).map { _ in try connect(fixture, "G") }
-    try crowd(fixture, with: 3, from: 0x7F00_0009)
+    try crowd(fixture, with: 3)
+    while fixture.worker.admission.fullSince == nil { try fixture.worker.turn(waiting: 60_000) }
     for count in 1...2 {
       clock.advance(.milliseconds(600))
       for client in clients {
@@ -134,23 +134,53 @@ struct RoomTests {
     #expect(clients.count { if case .lingering = $0.connection.phase { true } else { false } } == 3)
   }
 
-  /// - Parameter isBusy: one client has all places, and not one client each.
-  @Test(arguments: [20, 21], [false, true])
-  func aLongQueueMovesAtTheCostOfBusyClients(waiting: Int, isBusy: Bool) throws {
-    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 20 }) {
+  /// A crowd of honest clients behind one address must wait, and not be closed.
+  @Test(arguments: [
+    (stalled: 4, waiting: 9, hosts: 1, moves: true), (3, 9, 1, false), (4, 8, 1, false),
+    (4, 9, 8, false),
+  ])
+  func aQueueBehindStalledClientsMoves(stalled: Int, waiting: Int, hosts: Int, moves: Bool) throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 8 }) {
       MisbehavingResponder()
     }
     let worker = fixture.worker
+    let silent = try (0..<stalled).map { _ in try connect(fixture) }
     clock.advance(.seconds(1))
-    let clients = try (0..<20).map { try Greeter(fixture, from: 0x7F00_0101 + (isBusy ? 0 : $0)) }
-    try crowd(fixture, with: waiting, from: 0x7F00_0101)
-    #expect(!worker.makeRoom())
-    // The queue has not been empty since before these clients were accepted.
-    worker.admission.withdrawRoomRequest()
-    worker.admission.askForRoom(now: worker.now - .seconds(1))
-    let moves = isBusy && waiting > 20
+    try worker.turn(waiting: 0)
+    for client in silent { #expect(worker.makeRoom() && client.end == .reclaimed) }
+    let clients = try (0..<8).map { try Greeter(fixture, from: 0x7F00_0101 + UInt32($0 % hosts)) }
+    try crowd(fixture, with: waiting)
     #expect(worker.makeRoom() == moves)
-    #expect(clients.indices.filter { clients[$0].end != nil } == (moves ? [19] : []))
+    #expect(clients.indices.filter { clients[$0].end != nil } == (moves ? [7] : []))
+  }
+
+  /// Clients may leave just before they would count as stalled.
+  @Test(arguments: [4, 5]) func aQueueThatNeverEndsMoves(seconds: Int) throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 4 }) {
+      MisbehavingResponder()
+    }
+    let start = fixture.worker.now
+    clock.advance(.seconds(seconds))
+    let clients = try (0..<4).map { _ in try Greeter(fixture, from: 0x7F00_0101) }
+    try crowd(fixture, with: 5)
+    fixture.worker.admission.askForRoom(now: start)
+    #expect(fixture.worker.makeRoom() == (seconds == 5))
+    #expect(clients[3].end == (seconds == 5 ? .reclaimed : nil))
+  }
+
+  /// Empty TLS records would do the same without end.
+  @Test func whoSendsNoRequestEndsLikeAnActiveOne() throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 1 }) {
+      MisbehavingResponder()
+    }
+    clock.advance(.seconds(1))
+    let client = try connect(fixture, Self.request)
+    try client.send(Array("\r\n".utf8))
+    try crowd(fixture, with: 1)
+    fixture.worker.admission.askForRoom(now: fixture.worker.now - .seconds(1))
+    client.connection.transport.becomeReadable()
+    client.connection.advance(on: fixture.worker)
+    #expect(client.end == .reclaimed)
   }
 
   @Test func aBodyThatArrivesHidesNobody() throws {

@@ -25,7 +25,7 @@ final class WorkerFixture {
   ) throws {
     writer = try LogWriter(descriptor: STDERR_FILENO, style: .plain)
     listener = try ListeningSocket(
-      binding: SocketAddress(ipv4: Self.address, port: 0), dualStack: false, backlog: 16)
+      binding: SocketAddress(ipv4: Self.address, port: 0), dualStack: false, backlog: 64)
     var limits = FrontendLimits()
     change(&limits)
     let configuration = FrontendConfiguration(

@@ -58,6 +58,7 @@ struct Settings: Equatable {
     limits.turnBytesMax = turnBytesMax
     limits.turnReadsMax = turnReadsMax
     limits.turnHandshakesMax = turnHandshakesMax
+    if turnHandshakesMax < 16 { (limits.turnContinuationTime, limits.turnQueuedMax) = (.zero, 4) }
     limits.handshakesMax = handshakesMax
     limits.turnRequestsMax = turnRequestsMax
     limits.unsentBytesMax = unsentBytesMax
