@@ -214,6 +214,14 @@ struct CatalogueTests {
     #expect(selection.askable.map(\.node.name) == ["b"])
   }
 
+  @Test("What is remembered of a node is short, whatever Consul says")
+  func longAddress() throws {
+    let long = String(repeating: "a", count: 9000)
+    let place = try #require(
+      try select([entry("a", address: long)], SelectionRules()).askable.first)
+    #expect("\(place)".count < long.count)
+  }
+
   @Test("If a target is registered twice, only the better registration counts")
   func twice() throws {
     let rules = SelectionRules(target: .service)

@@ -51,6 +51,26 @@ struct NamesTests {
     }
   }
 
+  @Test("A name that is gone loses its address only to another name")
+  func takenOver() throws {
+    var fixture = try Fixture()
+    let addresses = try ["a", "b"].map { try VaultAddress("https://\($0):8200") }
+    fixture.names = VaultNames(try ProbeSource(addresses: addresses, security: OutboundSecurity()))
+    func say(_ host: String, _ address: UInt32?) {
+      let question = NameQuestion(host: host, wantsNames: false)
+      let found = address.map { FoundAddress(address: SocketAddress(ipv4: $0, port: 0), name: nil) }
+      let answer = found.map { .success([$0]) } ?? question.failure("no such name")
+      fixture.now = fixture.now + .seconds(1)
+      _ = fixture.names.take(answer, to: question, now: fixture.now, random: 0.5)
+    }
+    say("a", 0x0A00_0001)
+    say("b", 0x0A00_0002)
+    say("a", nil)
+    #expect(fixture.addresses == [["10.0.0.1"], ["10.0.0.2"]])
+    say("b", 0x0A00_0001)
+    #expect(fixture.addresses == [[], ["10.0.0.1"]])
+  }
+
   @Test("An IP address is not looked up", arguments: ["10.0.0.1", "[2001:db8::1]"])
   func literal(host: String) throws {
     let fixture = try Fixture("https://\(host):8200")
@@ -310,11 +330,13 @@ struct NamesTests {
       gate.pass()
       return question.failure("no answer")
     }
-    let hosts = (0..<4 * NameLookups.threadsMax).map { "n\($0).example" }
+    let hosts = (0...NameLookups.threadsMax + NameLookups.waitingMax).map { "n\($0).example" }
     for host in hosts { lookups.start(NameQuestion(host: host, wantsNames: false)) }
     gate.awaitArrivals(NameLookups.threadsMax)
+    // One was too many.
+    var answered = lookups.takeFinished().map(\.question.host)
+    #expect(answered == [hosts[NameLookups.threadsMax]])
     gate.open(for: hosts.count)
-    var answered: [String] = []
     while answered.count < hosts.count {
       _ = loop.turn(timeout: .seconds(60))
       answered += lookups.takeFinished().map(\.question.host)

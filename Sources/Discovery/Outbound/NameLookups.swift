@@ -11,6 +11,8 @@ final class NameLookups: Sendable {
 
   /// The most lookups that run at once.
   static let threadsMax = 16
+  /// The most that wait. Beyond it the oldest fails: it is from a catalogue that is long replaced.
+  static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {
     /// Empty while fewer than `threadsMax` threads run.
@@ -22,6 +24,10 @@ final class NameLookups: Sendable {
     mutating func admit(_ question: NameQuestion) -> Bool {
       guard threads < NameLookups.threadsMax else {
         waiting.append(question)
+        if waiting.count > NameLookups.waitingMax {
+          let oldest = waiting.removeFirst()
+          finished.append((oldest, oldest.failure("too many names wait for their lookup")))
+        }
         return false
       }
       threads += 1

@@ -1,4 +1,5 @@
 import Redirect
+import Sys
 
 /// One instance from Consul's answer, judged by the selection rules.
 struct RegisteredNode: Equatable, Sendable {
@@ -40,8 +41,10 @@ struct Catalogue: Equatable, Sendable {
   var askable: [NodePlace] {
     distinct.compactMap { registered in
       if case .barred = registered.registration { return nil }
+      // Places outlive their answer, and no host is longer (RFC 1035 §2.3.4).
+      let address = registered.address.clipped(to: 255)
       return registered.node.map {
-        NodePlace($0, .known(NodeEndpoint($0.target, registered: registered.address)))
+        NodePlace($0, .known(NodeEndpoint($0.target, registered: address)))
       }
     }
   }

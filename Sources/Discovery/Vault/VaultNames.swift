@@ -208,7 +208,7 @@ struct VaultNames {
   private func places(of entry: Entry) -> [NodePlace] {
     let target = entry.address.target
     guard entry.question != nil else { return [place(target, endpoint: target, nil, target.host)] }
-    guard let first = entry.found.first else {
+    guard let first = entry.found.first, !isTakenOver(entry) else {
       let state = entry.failure.map { VaultState.unreachable($0) } ?? .unknown
       return [NodePlace(ActiveNode(target: target, name: target.origin), .missing(state))]
     }
@@ -220,6 +220,18 @@ struct VaultNames {
       RedirectTarget(scheme: target.scheme, host: found.address.host, port: target.port).map {
         place($0, endpoint: target, [found], found.address.host)
       }
+    }
+  }
+
+  /// The name has no address any more, and its last ones now belong to another name, as when a pod
+  /// is gone. Otherwise clients of the node there would be sent to a name that does not exist.
+  private func isTakenOver(_ entry: Entry) -> Bool {
+    guard entry.failure != nil else { return false }
+    let port = entry.address.target.port
+    let taken = entries.filter { $0.failure == nil && $0.address.target.port == port }
+      .flatMap { other in other.found.filter { $0.at == other.found.first?.at } }
+    return entry.found.filter { $0.at == entry.found.first?.at }.allSatisfy { known in
+      taken.contains { $0.address.address == known.address.address }
     }
   }
 
