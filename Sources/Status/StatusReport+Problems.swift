@@ -110,7 +110,7 @@ extension StatusReport {
     return [Problem(severity: .warning, text: text)]
   }
 
-  /// The client CAs whose clients are all refused, for another reason than an expiry.
+  /// What keeps clients from connecting, for another reason than an expiry.
   private var clientProblems: [Problem] {
     pulse.flaws.compactMap { flaw in
       let (name, reason): (String, String)
@@ -119,6 +119,9 @@ extension StatusReport {
         (name, reason) = ("\(authority.clipped(to: 256)) (serial \(serial.clipped(to: 96)))", text)
       case .revocationListUnverified(_, let issuer):
         (name, reason) = (issuer.clipped(to: 256), "no client CA has signed its revocation list")
+      case .noSubjectAlternativeName, .notForServers, .noCipherForKeys, .noUsualGroup,
+        .noUsualClient:
+        return Problem(severity: .warning, text: "\(flaw)".clipped(to: 400))
       default: return nil
       }
       return Problem(severity: .alarm, text: "All clients of the CA \(name) are refused: \(reason)")

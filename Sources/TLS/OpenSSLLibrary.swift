@@ -19,7 +19,8 @@ package func startOpenSSL() {
   precondition(isOpenSSLStarted, "OpenSSL could not be started")
 }
 
-private let isOpenSSLStarted: Bool = {
+/// Starts OpenSSL as `startOpenSSL` does; false if that fails, as with a wrong openssl.cnf.
+package let isOpenSSLStarted: Bool = {
   WipedMemory.install()
   // Ciphers are fetched from providers. To register their old names too is 2 % of the start.
   let options = OPENSSL_INIT_NO_ATEXIT | OPENSSL_INIT_NO_ADD_ALL_CIPHERS
@@ -27,9 +28,10 @@ private let isOpenSSLStarted: Bool = {
 }()
 
 /// Wipes the memory that OpenSSL frees while it reads a key. Its decoders would otherwise leave a
-/// line of the PEM text and the whole DER form of the key in freed memory.
+/// line of the PEM text and the whole DER form of the key in freed memory. So it is for a failed
+/// session, which may have a token.
 enum WipedMemory {
-  /// The number of keys that are being read. While it is not 0, the memory that other threads free
+  /// How many calls of `during` are running. While it is not 0, the memory that other threads free
   /// is wiped too.
   private static let readers = Atomic<Int>(0)
 
@@ -46,7 +48,7 @@ enum WipedMemory {
   }
 
   /// Runs `body`, and wipes all memory that OpenSSL frees meanwhile.
-  static func whileReading<Result>(_ body: () -> Result) -> Result {
+  static func during<Result>(_ body: () -> Result) -> Result {
     readers.add(1, ordering: .relaxed)
     defer { readers.subtract(1, ordering: .relaxed) }
     return body()

@@ -52,7 +52,7 @@ struct PEMFile {
     let found = try unsafe blocks(
       "CERTIFICATE", named: "certificate", release: X509_free
     ) { reader in
-      unsafe WipedMemory.whileReading { unsafe PEM_read_bio_X509(reader, nil, refuse, nil) }
+      unsafe WipedMemory.during { unsafe PEM_read_bio_X509(reader, nil, refuse, nil) }
     }
     return unsafe CertificateChain(owning: found)
   }
@@ -65,7 +65,7 @@ struct PEMFile {
     let found = try unsafe blocks(
       "CERTIFICATE", named: "certificate", skipsComments: true, release: X509_free
     ) { reader in
-      unsafe WipedMemory.whileReading { unsafe PEM_read_bio_X509_AUX(reader, nil, refuse, nil) }
+      unsafe WipedMemory.during { unsafe PEM_read_bio_X509_AUX(reader, nil, refuse, nil) }
     }
     return unsafe CertificateChain(owning: found)
   }
@@ -136,7 +136,7 @@ struct PEMFile {
   func privateKey(for chain: CertificateChain) throws(TLSError) -> PrivateKey {
     // The chain owns its leaf. The key is a new object that `PrivateKey` takes over.
     let key = unsafe withReader { reader in
-      unsafe WipedMemory.whileReading { unsafe copenssl_read_key_for(chain.leaf, reader, refuse) }
+      unsafe WipedMemory.during { unsafe copenssl_read_key_for(chain.leaf, reader, refuse) }
     }
     if let key = unsafe key { return unsafe PrivateKey(owning: key) }
     return try privateKey()
@@ -152,7 +152,7 @@ struct PEMFile {
       // `refuse` writes to the flag only during the call. The key is a new object that `PrivateKey`
       // takes over.
       let key = unsafe withUnsafeMutablePointer(to: &isEncrypted) { flag in
-        unsafe WipedMemory.whileReading {
+        unsafe WipedMemory.during {
           unsafe PEM_read_bio_PrivateKey(reader, nil, refuse, flag)
         }
       }

@@ -113,6 +113,8 @@ extension TLSContext {
       let hasOld = policy.minimumVersion == .tls12 && hasCipherForKeys
       let versions: [TLSVersion] = hasOld ? [.tls12, .tls13] : [.tls13]
       findings += versions.filter { groupOfClient(upTo: $0) == nil }.map { .noUsualGroup($0) }
+    } else if isUnusual, groupOfClient(upTo: .tls13) == nil {
+      findings.append(.noUsualClient)
     }
     findings += clients?.load().findings(at: now) ?? []
     if let ticketFinding { findings.append(ticketFinding) }
@@ -177,6 +179,12 @@ extension TLSContext {
       return unsafe TLSGroup(number: copenssl_negotiated_group(server)).rawValue
     }
     return nil
+  }
+
+  /// Only then is it worth a handshake at each start to see whether clients can connect.
+  private var isUnusual: Bool {
+    !policy.cipherSuites.split(separator: ":").contains("TLS_AES_128_GCM_SHA256")
+      || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }
   }
 
   /// Whether a cipher for TLS 1.2 fits one of the keys.

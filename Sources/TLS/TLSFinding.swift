@@ -21,6 +21,8 @@ package enum TLSFinding: Hashable, Sendable {
   case noCipherForKeys
   /// Usual clients of this version offer none of the operator's key exchange groups.
   case noUsualGroup(TLSVersion)
+  /// Usual clients of TLS 1.3 accept none of the cipher suites, or the key of no certificate.
+  case noUsualClient
   /// Every user of the machine can read or change a file with a secret. The mode is the last nine
   /// bits of the mode in stat(2).
   case secretOpenToAll(path: String, mode: UInt32)
@@ -71,6 +73,9 @@ extension TLSFinding: CustomStringConvertible {
     case .noUsualGroup(let version):
       "--tls-groups: most clients with TLS \(version.label) offer none of them, "
         + "or not the curve of the certificate: use P-256"
+    case .noUsualClient:
+      "--tls-ciphersuites, --cert-path: most clients with TLS 1.3 accept none of the suites, "
+        + "or not the curve of the certificate"
     case .secretOpenToAll(let path, let mode):
       "\(path): every user can read or change this secret (mode \(octal(mode))): use chmod 0600"
     case .weakCiphers(let names):

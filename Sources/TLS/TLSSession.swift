@@ -59,9 +59,14 @@ package struct TLSSession: ~Copyable {
 
   deinit {
     // Wipes decrypted data that nobody has read, together with the record buffer that contains it.
-    // A record that was refused may have been decrypted there, or have come in plain text.
-    if unsafe phase == .failed || SSL_pending(ssl) > 0 { unsafe copenssl_wipe_plaintext(ssl, 1) }
-    unsafe SSL_free(ssl)
+    if unsafe SSL_pending(ssl) > 0 { unsafe copenssl_wipe_plaintext(ssl, 1) }
+    let ssl = unsafe ssl
+    if phase == .failed {
+      // A record that was refused may have been decrypted, or have come in plain text.
+      WipedMemory.during { unsafe SSL_free(ssl) }
+    } else {
+      unsafe SSL_free(ssl)
+    }
   }
 
   private static func outOfMemory() -> TLSError {

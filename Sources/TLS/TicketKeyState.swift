@@ -156,7 +156,7 @@ extension TicketKeyState {
   }
 
   /// The SHA-256 of `bytes`. It finds damage, and keeps no secret: whoever can write the file can
-  /// also write a right one.
+  /// also write a right one. Empty if openssl.cnf leaves no SHA-256, and so no TLS either.
   private static func digest(_ bytes: Span<UInt8>) -> [UInt8] {
     startOpenSSL()
     var digest = [UInt8](repeating: 0, count: digestBytes)
@@ -164,7 +164,6 @@ extension TicketKeyState {
     let isDone = unsafe bytes.withUnsafeBytes { source in
       unsafe EVP_Digest(source.baseAddress, source.count, &digest, nil, EVP_sha256(), nil) == 1
     }
-    precondition(isDone, "OpenSSL has no SHA-256")
-    return digest
+    return isDone ? digest : []
   }
 }

@@ -3,13 +3,17 @@ import Sys
 import TLS
 import Telemetry
 
+/// Ends the process, and calls nothing that a signal handler must not (signal-safety(7)). A closure
+/// in `main` would first check that it is on the main actor, which allocates memory.
+private nonisolated func endBySignal(_ number: Int32) { _exit(128 + number) }
+
 /// Parses the options, runs what they ask for, and exits with its exit code.
 @main
 struct Main {
   static func main() {
     // SIGTERM and SIGINT end the process until the supervisor reads them, and again after that. The
     // kernel would not do this by itself for the first process of a container.
-    for number in [SIGTERM, SIGINT] { signal(number) { _exit(128 + $0) } }
+    for number in [SIGTERM, SIGINT] { signal(number, endBySignal) }
     openStandardStreams()
     // Only the signals that stop the process may end it while it starts.
     SignalReader.block([
@@ -19,10 +23,13 @@ struct Main {
     // warning and serves nevertheless.
     do { try forbidDumps() } catch { warnOfDumps(error) }
     var settings = Settings(processArguments())
-    // This must happen before anything else uses OpenSSL. Otherwise libcurl would start it with an
-    // exit handler.
-    startOpenSSL()
-    do {
+    do throws(StartupError) {
+      // This must happen before anything else uses OpenSSL. Otherwise libcurl would start it with
+      // an exit handler.
+      guard isOpenSSLStarted else {
+        throw StartupError(
+          exitCode: .configuration, message: "OpenSSL cannot start: check its openssl.cnf")
+      }
       let environment = processEnvironment()
       switch try Options.parse(&settings, environment: environment) {
       case .show(let text):

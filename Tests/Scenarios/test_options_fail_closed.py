@@ -177,11 +177,23 @@ def test_a_reload_asked_for_during_the_start_ends_nobody(redirector, tmp_path):
     assert run.wait() == 0
 
 
+# The signal may interrupt malloc, so its handler must not call that.
+NO_MALLOC = """
+static volatile int is_forbidden;
+void *__libc_malloc(unsigned long size);
+void *malloc(unsigned long size) {
+    if (is_forbidden) __builtin_trap();
+    return __libc_malloc(size);
+}
+"""
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 @pytest.mark.parametrize("prefix", [(), (*OWN_MOUNTS, "--pid", "--fork")], ids=["", "first"])
 def test_a_stop_during_the_start_ends_it(binary, tmp_path, number, prefix):
     """Also as the first process of a container, for which the kernel has no default actions."""
-    environment = preload(tmp_path, RAISE.replace("SIGNALS", f"raise({number:d});"))
+    raises = RAISE.replace("SIGNALS", f"is_forbidden = 1; raise({number:d});")
+    environment = preload(tmp_path, NO_MALLOC + raises)
     done = subprocess.run(
         [*prefix, binary, "--check-config", CONSUL], env={**os.environ, **environment},
         capture_output=True, text=True, timeout=60)

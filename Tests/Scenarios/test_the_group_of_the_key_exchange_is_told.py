@@ -54,6 +54,8 @@ def test_check_config_names_the_group_of_a_modern_client(binary, certificates, g
 
 @pytest.mark.parametrize(("suites", "system", "code", "said"), [
     ("TLS_AES_128_CCM_SHA256", "", 0, "a modern client gets: no connection"),
+    ("TLS_AES_128_CCM_SHA256", "", 0, "most clients with TLS 1.3 accept none of the suites"),
+    ("TLS_AES_128_GCM_SHA256", "[default]\nconfig_diagnostics = 1\n[all]\nno = 1", 78, "ssl.cnf"),
     ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "", 78, "--tls-ciphersuites"),
     ("TLS_AES_128_GCM_SHA256", "Protocol = -TLSv1.2", 0, "versions: TLS 1.3")])
 def test_check_config_says_who_cannot_connect(

@@ -135,8 +135,9 @@ struct StatusReportTests {
     let report = try report(flaws: [
       .clientsRefused(path: "/ca", authority: "CN=a", serial: "1F", reason: "no list"),
       .revocationListUnverified(path: "/crl", issuer: name), .noCipherForKeys,
+      .weakCiphers(names: ["a"]),
     ])
-    #expect(report.problems.map(\.severity) == [.alarm, .alarm])
+    #expect(report.problems.map(\.severity) == [.alarm, .alarm, .warning])
     let first = "All clients of the CA CN=a (serial 1F) are refused: no list"
     #expect(report.problems.first?.text == first)
     #expect(report.problems.allSatisfy { $0.text.utf8.count < 512 })
