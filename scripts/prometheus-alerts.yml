@@ -323,7 +323,7 @@ groups:
             --client-ca and --client-crl, or at the client if it is only one.
 
       # Without client_certificate_missing, because scanners have no certificate: they must not wake
-      # anybody.
+      # anybody. Nor must a few strangers, where clients seldom connect anew.
       - alert: VaultRedirectorHandshakesFail
         expr: >-
           sum without (reason) (rate(vault_redirector_tls_handshake_failures_total{
@@ -333,6 +333,9 @@ groups:
           reason=~"unknown_ca|certificate_.+|client_certificate_.+|internal_error",
           reason!="client_certificate_missing"}[5m]))
           + sum without (version, resumed) (rate(vault_redirector_tls_handshakes_total[5m]))) > 0.5
+          and sum without (reason) (rate(vault_redirector_tls_handshake_failures_total{
+          reason=~"unknown_ca|certificate_.+|client_certificate_.+|internal_error",
+          reason!="client_certificate_missing"}[5m])) > 0.05
         for: 5m
         labels: {severity: critical}
         annotations: *handshakes

@@ -195,6 +195,10 @@ CASES = {
         handshakes(client_certificate_expired=105),
         {4.75: "", 5.25: "HandshakesFail critical",
          10.25: "HandshakesFail critical, HandshakesFail warning"}),
+    "a stranger, and no other new connection": (
+        {**handshakes(unknown_ca=1, not_tls=9),
+         'tls_handshakes_total{version="1.3",resumed="false"}': always(0, 0)},
+        {16: "HandshakesFail warning"}),
     "scanners": (
         handshakes(not_tls=900, protocol_version=900, no_shared_cipher=900, connection_reset=900),
         {16: ""}),

@@ -1,4 +1,5 @@
 import Glibc
+import Sys
 
 @main
 enum Main {
@@ -71,12 +72,14 @@ struct Supervisor {
   private func runCorpus(_ directory: String) throws -> Bool {
     let names = Descriptors.names(in: directory)
     if names.isEmpty { throw Violation("set-up", "no scripts in \(directory)") }
+    let start = MonotonicTime.now()
     for name in names.sorted() {
       let script = Script(bytes: Descriptors.contents(of: "\(directory)/\(name)"))
       let attempt = try Attempt(
         ["--script", script.hexadecimal, "--patience", "\(options.patience)"], isQuiet: false)
       guard let failure = attempt.failure else { continue }
-      Main.say("FOUND after 0 s, script \(name)\n")
+      let seconds = (MonotonicTime.now() - start).components.seconds
+      Main.say("FOUND after \(seconds) s, script \(name)\n")
       try explain(script, failure)
       return false
     }

@@ -84,7 +84,7 @@ ROWS = [
         best=max),
     Row("Storm, rivals tuned for it: failed health checks, clients' port",
         "storm, tuned, health failed", median, "%",
-        panel="Storm, rivals tuned: failed checks of the clients' port"),
+        panel="Storm of 100 hosts, rivals tuned: failed health checks"),
     Row("Storm, rivals tuned for it: failed health checks, own port",
         "storm, tuned, plain health failed", median, "%"),
 ]

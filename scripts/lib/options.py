@@ -104,6 +104,9 @@ def manual(command: dict) -> str:
             lines.append(f"One of {text(', '.join(option.words))}.")
         if option.default:
             lines.append(f"Default: {text(option.default)}.")
+    lines += [
+        ".SH SEE ALSO", "Variables, signals and exit codes are described in",
+        f".IR /usr/share/doc/{text(name)} ."]
     return "\n".join(lines) + "\n"
 
 
