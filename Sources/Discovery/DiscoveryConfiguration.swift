@@ -71,14 +71,7 @@ package struct DiscoveryConfiguration: Sendable {
   package var findings: [String] {
     var findings = probeSettings?.security.findings ?? []
     guard case .consul(let source) = source else { return findings }
-    findings += source.access.security.findings
-    if source.access.security.authorityFile != nil,
-      !source.access.endpoints.contains(where: { $0.usesTLS || $0.unixSocket != nil })
-    {
-      findings.append(
-        "CONSUL_CACERT: has no effect: \(source.access.description) is asked without TLS; "
-          + "an address on the command line comes before CONSUL_HTTP_ADDR")
-    }
+    findings += source.access.findings
     if source.verification?.security.serverName != nil, targets.allowed == nil {
       findings.append(
         "--verify-target: with VAULT_TLS_SERVER_NAME, any host passes that relays the probe "

@@ -186,7 +186,6 @@ def test_a_check_that_the_environment_asks_for_reports_what_is_wrong(binary):
 
 
 @pytest.mark.parametrize("words", [
-    ["CONSUL_HTTP_TOKEN=secret"],
     [CONSUL, "http://user:secret@b:8500"], ["--allow-target", "https://user:secret@b", CONSUL],
     ["--workers", "user:a secret@b", CONSUL]])
 def test_an_error_shows_no_password(binary, words):
@@ -230,3 +229,9 @@ def test_help_and_version_win(binary, flag):
 def test_what_kubernetes_says_of_a_service_is_no_port(binary):
     done = run(binary, {variable("port"): "tcp://10.0.0.1:8080"}, "--check-config", CONSUL)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_an_error_shows_no_value_of_a_misplaced_variable(binary):
+    done = subprocess.run(
+        [binary, "CONSUL_HTTP_TOKEN=secret"], capture_output=True, text=True, timeout=60)
+    assert done.returncode == 64 and '"CONSUL_HTTP_TOKEN=..."' in done.stderr

@@ -88,8 +88,8 @@ def test_a_request_that_came_back_is_a_loop(watch, consul, dial):
     assert len(lines) == 1, lines
 
 
-def test_a_ca_for_a_consul_without_tls_is_warned_of(redirector, certificates):
-    variables = {"CONSUL_HTTP_ADDR": "https://127.0.0.1:2", "CONSUL_CACERT": str(certificates.ca)}
+def test_an_argument_that_takes_tls_from_consul_is_warned_of(redirector):
+    variables = {"CONSUL_HTTP_ADDR": "https://127.0.0.1:2"}
     redirector("127.0.0.1:1", environment=variables).wait_for_line("is asked without TLS")
 
 

@@ -106,7 +106,7 @@ def manual(command: dict) -> str:
             lines.append(f"Default: {text(option.default)}.")
     lines += [
         ".SH SEE ALSO", "Variables, signals and exit codes are described in",
-        f".IR /usr/share/doc/{text(name)} ."]
+        f"/usr/share/doc/{text(name)}."]
     return "\n".join(lines) + "\n"
 
 

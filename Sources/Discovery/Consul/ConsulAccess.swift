@@ -24,6 +24,8 @@ package struct ConsulAccess: Hashable, Sendable {
   package var partition: String?
   /// TLS towards the agents.
   package var security = OutboundSecurity()
+  /// Warnings about these settings, found at the start.
+  private(set) var findings: [String] = []
 
   /// - Parameter endpoints: at least one.
   package init(endpoints: [ConsulEndpoint]) {
@@ -61,6 +63,14 @@ package struct ConsulAccess: Hashable, Sendable {
         "CONSUL_HTTP_SSL_VERIFY", isOn: try environment.flag("CONSUL_HTTP_SSL_VERIFY") ?? true
       ),
       usesTLS: endpoints.contains { $0.usesTLS })
+    findings = security.findings
+    let isPlain = !endpoints.contains { $0.usesTLS || $0.unixSocket != nil }
+    if isPlain, let safer = environment["CONSUL_HTTP_ADDR"],
+      safer.hasPrefix("https://") || safer.hasPrefix("unix://")
+    {
+      findings.append(
+        "CONSUL_HTTP_ADDR: has no effect: the command line's \(description) is asked without TLS")
+    }
   }
 
   private mutating func setCredentials(_ environment: Environment) throws(DiscoveryError) {
