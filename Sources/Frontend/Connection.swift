@@ -158,7 +158,8 @@ final class Connection {
   private func send(_ step: Step, _ worker: Worker) -> Step {
     if step == .closed { return .closed }
     let unsent = transport.unsentBytes
-    switch transport.send(withEnd: phase.endsOnceSent) {
+    // The kernel keeps the bytes back for the FIN, so that must follow in this turn.
+    switch transport.send(withEnd: step == .again && phase.endsOnceSent) {
     case .sent: return step
     case .blocked:
       if transport.unsentBytes < unsent { lastTaken = worker.now }
