@@ -122,7 +122,7 @@ extension Connection {
     receive.removeAll()
     transport.discardUnsent()
     // The answer has waited for the rest of the request, which will not be read any more.
-    if case .discardingBody = phase { transport.uncork() }
+    if !body.isFinished { transport.uncork() }
     if !hasNoRest, !transport.isOnItsWay {
       let isLate = reason == .writeTimeout || reason == .overflow
       let mayRest = !isLate && worker.rests.take(worker.limits.restTimeout, now: worker.now)
