@@ -204,6 +204,8 @@ FORMS = {
     "escaped": lambda key: key.replace("\n", "\\n"),
     "spaces": lambda key: " ".join(key.split("\n")),
     "body": lambda key: "".join(key.splitlines()[1:-1]),
+    # One key in sixty has neither sign, and could pass for a host.
+    "letters": lambda key: FORMS["body"](key).replace("+", "a").replace("/", "b"),
     "base64": lambda key: base64.b64encode(key.encode()).decode()}
 
 

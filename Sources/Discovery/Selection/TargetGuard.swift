@@ -93,7 +93,7 @@ package struct TargetPattern: Hashable, Sendable {
       default: false
       }
     }
-    guard isHost, !text.isEmpty, text.utf8.count <= 253 else {
+    guard isHost, !text.isEmpty, text.utf8.count <= 253, !looksLikeKey(text) else {
       throw .invalid(
         option: "--allow-target",
         reason:
