@@ -37,7 +37,9 @@ package struct HandedSocket: Sendable {
     for variable in variables { _ = unsafe unsetenv(variable) }
     let names = (environment["LISTEN_FDNAMES"] ?? "").split(
       separator: ":", omittingEmptySubsequences: false)
-    return (0..<count).map { index in
+    // The first one that is not open is enough to tell of a wrong count, however great it is.
+    let last = (0..<count).first { fcntl(firstNumber + $0, F_GETFD) < 0 } ?? count - 1
+    return (0...last).map { index in
       HandedSocket(
         firstNumber + index,
         name: names.indices.contains(Int(index)) ? String(names[Int(index)]) : "")

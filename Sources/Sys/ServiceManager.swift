@@ -6,7 +6,7 @@ package final class ServiceManager: Sendable {
   private let socket: FileDescriptor
   private let address: UnixAddress
   /// How long it waits for the next `WATCHDOG=1` before it ends the process; nil where it does not
-  /// (sd_watchdog_enabled(3)).
+  /// (sd_watchdog_enabled(3)). A longer time counts as a day, so that clocks can add it.
   package let watchdogTimeout: Duration?
 
   /// Reads `NOTIFY_SOCKET`: a path, or `@` and a name in the abstract namespace (unix(7)).
@@ -21,7 +21,7 @@ package final class ServiceManager: Sendable {
     socket = FileDescriptor(owning: try systemCall("socket") { Glibc.socket(AF_UNIX, type, 0) })
     let process = environment["WATCHDOG_PID"].map { Int32($0) == getpid() } ?? true
     watchdogTimeout = environment["WATCHDOG_USEC"].flatMap { Int64($0) }
-      .flatMap { process && $0 > 0 ? .microseconds($0) : nil }
+      .flatMap { process && $0 > 0 ? min(.microseconds($0), .seconds(86_400)) : nil }
   }
 
   /// Tells the manager one or several things at once, such as `READY=1`. It does not wait.

@@ -120,6 +120,17 @@ def test_what_does_not_fit(binary, certificates, tmp_path, what):
     assert said in line and f"`{name}`" in line
 
 
+@pytest.mark.parametrize("count", [2, 2**31 - 1])
+def test_more_sockets_are_announced_than_there_are(binary, count):
+    with Handed(("http", listening())) as handed:
+        done = subprocess.run(
+            [*handed.prefix, "env", f"LISTEN_FDS={count}", binary, CONSUL], text=True, timeout=60,
+            stdin=subprocess.DEVNULL, capture_output=True, pass_fds=handed.descriptors)
+    assert done.returncode == 64, done.stderr
+    [line] = done.stderr.splitlines()
+    assert "socket" in line
+
+
 def test_other_machines_may_reach_it_if_that_is_permitted(redirector):
     with Handed(("admin", listening("0.0.0.0"))) as handed:
         run = redirector("--admin-allow-remote", CONSUL, "-P", 0, listeners=2, **handed.options)

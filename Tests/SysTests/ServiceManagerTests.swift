@@ -29,4 +29,11 @@ struct ServiceManagerTests {
     ])
     #expect(manager?.watchdogTimeout == (isOurs ? .seconds(3) : nil))
   }
+
+  @Test func `a watchdog of centuries can be added to the clock`() throws {
+    let manager = try ServiceManager(environment: [
+      "NOTIFY_SOCKET": "@manager", "WATCHDOG_USEC": "\(Int64.max)",
+    ])
+    #expect(manager?.watchdogTimeout == .seconds(86_400))
+  }
 }
