@@ -1,11 +1,13 @@
 """--access-log on: one logfmt line for each request, without queries, fields or bodies."""
 
+import datetime
 import shlex
 
 import pytest
 
 from harness.authority import Authority
 from harness.http import Connection
+from harness.metrics import wait_for_count
 from harness.proxy import tlv, v2
 from harness.tls import client_context
 
@@ -94,6 +96,18 @@ def test_a_refused_request_has_a_line_too(serving, dial, head, status):
     [entry] = entries(run)
     assert (entry["client"], entry["status"], entry["tls"]) == (client, status, "1.3")
     assert SECRET not in run.log.read_text()
+
+
+def test_a_client_s_silence_is_no_part_of_a_refusal_s_duration(serving, dial, clock):
+    run = serving("--access-log", "on", "--head-timeout", "7200", environment=clock.environment)
+    with dial(run, seconds=60) as connection:
+        wait_for_count(run, "tls_handshakes_total", 1)
+        clock.move(datetime.timedelta(), datetime.timedelta(hours=1))
+        connection.send(b"X\r\n\r\n")
+        assert connection.response().status == 400
+    assert run.stop() == 0
+    [entry] = [entry for entry in entries(run) if entry["status"] == "400"]
+    assert int(entry["dur_us"]) < 3600e6
 
 
 def test_without_paths(serving, dial):

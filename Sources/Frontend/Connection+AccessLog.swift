@@ -41,7 +41,9 @@ extension Connection {
   /// Writes one line for a request that is refused. It has no method and no path, because the
   /// request may be damaged, so that they could have any part of it.
   func logRefusal(status: Int, _ worker: Worker) {
-    var line = accessLine(worker, status: status, since: since)
+    // As for other answers, the time that the client took for its request does not count.
+    let start = if case .holding = phase { since } else { worker.now }
+    var line = accessLine(worker, status: status, since: start)
     if let subject = transport.clientSubject { line.append("client_cert", subject, clip: 512) }
     worker.logWriter.write(line)
   }
