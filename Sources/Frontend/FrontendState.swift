@@ -1,0 +1,112 @@
+import Sys
+import Synchronization
+
+// What other threads tell workers, and what they read of them.
+
+/// State that all workers share: whether the frontend is running or stopping, how many workers
+/// still accept clients, and whether one of them filters new connections.
+final class FrontendState: Sendable {
+  enum Stage: Int, AtomicRepresentable {
+    case running
+    /// Accept connections, and ask each client to connect elsewhere next time.
+    case leaving
+    /// Accept no more connections, and finish open requests.
+    case draining
+    /// Close all connections.
+    case stopping
+  }
+
+  private let currentStage = Atomic<Stage>(.running)
+  private let accepting: Atomic<Int>
+  private let lastConnectionID = Atomic<UInt64>(0)
+  /// How many connections of a busy client one stands for, because the kernel drops the others; 0
+  /// while it drops none.
+  private let weight = Atomic<Double>(0)
+
+  /// - Parameter workers: how many will call `stoppedAccepting` with public listeners.
+  init(workers: Int) {
+    accepting = Atomic(workers)
+  }
+
+  var stage: Stage {
+    get { currentStage.load(ordering: .acquiring) }
+    set { currentStage.store(newValue, ordering: .releasing) }
+  }
+
+  /// Changes between `.running` and `.leaving`, and leaves the later stages alone.
+  func setLeaving(_ isLeaving: Bool) {
+    _ = currentStage.compareExchange(
+      expected: isLeaving ? .running : .leaving, desired: isLeaving ? .leaving : .running,
+      ordering: .releasing)
+  }
+
+  /// Lets one worker control the filter of the listening sockets; false where another one does.
+  func takeFilter() -> Bool {
+    weight.compareExchange(expected: 0, desired: 1, ordering: .relaxed).exchanged
+  }
+
+  /// Only the worker that controls the filter sets this; 0 gives the control back.
+  var busyConnectionWeight: Double {
+    get { weight.load(ordering: .relaxed) }
+    set { weight.store(newValue, ordering: .relaxed) }
+  }
+
+  func nextConnectionID() -> UInt64 {
+    lastConnectionID.wrappingAdd(1, ordering: .relaxed).newValue
+  }
+
+  /// Records that a worker has stopped accepting. After the last one with these listeners, the
+  /// sockets stop listening, so that the kernel refuses new connections at once instead of letting
+  /// them wait.
+  func stoppedAccepting(_ listeners: [Listener]) {
+    // Listeners that are not public have only one worker.
+    let isLast =
+      !listeners.contains { $0.name == .public }
+      || accepting.wrappingSubtract(1, ordering: .acquiringAndReleasing).newValue == 0
+    if isLast { for listener in listeners { listener.socket.stop() } }
+  }
+}
+
+/// The link between one worker and other threads: they wake it and tell it that something was
+/// published; they read its counters.
+final class WorkerControl: Sendable {
+  let wakeup: Wakeup
+  let counts = FrontendCounts()
+  private let hasNews = Atomic<Bool>(false)
+  /// The worker hangs if it does not turn its loop for five seconds.
+  private let heartbeat = Heartbeat(missedMax: 5)
+  private let hasEnded = Atomic<Bool>(false)
+
+  init() throws(SystemError) {
+    wakeup = try Wakeup()
+  }
+
+  /// Tells the worker that something was published that a held request may wait for.
+  func announce() {
+    hasNews.store(true, ordering: .releasing)
+    wakeup.signal()
+  }
+
+  /// Returns whether the worker turns its loop, or has ended as it should. It is woken, so that an
+  /// idle one turns it, too. Call this once a second.
+  func checkSign() -> Bool {
+    if hasEnded.load(ordering: .relaxed) { return true }
+    wakeup.signal()
+    return !heartbeat.check()
+  }
+
+  /// Called by the worker each time that it was woken.
+  func giveSign() {
+    heartbeat.beat()
+  }
+
+  /// Called when the worker has ended.
+  func end() {
+    hasEnded.store(true, ordering: .relaxed)
+  }
+
+  /// Whether something was published since the last call.
+  func takeNews() -> Bool {
+    hasNews.load(ordering: .relaxed) && hasNews.exchange(false, ordering: .acquiringAndReleasing)
+  }
+}
