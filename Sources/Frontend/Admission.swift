@@ -17,6 +17,7 @@ final class Admission: Sendable {
   let connections: ClientLimit
   /// Limits the TLS handshakes of each client that are not finished.
   let handshakes: ClientLimit
+  let healthCheckers = HealthCheckers()
 
   /// - Parameter wakeups: one for each worker.
   init(_ limits: FrontendLimits, wakeups: [Wakeup]) {
@@ -84,6 +85,15 @@ final class Admission: Sendable {
     init(_ address: SocketAddress) {
       bits = address.high
       family = address.family
+    }
+
+    /// One of its addresses.
+    var address: SocketAddress {
+      switch family {
+      case .ipv4: SocketAddress(ipv4: UInt32(bits >> 32), port: 0)
+      case .ipv6: SocketAddress(ipv6High: bits, low: 0, port: 0)
+      case .unix: .unix
+      }
     }
   }
 

@@ -101,6 +101,7 @@ extension Connection {
       let bytes = transport.unsentBytes - before + unsentBytes
       let cost = 1 + bytes / worker.limits.turnAnswerBytes
       requestsLeft = max(0, requestsLeft - cost)
+      if requests == 0 { noteHealthCheck(head, worker) }
       requests += 1
       worker.countAnswer(status: status, method: receive.withBytes { MethodLabel(head, $0) })
       if worker.accessLog != .off, worker.logWriter.isEnabled {
@@ -113,6 +114,15 @@ extension Connection {
       let isWhole = takeFromBuffer(head, worker)
       finishAnswer(head, isWhole: isWhole, keepsAlive: keepsAlive, worker)
     }
+  }
+
+  /// Remembers a client that has made a TLS handshake in order to ask for health.
+  @inline(never)
+  private func noteHealthCheck(_ head: RequestHead, _ worker: Worker) {
+    let responder = worker.responders[listenerIndex]
+    guard transport.hasSession, receive.withBytes({ responder.isHealthPath(head.target, in: $0) })
+    else { return }
+    worker.admission.healthCheckers.add(client, now: worker.now)
   }
 
   /// Whether another request may follow on this connection.

@@ -104,9 +104,10 @@ final class SlotLists {
     case begun
   }
 
-  /// A list: its group, and a rank from 0 to 7 within it.
+  /// A list: its group, and a rank within it, from 0 to less than `ranks`.
   struct List: Hashable {
-    static let ranks: Int32 = 8
+    /// Two for each `Demand`.
+    static let ranks: Int32 = 10
     static let idle = List(.idle)
     static let held = List(.held)
     static let left = List(.left)
@@ -147,17 +148,17 @@ final class SlotLists {
   private static let listCount = Int32(Group.allCases.count) * List.ranks
 
   // Owned by this object alone: allocated in `init` and `grow`, freed in `deinit` and `grow`. All
-  // `capacity` entries are initialized. Every index below comes from a slot that `grow` made room
-  // for, or from a link between such slots.
+  // `capacity` entries are initialized. Every index below is the head of a list, a slot that `grow`
+  // made room for, or a link between those.
   private var entries: UnsafeMutablePointer<Entry>
   private var capacity: Int
   // As `entries`: one count for each group.
   private let counts: UnsafeMutablePointer<Int>
 
   init() {
-    capacity = 64
-    unsafe entries = .allocate(capacity: 64)
-    unsafe Self.initialize(entries, from: 0, to: 64)
+    capacity = Int(Self.listCount)
+    unsafe entries = .allocate(capacity: capacity)
+    unsafe Self.initialize(entries, from: 0, to: capacity)
     unsafe counts = .allocate(capacity: Group.allCases.count)
     unsafe counts.initialize(repeating: 0, count: Group.allCases.count)
   }

@@ -1,9 +1,12 @@
 import Sys
+import Synchronization
 
 /// How many connections a client has opened lately, compared with what a single host needs. Each
 /// worker judges by itself.
 enum Demand: Int32, CaseIterable {
-  /// Up to 3 in about two seconds: most clients, and health checks.
+  /// As few as `low`, and the client is one of the `HealthCheckers`.
+  case checking
+  /// Up to 3 in about two seconds: most clients.
   case low
   /// Up to 15.
   case raised
@@ -24,7 +27,48 @@ enum Demand: Int32, CaseIterable {
   /// During a storm, the kernel may drop some of the client's connections.
   var isBusy: Bool { self == .high || self == .extreme }
 
+  /// The client opens no more connections than a single host needs.
+  var isModest: Bool { self == .checking || self == .low }
+
   fileprivate static let highCount: UInt16 = 16
+}
+
+/// The clients that have lately asked for health, or have connected and left without a request, as
+/// the nodes of a load balancer do. Workers share them, because the next check may come to any one.
+///
+/// In a storm from thousands of addresses, each has as little demand as a load balancer. Nothing
+/// else tells its checks from the others before the handshake, and if they fail, it takes this
+/// server away, and leaves the storm to the rest.
+final class HealthCheckers: Sendable {
+  /// Nobody is replaced, so that strangers cannot push a load balancer out.
+  static let countMax = 256
+  /// Twice the longest interval between two checks that an AWS load balancer can have.
+  static let memory: Duration = .seconds(600)
+
+  /// When each is forgotten, and a time before which none is.
+  private let known = Mutex((ends: [Admission.Client: MonotonicTime](), first: MonotonicTime.zero))
+
+  /// Remembers a client for `memory`, if there is room.
+  func add(_ address: SocketAddress, now: MonotonicTime) {
+    let client = Admission.Client(address)
+    known.withLock { known in
+      if now >= known.first {
+        known.ends = known.ends.filter { now < $0.value }
+        known.first = known.ends.values.min() ?? now + Self.memory
+      }
+      guard known.ends.count < Self.countMax || known.ends[client] != nil else { return }
+      known.ends[client] = now + Self.memory
+    }
+  }
+
+  func contains(_ address: SocketAddress, now: MonotonicTime) -> Bool {
+    known.withLock { $0.ends[Admission.Client(address)] }.map { now < $0 } ?? false
+  }
+
+  /// An address of each.
+  func all(now: MonotonicTime) -> Set<SocketAddress> {
+    known.withLock { Set($0.ends.filter { now < $0.value }.keys.map(\.address)) }
+  }
 }
 
 /// Counts the new connections of each client. The counts fade to half within a second.

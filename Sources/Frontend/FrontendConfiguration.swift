@@ -44,6 +44,7 @@ extension FrontendConfiguration {
     var part = self
     part.listeners.removeAll { $0.name != name }
     if part.listeners.isEmpty { return nil }
+    part.limits.hasHealthListener = listeners.contains { $0.name == .health }
     if name == .public { return part }
     part.workers = 1
     part.limits.connectionsMax = limits.reservedConnections
@@ -116,6 +117,8 @@ package struct FrontendLimits: Sendable {
   /// Extra connections for the listeners that are not public, so that operators and health checks
   /// can connect when `connectionsMax` is reached.
   package var reservedConnections = 16
+  /// Health checks have a port of their own, which no filter of the clients' port can harm.
+  var hasHealthListener = false
   /// When every place is taken, the oldest connection is closed for a new one, whatever it does: of
   /// a busy client, or the one that has most. This is for few places that strangers can take.
   package var oldestGivesWay = false

@@ -31,10 +31,12 @@ struct HandshakeQueue {
   fileprivate var order: [Demand] {
     let (round, turn) = turns.quotientAndRemainder(dividingBy: StormGate.turnsForEachBusy)
     return switch (turn, round % 3) {
-    case (0, 0): [.raised, .high, .extreme, .low]
-    case (0, 1): [.extreme, .high, .raised, .low]
-    case (0, _): [.high, .extreme, .raised, .low]
-    default: Demand.allCases
+    case (0, 0): [.raised, .high, .extreme, .checking, .low]
+    case (0, 1): [.extreme, .high, .raised, .checking, .low]
+    case (0, _): [.high, .extreme, .raised, .checking, .low]
+    // Anybody can ask for health, so those who do share the other turns with the rest.
+    case _ where turn.isMultiple(of: 2): [.low, .checking, .raised, .high, .extreme]
+    default: [.checking, .low, .raised, .high, .extreme]
     }
   }
 
@@ -58,11 +60,12 @@ extension Worker {
   /// more than everything after it, 5 ms with an RSA-4096 key, and would delay all other
   /// connections.
   ///
-  /// Clients with little demand come first, but every seventh turn is for one of the others:
-  /// one address may stand for a whole office. Among equals every second one is a client that
-  /// offers to resume a session. The others are served in the order in which they came, until one
-  /// has waited for longer than `handshakeDelayTarget`. From then on the newest come first: serving
-  /// the oldest would mean to work only for clients that give up before they have their answer.
+  /// Clients with little demand come first, in turns with `HealthCheckers`. But every seventh turn
+  /// is for one of the others: one address may stand for a whole office. Among equals every second
+  /// one is a client that offers to resume a session. The others are served in the order in which
+  /// they came, until one has waited for longer than `handshakeDelayTarget`. From then on the
+  /// newest come first: serving the oldest would mean to work only for clients that give up before
+  /// they have their answer.
   func beginHandshakes() {
     if connections.count(.waiting) > 0 { beginSome() }
     // Those that made the crowd may all have left.

@@ -3,10 +3,11 @@ import Sys
 /// Leaves the excess of a storm of new connections in the kernel.
 ///
 /// If for a second the worker cannot begin as many TLS handshakes as connections arrive, it makes
-/// the kernel drop some of the busy clients' new connections. Somewhat more than it can serve still
-/// arrive (`arrivalsPerHandshake`), so it never waits for work. The kernel of a dropped client
-/// tries again after a second; other clients notice nothing. To accept a connection and to close it
-/// again would cost an eighth of a handshake with a P-256 key.
+/// the kernel drop some of the busy clients' new connections; if the other clients alone are too
+/// many, also some of theirs. Somewhat more than it can serve still arrive
+/// (`arrivalsPerHandshake`), so it never waits for work. The kernel of a dropped client tries again
+/// after a second. To accept a connection and to close it again would cost a tenth of a handshake
+/// with a P-256 key.
 struct StormGate {
   fileprivate static let interval: Duration = .milliseconds(100)
   /// A shorter storm is served from the queue.
@@ -28,62 +29,86 @@ struct StormGate {
   /// the same addresses, and must not be dropped.
   fileprivate static let leastClients = 16
 
-  /// The share of the busy clients' connections that may pass; 1 without a storm.
-  fileprivate(set) var passing = 1.0
-  /// Handshakes that clients have asked for, most of them within the last second: those of busy
-  /// clients, and all others.
-  var asked = (busy: 0.0, others: 0.0)
-  /// Handshakes begun in the same time.
+  /// The new connections of one kind of client.
+  struct Lane {
+    /// The share that may pass; 1 without a storm.
+    fileprivate(set) var passing = 1.0
+    /// Handshakes that were asked for, most of them within the last second.
+    var asked = 0.0
+    /// For so many more updates the share does not fall. After a rise, those who were dropped in
+    /// the seconds before come all at once; to take them for more load would undo the rise.
+    fileprivate var steadyUpdates = 0
+
+    /// What would have been asked for if all had passed.
+    fileprivate var offered: Double { asked / passing }
+
+    /// Lets so many pass that about `room` handshakes are asked for.
+    fileprivate mutating func fit(into room: Double) {
+      let next = offered > room ? max(StormGate.leastPassing, room / offered) : 1
+      if next < passing, steadyUpdates > 0 { return }
+      if next > passing { steadyUpdates = StormGate.steadyUpdatesAfterRise }
+      letPass(next)
+    }
+
+    fileprivate mutating func letPass(_ share: Double) {
+      asked *= share / passing
+      passing = share
+    }
+
+    fileprivate mutating func widen() { passing = min(1, 2 * passing) }
+
+    fileprivate mutating func fade() {
+      asked *= StormGate.keptShare
+      steadyUpdates = max(0, steadyUpdates - 1)
+    }
+  }
+
+  var busy = Lane()
+  var others = Lane()
+  /// Handshakes begun in the same time as those of the lanes were asked for.
   var begun = 0.0
-  /// For so many more updates the share does not fall. After a rise, those who were dropped in the
-  /// seconds before come all at once; to take them for more load would undo the rise each time.
-  private var steadyUpdates = 0
   fileprivate var nextUpdate: MonotonicTime?
-  /// What the last filter was made from. The kernel takes a millisecond to compile one.
-  fileprivate var installed: (passing: Double, busy: [[Bool]]) = (1, [])
+  /// The last filter. The kernel takes a millisecond to compile one.
+  fileprivate var installed: SegmentFilter.Rules?
+
+  /// The kernel drops nothing for this worker.
+  var isOpen: Bool { busy.passing == 1 && others.passing == 1 }
 
   /// How many milliseconds the worker may sleep before the next update; -1: no limit.
   func sleepMilliseconds(now: MonotonicTime) -> Int32 {
-    guard passing < 1, let nextUpdate else { return -1 }
+    guard !isOpen, let nextUpdate else { return -1 }
     return (nextUpdate - now).pollMilliseconds
   }
 
   /// Counts a handshake that a client asks for.
   mutating func add(_ demand: Demand) {
-    if demand.isBusy { asked.busy += 1 } else { asked.others += 1 }
+    if demand.isBusy { busy.asked += 1 } else { others.asked += 1 }
   }
 
-  /// Forgets what was counted before the storm.
+  /// Forgets what was counted before the storm, and lets everybody pass.
   mutating func begin() {
-    asked = (0, 0)
-    begun = 0
-    steadyUpdates = 0
+    (busy, others, begun) = (Lane(), Lane(), 0)
   }
 
-  /// Adapts the share to what was asked for and begun. It changes only if it has to: a connection
-  /// that was dropped passes late if the share rises, and then keeps out one that has not waited.
+  /// Adapts the shares to what was asked for and begun. They change only if they have to: a
+  /// connection that was dropped passes late if its share rises, and then keeps out one that has
+  /// not waited.
   ///
   /// - Parameter isCrowded: handshakes wait. If none does, the worker could serve more.
   mutating func adapt(isCrowded: Bool) {
-    defer {
-      asked = (Self.keptShare * asked.busy, Self.keptShare * asked.others)
-      begun *= Self.keptShare
-      steadyUpdates = max(0, steadyUpdates - 1)
+    let load = (busy.asked + others.asked) / max(1, begun)
+    if !isCrowded {
+      busy.widen()
+      others.widen()
+    } else if !Self.toleratedArrivals.contains(load) {
+      let room = Self.arrivalsPerHandshake * max(1, begun)
+      let roomOfBusy = max(room / Double(Self.turnsForEachBusy), room - others.offered)
+      others.fit(into: room - min(roomOfBusy, busy.offered))
+      busy.fit(into: roomOfBusy)
     }
-    guard isCrowded, asked.busy >= 1 else {
-      passing = min(1, 2 * passing)
-      return
-    }
-    let load = (asked.busy + asked.others) / max(1, begun)
-    if Self.toleratedArrivals.contains(load) { return }
-    // What others ask for cannot be changed.
-    let served = Self.arrivalsPerHandshake * begun
-    let room = max(served / Double(Self.turnsForEachBusy), served - asked.others)
-    let next = min(1, max(Self.leastPassing, passing * room / asked.busy))
-    if next < passing, steadyUpdates > 0 { return }
-    if next > passing { steadyUpdates = Self.steadyUpdatesAfterRise }
-    asked.busy *= next / passing
-    passing = next
+    busy.fade()
+    others.fade()
+    begun *= Self.keptShare
   }
 }
 
@@ -91,8 +116,7 @@ extension Worker {
   /// Adapts the kernel's filter during a storm, ten times a second.
   func updateGate() {
     if acceptor.isStopped { return }
-    let isClosing = handshakes.gate.passing < 1
-    guard isClosing || handshakes.isCrowded else {
+    guard !handshakes.gate.isOpen || handshakes.isCrowded else {
       handshakes.gate.nextUpdate = nil
       return
     }
@@ -107,37 +131,43 @@ extension Worker {
     } else {
       handshakes.gate.adapt(isCrowded: connections.count(.waiting) > 0)
       handshakes.gate.nextUpdate = now + StormGate.interval
-      filterSegments(hadFilter: isClosing)
+      filterSegments()
     }
   }
 
   /// Removes the filter, if this worker has installed one.
   func openGate() {
-    if handshakes.gate.passing == 1 { return }
-    handshakes.gate.passing = 1
-    filterSegments(hadFilter: true)
+    handshakes.gate.busy.letPass(1)
+    handshakes.gate.others.letPass(1)
+    guard handshakes.gate.installed.take() != nil else { return }
+    for socket in filteredSockets { SegmentFilter.remove(from: socket.number) }
+    state.busyConnectionWeight = 0
   }
 
-  /// - Parameter hadFilter: this worker has installed a filter before. The workers share their
-  ///   listeners, and only one of them controls the filter.
-  private func filterSegments(hadFilter: Bool) {
-    let passing = handshakes.gate.passing
-    let sockets = listeners.filter { $0.isTLS && $0.proxyProtocol.isOff }.map(\.socket)
-    let demands = handshakes.demands
-    let isWide = demands.busyCount >= StormGate.leastClients
-    if passing < 1, isWide, !sockets.isEmpty, hadFilter || state.takeFilter() {
-      let busy = demands.busy
-      if hadFilter, handshakes.gate.installed == (passing, busy) { return }
-      handshakes.gate.installed = (passing, busy)
-      let filter = SegmentFilter(demands.hashes, busy: busy, passing: passing)
-      state.busyConnectionWeight = 1 / passing
-      if sockets.allSatisfy({ filter.install(on: $0) }) { return }
-    } else if !hadFilter {
-      handshakes.gate.passing = 1
-      return
+  /// Behind a PROXY header, the kernel does not see the clients' addresses.
+  private var filteredSockets: [ListeningSocket] {
+    listeners.filter { $0.isTLS && $0.proxyProtocol.isOff }.map(\.socket)
+  }
+
+  /// Installs a filter for the gate's shares, as far as it cannot harm health checks. The workers
+  /// share their listeners, and only one of them controls the filter.
+  private func filterSegments() {
+    let (demands, sockets) = (handshakes.demands, filteredSockets)
+    let checkers = admission.healthCheckers.all(now: now)
+    if demands.busyCount < StormGate.leastClients { handshakes.gate.busy.letPass(1) }
+    // A check that only connects would succeed without the filter, even behind a crowd.
+    if checkers.isEmpty, !limits.hasHealthListener { handshakes.gate.others.letPass(1) }
+    let gate = handshakes.gate
+    guard !gate.isOpen, !sockets.isEmpty, gate.installed != nil || state.takeFilter() else {
+      return openGate()
     }
-    for socket in sockets { SegmentFilter.remove(from: socket.number) }
-    handshakes.gate.passing = 1
-    state.busyConnectionWeight = 0
+    let rules = SegmentFilter.Rules(
+      busy: demands.busy, busyPassing: gate.busy.passing,
+      exempt: gate.others.passing < 1 ? checkers : [], othersPassing: gate.others.passing)
+    if rules == gate.installed { return }
+    handshakes.gate.installed = rules
+    state.busyConnectionWeight = 1 / gate.busy.passing
+    let filter = SegmentFilter(demands.hashes, rules)
+    if !sockets.allSatisfy({ filter.install(on: $0) }) { openGate() }
   }
 }

@@ -97,6 +97,10 @@ extension Worker {
     control.counts.closed.add(reason)
     connectionLog.closed(connection, reason)
     acceptor.connectionClosed(self)
+    // In a crowd, ordinary clients leave without a request, too.
+    if reason == .noData, !handshakes.isCrowded {
+      admission.healthCheckers.add(connection.client, now: now)
+    }
   }
 
   /// Gives the connection another turn, after those in the queue. A connection is queued only
@@ -110,9 +114,11 @@ extension Worker {
   /// Counts the connection for its client, whose demand is then known; false where the client has
   /// as many as it may.
   func admit(_ connection: Connection) -> Bool {
-    connection.demand = handshakes.demands.add(
-      connection.client, weight: state.busyConnectionWeight, now: now)
-    connection.isCounted = admission.connections.take(connection.client)
+    let client = connection.client
+    let demand = handshakes.demands.add(client, weight: state.busyConnectionWeight, now: now)
+    let isChecking = demand == .low && admission.healthCheckers.contains(client, now: now)
+    connection.demand = isChecking ? .checking : demand
+    connection.isCounted = admission.connections.take(client)
     return connection.isCounted
   }
 

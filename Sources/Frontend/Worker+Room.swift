@@ -66,7 +66,7 @@ extension Worker {
       [.silent(demand), .waiting(demand, canResume: false), .begun(demand)]
     }
     let newest = (opening + [.working]).compactMap { connections.first($0, youngest: true) }
-    guard let connection = newest.first(where: { $0.demand != .low }) else { return false }
+    guard let connection = newest.first(where: { !$0.demand.isModest }) else { return false }
     connection.giveWay(self)
     return true
   }

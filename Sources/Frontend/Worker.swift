@@ -130,8 +130,7 @@ final class Worker {
     if isStormy || connections.count(.waiting) > 0 {
       beginHandshakes()
       updateGate()
-      isStormy =
-        handshakes.isCrowded || handshakes.gate.passing < 1 || connectionLog.crowd != nil
+      isStormy = handshakes.isCrowded || !handshakes.gate.isOpen || connectionLog.crowd != nil
     }
     countTurn()
   }

@@ -23,11 +23,18 @@ package protocol Responder: AnyObject {
     status: Int, message: StaticString, context: ResponseContext,
     into output: inout OutputSpan<UInt8>)
 
+  /// Whether this is the target of health checks. In a storm, the frontend prefers clients that
+  /// have asked for it before.
+  func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool
+
   /// The maximum size of an answer in bytes, without the request's target.
   var responseBytesMax: Int { get }
 }
 
 extension Responder {
+  /// False, unless a responder says otherwise.
+  package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool { false }
+
   /// 8192 bytes, unless a responder says otherwise.
   package var responseBytesMax: Int { 8192 }
 }

@@ -31,20 +31,23 @@ package struct AddressHashes: Sendable {
 
   /// One of them, by its index from 0 to less than `count`.
   package func hash(_ index: Int, of address: SocketAddress) -> Int {
+    let product = (folded(address) ^ seeds[index]) &* Self.factors[index]
+    return Int(((product ^ (product >> Self.mixShift)) &* Self.mixFactor) >> Self.shift)
+  }
+
+  /// The client in 32 bits.
+  fileprivate func folded(_ address: SocketAddress) -> UInt32 {
     let (upper, lower) = (
       UInt32(address.high >> 32), UInt32(truncatingIfNeeded: address.high)
     )
     // Without the seed, the owner of a large network could choose one with the same result.
-    let folded =
-      address.family == .ipv4 ? upper : (upper ^ foldingSeed) &* Self.factors[0] &+ lower
-    let product = (folded ^ seeds[index]) &* Self.factors[index]
-    return Int(((product ^ (product >> Self.mixShift)) &* Self.mixFactor) >> Self.shift)
+    return address.family == .ipv4 ? upper : (upper ^ foldingSeed) &* Self.factors[0] &+ lower
   }
 }
 
 /// A filter that the kernel applies to the first segment (SYN) of each new connection. It drops
-/// some of those from busy clients, before the connection costs anything. Their kernels send it
-/// again after one second, then after two more (RFC 6298 §5), and it passes when more of them may.
+/// some of them, before the connection costs anything. The client's kernel sends it again after one
+/// second, then after two more (RFC 6298 §5), and it passes when more of them may.
 ///
 /// This is a classic BPF program (socket(7), SO_ATTACH_FILTER), which needs no privilege.
 package struct SegmentFilter {
@@ -53,14 +56,31 @@ package struct SegmentFilter {
 
   private var program: [sock_filter] = []
 
+  /// Whose connections pass. Shares are from 0 to 1. For the same share, a segment that is sent
+  /// again has the same fate.
+  package struct Rules: Equatable {
+    fileprivate let busy: [[Bool]]
+    fileprivate let busyPassing: Double
+    fileprivate let exempt: Set<SocketAddress>
+    fileprivate let othersPassing: Double
+
+    /// - Parameters:
+    ///   - busy: for each hash, whether clients with this value are busy. A client is busy if all
+    ///     of its hashes are.
+    ///   - busyPassing: the share of the busy clients' connections that pass.
+    ///   - exempt: clients whose connections all pass unless they are busy; at most 1,024.
+    ///   - othersPassing: the share for all the rest.
+    package init(
+      busy: [[Bool]], busyPassing: Double, exempt: Set<SocketAddress> = [],
+      othersPassing: Double = 1
+    ) {
+      (self.busy, self.busyPassing) = (busy, busyPassing)
+      (self.exempt, self.othersPassing) = (exempt, othersPassing)
+    }
+  }
+
   /// Creates a filter. Without `install` it does nothing.
-  ///
-  /// - Parameters:
-  ///   - busy: for each hash, whether clients with this value are busy. A client is busy if all of
-  ///     its hashes are.
-  ///   - passing: the share of the busy clients' connections that pass, from 0 to 1. For the same
-  ///     share, a segment that is sent again has the same fate.
-  package init(_ hashes: AddressHashes, busy: [[Bool]], passing: Double) {
+  package init(_ hashes: AddressHashes, _ rules: Rules) {
     // Only the SYN of a new connection has this flag and not ACK.
     add(BPF_LD | BPF_B | BPF_ABS, 13)
     add(BPF_ALU | BPF_AND, 0x12)
@@ -73,27 +93,22 @@ package struct SegmentFilter {
     add(BPF_ALU | BPF_XOR | BPF_X)
     add(BPF_ALU | BPF_XOR, hashes.foldingSeed)
     add(BPF_ALU | BPF_MUL, AddressHashes.mixFactor)
-    passUnless(BPF_JGE, UInt32(clamping: Int64(passing * 4_294_967_296)))
+    add(BPF_ST, 3)
+    var notBusy: [Int] = []
     for row in 0..<AddressHashes.count {
-      add(BPF_LD | BPF_MEM, 0)
-      add(BPF_ALU | BPF_XOR, hashes.seeds[row])
-      add(BPF_ALU | BPF_MUL, AddressHashes.factors[row])
-      add(BPF_MISC | BPF_TAX)
-      add(BPF_ALU | BPF_RSH, AddressHashes.mixShift)
-      add(BPF_ALU | BPF_XOR | BPF_X)
-      add(BPF_ALU | BPF_MUL, AddressHashes.mixFactor)
-      add(BPF_ALU | BPF_RSH, AddressHashes.shift)
-      add(BPF_ST, 1)
-      add(BPF_ALU | BPF_RSH, 5)
-      addSearch(Self.words(busy[row]))
-      add(BPF_ST, 2)
-      add(BPF_LD | BPF_MEM, 1)
-      add(BPF_ALU | BPF_AND, 31)
-      add(BPF_MISC | BPF_TAX)
-      add(BPF_LD | BPF_MEM, 2)
-      add(BPF_ALU | BPF_RSH | BPF_X)
-      add(BPF_ALU | BPF_AND, 1)
-      passUnless(BPF_JEQ, 1)
+      addBit(of: rules.busy[row], row: row, hashes)
+      add(BPF_JMP | BPF_JEQ, 1 as UInt32, yes: 1)
+      notBusy.append(program.count)
+      add(BPF_JMP | BPF_JA)
+    }
+    addLottery(passing: rules.busyPassing)
+    add(BPF_RET, Self.drop)
+    for jump in notBusy { program[jump].k = UInt32(program.count - jump - 1) }
+    addLottery(passing: rules.othersPassing)
+    add(BPF_LD | BPF_MEM, 0)
+    for address in rules.exempt {
+      add(BPF_JMP | BPF_JEQ, hashes.folded(address), no: 1)
+      add(BPF_RET, Self.pass)
     }
     add(BPF_RET, Self.drop)
   }
@@ -142,6 +157,34 @@ package struct SegmentFilter {
   private mutating func passUnless(_ test: Int32, _ value: UInt32) {
     add(BPF_JMP | test, value, yes: 1)
     add(BPF_RET, Self.pass)
+  }
+
+  /// Lets this share of the lots pass. The lot is in the fourth cell of memory.
+  private mutating func addLottery(passing: Double) {
+    add(BPF_LD | BPF_MEM, 3)
+    passUnless(BPF_JGT, UInt32(clamping: Int64(passing * 4_294_967_296)))
+  }
+
+  /// Loads 1 if the client is busy by this one of its hashes, and 0 otherwise.
+  private mutating func addBit(of busy: [Bool], row: Int, _ hashes: AddressHashes) {
+    add(BPF_LD | BPF_MEM, 0)
+    add(BPF_ALU | BPF_XOR, hashes.seeds[row])
+    add(BPF_ALU | BPF_MUL, AddressHashes.factors[row])
+    add(BPF_MISC | BPF_TAX)
+    add(BPF_ALU | BPF_RSH, AddressHashes.mixShift)
+    add(BPF_ALU | BPF_XOR | BPF_X)
+    add(BPF_ALU | BPF_MUL, AddressHashes.mixFactor)
+    add(BPF_ALU | BPF_RSH, AddressHashes.shift)
+    add(BPF_ST, 1)
+    add(BPF_ALU | BPF_RSH, 5)
+    addSearch(Self.words(busy))
+    add(BPF_ST, 2)
+    add(BPF_LD | BPF_MEM, 1)
+    add(BPF_ALU | BPF_AND, 31)
+    add(BPF_MISC | BPF_TAX)
+    add(BPF_LD | BPF_MEM, 2)
+    add(BPF_ALU | BPF_RSH | BPF_X)
+    add(BPF_ALU | BPF_AND, 1)
   }
 
   /// Stores what `AddressHashes` hashes in the first cell of memory. Offsets from SKF_NET_OFF count

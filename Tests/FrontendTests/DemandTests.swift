@@ -72,15 +72,60 @@ struct DemandTests {
   }
 }
 
+struct HealthCheckersTests {
+  private let checkers = HealthCheckers()
+  private let memory = HealthCheckers.memory
+
+  private func client(_ number: Int) -> SocketAddress {
+    SocketAddress(ipv4: 0xC000_0000 + UInt32(number), port: UInt16(1 + number))
+  }
+
+  @Test func eachCheckIsRememberedAnew() {
+    for number in 0..<2 { checkers.add(client(number), now: .zero) }
+    checkers.add(client(1), now: .zero + .seconds(1))
+    let known = { (time: Duration) in
+      (0..<3).filter { checkers.contains(client($0), now: .zero + time) }
+    }
+    #expect(known(memory - .seconds(1)) == [0, 1])
+    #expect(known(memory) == [1])
+    #expect(known(memory + .seconds(1)) == [])
+  }
+
+  @Test func anIPv6NetworkIsOne() {
+    checkers.add(SocketAddress(ipv6High: 1 << 61, low: 7, port: 1), now: .zero)
+    checkers.add(client(1), now: .zero + .seconds(1))
+    #expect(checkers.contains(SocketAddress(ipv6High: 1 << 61, low: 8, port: 2), now: .zero))
+    let (network, host) = (
+      SocketAddress(ipv6High: 1 << 61, low: 0, port: 0), SocketAddress(ipv4: 0xC000_0001, port: 0)
+    )
+    #expect(checkers.all(now: .zero) == [network, host])
+    #expect(checkers.all(now: .zero + memory) == [host])
+  }
+
+  @Test func strangersPushNobodyOut() {
+    let count = HealthCheckers.countMax
+    for number in 0..<2 * count { checkers.add(client(number), now: .zero) }
+    let known = { time in (0..<2 * count).filter { checkers.contains(client($0), now: time) } }
+    #expect(known(.zero) == Array(0..<count))
+    checkers.add(client(0), now: .zero + .seconds(1))
+    // Those that have not asked again leave room.
+    checkers.add(client(count), now: .zero + memory)
+    #expect(known(.zero + memory) == [0, count])
+  }
+}
+
 struct StormGateTests {
   private var gate = StormGate()
 
   /// Lets time pass in which `offered` connections arrive for each one that can be served.
-  private mutating func storm(_ offered: Double, seconds: Int = 10) {
+  ///
+  /// - Parameter others: as `offered`, of clients that are not busy.
+  private mutating func storm(_ offered: Double, others: Double = 0, seconds: Int = 10) {
     for _ in 0..<10 * seconds {
-      let arriving = 100 * offered * gate.passing
-      gate.asked.busy += arriving
-      gate.begun += min(100, arriving)
+      let arriving = (100 * offered * gate.busy.passing, 100 * others * gate.others.passing)
+      gate.busy.asked += arriving.0
+      gate.others.asked += arriving.1
+      gate.begun += min(100, arriving.0 + arriving.1)
       gate.adapt(isCrowded: true)
     }
   }
@@ -89,41 +134,56 @@ struct StormGateTests {
     offered: Double
   ) {
     storm(offered)
-    #expect((1.15...2.25).contains(gate.passing * offered))
-    let passing = gate.passing
+    #expect((1.15...2.25).contains(gate.busy.passing * offered))
+    let passing = gate.busy.passing
     storm(offered)
-    #expect(gate.passing == passing)
+    #expect(gate.busy.passing == passing)
     storm(offered / 1.4)
-    #expect(gate.passing > passing)
+    #expect(gate.busy.passing > passing)
   }
 
   @Test mutating func whatOthersAskForIsNotTakenFromBusyClientsTwice() {
-    gate.asked = (busy: 200, others: 100)
+    (gate.busy.asked, gate.others.asked) = (200, 100)
     gate.begun = 100
     gate.adapt(isCrowded: true)
-    #expect((0.27...0.28).contains(gate.passing))
+    #expect((0.27...0.28).contains(gate.busy.passing))
+  }
+
+  @Test(arguments: [0.1, 1, 1.3]) mutating func othersAllPassWhileThereIsRoom(others: Double) {
+    storm(10, others: others)
+    #expect(gate.others.passing == 1 && gate.busy.passing < 0.2)
+  }
+
+  @Test(arguments: [0, 1, 10.0], [3, 5, 50.0])
+  mutating func tooManyOthersAreThinnedOutToo(busy: Double, others: Double) {
+    storm(busy, others: others)
+    let arriving = (busy: busy * gate.busy.passing, others: others * gate.others.passing)
+    #expect((1.15...2.25).contains(arriving.busy + arriving.others))
+    #expect(arriving.others > 1.15 && arriving.busy >= min(busy, 0.2))
+    for _ in 0..<7 { gate.adapt(isCrowded: false) }
+    #expect(gate.isOpen)
   }
 
   @Test mutating func thoseWhoTryAgainDoNotUndoARise() {
     storm(6)
-    let before = gate.passing
+    let before = gate.busy.passing
     storm(4, seconds: 1)
-    let risen = gate.passing
+    let risen = gate.busy.passing
     storm(9, seconds: 1)
-    #expect(risen > before && gate.passing == risen)
+    #expect(risen > before && gate.busy.passing == risen)
     storm(9, seconds: 2)
-    #expect(gate.passing < risen)
+    #expect(gate.busy.passing < risen)
   }
 
   @Test mutating func someAlwaysPass() {
     storm(100_000)
-    #expect(gate.passing == 0.02)
+    #expect(gate.busy.passing == 0.02)
   }
 
   @Test mutating func itOpensWithinASecondWhenNobodyWaits() {
     storm(100_000)
     for _ in 0..<7 { gate.adapt(isCrowded: false) }
-    #expect(gate.passing == 1)
+    #expect(gate.busy.passing == 1)
     #expect(gate.sleepMilliseconds(now: .zero) == -1)
   }
 }

@@ -109,6 +109,33 @@ struct HandshakeQueueTests {
     #expect(try begin(21, of: clients, fixture.worker).filter { $0 < 5 } == [2, 1, 0])
   }
 
+  /// Neither class can keep the other from its turns.
+  @Test func healthCheckersTakeTurnsWithOthers() throws {
+    let fixture = try fixture()
+    let checkers: [UInt32] = (0..<4).map { 0x7F00_0101 + $0 }
+    for address in checkers {
+      let client = SocketAddress(ipv4: address, port: 1)
+      fixture.worker.admission.healthCheckers.add(client, now: fixture.worker.now)
+    }
+    let clients =
+      try (0..<4).map { _ in try Greeter(fixture) }
+      + checkers.map { try Greeter(fixture, from: $0) }
+    for client in clients { try client.greet() }
+    #expect(try begin(8, of: clients, fixture.worker) == [4, 0, 5, 1, 6, 2, 7, 3])
+  }
+
+  @Test func aHealthCheckerThatOpensManyIsLikeAnyOther() throws {
+    let fixture = try fixture()
+    let address = SocketAddress(ipv4: 0x7F00_0005, port: 1)
+    fixture.worker.admission.healthCheckers.add(address, now: fixture.worker.now)
+    let clients = try (0..<4).map { _ in try Greeter(fixture, from: 0x7F00_0005) }
+    #expect(clients.map(\.connection.demand) == [.checking, .checking, .checking, .raised])
+  }
+
+  @Test func eachDemandHasListsOfItsOwn() {
+    #expect(SlotLists.List.ranks == 2 * Demand.allCases.count)
+  }
+
   @Test(arguments: [8, 9]) func aMessageInManyPartsComesLast(parts: Int) throws {
     let fixture = try fixture()
     let client = try Greeter(fixture)
@@ -159,6 +186,16 @@ struct HandshakeQueueTests {
     #expect(clients.map(\.end) == [nil, nil, .abandonedHandshake, .abandonedHandshake])
     // Nobody waits any more.
     #expect(!fixture.worker.handshakes.isCrowded && !fixture.worker.hasWork)
+  }
+
+  @Test func aResetAfterHalfAMessageIsAReset() throws {
+    let fixture = try fixture()
+    let client = try Greeter(fixture)
+    try client.send([22, 3, 1, 0, 100, 1])
+    while !client.connection.transport.hasSession { try fixture.worker.turn(waiting: 60_000) }
+    client.leave(withReset: true)
+    while client.end == nil { try fixture.worker.turn(waiting: 60_000) }
+    #expect(client.end == .reset)
   }
 
   /// As load balancers do, to see whether somebody listens.
@@ -231,9 +268,10 @@ struct HandshakeQueueTests {
   /// Lets handshakes wait for a second, in which ten times as many connections arrive as can be
   /// served.
   ///
-  /// - Parameter isWide: they come from many addresses.
+  /// - Parameter isWide: there are many busy addresses.
   private func storm(
-    _ fixture: WorkerFixture, isWide: Bool = true, _ greet: (Greeter) throws -> Void
+    _ fixture: WorkerFixture, isWide: Bool = true, asked: (busy: Double, others: Double) = (100, 0),
+    _ greet: (Greeter) throws -> Void
   ) throws -> Worker {
     let worker = fixture.worker
     let clients = try (0..<8).map { _ in try Greeter(fixture) }
@@ -241,14 +279,14 @@ struct HandshakeQueueTests {
     try worker.turn(waiting: 0)
     clock.advance(.milliseconds(51))
     try worker.turn(waiting: 0)
-    #expect(worker.handshakes.isCrowded && worker.handshakes.gate.passing == 1)
+    #expect(worker.handshakes.isCrowded && worker.handshakes.gate.isOpen)
     for client in 0..<(isWide ? 17 : 15) as Range<UInt32> {
       for _ in 0..<20 {
         _ = worker.handshakes.demands.add(
           SocketAddress(ipv4: 0x0A00_0000 + client, port: 1), weight: 1, now: worker.now)
       }
     }
-    worker.handshakes.gate.asked.busy = 100
+    (worker.handshakes.gate.busy.asked, worker.handshakes.gate.others.asked) = asked
     worker.handshakes.gate.begun = 10
     clock.advance(.seconds(1))
     try worker.turn(waiting: 0)
@@ -257,19 +295,44 @@ struct HandshakeQueueTests {
 
   @Test func theFilterStaysForAsLongAsTheStorm() throws {
     let worker = try storm(try fixture()) { try $0.greet() }
-    #expect(worker.handshakes.gate.passing < 0.2 && !worker.state.takeFilter())
+    #expect(worker.handshakes.gate.busy.passing < 0.2 && !worker.state.takeFilter())
     while worker.hasWork { try worker.turn(waiting: 0) }
     for _ in 0..<4 {
       clock.advance(.milliseconds(100))
       try worker.turn(waiting: 0)
     }
-    #expect(worker.handshakes.gate.passing == 1 && worker.state.takeFilter())
+    #expect(worker.handshakes.gate.isOpen && worker.state.takeFilter())
+  }
+
+  @Test(arguments: [(false, false), (true, false), (false, true)])
+  func modestClientsAreDroppedOnlyIfChecksAreSafe(isKnown: Bool, hasListener: Bool) throws {
+    let fixture = try fixture { $0.hasHealthListener = hasListener }
+    if isKnown {
+      let check = try Greeter(fixture, from: 0x7F00_0005)
+      check.leave()
+      while check.end == nil { try fixture.worker.turn(waiting: 60_000) }
+    }
+    let worker = try storm(fixture, isWide: false, asked: (0, 100)) { try $0.greet() }
+    #expect(worker.handshakes.gate.isOpen == !(isKnown || hasListener))
+    #expect(worker.state.takeFilter() == worker.handshakes.gate.isOpen)
+    // Each of them would be dropped with a probability of more than 80 %.
+    if isKnown { for _ in 0..<3 { _ = try fixture.connect(from: 0x7F00_0005) } }
+  }
+
+  @Test func whoLeavesACrowdWithoutAWordIsNoHealthChecker() throws {
+    let fixture = try fixture()
+    let silent = try Greeter(fixture, from: 0x7F00_0005)
+    let worker = try storm(fixture) { try $0.greet() }
+    silent.leave()
+    try waitForEvents(1, worker)
+    while silent.end == nil { try worker.turn(waiting: 0) }
+    #expect(silent.end == .noData && worker.admission.healthCheckers.all(now: worker.now).isEmpty)
   }
 
   /// A few addresses may be load balancers, whose health checks must not be dropped.
   @Test func aStormFromAFewAddressesGetsNoFilter() throws {
     let worker = try storm(try fixture(), isWide: false) { try $0.greet() }
-    #expect(worker.handshakes.gate.passing == 1 && worker.state.takeFilter())
+    #expect(worker.handshakes.gate.isOpen && worker.state.takeFilter())
   }
 
   /// Their addresses are the load balancer's, so that nothing is dropped, and one connection stands
@@ -285,6 +348,6 @@ struct HandshakeQueueTests {
       try client.send(Array("PROXY UNKNOWN\r\n".utf8))
       try client.greet()
     }
-    #expect(worker.handshakes.gate.passing == 1 && worker.state.takeFilter())
+    #expect(worker.handshakes.gate.isOpen && worker.state.takeFilter())
   }
 }

@@ -41,6 +41,13 @@ struct RoomTests {
     #expect(!worker.makeRoom())
   }
 
+  /// As one of several workers, which is asked for room by another one.
+  @Test func aWorkerThatNeverHadAConnectionHasNoneToClose() throws {
+    let worker = try fixture().worker
+    #expect(SlotLists.List.all.allSatisfy { worker.connections.first($0) == nil })
+    #expect(!worker.makeRoom())
+  }
+
   @Test func whoHasJustBegunHasASecond() throws {
     let fixture = try fixture()
     let worker = fixture.worker
@@ -267,6 +274,13 @@ struct RoomTests {
     try fixture.worker.turn(waiting: 0)
     #expect(clients[0].isBegun)
     withExtendedLifetime(next) {}
+  }
+
+  @Test func whoHasSaidNothingIsNoHandshakeThatWasShed() throws {
+    let (fixture, clients) = try greeters([nil])
+    clock.advance(.seconds(1))
+    try fixture.worker.turn(waiting: 0)
+    #expect(fixture.worker.makeRoom() && clients[0].end == .reclaimed)
   }
 
   @Test func aHelloThatComesByteByByteIsNoProgress() throws {

@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import select
 import signal
 import socket
 import ssl
@@ -30,8 +31,8 @@ def greet(certificates):
     """Connects, and sends a client's first TLS message. The worker must not answer it meanwhile."""
     context = certificates.client_context()
 
-    def greet(run) -> Connection:
-        connection = Connection(run.port)
+    def greet(run, **options) -> Connection:
+        connection = Connection(run.port, **options)
         connection.socket = context.wrap_socket(
             connection.socket, server_hostname="localhost", do_handshake_on_connect=False)
         connection.socket.setblocking(False)
@@ -92,6 +93,29 @@ def test_connected_clients_are_served_and_the_wait_is_seen(serving, dial, greet,
     for words in (CROWDED, CALM):
         [line] = [line for line in run.lines if words in line]
         assert "level=warning" in line
+
+
+@pytest.mark.parametrize("path", ["/vault-redirector-health", "/v1/x"])
+def test_who_has_asked_for_health_does_not_wait_behind_a_crowd(serving, dial, greet, hold, path):
+    """Each client of the crowd has an address of its own, and so as little demand as the check."""
+    run = serving(
+        "--workers", "1", "--handshake-timeout", "600", environment=hold.environment)
+    with dial(run, source="127.0.0.5", seconds=60) as earlier:
+        earlier.request("GET", path)
+    with contextlib.ExitStack() as stack:
+        hold.begin()
+        stack.enter_context(greet(run))
+        hold.wait()
+        # It is neither among the oldest nor among the newest.
+        crowd = [f"127.0.1.{number}" for number in range(1, 13)]
+        sources = [*crowd[:6], "127.0.0.5", *crowd[6:]]
+        waiting = [stack.enter_context(greet(run, source=source)) for source in sources]
+        for _ in range(5):
+            hold.step()
+        is_answered, _, _ = select.select([waiting[6].socket], [], [], 0)
+        hold.end()
+        assert bool(is_answered) == (path == "/vault-redirector-health")
+        finish(waiting[6])
 
 
 def test_handshakes_of_one_address(serving, dial, certificates):

@@ -25,7 +25,7 @@ struct SegmentFilterTests {
   }
 
   private func filter(passing: Double = 0) -> SegmentFilter {
-    SegmentFilter(hashes, busy: rows(Self.busy), passing: passing)
+    SegmentFilter(hashes, .init(busy: rows(Self.busy), busyPassing: passing))
   }
 
   /// Whether the kernel accepts a connection from there.
@@ -40,6 +40,18 @@ struct SegmentFilterTests {
     SegmentFilter.remove(from: listener.number)
     #expect(try passes(Self.busy))
     SegmentFilter.remove(from: listener.number)
+  }
+
+  /// A busy client is not exempt: anybody can ask for health once.
+  @Test(arguments: [0.0, 1]) func ofTheOthersOnlyTheExemptPass(busyPassing: Double) throws {
+    let exempt = (0..<255).map { SocketAddress(ipv4: 0x7F00_0100 + $0, port: 0) }
+    let rules = SegmentFilter.Rules(
+      busy: rows(Self.busy), busyPassing: busyPassing, exempt: Set(exempt + [Self.busy]),
+      othersPassing: 0)
+    #expect(SegmentFilter(hashes, rules).install(on: listener))
+    #expect(try !passes(Self.other))
+    #expect(try passes(Self.busy) == (busyPassing == 1))
+    #expect(try exempt.allSatisfy { try passes($0) })
   }
 
   /// By a process that was killed.
@@ -73,7 +85,7 @@ struct SegmentFilterTests {
     }
     // Each filter replaces the one before.
     for _ in 0..<3 {
-      #expect(SegmentFilter(hashes, busy: rows, passing: 0).install(on: listener))
+      #expect(SegmentFilter(hashes, .init(busy: rows, busyPassing: 0)).install(on: listener))
     }
     for _ in 0..<300 {
       let address = SocketAddress(ipv4: 0x7F00_0000 | .random(in: 1..<0xFF_FFFF), port: 0)
@@ -96,7 +108,8 @@ struct SegmentFilterTests {
         SocketAddress(ipv6High: network, low: .random(in: 1...UInt64.max), port: 0),
         SocketAddress(ipv6High: network, low: .random(in: 1...UInt64.max), port: 0)
       )
-      #expect(SegmentFilter(hashes, busy: rows(one), passing: 0).install(on: listener))
+      let rules = SegmentFilter.Rules(busy: rows(one), busyPassing: 0)
+      #expect(SegmentFilter(hashes, rules).install(on: listener))
       #expect(try !passes(neighbour, to: listener), "\(one), \(neighbour)")
     }
   }
