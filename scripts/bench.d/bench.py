@@ -94,7 +94,9 @@ def parse_options() -> argparse.Namespace:
         "--servers", type=names(servers.ALL), default=list(servers.ALL),
         help=f"of {','.join(servers.ALL)}; ratios are the first one's to each other's")
     parser.add_argument("--seed", action="store_true", help="vault-redirector 0.2.0 from PyPI too")
-    parser.add_argument("--before", type=pathlib.Path, help="another binary of ours, to compare")
+    parser.add_argument(
+        "--before", type=pathlib.Path, action="append", default=[],
+        help="another binary of ours, to compare; repeatable: before, before-2 and so on")
     parser.add_argument("--json", type=pathlib.Path, help="write every round's figures there")
     parser.add_argument("--svg", type=pathlib.Path, help="draw them there")
     if "--quick" in sys.argv:
@@ -115,9 +117,9 @@ def build_ours():
 
 def chosen_servers(options: argparse.Namespace, setting: servers.Setting) -> dict[str, type]:
     kinds = {name: servers.ALL[name] for name in options.servers}
-    if options.before:
-        os.environ[servers.Before.binary] = str(options.before.resolve(strict=True))
-        kinds["before"] = servers.Before
+    for number, binary in enumerate(options.before, 1):
+        name = f"before-{number}" if number > 1 else "before"
+        kinds[name] = servers.before(name, binary)
     if options.seed:
         try:
             with seed.Seed(setting):
@@ -165,12 +167,10 @@ def report(options: argparse.Namespace, machine: Machine, noise: Noise, rows: li
         print(table.side_by_side(together))
     print("\n".join(sentences))
     if options.json:
-        asked = {key: str(value) if isinstance(value, pathlib.Path) else value
-                 for key, value in vars(options).items()}
         options.json.write_text(json.dumps(
-            {"machine": machine.describe(), "options": asked, "remarks": sentences,
+            {"machine": machine.describe(), "options": vars(options), "remarks": sentences,
              "rows": [dataclasses.asdict(row) for row in rows]},
-            indent=1, ensure_ascii=False) + "\n")
+            indent=1, ensure_ascii=False, default=str) + "\n")
     if options.svg:
         options.svg.write_text(chart.draw(alone, machine.describe()))
 

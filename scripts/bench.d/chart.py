@@ -94,4 +94,4 @@ def text_at(x: float, y: float, text: str, kind: str = "") -> str:
 
 
 def _colour(name: str) -> str:
-    return COLOURS[name.partition(",")[0]]
+    return COLOURS[name.partition(",")[0].partition("-")[0]]

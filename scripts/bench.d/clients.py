@@ -52,6 +52,26 @@ class Load:
         return json.loads(line)
 
 
+class Gauge:
+    """The speed of a core (gauge.c)."""
+
+    def __init__(self, clients: "Clients", core: int):
+        self._process = subprocess.Popen(
+            ["taskset", "-c", str(core), clients.program("gauge")], stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE, bufsize=0)
+
+    def __enter__(self) -> "Gauge":
+        return self
+
+    def __exit__(self, *_):
+        self._process.communicate()
+
+    def read(self) -> float:
+        """The mean speed since the last call, in signatures a second."""
+        self._process.stdin.write(b"\n")
+        return float(self._process.stdout.readline())
+
+
 class Clients:
     def __init__(self, scratch: pathlib.Path):
         self._scratch = scratch
@@ -61,7 +81,7 @@ class Clients:
         self.request.write_bytes("\r\n".join([*lines, "", ""]).encode())
         lines.append("Connection: close")
         self._last_request.write_bytes("\r\n".join([*lines, "", ""]).encode())
-        for program in ("floor", "connect", "load", "probe", "storm"):
+        for program in ("floor", "gauge", "connect", "load", "probe", "storm"):
             source = servers.HERE / f"{program}.c"
             command = ["gcc", "-O2", "-o", scratch / program, source, "-lssl", "-lcrypto", "-lm"]
             subprocess.run(command, check=True)
@@ -103,7 +123,7 @@ class Clients:
         self, port: int, kind: str, rate: float, patience: float, warm_up: float, seconds: float,
         health_port: int | None = None, hosts: int = 100,
     ) -> dict:
-        """New connections, `whole` or only `hello`, `rate` a second, or `closed`: at a time."""
+        """`rate` new connections a second: `whole`, `hello` or `checks`; `closed`: at a time."""
         command = [
             self.program("storm"), port, self._last_request, kind, rate, patience, warm_up, seconds,
             hosts]

@@ -207,7 +207,10 @@ def _help(binary: str) -> str:
 
 class Ours(Server):
     name = "ours"
-    binary = "REDIRECTOR_BINARY"  # the environment variable that names it
+
+    @property
+    def binary(self) -> str:
+        return os.environ["REDIRECTOR_BINARY"]
 
     def commands(self) -> list[list[object]]:
         setting = self.setting
@@ -217,7 +220,7 @@ class Ours(Server):
         if setting.consul:
             source = ["--https", "--ip", setting.consul]
         run = [
-            os.environ[self.binary], "--bind", "127.0.0.1", "--workers", setting.workers,
+            self.binary, "--bind", "127.0.0.1", "--workers", setting.workers,
             # By default the first answers wait for the node. Here they show when the program can
             # answer.
             "--keep-alive-timeout", 300, "--hold", 0]
@@ -227,14 +230,12 @@ class Ours(Server):
         return [tls] if setting.tls_only else [[*run, "-P", self.plain_port, *source], tls]
 
     def answers_plain_checks(self) -> bool:
-        return "--health-listen" in _help(os.environ[self.binary])
+        return "--health-listen" in _help(self.binary)
 
 
-class Before(Ours):
+def before(name: str, binary: pathlib.Path) -> type[Ours]:
     """Another binary of ours, to show what a change gained."""
-
-    name = "before"
-    binary = "REDIRECTOR_BEFORE"
+    return type("Before", (Ours,), {"name": name, "binary": str(binary.resolve(strict=True))})
 
 
 class Nginx(Server):

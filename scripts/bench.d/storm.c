@@ -4,7 +4,8 @@
 //
 // MODE whole: RATE connections a second, each with one request. Who is not answered within PATIENCE
 // seconds closes the connection. hello: the same, but they never go on after their ClientHello.
-// closed: RATE connections at a time, to see how many the server can serve.
+// closed: RATE connections at a time, to see how many the server can serve. checks: no storm, but
+// RATE health checks a second, as a load balancer has made them before one.
 //
 // The connections come from HOSTS addresses in turn. Beside a storm there are, 20 times a second
 // each and from other addresses: "honest" clients with the same request, who wait 5 s; "health",
@@ -272,7 +273,13 @@ int main(int count, char **arguments) {
   };
   kinds[0].only_hello = !strcmp(arguments[3], "hello");
   kinds[0].at_a_time = is_closed ? (long)rate : 0;
-  int many = is_closed ? 1 : count == 10 ? 4 : 3;
+  int only_checks = !strcmp(arguments[3], "checks");
+  if (only_checks) {
+    kinds[0].text = check;
+    kinds[0].network = kinds[2].network;
+    kinds[0].hosts = kinds[2].hosts;
+  }
+  int many = is_closed || only_checks ? 1 : count == 10 ? 4 : 3;
   for (int index = 0; index < many; index++) {
     kinds[index].is_beside = index > 0;
     TAILQ_INIT(&kinds[index].connections);

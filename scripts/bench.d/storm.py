@@ -1,9 +1,12 @@
 """Storms of new connections, from clients that give up: how many are still answered in time."""
 
 import dataclasses
+import threading
+from collections.abc import Iterator
 
 import figures
 import servers
+from clients import Gauge
 from figures import Row
 from harness.certs import Certificates
 from scenarios import Bench
@@ -21,6 +24,7 @@ class Storm:
     patience: int
     times: int
     hosts: int = 100  # addresses that they come from
+    is_cold: bool = False  # the load balancer has not checked the server before
 
 
 STORMS = {
@@ -28,7 +32,10 @@ STORMS = {
     for key in ("rsa4096", "p256") for patience in (1, 5) for times in (1, 2, 3, 5)
 } | {
     f"{key}-wide": Storm(key, 1, 3, hosts=60_000) for key in ("rsa4096", "p256")
-} | {"p256-hello": Storm("p256", 1, 0)}
+} | {
+    "p256-wide-cold": Storm("p256", 1, 3, hosts=60_000, is_cold=True),
+    "p256-hello": Storm("p256", 1, 0),
+}
 
 
 class TunedNginx(servers.Nginx):
@@ -46,32 +53,53 @@ class TunedHAProxy(servers.HAProxy):
 TUNED = {"nginx": [TunedNginx], "haproxy": [TunedHAProxy]}
 
 
+@dataclasses.dataclass(frozen=True)
+class Answers:
+    rate: float  # a second
+    speed: float  # of the core meanwhile
+
+    @property
+    def for_speed(self) -> float:
+        return self.rate / self.speed
+
+
 class Storms:
     """Each storm meets a new server. Its capacity is measured untuned, right before and after.
 
     The speed of a shared core changes by a third within seconds, so that an older figure, or the
-    best of several, would say more about the machine than about the server.
+    best of several, would say more about the machine than about the server. What is left of that
+    is taken out of the column "at equal speed", by a gauge on the server's core.
     """
 
     title = "storms"
 
     def run(self, bench: Bench) -> list[Row]:
         settings, rows = self._settings(bench), {}
-        for name in bench.options.storms:
-            setting = settings[STORMS[name].key]
-            for kind in bench.default_kinds("floor", "seed"):
-                before = self._capacity(bench, kind(setting))
-                for variant in (kind, *TUNED.get(kind.name, [])) * bench.options.storm_rounds:
-                    figures.progress(f"{name}: {variant.name}")
-                    label, answered, found = self._measure(bench, name, variant(setting), before)
-                    after = self._capacity(bench, kind(setting))
-                    capacity, before = (before + after) / 2, after
-                    shares = [100 * answered / capacity] if STORMS[name].times else []
-                    first = {("capacity", "1/s"): [capacity], ("in time", "% of it"): shares}
-                    for (column, unit), values in (first | found).items():
-                        row = Row(name, label, unit, column=column)
-                        rows.setdefault((name, label, column), row).values.extend(values)
+        with Gauge(bench.clients, bench.machine.server_core) as self._gauge:
+            for name in bench.options.storms:
+                for kind in bench.default_kinds("floor", "seed"):
+                    for label, found in self._rounds(bench, name, kind, settings[STORMS[name].key]):
+                        for (column, unit), values in found.items():
+                            row = Row(name, label, unit, column=column)
+                            rows.setdefault((name, label, column), row).values.extend(values)
         return list(rows.values())
+
+    def _rounds(
+        self, bench: Bench, name: str, kind: type, setting: servers.Setting
+    ) -> Iterator[tuple[str, dict]]:
+        """The label and the figures of each storm against this server and its tuned variants."""
+        before = self._capacity(bench, kind(setting))
+        for variant in (kind, *TUNED.get(kind.name, [])) * bench.options.storm_rounds:
+            figures.progress(f"{name}: {variant.name}")
+            label, answered, found = self._measure(bench, name, variant(setting), before.rate)
+            after = self._capacity(bench, kind(setting))
+            capacity = (before.rate + after.rate) / 2
+            steady = (before.for_speed + after.for_speed) / 2
+            is_whole, before = STORMS[name].times > 0, after
+            yield label, {
+                ("capacity", "1/s"): [capacity],
+                ("in time", "% of it"): [100 * answered.rate / capacity] * is_whole,
+                ("at equal speed", "%"): [100 * answered.for_speed / steady] * is_whole} | found
 
     @staticmethod
     def _settings(bench: Bench) -> dict[str, servers.Setting]:
@@ -82,29 +110,40 @@ class Storms:
             ecdsa, certificates=strong, key_type="rsa", target=servers.StandInNode(strong).address)
         return {"p256": ecdsa, "rsa4096": rsa}
 
-    @staticmethod
-    def _capacity(bench: Bench, server: servers.Server) -> float:
-        """Answers a second, with 16 clients at a time."""
-        with server:
-            counts = bench.clients.storm(
-                server.tls_port, "closed", 16, patience=10, warm_up=0.25, seconds=1.5)
-        return counts["storm"]["answered"] / 1.5
+    def _storm(self, bench: Bench, *arguments, warm_up: float, **named) -> tuple[dict, float]:
+        """Runs `Clients.storm`, and also returns the core's speed after the warm-up."""
+        forget = threading.Timer(warm_up, self._gauge.read)
+        forget.start()
+        counts = bench.clients.storm(*arguments, warm_up=warm_up, **named)
+        forget.join()
+        return counts, self._gauge.read()
 
-    @staticmethod
+    def _capacity(self, bench: Bench, server: servers.Server) -> Answers:
+        """With 16 clients at a time."""
+        with server:
+            counts, speed = self._storm(
+                bench, server.tls_port, "closed", 16, patience=10, warm_up=0.25, seconds=1.5)
+        return Answers(counts["storm"]["answered"] / 1.5, speed)
+
     def _measure(
-        bench: Bench, name: str, server: servers.Server, capacity: float
-    ) -> tuple[str, float, dict]:
-        """The server's label, its answers a second, and the other figures by column and unit."""
+        self, bench: Bench, name: str, server: servers.Server, capacity: float
+    ) -> tuple[str, Answers, dict]:
+        """The server's label, its answers, and the other figures by column and unit."""
         storm, seconds = STORMS[name], 5 * bench.options.seconds
         rate = max(storm.times * capacity - WATCHED, 1) if storm.times else HELLOS
         with server:
+            if not storm.is_cold:
+                # Each of the load balancer's 100 addresses asks at least once.
+                bench.clients.storm(
+                    server.tls_port, "checks", 100, patience=2, warm_up=0, seconds=1.2)
             before = server.memory()
             # At twice its capacity, a server that answers in turn is too late for everybody only
             # after twice their patience.
-            counts = bench.clients.storm(
-                server.tls_port, "whole" if storm.times else "hello", rate, storm.patience,
-                max(2 * storm.patience, HONEST_PATIENCE), seconds,
-                server.plain_port if server.answers_plain_checks() else None, storm.hosts)
+            counts, speed = self._storm(
+                bench, server.tls_port, "whole" if storm.times else "hello", rate, storm.patience,
+                warm_up=max(2 * storm.patience, HONEST_PATIENCE), seconds=seconds,
+                health_port=server.plain_port if server.answers_plain_checks() else None,
+                hosts=storm.hosts)
             # One client at a time, from a second after the storm.
             later = bench.clients.storm(
                 server.tls_port, "closed", 1, patience=1, warm_up=1, seconds=0.5)
@@ -123,7 +162,7 @@ class Storms:
             ("1 s later", "ms"): latency(later["storm"], "p50"),
             ("memory before", "MiB"): [before / 2**20], ("after", "MiB"): [after / 2**20]}
         label = server.name if counts["kept"] else f"{server.name}, client too slow"
-        return label, answered, found
+        return label, Answers(answered, speed), found
 
 
 def latency(counts: dict[str, float], share: str) -> list[float]:
