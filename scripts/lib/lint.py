@@ -151,9 +151,18 @@ def wide_lines(source: str):
             yield number, f"{len(line)} columns, more than {COLUMNS_MAX}"
 
 
+def prose(page: str) -> str:
+    """The page without the lines that cannot be wrapped: code, tables, HTML and links."""
+    page = re.sub(r"(?ms)^ *```.*?^ *```", lambda block: "\n" * block[0].count("\n"), page)
+    return re.sub(r"(?m)^(?: *[|<].*|.*\]\(.*)$", "", page)
+
+
 def findings(path: pathlib.Path, may_import: set[str] | None):
     """The findings in a file. `may_import` is None if its imports are not checked."""
     source = path.read_text(errors="replace")
+    if path.suffix == ".md":
+        yield from wide_lines(prose(source))
+        return
     lines = source.count("\n")
     if lines > FILE_LINES_MAX:
         yield 1, f"{lines} lines, more than {FILE_LINES_MAX}"
@@ -174,14 +183,14 @@ def findings(path: pathlib.Path, may_import: set[str] | None):
 
 
 def checked_files(root: pathlib.Path):
-    """All code: Swift, C, Python, and the scripts."""
-    yield root / "Package.swift"
+    """All code (Swift, C, Python, and the scripts), and the documents."""
+    yield from (root / "Package.swift", root / "README.md")
     for top in ("Sources", "Tests", "scripts"):
         scripts = ("", ".postrm") if top == "scripts" else ()
         for path in sorted((root / top).rglob("*")):
             if not path.is_file() or "Fixtures" in path.parts or "__pycache__" in path.parts:
                 continue
-            if path.suffix in (".swift", ".c", ".h", ".py", ".sh", *scripts):
+            if path.suffix in (".swift", ".c", ".h", ".py", ".sh", ".md", *scripts):
                 yield path
 
 
