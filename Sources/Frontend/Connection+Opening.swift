@@ -72,9 +72,9 @@ extension Connection {
       isHandshakeCounted = worker.admission.handshakes.take(client)
       if !isHandshakeCounted { return close(worker, .addressLimit) }
     }
-    if !transport.hasSession { worker.handshakes.gate.add(demand) }
     // Each part makes it the newest again, and takes a turn from others.
     if helloPartsLeft > 0 { helloPartsLeft -= 1 } else { demand = .extreme }
+    worker.handshakes.gate.count(demand) { $0.arrivals += 1 }
     lastProgress = worker.now
     canResume = worker.handshakes.sortsByResumption && transport.offersSession
     enter(.handshaking(.waiting), since: since, worker)

@@ -20,6 +20,8 @@ struct HandshakeQueue {
   /// For each demand, the last turn in which handshakes were continued, and how long that took.
   fileprivate var continued = Demand.allCases.map { _ in (turn: UInt64(0), time: Duration.zero) }
 
+  /// Every seventh handshake is of a client with more than a low demand, if there is one.
+  private static let turnsForEachBusy = 7
   /// To resume a session costs 0.1 ms. Below this cost of a full handshake, it is hardly worth to
   /// look for clients that can.
   private static let highCost = Timeout(.microseconds(500))
@@ -29,7 +31,7 @@ struct HandshakeQueue {
 
   /// Whose handshakes this turn prefers. Each demand comes first now and then, so none starves.
   fileprivate var order: [Demand] {
-    let (round, turn) = turns.quotientAndRemainder(dividingBy: StormGate.turnsForEachBusy)
+    let (round, turn) = turns.quotientAndRemainder(dividingBy: Self.turnsForEachBusy)
     return switch (turn, round % 3) {
     case (0, 0): [.raised, .high, .extreme, .checking, .low]
     case (0, 1): [.extreme, .high, .raised, .checking, .low]
@@ -87,11 +89,11 @@ extension Worker {
         handshakes.crowdedSince = now
       }
       limitUnfinished()
+      handshakes.gate.count(next.demand) { $0.turns += 1 }
       next.beginHandshake(on: self)
       let time = time.monotonic()
       // Health checks only end here, and some clients send their first message in several parts.
       if next.transport.hasAnsweredHello {
-        handshakes.gate.begun += 1
         control.counts.handshakeWaits.add(now - next.lastProgress)
         next.lastProgress = now
         // At a stop, it matters what clients cost that cannot resume a session.

@@ -115,18 +115,15 @@ struct HealthCheckersTests {
 }
 
 struct StormGateTests {
-  private var gate = StormGate()
+  private var lane = StormGate.Lane()
 
   /// Lets time pass in which `offered` connections arrive for each one that can be served.
-  ///
-  /// - Parameter others: as `offered`, of clients that are not busy.
-  private mutating func storm(_ offered: Double, others: Double = 0, seconds: Int = 10) {
+  private mutating func storm(_ offered: Double, seconds: Int = 10) {
     for _ in 0..<10 * seconds {
-      let arriving = (100 * offered * gate.busy.passing, 100 * others * gate.others.passing)
-      gate.busy.asked += arriving.0
-      gate.others.asked += arriving.1
-      gate.begun += min(100, arriving.0 + arriving.1)
-      gate.adapt(isCrowded: true)
+      let arriving = 100 * offered * lane.passing
+      lane.arrivals += arriving
+      lane.turns += min(100, arriving)
+      lane.adapt(isCrowded: true)
     }
   }
 
@@ -134,56 +131,33 @@ struct StormGateTests {
     offered: Double
   ) {
     storm(offered)
-    #expect((1.15...2.25).contains(gate.busy.passing * offered))
-    let passing = gate.busy.passing
+    #expect((1.15...2.25).contains(lane.passing * offered))
+    let passing = lane.passing
     storm(offered)
-    #expect(gate.busy.passing == passing)
+    #expect(lane.passing == passing)
     storm(offered / 1.4)
-    #expect(gate.busy.passing > passing)
-  }
-
-  @Test mutating func whatOthersAskForIsNotTakenFromBusyClientsTwice() {
-    (gate.busy.asked, gate.others.asked) = (200, 100)
-    gate.begun = 100
-    gate.adapt(isCrowded: true)
-    #expect((0.27...0.28).contains(gate.busy.passing))
-  }
-
-  @Test(arguments: [0.1, 1, 1.3]) mutating func othersAllPassWhileThereIsRoom(others: Double) {
-    storm(10, others: others)
-    #expect(gate.others.passing == 1 && gate.busy.passing < 0.2)
-  }
-
-  @Test(arguments: [0, 1, 10.0], [3, 5, 50.0])
-  mutating func tooManyOthersAreThinnedOutToo(busy: Double, others: Double) {
-    storm(busy, others: others)
-    let arriving = (busy: busy * gate.busy.passing, others: others * gate.others.passing)
-    #expect((1.15...2.25).contains(arriving.busy + arriving.others))
-    #expect(arriving.others > 1.15 && arriving.busy >= min(busy, 0.2))
-    for _ in 0..<7 { gate.adapt(isCrowded: false) }
-    #expect(gate.isOpen)
+    #expect(lane.passing > passing)
   }
 
   @Test mutating func thoseWhoTryAgainDoNotUndoARise() {
     storm(6)
-    let before = gate.busy.passing
+    let before = lane.passing
     storm(4, seconds: 1)
-    let risen = gate.busy.passing
+    let risen = lane.passing
     storm(9, seconds: 1)
-    #expect(risen > before && gate.busy.passing == risen)
+    #expect(risen > before && lane.passing == risen)
     storm(9, seconds: 2)
-    #expect(gate.busy.passing < risen)
+    #expect(lane.passing < risen)
   }
 
   @Test mutating func someAlwaysPass() {
     storm(100_000)
-    #expect(gate.busy.passing == 0.02)
+    #expect(lane.passing == 0.02)
   }
 
   @Test mutating func itOpensWithinASecondWhenNobodyWaits() {
     storm(100_000)
-    for _ in 0..<7 { gate.adapt(isCrowded: false) }
-    #expect(gate.busy.passing == 1)
-    #expect(gate.sleepMilliseconds(now: .zero) == -1)
+    for _ in 0..<7 { lane.adapt(isCrowded: false) }
+    #expect(lane.passing == 1)
   }
 }

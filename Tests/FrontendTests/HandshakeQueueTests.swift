@@ -223,11 +223,12 @@ struct HandshakeQueueTests {
     #expect(clients[1].end == .noData && fixture.worker.handshakes.cost == cost)
   }
 
-  @Test func aMessageInPartsIsOneHandshake() throws {
+  @Test func aMessageInPartsIsNoLoadForTheGate() throws {
     let fixture = try fixture()
     let client = try Greeter(fixture)
     try client.greet(inParts: 3) { try fixture.worker.turn(waiting: 0) }
-    #expect(client.isBegun && fixture.worker.handshakes.gate.begun == 1)
+    let lane = fixture.worker.handshakes.gate.low
+    #expect(client.isBegun && lane.arrivals == lane.turns)
   }
 
   // MARK: Limits
@@ -265,17 +266,20 @@ struct HandshakeQueueTests {
 
   // MARK: The kernel's filter
 
-  /// Lets handshakes wait for a second, in which ten times as many connections arrive as can be
-  /// served.
+  /// Lets handshakes of this demand wait for a second. Ten times as many connections as can be
+  /// served are counted in both lanes.
   ///
   /// - Parameter isWide: there are many busy addresses.
   private func storm(
-    _ fixture: WorkerFixture, isWide: Bool = true, asked: (busy: Double, others: Double) = (100, 0),
+    _ fixture: WorkerFixture, of demand: Demand = .extreme, isWide: Bool = true,
     _ greet: (Greeter) throws -> Void
   ) throws -> Worker {
     let worker = fixture.worker
     let clients = try (0..<8).map { _ in try Greeter(fixture) }
-    for client in clients { try greet(client) }
+    for client in clients {
+      client.connection.demand = demand
+      try greet(client)
+    }
     try worker.turn(waiting: 0)
     clock.advance(.milliseconds(51))
     try worker.turn(waiting: 0)
@@ -286,11 +290,20 @@ struct HandshakeQueueTests {
           SocketAddress(ipv4: 0x0A00_0000 + client, port: 1), weight: 1, now: worker.now)
       }
     }
-    (worker.handshakes.gate.busy.asked, worker.handshakes.gate.others.asked) = asked
-    worker.handshakes.gate.begun = 10
+    for demand in [Demand.low, .extreme] {
+      worker.handshakes.gate.count(demand) { ($0.arrivals, $0.turns) = (100, 10) }
+    }
     clock.advance(.seconds(1))
     try worker.turn(waiting: 0)
     return worker
+  }
+
+  /// Connections that cost nothing, or a flood of others, must not keep them out.
+  @Test(arguments: Demand.allCases) func onlyThoseAreDroppedWhoWait(demand: Demand) throws {
+    let fixture = try fixture { $0.hasHealthListener = true }
+    let gate = try storm(fixture, of: demand) { try $0.greet() }.handshakes.gate
+    #expect((gate.busy.passing < 1) == demand.isBusy)
+    #expect((gate.low.passing < 1) == (demand == .low))
   }
 
   @Test func theFilterStaysForAsLongAsTheStorm() throws {
@@ -312,7 +325,7 @@ struct HandshakeQueueTests {
       check.leave()
       while check.end == nil { try fixture.worker.turn(waiting: 60_000) }
     }
-    let worker = try storm(fixture, isWide: false, asked: (0, 100)) { try $0.greet() }
+    let worker = try storm(fixture, of: .low) { try $0.greet() }
     #expect(worker.handshakes.gate.isOpen == !(isKnown || hasListener))
     #expect(worker.state.takeFilter() == worker.handshakes.gate.isOpen)
     // Each of them would be dropped with a probability of more than 80 %.
@@ -344,6 +357,7 @@ struct HandshakeQueueTests {
       proxyProtocol: ProxyPolicy(mode: .any, sources: sources),
       change: { $0.turnHandshakesMax = 1 }
     ) { MisbehavingResponder() }
+    fixture.worker.admission.healthCheckers.add(.unix, now: fixture.worker.now)
     let worker = try storm(fixture) { client in
       try client.send(Array("PROXY UNKNOWN\r\n".utf8))
       try client.greet()
