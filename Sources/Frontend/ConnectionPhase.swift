@@ -133,6 +133,8 @@ extension ConnectionPhase {
     }
   }
 
+  /// Nothing of the first request has been read.
+  var isUnread: Bool { if case .readingHead(.due) = self { true } else { false } }
   var isHandshaking: Bool { if case .handshaking = self { true } else { false } }
   var isWaitingForTurn: Bool { if case .handshaking(.waiting) = self { true } else { false } }
 

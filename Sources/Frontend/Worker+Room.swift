@@ -72,8 +72,8 @@ extension Worker {
   }
 
   /// Closes the connection that has been in its phase for longest, of the clients that have most;
-  /// of busy clients, if there are any. One whose bytes have just arrived has a turn first, but
-  /// only for its first request, and not if it is part of a flood.
+  /// of busy clients, if there are any. One whose bytes have just arrived has a turn first; but
+  /// if that is true of all, only for its first bytes; and not if it is part of a flood.
   ///
   /// - Returns: false where all of them have that turn to come.
   private func closeOldest() -> Bool {
@@ -86,7 +86,7 @@ extension Worker {
       return oldest.first?.close(self, .reclaimed) != nil
     }
     let next = oldest.first { !($0.interest.contains(.read) && $0.transport.lookAgain()) }
-    guard let next = next ?? oldest.first(where: { $0.requests > 0 }) else { return false }
+    guard let next = next ?? oldest.first(where: { !$0.phase.isUnread }) else { return false }
     next.close(self, .reclaimed)
     return true
   }

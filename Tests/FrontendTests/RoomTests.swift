@@ -250,6 +250,18 @@ struct RoomTests {
     #expect(!fixture.worker.makeRoom() && client.end == nil)
   }
 
+  /// On the port for health checks. A client could otherwise keep everybody out by sending all the
+  /// time.
+  @Test(arguments: ["", "G", "X\r\n\r\n", Self.request])
+  func whoKeepsSendingIsSparedOnlyOnce(text: String) throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.oldestGivesWay = true }) {
+      MisbehavingResponder()
+    }
+    let client = try connect(fixture, text)
+    try client.send(Array("E".utf8))
+    #expect(fixture.worker.makeRoom() == !text.isEmpty)
+  }
+
   // MARK: TLS handshakes
 
   private func greeters(
