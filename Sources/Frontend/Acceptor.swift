@@ -26,6 +26,8 @@ final class Acceptor {
   private var pause = Acceptor.firstPause
   /// When it stops for good; nil while no end is known.
   private var end: MonotonicTime?
+  /// For each listener, how many connections must still be accepted; empty before the end.
+  private var owed: [Int] = []
   private(set) var isStopped = false
 
   init(listeners: Int) {
@@ -50,18 +52,29 @@ final class Acceptor {
   }
 
   /// Stops accepting for good, now or at a later time. Connections that wait in the kernel then are
-  /// accepted first, because it would reset them. Those of a socket that was handed over go on
-  /// waiting there, for the next process.
+  /// accepted first, because it would reset them. Without room, that can take until the drain is
+  /// over. Those of a socket that was handed over go on waiting there, for the next process.
   func stop(at end: MonotonicTime, _ worker: Worker) {
     self.end = end
     if isStopped || end > worker.now { return }
-    for (index, listener) in worker.listeners.enumerated() where !listener.socket.isHandedOver {
+    let sockets = worker.listeners.map(\.socket)
+    if owed.isEmpty {
+      // Only as many as wait now. With those that come meanwhile, the drain might never end.
+      owed = sockets.map { $0.isHandedOver ? 0 : $0.connectionsWaiting }
+    }
+    for (index, socket) in sockets.enumerated() {
       // A listener that cannot be watched accepts nothing more, as while it was paused.
       if case .paused = modes[index] { try? start(index, worker) }
-      // Accepts only as many as wait now. With those that come meanwhile, the drain might never
-      // end.
-      accept(index, budget: listener.socket.connectionsWaiting, on: worker)
+      if !worker.isStopping { accept(index, budget: owed[index], on: worker) }
+      // Other workers accept them, too.
+      owed[index] = min(owed[index], socket.connectionsWaiting)
     }
+    let left = worker.limits.oldestGivesWay ? 0 : owed.reduce(0, +)
+    if left > 0, !worker.isStopping {
+      self.end = worker.now + Self.firstPause
+      return
+    }
+    worker.state.leaveUnaccepted(left)
     isStopped = true
     for index in modes.indices { leave(index, for: .stopped, worker) }
     worker.openGate()
@@ -107,6 +120,7 @@ final class Acceptor {
       switch listener.socket.accept() {
       case .connection(let socket, let peer):
         pause = Self.firstPause
+        if !owed.isEmpty { owed[index] = max(0, owed[index] - 1) }
         worker.open(socket, peer: peer, listenerIndex: index)
       case .aborted:
         worker.admission.giveBackPlace()

@@ -19,6 +19,7 @@ final class FrontendState: Sendable {
   private let currentStage = Atomic<Stage>(.running)
   private let accepting: Atomic<Int>
   private let lastConnectionID = Atomic<UInt64>(0)
+  private let unaccepted = Atomic<Int>(0)
   /// How many connections of a busy client one stands for, because the kernel drops the others; 0
   /// while it drops none.
   private let weight = Atomic<Double>(0)
@@ -54,6 +55,15 @@ final class FrontendState: Sendable {
   func nextConnectionID() -> UInt64 {
     lastConnectionID.wrappingAdd(1, ordering: .relaxed).newValue
   }
+
+  /// Records how many connections a worker has left in the kernel at the end of a drain. All
+  /// workers see the same ones.
+  func leaveUnaccepted(_ count: Int) {
+    _ = unaccepted.max(count, ordering: .relaxed)
+  }
+
+  /// The kernel resets so many connections for which a drain had no room.
+  var unacceptedCount: Int { unaccepted.load(ordering: .relaxed) }
 
   /// Records that a worker has stopped accepting. After the last one with these listeners, the
   /// sockets stop listening, so that the kernel refuses new connections at once instead of letting

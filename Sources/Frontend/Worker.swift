@@ -105,6 +105,8 @@ final class Worker {
   var isLeaving: Bool { stage != .running }
   /// Idle connections are being closed, and no more are accepted.
   var isDraining: Bool { stage == .draining || stage == .stopping }
+  /// The time for the drain is over.
+  var isStopping: Bool { stage == .stopping }
 
   /// The worker is draining and its last connection is closed.
   var isFinished: Bool { isDraining && acceptor.isStopped && connections.count == 0 }

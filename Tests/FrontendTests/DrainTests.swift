@@ -48,6 +48,31 @@ struct DrainTests {
     for client in late { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
   }
 
+  /// - Parameter isInTime: a place comes free before the drain is over.
+  @Test(arguments: [true, false]) func whoWaitsForRoomIsServedOrCounted(isInTime: Bool) throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 1 }) {
+      MisbehavingResponder()
+    }
+    let worker = fixture.worker
+    let slow = try Greeter(fixture)
+    try slow.send(Array("G".utf8))
+    let waiting = try Client(fixture)
+    while worker.admission.fullSince == nil { try worker.turn(waiting: 60_000) }
+    for stage in [FrontendState.Stage.draining] + (isInTime ? [] : [.stopping]) {
+      #expect(!worker.acceptor.isStopped)
+      worker.state.stage = stage
+      worker.control.wakeup.signal()
+      try worker.turn(waiting: 60_000)
+    }
+    if isInTime {
+      slow.leave(withReset: true)
+      #expect(try waiting.ask().hasPrefix("HTTP/1.1 200"))
+      clock.advance(.milliseconds(100))
+      try worker.turn(waiting: 0)
+    }
+    #expect(worker.acceptor.isStopped && worker.state.unacceptedCount == (isInTime ? 0 : 1))
+  }
+
   @Test func aFewCloseAtOnce() throws {
     let (fixture, _) = try drain(handshakeCost: .microseconds(100))
     #expect(fixture.worker.connections.count == 0 && !fixture.worker.isFinished)
