@@ -97,10 +97,7 @@ extension Worker {
     control.counts.closed.add(reason)
     connectionLog.closed(connection, reason)
     acceptor.connectionClosed(self)
-    // In a crowd, ordinary clients leave without a request, too.
-    if reason == .noData, !handshakes.isCrowded {
-      admission.healthCheckers.add(connection.client, now: now)
-    }
+    if reason == .noData { admission.healthCheckers.add(connection.client, now: now) }
   }
 
   /// Gives the connection another turn, after those in the queue. A connection is queued only

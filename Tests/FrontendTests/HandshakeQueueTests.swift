@@ -332,14 +332,15 @@ struct HandshakeQueueTests {
     if isKnown { for _ in 0..<3 { _ = try fixture.connect(from: 0x7F00_0005) } }
   }
 
-  @Test func whoLeavesACrowdWithoutAWordIsNoHealthChecker() throws {
+  @Test func aCheckThatOnlyConnectsIsNoticedInACrowdToo() throws {
     let fixture = try fixture()
     let silent = try Greeter(fixture, from: 0x7F00_0005)
     let worker = try storm(fixture) { try $0.greet() }
     silent.leave()
     try waitForEvents(1, worker)
     while silent.end == nil { try worker.turn(waiting: 0) }
-    #expect(silent.end == .noData && worker.admission.healthCheckers.all(now: worker.now).isEmpty)
+    let known = worker.admission.healthCheckers.all(now: worker.now)
+    #expect(known == [SocketAddress(ipv4: 0x7F00_0005, port: 0)])
   }
 
   /// A few addresses may be load balancers, whose health checks must not be dropped.
