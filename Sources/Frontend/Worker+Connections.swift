@@ -108,6 +108,19 @@ extension Worker {
     queue.append(connection.token)
   }
 
+  /// Takes the connections from the queue that continue in this turn. Closed ones do not count:
+  /// more of those could join the queue in a turn than leave it.
+  func takeQueued() -> [UInt64] {
+    var (taken, passed) = ([UInt64](), 0)
+    for token in queue {
+      if taken.count == limits.turnQueuedMax { break }
+      if connections.find(token: token) != nil { taken.append(token) }
+      passed += 1
+    }
+    queue.removeFirst(passed)
+    return taken
+  }
+
   /// Counts the connection for its client, whose demand is then known; false where the client has
   /// as many as it may.
   func admit(_ connection: Connection) -> Bool {

@@ -118,11 +118,7 @@ final class Worker {
     let count = try poller.wait(milliseconds: milliseconds)
     readClocks()
     turnNumber &+= 1
-    var left: [UInt64] = []
-    if !queue.isEmpty {
-      left = Array(queue.prefix(limits.turnQueuedMax))
-      queue.removeFirst(left.count)
-    }
+    let left = queue.isEmpty ? [] : takeQueued()
     for index in 0..<count { handle(poller.event(index)) }
     for token in left { goOn(token) }
     answerWaiting()

@@ -213,6 +213,20 @@ struct RoomTests {
     #expect(clients.map(\.connection.requests) == before.map { $0 + 1 })
   }
 
+  @Test func whoHasLeftTakesNoTurn() throws {
+    let fixture = try WorkerFixture(
+      time: clock.source, change: { ($0.turnQueuedMax, $0.turnRequestsMax) = (1, 1) }
+    ) { MisbehavingResponder() }
+    let clients = try (0..<4).map { _ in
+      try connect(fixture, String(repeating: Self.request, count: 50))
+    }
+    let last = try #require(clients.first { $0.connection.token == fixture.worker.queue.last })
+    for client in clients where client !== last { client.connection.close(fixture.worker, .reset) }
+    let before = last.connection.requests
+    try fixture.worker.turn(waiting: 0)
+    #expect(last.connection.requests == before + 1 && fixture.worker.queue.count == 1)
+  }
+
   @Test(arguments: [1, 16 << 10])
   func onlyABodyThatArrivesFastIsProgress(bytes: Int) throws {
     let fixture = try fixture()
