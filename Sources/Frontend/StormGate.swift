@@ -148,7 +148,8 @@ extension Worker {
     let checkers = admission.healthCheckers.all(now: now)
     if demands.busyCount < StormGate.leastClients { handshakes.gate.busy.letPass(1) }
     // A check that only connects would succeed without the filter, even behind a crowd.
-    if checkers.isEmpty, !limits.hasHealthListener { handshakes.gate.low.letPass(1) }
+    let noneIsKnown = checkers.isEmpty && !limits.hasHealthListener
+    if noneIsKnown || checkers.count == HealthCheckers.countMax { handshakes.gate.low.letPass(1) }
     let gate = handshakes.gate
     guard !gate.isOpen, !sockets.isEmpty, gate.installed != nil || state.takeFilter() else {
       return openGate()

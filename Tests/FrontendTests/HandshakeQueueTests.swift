@@ -332,6 +332,15 @@ struct HandshakeQueueTests {
     if isKnown { for _ in 0..<3 { _ = try fixture.connect(from: 0x7F00_0005) } }
   }
 
+  @Test func modestClientsAllPassWhileACheckerCouldNotBeRemembered() throws {
+    let fixture = try fixture()
+    for number in 0..<UInt32(HealthCheckers.countMax) {
+      let client = SocketAddress(ipv4: 0x0B00_0000 + number, port: 1)
+      fixture.worker.admission.healthCheckers.add(client, now: fixture.worker.now)
+    }
+    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen)
+  }
+
   @Test func aCheckThatOnlyConnectsIsNoticedInACrowdToo() throws {
     let fixture = try fixture()
     let silent = try Greeter(fixture, from: 0x7F00_0005)
