@@ -65,6 +65,9 @@ final class FrontendState: Sendable {
   /// The kernel resets so many connections for which a drain had no room.
   var unacceptedCount: Int { unaccepted.load(ordering: .relaxed) }
 
+  /// One of the workers for clients still accepts connections.
+  var isAccepting: Bool { accepting.load(ordering: .acquiring) > 0 }
+
   /// Records that a worker has stopped accepting. After the last one with these listeners, the
   /// sockets stop listening, so that the kernel refuses new connections at once instead of letting
   /// them wait.

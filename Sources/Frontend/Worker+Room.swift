@@ -124,7 +124,10 @@ extension Worker {
   /// withdrawn: a worker would later close a connection for nothing.
   @discardableResult
   func countWaiting() -> Int {
-    let sockets = listeners.map(\.socket).filter(\.isReadable)
+    // A socket that no longer listens is always readable, and one that was handed over keeps its
+    // connections for the next process.
+    let isOver = acceptor.isStopped && !state.isAccepting
+    let sockets = isOver ? [] : listeners.map(\.socket).filter(\.isReadable)
     if sockets.isEmpty { admission.withdrawRoomRequest() }
     return sockets.reduce(0) { $0 + max(1, $1.connectionsWaiting) }
   }

@@ -73,6 +73,20 @@ struct DrainTests {
     #expect(worker.acceptor.isStopped && worker.state.unacceptedCount == (isInTime ? 0 : 1))
   }
 
+  @Test func noRequestIsClosedForRoomWhenNobodyIsAcceptedAnyMore() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let worker = fixture.worker
+    let slow = try Greeter(fixture)
+    try slow.send(Array("G".utf8))
+    worker.state.stage = .draining
+    worker.control.wakeup.signal()
+    try worker.turn(waiting: 60_000)
+    clock.advance(.seconds(2))
+    worker.admission.askForRoom(now: worker.now)
+    try worker.turn(waiting: 60_000)
+    #expect(worker.acceptor.isStopped && slow.end == nil)
+  }
+
   @Test func aFewCloseAtOnce() throws {
     let (fixture, _) = try drain(handshakeCost: .microseconds(100))
     #expect(fixture.worker.connections.count == 0 && !fixture.worker.isFinished)
