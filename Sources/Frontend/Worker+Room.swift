@@ -136,6 +136,8 @@ extension Worker {
 extension Connection {
   /// The connection has something to do that it has not had time for, because the worker is late.
   var hasJustSent: Bool {
+    // What comes after the last answer is only discarded, and could come without end.
+    if case .lingering = phase { return false }
     if isQueued { return true }
     return switch phase {
     // What the client does not take keeps the worker from reading more.

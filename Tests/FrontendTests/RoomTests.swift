@@ -243,6 +243,15 @@ struct RoomTests {
     #expect(fixture.worker.makeRoom() && client.end == .reclaimed)
   }
 
+  @Test func whoSendsAfterItsLastAnswerIsNotSpared() throws {
+    let fixture = try fixture()
+    let client = try connect(fixture, "X\r\n\r\n")
+    clock.advance(.seconds(1))
+    try fixture.worker.turn(waiting: 0)
+    fixture.worker.resumeLater(client.connection)
+    #expect(fixture.worker.makeRoom() && client.end == .badRequest)
+  }
+
   @Test func whoseRequestHasArrivedStays() throws {
     let fixture = try fixture()
     let client = try connect(fixture, Self.request)
