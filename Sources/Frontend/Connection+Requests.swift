@@ -101,7 +101,7 @@ extension Connection {
       let bytes = transport.unsentBytes - before + unsentBytes
       let cost = 1 + bytes / worker.limits.turnAnswerBytes
       requestsLeft = max(0, requestsLeft - cost)
-      if requests == 0 { noteHealthCheck(head, worker) }
+      if locationHost.isEmpty { noteHealthCheck(head, worker) }
       requests += 1
       worker.countAnswer(status: status, method: receive.withBytes { MethodLabel(head, $0) })
       if worker.accessLog != .off, worker.logWriter.isEnabled {
@@ -116,7 +116,7 @@ extension Connection {
     }
   }
 
-  /// Remembers a client that has made a TLS handshake in order to ask for health.
+  /// Remembers a client that asks for health over TLS. Its next check may need a handshake.
   @inline(never)
   private func noteHealthCheck(_ head: RequestHead, _ worker: Worker) {
     let responder = worker.responders[listenerIndex]

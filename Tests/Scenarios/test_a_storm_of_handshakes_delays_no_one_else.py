@@ -101,7 +101,9 @@ def test_who_has_asked_for_health_does_not_wait_behind_a_crowd(serving, dial, gr
     run = serving(
         "--workers", "1", "--handshake-timeout", "600", environment=hold.environment)
     with dial(run, source="127.0.0.5", seconds=60) as earlier:
-        earlier.request("GET", path)
+        # A balancer may keep its connection, so not only the first request counts.
+        for target in ("/v1/x", path):
+            earlier.request("GET", target)
     with contextlib.ExitStack() as stack:
         hold.begin()
         stack.enter_context(greet(run))
