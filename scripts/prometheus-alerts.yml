@@ -350,7 +350,9 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} has no time for {{ $value | humanizePercentage }} of its clients
-          description: More clients connect than the processors have time for, and it goes on.
+          description: >-
+            More clients connect than the processors have time for, and it goes on. Those that the
+            kernel drops come on top: see vault_redirector_listen_drops_total.
           runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorhandshakesshed
           runbook: >-
             Find the client that connects again and again, and limit it (--max-handshakes-per-ip).

@@ -130,6 +130,10 @@ package final class WorkerPool: Sendable {
           "connections_active", .gauge, help: "Connections open now.",
           groups.flatMap { $0.controls.map(\.counts).openConnections(of: $0.name) }),
         MetricFamily(
+          "listen_drops_total", .counter,
+          help: "Attempts to connect that the kernel dropped: in a storm, or at a full backlog.",
+          [MetricSample(configuration.listeners.reduce(0) { $0 + Double($1.socket.drops) })]),
+        MetricFamily(
           "draining", .gauge, help: "1 while new clients should go to other servers, or it stops.",
           [MetricSample(state.stage == .running ? 0 : 1)]),
         MetricFamily(

@@ -112,6 +112,16 @@ package final class ListeningSocket: Sendable {
     return result == 0 ? Int(info.tcpi_unacked) : 0
   }
 
+  /// How many segments the kernel has dropped since the socket was made: by a `SegmentFilter`, or
+  /// because the queue was full. It begins at 0 again after 2³² (SO_MEMINFO, SK_MEMINFO_DROPS).
+  package var drops: UInt32 {
+    var counts = [UInt32](repeating: 0, count: 9)
+    var length = socklen_t(4 * counts.count)
+    // The kernel writes at most `length` bytes. One that cannot tell leaves the zeros.
+    _ = unsafe getsockopt(descriptor.number, SOL_SOCKET, SO_MEMINFO, &counts, &length)
+    return counts[8]
+  }
+
   /// Whether a connection waits to be accepted. Unlike `connectionsWaiting`, every kernel tells.
   package var isReadable: Bool {
     var event = pollfd(fd: descriptor.number, events: Int16(POLLIN), revents: 0)

@@ -1,10 +1,15 @@
 """How many connections can wait to be accepted: as many as the kernel permits, or --backlog."""
 
+import contextlib
 import pathlib
 import shutil
+import signal
+import socket
 import subprocess
 
 import pytest
+
+from harness.metrics import scrape
 
 SOMAXCONN = int(pathlib.Path("/proc/sys/net/core/somaxconn").read_text())
 
@@ -32,3 +37,15 @@ def test_of_every_address(redirector, arguments, backlog):
         "--bind", "127.0.0.1", "--bind", "::1", "--vault-addr", "https://127.0.0.1:1", *arguments,
         listeners=2)
     assert backlogs(run) == [backlog, backlog]
+
+
+def test_what_does_not_fit_is_counted(serving):
+    run = serving("--backlog", "1")
+    assert scrape(run)("listen_drops_total") == 0
+    run.signal(signal.SIGSTOP)
+    with contextlib.ExitStack() as stack:
+        stack.callback(run.signal, signal.SIGCONT)
+        with pytest.raises(TimeoutError):
+            for _ in range(100):
+                stack.enter_context(socket.create_connection(("127.0.0.1", run.port), timeout=1))
+    assert scrape(run)("listen_drops_total") > 0

@@ -152,7 +152,7 @@ private struct Attempt: ~Copyable {
   /// - Parameter source: need not be an address of this machine if it is IPv6.
   init(from source: SocketAddress, to listener: ListeningSocket) throws {
     self.listener = listener
-    dropsBefore = Self.drops(listener)
+    dropsBefore = listener.drops
     let domain = source.family == .ipv4 ? AF_INET : AF_INET6
     let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue)
     client = FileDescriptor(owning: socket(domain, type, 0))
@@ -179,15 +179,6 @@ private struct Attempt: ~Copyable {
     unsafe setsockopt(number, level, name, &value, socklen_t(MemoryLayout<Value>.size))
   }
 
-  /// How many segments the kernel has dropped for this socket (SO_MEMINFO, SK_MEMINFO_DROPS).
-  private static func drops(_ listener: ListeningSocket) -> UInt32 {
-    var counts = [UInt32](repeating: 0, count: 9)
-    var size = socklen_t(4 * counts.count)
-    // The kernel writes at most `size` bytes.
-    unsafe getsockopt(listener.number, SOL_SOCKET, SO_MEMINFO, &counts, &size)
-    return counts[8]
-  }
-
   var isConnected: Bool {
     var information = tcp_info()
     var size = socklen_t(MemoryLayout<tcp_info>.size)
@@ -199,7 +190,7 @@ private struct Attempt: ~Copyable {
   /// Whether the kernel accepts the connection: waits until it is there or its segment is dropped.
   consuming func passes() throws -> Bool {
     let end = MonotonicTime.now() + .seconds(60)
-    while Self.drops(listener) == dropsBefore {
+    while listener.drops == dropsBefore {
       try #require(.now() < end, "the kernel has neither accepted nor dropped it")
       if isConnected {
         _ = listener.accept()
