@@ -24,10 +24,13 @@ final class Acceptor {
   private var modes: [Mode]
   private var pausedCount = 0
   private var pause = Acceptor.firstPause
+  /// The listener of the last connection.
+  private var lastServed = 0
   /// When it stops for good; nil while no end is known.
   private var end: MonotonicTime?
-  /// For each listener, how many connections must still be accepted; empty before the end.
-  private var owed: [Int] = []
+  /// The end has come. Only the last worker may go on accepting for a while.
+  private(set) var isEnding = false
+  private var isLast = false
   private(set) var isStopped = false
 
   init(listeners: Int) {
@@ -51,34 +54,42 @@ final class Acceptor {
     enter(.watching, index)
   }
 
-  /// Stops accepting for good, now or at a later time. Connections that wait in the kernel then are
-  /// accepted first, because it would reset them. Without room, that can take until the drain is
-  /// over. Those of a socket that was handed over go on waiting there, for the next process.
+  /// Stops accepting for good, now or at a later time. The kernel would reset the connections that
+  /// wait there then. So the last worker keeps new ones out, and first accepts those; without room,
+  /// that can take until the drain is over. Those of a socket that was handed over go on waiting
+  /// there, for the next process.
   func stop(at end: MonotonicTime, _ worker: Worker) {
     self.end = end
     if isStopped || end > worker.now { return }
-    let sockets = worker.listeners.map(\.socket)
-    if owed.isEmpty {
-      // Only as many as wait now. With those that come meanwhile, the drain might never end.
-      owed = sockets.map { $0.isHandedOver ? 0 : $0.connectionsWaiting }
+    let own = worker.listeners.enumerated().filter { !$0.element.socket.isHandedOver }
+    let isPublic = worker.listeners.contains { $0.name == .public }
+    if !isEnding {
+      isEnding = true
+      worker.openGate()
+      // Listeners that are not public have only one worker.
+      isLast = !isPublic || worker.state.endAccepting()
+      // If the system refuses the filter, new clients can prolong the drain up to its timeout.
+      if isLast, isPublic {
+        for each in own { _ = SegmentFilter.closed.install(on: each.1.socket) }
+      }
     }
-    for (index, socket) in sockets.enumerated() {
+    for (index, listener) in own where !worker.isStopping {
       // A listener that cannot be watched accepts nothing more, as while it was paused.
       if case .paused = modes[index] { try? start(index, worker) }
-      if !worker.isStopping { accept(index, budget: owed[index], on: worker) }
-      // Other workers accept them, too.
-      owed[index] = min(owed[index], socket.connectionsWaiting)
+      accept(index, budget: listener.socket.connectionsWaiting, on: worker)
     }
-    let left = worker.limits.oldestGivesWay ? 0 : owed.reduce(0, +)
-    if left > 0, !worker.isStopping {
-      self.end = worker.now + Self.firstPause
-      return
+    if isLast, isPublic {
+      let left = own.reduce(0) { $0 + $1.element.socket.connectionsWaiting }
+      if left > 0, !worker.isStopping {
+        self.end = worker.now + Self.firstPause
+        return
+      }
+      worker.state.unaccepted = left
     }
-    worker.state.leaveUnaccepted(left)
     isStopped = true
     for index in modes.indices { leave(index, for: .stopped, worker) }
-    worker.openGate()
-    worker.state.stoppedAccepting(worker.listeners)
+    // The kernel then refuses new connections at once, instead of letting them wait.
+    if isLast { for listener in worker.listeners { listener.socket.stop() } }
   }
 
   private func leave(_ index: Int, for mode: Mode, _ worker: Worker) {
@@ -119,8 +130,7 @@ final class Acceptor {
       }
       switch listener.socket.accept() {
       case .connection(let socket, let peer):
-        pause = Self.firstPause
-        if !owed.isEmpty { owed[index] = max(0, owed[index] - 1) }
+        (pause, lastServed) = (Self.firstPause, index)
         worker.open(socket, peer: peer, listenerIndex: index)
       case .aborted:
         worker.admission.giveBackPlace()
@@ -158,7 +168,8 @@ final class Acceptor {
   func retry(_ worker: Worker) {
     if let end { stop(at: end, worker) }
     guard pausedCount > 0 else { return }
-    for index in modes.indices {
+    // The first one to be watched again gets the next free place.
+    for index in modes.indices.map({ ($0 + lastServed + 1) % modes.count }) {
       guard case .paused(let time) = modes[index], time <= worker.now else { continue }
       do {
         try start(index, worker)

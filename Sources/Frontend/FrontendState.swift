@@ -19,12 +19,12 @@ final class FrontendState: Sendable {
   private let currentStage = Atomic<Stage>(.running)
   private let accepting: Atomic<Int>
   private let lastConnectionID = Atomic<UInt64>(0)
-  private let unaccepted = Atomic<Int>(0)
+  private let unacceptedCount = Atomic<Int>(-1)
   /// How many connections of a busy client one stands for, because the kernel drops the others; 0
   /// while it drops none.
   private let weight = Atomic<Double>(0)
 
-  /// - Parameter workers: how many will call `stoppedAccepting` with public listeners.
+  /// - Parameter workers: how many will call `endAccepting`.
   init(workers: Int) {
     accepting = Atomic(workers)
   }
@@ -56,27 +56,19 @@ final class FrontendState: Sendable {
     lastConnectionID.wrappingAdd(1, ordering: .relaxed).newValue
   }
 
-  /// Records how many connections a worker has left in the kernel at the end of a drain. All
-  /// workers see the same ones.
-  func leaveUnaccepted(_ count: Int) {
-    _ = unaccepted.max(count, ordering: .relaxed)
+  /// Records that a worker for clients has come to its end of accepting; true for the last one.
+  func endAccepting() -> Bool {
+    accepting.wrappingSubtract(1, ordering: .acquiringAndReleasing).newValue == 0
   }
 
-  /// The kernel resets so many connections for which a drain had no room.
-  var unacceptedCount: Int { unaccepted.load(ordering: .relaxed) }
-
-  /// One of the workers for clients still accepts connections.
-  var isAccepting: Bool { accepting.load(ordering: .acquiring) > 0 }
-
-  /// Records that a worker has stopped accepting. After the last one with these listeners, the
-  /// sockets stop listening, so that the kernel refuses new connections at once instead of letting
-  /// them wait.
-  func stoppedAccepting(_ listeners: [Listener]) {
-    // Listeners that are not public have only one worker.
-    let isLast =
-      !listeners.contains { $0.name == .public }
-      || accepting.wrappingSubtract(1, ordering: .acquiringAndReleasing).newValue == 0
-    if isLast { for listener in listeners { listener.socket.stop() } }
+  /// How many clients the last worker has left in the kernel, which resets them, because a drain
+  /// had no room for them; nil while clients are accepted.
+  var unaccepted: Int? {
+    get {
+      let count = unacceptedCount.load(ordering: .acquiring)
+      return count < 0 ? nil : count
+    }
+    set { unacceptedCount.store(newValue ?? -1, ordering: .releasing) }
   }
 }
 

@@ -100,7 +100,7 @@ struct StormGate {
 extension Worker {
   /// Adapts the kernel's filter during a storm, ten times a second.
   func updateGate() {
-    if acceptor.isStopped { return }
+    if acceptor.isEnding { return }
     guard !handshakes.gate.isOpen || handshakes.isCrowded else {
       handshakes.gate.nextUpdate = nil
       return

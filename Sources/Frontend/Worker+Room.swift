@@ -126,7 +126,7 @@ extension Worker {
   func countWaiting() -> Int {
     // A socket that no longer listens is always readable, and one that was handed over keeps its
     // connections for the next process.
-    let isOver = acceptor.isStopped && !state.isAccepting
+    let isOver = acceptor.isStopped && state.unaccepted != nil
     let sockets = isOver ? [] : listeners.map(\.socket).filter(\.isReadable)
     if sockets.isEmpty { admission.withdrawRoomRequest() }
     return sockets.reduce(0) { $0 + max(1, $1.connectionsWaiting) }

@@ -114,7 +114,7 @@ package final class WorkerPool: Sendable {
 
   /// How many connections were closed because a drain had no time left for them.
   package var cutConnections: UInt64 {
-    controls.reduce(UInt64(state.unacceptedCount)) { $0 + $1.counts.closed[.drainTimeout] }
+    controls.reduce(UInt64(state.unaccepted ?? 0)) { $0 + $1.counts.closed[.drainTimeout] }
   }
 
   /// Waits for the workers' threads to end. Call it after `finished` was signalled.

@@ -79,12 +79,24 @@ package struct SegmentFilter {
     }
   }
 
-  /// Creates a filter. Without `install` it does nothing.
-  package init(_ hashes: AddressHashes, _ rules: Rules) {
+  /// A filter that drops every new connection.
+  package static var closed: SegmentFilter {
+    var filter = SegmentFilter()
+    filter.add(BPF_RET, drop)
+    return filter
+  }
+
+  /// The beginning of each program.
+  private init() {
     // Only the SYN of a new connection has this flag and not ACK.
     add(BPF_LD | BPF_B | BPF_ABS, 13)
     add(BPF_ALU | BPF_AND, 0x12)
     passUnless(BPF_JEQ, 0x02)
+  }
+
+  /// Creates a filter. Without `install` it does nothing.
+  package init(_ hashes: AddressHashes, _ rules: Rules) {
+    self.init()
     addFoldedAddress(seed: hashes.foldingSeed)
     // The client's port, with its address, is the lot.
     add(BPF_LD | BPF_H | BPF_ABS, 0 as UInt32)

@@ -70,7 +70,7 @@ struct DrainTests {
       clock.advance(.milliseconds(100))
       try worker.turn(waiting: 0)
     }
-    #expect(worker.acceptor.isStopped && worker.state.unacceptedCount == (isInTime ? 0 : 1))
+    #expect(worker.acceptor.isStopped && worker.state.unaccepted == (isInTime ? 0 : 1))
   }
 
   @Test func noRequestIsClosedForRoomWhenNobodyIsAcceptedAnyMore() throws {
@@ -85,6 +85,15 @@ struct DrainTests {
     worker.admission.askForRoom(now: worker.now)
     try worker.turn(waiting: 60_000)
     #expect(worker.acceptor.isStopped && slow.end == nil)
+  }
+
+  @Test(arguments: [true, false]) func onlyTheLastWorkerClosesThePort(isLast: Bool) throws {
+    let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
+    let worker = fixture.worker
+    if isLast { #expect(!worker.state.endAccepting()) }
+    worker.acceptor.stop(at: worker.now, worker)
+    // A socket that no longer listens is readable.
+    #expect(worker.acceptor.isStopped && worker.listeners[0].socket.isReadable == isLast)
   }
 
   @Test func aFewCloseAtOnce() throws {

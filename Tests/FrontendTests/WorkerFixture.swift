@@ -18,9 +18,11 @@ final class WorkerFixture {
 
   /// - Parameters:
   ///   - faults: must not trap if the test checks what happens after a fault.
+  ///   - workers: how many the frontend believes to have.
   init(
     faults: Faults = Faults(), time: TimeSource = .system, security: Listener.Security = .plain,
-    proxyProtocol: ProxyPolicy = .off, change: (inout FrontendLimits) -> Void = { _ in },
+    proxyProtocol: ProxyPolicy = .off, workers: Int = 1,
+    change: (inout FrontendLimits) -> Void = { _ in },
     makeResponder: @escaping @Sendable () -> any Responder
   ) throws {
     writer = try LogWriter(descriptor: STDERR_FILENO, style: .plain)
@@ -38,7 +40,7 @@ final class WorkerFixture {
       log: .lines(writer, level: .error), logWriter: writer)
     let control = try WorkerControl()
     worker = try Worker(
-      configuration, state: FrontendState(workers: 1),
+      configuration, state: FrontendState(workers: workers),
       admission: Admission(limits, wakeups: [control.wakeup]), control: control, time: time,
       faults: faults)
     try worker.start()

@@ -68,26 +68,6 @@ struct WorkerPoolTests {
     let address = SocketAddress(ipv4: 1, port: 1)
     #expect(admission.connections.take(address) && admission.connections.take(address))
   }
-
-  @Test func aSocketStopsAfterItsLastWorker() throws {
-    let (clients, health) = (try listener(.public), try listener(.health))
-    let state = FrontendState(workers: 2)
-    state.stoppedAccepting([clients])
-    #expect(isListening(clients) && isListening(health))
-    state.stoppedAccepting([health])
-    #expect(isListening(clients) && !isListening(health))
-    state.stoppedAccepting([clients])
-    #expect(!isListening(clients))
-  }
-
-  private func isListening(_ listener: Listener) -> Bool {
-    var value: Int32 = 0
-    var size = socklen_t(MemoryLayout<Int32>.size)
-    // The kernel writes one number.
-    let result = unsafe getsockopt(
-      listener.socket.number, SOL_SOCKET, SO_ACCEPTCONN, &value, &size)
-    return result == 0 && value == 1
-  }
 }
 
 /// A responder that is never used.

@@ -54,6 +54,11 @@ struct SegmentFilterTests {
     #expect(try exempt.allSatisfy { try passes($0) })
   }
 
+  @Test func aClosedOneKeepsEverybodyOut() throws {
+    #expect(SegmentFilter.closed.install(on: listener))
+    #expect(try !passes(Self.other))
+  }
+
   /// By a process that was killed.
   @Test func aFilterThatWasLeftIsRemoved() throws {
     #expect(filter().install(on: listener))
