@@ -271,6 +271,9 @@ final class Worker {
       let delay: Duration = .nanoseconds(spread / Int64(idle.count) * Int64(index))
       if delay > .milliseconds(DeadlineQueue.tickMilliseconds) {
         deadlines.set(connection.slot, at: now + delay)
+      } else if connection.transport.lookAgain() {
+        // Many connections take time, and a request has come since the first look.
+        resumeLater(connection)
       } else if connection.closeGracefully(self, .drained) == .again {
         connection.endTurn(on: self)
       }
