@@ -72,10 +72,10 @@ extension Worker {
   }
 
   /// Closes the connection that has been in its phase for longest, of the clients that have most;
-  /// of busy clients, if there are any. One whose bytes have just arrived has a turn first; but
-  /// if that is true of all, only for its first bytes; and not if it is part of a flood.
+  /// of busy clients, if there are any. One whose bytes have just arrived has a turn first, unless
+  /// it is part of a flood. If that is true of all, one goes that has had a turn, of any client.
   ///
-  /// - Returns: false where all of them have that turn to come.
+  /// - Returns: false where all connections have their first turn to come.
   private func closeOldest() -> Bool {
     let all = Array(Dictionary(grouping: connections.all) { Admission.Client($0.client) }.values)
     let busy = all.filter { $0.contains(where: \.demand.isBusy) }
@@ -86,7 +86,9 @@ extension Worker {
       return oldest.first?.close(self, .reclaimed) != nil
     }
     let next = oldest.first { !($0.interest.contains(.read) && $0.transport.lookAgain()) }
-    guard let next = next ?? oldest.first(where: { !$0.phase.isUnread }) else { return false }
+    let read = (oldest + connections.all.sorted { $0.since < $1.since }).lazy
+      .filter { !$0.phase.isUnread }
+    guard let next = next ?? read.first else { return false }
     next.close(self, .reclaimed)
     return true
   }

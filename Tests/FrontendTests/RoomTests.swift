@@ -285,6 +285,17 @@ struct RoomTests {
     #expect(fixture.worker.makeRoom() == !text.isEmpty)
   }
 
+  /// Slow turns would otherwise let the kernel's queue fill up.
+  @Test func newConnectionsOfOneClientDoNotShieldAnother() throws {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.oldestGivesWay = true }) {
+      MisbehavingResponder()
+    }
+    let old = try connect(fixture, Self.request)
+    let new = try (0..<2).map { _ in try Greeter(fixture, from: 0x7F00_0005) }
+    for client in new { try client.send(Array("G".utf8)) }
+    #expect(fixture.worker.makeRoom() && old.end == .reclaimed)
+  }
+
   // MARK: TLS handshakes
 
   private func greeters(
