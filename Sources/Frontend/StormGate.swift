@@ -23,14 +23,13 @@ struct StormGate {
   private static let steadyUpdatesAfterRise = 20
   /// How much an update leaves of the counts.
   private static let keptShare = 0.85
-  /// Even the worst storm leaves a few, so that its end is noticed.
-  private static let leastPassing = 0.02
   /// Fewer addresses may be load balancers that hide their clients. Their health checks come from
   /// the same addresses, and must not be dropped.
   fileprivate static let leastClients = 16
 
   /// The new connections of one kind of client.
   struct Lane {
+    private let leastPassing: Double
     /// The share that may pass; 1 without a storm.
     fileprivate(set) var passing = 1.0
     /// Handshakes that have joined the queue, most of them within the last second.
@@ -40,6 +39,15 @@ struct StormGate {
     /// For so many more updates the share does not fall. After a rise, those who were dropped in
     /// the seconds before come all at once; to take them for more load would undo the rise.
     private var steadyUpdates = 0
+
+    /// Even the worst storm leaves a few, so that its end is noticed.
+    static let busy = Lane(leastPassing: 0.02)
+    /// Attackers can try ports until one passes. The share then falls for honest clients alone.
+    static let low = Lane(leastPassing: 0.25)
+
+    private init(leastPassing: Double) {
+      self.leastPassing = leastPassing
+    }
 
     /// Adapts the share to the counts. It changes only if it has to: a connection that was dropped
     /// passes late if the share rises, and then keeps out one that has not waited.
@@ -69,9 +77,9 @@ struct StormGate {
     }
   }
 
-  var busy = Lane()
+  var busy = Lane.busy
   /// The kernel cannot tell a raised demand from a low one, so this share is for both.
-  var low = Lane()
+  var low = Lane.low
   fileprivate var nextUpdate: MonotonicTime?
   /// The last filter. The kernel takes a millisecond to compile one.
   fileprivate var installed: SegmentFilter.Rules?
@@ -93,7 +101,7 @@ struct StormGate {
 
   /// Forgets what was counted before the storm.
   fileprivate mutating func begin() {
-    (busy, low) = (Lane(), Lane())
+    (busy, low) = (.busy, .low)
   }
 }
 

@@ -115,7 +115,7 @@ struct HealthCheckersTests {
 }
 
 struct StormGateTests {
-  private var lane = StormGate.Lane()
+  private var lane = StormGate.Lane.busy
 
   /// Lets time pass in which `offered` connections arrive for each one that can be served.
   private mutating func storm(_ offered: Double, seconds: Int = 10) {
@@ -153,6 +153,9 @@ struct StormGateTests {
   @Test mutating func someAlwaysPass() {
     storm(100_000)
     #expect(lane.passing == 0.02)
+    lane = .low
+    storm(100_000)
+    #expect(lane.passing == 0.25)
   }
 
   @Test mutating func itOpensWithinASecondWhenNobodyWaits() {
