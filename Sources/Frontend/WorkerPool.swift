@@ -131,7 +131,7 @@ package final class WorkerPool: Sendable {
           groups.flatMap { $0.controls.map(\.counts).openConnections(of: $0.name) }),
         MetricFamily(
           "listen_drops_total", .counter,
-          help: "Attempts to connect that the kernel dropped: in a storm, or at a full backlog.",
+          help: "Segments that the kernel dropped at the listeners, as of new clients in a storm.",
           [MetricSample(configuration.listeners.reduce(0) { $0 + Double($1.socket.drops) })]),
         MetricFamily(
           "draining", .gauge, help: "1 while new clients should go to other servers, or it stops.",
