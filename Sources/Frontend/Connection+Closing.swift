@@ -107,6 +107,8 @@ extension Connection {
       reason = .reset
     } else if case .handshaking(.due) = phase, transport.hasSession {
       reason = .reset
+    } else if case .handshaking(.due) = phase, transport.hasUnreadBytes {
+      reason = .abandonedHandshake
     }
     return close(worker, reason)
   }

@@ -188,6 +188,15 @@ struct HandshakeQueueTests {
     #expect(!fixture.worker.handshakes.isCrowded && !fixture.worker.hasWork)
   }
 
+  @Test func whoGreetsAndResetsAtOnceIsNoHealthCheck() throws {
+    let fixture = try fixture()
+    let client = try Greeter(fixture)
+    try client.greet()
+    client.leave(withReset: true)
+    client.connection.breakOff(on: fixture.worker)
+    #expect(client.end == .abandonedHandshake)
+  }
+
   @Test func aResetAfterHalfAMessageIsAReset() throws {
     let fixture = try fixture()
     let client = try Greeter(fixture)
