@@ -28,9 +28,8 @@ final class Acceptor {
   private var lastServed = 0
   /// When it stops for good; nil while no end is known.
   private var end: MonotonicTime?
-  /// The end has come. Only the last worker may go on accepting for a while.
+  /// The end has come, but other workers or waiting clients may put it off.
   private(set) var isEnding = false
-  private var isLast = false
   private(set) var isStopped = false
 
   init(listeners: Int) {
@@ -55,41 +54,38 @@ final class Acceptor {
   }
 
   /// Stops accepting for good, now or at a later time. The kernel would reset the connections that
-  /// wait there then. So the last worker keeps new ones out, and first accepts those; without room,
-  /// that can take until the drain is over. Those of a socket that was handed over go on waiting
-  /// there, for the next process.
+  /// wait there then, so they are accepted first; without room, that can take until the drain is
+  /// over. Those of a socket that was handed over go on waiting there, for the next process.
   func stop(at end: MonotonicTime, _ worker: Worker) {
     self.end = end
     if isStopped || end > worker.now { return }
-    let own = worker.listeners.enumerated().filter { !$0.element.socket.isHandedOver }
     let isPublic = worker.listeners.contains { $0.name == .public }
     if !isEnding {
       isEnding = true
       worker.openGate()
-      // Listeners that are not public have only one worker.
-      isLast = !isPublic || worker.state.endAccepting()
-      // If the system refuses the filter, new clients can prolong the drain up to its timeout.
-      if isLast, isPublic {
-        for each in own { _ = SegmentFilter.closed.install(on: each.1.socket) }
-      }
+      if isPublic { worker.state.endAccepting() }
     }
-    for (index, listener) in own where !worker.isStopping {
+    let own = worker.listeners.indices.filter { !worker.listeners[$0].socket.isHandedOver }
+    let sockets = own.map { worker.listeners[$0].socket }
+    let isLast = isPublic && worker.state.allEndAccepting
+    // If the system refuses the filter, new clients can prolong the drain up to its timeout.
+    if isLast { for socket in sockets { _ = SegmentFilter.closed.install(on: socket) } }
+    for index in own where !worker.isStopping {
       // A listener that cannot be watched accepts nothing more, as while it was paused.
       if case .paused = modes[index] { try? start(index, worker) }
-      accept(index, budget: listener.socket.connectionsWaiting, on: worker)
+      accept(index, budget: worker.listeners[index].socket.connectionsWaiting, on: worker)
     }
-    if isLast, isPublic {
-      let left = own.reduce(0) { $0 + $1.element.socket.connectionsWaiting }
-      if left > 0, !worker.isStopping {
-        self.end = worker.now + Self.firstPause
-        return
-      }
-      worker.state.unaccepted = left
+    let left = sockets.reduce(0) { $0 + $1.connectionsWaiting }
+    // All workers go on together: each can only take the places that it has made free itself.
+    if isPublic, !own.isEmpty, !worker.isStopping, left > 0 || !isLast {
+      self.end = worker.now + Self.firstPause
+      return
     }
     isStopped = true
     for index in modes.indices { leave(index, for: .stopped, worker) }
-    // The kernel then refuses new connections at once, instead of letting them wait.
-    if isLast { for listener in worker.listeners { listener.socket.stop() } }
+    // The kernel then refuses new connections at once. Other listeners have only one worker.
+    guard !isPublic || isLast && worker.state.closePort(unaccepted: left) else { return }
+    for listener in worker.listeners { listener.socket.stop() }
   }
 
   private func leave(_ index: Int, for mode: Mode, _ worker: Worker) {
@@ -166,7 +162,7 @@ final class Acceptor {
 
   /// Watches listeners again whose pause is over, and stops when it is time.
   func retry(_ worker: Worker) {
-    if let end { stop(at: end, worker) }
+    if let end { stop(at: isEnding && worker.state.unaccepted != nil ? worker.now : end, worker) }
     guard pausedCount > 0 else { return }
     // The first one to be watched again gets the next free place.
     for index in modes.indices.map({ ($0 + lastServed + 1) % modes.count }) {

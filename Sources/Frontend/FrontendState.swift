@@ -56,19 +56,24 @@ final class FrontendState: Sendable {
     lastConnectionID.wrappingAdd(1, ordering: .relaxed).newValue
   }
 
-  /// Records that a worker for clients has come to its end of accepting; true for the last one.
-  func endAccepting() -> Bool {
-    accepting.wrappingSubtract(1, ordering: .acquiringAndReleasing).newValue == 0
+  /// Records that a worker for clients is ready to accept no more.
+  func endAccepting() {
+    accepting.wrappingSubtract(1, ordering: .sequentiallyConsistent)
   }
 
-  /// How many clients the last worker has left in the kernel, which resets them, because a drain
-  /// had no room for them; nil while clients are accepted.
+  var allEndAccepting: Bool { accepting.load(ordering: .sequentiallyConsistent) == 0 }
+
+  /// Records that the public listeners stop; false if another worker has done so.
+  ///
+  /// - Parameter unaccepted: how many clients still wait in the kernel, which resets them.
+  func closePort(unaccepted: Int) -> Bool {
+    unacceptedCount.compareExchange(expected: -1, desired: unaccepted, ordering: .relaxed).exchanged
+  }
+
+  /// What `closePort` was given; nil before.
   var unaccepted: Int? {
-    get {
-      let count = unacceptedCount.load(ordering: .acquiring)
-      return count < 0 ? nil : count
-    }
-    set { unacceptedCount.store(newValue ?? -1, ordering: .releasing) }
+    let count = unacceptedCount.load(ordering: .relaxed)
+    return count < 0 ? nil : count
   }
 }
 

@@ -69,6 +69,7 @@ package final class WorkerPool: Sendable {
       // If one worker cannot start, all of them end: the frontend does not run with only a part of
       // its workers.
       failure.withLock { $0 = error }
+      if group.name == .public { state.endAccepting() }
       drain()
     }
     control.end()

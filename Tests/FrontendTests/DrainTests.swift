@@ -90,10 +90,16 @@ struct DrainTests {
   @Test(arguments: [true, false]) func onlyTheLastWorkerClosesThePort(isLast: Bool) throws {
     let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
     let worker = fixture.worker
-    if isLast { #expect(!worker.state.endAccepting()) }
+    if isLast { worker.state.endAccepting() }
     worker.acceptor.stop(at: worker.now, worker)
     // A socket that no longer listens is readable.
-    #expect(worker.acceptor.isStopped && worker.listeners[0].socket.isReadable == isLast)
+    #expect(worker.acceptor.isStopped == isLast && worker.listeners[0].socket.isReadable == isLast)
+    if isLast { return }
+    worker.state.endAccepting()
+    // The other worker has closed it, and this one does not wait for its next look.
+    #expect(worker.state.closePort(unaccepted: 0))
+    try worker.turn(waiting: 0)
+    #expect(worker.acceptor.isStopped)
   }
 
   @Test func aFewCloseAtOnce() throws {
