@@ -263,11 +263,13 @@ final class Worker {
       _ = connection.transport.lookAgain()
       if !connection.isQueued { connection.advance(on: self) }
     }
-    let idle = connections.all(.idle)
+    // A socket is closed with the last reference to its connection, so the list holds none.
+    let idle = connections.all(.idle).map(\.token)
     // Twice the time that their handshakes take: half of it is for other clients.
     let pause = 2 * handshakes.cost.nanoseconds
     let spread = min(limits.closeSpread.nanoseconds, pause * Int64(idle.count))
-    for (index, connection) in idle.enumerated() {
+    for (index, token) in idle.enumerated() {
+      guard let connection = connections.find(token: token) else { continue }
       let delay: Duration = .nanoseconds(spread / Int64(idle.count) * Int64(index))
       if delay > .milliseconds(DeadlineQueue.tickMilliseconds) {
         deadlines.set(connection.slot, at: now + delay)
