@@ -51,6 +51,8 @@ extension FrontendConfiguration {
     part.limits.oldestGivesWay = true
     // A connection has its first turn before others can take its place.
     part.limits.acceptBudget = max(1, limits.reservedConnections / 2)
+    // Short turns keep the kernel's queue moving. Checks are not pipelined.
+    part.limits.turnRequestsMax = 4
     part.limits.connectionsPerAddressMax = 0
     return part
   }
