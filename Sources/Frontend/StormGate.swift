@@ -26,6 +26,9 @@ struct StormGate {
   /// Fewer addresses may be load balancers that hide their clients. Their health checks come from
   /// the same addresses, and must not be dropped.
   fileprivate static let leastClients = 16
+  /// Beside such handshakes, as with RSA-4096, the excess costs too little to drop modest clients
+  /// for it, and a few attackers would be enough to have them dropped.
+  fileprivate static let costlyHandshake = Timeout(.milliseconds(2))
 
   /// The new connections of one kind of client.
   struct Lane {
@@ -157,7 +160,8 @@ extension Worker {
     if demands.busyCount < StormGate.leastClients { handshakes.gate.busy.letPass(1) }
     // A check that only connects would succeed without the filter, even behind a crowd.
     let noneIsKnown = checkers.isEmpty && !limits.hasHealthListener
-    if noneIsKnown || checkers.count == HealthCheckers.countMax { handshakes.gate.low.letPass(1) }
+    let mayHarm = noneIsKnown || checkers.count == HealthCheckers.countMax
+    if mayHarm || handshakes.cost > StormGate.costlyHandshake { handshakes.gate.low.letPass(1) }
     let gate = handshakes.gate
     guard !gate.isOpen, !sockets.isEmpty, gate.installed != nil || state.takeFilter() else {
       return openGate()

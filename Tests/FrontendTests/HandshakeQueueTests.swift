@@ -341,6 +341,12 @@ struct HandshakeQueueTests {
     if isKnown { for _ in 0..<3 { _ = try fixture.connect(from: 0x7F00_0005) } }
   }
 
+  @Test func modestClientsAllPassIfHandshakesAreCostly() throws {
+    let fixture = try fixture { $0.hasHealthListener = true }
+    fixture.worker.handshakes.note(cost: .milliseconds(50))
+    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen)
+  }
+
   @Test func modestClientsAllPassWhileACheckerCouldNotBeRemembered() throws {
     let fixture = try fixture()
     for number in 0..<UInt32(HealthCheckers.countMax) {
