@@ -97,6 +97,12 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--before", type=pathlib.Path, action="append", default=[],
         help="another binary of ours, to compare; repeatable: before, before-2 and so on")
+    parser.add_argument(
+        "--together", action="store_true",
+        help="measure the CPU of requests and connections with all servers on the core at once")
+    parser.add_argument(
+        "--consul", action="store_true",
+        help="measure that CPU with Consul as the source, and so without probes of the node")
     parser.add_argument("--json", type=pathlib.Path, help="write every round's figures there")
     parser.add_argument("--svg", type=pathlib.Path, help="draw them there")
     if "--quick" in sys.argv:

@@ -1,5 +1,6 @@
 """What all scenarios work with, and the scenarios that measure the cost of a request."""
 
+import concurrent.futures
 import contextlib
 import dataclasses
 from collections.abc import Callable, Iterator
@@ -43,6 +44,11 @@ class Bench:
                 measure(item)
             figures.progress(f"{title}: round {number + 1} of {rounds}")
 
+    def together(self, title: str, items: list, measure: Callable):
+        """Calls `measure` for all items at once in every round, so that noise hits them alike."""
+        with concurrent.futures.ThreadPoolExecutor(len(items)) as threads:
+            self.alternate(title, [items], lambda each: list(threads.map(measure, each)))
+
 
 @dataclasses.dataclass(frozen=True)
 class Cost:
@@ -57,11 +63,13 @@ class Cost:
 
     def run(self, bench: Bench) -> list[Row]:
         setting = bench.setting(key_type=self.key_type, group=self.group)
-        with bench.running(setting, *self.without) as running:
+        source = servers.with_consul if bench.options.consul else contextlib.nullcontext
+        with source(setting) as setting, bench.running(setting, *self.without) as running:
             rows = {server: Row(self.title, server.name, "µs") for server in running}
             for server in running:
                 self._measure(bench, server, Row("", "", ""), 0.3)
-            bench.alternate(self.title, running, lambda server: self._measure(
+            rounds = bench.together if bench.options.together else bench.alternate
+            rounds(self.title, running, lambda server: self._measure(
                 bench, server, rows[server], bench.options.seconds))
         return list(rows.values())
 

@@ -13,9 +13,11 @@ import ssl
 import subprocess
 import threading
 import time
+import urllib.parse
 from collections.abc import Iterator
 
 from harness.certs import Certificates
+from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.ports import Port
@@ -81,6 +83,14 @@ class Setting:
     @property
     def key(self) -> pathlib.Path:
         return self.certificates.rsa_key if self.key_type == "rsa" else self.certificates.key
+
+
+@contextlib.contextmanager
+def with_consul(setting: Setting) -> Iterator[Setting]:
+    """The same setting, in which ours learns of the node from Consul, and does not ask it."""
+    with StandInConsul() as consul:
+        consul.set([entry("vault-a", port=urllib.parse.urlsplit(setting.target).port)])
+        yield dataclasses.replace(setting, consul=consul.address)
 
 
 class Server:

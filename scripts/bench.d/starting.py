@@ -3,12 +3,10 @@
 import contextlib
 import json
 import subprocess
-import urllib.parse
 from collections.abc import Iterator
 
 import servers
 from figures import Row
-from harness.consul import StandInConsul, entry
 from scenarios import Bench
 
 
@@ -16,9 +14,8 @@ from scenarios import Bench
 def sources(bench: Bench) -> Iterator[dict[str, servers.Setting]]:
     """By the ends of their titles: ours asks the node over TLS, or Consul. Others ask nobody."""
     setting = bench.setting(tls_only=True)
-    with StandInConsul() as consul:
-        consul.set([entry("vault-a", port=urllib.parse.urlsplit(setting.target).port)])
-        yield {"": setting, ", with Consul": bench.setting(tls_only=True, consul=consul.address)}
+    with servers.with_consul(setting) as other:
+        yield {"": setting, ", with Consul": other}
 
 
 class Start:
