@@ -53,12 +53,12 @@ class Load:
 
 
 class Gauge:
-    """The speed of a core (gauge.c)."""
+    """The speed of a core (gauge.c), for a key of this type."""
 
-    def __init__(self, clients: "Clients", core: int):
+    def __init__(self, clients: "Clients", core: int, key_type: str):
         self._process = subprocess.Popen(
-            ["taskset", "-c", str(core), clients.program("gauge")], stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE, bufsize=0)
+            ["taskset", "-c", str(core), clients.program("gauge"), key_type],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
 
     def __enter__(self) -> "Gauge":
         return self

@@ -14,9 +14,10 @@
 //
 // The first WARM-UP seconds are not counted, the SECONDS after them are. Prints one line of JSON,
 // with latencies in ms from connect() to the whole answer. If `kept` is false, this program was too
-// slow for RATE, and the figures say little about the server. `busy` is what it took of its core.
+// slow for RATE, and the figures say little about the server.
 #include "handshake.h"
 #include <errno.h>
+#include <sched.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/queue.h>
@@ -212,6 +213,8 @@ static void give_up(Kind *kind, double time) {
   }
 }
 
+// A storm never sleeps. The host of a virtual machine takes milliseconds to give a sleeping core
+// back, and the server would pay for waking it, which no client on another machine makes it do.
 static void run(Kind *kinds, int many, double until) {
   struct epoll_event ready[256];
   poller = epoll_create1(EPOLL_CLOEXEC);
@@ -220,7 +223,8 @@ static void run(Kind *kinds, int many, double until) {
       give_up(&kinds[index], time);
       begin_what_is_due(&kinds[index], time);
     }
-    int woken = epoll_wait(poller, ready, 256, 1);
+    int woken = epoll_wait(poller, ready, 256, kinds->is_beside ? 1 : 0);
+    if (woken == 0) sched_yield();
     for (int index = 0; index < woken; index++) advance(ready[index].data.ptr);
   }
 }
@@ -240,6 +244,16 @@ static void divide(double connections) {
   }
 }
 
+// The clients beside a storm are on other machines. So they have a process of their own, which does
+// not wait for the storm's, if it has the privilege.
+static void run_beside(Kind *kinds, int many, double until) {
+  if (fork()) return;
+  prctl(PR_SET_PDEATHSIG, SIGTERM);
+  sched_setscheduler(0, SCHED_FIFO, &(struct sched_param){1});
+  run(kinds, many, until);
+  exit(0);
+}
+
 static void report(const Kind *kind) {
   Results *results = kind->results;
   long *ended = results->ended, answered = ended[ANSWERED];
@@ -250,13 +264,6 @@ static void report(const Kind *kind) {
       kind->name, results->begun, answered, ended[REFUSED], ended[GAVE_UP],
       percentile(results->latencies, answered, 0.5), percentile(results->latencies, answered, 0.99),
       percentile(results->latencies, answered, 1));
-}
-
-static double cpu_seconds(int who) {
-  struct rusage use;
-  getrusage(who, &use);
-  return (double)(use.ru_utime.tv_sec + use.ru_stime.tv_sec) +
-      (double)(use.ru_utime.tv_usec + use.ru_stime.tv_usec) / 1e6;
 }
 
 int main(int count, char **arguments) {
@@ -289,14 +296,14 @@ int main(int count, char **arguments) {
   }
   started = now();
   counted_from = started + atof(arguments[6]);
+  double until = counted_from + atof(arguments[7]);
+  if (many > 1) run_beside(kinds + 1, many - 1, until);
   divide(is_closed ? rate : rate * patience);
-  run(kinds, many, counted_from + atof(arguments[7]));
+  run(kinds, 1, until);
   if (part) return 0;
   for (int status; wait(&status) > 0;) if (status) return 1;
   Results *storm = kinds[0].results;
-  double busy = cpu_seconds(RUSAGE_SELF) + cpu_seconds(RUSAGE_CHILDREN);
-  printf("{\"kept\": %s, \"busy\": %.3f", storm->late * 100 > storm->begun ? "false" : "true",
-      busy / (now() - started));
+  printf("{\"kept\": %s", storm->late * 100 > storm->begun ? "false" : "true");
   for (int index = 0; index < many; index++) report(&kinds[index]);
   puts("}");
 }

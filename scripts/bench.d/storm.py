@@ -75,10 +75,11 @@ class Storms:
 
     def run(self, bench: Bench) -> list[Row]:
         settings, rows = self._settings(bench), {}
-        with Gauge(bench.clients, bench.machine.server_core) as self._gauge:
-            for name in bench.options.storms:
+        for name in bench.options.storms:
+            setting = settings[STORMS[name].key]
+            with Gauge(bench.clients, bench.machine.server_core, setting.key_type) as self._gauge:
                 for kind in bench.default_kinds("floor", "seed"):
-                    for label, found in self._rounds(bench, name, kind, settings[STORMS[name].key]):
+                    for label, found in self._rounds(bench, name, kind, setting):
                         for (column, unit), values in found.items():
                             row = Row(name, label, unit, column=column)
                             rows.setdefault((name, label, column), row).values.extend(values)
