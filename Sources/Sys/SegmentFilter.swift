@@ -35,6 +35,12 @@ package struct AddressHashes: Sendable {
     return Int(((product ^ (product >> Self.mixShift)) &* Self.mixFactor) >> Self.shift)
   }
 
+  /// The lot of a connection from this address and port, from 0 to less than 1. A `SegmentFilter`
+  /// lets it pass if the lot is below the share that may.
+  package func lot(of peer: SocketAddress) -> Double {
+    Double((folded(peer) ^ UInt32(peer.port) ^ foldingSeed) &* Self.mixFactor) / 0x1p32
+  }
+
   /// The client in 32 bits.
   fileprivate func folded(_ address: SocketAddress) -> UInt32 {
     let (upper, lower) = (
@@ -98,7 +104,7 @@ package struct SegmentFilter {
   package init(_ hashes: AddressHashes, _ rules: Rules) {
     self.init()
     addFoldedAddress(seed: hashes.foldingSeed)
-    // The client's port, with its address, is the lot.
+    // `AddressHashes.lot`.
     add(BPF_LD | BPF_H | BPF_ABS, 0 as UInt32)
     add(BPF_MISC | BPF_TAX)
     add(BPF_LD | BPF_MEM, 0 as UInt32)

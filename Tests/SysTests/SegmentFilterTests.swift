@@ -128,8 +128,21 @@ struct SegmentFilterTests {
       let hasPassed = try first.passes()
       if hasPassed { passed += 1 }
       #expect(try passes(source) == hasPassed)
+      #expect(hasPassed == (hashes.lot(of: source) < 0.25))
     }
     #expect((50...150).contains(passed))
+  }
+
+  @Test(.enabled(if: hasIPv6)) func theKernelDrawsLotsForIPv6AsWeDo() throws {
+    let host = SocketAddress(ipv6High: 0, low: 1, port: 0)
+    let listener = try Self.listen(host)
+    #expect(SegmentFilter(hashes, .init(busy: rows(host), busyPassing: 0.5)).install(on: listener))
+    for _ in 0..<100 {
+      let attempt = try Attempt(from: host, to: listener)
+      let lot = hashes.lot(of: try attempt.source)
+      let hasPassed = try attempt.passes()
+      #expect(hasPassed == (lot < 0.5))
+    }
   }
 
   /// The owner of a large network could otherwise pass for another client, and make it busy.
