@@ -69,7 +69,8 @@ spec:
             timeoutSeconds: 5
           resources:
             requests: {cpu: 100m, memory: 64Mi}
-            limits: {memory: 256Mi}
+            # It sets --max-connections: 5,700, as a storm needs them. Calm ones take 15 KiB each.
+            limits: {memory: 4Gi}
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
