@@ -76,7 +76,7 @@ extension Connection {
     if helloPartsLeft > 0 { helloPartsLeft -= 1 } else { demand = .extreme }
     worker.handshakes.gate.count(demand) { $0.arrivals += 1 }
     lastProgress = worker.now
-    canResume = worker.handshakes.sortsByResumption && transport.offersSession
+    if worker.handshakes.sortsByResumption, transport.offersSession { standing = .resuming }
     enter(.handshaking(.waiting), since: since, worker)
     return .queue
   }
@@ -88,6 +88,8 @@ extension Connection {
 
   /// Begins the handshake, because its turn has come.
   func beginHandshake(on worker: Worker) {
+    let waited = .nanoseconds(waitedForTurns.nanoseconds) + (worker.now - lastProgress)
+    waitedForTurns = min(Timeout(waited), worker.limits.turnTimeout)
     enter(.handshaking(.begun), since: since, worker)
     advance(on: worker)
   }

@@ -11,7 +11,7 @@ import TLS
 /// phase               waits for            deadline, from            after the deadline
 /// readingProxyHeader  readable, hangup     3 s, accept               closed
 /// handshaking due     readable             10 s, accept or PROXY     closed
-///             waiting the peer's end, turn 10 s, accept or PROXY     closed
+///             waiting the peer's end, turn 60 s, accept or PROXY     closed
 ///             begun   readable             10 s, accept or PROXY     closed
 /// readingHead due     readable             10 s, when it was due     close_notify, closed
 ///             begun   readable             10 s, its first byte      408, lingering
@@ -22,9 +22,10 @@ import TLS
 /// lingering           readable             10 s, our FIN             closed
 /// ```
 ///
-/// The first request has one deadline for `due` and `begun` together. Where the table says
-/// close_notify, a connection whose last answers are still in the kernel lingers first. In a drain,
-/// a connection that is not `isUnderWay` has one second, and holds end at `Worker.holdsEnd`.
+/// A handshake's 10 s do not run while it is `waiting`. The first request has one deadline for
+/// `due` and `begun` together. Where the table says close_notify, a connection whose last answers
+/// are still in the kernel lingers first. In a drain, a connection that is not `isUnderWay` has one
+/// second, and holds end at `Worker.holdsEnd`.
 ///
 /// Any phase can leave unsent bytes: handshake messages, session tickets, the answer to a key
 /// update. `send` sends them after each step. While some remain, the connection reads nothing and
@@ -63,10 +64,12 @@ final class Connection {
   var demand = Demand.low
   /// How many more parts of its first TLS message may wait for a turn with that demand.
   var helloPartsLeft: UInt8 = 8
-  /// The client offers to resume a TLS session. Looked for only while handshakes have to wait.
-  var canResume = false
+  /// The place of its handshake among those of the same demand.
+  var standing = Standing.ordinary
   /// When the client's first TLS message came, its handshake was begun, or enough of a body came.
   var lastProgress: MonotonicTime
+  /// How long the handshake has waited for its turns, in all; at most `turnTimeout`.
+  var waitedForTurns = Timeout.zero
   /// Since when the worker has had no time to continue the handshake.
   var putOffSince: MonotonicTime?
   /// The kernel keeps nothing to send after the close: it has sent all, or discards the rest.
@@ -110,7 +113,7 @@ final class Connection {
   /// Changes the phase. Only this function does, so that the worker's lists and its count of held
   /// requests always match.
   func enter(_ next: ConnectionPhase, since: MonotonicTime, _ worker: Worker) {
-    let (old, new) = (list, next.list(demand, canResume: canResume))
+    let (old, new) = (list, next.list(demand, standing))
     // The working ones are also ordered by when their phase began.
     let keepsPlace = old == new && !(new == .working && self.since < since)
     if case .holding = phase, new?.isHeld != true {
@@ -209,7 +212,7 @@ final class Connection {
   /// How long the phase may last. A drain hurries only connections that have nothing to lose, and
   /// held requests, which get their answer.
   private func timeout(_ worker: Worker) -> Timeout {
-    let usual = phase.timeout(worker.limits)
+    let usual = phase.timeout(worker.limits, waited: waitedForTurns)
     guard worker.isDraining else { return usual }
     if case .holding = phase { return min(usual, Timeout(worker.holdsEnd - since)) }
     return isUnderWay ? usual : min(usual, worker.limits.drainSilenceTimeout)

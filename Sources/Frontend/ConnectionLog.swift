@@ -56,8 +56,10 @@ final class ConnectionLog {
   }
 
   /// Tells that no handshake waits any more, when this has lasted for ten seconds.
-  func isCalm(_ counts: FrontendCounts, now: MonotonicTime) {
-    guard let crowd, now - crowd.last >= Self.calmTime else { return }
+  ///
+  /// - Parameter isLast: the worker ends, and cannot tell it later.
+  func isCalm(_ counts: FrontendCounts, now: MonotonicTime, isLast: Bool) {
+    guard let crowd, isLast || now - crowd.last >= Self.calmTime else { return }
     self.crowd = nil
     log.warning(
       "no TLS handshake waits any more",

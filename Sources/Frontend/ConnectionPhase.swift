@@ -104,10 +104,14 @@ extension ConnectionPhase {
   }
 
   /// How long the phase may last.
-  func timeout(_ limits: FrontendLimits) -> Timeout {
+  ///
+  /// - Parameter waited: how long the handshake has waited for turns, which is not its fault.
+  func timeout(_ limits: FrontendLimits, waited: Timeout) -> Timeout {
     switch self {
     case .readingProxyHeader: limits.proxyHeaderTimeout
-    case .handshaking: limits.handshakeTimeout
+    case .handshaking(.waiting): limits.turnTimeout
+    case .handshaking:
+      Timeout(.nanoseconds(limits.handshakeTimeout.nanoseconds + waited.nanoseconds))
     case .readingHead(.due), .readingHead(.begun): limits.headTimeout
     case .readingHead(.idle): limits.keepAliveTimeout
     case .holding: limits.holdTimeout
@@ -118,14 +122,12 @@ extension ConnectionPhase {
   }
 
   /// The list in the connection table that connections in this phase belong to.
-  ///
-  /// - Parameter canResume: the client offers to resume a session.
   @inline(__always)
-  func list(_ demand: Demand, canResume: Bool) -> SlotLists.List? {
+  func list(_ demand: Demand, _ standing: Standing) -> SlotLists.List? {
     switch self {
     case .readingHead(.idle): .idle
     case .holding(let peerHasFinished): peerHasFinished ? .left : .held
-    case .handshaking(.waiting): .waiting(demand, canResume: canResume)
+    case .handshaking(.waiting): .waiting(demand, standing)
     case .handshaking(.begun): .begun(demand)
     case .readingProxyHeader, .handshaking(.due), .readingHead(.due): .silent(demand)
     case .readingHead(.begun), .writingResponse, .discardingBody, .lingering: .working

@@ -106,8 +106,8 @@ final class SlotLists {
 
   /// A list: its group, and a rank within it, from 0 to less than `ranks`.
   struct List: Hashable {
-    /// Two for each `Demand`.
-    static let ranks: Int32 = 10
+    /// One for each `Demand` and `Standing`.
+    static let ranks: Int32 = 15
     static let idle = List(.idle)
     static let held = List(.held)
     static let left = List(.left)

@@ -85,13 +85,14 @@ struct DemandCounter {
   private static let unit: UInt16 = 32
   private static let busyLevel = Demand.highCount * unit
 
-  let hashes = AddressHashes()
+  private let hashes: AddressHashes
   private var rows = [[UInt16]](
     repeating: [UInt16](repeating: 0, count: AddressHashes.valueCount),
     count: AddressHashes.count)
   private var nextFade: MonotonicTime
 
-  init(now: MonotonicTime) {
+  init(_ hashes: AddressHashes, now: MonotonicTime) {
+    self.hashes = hashes
     nextFade = now + Self.fadeStep
   }
 

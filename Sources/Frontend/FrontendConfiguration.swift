@@ -70,8 +70,12 @@ package struct FrontendLimits: Sendable {
 
   /// From `accept` to the end of the PROXY header. The specification asks for at least 3 s.
   package var proxyHeaderTimeout: Timeout = Timeout(seconds: 3)
-  /// From `accept`, or from the end of the PROXY header, to the end of the TLS handshake.
+  /// From `accept`, or from the end of the PROXY header, to the end of the TLS handshake, without
+  /// the time that it waits for its turn.
   package var handshakeTimeout: Timeout = Timeout(seconds: 10)
+  /// From the same start to the turn of the handshake. Vault's clients wait 60 s for an answer, and
+  /// those with less patience close the connection themselves.
+  package var turnTimeout: Timeout { Timeout(.nanoseconds(6 * handshakeTimeout.nanoseconds)) }
   /// From when a request head is due to its last byte. A client that sends one byte a second does
   /// not extend it.
   package var headTimeout: Timeout = Timeout(seconds: 10)
@@ -161,6 +165,8 @@ package struct FrontendLimits: Sendable {
   package var handshakesMax = 4096
   /// How long TLS handshakes may wait before the worker begins the newest first.
   package var handshakeDelayTarget: Duration = .milliseconds(50)
+  /// The operator counts on resumed sessions, so even in a storm each client gets a ticket.
+  package var alwaysGivesTickets = false
   /// The most connections that continue in one turn of the loop, of those that had more to do. A
   /// turn takes a limited number of events, so with all of them, others would wait for many rounds.
   package var turnQueuedMax = 16

@@ -1,6 +1,16 @@
 import Sys
 import TLS
 
+/// What sets a handshake apart from others of its `Demand`.
+enum Standing: Int32, CaseIterable {
+  /// The client offers to resume a session. Looked for only while that pays.
+  case resuming
+  case ordinary
+  /// The kernel has probably dropped this connection before. It has just arrived, but its client
+  /// has waited for seconds, and is the likeliest to leave.
+  case retried
+}
+
 /// The state of a worker's handshakes that wait for their turn.
 struct HandshakeQueue {
   var demands: DemandCounter
@@ -17,6 +27,8 @@ struct HandshakeQueue {
   /// nobody knows: an RSA-4096 key takes 5 ms.
   private(set) var cost: Timeout
   private var isCostKnown = false
+  /// How many handshakes in a row have ended without a ticket.
+  private var ticketsOmitted = 0
   /// For each demand, the last turn in which handshakes were continued, and how long that took.
   fileprivate var continued = Demand.allCases.map { _ in (turn: UInt64(0), time: Duration.zero) }
 
@@ -25,9 +37,12 @@ struct HandshakeQueue {
   /// To resume a session costs 0.1 ms. Below this cost of a full handshake, it is hardly worth to
   /// look for clients that can.
   private static let highCost = Timeout(.microseconds(500))
+  /// In a storm, one in so many still gets a ticket: who connects again and again soon has one.
+  private static let handshakesForEachTicket = 16
 
+  fileprivate var isResumptionWorthIt: Bool { cost > Self.highCost }
   /// Clients that offer to resume a session come before others.
-  var sortsByResumption: Bool { isCrowded && cost > Self.highCost }
+  var sortsByResumption: Bool { isCrowded && isResumptionWorthIt }
 
   /// Whose handshakes this turn prefers. Each demand comes first now and then, so none starves.
   fileprivate var order: [Demand] {
@@ -43,9 +58,15 @@ struct HandshakeQueue {
   }
 
   /// - Parameter hasTLS: without it, there are no handshakes.
-  init(now: MonotonicTime, hasTLS: Bool) {
+  init(_ hashes: AddressHashes, now: MonotonicTime, hasTLS: Bool) {
     cost = hasTLS ? Timeout(.milliseconds(5)) : .zero
-    demands = DemandCounter(now: now)
+    demands = DemandCounter(hashes, now: now)
+  }
+
+  /// Whether it is this handshake's turn to get a ticket in a storm.
+  fileprivate mutating func takeTicket() -> Bool {
+    ticketsOmitted = (ticketsOmitted + 1) % Self.handshakesForEachTicket
+    return ticketsOmitted == 0
   }
 
   mutating func note(cost latest: Duration) {
@@ -75,7 +96,7 @@ extension Worker {
     if handshakes.isCrowded {
       connectionLog.isCrowded(control.counts, now: now)
     } else if connectionLog.crowd != nil {
-      connectionLog.isCalm(control.counts, now: now)
+      connectionLog.isCalm(control.counts, now: now, isLast: isFinished)
     }
   }
 
@@ -96,8 +117,7 @@ extension Worker {
       if next.transport.hasAnsweredHello {
         control.counts.handshakeWaits.add(now - next.lastProgress)
         next.lastProgress = now
-        // At a stop, it matters what clients cost that cannot resume a session.
-        if !next.transport.isResumed { handshakes.note(cost: time - start) }
+        if !next.transport.isResumed { noteFullHandshake(of: next, cost: time - start) }
       }
       start = time
       if time >= end { break }
@@ -107,18 +127,51 @@ extension Worker {
     handshakes.arrivals.removeAll(keepingCapacity: true)
   }
 
+  /// In a storm with a cheap key, most full handshakes end without a session ticket. It takes a
+  /// twelfth of a connection's time now, when others wait for that time. It would save a quarter
+  /// later, and only for clients that resume sessions, which Vault's command does not.
+  private func noteFullHandshake(of connection: Connection, cost: Duration) {
+    // At a stop, it matters what clients cost that cannot resume a session.
+    handshakes.note(cost: cost)
+    if limits.alwaysGivesTickets || handshakes.isResumptionWorthIt { return }
+    guard isInStorm, waitsTooLong(connection.demand), !handshakes.takeTicket() else { return }
+    connection.transport.omitTicket()
+  }
+
+  /// Handshakes have waited for too long, for more than a moment.
+  var isInStorm: Bool {
+    handshakes.crowdedSince.map { now - $0 >= limits.firstRequestTime } ?? false
+  }
+
+  /// A handshake of this demand has waited for longer than `handshakeDelayTarget`.
+  func waitsTooLong(_ demand: Demand) -> Bool {
+    Standing.allCases.contains { standing in
+      guard let oldest = connections.first(.waiting(demand, standing)) else { return false }
+      return now - oldest.lastProgress > limits.handshakeDelayTarget
+    }
+  }
+
   private func nextHandshake() -> Connection? {
     handshakes.turns &+= 1
     // Who cannot finish its handshakes does not begin more.
     for demand in handshakes.order where continuationTime(demand) <= limits.turnContinuationTime {
-      // Nothing proves that a client can resume, so the others have every second turn.
-      let first = handshakes.turns & 1 == 0
-      for canResume in [first, !first] {
-        let list = SlotLists.List.waiting(demand, canResume: canResume)
-        if let next = connections.first(list, youngest: handshakes.isCrowded) { return next }
-      }
+      if let next = nextHandshake(of: demand) { return next }
     }
     return nil
+  }
+
+  private func nextHandshake(of demand: Demand) -> Connection? {
+    func first(_ standing: Standing) -> Connection? {
+      connections.first(.waiting(demand, standing), youngest: handshakes.isCrowded)
+    }
+    // Nothing proves that a client can resume, so the others have every second turn.
+    if handshakes.turns.isMultiple(of: 2), let resuming = first(.resuming) { return resuming }
+    guard let ordinary = first(.ordinary) else { return first(.resuming) ?? first(.retried) }
+    // Some that seem retried are new, and must not wait behind those that are late for certain.
+    guard let retried = first(.retried),
+      retried.lastProgress - ordinary.lastProgress > limits.handshakeDelayTarget * 2
+    else { return ordinary }
+    return retried
   }
 
   /// Takes the next step of a handshake, if this turn has time left for clients of its demand.
@@ -156,7 +209,7 @@ extension Worker {
   /// - Returns: false where there is none.
   func closeWaiting() -> Bool {
     for demand in Demand.allCases.reversed() {
-      let waiting = [false, true].map { SlotLists.List.waiting(demand, canResume: $0) }
+      let waiting = Standing.allCases.reversed().map { SlotLists.List.waiting(demand, $0) }
       let silent = demand.isBusy ? [SlotLists.List.silent(demand)] : []
       for list in waiting + silent {
         guard let oldest = connections.first(list), oldest.phase.isHandshaking,
@@ -172,8 +225,8 @@ extension Worker {
 
 extension SlotLists.List {
   /// A handshake that waits for its turn.
-  static func waiting(_ demand: Demand, canResume: Bool) -> Self {
-    Self(.waiting, rank: 2 * demand.rawValue + (canResume ? 0 : 1))
+  static func waiting(_ demand: Demand, _ standing: Standing) -> Self {
+    Self(.waiting, rank: 3 * demand.rawValue + standing.rawValue)
   }
 
   /// Handshakes that the client must continue.

@@ -1,12 +1,13 @@
 import Sys
+import Synchronization
 
 /// Leaves the excess of a storm of new connections in the kernel.
 ///
 /// If for a second the worker cannot begin as many TLS handshakes as connections arrive, it makes
 /// the kernel drop some new connections. Somewhat more than it can serve still arrive
 /// (`arrivalsPerTurn`), so it never waits for work. The kernel of a dropped client tries again
-/// after a second. To accept a connection and to close it again would cost a tenth of a handshake
-/// with a P-256 key.
+/// after a second. To accept a connection and to close it again would cost an eighth to a fifth of
+/// a whole connection with a P-256 key.
 ///
 /// Busy clients and those of low demand each have a `Lane`, which goes by their own handshakes
 /// alone. So no flood makes the kernel drop clients that the queue would have served before it.
@@ -16,16 +17,20 @@ struct StormGate {
   fileprivate static let firstInterval: Duration = .seconds(1)
   /// Handshakes that join the queue, for each one that gets its turn. With fewer, those that wait
   /// are served too, late; with more, closing them takes too much time.
-  private static let arrivalsPerTurn = 1.55
+  private static let arrivalsPerTurn = 1.5
+  /// A rise aims lower, because the core is probably at its fastest then.
+  private static let arrivalsAfterRise = 1.35
   /// Wide enough for a shared core, whose speed changes by a third from second to second.
-  private static let toleratedArrivals = 1.15...2.25
-  /// Two seconds: one in which dropped clients try again, and one in which their count fades.
-  private static let steadyUpdatesAfterRise = 20
+  private static let toleratedArrivals = 1.2...1.9
+  /// Since Linux 6.5, a dropped client tries again after each of its first five seconds, so all
+  /// that a rise lets in have come after little more than one.
+  private static let steadyUpdatesAfterRise = 12
   /// How much an update leaves of the counts.
   private static let keptShare = 0.85
-  /// Fewer addresses may be load balancers that hide their clients. Their health checks come from
-  /// the same addresses, and must not be dropped.
-  fileprivate static let leastClients = 16
+  /// For how many busy addresses the kernel drops connections. Fewer may be load balancers that
+  /// hide their clients. Their health checks come from the same addresses, and must not be dropped.
+  /// With more, over one in 150 other clients and health checks would be taken for busy.
+  fileprivate static let busyCounts = 16...768
   /// Beside such handshakes, as with RSA-4096, the excess costs too little to drop modest clients
   /// for it, and a few attackers would be enough to have them dropped.
   fileprivate static let costlyHandshake = Timeout(.milliseconds(2))
@@ -39,9 +44,13 @@ struct StormGate {
     var arrivals = 0.0
     /// Those that have had their turn in the same time.
     var turns = 0.0
-    /// For so many more updates the share does not fall. After a rise, those who were dropped in
-    /// the seconds before come all at once; to take them for more load would undo the rise.
+    /// The lots that the last rise has let in, while most connections with them are not new: those
+    /// that were dropped in the seconds before come all at once.
+    private(set) var retriedLots: Range<Double>?
+    /// For so many more updates that lasts. To take them for more load would undo the rise.
     private var steadyUpdates = 0
+
+    fileprivate var isOpen: Bool { passing == 1 && retriedLots == nil }
 
     /// Even the worst storm leaves a few, so that its end is noticed.
     static let busy = Lane(leastPassing: 0.02)
@@ -52,32 +61,43 @@ struct StormGate {
       self.leastPassing = leastPassing
     }
 
-    /// Adapts the share to the counts. It changes only if it has to: a connection that was dropped
-    /// passes late if the share rises, and then keeps out one that has not waited.
+    /// Adapts the share to the counts. It changes only if it has to: a rise costs as much as
+    /// seconds of excess.
     ///
     /// - Parameter isCrowded: one of these clients waits for too long. Otherwise more could be
     ///   served.
     mutating func adapt(isCrowded: Bool) {
-      defer {
-        (arrivals, turns) = (keptShare * arrivals, keptShare * turns)
-        steadyUpdates = max(0, steadyUpdates - 1)
-      }
+      defer { (arrivals, turns) = (keptShare * arrivals, keptShare * turns) }
       guard isCrowded, arrivals >= 1 else {
-        passing = min(1, 2 * passing)
+        (passing, retriedLots) = (min(1, 2 * passing), nil)
         return
       }
+      if retriedLots != nil { return awaitRetries() }
       let load = arrivals / max(1, turns)
       if toleratedArrivals.contains(load) { return }
-      let next = min(1, max(leastPassing, passing * arrivalsPerTurn / load))
-      if next < passing, steadyUpdates > 0 { return }
-      if next > passing { steadyUpdates = steadyUpdatesAfterRise }
-      letPass(next)
+      let aim = load < toleratedArrivals.lowerBound ? arrivalsAfterRise : arrivalsPerTurn
+      let next = min(1, max(leastPassing, passing * aim / load))
+      if next > passing { (retriedLots, steadyUpdates) = (passing..<next, steadyUpdatesAfterRise) }
+      arrivals *= next / passing
+      passing = next
     }
 
-    fileprivate mutating func letPass(_ share: Double) {
-      arrivals *= share / passing
-      passing = share
+    private mutating func awaitRetries() {
+      steadyUpdates -= 1
+      if steadyUpdates == 0 { (retriedLots, arrivals) = (nil, arrivalsAfterRise * turns) }
     }
+
+    /// Lets all pass.
+    fileprivate mutating func open() {
+      arrivals /= passing
+      (passing, retriedLots) = (1, nil)
+    }
+  }
+
+  /// `Lane.retriedLots` of both lanes.
+  struct RetriedLots {
+    var busy: Range<Double>?
+    var low: Range<Double>?
   }
 
   var busy = Lane.busy
@@ -87,8 +107,8 @@ struct StormGate {
   /// The last filter. The kernel takes a millisecond to compile one.
   fileprivate var installed: SegmentFilter.Rules?
 
-  /// The kernel drops nothing for this worker.
-  var isOpen: Bool { busy.passing == 1 && low.passing == 1 }
+  /// The kernel drops nothing for this worker, and those that it has dropped are back.
+  var isOpen: Bool { busy.isOpen && low.isOpen }
 
   /// How many milliseconds the worker may sleep before the next update; -1: no limit.
   func sleepMilliseconds(now: MonotonicTime) -> Int32 {
@@ -133,17 +153,20 @@ extension Worker {
     }
   }
 
-  private func waitsTooLong(_ demand: Demand) -> Bool {
-    [false, true].compactMap { connections.first(.waiting(demand, canResume: $0)) }
-      .contains { now - $0.lastProgress > limits.handshakeDelayTarget }
+  /// Whether the kernel has probably dropped this new connection before.
+  func isRetried(_ connection: Connection) -> Bool {
+    let (demand, lots) = (connection.demand, state.retriedLots.withLock { $0 })
+    let own = demand.isBusy ? lots.busy : demand == .low ? lots.low : nil
+    return own?.contains(state.hashes.lot(of: connection.peer)) ?? false
   }
 
   /// Removes the filter, if this worker has installed one.
   func openGate() {
-    handshakes.gate.busy.letPass(1)
-    handshakes.gate.low.letPass(1)
+    handshakes.gate.busy.open()
+    handshakes.gate.low.open()
     guard handshakes.gate.installed.take() != nil else { return }
     for socket in filteredSockets { SegmentFilter.remove(from: socket.number) }
+    state.retriedLots.withLock { $0 = StormGate.RetriedLots() }
     state.busyConnectionWeight = 0
   }
 
@@ -157,22 +180,23 @@ extension Worker {
   private func filterSegments() {
     let (demands, sockets) = (handshakes.demands, filteredSockets)
     let checkers = admission.healthCheckers.all(now: now)
-    if demands.busyCount < StormGate.leastClients { handshakes.gate.busy.letPass(1) }
+    if !StormGate.busyCounts.contains(demands.busyCount) { handshakes.gate.busy.open() }
     // A check that only connects would succeed without the filter, even behind a crowd.
     let noneIsKnown = checkers.isEmpty && !limits.hasHealthListener
     let mayHarm = noneIsKnown || checkers.count == HealthCheckers.countMax
-    if mayHarm || handshakes.cost > StormGate.costlyHandshake { handshakes.gate.low.letPass(1) }
+    if mayHarm || handshakes.cost > StormGate.costlyHandshake { handshakes.gate.low.open() }
     let gate = handshakes.gate
     guard !gate.isOpen, !sockets.isEmpty, gate.installed != nil || state.takeFilter() else {
       return openGate()
     }
+    state.retriedLots.withLock { ($0.busy, $0.low) = (gate.busy.retriedLots, gate.low.retriedLots) }
     let rules = SegmentFilter.Rules(
       busy: demands.busy, busyPassing: gate.busy.passing,
       exempt: gate.low.passing < 1 ? checkers : [], othersPassing: gate.low.passing)
     if rules == gate.installed { return }
     handshakes.gate.installed = rules
     state.busyConnectionWeight = 1 / gate.busy.passing
-    let filter = SegmentFilter(demands.hashes, rules)
+    let filter = SegmentFilter(state.hashes, rules)
     if !sockets.allSatisfy({ filter.install(on: $0) }) { openGate() }
   }
 }

@@ -259,6 +259,7 @@ extension Transport {
   }
 
   var hasSession: Bool { wire != nil }
+  func omitTicket() { session?.omitTicket() }
 
   /// Continues the handshake with the bytes that have arrived.
   func handshake() -> TLSProgress {

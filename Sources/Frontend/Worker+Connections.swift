@@ -125,9 +125,11 @@ extension Worker {
   /// as many as it may.
   func admit(_ connection: Connection) -> Bool {
     let client = connection.client
-    let demand = handshakes.demands.add(client, weight: state.busyConnectionWeight, now: now)
+    let weight = state.busyConnectionWeight
+    let demand = handshakes.demands.add(client, weight: weight, now: now)
     let isChecking = demand == .low && admission.healthCheckers.contains(client, now: now)
     connection.demand = isChecking ? .checking : demand
+    if weight > 0, isRetried(connection) { connection.standing = .retried }
     connection.isCounted = admission.connections.take(client)
     return connection.isCounted
   }

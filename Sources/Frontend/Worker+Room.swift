@@ -23,9 +23,7 @@ extension Worker {
   /// - Returns: false where there is none yet. New connections wait in the kernel meanwhile.
   func makeRoom() -> Bool {
     if limits.oldestGivesWay { return closeOldest() }
-    if let since = handshakes.crowdedSince, now - since >= limits.firstRequestTime, closeWaiting() {
-      return true
-    }
+    if isInStorm, closeWaiting() { return true }
     while let idle = connections.first(.idle), idle.hasJustSent {
       // Its next request has arrived, and gets its turn after the others.
       idle.enter(.readingHead(.begun), since: now, self)
@@ -63,7 +61,7 @@ extension Worker {
     let isBlocked = isEndless || now < shortage.blockedUntil
     guard isBlocked, countWaiting() > limits.connectionsMax else { return false }
     let opening: [SlotLists.List] = [Demand.extreme, .high, .raised].flatMap { demand in
-      [.silent(demand), .waiting(demand, canResume: false), .begun(demand)]
+      [.silent(demand), .waiting(demand, .retried), .waiting(demand, .ordinary), .begun(demand)]
     }
     let newest = (opening + [.working]).compactMap { connections.first($0, youngest: true) }
     guard let connection = newest.first(where: { !$0.demand.isModest }) else { return false }

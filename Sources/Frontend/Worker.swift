@@ -76,7 +76,7 @@ final class Worker {
     date = HTTPDate(WallClock.httpText(dateSeconds))
     deadlines = DeadlineQueue(now: now)
     rests = RestLimit(admission.placesForEachWorker)
-    handshakes = HandshakeQueue(now: now, hasTLS: listeners.contains(where: \.isTLS))
+    handshakes = HandshakeQueue(state.hashes, now: now, hasTLS: listeners.contains(where: \.isTLS))
     poller = try Poller()
     try poller.add(control.wakeup.number, .read, token: Self.wakeupToken)
   }

@@ -63,6 +63,7 @@ struct Configuration {
     workers = listening.workers ?? usableProcessors()
     let operations = places.count { $0.name != .public }
     var limits = FrontendLimits(options)
+    limits.alwaysGivesTickets = (options.tls.ticketKeyState ?? options.tls.ticketKeyFile) != nil
     if operations == 0 { limits.reservedConnections = 0 }
     connections = try ConnectionLimit(
       options, limits: limits, workers: workers, listeners: places.count, operations: operations,

@@ -53,7 +53,7 @@ struct LimitOptions: ParsableArguments {
   @Option(help: "Seconds for a request's head to arrive whole.")
   var headTimeout = Duration(defaults.headTimeout)
 
-  @Option(help: "Seconds for a TLS handshake.")
+  @Option(help: "Seconds for a TLS handshake; it may wait six times as long for its turn.")
   var handshakeTimeout = Duration(defaults.handshakeTimeout)
 
   @Option(

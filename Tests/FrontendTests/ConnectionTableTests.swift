@@ -63,7 +63,7 @@ struct SlotListsTests {
     let lists = SlotLists()
     lists.grow(to: 20)
     let some: [SlotLists.List] = [
-      .idle, .held, .waiting(.low, canResume: true), .waiting(.extreme, canResume: false),
+      .idle, .held, .waiting(.low, .resuming), .waiting(.extreme, .retried),
     ]
     var model = Dictionary(uniqueKeysWithValues: some.map { ($0, [Int]()) })
     var generator = SystemRandomNumberGenerator()

@@ -4,8 +4,13 @@ import Testing
 @testable import Frontend
 
 struct DemandTests {
-  private var counter = DemandCounter(now: .zero)
+  private let hashes = AddressHashes()
+  private var counter: DemandCounter
   private let client = SocketAddress(ipv4: 0xC000_0201, port: 1)
+
+  init() {
+    counter = DemandCounter(hashes, now: .zero)
+  }
 
   @Test mutating func itRisesWithTheConnections() {
     let demands = (1...100).map { _ in counter.add(client, weight: 1, now: .zero) }
@@ -66,7 +71,7 @@ struct DemandTests {
     #expect(rows.allSatisfy { row in (200...300).contains(row.count(where: \.self)) })
     let mistaken = (0..<1000).count { _ in
       let client = SocketAddress(ipv4: .random(in: 0 ... .max), port: 1)
-      return zip(rows, counter.hashes(client)).allSatisfy { row, place in row[place] }
+      return zip(rows, hashes(client)).allSatisfy { row, place in row[place] }
     }
     #expect(mistaken < 10)
   }
@@ -117,21 +122,19 @@ struct HealthCheckersTests {
 struct StormGateTests {
   private var lane = StormGate.Lane.busy
 
-  /// Lets time pass in which `offered` connections arrive for each one that can be served.
-  private mutating func storm(_ offered: Double, seconds: Int = 10) {
-    for _ in 0..<10 * seconds {
+  /// Lets time pass in which `offered` connections arrive for each `speed` that can be served.
+  private mutating func storm(_ offered: Double, speed: Double = 1, seconds: Double = 10) {
+    for _ in 0..<Int((10 * seconds).rounded()) {
       let arriving = 100 * offered * lane.passing
       lane.arrivals += arriving
-      lane.turns += min(100, arriving)
+      lane.turns += min(100 * speed, arriving)
       lane.adapt(isCrowded: true)
     }
   }
 
-  @Test(arguments: [2.5, 3, 20, 50]) mutating func aLittleMoreThanCanBeServedPasses(
-    offered: Double
-  ) {
+  @Test(arguments: [2, 3, 20, 50]) mutating func aLittleMoreThanCanBeServedPasses(offered: Double) {
     storm(offered)
-    #expect((1.15...2.25).contains(lane.passing * offered))
+    #expect((1.2...1.9).contains(lane.passing * offered))
     let passing = lane.passing
     storm(offered)
     #expect(lane.passing == passing)
@@ -139,15 +142,48 @@ struct StormGateTests {
     #expect(lane.passing > passing)
   }
 
-  @Test mutating func thoseWhoTryAgainDoNotUndoARise() {
-    storm(6)
+  /// Each rise costs seconds of excess.
+  @Test mutating func theShareSettlesOnACoreWhoseSpeedChanges() {
+    var shares: Set<Double> = []
+    for round in 0..<20 {
+      storm(4, speed: round.isMultiple(of: 2) ? 1 : 1.33, seconds: 3)
+      if round > 2 { shares.insert(lane.passing) }
+    }
+    #expect(shares.count == 1)
+  }
+
+  /// - Parameter offered: the lower one lets all pass.
+  @Test(arguments: [6, 1.95]) mutating func thoseWhoTryAgainAreKnownAndDoNotUndoARise(
+    offered: Double
+  ) {
+    storm(offered)
     let before = lane.passing
-    storm(4, seconds: 1)
+    #expect(lane.retriedLots == nil)
+    while lane.passing == before { storm(offered, speed: 1.8, seconds: 0.1) }
     let risen = lane.passing
-    storm(9, seconds: 1)
-    #expect(risen > before && lane.passing == risen)
-    storm(9, seconds: 2)
+    storm(offered * 4, speed: 1.8, seconds: 1.1)
+    #expect(lane.passing == risen && lane.retriedLots == before..<risen)
+    storm(offered * 4, speed: 1.8, seconds: 0.1)
+    #expect(lane.passing == risen && lane.retriedLots == nil)
+    storm(offered * 4, speed: 1.8, seconds: 1)
     #expect(lane.passing < risen)
+  }
+
+  /// Clients decide the counts, and a range whose ends are the wrong way round would trap.
+  @Test mutating func noCountsGiveAnImpossibleShare() {
+    let counts: [Double] = [0, 0, 1, 2, 3, 100, 120, 150, 200, 1e6]
+    for _ in 0..<100_000 {
+      lane.arrivals += counts.randomElement() ?? 0
+      lane.turns += counts.randomElement() ?? 0
+      lane.adapt(isCrowded: Int.random(in: 0..<30) > 0)
+      let lots = lane.retriedLots ?? 0..<lane.passing
+      guard (0.02...1).contains(lane.passing), lane.arrivals.isFinite, !lots.isEmpty,
+        lots.upperBound == lane.passing
+      else {
+        Issue.record("\(lane)")
+        return
+      }
+    }
   }
 
   @Test mutating func someAlwaysPass() {

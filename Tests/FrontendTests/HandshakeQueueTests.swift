@@ -1,15 +1,16 @@
 import Glibc
 import HTTP1
 import Sys
+import Synchronization
 import Testing
 
 @testable import Frontend
 
 /// Tests which handshakes a worker begins first, if it begins one in each turn.
 struct HandshakeQueueTests {
-  private let clock = HandClock()
+  let clock = HandClock()
 
-  private func fixture(
+  func fixture(
     _ change: (inout FrontendLimits) -> Void = { _ in }
   ) throws -> WorkerFixture {
     try WorkerFixture(
@@ -34,7 +35,7 @@ struct HandshakeQueueTests {
   }
 
   /// Waits until the poller has this many events, which the next turn handles.
-  private func waitForEvents(_ count: Int, _ worker: Worker) throws {
+  func waitForEvents(_ count: Int, _ worker: Worker) throws {
     while try worker.poller.wait(milliseconds: 60_000) < count { sched_yield() }
   }
 
@@ -133,7 +134,10 @@ struct HandshakeQueueTests {
   }
 
   @Test func eachDemandHasListsOfItsOwn() {
-    #expect(SlotLists.List.ranks == 2 * Demand.allCases.count)
+    let lists = Demand.allCases.flatMap { demand in
+      Standing.allCases.map { SlotLists.List.waiting(demand, $0) }
+    }
+    #expect(lists == (0..<SlotLists.List.ranks).map { SlotLists.List(.waiting, rank: $0) })
   }
 
   @Test(arguments: [8, 9]) func aMessageInManyPartsComesLast(parts: Int) throws {
@@ -167,6 +171,45 @@ struct HandshakeQueueTests {
     try others[2].greet()
     // The last of the first three came when nobody looked for sessions.
     #expect(try begin(4, of: all, fixture.worker) == [5, 3, 4, 2])
+  }
+
+  @Test func thoseThatTheKernelHadDroppedAreLastToBeginAndFirstToGo() throws {
+    let fixture = try fixture()
+    let clients = try (0..<6).map { _ in try Greeter(fixture) }
+    for index in [4, 5] { clients[index].connection.standing = .retried }
+    for client in clients { try client.greet() }
+    #expect(try begin(1, of: clients, fixture.worker) == [0])
+    clock.advance(.milliseconds(51))
+    #expect(fixture.worker.closeWaiting() && clients[4].end == .overload)
+    #expect(try begin(4, of: clients, fixture.worker) == [1, 3, 2, 5])
+  }
+
+  /// At the end of a storm, new clients have the same lots as those that were dropped.
+  @Test(arguments: [100, 101]) func theyComeBeforeThoseThatAreLateAnyway(later: Int) throws {
+    let fixture = try fixture()
+    let clients = try (0..<5).map { _ in try Greeter(fixture) }
+    clients[4].connection.standing = .retried
+    for client in clients[..<4] { try client.greet() }
+    #expect(try begin(1, of: clients, fixture.worker) == [0])
+    clock.advance(.milliseconds(later))
+    try clients[4].greet()
+    #expect(try begin(3, of: clients, fixture.worker) == (later > 100 ? [4, 1, 3] : [1, 3, 2]))
+  }
+
+  /// This worker does not control the filter.
+  @Test(arguments: [false, true]) func theyAreKnownByTheLotsOfTheirLane(isBusy: Bool) throws {
+    let fixture = try fixture()
+    let (worker, lots) = (fixture.worker, 0.25..<0.75)
+    worker.admission.healthCheckers.add(SocketAddress(ipv4: 0x7F00_0005, port: 0), now: worker.now)
+    #expect(worker.state.takeFilter())
+    worker.state.retriedLots.withLock { $0 = isBusy ? .init(busy: lots) : .init(low: lots) }
+    let sources: [UInt32?] = (0..<80).map { $0 < 50 ? 0x7F00_0005 : nil }
+    for client in try sources.map({ try Greeter(fixture, from: $0) }) {
+      let connection = client.connection
+      let isInLane = isBusy ? connection.demand.isBusy : connection.demand == .low
+      let hasLot = lots.contains(worker.state.hashes.lot(of: connection.peer))
+      #expect((connection.standing == .retried) == (isInLane && hasLot))
+    }
   }
 
   // MARK: Those that leave
@@ -242,6 +285,23 @@ struct HandshakeQueueTests {
 
   // MARK: Limits
 
+  @Test func waitingHasItsOwnDeadlineAndLeavesTheHandshakeItsTime() throws {
+    let fixture = try fixture()
+    let clients = try (0..<6).map { _ in try Greeter(fixture) }
+    for client in clients { try client.greet() }
+    func ends(after time: Duration) throws -> [CloseReason?] {
+      clock.advance(time)
+      try fixture.worker.turn(waiting: 0)
+      return clients.map(\.end)
+    }
+    let late = CloseReason.handshakeTimeout
+    #expect(try begin(1, of: clients, fixture.worker) == [0])
+    #expect(try ends(after: .seconds(50)) == [late, nil, nil, nil, nil, nil])
+    #expect(try ends(after: .seconds(9)) == [late, nil, nil, nil, nil, nil])
+    #expect(try ends(after: .seconds(2)) == [late, late, .overload, .overload, .overload, nil])
+    #expect(try ends(after: .seconds(9)).last == late)
+  }
+
   @Test func tooManyUnfinishedHandshakesCostTheOldestOfTheBusiestClient() throws {
     let fixture = try fixture { $0.handshakesMax = 3 }
     let busy = try (0..<5).map { _ in try Greeter(fixture, from: 0x7F00_0005) }
@@ -271,122 +331,5 @@ struct HandshakeQueueTests {
     try clients[2].send(Array("GET / HTTP/1.1\r\n\r\n".utf8))
     try fixture.worker.turn(waiting: 0)
     #expect(clients[2].end == nil && count() == 0)
-  }
-
-  // MARK: The kernel's filter
-
-  /// Lets handshakes of this demand wait for a second. Ten times as many connections as can be
-  /// served are counted in both lanes.
-  ///
-  /// - Parameter isWide: there are many busy addresses.
-  private func storm(
-    _ fixture: WorkerFixture, of demand: Demand = .extreme, isWide: Bool = true,
-    _ greet: (Greeter) throws -> Void
-  ) throws -> Worker {
-    let worker = fixture.worker
-    let clients = try (0..<8).map { _ in try Greeter(fixture) }
-    for client in clients {
-      client.connection.demand = demand
-      try greet(client)
-    }
-    try worker.turn(waiting: 0)
-    clock.advance(.milliseconds(51))
-    try worker.turn(waiting: 0)
-    #expect(worker.handshakes.isCrowded && worker.handshakes.gate.isOpen)
-    for client in 0..<(isWide ? 17 : 15) as Range<UInt32> {
-      for _ in 0..<20 {
-        _ = worker.handshakes.demands.add(
-          SocketAddress(ipv4: 0x0A00_0000 + client, port: 1), weight: 1, now: worker.now)
-      }
-    }
-    for demand in [Demand.low, .extreme] {
-      worker.handshakes.gate.count(demand) { ($0.arrivals, $0.turns) = (100, 10) }
-    }
-    clock.advance(.seconds(1))
-    try worker.turn(waiting: 0)
-    return worker
-  }
-
-  /// Connections that cost nothing, or a flood of others, must not keep them out.
-  @Test(arguments: Demand.allCases) func onlyThoseAreDroppedWhoWait(demand: Demand) throws {
-    let fixture = try fixture { $0.hasHealthListener = true }
-    let gate = try storm(fixture, of: demand) { try $0.greet() }.handshakes.gate
-    #expect((gate.busy.passing < 1) == demand.isBusy)
-    #expect((gate.low.passing < 1) == (demand == .low))
-  }
-
-  @Test func theFilterStaysForAsLongAsTheStorm() throws {
-    let worker = try storm(try fixture()) { try $0.greet() }
-    #expect(worker.handshakes.gate.busy.passing < 0.2 && !worker.state.takeFilter())
-    while worker.hasWork { try worker.turn(waiting: 0) }
-    for _ in 0..<4 {
-      clock.advance(.milliseconds(100))
-      try worker.turn(waiting: 0)
-    }
-    #expect(worker.handshakes.gate.isOpen && worker.state.takeFilter())
-  }
-
-  @Test(arguments: [(false, false), (true, false), (false, true)])
-  func modestClientsAreDroppedOnlyIfChecksAreSafe(isKnown: Bool, hasListener: Bool) throws {
-    let fixture = try fixture { $0.hasHealthListener = hasListener }
-    if isKnown {
-      let check = try Greeter(fixture, from: 0x7F00_0005)
-      check.leave()
-      while check.end == nil { try fixture.worker.turn(waiting: 60_000) }
-    }
-    let worker = try storm(fixture, of: .low) { try $0.greet() }
-    #expect(worker.handshakes.gate.isOpen == !(isKnown || hasListener))
-    #expect(worker.state.takeFilter() == worker.handshakes.gate.isOpen)
-    // Each of them would be dropped with a probability of more than 80 %.
-    if isKnown { for _ in 0..<3 { _ = try fixture.connect(from: 0x7F00_0005) } }
-  }
-
-  @Test func modestClientsAllPassIfHandshakesAreCostly() throws {
-    let fixture = try fixture { $0.hasHealthListener = true }
-    fixture.worker.handshakes.note(cost: .milliseconds(50))
-    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen)
-  }
-
-  @Test func modestClientsAllPassWhileACheckerCouldNotBeRemembered() throws {
-    let fixture = try fixture()
-    for number in 0..<UInt32(HealthCheckers.countMax) {
-      let client = SocketAddress(ipv4: 0x0B00_0000 + number, port: 1)
-      fixture.worker.admission.healthCheckers.add(client, now: fixture.worker.now)
-    }
-    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen)
-  }
-
-  @Test func aCheckThatOnlyConnectsIsNoticedInACrowdToo() throws {
-    let fixture = try fixture()
-    let silent = try Greeter(fixture, from: 0x7F00_0005)
-    let worker = try storm(fixture) { try $0.greet() }
-    silent.leave()
-    try waitForEvents(1, worker)
-    while silent.end == nil { try worker.turn(waiting: 0) }
-    let known = worker.admission.healthCheckers.all(now: worker.now)
-    #expect(known == [SocketAddress(ipv4: 0x7F00_0005, port: 0)])
-  }
-
-  /// A few addresses may be load balancers, whose health checks must not be dropped.
-  @Test func aStormFromAFewAddressesGetsNoFilter() throws {
-    let worker = try storm(try fixture(), isWide: false) { try $0.greet() }
-    #expect(worker.handshakes.gate.isOpen && worker.state.takeFilter())
-  }
-
-  /// Their addresses are the load balancer's, so that nothing is dropped, and one connection stands
-  /// for no other.
-  @Test func behindALoadBalancerThereIsNoFilter() throws {
-    let sources = [try #require(AddressBlock("127.0.0.0/8"))]
-    let fixture = try WorkerFixture(
-      time: clock.source, security: Listener.Security.tls.get(),
-      proxyProtocol: ProxyPolicy(mode: .any, sources: sources),
-      change: { $0.turnHandshakesMax = 1 }
-    ) { MisbehavingResponder() }
-    fixture.worker.admission.healthCheckers.add(.unix, now: fixture.worker.now)
-    let worker = try storm(fixture) { client in
-      try client.send(Array("PROXY UNKNOWN\r\n".utf8))
-      try client.greet()
-    }
-    #expect(worker.handshakes.gate.isOpen && worker.state.takeFilter())
   }
 }

@@ -59,6 +59,8 @@ struct WorkerPoolTests {
     #expect(clients.listeners.map(\.name) == [.public])
     #expect(clients.workers == 4 && clients.limits.connectionsMax == 5)
     #expect(clients.part(.health) == nil)
+    #expect(clients.limits.hasHealthListener)
+    #expect(clients.part(.public)?.limits.hasHealthListener == false)
 
     let apart = try #require(all.part(.health))
     #expect(apart.listeners.map(\.name) == [.health] && apart.workers == 1)

@@ -202,9 +202,9 @@ final class WorkerProbe {
   /// Checks that a list has exactly the connections of its phase, the oldest first.
   private func disagreement(of list: SlotLists.List, _ all: [Connection]) -> String? {
     let listed = worker.connections.all(list)
-    let count = all.count { $0.phase.list($0.demand, canResume: $0.canResume) == list }
+    let count = all.count { $0.phase.list($0.demand, $0.standing) == list }
     if listed.count != count { return "\(count) are \(list), and \(listed.count) are in the list" }
-    if listed.contains(where: { $0.phase.list($0.demand, canResume: $0.canResume) != list }) {
+    if listed.contains(where: { $0.phase.list($0.demand, $0.standing) != list }) {
       return "a connection in the list \(list) is not \(list)"
     }
     guard list == .idle || list == .held else { return nil }
