@@ -23,6 +23,8 @@ final class Acceptor {
   /// One for each listener.
   private var modes: [Mode]
   private var pausedCount = 0
+  /// For each listener, since when more connections have waited than a turn may accept.
+  private var behindSince: [MonotonicTime?]
   private var pause = Acceptor.firstPause
   /// The listener of the last connection.
   private var lastServed = 0
@@ -34,6 +36,12 @@ final class Acceptor {
 
   init(listeners: Int) {
     modes = Array(repeating: .stopped, count: listeners)
+    behindSince = Array(repeating: nil, count: listeners)
+  }
+
+  /// Whether connections have queued in the kernel for longer than this, though there was room.
+  func isBehind(for time: Duration, now: MonotonicTime) -> Bool {
+    behindSince.contains { since in since.map { now - $0 > time } ?? false }
   }
 
   /// The listener that an event belongs to; nil where it belongs to a connection.
@@ -109,6 +117,7 @@ final class Acceptor {
     // how many wait. At least one is tried, because the caller expects one.
     let waiting = max(1, listener.socket.connectionsWaiting)
     defer { if worker.admission.fullSince != nil { worker.countWaiting() } }
+    let earlier = behindSince[index].take()
     let isFlood = worker.limits.oldestGivesWay && waiting > worker.limits.floodWaiting
     for _ in 0..<min(isFlood ? max(budget, worker.limits.floodWaiting) : budget, waiting) {
       guard case .watching = modes[index] else { return }
@@ -141,6 +150,7 @@ final class Acceptor {
         if !worker.makeRoom() { return pauseAccepting(index, worker) }
       }
     }
+    if listener.isTLS, waiting > budget { behindSince[index] = earlier ?? worker.now }
   }
 
   private func pauseAccepting(_ index: Int, _ worker: Worker) {

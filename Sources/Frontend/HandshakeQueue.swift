@@ -104,10 +104,19 @@ extension Worker {
     var start = time.monotonic()
     // Or as long as everything else in this turn.
     let end = start + max(limits.turnHandshakeTime, start - now)
+    // Clients may spend all their patience in the kernel's queue, and never wait in this one.
+    if !handshakes.isCrowded, acceptor.isBehind(for: limits.handshakeDelayTarget, now: now) {
+      handshakes.crowdedSince = now
+    }
     for _ in 0..<min(limits.turnHandshakesMax, connections.count(.waiting)) {
       guard let next = nextHandshake() else { break }
       if !handshakes.isCrowded, now - next.lastProgress > limits.handshakeDelayTarget {
         handshakes.crowdedSince = now
+      }
+      // No event has told of a client that left before it was accepted.
+      if handshakes.isCrowded, next.transport.hasPeerFinished {
+        next.peerFinished(on: self)
+        continue
       }
       limitUnfinished()
       handshakes.gate.count(next.demand) { $0.turns += 1 }

@@ -34,6 +34,8 @@ struct StormGate {
   /// Beside such handshakes, as with RSA-4096, the excess costs too little to drop modest clients
   /// for it, and a few attackers would be enough to have them dropped.
   fileprivate static let costlyHandshake = Timeout(.milliseconds(2))
+  /// But with so many connections for each turn, the excess takes a fifth of the time even then.
+  private static let floodPerTurn = 16.0
 
   /// The new connections of one kind of client.
   struct Lane {
@@ -51,6 +53,7 @@ struct StormGate {
     private var steadyUpdates = 0
 
     fileprivate var isOpen: Bool { passing == 1 && retriedLots == nil }
+    fileprivate var isFlooded: Bool { arrivals / passing > floodPerTurn * max(1, turns) }
 
     /// Even the worst storm leaves a few, so that its end is noticed.
     static let busy = Lane(leastPassing: 0.02)
@@ -184,7 +187,8 @@ extension Worker {
     // A check that only connects would succeed without the filter, even behind a crowd.
     let noneIsKnown = checkers.isEmpty && !limits.hasHealthListener
     let mayHarm = noneIsKnown || checkers.count == HealthCheckers.countMax
-    if mayHarm || handshakes.cost > StormGate.costlyHandshake { handshakes.gate.low.open() }
+    let isNeedless = handshakes.cost > StormGate.costlyHandshake && !handshakes.gate.low.isFlooded
+    if mayHarm || isNeedless { handshakes.gate.low.open() }
     let gate = handshakes.gate
     guard !gate.isOpen, !sockets.isEmpty, gate.installed != nil || state.takeFilter() else {
       return openGate()

@@ -54,10 +54,10 @@ final class Transport {
 
   /// The client has sent bytes that are still in the kernel.
   var hasUnreadBytes: Bool { socket.unreadBytes > 0 }
+  var hasPeerFinished: Bool { socket.hasPeerFinished }
 
   /// Part of a PROXY header or of a handshake has arrived.
   var hasReceived: Bool { proxyHeader.hasBegun || wire?.hasReceived ?? false }
-
   /// The server has sent its certificate, or has resumed a session.
   var hasAnsweredHello: Bool { wire?.hasAnsweredHello ?? false }
 

@@ -61,6 +61,14 @@ package struct StreamSocket: ~Copyable {
     return result >= 0 || (errno != EAGAIN && errno != EINTR)
   }
 
+  /// Whether the peer has closed or reset its side, even if its bytes are still unread.
+  package var hasPeerFinished: Bool {
+    // POLLRDHUP, which Glibc's module lacks, has the same value.
+    var event = pollfd(fd: number, events: Int16(EPOLLRDHUP.rawValue), revents: 0)
+    // The kernel reads and writes one structure.
+    return unsafe poll(&event, 1, 0) > 0
+  }
+
   /// Whether the kernel has sent all bytes, so that none wait for room on the peer's side. Waiting
   /// bytes would be lost if the socket closed and the peer sent more, because the kernel would
   /// answer with a reset.

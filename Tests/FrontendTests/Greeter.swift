@@ -38,6 +38,25 @@ final class Greeter {
   func greet(
     offersSession: Bool = false, inParts parts: Int = 1, _ afterEach: () throws -> Void = {}
   ) throws {
+    var rest = Self.hello(offersSession: offersSession)[...]
+    for left in (1...parts).reversed() {
+      let part = rest.prefix(rest.count / left)
+      rest = rest.dropFirst(part.count)
+      try send(Array(part))
+      try afterEach()
+    }
+  }
+
+  /// Connects, greets and closes, without a turn of the worker.
+  static func greetAndLeave(_ fixture: WorkerFixture, from address: UInt32) throws {
+    let socket = try fixture.connect(from: address)
+    let bytes = hello(offersSession: false)
+    // The array is readable during the call.
+    let sent = unsafe Glibc.send(socket.number, bytes, bytes.count, 0)
+    try #require(sent == bytes.count)
+  }
+
+  private static func hello(offersSession: Bool) -> [UInt8] {
     // Groups: P-256. Point formats: uncompressed. Signatures: ECDSA with P-256 and SHA-256.
     var extensions: [UInt8] = [
       0, 10, 0, 4, 0, 2, 0, 23, 0, 11, 0, 2, 1, 0, 0, 13, 0, 4, 0, 2, 4, 3,
@@ -47,13 +66,7 @@ final class Greeter {
     var body: [UInt8] = [3, 3] + [UInt8](repeating: 7, count: 32) + [0, 0, 2, 0xC0, 0x2B, 1, 0]
     body += [0, UInt8(extensions.count)] + extensions
     let message = [1, 0, 0, UInt8(body.count)] + body
-    var rest = ([22, 3, 1, 0, UInt8(message.count)] + message)[...]
-    for left in (1...parts).reversed() {
-      let part = rest.prefix(rest.count / left)
-      rest = rest.dropFirst(part.count)
-      try send(Array(part))
-      try afterEach()
-    }
+    return [22, 3, 1, 0, UInt8(message.count)] + message
   }
 
   /// Closes the connection.

@@ -13,6 +13,7 @@ extension HandshakeQueueTests {
   /// - Parameter busy: how many addresses are busy.
   private func storm(
     _ fixture: WorkerFixture, of demand: Demand = .extreme, busy: UInt32 = 17,
+    arrivals: Double = 100,
     _ greet: (Greeter) throws -> Void
   ) throws -> Worker {
     let worker = fixture.worker
@@ -32,7 +33,7 @@ extension HandshakeQueueTests {
       }
     }
     for demand in [Demand.low, .extreme] {
-      worker.handshakes.gate.count(demand) { ($0.arrivals, $0.turns) = (100, 10) }
+      worker.handshakes.gate.count(demand) { ($0.arrivals, $0.turns) = (arrivals, 10) }
     }
     clock.advance(.seconds(1))
     try worker.turn(waiting: 0)
@@ -90,10 +91,12 @@ extension HandshakeQueueTests {
     if isKnown { for _ in 0..<3 { _ = try fixture.connect(from: 0x7F00_0005) } }
   }
 
-  @Test func modestClientsAllPassIfHandshakesAreCostly() throws {
+  @Test(arguments: [150.0, 200])
+  func modestClientsAllPassIfHandshakesAreCostlyButForAFlood(arrivals: Double) throws {
     let fixture = try fixture { $0.hasHealthListener = true }
     fixture.worker.handshakes.note(cost: .milliseconds(50))
-    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen)
+    let worker = try storm(fixture, of: .low, arrivals: arrivals) { try $0.greet() }
+    #expect(worker.handshakes.gate.isOpen == (arrivals < 200))
   }
 
   @Test func modestClientsAllPassWhileACheckerCouldNotBeRemembered() throws {

@@ -231,6 +231,22 @@ struct HandshakeQueueTests {
     #expect(!fixture.worker.handshakes.isCrowded && !fixture.worker.hasWork)
   }
 
+  /// Each leaves in the turn after it was accepted, so none waits in the worker's queue for long.
+  @Test func aQueueInTheKernelIsACrowdWhoseLeaversCostNoHandshake() throws {
+    let fixture = try fixture { $0.acceptBudget = 2 }
+    let worker = fixture.worker
+    for number in 0..<40 as Range<UInt32> {
+      try Greeter.greetAndLeave(fixture, from: 0x7F01_0000 + number)
+    }
+    while worker.listeners[0].socket.connectionsWaiting < 40 { sched_yield() }
+    try worker.turn(waiting: 0)
+    clock.advance(.milliseconds(51))
+    while worker.listeners[0].socket.connectionsWaiting > 8 { try worker.turn(waiting: 0) }
+    let closed = worker.control.counts.closed
+    #expect(closed[.abandonedHandshake] >= 16 && worker.connections.count(.begun) == 0)
+    #expect(closed[.endOfStream] + closed[.reset] + closed[.handshakeFailed] == 0)
+  }
+
   @Test func whoGreetsAndResetsAtOnceIsNoHealthCheck() throws {
     let fixture = try fixture()
     let client = try Greeter(fixture)
