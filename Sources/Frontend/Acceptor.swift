@@ -39,9 +39,16 @@ final class Acceptor {
     behindSince = Array(repeating: nil, count: listeners)
   }
 
-  /// Whether connections have queued in the kernel for longer than this, though there was room.
-  func isBehind(for time: Duration, now: MonotonicTime) -> Bool {
-    behindSince.contains { since in since.map { now - $0 > time } ?? false }
+  /// Whether connections have queued in the kernel for longer than `handshakeDelayTarget`, though
+  /// there was room.
+  func isBehind(_ worker: Worker) -> Bool {
+    for (index, since) in behindSince.enumerated() {
+      guard let since, worker.now - since > worker.limits.handshakeDelayTarget else { continue }
+      // No event tells that other workers have accepted the rest.
+      if worker.listeners[index].socket.isReadable { return true }
+      behindSince[index] = nil
+    }
+    return false
   }
 
   /// The listener that an event belongs to; nil where it belongs to a connection.

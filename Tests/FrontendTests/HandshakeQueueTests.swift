@@ -247,6 +247,22 @@ struct HandshakeQueueTests {
     #expect(closed[.endOfStream] + closed[.reset] + closed[.handshakeFailed] == 0)
   }
 
+  /// No event tells this worker that the queue is gone.
+  @Test func aQueueThatAnotherWorkerHasAcceptedIsNoCrowd() throws {
+    let fixture = try fixture { $0.acceptBudget = 2 }
+    let (worker, socket) = (fixture.worker, fixture.worker.listeners[0].socket)
+    let clients = try (0..<2).map { _ in try Greeter(fixture) }
+    for _ in 0..<4 { _ = try fixture.connect() }
+    while socket.connectionsWaiting < 4 { sched_yield() }
+    try worker.turn(waiting: 0)
+    while socket.connectionsWaiting > 0 { _ = socket.accept() }
+    while worker.connections.count > 2 { try worker.turn(waiting: 0) }
+    clock.advance(.milliseconds(51))
+    for client in clients { try client.greet() }
+    #expect(try begin(1, of: clients, worker) == [0])
+    #expect(!worker.handshakes.isCrowded)
+  }
+
   @Test func whoGreetsAndResetsAtOnceIsNoHealthCheck() throws {
     let fixture = try fixture()
     let client = try Greeter(fixture)
@@ -300,6 +316,11 @@ struct HandshakeQueueTests {
   }
 
   // MARK: Limits
+
+  @Test func inAStormEverySixteenthStillGetsATicket() {
+    var queue = HandshakeQueue(AddressHashes(), now: .zero, hasTLS: true)
+    #expect((1...40).filter { _ in queue.takeTicket() } == [16, 32])
+  }
 
   @Test func waitingHasItsOwnDeadlineAndLeavesTheHandshakeItsTime() throws {
     let fixture = try fixture()
