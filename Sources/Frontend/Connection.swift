@@ -3,6 +3,7 @@ import Sys
 import TLS
 
 /// One client connection, from `accept` to its `CloseReason`. Confined to its worker's thread.
+/// A property that changes before the TLS handshake is begun must be kept by `ParkingLot`, too.
 ///
 /// `advance` gives the connection a turn. It takes steps until it has to wait, or until the turn's
 /// budget is spent. Each phase has one function of the same name, one interest and one deadline:
@@ -88,22 +89,28 @@ final class Connection {
   private(set) var interest: Interest
 
   init(
-    slot: Int, token: UInt64, id: UInt64, listenerIndex: Int, peer: SocketAddress,
-    transport: Transport, receive: ByteBuffer, phase: ConnectionPhase, limits: MessageLimits,
-    now: MonotonicTime
+    _ socket: consuming StreamSocket, slot: Int, token: UInt64, id: UInt64, listenerIndex: Int,
+    peer: SocketAddress, phase: ConnectionPhase, since: MonotonicTime, _ pool: BufferPool,
+    _ limits: FrontendLimits
   ) {
     self.slot = slot
     self.token = token
     self.id = id
     self.listenerIndex = listenerIndex
     self.peer = peer
-    self.transport = transport
-    self.receive = receive
+    transport = Transport(socket: socket, pool: pool, unsentBytesMax: limits.unsentBytesMax)
+    receive = ByteBuffer(pool: pool, bytesMax: limits.message.headBytesMax + BufferPool.blockBytes)
     self.phase = phase
     interest = phase.interest
-    parser = RequestParser(limits: limits)
-    since = now
-    lastProgress = now
+    parser = RequestParser(limits: limits.message)
+    self.since = since
+    lastProgress = since
+  }
+
+  /// For `ParkingLot`: the connection is still in its list, and its first message in the kernel.
+  func returnFromParking() {
+    list = phase.list(demand, standing)
+    transport.becomeReadable()
   }
 
   /// The client's address: from the PROXY header where it names one, else the other end of the

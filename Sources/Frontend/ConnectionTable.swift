@@ -9,7 +9,12 @@ final class ConnectionTable {
   private var places: [Place] = []
   private var freeSlots: [Int] = []
   private let lists = SlotLists()
+  private var parked: ParkingLot
   private(set) var count = 0
+
+  init(_ parked: ParkingLot) {
+    self.parked = parked
+  }
 
   /// Returns a free slot, and the token for registering the connection that will use it.
   func reserve() -> (slot: Int, token: UInt64) {
@@ -21,7 +26,11 @@ final class ConnectionTable {
       places.append(Place())
       lists.grow(to: places.count)
     }
-    return (slot, UInt64(places[slot].generation) << 32 | UInt64(slot))
+    return (slot, token(of: slot))
+  }
+
+  private func token(of slot: Int) -> UInt64 {
+    UInt64(places[slot].generation) << 32 | UInt64(slot)
   }
 
   /// Adds a connection in the slot that was reserved for it.
@@ -48,15 +57,33 @@ final class ConnectionTable {
     let slot = Int(token & 0xFFFF_FFFF)
     guard slot < places.count else { return nil }
     let place = places[slot]
-    return place.generation == UInt32(token >> 32) ? place.connection : nil
+    return place.generation == UInt32(token >> 32) ? place.connection ?? unpark(slot) : nil
   }
 
   func find(slot: Int) -> Connection? {
-    slot < places.count ? places[slot].connection : nil
+    slot < places.count ? places[slot].connection ?? unpark(slot) : nil
   }
 
   /// A copy of the list of all connections.
-  var all: [Connection] { places.compactMap(\.connection) }
+  var all: [Connection] { places.indices.compactMap(find(slot:)) }
+
+  // MARK: Parking
+
+  /// Frees the objects of a connection until it is looked for, if `ParkingLot` takes it. One that
+  /// somebody still refers to stays as it is: there are never two objects for one connection.
+  func park(token: UInt64) {
+    guard let slot = find(token: token)?.slot, var connection = places[slot].connection.take()
+    else { return }
+    let isParked = isKnownUniquelyReferenced(&connection) && parked.park(connection)
+    if !isParked { places[slot].connection = connection }
+  }
+
+  @inline(never)
+  private func unpark(_ slot: Int) -> Connection? {
+    let connection = parked.take(slot: slot, token: token(of: slot))
+    places[slot].connection = connection
+    return connection
+  }
 
   // MARK: Lists
 
@@ -72,12 +99,12 @@ final class ConnectionTable {
 
   /// A copy of a list, the oldest connection first.
   func all(_ list: SlotLists.List) -> [Connection] {
-    lists.all(list).compactMap { places[$0].connection }
+    lists.all(list).compactMap(find(slot:))
   }
 
   /// The connection that was added to the list first; with `youngest`, the one that was added last.
   func first(_ list: SlotLists.List, youngest: Bool = false) -> Connection? {
-    (youngest ? lists.youngest(list) : lists.oldest(list)).flatMap { places[$0].connection }
+    (youngest ? lists.youngest(list) : lists.oldest(list)).flatMap(find(slot:))
   }
 }
 

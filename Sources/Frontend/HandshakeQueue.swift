@@ -130,7 +130,10 @@ extension Worker {
       if time >= end { break }
     }
     // Most connections have had their turn, and never changed what they wait for.
-    for token in handshakes.arrivals { connections.find(token: token)?.waitForTurn(on: self) }
+    for token in handshakes.arrivals {
+      connections.find(token: token)?.waitForTurn(on: self)
+      if handshakes.isCrowded { connections.park(token: token) }
+    }
     handshakes.arrivals.removeAll(keepingCapacity: true)
   }
 
@@ -227,6 +230,16 @@ extension Worker {
       }
     }
     return false
+  }
+}
+
+extension StreamSocket {
+  /// See `Transport.offersSession`.
+  func offersSession(_ pool: BufferPool) -> Bool {
+    pool.withScratch(atLeast: BufferPool.blockBytes) { output in
+      _ = peek(into: &output)
+      return HelloPeek.offersSession(output.span)
+    }
   }
 }
 

@@ -13,7 +13,7 @@ import TLS
 /// This is a class, because each access to a structure inside a class would call Swift's runtime to
 /// check that it is exclusive.
 final class Transport {
-  private let socket: StreamSocket
+  private var socket: StreamSocket
   private let unsent: ByteBuffer
   private let pool: BufferPool
   private var wire: TLSWire?
@@ -42,6 +42,9 @@ final class Transport {
   @inline(__always)
   var unsentBytes: Int { unsent.count }
 
+  /// Gives the socket away, before TLS has begun. Nothing can be read or sent here afterwards.
+  func takeSocket() -> StreamSocket { socket.take() }
+
   /// Makes the next read try the socket. A read that finds nothing costs little.
   @inline(__always)
   func becomeReadable() { isReadable = true }
@@ -54,6 +57,7 @@ final class Transport {
 
   /// The client has sent bytes that are still in the kernel.
   var hasUnreadBytes: Bool { socket.unreadBytes > 0 }
+  /// The client has closed or reset its side, even if its bytes are still unread.
   var hasPeerFinished: Bool { socket.hasPeerFinished }
 
   /// Part of a PROXY header or of a handshake has arrived.
@@ -63,12 +67,7 @@ final class Transport {
 
   /// The bytes that have arrived are a TLS handshake that offers to resume a session. They stay in
   /// the kernel.
-  var offersSession: Bool {
-    pool.withScratch(atLeast: BufferPool.blockBytes) { output in
-      _ = socket.peek(into: &output)
-      return HelloPeek.offersSession(output.span)
-    }
-  }
+  var offersSession: Bool { socket.offersSession(pool) }
 
   /// The kernel has sent all bytes that were written to the socket.
   var isOnItsWay: Bool { socket.isOnItsWay }
@@ -259,6 +258,7 @@ extension Transport {
   }
 
   var hasSession: Bool { wire != nil }
+  /// Lets a TLS 1.3 handshake end without a session ticket.
   func omitTicket() { session?.omitTicket() }
 
   /// Continues the handshake with the bytes that have arrived.

@@ -8,17 +8,12 @@ extension Worker {
   func open(_ socket: consuming StreamSocket, peer: SocketAddress, listenerIndex: Int) {
     let listener = listeners[listenerIndex]
     let (slot, token) = connections.reserve()
-    let transport = Transport(
-      socket: socket, pool: buffers, unsentBytesMax: limits.unsentBytesMax)
-    let number = transport.number
+    let number = socket.number
     // An accepted socket has the listening socket's filter, which would take memory.
     if state.busyConnectionWeight > 0 { SegmentFilter.remove(from: number) }
-    let receive = ByteBuffer(
-      pool: buffers, bytesMax: limits.message.headBytesMax + BufferPool.blockBytes)
     let connection = Connection(
-      slot: slot, token: token, id: state.nextConnectionID(), listenerIndex: listenerIndex,
-      peer: peer, transport: transport, receive: receive, phase: listener.firstPhase,
-      limits: limits.message, now: now)
+      socket, slot: slot, token: token, id: state.nextConnectionID(), listenerIndex: listenerIndex,
+      peer: peer, phase: listener.firstPhase, since: now, buffers, limits)
     connections.insert(connection)
     // Behind a load balancer, only the PROXY header tells the client's address, so
     // `readProxyHeader` counts the connection later.

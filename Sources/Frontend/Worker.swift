@@ -27,7 +27,7 @@ final class Worker {
   /// From when on no request waits for an active node. A drain leaves clients the time to send the
   /// rest of their bodies after that, and to read their answers.
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
-  let connections = ConnectionTable()
+  let connections: ConnectionTable
   var rests: RestLimit
   var shortage = Shortage()
 
@@ -60,6 +60,7 @@ final class Worker {
     buffers = BufferPool(faults: faults)
     listeners = configuration.listeners
     limits = configuration.limits
+    connections = ConnectionTable(ParkingLot(pool: buffers, limits: limits))
     accessLog = configuration.accessLog
     log = configuration.log
     logWriter = configuration.logWriter
@@ -71,8 +72,7 @@ final class Worker {
     self.control = control
     self.time = time
     let start = time.now()
-    now = start.monotonic
-    dateSeconds = start.epochSeconds
+    (now, dateSeconds) = (start.monotonic, start.epochSeconds)
     date = HTTPDate(WallClock.httpText(dateSeconds))
     deadlines = DeadlineQueue(now: now)
     rests = RestLimit(admission.placesForEachWorker)

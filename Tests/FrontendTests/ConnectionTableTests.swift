@@ -6,20 +6,18 @@ import Testing
 @testable import Frontend
 
 struct ConnectionTableTests {
+  private let pool = BufferPool(faults: Faults())
+
   private func connection(_ reserved: (slot: Int, token: UInt64)) throws -> Connection {
     let descriptor = FileDescriptor(owning: try #require(Int32?(dup(0))))
-    let pool = BufferPool(faults: Faults())
     return Connection(
-      slot: reserved.slot, token: reserved.token, id: 1, listenerIndex: 0,
-      peer: SocketAddress(ipv4: 0x7F00_0001, port: 1),
-      transport: Transport(
-        socket: StreamSocket(descriptor: descriptor), pool: pool, unsentBytesMax: 10),
-      receive: ByteBuffer(pool: pool, bytesMax: 10), phase: .readingHead(.due),
-      limits: MessageLimits(), now: .now())
+      StreamSocket(descriptor: descriptor), slot: reserved.slot, token: reserved.token, id: 1,
+      listenerIndex: 0, peer: SocketAddress(ipv4: 0x7F00_0001, port: 1), phase: .readingHead(.due),
+      since: .now(), pool, FrontendLimits())
   }
 
   @Test func anEventForAConnectionThatIsGoneFindsNobody() throws {
-    let table = ConnectionTable()
+    let table = ConnectionTable(ParkingLot(pool: pool, limits: FrontendLimits()))
     let first = try connection(table.reserve())
     table.insert(first)
     #expect(table.find(token: first.token) === first)
@@ -35,7 +33,7 @@ struct ConnectionTableTests {
   }
 
   @Test func theLongestIdleIsFoundFirst() throws {
-    let table = ConnectionTable()
+    let table = ConnectionTable(ParkingLot(pool: pool, limits: FrontendLimits()))
     #expect(table.first(.idle) == nil)
     let all = try (0..<4).map { _ in
       let connection = try connection(table.reserve())

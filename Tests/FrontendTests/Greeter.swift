@@ -56,7 +56,7 @@ final class Greeter {
     try #require(sent == bytes.count)
   }
 
-  private static func hello(offersSession: Bool) -> [UInt8] {
+  static func hello(offersSession: Bool) -> [UInt8] {
     // Groups: P-256. Point formats: uncompressed. Signatures: ECDSA with P-256 and SHA-256.
     var extensions: [UInt8] = [
       0, 10, 0, 4, 0, 2, 0, 23, 0, 11, 0, 2, 1, 0, 0, 13, 0, 4, 0, 2, 4, 3,

@@ -135,7 +135,7 @@ final class WorkerProbe {
   func newConnections() -> [ServerSide] {
     let new = worker.connections.all.filter { $0.id > lastID }
     for connection in new { lastID = max(lastID, connection.id) }
-    return new.map { ServerSide($0) }
+    return new.map { ServerSide($0, in: worker.connections) }
   }
 
   /// Compares every connection with the worker's counters and lists. Returns the first difference;
@@ -241,13 +241,16 @@ struct ServerSide {
   let id: UInt64
   let peer: String
   let listenerIndex: Int
-  private weak var connection: Connection?
+  private let token: UInt64
+  private weak var table: ConnectionTable?
+  /// After it was parked, this is another object.
+  private var connection: Connection? { table?.find(token: token) }
 
-  fileprivate init(_ connection: Connection) {
+  fileprivate init(_ connection: Connection, in table: ConnectionTable) {
     id = connection.id
     peer = connection.peer.description
     listenerIndex = connection.listenerIndex
-    self.connection = connection
+    (token, self.table) = (connection.token, table)
   }
 
   var isLiving: Bool {
