@@ -87,9 +87,9 @@ final class ConnectionTable {
 
   // MARK: Lists
 
-  /// Moves a connection to a list as its youngest, or to none.
-  func move(_ connection: Connection, to list: SlotLists.List?) {
-    lists.move(connection.slot, to: list)
+  /// Moves a connection to a list as its youngest or its oldest, or to none.
+  func move(_ connection: Connection, to list: SlotLists.List?, asOldest: Bool = false) {
+    lists.move(connection.slot, to: list, asOldest: asOldest)
   }
 
   func count(_ group: SlotLists.Group) -> Int { lists.count(group) }
@@ -142,6 +142,7 @@ final class SlotLists {
     static let all = lists(Group.allCases)
     /// The lists of connections that are neither idle nor held.
     static let unfinished = lists([.working, .silent, .waiting, .begun])
+    static let unfinishedButWaiting = lists([.working, .silent, .begun])
 
     /// The index of its head in the table.
     fileprivate let head: Int32
@@ -251,8 +252,9 @@ final class SlotLists {
     return slots
   }
 
-  /// Removes a slot from its list, and adds it to `list` as the youngest; nil: to no list.
-  func move(_ slot: Int, to list: List?) {
+  /// Removes a slot from its list, and adds it to `list` as the youngest or the oldest; nil: to no
+  /// list.
+  func move(_ slot: Int, to list: List?, asOldest: Bool = false) {
     let index = slot + Int(Self.listCount)
     let itself = Int32(index)
     let entry = unsafe entries[index]
@@ -263,11 +265,11 @@ final class SlotLists {
       unsafe entries[index] = Entry(older: itself, younger: itself)
       return
     }
-    let head = Int(list.head)
-    let youngest = unsafe entries[head].older
-    unsafe entries[index] = Entry(older: youngest, younger: list.head, list: list)
-    unsafe entries[Int(youngest)].younger = itself
-    unsafe entries[head].older = itself
+    let head = unsafe entries[Int(list.head)]
+    let (older, younger) = asOldest ? (list.head, head.younger) : (head.older, list.head)
+    unsafe entries[index] = Entry(older: older, younger: younger, list: list)
+    unsafe entries[Int(older)].younger = itself
+    unsafe entries[Int(younger)].older = itself
     unsafe counts[list.group] += 1
   }
 }

@@ -102,8 +102,7 @@ struct DemandCounter {
   ///   the kernel has dropped the others.
   mutating func add(_ address: SocketAddress, weight: Double, now: MonotonicTime) -> Demand {
     if now >= nextFade { fade(now) }
-    var before = UInt16.max
-    for row in rows.indices { before = min(before, rows[row][hashes.hash(row, of: address)]) }
+    let before = count(of: address)
     let added = Double(Self.unit) * (before < Self.busyLevel ? 1 : max(1, weight))
     let total = UInt16(min(Double(UInt16.max), Double(before) + added))
     for row in rows.indices {
@@ -111,6 +110,13 @@ struct DemandCounter {
       rows[row][place] = max(rows[row][place], total)
     }
     return Demand(count: total / Self.unit)
+  }
+
+  /// The client's demand, as of the last `add` for any client.
+  func demand(of address: SocketAddress) -> Demand { Demand(count: count(of: address) / Self.unit) }
+
+  private func count(of address: SocketAddress) -> UInt16 {
+    rows.indices.reduce(.max) { min($0, rows[$1][hashes.hash($1, of: address)]) }
   }
 
   /// For each hash, whether clients with this value have a high demand.

@@ -15,6 +15,7 @@ enum Standing: Int32, CaseIterable {
 struct HandshakeQueue {
   var demands: DemandCounter
   var gate = StormGate()
+  var overload = Overload()
   /// Tokens of connections that joined the queue in this turn.
   var arrivals: [UInt64] = []
   /// Since when handshakes have waited longer than they should; nil where they do not. The newest
@@ -22,7 +23,7 @@ struct HandshakeQueue {
   fileprivate(set) var crowdedSince: MonotonicTime?
   var isCrowded: Bool { crowdedSince != nil }
   /// How many handshakes were begun.
-  fileprivate var turns = 0
+  fileprivate(set) var turns = 0
   /// What one full handshake has taken lately, on average. While all clients resume older sessions,
   /// nobody knows: an RSA-4096 key takes 5 ms.
   private(set) var cost: Timeout
@@ -93,7 +94,10 @@ extension Worker {
     if connections.count(.waiting) > 0 { beginSome() }
     // Those that made the crowd may all have left.
     if connections.count(.waiting) == 0 { handshakes.crowdedSince = nil }
-    if handshakes.isCrowded {
+    if let since = handshakes.crowdedSince {
+      watchForOverload(since: since)
+      // The worker no longer sleeps, and the thread for health checks may need the same core.
+      NamedThread.endSpentSlice()
       connectionLog.isCrowded(control.counts, now: now)
     } else if connectionLog.crowd != nil {
       connectionLog.isCalm(control.counts, now: now, isLast: isFinished)
@@ -105,12 +109,15 @@ extension Worker {
     // Or as long as everything else in this turn.
     let end = start + max(limits.turnHandshakeTime, start - now)
     // Clients may spend all their patience in the kernel's queue, and never wait in this one.
-    if !handshakes.isCrowded, acceptor.isBehind(self) { handshakes.crowdedSince = now }
+    if !handshakes.isCrowded, acceptor.isBehind(for: limits.handshakeDelayTarget, self) {
+      handshakes.crowdedSince = now
+    }
     for _ in 0..<min(limits.turnHandshakesMax, connections.count(.waiting)) {
       guard let next = nextHandshake() else { break }
       if !handshakes.isCrowded, now - next.lastProgress > limits.handshakeDelayTarget {
         handshakes.crowdedSince = now
       }
+      if handshakes.isCrowded, putBack(next) { continue }
       // No event has told of a client that left before it was accepted.
       if handshakes.isCrowded, next.transport.hasPeerFinished {
         next.peerFinished(on: self)
@@ -135,6 +142,19 @@ extension Worker {
       if handshakes.isCrowded { connections.park(token: token) }
     }
     handshakes.arrivals.removeAll(keepingCapacity: true)
+  }
+
+  /// Moves a late handshake behind all others of its client's demand, if that has grown since. The
+  /// first connections of each busy client seem modest, and would take all turns for seconds.
+  private func putBack(_ connection: Connection) -> Bool {
+    guard now - connection.lastProgress > limits.handshakeDelayTarget else { return false }
+    let demand = handshakes.demands.demand(of: connection.client)
+    guard !demand.isModest, demand.rawValue > connection.demand.rawValue else { return false }
+    connection.demand = demand
+    connection.enter(connection.phase, since: connection.since, self)
+    connections.move(connection, to: connection.list, asOldest: true)
+    handshakes.arrivals.append(connection.token)
+    return true
   }
 
   /// In a storm with a cheap key, most full handshakes end without a session ticket. It takes a
@@ -216,9 +236,10 @@ extension Worker {
   /// Closes the oldest handshake that waits for its turn, of the clients with the greatest demand.
   /// If these are busy, and none of theirs waits, one goes whose first message has not come.
   ///
-  /// - Returns: false where there is none.
-  func closeWaiting() -> Bool {
-    for demand in Demand.allCases.reversed() {
+  /// - Returns: false where there is none of a demand that `mayGo`, or no storm.
+  func closeWaiting(where mayGo: (Demand) -> Bool) -> Bool {
+    guard isInStorm else { return false }
+    for demand in Demand.allCases.reversed() where mayGo(demand) {
       let waiting = Standing.allCases.reversed().map { SlotLists.List.waiting(demand, $0) }
       let silent = demand.isBusy ? [SlotLists.List.silent(demand)] : []
       for list in waiting + silent {

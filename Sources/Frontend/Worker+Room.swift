@@ -16,28 +16,29 @@ struct Shortage {
 extension Worker {
   /// Closes a connection to make room: the one on which nothing has happened for longest.
   ///
-  /// A handshake, a request or an answer that is under way is safe for `firstRequestTime`. Only in
-  /// a storm that has lasted for as long, handshakes that wait for their turn are closed at once;
-  /// and see `closeNewest`.
+  /// A handshake, a request or an answer that is under way is safe for `firstRequestTime`, but see
+  /// `closeNewest`. Handshakes that wait for their turn go first in an `Overload`, and stay in a
+  /// burst, unless health checks would have to wait in the kernel for them.
   ///
   /// - Returns: false where there is none yet. New connections wait in the kernel meanwhile.
   func makeRoom() -> Bool {
     if limits.oldestGivesWay { return closeOldest() }
-    if isInStorm, closeWaiting() { return true }
+    if closeWaiting(where: isFirstToGo) { return true }
     while let idle = connections.first(.idle), idle.hasJustSent {
       // Its next request has arrived, and gets its turn after the others.
       idle.enter(.readingHead(.begun), since: now, self)
       idle.setDeadline(self)
       resumeLater(idle)
     }
-    let unfinished = SlotLists.List.unfinished.compactMap { connections.first($0) }
+    let lists = isInBurst ? SlotLists.List.unfinishedButWaiting : SlotLists.List.unfinished
+    let unfinished = lists.compactMap { connections.first($0) }
       .filter { now - $0.stillSince >= limits.firstRequestTime && !$0.hasJustSent }
     // The last answers of an idle one may still be in the kernel, which would discard them.
     let idle = [connections.first(.idle)].compactMap(\.self)
       .filter { now - $0.stillSince >= limits.firstRequestTime || $0.transport.isOnItsWay }
     let all = unfinished + idle
     guard let stillest = all.min(by: { $0.stillSince < $1.stillSince }) else {
-      return closeNewest()
+      return closeWaiting { _ in handshakes.overload.hasCheckers } || closeNewest()
     }
     if stillest.list != .idle, !stillest.phase.isWaitingForTurn { noteStall() }
     stillest.giveWay(self)
@@ -152,8 +153,10 @@ extension Connection {
 
   /// Since when nothing has happened that brings the connection nearer to its next answer.
   fileprivate var stillSince: MonotonicTime {
-    // Further parts of the first TLS message are none: it could come byte by byte.
-    transport.hasSession && !transport.hasAnsweredHello ? since : max(since, lastProgress)
+    // Further parts of the first TLS message are none: it could come byte by byte. But the wait
+    // for their turns is not the client's fault.
+    let isInHello = transport.hasSession && !transport.hasAnsweredHello
+    return isInHello ? since + waitedForTurns : max(since, lastProgress)
   }
 
   /// Ends the connection because another one needs its place.

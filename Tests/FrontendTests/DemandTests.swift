@@ -125,16 +125,17 @@ struct StormGateTests {
   /// Lets time pass in which `offered` connections arrive for each `speed` that can be served.
   private mutating func storm(_ offered: Double, speed: Double = 1, seconds: Double = 10) {
     for _ in 0..<Int((10 * seconds).rounded()) {
-      let arriving = 100 * offered * lane.passing
-      lane.arrivals += arriving
-      lane.turns += min(100 * speed, arriving)
+      // The first update has the counts of half a second.
+      let length = lane.turns == 0 ? 500.0 : 100
+      lane.arrivals += length * offered * lane.passing
+      lane.turns += length * min(speed, offered * lane.passing)
       lane.adapt(isCrowded: true)
     }
   }
 
   @Test(arguments: [2, 3, 20, 50]) mutating func aLittleMoreThanCanBeServedPasses(offered: Double) {
     storm(offered)
-    #expect((1.2...1.9).contains(lane.passing * offered))
+    #expect((1.24...1.65).contains(lane.passing * offered))
     let passing = lane.passing
     storm(offered)
     #expect(lane.passing == passing)
@@ -152,8 +153,29 @@ struct StormGateTests {
     #expect(shares.count == 1)
   }
 
+  /// To accept everything takes a quarter of the time at first.
+  @Test mutating func theFirstShareNeedsNoRise() {
+    storm(3, speed: 0.75, seconds: 0.1)
+    for _ in 0..<100 {
+      let passing = lane.passing
+      storm(3, seconds: 0.1)
+      #expect(lane.passing <= passing && passing < 1)
+    }
+  }
+
+  @Test mutating func itFollowsASlowerCoreOnlyIfThatLasts() {
+    storm(3)
+    let passing = lane.passing
+    storm(3, speed: 0.5, seconds: 0.2)
+    #expect(lane.passing == passing)
+    storm(3, speed: 0.5, seconds: 3)
+    #expect(lane.passing < 0.85 * passing)
+    storm(3, speed: 0.5, seconds: 30)
+    #expect((1.24...1.65).contains(lane.passing * 3 / 0.5))
+  }
+
   /// - Parameter offered: the lower one lets all pass.
-  @Test(arguments: [6, 1.95]) mutating func thoseWhoTryAgainAreKnownAndDoNotUndoARise(
+  @Test(arguments: [6, 1.8]) mutating func thoseWhoTryAgainAreKnownAndDoNotUndoARise(
     offered: Double
   ) {
     storm(offered)

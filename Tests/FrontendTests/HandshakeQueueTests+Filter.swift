@@ -1,3 +1,4 @@
+import Glibc
 import Sys
 import Synchronization
 import Testing
@@ -13,7 +14,7 @@ extension HandshakeQueueTests {
   /// - Parameter busy: how many addresses are busy.
   private func storm(
     _ fixture: WorkerFixture, of demand: Demand = .extreme, busy: UInt32 = 17,
-    arrivals: Double = 100,
+    arrivals: Double = 100, isOverload: Bool = true,
     _ greet: (Greeter) throws -> Void
   ) throws -> Worker {
     let worker = fixture.worker
@@ -32,6 +33,7 @@ extension HandshakeQueueTests {
           SocketAddress(ipv4: 0x0A00_0000 + client, port: 1), weight: 1, now: worker.now)
       }
     }
+    if isOverload { worker.loseClients(16) }
     for demand in [Demand.low, .extreme] {
       worker.handshakes.gate.count(demand) { ($0.arrivals, $0.turns) = (arrivals, 10) }
     }
@@ -48,9 +50,35 @@ extension HandshakeQueueTests {
     #expect((gate.low.passing < 1) == (demand == .low))
   }
 
+  @Test(arguments: [Demand.low, .extreme]) func inABurstOnlyTheBusyAre(demand: Demand) throws {
+    let fixture = try fixture { $0.hasHealthListener = true }
+    let worker = try storm(fixture, of: demand, isOverload: false) { try $0.greet() }
+    #expect(worker.handshakes.gate.isOpen == (demand == .low))
+  }
+
+  @Test(arguments: [1000, 1001]) func aRaisedDemandIsDroppedIfAcceptsFallBehind(time: Int) throws {
+    let fixture = try fixture { ($0.hasHealthListener, $0.acceptBudget) = (true, 1) }
+    var clients: [Greeter] = []
+    defer { withExtendedLifetime(clients) {} }
+    let worker = try storm(fixture, of: .raised) { client in
+      clients.append(client)
+      try client.greet()
+    }
+    for _ in 0..<20 { _ = try fixture.connect() }
+    while worker.listeners[0].socket.connectionsWaiting < 20 { sched_yield() }
+    try worker.turn(waiting: 0)
+    clock.advance(.milliseconds(time))
+    worker.handshakes.gate.count(.low) { $0.arrivals = 100 }
+    try worker.turn(waiting: 0)
+    #expect(worker.handshakes.gate.isOpen == (time == 1000))
+    var isCounted = false
+    worker.handshakes.gate.count(.raised) { _ in isCounted = true }
+    #expect(isCounted == (time > 1000))
+  }
+
   @Test func theFilterStaysForAsLongAsTheStorm() throws {
     let worker = try storm(try fixture()) { try $0.greet() }
-    #expect(worker.handshakes.gate.busy.passing < 0.2 && !worker.state.takeFilter())
+    #expect(worker.handshakes.gate.busy.passing < 0.3 && !worker.state.takeFilter())
     while worker.hasWork { try worker.turn(waiting: 0) }
     for _ in 0..<4 {
       clock.advance(.milliseconds(100))
@@ -87,7 +115,7 @@ extension HandshakeQueueTests {
     let worker = try storm(fixture, of: .low) { try $0.greet() }
     #expect(worker.handshakes.gate.isOpen == !(isKnown || hasListener))
     #expect(worker.state.takeFilter() == worker.handshakes.gate.isOpen)
-    // Each of them would be dropped with a probability of more than 80 %.
+    // Each of them would be dropped with a probability of about 70 %.
     if isKnown { for _ in 0..<3 { _ = try fixture.connect(from: 0x7F00_0005) } }
   }
 
@@ -99,13 +127,14 @@ extension HandshakeQueueTests {
     #expect(worker.handshakes.gate.isOpen == (arrivals < 200))
   }
 
-  @Test func modestClientsAllPassWhileACheckerCouldNotBeRemembered() throws {
-    let fixture = try fixture()
+  @Test(arguments: [false, true])
+  func modestClientsAllPassWhileACheckerCouldNotBeRemembered(hasListener: Bool) throws {
+    let fixture = try fixture { $0.hasHealthListener = hasListener }
     for number in 0..<UInt32(HealthCheckers.countMax) {
       let client = SocketAddress(ipv4: 0x0B00_0000 + number, port: 1)
       fixture.worker.admission.healthCheckers.add(client, now: fixture.worker.now)
     }
-    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen)
+    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen != hasListener)
   }
 
   @Test func aCheckThatOnlyConnectsIsNoticedInACrowdToo() throws {

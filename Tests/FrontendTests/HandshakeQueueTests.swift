@@ -156,6 +156,24 @@ struct HandshakeQueueTests {
     #expect(try begin(4, of: clients, fixture.worker) == [1, 5, 3, 4])
   }
 
+  @Test func theFirstOnesOfABusyClientLoseTheirLeadWhenTheyAreLate() throws {
+    let fixture = try fixture()
+    let worker = fixture.worker
+    let others = try (0..<3).map { _ in try Greeter(fixture) }
+    let busy = try (0..<18).map { _ in try Greeter(fixture, from: 0x7F00_0005) }
+    let clients = others + [0, 5, 16, 17].map { busy[$0] }
+    #expect(clients[3...].map(\.connection.demand) == [.low, .raised, .high, .high])
+    for client in clients { try client.greet() }
+    #expect(try begin(1, of: clients, worker) == [0])
+    clock.advance(.milliseconds(51))
+    var order = [0]
+    while worker.hasWork {
+      try worker.turn(waiting: 0)
+      order += clients.indices.filter { clients[$0].isBegun && !order.contains($0) }
+    }
+    #expect(order == [0, 1, 2, 6, 5, 3, 4] && clients[3].connection.demand == .high)
+  }
+
   @Test func inACrowdEverySecondOneCanResume() throws {
     let fixture = try fixture()
     for _ in 0..<64 { fixture.worker.handshakes.note(cost: .milliseconds(50)) }
@@ -173,15 +191,14 @@ struct HandshakeQueueTests {
     #expect(try begin(4, of: all, fixture.worker) == [5, 3, 4, 2])
   }
 
-  @Test func thoseThatTheKernelHadDroppedAreLastToBeginAndFirstToGo() throws {
+  @Test func thoseThatTheKernelHadDroppedAreLastToBegin() throws {
     let fixture = try fixture()
     let clients = try (0..<6).map { _ in try Greeter(fixture) }
     for index in [4, 5] { clients[index].connection.standing = .retried }
     for client in clients { try client.greet() }
     #expect(try begin(1, of: clients, fixture.worker) == [0])
     clock.advance(.milliseconds(51))
-    #expect(fixture.worker.closeWaiting() && clients[4].end == .overload)
-    #expect(try begin(4, of: clients, fixture.worker) == [1, 3, 2, 5])
+    #expect(try begin(5, of: clients, fixture.worker) == [1, 3, 2, 5, 4])
   }
 
   /// At the end of a storm, new clients have the same lots as those that were dropped.

@@ -341,6 +341,20 @@ struct RoomTests {
     #expect(clients[0].end == .overload)
   }
 
+  /// As after a HelloRetryRequest.
+  @Test func whoMustSendMoreOfItsHelloHasASecondAfterItsTurn() throws {
+    let (fixture, clients) = try greeters([nil, nil])
+    try clients[0].greet()
+    try clients[1].send([22, 3, 1])
+    try fixture.worker.turn(waiting: 0)
+    clients[0].connection.close(fixture.worker, .answered)
+    for (time, isClosed) in [(2000, false), (999, false), (1, true)] {
+      clock.advance(.milliseconds(time))
+      try fixture.worker.turn(waiting: 0)
+      #expect(fixture.worker.makeRoom() == isClosed)
+    }
+  }
+
   @Test func whoHasWaitedForItsTurnHasASecondAfterIt() throws {
     let (fixture, clients) = try greeters([nil, nil])
     for client in clients { try client.greet() }
@@ -350,26 +364,5 @@ struct RoomTests {
     #expect(clients[1].isBegun)
     #expect(fixture.worker.makeRoom() && clients[0].end == .overload)
     #expect(!fixture.worker.makeRoom() && clients[1].end == nil)
-  }
-
-  /// A crowd that is over in a second can wait. Later, those who wait longest would be served when
-  /// they have given up.
-  @Test func inAStormThoseThatWaitMakeRoomAtOnce() throws {
-    let office: UInt32 = 0x7F00_0005
-    let (fixture, clients) = try greeters(
-      Array(repeating: nil, count: 6) + Array(repeating: office, count: 17))
-    let worker = fixture.worker
-    #expect(clients.map(\.connection.demand.isBusy).firstIndex(of: true) == 21)
-    for index in [0, 1, 2, 3, 4, 5, 21] { try clients[index].greet() }
-    try worker.turn(waiting: 0)
-    clock.advance(.milliseconds(51))
-    try worker.turn(waiting: 0)
-    #expect(worker.handshakes.isCrowded && !worker.makeRoom())
-    clock.advance(.seconds(1))
-    try worker.turn(waiting: 0)
-    // Busy clients first, also one that says nothing.
-    for index in [21, 22, 2, 3, 4] {
-      #expect(worker.makeRoom() && clients[index].end == .overload)
-    }
   }
 }

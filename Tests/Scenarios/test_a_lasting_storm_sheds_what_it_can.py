@@ -1,7 +1,11 @@
-"""In a storm that lasts, the kernel drops the excess, and cheap handshakes end without a ticket."""
+"""In a storm that lasts, the kernel drops the excess, and cheap handshakes end without a ticket.
+
+A burst has no excess: its clients wait, and are all served.
+"""
 
 import base64
 import collections
+import concurrent.futures
 import contextlib
 import os
 import signal
@@ -14,7 +18,7 @@ from harness.http import Connection
 from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.preload import preload
-from harness.tls import fetch, versioned
+from harness.tls import client_hello, fetch, versioned
 
 # Each handshake takes 10 ms more, so that a test can be a storm.
 SLOW = r"""
@@ -31,6 +35,7 @@ void SSL_set_accept_state(void *session) {
 
 # From its first handshake on, the worker's clock stands still, but for $TURN nanoseconds in each
 # turn of its loop, and $COST in each handshake. So the speed of the machine does not matter.
+# Each handshake really takes $SLEEP microseconds more.
 STEPPED = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -57,6 +62,7 @@ void SSL_set_accept_state(void *session) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     stepped = now.tv_sec * 1000000000LL + now.tv_nsec + atoll(getenv("COST"));
+    if (getenv("SLEEP")) usleep(atoi(getenv("SLEEP")));
     void (*next)(void *) = dlsym(RTLD_NEXT, "SSL_set_accept_state");
     next(session);
 }
@@ -66,15 +72,12 @@ BUSY = [f"127.0.1.{number}" for number in range(1, 33)]
 CROWD = 400
 
 
-class Flood(contextlib.AbstractContextManager):
+class Greeters(contextlib.AbstractContextManager):
     """Clients from few addresses, which greet, and leave when 600 more have come."""
 
     def __init__(self, port: int, context: ssl.SSLContext):
         self._port, self._open = port, collections.deque()
-        first_message = ssl.MemoryBIO()
-        with pytest.raises(ssl.SSLWantReadError):
-            context.wrap_bio(ssl.MemoryBIO(), first_message, False, "localhost").do_handshake()
-        self._hello = first_message.read()
+        self._hello = client_hello(context)
 
     def __exit__(self, *_):
         while self._open:
@@ -104,7 +107,7 @@ def test_the_kernel_drops_only_the_busy_and_only_meanwhile(
     run = serving(
         "--workers", workers, "--handshake-delay-target", "0.005",
         environment=preload(tmp_path, SLOW))
-    with Flood(run.port, certificates.client_context()) as flood:
+    with Greeters(run.port, certificates.client_context()) as flood:
         wait_until("most to be dropped", lambda: flood.more() > len(BUSY), interval=0.005)
         for number in range(1, 9):
             flood.more()
@@ -113,7 +116,7 @@ def test_the_kernel_drops_only_the_busy_and_only_meanwhile(
     assert scrape(run)("listen_drops_total") > 0
 
     def all_pass() -> bool:
-        with Flood(run.port, certificates.client_context()) as few:
+        with Greeters(run.port, certificates.client_context()) as few:
             return few.more() == 0
 
     wait_until("the filter to go", all_pass, interval=0.5)
@@ -123,6 +126,23 @@ def test_the_kernel_drops_only_the_busy_and_only_meanwhile(
         sum(words in line for line in run.lines)
         for words in ("TLS handshakes wait for too long", "no TLS handshake waits any more"))
     assert begun == ended > 0
+
+
+@pytest.mark.parametrize("hosts", [3, 240], ids=["behind-a-balancer", "each-its-own"])
+def test_a_burst_beyond_all_places_loses_nobody(serving, certificates, tmp_path, hosts):
+    times = {"TURN": "0", "COST": "10000000", "SLEEP": "10000"}
+    run = serving(
+        "--workers", "1", "--max-connections", "64", environment=preload(tmp_path, STEPPED) | times)
+    context = certificates.client_context()
+
+    def ask(number: int) -> str:
+        with Connection(run.port, tls=context, source=f"127.0.3.{1 + number % hosts}") as client:
+            return client.request("GET", f"/v1/{number}")["Location"]
+
+    with concurrent.futures.ThreadPoolExecutor(240) as pool:
+        for number, location in enumerate(pool.map(ask, range(240))):
+            assert location.endswith(f"/v1/{number}")
+    run.wait_for_line("TLS handshakes wait for too long")
 
 
 def tickets(run, context, sessions: list[ssl.SSLSession | None]) -> int:

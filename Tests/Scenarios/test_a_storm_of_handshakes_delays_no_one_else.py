@@ -13,6 +13,7 @@ import pytest
 from harness.http import Connection
 from harness.metrics import check_format, scrape, wait_for_count
 from harness.preload import HANDSHAKES, Hold
+from harness.tls import client_hello
 
 CROWDED = "TLS handshakes wait for too long"
 CALM = "no TLS handshake waits any more"
@@ -122,12 +123,7 @@ def test_who_has_asked_for_health_does_not_wait_behind_a_crowd(serving, dial, gr
 
 def test_handshakes_of_one_address(serving, dial, certificates):
     run = serving("--max-handshakes-per-ip", "2")
-    first_message = ssl.MemoryBIO()
-    client = certificates.client_context().wrap_bio(
-        ssl.MemoryBIO(), first_message, server_hostname="localhost")
-    with pytest.raises(ssl.SSLWantReadError):
-        client.do_handshake()
-    hello = first_message.read()
+    hello = client_hello(certificates.client_context())
     with contextlib.ExitStack() as stack:
         for _ in range(2):
             unfinished = stack.enter_context(Connection(run.port, source="127.0.0.5"))

@@ -1,24 +1,17 @@
 """Handshakes that are begun and left open end at their deadline, while others succeed."""
 
-import ssl
-
 import pytest
 
 from harness.http import Connection
 from harness.metrics import wait_for_count
+from harness.tls import client_hello
 
 COUNT = 200
 
 
 @pytest.mark.parametrize("part", [0, 1, 5, 60, None], ids=lambda part: f"{part}-bytes")
 def test_left_open(serving, dial, certificates, part):
-    outgoing = ssl.MemoryBIO()
-    client = certificates.client_context().wrap_bio(
-        ssl.MemoryBIO(), outgoing, server_hostname="localhost")
-    with pytest.raises(ssl.SSLWantReadError):
-        client.do_handshake()
-    hello = outgoing.read()[:part]
-
+    hello = client_hello(certificates.client_context())[:part]
     run = serving("--handshake-timeout", "4")
     half = [Connection(run.port, seconds=60) for _ in range(COUNT)]
     for connection in half:

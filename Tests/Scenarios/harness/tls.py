@@ -1,5 +1,6 @@
 """TLS from the client's side: which certificate is served, and whether a session is resumed."""
 
+import contextlib
 import hashlib
 import pathlib
 import re
@@ -23,6 +24,14 @@ def client_context(authority: pathlib.Path, certificate=None, key=None) -> ssl.S
     if certificate:
         context.load_cert_chain(certificate, key)
     return context
+
+
+def client_hello(context: ssl.SSLContext, session: ssl.SSLSession | None = None) -> bytes:
+    """The first message of such a client."""
+    sent = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), sent, False, "localhost", session).do_handshake()
+    return sent.read()
 
 
 def fetch(

@@ -1,0 +1,171 @@
+import Glibc
+import Sys
+import Testing
+
+@testable import Frontend
+
+/// Tests when a storm counts as an overload, and whose waiting handshakes are closed for room.
+final class OverloadTests {
+  private let clock = HandClock()
+  /// They would leave with their last reference.
+  private var clients: [Greeter] = []
+
+  /// A worker that begins one handshake in a turn, and has had a crowd for a second. The first
+  /// two clients and the last one have had their turn, and are closed.
+  private func storm(
+    of count: Int = 12, places: Int = 1024, prepare: ([Greeter]) -> Void = { _ in }
+  ) throws -> WorkerFixture {
+    let fixture = try WorkerFixture(
+      time: clock.source, security: Listener.Security.tls.get(),
+      change: {
+        ($0.turnHandshakesMax, $0.connectionsMax) = (1, places)
+        $0.handshakeTimeout = Timeout(seconds: 600)
+      }
+    ) { MisbehavingResponder() }
+    clients = try (0..<count).map { _ in try Greeter(fixture) }
+    prepare(clients)
+    for client in clients { try client.greet() }
+    for time in [0, 51, 1000] { try turn(fixture, after: .milliseconds(time)) }
+    try #require(fixture.worker.isInStorm)
+    return fixture
+  }
+
+  /// Runs a turn, and closes the connection whose handshake it has begun.
+  private func turn(_ fixture: WorkerFixture, after time: Duration = .zero) throws {
+    let worker = fixture.worker
+    clock.advance(time)
+    try worker.turn(waiting: 0)
+    for demand in Demand.allCases {
+      for begun in worker.connections.all(.begun(demand)) { begun.close(worker, .answered) }
+    }
+  }
+
+  @Test func inABurstNobodyIsClosedForRoom() throws {
+    let fixture = try storm()
+    #expect(!fixture.worker.isOverloaded && !fixture.worker.makeRoom())
+  }
+
+  @Test(arguments: [15, 16]) func itIsAnOverloadIfClientsLeave(lost: Int) throws {
+    let fixture = try storm()
+    fixture.worker.loseClients(lost)
+    try turn(fixture)
+    #expect(fixture.worker.isOverloaded == (lost == 16))
+    #expect(fixture.worker.makeRoom() == (lost == 16) && (clients[2].end == nil) == (lost < 16))
+  }
+
+  @Test func notIfFewerLeaveThanOneForEightThatAreServed() throws {
+    let fixture = try storm(of: 150)
+    for _ in 0..<140 { try turn(fixture) }
+    fixture.worker.loseClients(16)
+    try turn(fixture)
+    #expect(!fixture.worker.isOverloaded)
+    fixture.worker.loseClients(1)
+    try turn(fixture)
+    #expect(fixture.worker.isOverloaded)
+  }
+
+  @Test(arguments: [(8999, true), (9000, true), (9000, false)])
+  func itIsOneIfPlacesAreStillShortAfterTenSeconds(time: Int, isFull: Bool) throws {
+    let fixture = try storm()
+    let worker = fixture.worker
+    while isFull, worker.admission.takePlace() {}
+    for _ in 0..<20 { _ = try fixture.connect() }
+    while worker.countWaiting() < 20 { sched_yield() }
+    try worker.turn(waiting: 0)
+    try turn(fixture, after: .milliseconds(time))
+    #expect(worker.isOverloaded == (time == 9000 && isFull))
+  }
+
+  // MARK: With health checks on the same port
+
+  private static let checker = SocketAddress(ipv4: 0x7F00_0005, port: 0)
+
+  /// - Parameter isBusy: a load balancer that hides its clients.
+  @Test(arguments: [false, true]) func theKernelsQueueMovesForThem(isBusy: Bool) throws {
+    let fixture = try storm()
+    let worker = fixture.worker
+    worker.admission.healthCheckers.add(Self.checker, now: worker.now)
+    for _ in 0..<(isBusy ? 20 : 1) {
+      _ = worker.handshakes.demands.add(Self.checker, weight: 1, now: worker.now)
+    }
+    try turn(fixture, after: .milliseconds(100))
+    #expect(worker.makeRoom() != isBusy && (clients[2].end == nil) == isBusy)
+  }
+
+  /// Returns how many handshakes wait in each turn in which the gate is shut.
+  private func shut(cost: Duration, checkers: Int) throws -> [Int] {
+    let fixture = try storm(of: 32, places: 32)
+    let worker = fixture.worker
+    for number in 0..<UInt32(checkers) {
+      let checker = SocketAddress(ipv4: 0x7F00_0005 + number, port: 0)
+      worker.admission.healthCheckers.add(checker, now: worker.now)
+    }
+    clock.advance(.milliseconds(100))
+    var counts: [Int] = []
+    while worker.hasWork {
+      for _ in 0..<50 { worker.handshakes.note(cost: cost) }
+      try turn(fixture)
+      #expect(worker.handshakes.gate.isShut == (worker.state.busyConnectionWeight > 0))
+      if worker.handshakes.gate.isShut { counts.append(worker.connections.count(.waiting)) }
+    }
+    return counts
+  }
+
+  @Test func theGateIsShutWhilePlacesAreNearlyFull() throws {
+    #expect(try shut(cost: .zero, checkers: 1) == Array((20...28).reversed()))
+  }
+
+  @Test(arguments: [(0, 0), (0, HealthCheckers.countMax), (5, 1)])
+  func butNotIfThatIsNeedlessOrMayHarm(cost: Int, checkers: Int) throws {
+    #expect(try shut(cost: .milliseconds(cost), checkers: checkers).isEmpty)
+  }
+
+  // MARK: An overload
+
+  @Test func itIsRememberedForAMinuteAfterTheStorm() throws {
+    let fixture = try storm()
+    fixture.worker.loseClients(16)
+    try turn(fixture)
+    try turn(fixture, after: .seconds(30))
+    while fixture.worker.hasWork { try turn(fixture) }
+    try turn(fixture, after: .seconds(59))
+    #expect(fixture.worker.isOverloaded)
+    try turn(fixture, after: .seconds(1))
+    #expect(!fixture.worker.isOverloaded)
+  }
+
+  @Test func thenTheBusyGoFirstAndThoseThatTheKernelHadDropped() throws {
+    let fixture = try storm { clients in
+      clients[7].connection.demand = .high
+      clients[5].connection.standing = .retried
+    }
+    fixture.worker.loseClients(16)
+    try turn(fixture)
+    for index in [7, 5, 2, 3] {
+      #expect(fixture.worker.makeRoom() && clients[index].end == .overload)
+    }
+  }
+
+  /// A few busy addresses may be a load balancer that hides the clients of a burst.
+  @Test(arguments: [(1, true), (2, false), (15, false), (16, true)])
+  func inABurstBusyClientsAreClosedUnlessTheyMayBeABalancer(busy: UInt32, closes: Bool) throws {
+    let fixture = try storm { clients in
+      clients[7].connection.demand = .high
+    }
+    let worker = fixture.worker
+    // Addresses that share a counter by chance would count as one.
+    for client in UInt32(0)..<100 where worker.handshakes.demands.busyCount < busy {
+      let address = SocketAddress(ipv4: 0x0A00_0000 + client, port: 1)
+      for _ in 0..<20 { _ = worker.handshakes.demands.add(address, weight: 1, now: worker.now) }
+    }
+    #expect(worker.makeRoom() == closes && (clients[7].end == .overload) == closes)
+    #expect(!worker.makeRoom())
+  }
+}
+
+extension Worker {
+  /// Counts clients as having left while they waited.
+  func loseClients(_ count: Int) {
+    for _ in 0..<count { control.counts.closed.add(.abandonedHandshake) }
+  }
+}
