@@ -123,7 +123,7 @@ class Clients:
         self, port: int, kind: str, rate: float, patience: float, warm_up: float, seconds: float,
         health_port: int | None = None, hosts: int = 100,
     ) -> dict:
-        """`rate` new connections a second: `whole`, `hello` or `checks`; `closed`: at a time."""
+        """`rate` new connections a second, of a mode in storm.c; `closed`: at a time."""
         command = [
             self.program("storm"), port, self._last_request, kind, rate, patience, warm_up, seconds,
             hosts]

@@ -70,6 +70,7 @@ class Setting:
     health: bool = False  # the plain port for health checks, where ours has --health-listen
     consul: str = ""  # for ours: asked instead of the node itself
     standbys: tuple[str, ...] = ()  # further nodes to ask
+    places: int | None = None  # for ours: --max-connections
 
     @property
     def groups(self) -> str:
@@ -235,6 +236,8 @@ class Ours(Server):
             # answer.
             "--keep-alive-timeout", 300, "--hold", 0]
         tls = [*run, "-P", self.tls_port, "-c", setting.chain, "-k", setting.key, *source]
+        if setting.places:
+            tls += ["--max-connections", setting.places]
         if setting.health and self.answers_plain_checks():
             tls += ["--health-listen", f"127.0.0.1:{self.plain_port}"]
         return [tls] if setting.tls_only else [[*run, "-P", self.plain_port, *source], tls]

@@ -5,12 +5,14 @@
 // MODE whole: RATE connections a second, each with one request. Who is not answered within PATIENCE
 // seconds closes the connection. hello: the same, but they never go on after their ClientHello.
 // closed: RATE connections at a time, to see how many the server can serve. checks: no storm, but
-// RATE health checks a second, as a load balancer has made them before one.
+// RATE health checks a second, as a load balancer has made them before one. burst: as whole,
+// but they come only during WARM-UP, and all are counted.
 //
 // The connections come from HOSTS addresses in turn. Beside a storm there are, 20 times a second
 // each and from other addresses: "honest" clients with the same request, who wait 5 s; "health",
 // a load balancer's checks on the same port, which wait 2 s; "plain", the same checks in plain HTTP
-// on HEALTH-PORT.
+// on HEALTH-PORT. Fewer than 16 HOSTS are a load balancer that hides its clients: then all come
+// from those.
 //
 // The first WARM-UP seconds are not counted, the SECONDS after them are. Prints one line of JSON,
 // with latencies in ms from connect() to the whole answer. If `kept` is false, this program was too
@@ -41,6 +43,7 @@ typedef struct {
   char *plain_port;         // NULL for TLS
   int only_hello;
   long at_a_time;  // in place of a rate
+  double end;      // of the arrivals, in seconds from the start; 0: none
   int is_beside;   // each comes at a random time in its interval, or it might always be the newest
   double delay;    // of the next one, in intervals
   long number, open;
@@ -200,6 +203,7 @@ static void begin(Kind *kind, double due) {
 static void begin_what_is_due(Kind *kind, double time) {
   for (int turn = 0; turn < 64; turn++) {  // then it is the turn of those who have an answer
     double due = started + ((double)(kind->number * parts + part + 1) + kind->delay) / kind->rate;
+    if (kind->end && due > started + kind->end) return;
     if (kind->at_a_time ? kind->open >= kind->at_a_time : due > time) return;
     begin(kind, kind->at_a_time ? time : due);
     if (kind->is_beside) kind->delay = drand48();
@@ -280,6 +284,10 @@ int main(int count, char **arguments) {
   };
   kinds[0].only_hello = !strcmp(arguments[3], "hello");
   kinds[0].at_a_time = is_closed ? (long)rate : 0;
+  for (int index = 1; index < 3 && kinds[0].hosts < 16; index++) {
+    kinds[index].network = kinds[0].network;
+    kinds[index].hosts = kinds[0].hosts;
+  }
   int only_checks = !strcmp(arguments[3], "checks");
   if (only_checks) {
     kinds[0].text = check;
@@ -295,10 +303,11 @@ int main(int count, char **arguments) {
     if (kinds[index].results == MAP_FAILED) fail("mmap");
   }
   started = now();
-  counted_from = started + atof(arguments[6]);
-  double until = counted_from + atof(arguments[7]);
+  double warm_up = atof(arguments[6]), until = started + warm_up + atof(arguments[7]);
+  if (!strcmp(arguments[3], "burst")) kinds[0].end = warm_up;
+  counted_from = started + warm_up - kinds[0].end;
   if (many > 1) run_beside(kinds + 1, many - 1, until);
-  divide(is_closed ? rate : rate * patience);
+  divide(is_closed ? rate : rate * (kinds[0].end ? kinds[0].end : patience));
   run(kinds, 1, until);
   if (part) return 0;
   for (int status; wait(&status) > 0;) if (status) return 1;

@@ -9,11 +9,13 @@ import servers
 from clients import Gauge
 from figures import Row
 from harness.certs import Certificates
+from machine import Noise
 from scenarios import Bench
 
 HELLOS = 20000  # a second
 WATCHED = 40  # connections a second that storm.c makes on the TLS port beside a storm
 HONEST_PATIENCE = 5  # seconds, in storm.c
+UNIT_PLACES = 5698  # what the memory of the systemd unit gives
 
 
 @dataclasses.dataclass(frozen=True)
@@ -25,6 +27,7 @@ class Storm:
     times: int
     hosts: int = 100  # addresses that they come from
     is_cold: bool = False  # the load balancer has not checked the server before
+    lasts: int = 0  # seconds, after which no more come; ours then has UNIT_PLACES. 0: it goes on
 
 
 STORMS = {
@@ -35,6 +38,8 @@ STORMS = {
 } | {
     "p256-wide-cold": Storm("p256", 1, 3, hosts=60_000, is_cold=True),
     "p256-hello": Storm("p256", 1, 0),
+    "p256-burst": Storm("p256", 10, 3, hosts=60_000, lasts=2),
+    "p256-burst-hidden": Storm("p256", 10, 3, hosts=3, lasts=2),
 }
 
 
@@ -76,7 +81,8 @@ class Storms:
     def run(self, bench: Bench) -> list[Row]:
         settings, rows = self._settings(bench), {}
         for name in bench.options.storms:
-            setting = settings[STORMS[name].key]
+            places = UNIT_PLACES if STORMS[name].lasts else None
+            setting = dataclasses.replace(settings[STORMS[name].key], places=places)
             with Gauge(bench.clients, bench.machine.server_core, setting.key_type) as self._gauge:
                 for kind in bench.default_kinds("floor", "seed"):
                     for label, found in self._rounds(bench, name, kind, setting):
@@ -96,7 +102,7 @@ class Storms:
             after = self._capacity(bench, kind(setting))
             capacity = (before.rate + after.rate) / 2
             steady = (before.for_speed + after.for_speed) / 2
-            is_whole, before = STORMS[name].times > 0, after
+            is_whole, before = STORMS[name].times > 0 and not STORMS[name].lasts, after
             yield label, {
                 ("capacity", "1/s"): [capacity],
                 ("in time", "% of it"): [100 * answered.rate / capacity] * is_whole,
@@ -136,15 +142,21 @@ class Storms:
             if not storm.is_cold:
                 # Each of the load balancer's 100 addresses asks at least once.
                 bench.clients.storm(
-                    server.tls_port, "checks", 100, patience=2, warm_up=0, seconds=1.2)
+                    server.tls_port, "checks", 100, patience=2, warm_up=0, seconds=1.2,
+                    hosts=storm.hosts)
             before = server.memory()
             # At twice its capacity, a server that answers in turn is too late for everybody only
             # after twice their patience.
+            warm_up = max(2 * storm.patience, HONEST_PATIENCE)
+            mode = "whole" if storm.times else "hello"
+            if storm.lasts:
+                mode, warm_up, seconds = "burst", storm.lasts, storm.patience + 0.1
+            noise = Noise(bench.machine)
             counts, speed = self._storm(
-                bench, server.tls_port, "whole" if storm.times else "hello", rate, storm.patience,
-                warm_up=max(2 * storm.patience, HONEST_PATIENCE), seconds=seconds,
-                health_port=server.plain_port if server.answers_plain_checks() else None,
-                hosts=storm.hosts)
+                bench, server.tls_port, mode, rate, storm.patience, warm_up=warm_up,
+                seconds=seconds, hosts=storm.hosts,
+                health_port=server.plain_port if server.answers_plain_checks() else None)
+            _, stolen = noise.taken()
             # One client at a time, from a second after the storm.
             later = bench.clients.storm(
                 server.tls_port, "closed", 1, patience=1, warm_up=1, seconds=0.5)
@@ -152,6 +164,7 @@ class Storms:
         crowd, honest, health = (counts[kind] for kind in ("storm", "honest", "health"))
         answered = sum(each["answered"] for each in (crowd, honest, health)) / seconds
         found = {
+            ("failed", "%"): failed(crowd) if storm.lasts else [],
             ("p50", "ms"): latency(crowd, "p50"), ("p99", "ms"): latency(crowd, "p99"),
             ("honest p99", "ms"): latency(honest, "p99"), ("honest failed", "%"): failed(honest),
             ("health failed", "%"): failed(health)}
@@ -161,7 +174,9 @@ class Storms:
                 ("plain health failed", "%"): failed(plain)}
         found |= {
             ("1 s later", "ms"): latency(later["storm"], "p50"),
-            ("memory before", "MiB"): [before / 2**20], ("after", "MiB"): [after / 2**20]}
+            ("memory before", "MiB"): [before / 2**20], ("after", "MiB"): [after / 2**20],
+            # A check needs both cores, so from 1 % on, its p99 is the host's.
+            ("host took", "% of a core"): [100 * stolen]}
         label = server.name if counts["kept"] else f"{server.name}, client too slow"
         return label, Answers(answered, speed), found
 
