@@ -39,10 +39,11 @@ final class Acceptor {
     behindSince = Array(repeating: nil, count: listeners)
   }
 
-  /// Whether connections have queued in the kernel for longer than `time`, though there was room.
-  func isBehind(for time: Duration, _ worker: Worker) -> Bool {
+  /// Whether connections have queued in the kernel for longer than `handshakeDelayTarget`, though
+  /// there was room.
+  func isBehind(_ worker: Worker) -> Bool {
     for (index, since) in behindSince.enumerated() {
-      guard let since, worker.now - since > time else { continue }
+      guard let since, worker.now - since > worker.limits.handshakeDelayTarget else { continue }
       // No event tells that other workers have accepted the rest.
       if worker.listeners[index].socket.isReadable { return true }
       behindSince[index] = nil

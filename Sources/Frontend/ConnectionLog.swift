@@ -51,7 +51,7 @@ final class ConnectionLog {
   func isCrowded(_ counts: FrontendCounts, now: MonotonicTime) {
     defer { crowd?.last = now }
     if crowd != nil { return }
-    crowd = (last: now, lostBefore: counts.clientsLost)
+    crowd = (last: now, lostBefore: Self.lost(counts))
     log.warning("TLS handshakes wait for too long: the newest are begun first")
   }
 
@@ -63,7 +63,12 @@ final class ConnectionLog {
     self.crowd = nil
     log.warning(
       "no TLS handshake waits any more",
-      metadata: ["clients_lost": "\(counts.clientsLost - crowd.lostBefore)"])
+      metadata: ["clients_lost": "\(Self.lost(counts) - crowd.lostBefore)"])
+  }
+
+  /// Clients that were closed for lack of time or room, or left while they waited.
+  private static func lost(_ counts: FrontendCounts) -> UInt64 {
+    counts.closed[.overload] + counts.closed[.abandonedHandshake]
   }
 
   func failed(_ failure: TLSFailure, _ connection: Connection) {
@@ -115,9 +120,4 @@ struct LogLimiter {
     next = now + Self.interval
     return suppressed
   }
-}
-
-extension FrontendCounts {
-  /// Clients that were closed for lack of time or room, or left while they waited.
-  var clientsLost: UInt64 { closed[.overload] + closed[.abandonedHandshake] }
 }

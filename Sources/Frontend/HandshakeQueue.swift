@@ -109,9 +109,7 @@ extension Worker {
     // Or as long as everything else in this turn.
     let end = start + max(limits.turnHandshakeTime, start - now)
     // Clients may spend all their patience in the kernel's queue, and never wait in this one.
-    if !handshakes.isCrowded, acceptor.isBehind(for: limits.handshakeDelayTarget, self) {
-      handshakes.crowdedSince = now
-    }
+    if !handshakes.isCrowded, acceptor.isBehind(self) { handshakes.crowdedSince = now }
     for _ in 0..<min(limits.turnHandshakesMax, connections.count(.waiting)) {
       guard let next = nextHandshake() else { break }
       if !handshakes.isCrowded, now - next.lastProgress > limits.handshakeDelayTarget {

@@ -119,9 +119,6 @@ struct StormGate {
   var busy = Lane.busy
   /// The kernel cannot tell a raised demand from a low one, so this share is for both.
   var low = Lane.low
-  /// The worker cannot even accept all that comes, so that the kernel would soon drop anybody.
-  /// For the rest of the storm, a raised demand counts in the lane `low`.
-  fileprivate(set) var isOverrun = false
   /// A burst has nearly filled the places, and its other clients must try again. Health checks
   /// pass, and would otherwise wait behind them in the kernel.
   fileprivate(set) var isShut = false
@@ -141,16 +138,12 @@ struct StormGate {
   /// Counts a handshake in the lane of its demand, if that has one.
   @inline(__always)
   mutating func count(_ demand: Demand, _ add: (inout Lane) -> Void) {
-    if demand.isBusy { add(&busy) } else if isLow(demand) { add(&low) }
-  }
-
-  fileprivate func isLow(_ demand: Demand) -> Bool {
-    demand == .low || demand == .raised && isOverrun
+    if demand.isBusy { add(&busy) } else if demand == .low { add(&low) }
   }
 
   /// Forgets what was counted before the storm.
   fileprivate mutating func begin() {
-    (busy, low, isOverrun) = (.busy, .low, false)
+    (busy, low) = (.busy, .low)
   }
 }
 
@@ -175,11 +168,9 @@ extension Worker {
       handshakes.gate.begin()
       handshakes.gate.nextUpdate = now + StormGate.firstInterval
     } else {
-      if acceptor.isBehind(for: StormGate.firstInterval, self) { handshakes.gate.isOverrun = true }
-      let late = Demand.allCases.filter(waitsTooLong)
-      let isLowLate = late.contains(where: handshakes.gate.isLow)
-      handshakes.gate.busy.adapt(isCrowded: late.contains(where: \.isBusy))
-      handshakes.gate.low.adapt(isCrowded: isLowLate)
+      let (busy, low) = (waitsTooLong(.high) || waitsTooLong(.extreme), waitsTooLong(.low))
+      handshakes.gate.busy.adapt(isCrowded: busy)
+      handshakes.gate.low.adapt(isCrowded: low)
       handshakes.gate.nextUpdate = now + StormGate.interval
       filterSegments()
     }
@@ -198,7 +189,7 @@ extension Worker {
   /// Whether the kernel has probably dropped this new connection before.
   func isRetried(_ connection: Connection) -> Bool {
     let (demand, lots) = (connection.demand, state.retriedLots.withLock { $0 })
-    let own = demand.isBusy ? lots.busy : handshakes.gate.isLow(demand) ? lots.low : nil
+    let own = demand.isBusy ? lots.busy : demand == .low ? lots.low : nil
     return own?.contains(state.hashes.lot(of: connection.peer)) ?? false
   }
 

@@ -38,7 +38,7 @@ extension Worker {
       .filter { now - $0.stillSince >= limits.firstRequestTime || $0.transport.isOnItsWay }
     let all = unfinished + idle
     guard let stillest = all.min(by: { $0.stillSince < $1.stillSince }) else {
-      return closeWaiting { _ in handshakes.overload.hasCheckers } || closeNewest()
+      return closeWaiting { _ in mustCloseForChecks } || closeNewest()
     }
     if stillest.list != .idle, !stillest.phase.isWaitingForTurn { noteStall() }
     stillest.giveWay(self)

@@ -1,4 +1,3 @@
-import Glibc
 import Sys
 import Synchronization
 import Testing
@@ -54,26 +53,6 @@ extension HandshakeQueueTests {
     let fixture = try fixture { $0.hasHealthListener = true }
     let worker = try storm(fixture, of: demand, isOverload: false) { try $0.greet() }
     #expect(worker.handshakes.gate.isOpen == (demand == .low))
-  }
-
-  @Test(arguments: [1000, 1001]) func aRaisedDemandIsDroppedIfAcceptsFallBehind(time: Int) throws {
-    let fixture = try fixture { ($0.hasHealthListener, $0.acceptBudget) = (true, 1) }
-    var clients: [Greeter] = []
-    defer { withExtendedLifetime(clients) {} }
-    let worker = try storm(fixture, of: .raised) { client in
-      clients.append(client)
-      try client.greet()
-    }
-    for _ in 0..<20 { _ = try fixture.connect() }
-    while worker.listeners[0].socket.connectionsWaiting < 20 { sched_yield() }
-    try worker.turn(waiting: 0)
-    clock.advance(.milliseconds(time))
-    worker.handshakes.gate.count(.low) { $0.arrivals = 100 }
-    try worker.turn(waiting: 0)
-    #expect(worker.handshakes.gate.isOpen == (time == 1000))
-    var isCounted = false
-    worker.handshakes.gate.count(.raised) { _ in isCounted = true }
-    #expect(isCounted == (time > 1000))
   }
 
   @Test func theFilterStaysForAsLongAsTheStorm() throws {

@@ -13,12 +13,14 @@ final class OverloadTests {
   /// A worker that begins one handshake in a turn, and has had a crowd for a second. The first
   /// two clients and the last one have had their turn, and are closed.
   private func storm(
-    of count: Int = 12, places: Int = 1024, prepare: ([Greeter]) -> Void = { _ in }
+    of count: Int = 12, places: Int = 1024, hasListener: Bool = false,
+    prepare: ([Greeter]) -> Void = { _ in }
   ) throws -> WorkerFixture {
     let fixture = try WorkerFixture(
       time: clock.source, security: Listener.Security.tls.get(),
       change: {
         ($0.turnHandshakesMax, $0.connectionsMax) = (1, places)
+        $0.hasHealthListener = hasListener
         $0.handshakeTimeout = Timeout(seconds: 600)
       }
     ) { MisbehavingResponder() }
@@ -64,16 +66,30 @@ final class OverloadTests {
     #expect(fixture.worker.isOverloaded)
   }
 
-  @Test(arguments: [(8999, true), (9000, true), (9000, false)])
-  func itIsOneIfPlacesAreStillShortAfterTenSeconds(time: Int, isFull: Bool) throws {
+  @Test func clientsThatTheWorkerHasClosedDoNotCount() throws {
     let fixture = try storm()
+    for _ in 0..<100 { fixture.worker.control.counts.closed.add(.overload) }
+    try turn(fixture)
+    #expect(!fixture.worker.isOverloaded)
+  }
+
+  /// - Parameter seconds: in turns without room, and with it.
+  @Test(arguments: [([9], false), ([10], true), ([6, 6, 4], false), ([6, 6, 6], true)])
+  func itIsOneIfPlacesHaveBeenShortForTenSeconds(seconds: [Int], isOverload: Bool) throws {
+    let fixture = try storm(of: 20)
     let worker = fixture.worker
-    while isFull, worker.admission.takePlace() {}
-    for _ in 0..<20 { _ = try fixture.connect() }
-    while worker.countWaiting() < 20 { sched_yield() }
-    try worker.turn(waiting: 0)
-    try turn(fixture, after: .milliseconds(time))
-    #expect(worker.isOverloaded == (time == 9000 && isFull))
+    for (index, time) in seconds.enumerated() {
+      if index.isMultiple(of: 2) {
+        while worker.admission.takePlace() {}
+        for _ in 0..<20 { _ = try fixture.connect() }
+        while worker.countWaiting() < 20 { sched_yield() }
+      } else {
+        while worker.countWaiting() > 0 { _ = worker.listeners[0].socket.accept() }
+      }
+      try turn(fixture)
+      try turn(fixture, after: .seconds(time))
+    }
+    #expect(worker.isOverloaded == isOverload)
   }
 
   // MARK: With health checks on the same port
@@ -81,15 +97,17 @@ final class OverloadTests {
   private static let checker = SocketAddress(ipv4: 0x7F00_0005, port: 0)
 
   /// - Parameter isBusy: a load balancer that hides its clients.
-  @Test(arguments: [false, true]) func theKernelsQueueMovesForThem(isBusy: Bool) throws {
-    let fixture = try storm()
+  @Test(arguments: [(false, false), (true, false), (false, true)])
+  func theKernelsQueueMovesForThem(isBusy: Bool, hasListener: Bool) throws {
+    let fixture = try storm(hasListener: hasListener)
     let worker = fixture.worker
     worker.admission.healthCheckers.add(Self.checker, now: worker.now)
     for _ in 0..<(isBusy ? 20 : 1) {
       _ = worker.handshakes.demands.add(Self.checker, weight: 1, now: worker.now)
     }
     try turn(fixture, after: .milliseconds(100))
-    #expect(worker.makeRoom() != isBusy && (clients[2].end == nil) == isBusy)
+    let stays = isBusy || hasListener
+    #expect(worker.makeRoom() != stays && (clients[2].end == nil) == stays)
   }
 
   /// Returns how many handshakes wait in each turn in which the gate is shut.
@@ -106,6 +124,7 @@ final class OverloadTests {
       for _ in 0..<50 { worker.handshakes.note(cost: cost) }
       try turn(fixture)
       #expect(worker.handshakes.gate.isShut == (worker.state.busyConnectionWeight > 0))
+      if !counts.isEmpty { #expect(!worker.mustCloseForChecks) }
       if worker.handshakes.gate.isShut { counts.append(worker.connections.count(.waiting)) }
     }
     return counts
