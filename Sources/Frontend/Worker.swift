@@ -22,7 +22,7 @@ final class Worker {
   private(set) var now: MonotonicTime
   private(set) var date: HTTPDate
   private var dateSeconds: Int64
-  /// How far the stop of the frontend is, as the worker knows.
+  /// How far the worker is with the stop of the frontend.
   private var stage = FrontendState.Stage.running
   /// From when on no request waits for an active node. A drain leaves clients the time to send the
   /// rest of their bodies after that, and to read their answers.
@@ -101,8 +101,8 @@ final class Worker {
   }
 
   /// New connections should go to other servers: each answer closes its connection, and health
-  /// checks fail. It begins before a drain, or with it.
-  var isLeaving: Bool { stage != .running }
+  /// checks fail. It holds for all workers at the same moment, before a drain or with it.
+  var isLeaving: Bool { state.stage != .running }
   /// Idle connections are being closed, and no more are accepted.
   var isDraining: Bool { stage == .draining || stage == .stopping }
   /// The time for the drain is over.
@@ -203,9 +203,8 @@ final class Worker {
       waiting = (connections.all(.held) + connections.all(.left)).map(\.token)[...]
     }
     if admission.takeRoomRequest() { makeRoomForOthers() }
-    let wanted = state.stage
-    switch wanted {
-    case .running, .leaving: stage = wanted
+    switch state.stage {
+    case .running, .leaving: break
     case .draining: beginDrain()
     case .stopping: closeAll()
     }

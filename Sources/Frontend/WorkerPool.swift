@@ -89,15 +89,14 @@ package final class WorkerPool: Sendable {
 
   /// Sends clients to other servers, or takes them again: while it is leaving, health checks fail,
   /// and each answer closes its connection. Connections are accepted all the time. It does nothing
-  /// in a drain.
+  /// in a drain. It holds for each request that arrives after it has returned.
   package func setLeaving(_ isLeaving: Bool) {
     leaving.withLock { $0.isAsked = isLeaving }
-    announceLeaving()
+    updateLeaving()
   }
 
-  private func announceLeaving() {
+  private func updateLeaving() {
     leaving.withLock { state.setLeaving($0.isAsked || $0.servesNobody) }
-    for control in controls { control.wakeup.signal() }
   }
 
   /// Stops accepting connections, finishes open requests, and ends the workers. `finished` is
@@ -154,7 +153,7 @@ package final class WorkerPool: Sendable {
     }
     let servesNobody = hanging.count { $0 == .public } == configuration.workers
     if leaving.withLock({ exchange(&$0.servesNobody, with: servesNobody) }) != servesNobody {
-      announceLeaving()
+      updateLeaving()
     }
     let hung = hangs.exchange(!hanging.isEmpty, ordering: .relaxed)
     if let name = hanging.first, !hung {

@@ -229,12 +229,12 @@ final class Supervisor {
     default:
       if isStopping { exitAtOnce(signal) }
       isStopping = true
+      // Load balancers have had the time since an earlier drain. Nobody is told before it is true.
+      if leavingSince == nil { setLeaving(true) }
       pulse.update { $0.isStopping = true }
       log.info("stopping: open requests are finished first")
       let drainTime = Duration.nanoseconds(configuration.limits.drainTimeout.nanoseconds)
       service?.stopping(within: configuration.drainDelay + drainTime + Self.endTimeMax)
-      // Load balancers have had the time since an earlier drain.
-      if leavingSince == nil { setLeaving(true) }
       endStages()
     }
   }

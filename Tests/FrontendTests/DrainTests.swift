@@ -22,6 +22,17 @@ struct DrainTests {
     return (fixture, clients)
   }
 
+  /// The log tells of a stop as soon as the state has changed, and the worker may wake up later.
+  @Test func theNextAnswerClosesEvenIfTheWorkerWasNotWoken() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let client = try Client(fixture)
+    for isLeaving in [false, true] {
+      fixture.worker.state.setLeaving(isLeaving)
+      #expect(try client.ask().hasPrefix("HTTP/1.1 200"))
+      #expect(fixture.worker.connections.count(.idle) == (isLeaving ? 0 : 1))
+    }
+  }
+
   /// Ten clients that come back keep the worker busy for one second, and it has two.
   @Test func theyCloseOverTheTimeThatTheirClientsNeed() throws {
     let (fixture, clients) = try drain(handshakeCost: .milliseconds(100))

@@ -49,15 +49,15 @@ def test_it_can_be_begun_and_ended(serving, dial, healthy, transport, means):
         assert "Connection" not in old.request("GET", "/v1/x")
         begin()
         run.wait_for_line("draining: health checks fail")
-        # Each worker hears of it at its own time.
-        wait_until("every worker to know", lambda: not any(healthy(run) for _ in range(10)))
+        assert not any(healthy(run) for _ in range(10))
         assert old.request("GET", "/v1/x")["Connection"] == "close"
         assert old.read_to_end() == b""
     with dial(run) as new:
         response = new.request("GET", "/v1/x")
         assert (response.status, response["Connection"]) == (307, "close")
     end()
-    wait_until("every worker to know", lambda: all(healthy(run) for _ in range(10)))
+    run.wait_for_line("the drain is over")
+    assert all(healthy(run) for _ in range(10))
     with dial(run) as new:
         assert "Connection" not in new.request("GET", "/v1/x")
 
@@ -79,7 +79,7 @@ def test_clients_that_upload_are_told_to_leave(
         for client in (short, long):
             assert "Connection" not in client.request("GET", "/v1/x")
         run.signal(DRAIN)
-        wait_until("the worker to know", lambda: not healthy(run))
+        wait_until("health to fail", lambda: not healthy(run))
         # A request behind the body is answered, too, and only the last answer says so.
         body = b"5\r\nhello\r\n0\r\n\r\n"
         short.send(2 * (CHUNKED + body))
@@ -166,7 +166,7 @@ def test_nobody_fails_before_the_load_balancer_knows(serving, dial, healthy, clo
             client.start()
         try:
             run.signal(signal.SIGTERM)
-            wait_until("every worker to know", lambda: not any(healthy(run) for _ in range(10)))
+            wait_until("health to fail", lambda: not healthy(run))
         finally:
             # The load balancer now sends clients elsewhere.
             balanced.set()
