@@ -122,6 +122,8 @@ struct StormGate {
   /// A burst has nearly filled the places, and its other clients must try again. Health checks
   /// pass, and would otherwise wait behind them in the kernel.
   fileprivate(set) var isShut = false
+  /// Where the filter cannot be had, it is not asked for again in each turn.
+  fileprivate var nextShut = MonotonicTime.zero
   fileprivate var nextUpdate: MonotonicTime?
   /// The last filter. The kernel takes a millisecond to compile one.
   fileprivate var installed: SegmentFilter.Rules?
@@ -151,9 +153,11 @@ extension Worker {
   /// Adapts the kernel's filter during a storm, ten times a second.
   func updateGate() {
     if acceptor.isEnding { return }
-    if mustShut != handshakes.gate.isShut {
-      handshakes.gate.isShut.toggle()
+    if now >= handshakes.gate.nextShut, mustShut != handshakes.gate.isShut {
+      let shuts = !handshakes.gate.isShut
+      handshakes.gate.isShut = shuts
       filterSegments()
+      if handshakes.gate.isShut != shuts { handshakes.gate.nextShut = now + StormGate.interval }
     }
     guard !handshakes.gate.isOpen || handshakes.isCrowded else {
       handshakes.gate.nextUpdate = nil

@@ -139,6 +139,18 @@ final class OverloadTests {
     #expect(try shut(cost: .milliseconds(cost), checkers: checkers).isEmpty)
   }
 
+  @Test(arguments: [99, 100]) func aFilterThatWasTakenIsAskedForAgainLater(time: Int) throws {
+    let fixture = try storm(of: 64, places: 64)
+    let worker = fixture.worker
+    worker.admission.healthCheckers.add(Self.checker, now: worker.now)
+    for _ in 0..<50 { worker.handshakes.note(cost: .zero) }
+    try #require(worker.state.takeFilter())
+    try turn(fixture, after: .milliseconds(100))
+    worker.state.busyConnectionWeight = 0
+    try turn(fixture, after: .milliseconds(time))
+    #expect(worker.handshakes.gate.isShut == (time == 100))
+  }
+
   // MARK: An overload
 
   @Test func itIsRememberedForAMinuteAfterTheStorm() throws {
@@ -163,6 +175,19 @@ final class OverloadTests {
     for index in [7, 5, 2, 3] {
       #expect(fixture.worker.makeRoom() && clients[index].end == .overload)
     }
+  }
+
+  /// A modest client that is silent may only be far away.
+  @Test(arguments: [Demand.high, .raised]) func soDoBusyOnesThatSendNothing(demand: Demand) throws {
+    let fixture = try storm()
+    let worker = fixture.worker
+    let silent = try Greeter(fixture)
+    let connection = silent.connection
+    connection.demand = demand
+    connection.enter(connection.phase, since: connection.since, worker)
+    worker.loseClients(16)
+    try turn(fixture)
+    #expect(worker.makeRoom() && (silent.end == .overload) == demand.isBusy)
   }
 
   /// A few busy addresses may be a load balancer that hides the clients of a burst.

@@ -174,8 +174,9 @@ def stepped(serving, certificates, tmp_path):
     """Starts a run with that clock; returns it, the context of its clients, and a session."""
     context = versioned(certificates.client_context(), "1.3")
 
-    def start(*arguments: object, turn: float, cost: float):
-        times = {"TURN": str(round(turn * 1e9)), "COST": str(round(cost * 1e9))}
+    def start(*arguments: object, turn: float, cost: float, sleep: float = 0):
+        times = {"TURN": turn * 1e9, "COST": cost * 1e9, "SLEEP": sleep * 1e6}
+        times = {name: str(round(time)) for name, time in times.items()}
         run = serving(
             "--workers", "1", "--handshake-timeout", "86400", "--head-timeout", "86400",
             "--keep-alive-timeout", "86400", *arguments,
@@ -190,6 +191,19 @@ def test_few_get_a_ticket_while_it_lasts(stepped):
     run, context, _ = stepped(turn=0.06, cost=0.0004)
     assert CROWD // 16 < tickets(run, context, [None] * CROWD) < CROWD * 3 // 4
     assert tickets(run, context, [None] * 8) == 8
+
+
+def test_but_a_modest_client_that_had_not_to_wait_gets_one(stepped):
+    run, context, _ = stepped(turn=0.06, cost=0.0004, sleep=0.005)
+    hello = client_hello(context)
+    with contextlib.ExitStack() as stack:
+        for _ in range(CROWD):
+            stack.enter_context(Connection(run.port)).send(hello)
+        run.wait_for_line("TLS handshakes wait for too long")
+        for number in range(1, 25):
+            with Connection(run.port, tls=context, source=f"127.0.4.{number}") as modest:
+                assert modest.request("GET", "/v1/x").status == 307
+                assert modest.socket.session.has_ticket
 
 
 def test_who_resumes_gets_a_new_one(stepped):
