@@ -187,7 +187,7 @@ def main() -> int:
         signal.signal(number, lambda *_: sys.exit(1))
     options = parse_options()
     allow_descriptors(65536)
-    if "ours" in options.servers or {"flat", "publish"} & set(options.scenarios):
+    if "ours" in options.servers or {"flat", "publish", "unread"} & set(options.scenarios):
         build_ours()
     machine = Machine()
     os.sched_setaffinity(0, {machine.client_core})

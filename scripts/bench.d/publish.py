@@ -89,10 +89,16 @@ class Publish:
     title = "publish of a new node"
 
     def run(self, bench: Bench) -> list[Row]:
-        return self._by_consul(bench) + self._by_probes(bench)
+        rows = []
+        for source in (self._by_consul, self._by_probes):
+            measured = [source(bench, kind) for kind in bench.own_kinds()]
+            rows += measured + [
+                Row(f"slowest of {len(row.values)} such", row.server, "ms", [max(row.values)])
+                for row in measured]
+        return rows
 
-    def _by_consul(self, bench: Bench) -> list[Row]:
-        row = Row("publish of Consul's word, half load", "ours", "ms")
+    def _by_consul(self, bench: Bench, kind: type) -> Row:
+        row = Row("publish of Consul's word, half load", kind.name, "ms")
         port = int(bench.setting().target.rpartition(":")[2])
         with TimedConsul() as consul:
             consul.set([entry("node", "127.0.0.1", port)])
@@ -107,10 +113,10 @@ class Publish:
                 row.values.append((watch.wait_for(address) - consul.sent) * 1000)
 
             setting = bench.setting(tls_only=True, consul=consul.address)
-            return self._rows(bench, setting, row, change)
+            return self._measure(bench, kind(setting), row, change)
 
-    def _by_probes(self, bench: Bench) -> list[Row]:
-        row = Row("publish of a node's 200, half load", "ours", "ms")
+    def _by_probes(self, bench: Bench, kind: type) -> Row:
+        row = Row("publish of a node's 200, half load", kind.name, "ms")
         certificates = bench.setting().certificates
         with StandInVault(certificates) as first, StandInVault(certificates, status=429) as second:
 
@@ -124,17 +130,13 @@ class Publish:
 
             setting = bench.setting(
                 tls_only=True, target=first.origin, standbys=(second.origin,))
-            return self._rows(bench, setting, row, change)
+            return self._measure(bench, kind(setting), row, change)
 
-    def _rows(
-        self, bench: Bench, setting: servers.Setting, row: Row, change: Callable
-    ) -> list[Row]:
+    @staticmethod
+    def _measure(bench: Bench, server: servers.Server, row: Row, change: Callable) -> Row:
         """`change` makes one change, and adds the time that it took to the row."""
         connections, changes = bench.options.connections, bench.options.changes
-        with (
-            servers.Ours(setting) as server,
-            bench.clients.load(server.tls_port, connections, connections) as load,
-        ):
+        with server, bench.clients.load(server.tls_port, connections, connections) as load:
             load_rate = half_of_the_slowest(bench, {server: load})
             load.begin(LOAD_SECONDS, load_rate)
             with Watch(bench.clients, server.tls_port) as watch:
@@ -142,4 +144,4 @@ class Publish:
                 for number in range(changes):
                     change(number, watch)
                     figures.progress(f"{row.scenario}: {number + 1} of {changes}")
-        return [row, Row(f"slowest of {len(row.values)} such", "ours", "ms", [max(row.values)])]
+        return row

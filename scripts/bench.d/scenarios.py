@@ -23,6 +23,24 @@ class Bench:
     def kinds(self, *without: str) -> list[type]:
         return [kind for name, kind in self._kinds.items() if name not in without]
 
+    def own_kinds(self) -> list[type]:
+        """Ours, and the other binaries of ours, for scenarios that have no rivals."""
+        others = [kind for kind in self.kinds("ours") if issubclass(kind, servers.Ours)]
+        return [servers.Ours, *others]
+
+    def variant_row(self, title: str, variant: str, kind: type) -> Row:
+        """A row of CPU time. Variants are compared with each other, unless there are binaries."""
+        if len(self.own_kinds()) == 1:
+            return Row(title, f"{kind.name}, {variant}", "µs")
+        return Row(f"{title}, {variant}", kind.name, "µs")
+
+    def rounds_of_cpu(self, title: str, groups: list[list], measure: Callable, rounds: int = 0):
+        """Like `alternate`. With --together, a group runs at once: noise hits its items alike."""
+        if not self.options.together:
+            groups = [[item] for group in groups for item in group]
+        with concurrent.futures.ThreadPoolExecutor(max(map(len, groups))) as threads:
+            self.alternate(title, groups, lambda each: list(threads.map(measure, each)), rounds)
+
     def default_kinds(self, *without: str) -> list[type]:
         """Like `kinds`, for scenarios in which nginx needs no room for many connections."""
         return [
@@ -44,11 +62,6 @@ class Bench:
                 measure(item)
             figures.progress(f"{title}: round {number + 1} of {rounds}")
 
-    def together(self, title: str, items: list, measure: Callable):
-        """Calls `measure` for all items at once in every round, so that noise hits them alike."""
-        with concurrent.futures.ThreadPoolExecutor(len(items)) as threads:
-            self.alternate(title, [items], lambda each: list(threads.map(measure, each)))
-
 
 @dataclasses.dataclass(frozen=True)
 class Cost:
@@ -68,8 +81,7 @@ class Cost:
             rows = {server: Row(self.title, server.name, "µs") for server in running}
             for server in running:
                 self._measure(bench, server, Row("", "", ""), 0.3)
-            rounds = bench.together if bench.options.together else bench.alternate
-            rounds(self.title, running, lambda server: self._measure(
+            bench.rounds_of_cpu(self.title, [running], lambda server: self._measure(
                 bench, server, rows[server], bench.options.seconds))
         return list(rows.values())
 

@@ -1,6 +1,7 @@
 """Scenarios of persistent connections: latency at half load, CPU among many, and memory."""
 
 import contextlib
+import itertools
 import statistics
 
 import figures
@@ -65,21 +66,23 @@ class Flat:
         counts = list(dict.fromkeys((64, 1, 1000, bench.options.idle)))  # 64: base of the ratios
         setting, rows = bench.setting(tls_only=True), {}
         seconds = min(bench.options.seconds, 1)
-        rounds = min(bench.options.rounds, int(HOLD_SECONDS / len(counts) / seconds))
+        kinds = bench.own_kinds()
+        rounds = min(bench.options.rounds, int(HOLD_SECONDS / len(counts) / len(kinds) / seconds))
         with contextlib.ExitStack() as stack:
-            held = []
-            for connections in counts:
-                server = stack.enter_context(servers.Ours(setting))
+            held = {connections: [] for connections in counts}
+            for connections, kind in itertools.product(counts, kinds):
+                server = stack.enter_context(kind(setting))
                 busy = min(connections, BUSY)
                 client = stack.enter_context(
                     bench.clients.load(server.tls_port, connections, busy))
-                name = f"{server.name}, {busy} of {connections:,}"
-                rows[client] = Row(self.title, name, "µs", failed=client.failed)
-                held.append((server, client))
-            bench.alternate(
-                self.title, held, lambda each: self._measure(*each, rows[each[1]], seconds), rounds)
-            for (server, _), connections in zip(held, counts):
-                if server.descriptors() < connections:
+                rows[client] = bench.variant_row(self.title, f"{busy} of {connections:,}", kind)
+                rows[client].failed = client.failed
+                held[connections].append((server, client))
+            bench.rounds_of_cpu(
+                self.title, list(held.values()),
+                lambda each: self._measure(*each, rows[each[1]], seconds), rounds)
+            for connections, group in held.items():
+                if any(server.descriptors() < connections for server, _ in group):
                     raise RuntimeError(f"{self.title}: not all of {connections} stayed open")
         return list(rows.values())
 

@@ -50,11 +50,16 @@ class UnreadLog:
 
     def run(self, bench: Bench) -> list[Row]:
         setting = bench.setting(tls_only=True)
-        with Logged(setting) as read, Unread(setting) as unread:
-            rows = {
-                server: Row(self.title, f"ours, to {server.log}", "µs")
-                for server in (read, unread)}
-            bench.alternate(self.title, list(rows), lambda server: self._measure(
+        with contextlib.ExitStack() as stack:
+            groups, rows = [], {}
+            for variant in (Logged, Unread):
+                groups.append([])
+                for kind in bench.own_kinds():
+                    both = type(variant.__name__, (variant, kind), {})
+                    server = stack.enter_context(both(setting))
+                    rows[server] = bench.variant_row(self.title, f"to {variant.log}", kind)
+                    groups[-1].append(server)
+            bench.rounds_of_cpu(self.title, groups, lambda server: self._measure(
                 bench, server, rows[server]))
         return list(rows.values())
 
