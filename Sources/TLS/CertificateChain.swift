@@ -47,6 +47,18 @@ final class CertificateChain: @unchecked Sendable {
     return Dictionary(zip(keys, facts.map(\.subject))) { first, _ in first }
   }
 
+  /// Whom the leaf stands for, in no order: its DNS names, or else its other alternative names, or
+  /// else its subject. Servers of one service often differ in their addresses only.
+  var serviceNames: [String] {
+    // The leaf owns the extension, and is valid as long as this object exists.
+    let index = unsafe X509_get_ext_by_NID(leaf, NID_subject_alt_name, -1)
+    guard let names = unsafe X509_get_ext(leaf, index) else { return [facts[0].subject] }
+    let all = unsafe CertificateFacts.printed { unsafe X509V3_EXT_print($0, names, 0, 0) == 1 }
+      .lowercased().split { $0 == "," }.map { String($0.drop { $0 == " " }) }
+    let hosts = all.filter { $0.hasPrefix("dns:") }
+    return hosts.isEmpty ? all : hosts
+  }
+
   /// Checks the chain as clients do at `now`, in seconds since 1970-01-01T00:00:00Z, and returns
   /// warnings.
   func findings(path: String, at now: Int64) -> [TLSFinding] {
@@ -133,10 +145,17 @@ package struct CertificateFacts: Hashable, Sendable {
 
   /// A name in RFC 2253 form; empty if the name has no parts.
   static func text(of name: OpaquePointer?) -> String {
+    guard let name = unsafe name else { return "" }
+    // The caller keeps the name alive.
+    return unsafe printed { unsafe copenssl_print_name($0, name) >= 0 }
+  }
+
+  /// What `print` writes to a BIO, which it must not keep; empty if it returns false.
+  fileprivate static func printed(by print: (OpaquePointer) -> Bool) -> String {
     guard let bio = unsafe BIO_new(BIO_s_mem()) else { return "" }
     // This function owns the BIO. Its memory is valid until the BIO is freed.
     defer { unsafe BIO_free(bio) }
-    guard let name = unsafe name, unsafe copenssl_print_name(bio, name) >= 0 else { return "" }
+    guard unsafe print(bio) else { return "" }
     var bytes: UnsafeMutablePointer<CChar>?
     let count = unsafe copenssl_memory(bio, &bytes)
     let text = unsafe UnsafeRawBufferPointer(start: bytes, count: count)

@@ -60,9 +60,8 @@ package final class ClientTrustStore: Sendable {
     let required = trust.verification.mode == .required ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0
     unsafe SSL_CTX_set_verify(context, SSL_VERIFY_PEER | required, nil)
     unsafe SSL_CTX_set_cert_verify_callback(context, Self.verify, nil)
-    guard unsafe SSL_CTX_set_session_ticket_cb(context, nil, Self.judgeTicket, nil) == 1 else {
-      throw .library(reason: "refused a ticket callback")
-    }
+    let isSet = unsafe SSL_CTX_set_session_ticket_cb(context, Self.date, Self.judgeTicket, nil) == 1
+    guard isSet else { throw .library(reason: "refused a ticket callback") }
   }
 
   /// Verifies the certificate that the client of `ssl` sent; returns OpenSSL's result (`X509_V_OK`
@@ -103,6 +102,29 @@ package final class ClientTrustStore: Sendable {
     return error == X509_V_OK ? 1 : 0
   }
 
+  /// Puts the time of the full handshake into a session's first ticket. Later ones inherit it.
+  private static let date: @convention(c) (OpaquePointer?, UnsafeMutableRawPointer?) -> Int32 = {
+    ssl, _ in
+    // OpenSSL passes the connection whose ticket it is making, and copies the bytes.
+    if unsafe SSL_session_reused(ssl) == 1 { return 1 }
+    var now = WallClock.now().bigEndian
+    return unsafe SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), &now, Int64.bitWidth / 8)
+  }
+
+  /// Whether the client has proved its key within the life of one ticket. In TLS 1.3 each
+  /// resumption gives a new ticket, so one that was forged with a stolen key would otherwise
+  /// outlive that key for ever (RFC 8446 §4.6.1).
+  private static func isRecent(_ session: OpaquePointer?) -> Bool {
+    var (bytes, count) = unsafe (UnsafeMutableRawPointer?.none, 0)
+    // The session owns the bytes, of which `count` are readable.
+    unsafe SSL_SESSION_get0_ticket_appdata(session, &bytes, &count)
+    guard let bytes = unsafe bytes, count == Int64.bitWidth / 8 else { return false }
+    let proved = Int64(bigEndian: unsafe bytes.loadUnaligned(as: Int64.self))
+    let now = WallClock.now()
+    // The clock of the server that has made the ticket may be an hour ahead.
+    return (now - Int64(TicketKeyRing.ticketSeconds)...now + 3600).contains(proved)
+  }
+
   /// Verifies the client certificate in a session ticket with the current authorities, revocation
   /// lists and time.
   ///
@@ -119,9 +141,9 @@ package final class ClientTrustStore: Sendable {
       else { return SSL_TICKET_RETURN_IGNORE_RENEW }
       // OpenSSL passes the session that it has just decrypted, which owns the certificate.
       if let certificate = unsafe SSL_SESSION_get0_peer(session) {
-        guard unsafe store.judge(certificate, intermediates: nil, of: ssl) == X509_V_OK else {
-          return SSL_TICKET_RETURN_IGNORE_RENEW
-        }
+        guard unsafe isRecent(session),
+          unsafe store.judge(certificate, intermediates: nil, of: ssl) == X509_V_OK
+        else { return SSL_TICKET_RETURN_IGNORE_RENEW }
       }
       return status == SSL_TICKET_SUCCESS ? SSL_TICKET_RETURN_USE : SSL_TICKET_RETURN_USE_RENEW
     }

@@ -42,7 +42,7 @@ package final class TLSContext: @unchecked Sendable {
       groups = try unsafe policy.install(in: context)
       try unsafe Self.install(credentials, in: context)
       if let clients, let trust { try unsafe clients.install(trust, in: context) }
-      try unsafe identify(context, policy, trust)
+      try unsafe identify(context, credentials, policy, trust)
       try unsafe tickets.install(in: context)
     } catch {
       // No other code has a pointer to the context.
@@ -230,10 +230,14 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
 
 /// Sets the identity of `context`: a ticket resumes a session only in a context with the same one.
 /// It depends on the client CAs and on the policy, which else would not apply to resumed sessions.
+/// And on the server's names: a client that resumes sees no certificate, and would take any server
+/// with the same ticket keys for the one that it has verified (RFC 8446 §4.6.1).
 private func identify(
-  _ context: OpaquePointer, _ policy: TLSPolicy, _ clients: ClientTrust?
+  _ context: OpaquePointer, _ credentials: [TLSCredentials], _ policy: TLSPolicy,
+  _ clients: ClientTrust?
 ) throws(TLSError) {
-  let text = Array(policy.identity.utf8) + (clients?.sessionIdentity ?? [])
+  let names = Set(credentials.flatMap(\.chain.serviceNames)).sorted().joined(separator: ",")
+  let text = Array("\(names)\n\(policy.identity)".utf8) + (clients?.sessionIdentity ?? [])
   var identity = [UInt8](repeating: 0, count: 32)
   // SHA-256 writes 32 bytes. OpenSSL copies the identity, which may have at most as many.
   guard unsafe EVP_Digest(text, text.count, &identity, nil, EVP_sha256(), nil) == 1,

@@ -10,7 +10,7 @@ final class TLSCredentials: Sendable {
   /// The facts about the leaf, which is the server's own certificate.
   let facts: CertificateFacts
 
-  private let chain: CertificateChain
+  let chain: CertificateChain
   private let key: PrivateKey
   private let secrecyFinding: TLSFinding?
 

@@ -12,6 +12,8 @@ import pathlib
 
 import pytest
 
+from harness.authority import CLIENT, Authority
+from harness.clock import Clock
 from harness.hosts import OWN_MOUNTS
 from harness.http import ConnectionEnded
 from harness.metrics import scrape, wait_for_count
@@ -205,3 +207,20 @@ def test_a_full_disk_stops_nothing(serving, context, kept):
     run.wait_for_line(lambda line: f"{FLAG}: {kept}: cannot be written: No space left" in line)
     _, session, _ = fetch(run, context)
     assert fetch(run, context, session)[2]
+
+
+@pytest.mark.parametrize(("hours", "resumed"), [
+    ([20, 23, 25, 45], [True, True, False, True]), ([-0.5], [True]), ([-2], [False])])
+def test_a_client_proves_its_key_once_a_day(serving, certificates, tmp_path, hours, resumed):
+    """Each new ticket would prolong one that was forged with a stolen key."""
+    root, clock = Authority(tmp_path / "root"), Clock(tmp_path)
+    pair = root.issue("alice", extensions=CLIENT)
+    context = versioned(certificates.client_context(), "1.3")
+    context.load_cert_chain(pair.certificate, pair.key)
+    run = serving("--client-ca", root.certificate, environment=clock.environment)
+    clock.move(3 * HOUR)
+    session = fetch(run, context)[1]
+    for hour, is_expected in zip(hours, resumed):
+        clock.move((3 + hour) * HOUR)
+        response, session, is_resumed = fetch(run, context, session)
+        assert (response.status, is_resumed) == (307, is_expected), hour

@@ -8,10 +8,12 @@ import base64
 import os
 import pathlib
 import signal
+import ssl
 import subprocess
 
 import pytest
 
+from harness.authority import NAMELESS, Authority
 from harness.metrics import scrape, wait_for_count
 from harness.tls import fetch, versioned
 
@@ -85,6 +87,25 @@ def test_processes_without_a_shared_file_do_not_resume_each_other(serving, conte
         response, _, resumed = fetch(two, context, session)
         assert (response.status, resumed) == (307, False)
         assert fetch(one, context, session)[2]
+
+
+@pytest.mark.parametrize(("names", "resumes"), [
+    ("DNS:vault,DNS:LOCALHOST,IP:127.0.0.2", True),
+    ("DNS:vault,DNS:staging", False),
+    ("IP:127.0.0.1", False),
+    ("", False),
+])
+def test_only_a_server_of_the_same_names_resumes(serving, tmp_path, names, resumes):
+    """A client that resumes sees no certificate, and would take one server for the other."""
+    keys, root = TicketKeys(tmp_path / "tickets"), Authority(tmp_path / "root")
+    one, two = (
+        serving("--ticket-key-file", keys.path, "-c", pair.certificate, "-k", pair.key, tls=False)
+        for each in ("DNS:localhost,DNS:vault,IP:127.0.0.1", names)
+        for pair in [root.issue(extensions=f"subjectAltName={each}" if each else NAMELESS)])
+    for version in VERSIONS:
+        context = versioned(ssl.create_default_context(cafile=root.certificate), version)
+        context.check_hostname = False
+        assert fetch(two, context, fetch(one, context)[1])[2] == resumes
 
 
 def test_a_damaged_key_file_keeps_the_old_keys(serving, contexts, tmp_path):
