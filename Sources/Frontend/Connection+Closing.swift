@@ -103,12 +103,14 @@ extension Connection {
       case .budgetSpent: reason = .reset
       case .wantsRead, .closed: break
       }
+    } else if phase.isWaitingForTurn, isKeptWaiting(by: worker) {
+      reason = .abandonedHandshake
     } else if case .readingProxyHeader = phase, transport.hasReceived {
       reason = .reset
     } else if case .handshaking(.due) = phase, transport.hasSession {
       reason = .reset
     } else if case .handshaking(.due) = phase, transport.hasUnreadBytes {
-      reason = .abandonedHandshake
+      reason = isKeptWaiting(by: worker) ? .abandonedHandshake : .reset
     }
     return close(worker, reason)
   }

@@ -28,9 +28,16 @@ extension Connection {
       }
     case .handshaking(.waiting):
       // Health checks often connect and close. No handshake waited for them.
-      close(worker, transport.hasUnreadBytes ? .abandonedHandshake : reasonForSilence)
+      let reason: CloseReason = isKeptWaiting(by: worker) ? .abandonedHandshake : .endOfStream
+      close(worker, transport.hasUnreadBytes ? reason : reasonForSilence)
     default: break
     }
+  }
+
+  /// Whether the worker may be why a client leaves before its handshake. Scanners leave at once.
+  func isKeptWaiting(by worker: Worker) -> Bool {
+    if worker.handshakes.isCrowded || worker.acceptor.isBehind(worker) { return true }
+    return phase.isWaitingForTurn && worker.now - lastProgress > worker.limits.handshakeDelayTarget
   }
 
   /// Reads exactly the PROXY header from the socket, and no byte after it.

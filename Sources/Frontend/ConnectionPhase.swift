@@ -143,7 +143,7 @@ extension ConnectionPhase {
   /// The close reason if the socket fails in this phase.
   var reasonWhenBroken: CloseReason {
     switch self {
-    case .handshaking(.waiting): .abandonedHandshake
+    case .handshaking(.waiting): .reset
     case .readingProxyHeader, .handshaking, .readingHead(.due): .noData
     case .holding: .abandonedHold
     case .lingering(let reason, _), .closed(let reason): reason

@@ -90,6 +90,7 @@ final class WorkerControl: Sendable {
   /// The worker hangs if it does not turn its loop for five seconds.
   private let heartbeat = Heartbeat(missedMax: 5)
   private let hasEnded = Atomic<Bool>(false)
+  private let mostBegun = Atomic<Int>(0)
 
   init() throws(SystemError) {
     wakeup = try Wakeup()
@@ -123,4 +124,12 @@ final class WorkerControl: Sendable {
   func takeNews() -> Bool {
     hasNews.load(ordering: .relaxed) && hasNews.exchange(false, ordering: .acquiringAndReleasing)
   }
+
+  /// Tells how many handshakes are begun and not finished.
+  func note(begun: Int) {
+    if begun > mostBegun.load(ordering: .relaxed) { mostBegun.store(begun, ordering: .relaxed) }
+  }
+
+  /// The greatest of these numbers since the last call.
+  func takeMostBegun() -> Int { mostBegun.exchange(0, ordering: .relaxed) }
 }

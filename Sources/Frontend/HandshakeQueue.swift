@@ -140,6 +140,7 @@ extension Worker {
       if handshakes.isCrowded { connections.park(token: token) }
     }
     handshakes.arrivals.removeAll(keepingCapacity: true)
+    control.note(begun: connections.count(.begun))
   }
 
   /// Moves a late handshake behind all others of its client's demand, if that has grown since. The

@@ -37,21 +37,23 @@ final class WorkerLoad: Sendable {
   }
 }
 
-/// Gives memory back to the system after most connections have closed, as at the end of a storm.
-/// malloc would keep it.
+/// Tells when to give memory back to the system, which malloc would keep: after most connections
+/// have closed, or most handshakes have ended. One of those takes as much as five idle connections.
 struct MemoryReturn {
   /// Below this, there is little to give back.
-  private static let connectionsMin = 256
+  private static let countMin = 256
 
-  private var connectionsMax = 0
+  private var most = (connections: 0, handshakes: 0)
 
-  /// - Parameter connections: how many are open now.
-  mutating func check(connections: Int) {
-    connectionsMax = max(connectionsMax, connections)
-    guard connectionsMax - connections >= max(Self.connectionsMin, connectionsMax / 2) else {
-      return
-    }
-    connectionsMax = connections
-    MemoryLimit.returnFreeMemory()
+  /// - Parameters:
+  ///   - connections: how many are open now.
+  ///   - handshakes: how many of them wait for one, or are in it.
+  ///   - begun: the most that were in one since the last call.
+  mutating func isDue(connections: Int, handshakes: Int, of begun: Int) -> Bool {
+    most = (max(most.connections, connections), max(most.handshakes, begun))
+    let isDue = [(most.connections, connections), (most.handshakes, handshakes)]
+      .contains { most, now in most - now >= max(Self.countMin, most / 2) }
+    if isDue { most = (connections, handshakes) }
+    return isDue
   }
 }

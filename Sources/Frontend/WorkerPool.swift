@@ -147,7 +147,11 @@ package final class WorkerPool: Sendable {
   /// a second. While all workers for clients hang, the pool is leaving: a load balancer that asks
   /// another port would not notice otherwise.
   package func check() {
-    memory.withLock { $0.check(connections: connections) }
+    let (connections, handshakes) = (total(.connections), total(.handshakes))
+    let begun = controls.reduce(0) { $0 + $1.takeMostBegun() }
+    if memory.withLock({ $0.isDue(connections: connections, handshakes: handshakes, of: begun) }) {
+      MemoryLimit.returnFreeMemory()
+    }
     let hanging = groups.flatMap { group in
       group.controls.filter { !$0.checkSign() }.map { _ in group.name }
     }
@@ -165,9 +169,9 @@ package final class WorkerPool: Sendable {
     }
   }
 
-  /// The number of open connections.
-  private var connections: Int {
-    controls.reduce(0) { $0 + Int($1.counts.levels[.connections]) }
+  /// The sum of all workers.
+  private func total(_ level: FrontendCounts.Level) -> Int {
+    controls.reduce(0) { $0 + Int($1.counts.levels[level]) }
   }
 
   /// What clients are served; operators and health checks on ports of their own do not count.

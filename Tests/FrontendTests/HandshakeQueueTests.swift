@@ -286,7 +286,20 @@ struct HandshakeQueueTests {
     try client.greet()
     client.leave(withReset: true)
     client.connection.breakOff(on: fixture.worker)
-    #expect(client.end == .abandonedHandshake)
+    #expect(client.end == .reset)
+  }
+
+  @Test(arguments: [true, false], [50, 51])
+  func whoLeavesBeforeItWasKeptWaitingIsNotShed(resets: Bool, time: Int) throws {
+    let fixture = try fixture()
+    let clients = try (0..<2).map { _ in try Greeter(fixture) }
+    for client in clients { try client.greet() }
+    #expect(try begin(1, of: clients, fixture.worker) == [0])
+    clock.advance(.milliseconds(time))
+    clients[1].leave(withReset: resets)
+    try waitForEvents(1, fixture.worker)
+    try fixture.worker.turn(waiting: 0)
+    #expect(clients[1].end == (time > 50 ? .abandonedHandshake : resets ? .reset : .endOfStream))
   }
 
   @Test func aResetAfterHalfAMessageIsAReset() throws {

@@ -225,3 +225,24 @@ def test_all_get_one_if_the_operator_counts_on_tickets(stepped, tmp_path, flag):
 def test_all_get_one_if_handshakes_are_costly_or_the_storm_is_short(stepped, turn, cost):
     run, context, _ = stepped(turn=turn, cost=cost)
     assert tickets(run, context, [None] * CROWD) == CROWD
+
+
+def test_its_memory_is_given_back_at_once_though_others_stay(serving, certificates):
+    run = serving("--workers", "1", "--handshake-timeout", "600", "--keep-alive-timeout", "600")
+    context = certificates.client_context()
+    hello = client_hello(context)
+    with contextlib.ExitStack() as staying:
+        for _ in range(CROWD + 50):
+            client = staying.enter_context(Connection(run.port, tls=context))
+            assert client.request("GET", "/v1/x").status == 307
+        before = run.memory()["Anonymous"]
+        with contextlib.ExitStack() as leaving:
+            for number in range(CROWD):
+                source = f"127.0.5.{1 + number % 200}"
+                client = leaving.enter_context(Connection(run.port, source=source))
+                client.send(hello)
+                assert client.socket.recv(1)
+            # It lies above them in the heap, which malloc only shortens.
+            assert staying.enter_context(Connection(run.port, tls=context)).request("GET", "/")
+            assert run.memory()["Anonymous"] - before > 10e6
+        wait_until("memory to come back", lambda: run.memory()["Anonymous"] - before < 5e6)
