@@ -10,6 +10,8 @@ final class ClientTrust: @unchecked Sendable {
   let verification: ClientVerification
   let authorities: CertificateChain
   private let lists: [RevocationList]
+  /// Those of `authorities`, which owns them, that are revoked or descend only from revoked ones.
+  private let barred: [OpaquePointer]
   // Owned by this object: created in `init`, and freed in `deinit` before the lists that it refers
   // to.
   private let store: OpaquePointer
@@ -23,6 +25,7 @@ final class ClientTrust: @unchecked Sendable {
     self.verification = verification
     self.authorities = authorities
     self.lists = lists
+    unsafe barred = Self.barred(of: authorities.pointers, by: lists)
     guard let store = unsafe X509_STORE_new() else { throw .library(reason: "out of memory") }
     unsafe self.store = store
     var flags = UInt(X509_V_FLAG_PARTIAL_CHAIN)
@@ -95,7 +98,26 @@ final class ClientTrust: @unchecked Sendable {
         return false
       }
       return lists.contains { unsafe $0.revokes(certificate) }
+        || (unsafe barred.contains { unsafe X509_cmp($0, certificate) == 0 })
     }
+  }
+
+  /// A chain ends at its first CA of the file, and does not show that one above it is revoked.
+  private static func barred(
+    of all: [OpaquePointer], by lists: [RevocationList]
+  ) -> [OpaquePointer] {
+    // The caller owns all certificates.
+    let indices = unsafe all.indices
+    var barred = Set(indices.filter { index in lists.contains { unsafe $0.revokes(all[index]) } })
+    while !barred.isEmpty {
+      let more = indices.filter { child in
+        let issuers = indices.filter { unsafe X509_check_issued(all[$0], all[child]) == X509_V_OK }
+        return !barred.contains(child) && !issuers.isEmpty && barred.isSuperset(of: issuers)
+      }
+      if more.isEmpty { break }
+      barred.formUnion(more)
+    }
+    return unsafe barred.map { unsafe all[$0] }
   }
 
   /// Identifies the sessions that may be resumed: a hash of the mode, the depth and the CAs. After
@@ -199,8 +221,7 @@ final class ClientTrust: @unchecked Sendable {
       unsafe X509_STORE_CTX_set0_trusted_stack(verification, alone)
       unsafe X509_VERIFY_PARAM_set_time(X509_STORE_CTX_get0_param(verification), Int(now))
     }
-    let isRevoked = lists.contains { unsafe $0.revokes(authority) }
-    return isRevoked ? X509_V_ERR_CERT_REVOKED : error
+    return unsafe barred.contains(authority) ? X509_V_ERR_CERT_REVOKED : error
   }
 
   /// The validity of the CAs and of the lists.

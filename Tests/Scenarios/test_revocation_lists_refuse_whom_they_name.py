@@ -142,6 +142,21 @@ def test_an_intermediate_beside_an_invalid_list_of_its_root(
     assert ask(team.issue("member", extensions=CLIENT))
 
 
+def test_the_cas_below_a_revoked_one_are_refused_with_it(is_served, root, team, tmp_path):
+    """Vault's `ca_chain` has all of them, and a client's chain ends at the lowest."""
+    group = Authority(tmp_path / "group", "Group", issuer=team)
+    desk = Authority(tmp_path / "desk", "Desk", issuer=group)
+    member, other = (each.issue("member", extensions=CLIENT) for each in (desk, root))
+    for is_revoked in (False, True):
+        if is_revoked:
+            root.revoke(team.pair)
+        every = [desk, group, team, root]
+        run, ask = is_served(
+            [each.certificate for each in every], [each.revocation_list() for each in every])
+        assert ask(other) and ask(member) != is_revoked
+        assert any("CN=Desk" in line and "revoked" in line for line in run.lines) == is_revoked
+
+
 def test_a_ca_renewed_with_its_key(is_served, root, tmp_path):
     """Clients and lists name the certificate that issued them, not only its key."""
     named = "authorityKeyIdentifier=keyid:always,issuer:always\n"
