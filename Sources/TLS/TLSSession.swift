@@ -87,6 +87,7 @@ extension TLSSession {
     if !wire.hasAnsweredHello, isResumed, protocolVersion == .tls12 { wire.noteResumption() }
     if let waiting { return waiting }
     phase = .open
+    wire.endHandshake()
     unsafe SSL_set_msg_callback(ssl, nil)
     unsafe TLSWire.limitIdleMessages(of: ssl)
     // From 3.2 on, OpenSSL does not read ahead in a handshake. A request that came with the

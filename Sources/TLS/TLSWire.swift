@@ -19,12 +19,15 @@ package final class TLSWire {
   /// Post-quantum key shares, a ticket that contains a client certificate, and the bytes that are
   /// read ahead come to half of it.
   static let helloBytesMax = 48 << 10
+  /// The same for the whole handshake, with the client's certificates, and 16 KiB of early data
+  /// that is skipped. OpenSSL would skip empty records of those without end (RFC 8446 §4.2.10).
+  static let handshakeBytesMax = 96 << 10
 
   /// A non-blocking stream socket. Its owner keeps it open as long as the session exists.
   let descriptor: Int32
   /// The connection's send buffer.
   let output: ByteBuffer
-  // `budget` and `helloBytes` are private, and other modules read them through `bytesLeft` and
+  // `budget` and `handshakeBytes` are private, and other modules read them through `bytesLeft` and
   // `hasReceived`. Swift then sees that only this class changes them, and leaves out its
   // exclusivity check at each read.
   private var budget = 0
@@ -37,8 +40,9 @@ package final class TLSWire {
   private(set) var systemError: Int32 = 0
   /// The ClientHello, or one of its lists, is longer than any client needs.
   private(set) var hasRefusedHello = false
-  /// Bytes received before the ClientHello was answered; of both, if the server asked for another.
-  private var helloBytes = 0
+  /// Bytes received until the handshake was complete.
+  private var handshakeBytes = 0
+  private var isHandshaking = true
   private var sentBytes = 0
   /// A request for another ClientHello has about 100 bytes. Every other answer has more, unless it
   /// resumes a session of TLS 1.2.
@@ -64,7 +68,7 @@ package final class TLSWire {
   package var bytesLeft: Int { budget }
 
   /// True if the client has sent anything.
-  package var hasReceived: Bool { helloBytes > 0 }
+  package var hasReceived: Bool { handshakeBytes > 0 }
 
   /// True if the server has answered the ClientHello, and not just asked for another one (RFC 8446
   /// §4.1.4).
@@ -72,6 +76,9 @@ package final class TLSWire {
 
   /// Records that the answer to the ClientHello has resumed a session of TLS 1.2.
   func noteResumption() { hasResumed = true }
+
+  /// Records that the handshake is complete.
+  func endHandshake() { isHandshaking = false }
 
   /// Starts a new turn, in which the session may read `bytes` bytes.
   @inline(__always)
@@ -87,7 +94,9 @@ package final class TLSWire {
   }
 
   /// True if the client has sent more messages without data than any client needs.
-  var isFlooded: Bool { idleMessages > Self.idleMessagesMax }
+  var isFlooded: Bool {
+    idleMessages > Self.idleMessagesMax || handshakeBytes > Self.handshakeBytesMax
+  }
 
   /// Why the session must end, whatever OpenSSL returns; nil if it may go on.
   var refusal: TLSFailure.Reason? {
@@ -101,7 +110,7 @@ package final class TLSWire {
     case bytes(Int)
     /// There are no bytes now, or the budget is used up.
     case later
-    /// The client has closed its side, the socket has failed, or the ClientHello is too long.
+    /// The client has closed its side, the socket has failed, or the handshake is too long.
     case end
   }
 
@@ -118,7 +127,7 @@ package final class TLSWire {
       let result = unsafe recv(descriptor, pointer, bytes, 0)
       if result > 0 {
         budget -= result
-        if !hasAnsweredHello, isHelloTooLong(result) { return .end }
+        if isHandshaking, isHandshakeTooLong(result) { return .end }
         return .bytes(result)
       }
       if result == 0 {
@@ -134,11 +143,10 @@ package final class TLSWire {
     }
   }
 
-  private func isHelloTooLong(_ bytes: Int) -> Bool {
-    helloBytes += bytes
-    if helloBytes <= Self.helloBytesMax { return false }
-    hasRefusedHello = true
-    return true
+  private func isHandshakeTooLong(_ bytes: Int) -> Bool {
+    handshakeBytes += bytes
+    if !hasAnsweredHello, handshakeBytes > Self.helloBytesMax { hasRefusedHello = true }
+    return hasRefusedHello || isFlooded
   }
 
   /// Records that a list in the ClientHello is too long.

@@ -1,5 +1,7 @@
 """An endless flood of TLS messages without data: its connection is closed, others do not notice."""
 
+import contextlib
+
 import pytest
 
 from harness.floods import Asking, Renegotiations, Updates, connect, outlived_by
@@ -7,6 +9,7 @@ from harness.http import Connection
 from harness.metrics import scrape, wait_for_count
 from harness.openssl import Session
 from harness.polling import wait_until
+from harness.tls import client_hello
 
 UPDATES, RENEGOTIATIONS = 400_000, 400_000  # more than a worker handles in a second
 
@@ -41,6 +44,22 @@ def test_it_is_closed_and_others_are_answered(run, certificates, kind):
         with Connection(run.port, tls=tls, seconds=60) as after:
             assert after.request("GET", "/v1/x").status == 307
         assert run.stop(60) == 0
+
+
+def test_so_is_empty_early_data_which_would_keep_others_from_their_handshakes(run, certificates):
+    hello = bytearray(client_hello(certificates.client_context()) + bytes([0, 42, 0, 0]))
+    extensions = 44 + hello[43]
+    extensions += 2 + int.from_bytes(hello[extensions:extensions + 2], "big")
+    extensions += 1 + hello[extensions]
+    # The record, the message and its extensions have become longer by `early_data`.
+    for at in (3, 7, extensions):
+        hello[at:at + 2] = (int.from_bytes(hello[at:at + 2], "big") + 4).to_bytes(2, "big")
+    with Connection(run.port) as connection:
+        connection.send(hello)
+        assert connection.socket.recv(1)
+        with contextlib.suppress(ConnectionError):
+            connection.send(bytes([23, 3, 3, 0, 0]) * 20_000)
+        wait_for_count(run, "tls_handshake_failures_total", 1, reason="message_flood")
 
 
 def test_a_few_key_updates_are_none(run):
