@@ -47,15 +47,15 @@ final class CertificateChain: @unchecked Sendable {
     return Dictionary(zip(keys, facts.map(\.subject))) { first, _ in first }
   }
 
-  /// Whom the leaf stands for, in no order: its DNS names, or else its other alternative names, or
-  /// else its subject. Servers of one service often differ in their addresses only.
+  /// Whom the leaf stands for, in no order: its DNS names but `localhost`, or else all its
+  /// alternative names, or else its subject. Servers of one service often differ in addresses only.
   var serviceNames: [String] {
     // The leaf owns the extension, and is valid as long as this object exists.
     let index = unsafe X509_get_ext_by_NID(leaf, NID_subject_alt_name, -1)
     guard let names = unsafe X509_get_ext(leaf, index) else { return [facts[0].subject] }
     let all = unsafe CertificateFacts.printed { unsafe X509V3_EXT_print($0, names, 0, 0) == 1 }
       .lowercased().split { $0 == "," }.map { String($0.drop { $0 == " " }) }
-    let hosts = all.filter { $0.hasPrefix("dns:") }
+    let hosts = all.filter { $0.hasPrefix("dns:") && $0 != "dns:localhost" }
     return hosts.isEmpty ? all : hosts
   }
 

@@ -69,7 +69,9 @@ package final class TicketKeyRing: Sendable {
     return keys.withLock { keys in
       if keys.areFromFile { return false }
       keys.encrypting = key
-      keys.decrypting = Array(([key] + keys.decrypting).prefix(Self.countMax))
+      // After a pause of the process, several rotations may be due.
+      let due = TicketKeyState(keys: keys.decrypting, rotated: keys.rotated).rotationsDue(at: now)
+      keys.decrypting = [key] + keys.decrypting.prefix(max(0, Self.countMax - max(1, due)))
       keys.rotated = now
       return true
     }

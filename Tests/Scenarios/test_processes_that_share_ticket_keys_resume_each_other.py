@@ -90,7 +90,7 @@ def test_processes_without_a_shared_file_do_not_resume_each_other(serving, conte
 
 
 @pytest.mark.parametrize(("names", "resumes"), [
-    ("DNS:vault,DNS:LOCALHOST,IP:127.0.0.2", True),
+    ("DNS:VAULT,IP:127.0.0.2", True),
     ("DNS:vault,DNS:staging", False),
     ("IP:127.0.0.1", False),
     ("", False),

@@ -19,6 +19,13 @@ import Testing
     left.count == right.count && zip(left, right).allSatisfy { $0.equals($1) }
   }
 
+  @Test(arguments: [(-1, 3), (23, 3), (24, 2), (36, 1), (240, 1)])
+  func aLateRotationEndsAllKeysThatAreDue(hours: Int64, left: Int) throws {
+    let ring = try ring(keys: 3)
+    try ring.rotate(at: ring.state.rotated + hours * Self.hour)
+    #expect(ring.state.keys.count == left)
+  }
+
   private func bytes(of path: String) throws -> [UInt8] {
     try FileContents(path: path, bytesMax: 1000).withBytes { span in
       span.indices.map { span[$0] }
