@@ -20,6 +20,8 @@ package struct AddressHashes: Sendable {
   /// One for each hash.
   fileprivate let seeds = factors.map { _ in UInt32.random(in: 0 ... .max) }
   fileprivate let foldingSeed = UInt32.random(in: 0 ... .max)
+  /// Odd, so that no bit is lost.
+  fileprivate let foldingFactor = UInt32.random(in: 0 ... .max) | 1
 
   /// Chooses random seeds.
   package init() {}
@@ -30,9 +32,12 @@ package struct AddressHashes: Sendable {
   }
 
   /// One of them, by its index from 0 to less than `count`.
-  package func hash(_ index: Int, of address: SocketAddress) -> Int {
+  ///
+  /// - Parameter extraBits: up to 20 more bits behind it, which the kernel does not use.
+  package func hash(_ index: Int, of address: SocketAddress, extraBits: Int = 0) -> Int {
     let product = (folded(address) ^ seeds[index]) &* Self.factors[index]
-    return Int(((product ^ (product >> Self.mixShift)) &* Self.mixFactor) >> Self.shift)
+    let mixed = (product ^ (product >> Self.mixShift)) &* Self.mixFactor
+    return Int(mixed >> (Int(Self.shift) - extraBits))
   }
 
   /// The lot of a connection from this address and port, from 0 to less than 1. A `SegmentFilter`
@@ -46,8 +51,10 @@ package struct AddressHashes: Sendable {
     let (upper, lower) = (
       UInt32(address.high >> 32), UInt32(truncatingIfNeeded: address.high)
     )
-    // Without the seed, the owner of a large network could choose one with the same result.
-    return address.family == .ipv4 ? upper : (upper ^ foldingSeed) &* Self.factors[0] &+ lower
+    if address.family == .ipv4 { return upper }
+    // Without the secrets, the owner of a large network could choose one with the same result.
+    let product = (upper ^ foldingSeed) &* foldingFactor
+    return (product ^ (product >> Self.mixShift)) &* foldingFactor &+ lower
   }
 }
 
@@ -103,7 +110,7 @@ package struct SegmentFilter {
   /// Creates a filter. Without `install` it does nothing.
   package init(_ hashes: AddressHashes, _ rules: Rules) {
     self.init()
-    addFoldedAddress(seed: hashes.foldingSeed)
+    addFoldedAddress(hashes)
     // `AddressHashes.lot`.
     add(BPF_LD | BPF_H | BPF_ABS, 0 as UInt32)
     add(BPF_MISC | BPF_TAX)
@@ -207,15 +214,19 @@ package struct SegmentFilter {
 
   /// Stores what `AddressHashes` hashes in the first cell of memory. Offsets from SKF_NET_OFF count
   /// from the IP header.
-  private mutating func addFoldedAddress(seed: UInt32) {
+  private mutating func addFoldedAddress(_ hashes: AddressHashes) {
     add(BPF_LD | BPF_B | BPF_ABS, SKF_NET_OFF)
     add(BPF_ALU | BPF_RSH, 4)
     add(BPF_JMP | BPF_JEQ, 6 as UInt32, yes: 2)
     add(BPF_LD | BPF_W | BPF_ABS, SKF_NET_OFF + 12)
-    add(BPF_JMP | BPF_JA, 6 as UInt32)
+    add(BPF_JMP | BPF_JA, 10 as UInt32)
     add(BPF_LD | BPF_W | BPF_ABS, SKF_NET_OFF + 8)
-    add(BPF_ALU | BPF_XOR, seed)
-    add(BPF_ALU | BPF_MUL, AddressHashes.factors[0])
+    add(BPF_ALU | BPF_XOR, hashes.foldingSeed)
+    add(BPF_ALU | BPF_MUL, hashes.foldingFactor)
+    add(BPF_MISC | BPF_TAX)
+    add(BPF_ALU | BPF_RSH, AddressHashes.mixShift)
+    add(BPF_ALU | BPF_XOR | BPF_X)
+    add(BPF_ALU | BPF_MUL, hashes.foldingFactor)
     add(BPF_MISC | BPF_TAX)
     add(BPF_LD | BPF_W | BPF_ABS, SKF_NET_OFF + 12)
     add(BPF_ALU | BPF_ADD | BPF_X)

@@ -146,6 +146,13 @@ struct SegmentFilterTests {
   }
 
   /// The owner of a large network could otherwise pass for another client, and make it busy.
+  /// Where only the top bits differ, so would a mere product, whatever the seed.
+  @Test func noTwoNetworksHaveTheSameHashesWithEverySeed() {
+    let one = SocketAddress(ipv6High: 0x2001_0DB8_0000_0001, low: 1, port: 0)
+    let other = SocketAddress(ipv6High: 0xA001_0DB8_8000_0001, low: 1, port: 0)
+    #expect((0..<20).map { _ in AddressHashes() }.count { $0(one) == $0(other) } < 2)
+  }
+
   @Test func nobodyCanChooseANetworkWithTheHashesOfAnother() {
     let (upper, lower): (UInt32, UInt32) = (0x2001_0DB8, 0x1234_5678)
     let own: UInt32 = 0x2A02_F1C3
