@@ -19,6 +19,7 @@
 // slow for RATE, and the figures say little about the server.
 #include "handshake.h"
 #include <errno.h>
+#include <math.h>
 #include <sched.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
@@ -206,7 +207,8 @@ static void begin_what_is_due(Kind *kind, double time) {
     if (kind->end && due > started + kind->end) return;
     if (kind->at_a_time ? kind->open >= kind->at_a_time : due > time) return;
     begin(kind, kind->at_a_time ? time : due);
-    if (kind->is_beside) kind->delay = drand48();
+    // A storm's clients know nothing of each other (a Poisson process).
+    kind->delay = kind->is_beside ? drand48() : kind->delay - parts * (1 + log(1 - drand48()));
   }
 }
 
@@ -243,6 +245,7 @@ static void divide(double connections) {
   pid_t parent = getpid();
   for (int child = 1; child < parts && getpid() == parent; child++) {
     if (fork()) continue;
+    srand48(child);
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     part = child;
   }
