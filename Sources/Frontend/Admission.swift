@@ -18,6 +18,10 @@ final class Admission: Sendable {
   /// Limits the TLS handshakes of each client that are not finished.
   let handshakes: ClientLimit
   let healthCheckers = HealthCheckers()
+  /// The workers and the kernel's filter tell clients apart by these.
+  let hashes = AddressHashes()
+  /// One for all workers. Each would see only its share of a busy client, and take it for modest.
+  let demands: Mutex<DemandCounter>
 
   /// - Parameter wakeups: one for each worker.
   init(_ limits: FrontendLimits, wakeups: [Wakeup]) {
@@ -25,8 +29,15 @@ final class Admission: Sendable {
     heldMax = limits.heldMax
     connections = ClientLimit(limits.connectionsPerAddressMax)
     handshakes = ClientLimit(limits.handshakesPerAddressMax)
+    demands = Mutex(DemandCounter(hashes, workers: wakeups.count, now: .zero))
     self.wakeups = wakeups
   }
+
+  /// The demand of a client, without another connection.
+  func demand(of client: SocketAddress) -> Demand { demands.withLock { $0.demand(of: client) } }
+
+  /// About how many clients are busy.
+  var busyCount: Int { demands.withLock { $0.busyCount } }
 
   // MARK: Connections
 

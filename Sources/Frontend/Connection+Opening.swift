@@ -36,7 +36,7 @@ extension Connection {
 
   /// Whether the worker may be why a client leaves before its handshake. Scanners leave at once.
   func isKeptWaiting(by worker: Worker) -> Bool {
-    if worker.handshakes.isCrowded || worker.acceptor.isBehind(worker) { return true }
+    if worker.keepsClientsWaiting || worker.acceptor.isBehind(worker) { return true }
     return phase.isWaitingForTurn && worker.now - lastProgress > worker.limits.handshakeDelayTarget
   }
 
@@ -115,7 +115,7 @@ extension Connection {
       putOffSince = nil
       // The costly part is still to come: only a part of the first message has arrived, or the
       // client must send another one (HelloRetryRequest, RFC 8446 §4.1.4).
-      if !transport.hasAnsweredHello { enter(.handshaking(.due), since: since, worker) }
+      if !transport.hasAnsweredHello { awaitRestOfHello(worker) }
       return .wait
     case .budgetSpent:
       // Those that are put off keep others of their demand from beginning.

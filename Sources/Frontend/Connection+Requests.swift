@@ -130,7 +130,7 @@ extension Connection {
     // After a final answer to `Expect: 100-continue`, the server cannot tell whether a body or the
     // next request follows (RFC 9110 §10.1.1).
     guard head.keepsAlive, !head.expectsContinue else { return false }
-    if worker.isLeaving, !hasMore(behind: head, worker) { return false }
+    if worker.isLeaving, !hasMore(behind: head, worker), worker.isTimeToClose(self) { return false }
     let requestsMax = worker.limits.requestsPerConnectionMax
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
     return !exceedsDiscard(head, worker)

@@ -42,27 +42,56 @@ enum Demand: Int32, CaseIterable {
 final class HealthCheckers: Sendable {
   /// Nobody is replaced, so that strangers cannot push a load balancer out.
   static let countMax = 256
+  /// So many of them may only have begun TLS, and left. Some checks do that, but also the spare
+  /// connections of ordinary clients, and those that give up in a storm.
+  static let doubtfulMax = 64
   /// Twice the longest interval between two checks that an AWS load balancer can have.
   static let memory: Duration = .seconds(600)
 
-  /// When each is forgotten, and a time before which none is.
-  private let known = Mutex((ends: [Admission.Client: MonotonicTime](), first: MonotonicTime.zero))
+  private struct Known {
+    /// When each is forgotten.
+    var ends: [Admission.Client: MonotonicTime] = [:]
+    var doubtful: Set<Admission.Client> = []
+    /// Those that have come again.
+    var regular: Set<Admission.Client> = []
+    /// None is forgotten before this time.
+    var first = MonotonicTime.zero
+  }
+
+  private let known = Mutex(Known())
 
   /// Remembers a client for `memory`, if there is room.
-  func add(_ address: SocketAddress, now: MonotonicTime) {
+  ///
+  /// - Parameter isDoubtful: see `doubtfulMax`.
+  func add(_ address: SocketAddress, isDoubtful: Bool = false, now: MonotonicTime) {
     let client = Admission.Client(address)
     known.withLock { known in
       if now >= known.first {
         known.ends = known.ends.filter { now < $0.value }
+        known.doubtful.formIntersection(known.ends.keys)
+        known.regular.formIntersection(known.ends.keys)
         known.first = known.ends.values.min() ?? now + Self.memory
       }
-      guard known.ends.count < Self.countMax || known.ends[client] != nil else { return }
+      if known.ends[client] == nil {
+        if known.ends.count == Self.countMax { return }
+        if isDoubtful, known.doubtful.count == Self.doubtfulMax { return }
+        if isDoubtful { known.doubtful.insert(client) }
+      } else {
+        if !isDoubtful { known.doubtful.remove(client) }
+        known.regular.insert(client)
+      }
       known.ends[client] = now + Self.memory
     }
   }
 
   func contains(_ address: SocketAddress, now: MonotonicTime) -> Bool {
     known.withLock { $0.ends[Admission.Client(address)] }.map { now < $0 } ?? false
+  }
+
+  /// An address of each that has checked more than once. A scanner is no sign that the load
+  /// balancer is known: some checks never complete their connection, and cannot be seen.
+  func regular(now: MonotonicTime) -> [SocketAddress] {
+    known.withLock { known in known.regular.filter { now < known.ends[$0] ?? now }.map(\.address) }
   }
 
   /// An address of each.
@@ -86,13 +115,19 @@ struct DemandCounter {
   private static let busyLevel = Demand.highCount * unit
 
   private let hashes: AddressHashes
-  private var rows = [[UInt16]](
-    repeating: [UInt16](repeating: 0, count: AddressHashes.valueCount),
-    count: AddressHashes.count)
+  /// Each doubles the counters.
+  private let extraBits: Int
+  private var rows: [[UInt16]]
+  /// How many counters of each row are at `busyLevel`.
+  private var busyCounts = [Int](repeating: 0, count: AddressHashes.count)
   private var nextFade: MonotonicTime
 
-  init(_ hashes: AddressHashes, now: MonotonicTime) {
+  /// - Parameter workers: each, up to sixteen, adds the counters for 12,000 connections a second.
+  init(_ hashes: AddressHashes, workers: Int = 1, now: MonotonicTime) {
     self.hashes = hashes
+    extraBits = [1, 2, 4, 8].count { $0 < workers }
+    let row = [UInt16](repeating: 0, count: AddressHashes.valueCount << extraBits)
+    rows = Array(repeating: row, count: AddressHashes.count)
     nextFade = now + Self.fadeStep
   }
 
@@ -106,7 +141,8 @@ struct DemandCounter {
     let added = Double(Self.unit) * (before < Self.busyLevel ? 1 : max(1, weight))
     let total = UInt16(min(Double(UInt16.max), Double(before) + added))
     for row in rows.indices {
-      let place = hashes.hash(row, of: address)
+      let place = place(row, address)
+      if total >= Self.busyLevel, rows[row][place] < Self.busyLevel { busyCounts[row] += 1 }
       rows[row][place] = max(rows[row][place], total)
     }
     return Demand(count: total / Self.unit)
@@ -116,14 +152,26 @@ struct DemandCounter {
   func demand(of address: SocketAddress) -> Demand { Demand(count: count(of: address) / Self.unit) }
 
   private func count(of address: SocketAddress) -> UInt16 {
-    rows.indices.reduce(.max) { min($0, rows[$1][hashes.hash($1, of: address)]) }
+    rows.indices.reduce(.max) { min($0, rows[$1][place($1, address)]) }
+  }
+
+  private func place(_ row: Int, _ address: SocketAddress) -> Int {
+    hashes.hash(row, of: address, extraBits: extraBits)
   }
 
   /// For each hash, whether clients with this value have a high demand.
-  var busy: [[Bool]] { rows.map { row in row.map { $0 >= Self.busyLevel } } }
+  var busy: [[Bool]] {
+    rows.map { row in
+      var busy = [Bool](repeating: false, count: AddressHashes.valueCount)
+      for place in row.indices where row[place] >= Self.busyLevel {
+        busy[place >> extraBits] = true
+      }
+      return busy
+    }
+  }
 
   /// About how many clients have a high demand.
-  var busyCount: Int { rows.map { row in row.count { $0 >= Self.busyLevel } }.min() ?? 0 }
+  var busyCount: Int { busyCounts.min() ?? 0 }
 
   private mutating func fade(_ now: MonotonicTime) {
     let steps = 1 + Int((now - nextFade) / Self.fadeStep)
@@ -135,6 +183,9 @@ struct DemandCounter {
       for place in counts.indices {
         counts[place] = UInt16(truncatingIfNeeded: (UInt32(counts[place]) &* kept) >> 16)
       }
+    }
+    for row in rows.indices where busyCounts[row] > 0 {
+      busyCounts[row] = rows[row].count { $0 >= Self.busyLevel }
     }
   }
 }

@@ -23,8 +23,6 @@ final class FrontendState: Sendable {
   /// How many connections of a busy client one stands for, because the kernel drops the others; 0
   /// while it drops none.
   private let weight = Atomic<Double>(0)
-  /// The workers and the kernel's filter tell clients apart by these.
-  let hashes = AddressHashes()
   /// `StormGate.Lane.retriedLots` of the worker that controls the filter.
   let retriedLots = Mutex(StormGate.RetriedLots())
 

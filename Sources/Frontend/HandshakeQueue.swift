@@ -13,7 +13,6 @@ enum Standing: Int32, CaseIterable {
 
 /// The state of a worker's handshakes that wait for their turn.
 struct HandshakeQueue {
-  var demands: DemandCounter
   var gate = StormGate()
   var overload = Overload()
   /// Tokens of connections that joined the queue in this turn.
@@ -59,9 +58,8 @@ struct HandshakeQueue {
   }
 
   /// - Parameter hasTLS: without it, there are no handshakes.
-  init(_ hashes: AddressHashes, now: MonotonicTime, hasTLS: Bool) {
+  init(hasTLS: Bool) {
     cost = hasTLS ? Timeout(.milliseconds(5)) : .zero
-    demands = DemandCounter(hashes, now: now)
   }
 
   /// Whether it is this handshake's turn to get a ticket in a storm.
@@ -117,7 +115,7 @@ extension Worker {
       }
       if handshakes.isCrowded, putBack(next) { continue }
       // No event has told of a client that left before it was accepted.
-      if handshakes.isCrowded, next.transport.hasPeerFinished {
+      if keepsClientsWaiting, next.transport.hasPeerFinished {
         next.peerFinished(on: self)
         continue
       }
@@ -147,7 +145,7 @@ extension Worker {
   /// first connections of each busy client seem modest, and would take all turns for seconds.
   private func putBack(_ connection: Connection) -> Bool {
     guard now - connection.lastProgress > limits.handshakeDelayTarget else { return false }
-    let demand = handshakes.demands.demand(of: connection.client)
+    let demand = admission.demand(of: connection.client)
     guard !demand.isModest, demand.rawValue > connection.demand.rawValue else { return false }
     connection.demand = demand
     connection.enter(connection.phase, since: connection.since, self)
@@ -166,6 +164,9 @@ extension Worker {
     guard isInStorm, waitsTooLong(connection.demand), !handshakes.takeTicket() else { return }
     connection.transport.omitTicket()
   }
+
+  /// New clients wait, for their turn or for a place.
+  var keepsClientsWaiting: Bool { handshakes.isCrowded || admission.fullSince != nil }
 
   /// Handshakes have waited for too long, for more than a moment.
   var isInStorm: Bool {

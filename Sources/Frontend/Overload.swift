@@ -54,8 +54,8 @@ extension Worker {
   /// Decides `isOverloaded`, in each turn of a crowd that began at `since`.
   func watchForOverload(since: MonotonicTime) {
     if now >= handshakes.overload.nextLookForCheckers {
-      let checkers = admission.healthCheckers.all(now: now)
-      let hasCheckers = checkers.contains { !handshakes.demands.demand(of: $0).isBusy }
+      let checkers = admission.healthCheckers.regular(now: now)
+      let hasCheckers = checkers.contains { !admission.demand(of: $0).isBusy }
       handshakes.overload.hasCheckers = hasCheckers
       handshakes.overload.nextLookForCheckers = now + StormGate.interval
     }
@@ -74,7 +74,7 @@ extension Worker {
   /// a burst, only those of busy clients are, who could keep everybody else out.
   func isFirstToGo(_ demand: Demand) -> Bool {
     if isOverloaded { return true }
-    return demand.isBusy && !Overload.balancerCounts.contains(handshakes.demands.busyCount)
+    return demand.isBusy && !Overload.balancerCounts.contains(admission.busyCount)
   }
 
   /// Even in a burst, waiting handshakes are closed if nothing else gets health checks through.

@@ -194,7 +194,7 @@ extension Worker {
   func isRetried(_ connection: Connection) -> Bool {
     let (demand, lots) = (connection.demand, state.retriedLots.withLock { $0 })
     let own = demand.isBusy ? lots.busy : demand == .low ? lots.low : nil
-    return own?.contains(state.hashes.lot(of: connection.peer)) ?? false
+    return own?.contains(admission.hashes.lot(of: connection.peer)) ?? false
   }
 
   /// Removes the filter, if this worker has installed one.
@@ -216,11 +216,12 @@ extension Worker {
   /// Installs a filter for the gate's shares, as far as it cannot harm health checks. The workers
   /// share their listeners, and only one of them controls the filter.
   private func filterSegments() {
-    let (demands, sockets) = (handshakes.demands, filteredSockets)
+    let (demands, sockets) = (admission.demands.withLock { $0 }, filteredSockets)
     let checkers = admission.healthCheckers.all(now: now)
     if !StormGate.busyCounts.contains(demands.busyCount) { handshakes.gate.busy.open() }
     // A check that only connects would succeed without the filter, even behind a crowd.
-    let mayBeUnknown = checkers.isEmpty || checkers.count == HealthCheckers.countMax
+    let isAnyKnown = !admission.healthCheckers.regular(now: now).isEmpty
+    let mayBeUnknown = !isAnyKnown || checkers.count == HealthCheckers.countMax
     let mayHarm = mayBeUnknown && !limits.hasHealthListener
     let isNeedless = handshakes.cost > StormGate.costlyHandshake && !handshakes.gate.low.isFlooded
     if mayHarm || isNeedless || !isOverloaded { handshakes.gate.low.open() }
@@ -237,7 +238,7 @@ extension Worker {
     if rules == gate.installed { return }
     handshakes.gate.installed = rules
     state.busyConnectionWeight = 1 / gate.busy.passing
-    let filter = SegmentFilter(state.hashes, rules)
+    let filter = SegmentFilter(admission.hashes, rules)
     if !sockets.allSatisfy({ filter.install(on: $0) }) { openGate() }
   }
 }

@@ -92,7 +92,9 @@ extension Worker {
     control.counts.closed.add(reason)
     connectionLog.closed(connection, reason)
     acceptor.connectionClosed(self)
-    if reason == .noData { admission.healthCheckers.add(connection.client, now: now) }
+    guard reason == .noData else { return }
+    let hasBegunTLS = connection.transport.hasAnsweredHello
+    admission.healthCheckers.add(connection.client, isDoubtful: hasBegunTLS, now: now)
   }
 
   /// Gives the connection another turn, after those in the queue. A connection is queued only
@@ -121,7 +123,7 @@ extension Worker {
   func admit(_ connection: Connection) -> Bool {
     let client = connection.client
     let weight = state.busyConnectionWeight
-    let demand = handshakes.demands.add(client, weight: weight, now: now)
+    let demand = admission.demands.withLock { $0.add(client, weight: weight, now: now) }
     let isChecking = demand == .low && admission.healthCheckers.contains(client, now: now)
     connection.demand = isChecking ? .checking : demand
     if weight > 0, isRetried(connection) { connection.standing = .retried }

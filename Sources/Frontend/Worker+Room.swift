@@ -33,9 +33,7 @@ extension Worker {
     let lists = isInBurst ? SlotLists.List.unfinishedButWaiting : SlotLists.List.unfinished
     let unfinished = lists.compactMap { connections.first($0) }
       .filter { now - $0.stillSince >= limits.firstRequestTime && !$0.hasJustSent }
-    // The last answers of an idle one may still be in the kernel, which would discard them.
-    let idle = [connections.first(.idle)].compactMap(\.self)
-      .filter { now - $0.stillSince >= limits.firstRequestTime || $0.transport.isOnItsWay }
+    let idle = [connections.first(.idle)].compactMap(\.self).filter(mayLose(idle:))
     let all = unfinished + idle
     guard let stillest = all.min(by: { $0.stillSince < $1.stillSince }) else {
       return closeWaiting { _ in mustCloseForChecks } || closeNewest()
@@ -43,6 +41,15 @@ extension Worker {
     if stillest.list != .idle, !stillest.phase.isWaitingForTurn { noteStall() }
     stillest.giveWay(self)
     return true
+  }
+
+  private func mayLose(idle connection: Connection) -> Bool {
+    let time = now - connection.stillSince
+    // A client that is at work would come back into the crowd, and its place would only let one
+    // more wait here and not in the kernel.
+    if handshakes.isCrowded { return time >= Overload.shortageMax }
+    // Its last answers may still be in the kernel, which would discard them.
+    return time >= limits.firstRequestTime || connection.transport.isOnItsWay
   }
 
   /// Places are blocked if half of them were taken from stalled clients within twice their time.
@@ -54,13 +61,16 @@ extension Worker {
   }
 
   /// Closes the newest connection of a client that opens many, if places are blocked and more
-  /// connections wait than there are places. The kernel's queue cannot be reordered, and would move
-  /// by only one connection a second for each place. Older connections keep their time, so that
-  /// such clients are still served.
+  /// connections wait than there are places, or nearly more than the backlog. The kernel's queue
+  /// cannot be reordered, and would move by only one connection a second for each place. Older
+  /// connections keep their time, so that such clients are still served.
   private func closeNewest() -> Bool {
     let isEndless = admission.fullSince.map { now - $0 >= limits.fullTimeMax } ?? false
     let isBlocked = isEndless || now < shortage.blockedUntil
-    guard isBlocked, countWaiting() > limits.connectionsMax else { return false }
+    guard isBlocked else { return false }
+    // The clients of a burst try again if the kernel drops them.
+    let overflows = !isInBurst && listeners.contains(where: \.socket.isNearlyFull)
+    guard countWaiting() > limits.connectionsMax || overflows else { return false }
     let opening: [SlotLists.List] = [Demand.extreme, .high, .raised].flatMap { demand in
       [.silent(demand), .waiting(demand, .retried), .waiting(demand, .ordinary), .begun(demand)]
     }
@@ -97,9 +107,11 @@ extension Worker {
   @inline(__always)
   func needsPlaceOfActive() -> Bool { isFullForLong && takeEnding() }
 
-  /// Within `firstRequestTime`, as many connections may end as wait at its beginning.
+  /// Within `firstRequestTime`, as many connections may end as wait at its beginning; none in a
+  /// crowd, which they would only join.
   @inline(never)
   private func takeEnding() -> Bool {
+    if handshakes.isCrowded { return false }
     if now >= shortage.endings.until {
       shortage.endings = (admission.share(of: countWaiting()), now + limits.firstRequestTime)
     }
@@ -157,6 +169,14 @@ extension Connection {
     // for their turns is not the client's fault.
     let isInHello = transport.hasSession && !transport.hasAnsweredHello
     return isInHello ? since + waitedForTurns : max(since, lastProgress)
+  }
+
+  /// Waits for more of the first TLS message. Only the oldest of a list is asked to make room, so
+  /// each part must not hide the connection behind newer ones.
+  func awaitRestOfHello(_ worker: Worker) {
+    enter(.handshaking(.due), since: since, worker)
+    guard worker.now - stillSince >= worker.limits.firstRequestTime else { return }
+    worker.connections.move(self, to: list, asOldest: true)
   }
 
   /// Ends the connection because another one needs its place.

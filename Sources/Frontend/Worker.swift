@@ -30,6 +30,7 @@ final class Worker {
   let connections: ConnectionTable
   var rests: RestLimit
   var shortage = Shortage()
+  var departure = Departure()
 
   let poller: Poller
   var warm = WarmSessions()
@@ -76,7 +77,7 @@ final class Worker {
     date = HTTPDate(WallClock.httpText(dateSeconds))
     deadlines = DeadlineQueue(now: now)
     rests = RestLimit(admission.placesForEachWorker)
-    handshakes = HandshakeQueue(state.hashes, now: now, hasTLS: listeners.contains(where: \.isTLS))
+    handshakes = HandshakeQueue(hasTLS: listeners.contains(where: \.isTLS))
     poller = try Poller()
     try poller.add(control.wakeup.number, .read, token: Self.wakeupToken)
   }
@@ -100,8 +101,8 @@ final class Worker {
     }
   }
 
-  /// New connections should go to other servers: each answer closes its connection, and health
-  /// checks fail. It holds for all workers at the same moment, before a drain or with it.
+  /// New connections should go to other servers: answers close their connections (`Departure`),
+  /// and health checks fail. It holds for all workers at the same moment, and throughout a drain.
   var isLeaving: Bool { state.stage != .running }
   /// Idle connections are being closed, and no more are accepted.
   var isDraining: Bool { stage == .draining || stage == .stopping }
@@ -250,8 +251,7 @@ final class Worker {
 
   /// Lets every connection finish its open request. Idle connections are closed one after the
   /// other, so slowly that their clients can make new TLS handshakes meanwhile, here or elsewhere.
-  /// Until the last one is closed, the worker accepts new connections, and closes each after its
-  /// first answer.
+  /// Until the last one is closed, the worker accepts new connections.
   private func beginDrain() {
     guard !isDraining else { return }
     stage = .draining
@@ -264,14 +264,12 @@ final class Worker {
     }
     // A socket is closed with the last reference to its connection, so the list holds none.
     let idle = connections.all(.idle).map(\.token)
-    // Twice the time that their handshakes take: half of it is for other clients.
-    let pause = 2 * handshakes.cost.nanoseconds
-    let spread = min(limits.closeSpread.nanoseconds, pause * Int64(idle.count))
-    for (index, token) in idle.enumerated() {
+    let pause = Departure.pause(cost: handshakes.cost)
+    departure.spread(idle, pause: pause, limit: limits.closeSpread, now: now)
+    for token in idle {
       guard let connection = connections.find(token: token) else { continue }
-      let delay: Duration = .nanoseconds(spread / Int64(idle.count) * Int64(index))
-      if delay > .milliseconds(DeadlineQueue.tickMilliseconds) {
-        deadlines.set(connection.slot, at: now + delay)
+      if departure.time(of: token) - now > .milliseconds(DeadlineQueue.tickMilliseconds) {
+        connection.setDeadline(self)
       } else if connection.transport.lookAgain() {
         // Many connections take time, and a request has come since the first look.
         resumeLater(connection)
@@ -279,13 +277,13 @@ final class Worker {
         connection.endTurn(on: self)
       }
     }
-    acceptor.stop(at: now + .nanoseconds(spread), self)
+    acceptor.stop(at: departure.end, self)
   }
 
   /// Closes all connections, because the time for the drain is over. Held requests are answered
   /// first, without an active node.
   private func closeAll() {
-    stage = .stopping
+    (stage, departure) = (.stopping, Departure())
     holdsEnd = now
     acceptor.stop(at: now, self)
     for connection in connections.all {

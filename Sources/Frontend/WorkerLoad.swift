@@ -39,11 +39,25 @@ final class WorkerLoad: Sendable {
 
 /// Tells when to give memory back to the system, which malloc would keep: after most connections
 /// have closed, or most handshakes have ended. One of those takes as much as five idle connections.
+///
+/// And whenever the process has grown by a quarter. Each worker's arena keeps its own peak, and
+/// each worker may have had all places.
 struct MemoryReturn {
-  /// Below this, there is little to give back.
-  private static let countMin = 256
+  /// Below these, there are less than 5 MB to give back.
+  private static let least = (connections: 256, handshakes: 100)
+  private static let growthMin: UInt64 = 8 << 20
 
   private var most = (connections: 0, handshakes: 0)
+  /// The fewest resident bytes since memory was last given back.
+  private var residentMin = UInt64.max
+
+  /// - Parameter resident: the bytes that the process has now.
+  mutating func hasGrown(to resident: UInt64) -> Bool {
+    residentMin = min(residentMin, resident)
+    guard resident - residentMin >= max(Self.growthMin, residentMin / 4) else { return false }
+    residentMin = resident
+    return true
+  }
 
   /// - Parameters:
   ///   - connections: how many are open now.
@@ -51,8 +65,9 @@ struct MemoryReturn {
   ///   - begun: the most that were in one since the last call.
   mutating func isDue(connections: Int, handshakes: Int, of begun: Int) -> Bool {
     most = (max(most.connections, connections), max(most.handshakes, begun))
-    let isDue = [(most.connections, connections), (most.handshakes, handshakes)]
-      .contains { most, now in most - now >= max(Self.countMin, most / 2) }
+    let isDue =
+      most.connections - connections >= max(Self.least.connections, most.connections / 2)
+      || most.handshakes - handshakes >= max(Self.least.handshakes, most.handshakes / 2)
     if isDue { most = (connections, handshakes) }
     return isDue
   }

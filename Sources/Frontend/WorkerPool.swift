@@ -88,7 +88,7 @@ package final class WorkerPool: Sendable {
   }
 
   /// Sends clients to other servers, or takes them again: while it is leaving, health checks fail,
-  /// and each answer closes its connection. Connections are accepted all the time. It does nothing
+  /// and answers close their connections. Connections are accepted all the time. It does nothing
   /// in a drain. It holds for each request that arrives after it has returned.
   package func setLeaving(_ isLeaving: Bool) {
     leaving.withLock { $0.isAsked = isLeaving }
@@ -104,6 +104,12 @@ package final class WorkerPool: Sendable {
   package func drain() {
     state.stage = .draining
     for control in controls { control.wakeup.signal() }
+  }
+
+  /// Removes the kernel's filter of a storm, for a process that exits without its workers. A socket
+  /// of systemd's would keep it until the next process starts.
+  package func removeFilters() {
+    for listener in configuration.listeners { SegmentFilter.remove(from: listener.socket.number) }
   }
 
   /// Closes the connections that a drain has not finished.
@@ -147,11 +153,7 @@ package final class WorkerPool: Sendable {
   /// a second. While all workers for clients hang, the pool is leaving: a load balancer that asks
   /// another port would not notice otherwise.
   package func check() {
-    let (connections, handshakes) = (total(.connections), total(.handshakes))
-    let begun = controls.reduce(0) { $0 + $1.takeMostBegun() }
-    if memory.withLock({ $0.isDue(connections: connections, handshakes: handshakes, of: begun) }) {
-      MemoryLimit.returnFreeMemory()
-    }
+    returnMemory()
     let hanging = groups.flatMap { group in
       group.controls.filter { !$0.checkSign() }.map { _ in group.name }
     }
@@ -166,6 +168,19 @@ package final class WorkerPool: Sendable {
         metadata: ["listener": "\(name.rawValue)"])
     } else if hanging.isEmpty, hung {
       configuration.log.warning("all workers run again")
+    }
+  }
+
+  private func returnMemory() {
+    let (connections, handshakes) = (total(.connections), total(.handshakes))
+    let begun = controls.reduce(0) { $0 + $1.takeMostBegun() }
+    memory.withLock { memory in
+      let isDue = memory.isDue(connections: connections, handshakes: handshakes, of: begun)
+      guard isDue || connections > 0 && memory.hasGrown(to: MemoryLimit.residentBytes) else {
+        return
+      }
+      MemoryLimit.returnFreeMemory()
+      _ = memory.hasGrown(to: MemoryLimit.residentBytes)
     }
   }
 

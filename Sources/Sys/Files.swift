@@ -46,6 +46,15 @@ extension FileDescriptor {
     }
   }
 
+  /// Makes the kernel's table large enough for 65,536 descriptors, or for all that are allowed.
+  /// Call it before the first thread starts: later, each doubling stops the thread that needs it
+  /// for about 10 ms (synchronize_rcu in the kernel), and the first storm needs eight.
+  package static func growTable() {
+    // If this fails, the table grows when it has to.
+    let copy = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, Int32(min(countMaxNow, 1 << 16) - 1))
+    if copy >= 0 { close(copy) }
+  }
+
   private static var limit: rlimit {
     var limit = rlimit()
     // The kernel writes nothing but the structure, and fills it where it returns 0.

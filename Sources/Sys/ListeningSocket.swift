@@ -101,15 +101,22 @@ package final class ListeningSocket: Sendable {
   package var number: Int32 { descriptor.number }
 
   /// How many connections wait to be accepted; 0 where the kernel does not tell.
-  package var connectionsWaiting: Int {
+  package var connectionsWaiting: Int { queue.length }
+
+  /// Whether three quarters of the backlog are taken. Beyond it, the kernel drops connections.
+  package var isNearlyFull: Bool {
+    let (length, backlog) = queue
+    return 4 * length > 3 * backlog
+  }
+
+  private var queue: (length: Int, backlog: Int) {
     var info = tcp_info()
     var length = socklen_t(MemoryLayout<tcp_info>.size)
     // The kernel writes at most `length` bytes into `info`.
     let result = unsafe getsockopt(
       descriptor.number, Int32(IPPROTO_TCP), TCP_INFO, &info, &length)
-    // For a listening socket, the kernel puts the length of its queue into this field (tcp_get_info
-    // in the kernel).
-    return result == 0 ? Int(info.tcpi_unacked) : 0
+    // For a listening socket, the kernel puts them into these fields (tcp_get_info in the kernel).
+    return result == 0 ? (Int(info.tcpi_unacked), Int(info.tcpi_sacked)) : (0, 0)
   }
 
   /// How many segments the kernel has dropped since the socket was made: by a `SegmentFilter`, or

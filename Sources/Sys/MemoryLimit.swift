@@ -60,6 +60,9 @@ package struct MemoryLimit: Equatable, Sendable {
     clinux_return_free_memory()
   }
 
+  /// The memory that this process has in use, in bytes; 0 where /proc does not tell.
+  package static var residentBytes: UInt64 { mappedBytes()?.resident ?? 0 }
+
   /// The size of a thread's stack where RLIMIT_STACK sets none (pthread_create(3)).
   private static let stackBytes: UInt64 = 2 << 20
 

@@ -50,7 +50,7 @@ final class OperationsResponder: Responder {
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome {
-    // Anybody may know this: the public port answers it, too.
+    // The same document as on the public port.
     if health.isHealthPath(head.target, in: bytes) {
       return health.respond(to: head, bytes: bytes, context: context, into: &output)
     }

@@ -67,6 +67,7 @@ final class Supervisor {
     // The limits for connections are calculated from the raised limit.
     let mend = "RLIMIT_NOFILE: set the soft limit to the hard one (LimitNOFILE= in a unit)"
     try Self.orSystemError(mend) { () throws(SystemError) in try FileDescriptor.raiseLimit() }
+    FileDescriptor.growTable()
     let style = LogWriter.styleOfStandardError(journalStream: configuration.journalStream)
     logWriter = try Self.orSystemError("log") { () throws(SystemError) in
       try LogWriter(descriptor: STDERR_FILENO, style: style, format: configuration.logFormat)
@@ -301,6 +302,7 @@ final class Supervisor {
   private func exitAtOnce(_ signal: Int32) -> Never {
     log.warning("second signal: stopping at once")
     logWriter.stop(within: .milliseconds(50))
+    pool.removeFilters()
     // The exit code that a shell reports for a process that the signal itself ended.
     exit(128 + signal)
   }

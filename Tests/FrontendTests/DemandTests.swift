@@ -12,6 +12,17 @@ struct DemandTests {
     counter = DemandCounter(hashes, now: .zero)
   }
 
+  /// A second of as many connections as eight workers can serve, each from another address.
+  @Test(arguments: [1, 8]) func moreWorkersHaveMoreCounters(workers: Int) {
+    var counter = DemandCounter(hashes, workers: workers, now: .zero)
+    for _ in 0..<20 { _ = counter.add(client, weight: 1, now: .zero) }
+    let low = (0..<32_000 as Range<UInt32>).map { number in
+      counter.add(SocketAddress(ipv4: 0x0B00_0000 + number, port: 1), weight: 1, now: .zero)
+    }.suffix(1000).count { $0 == .low }
+    #expect((low > 990) == (workers == 8) && counter.busyCount == 1)
+    #expect(zip(counter.busy, hashes(client)).allSatisfy { row, place in row[place] })
+  }
+
   @Test mutating func itRisesWithTheConnections() {
     let demands = (1...100).map { _ in counter.add(client, weight: 1, now: .zero) }
     #expect(demands[..<3].allSatisfy { $0 == .low })
@@ -105,6 +116,28 @@ struct HealthCheckersTests {
     )
     #expect(checkers.all(now: .zero) == [network, host])
     #expect(checkers.all(now: .zero + memory) == [host])
+  }
+
+  @Test func thoseThatOnlyBeganTLSLeaveRoomForOthers() {
+    let count = HealthCheckers.doubtfulMax
+    for number in 0..<1000 { checkers.add(client(number), isDoubtful: true, now: .zero) }
+    #expect(checkers.all(now: .zero).count == count)
+    // One that really asks is none of them any more, and nor is one that is forgotten.
+    checkers.add(client(0), now: .zero)
+    for number in 1000..<1002 { checkers.add(client(number), isDoubtful: true, now: .zero) }
+    #expect(checkers.all(now: .zero).count == count + 1)
+    checkers.add(client(1001), isDoubtful: true, now: .zero + memory)
+    #expect(checkers.contains(client(1001), now: .zero + memory))
+  }
+
+  @Test func onlyWhoChecksAgainIsRegular() {
+    for number in [0, 1, 1] { checkers.add(client(number), now: .zero) }
+    for number in [2, 3, 3] { checkers.add(client(number), isDoubtful: true, now: .zero) }
+    let regular = [1, 3].map { Admission.Client(client($0)).address }
+    #expect(Set(checkers.regular(now: .zero)) == Set(regular))
+    #expect(checkers.regular(now: .zero + memory).isEmpty)
+    checkers.add(client(1), now: .zero + memory)
+    #expect(checkers.regular(now: .zero + memory).isEmpty)
   }
 
   @Test func strangersPushNobodyOut() {
@@ -220,5 +253,21 @@ struct StormGateTests {
     storm(100_000)
     for _ in 0..<7 { lane.adapt(isCrowded: false) }
     #expect(lane.passing == 1)
+  }
+}
+
+struct MemoryReturnTests {
+  private var memory = MemoryReturn()
+
+  @Test mutating func itIsDueWhenHalfOfTheHandshakesHaveEnded() {
+    let steps = [(1000, 1000), (501, 0), (150, 0), (51, 0), (50, 0)].map { now, begun in
+      memory.isDue(connections: 9000, handshakes: now, of: begun)
+    }
+    #expect(steps == [false, false, true, false, true])
+  }
+
+  @Test mutating func andWhenTheProcessHasGrownByAQuarterAndEightMebibytes() {
+    let steps = [16, 23, 24, 100, 124, 80, 100].map { memory.hasGrown(to: UInt64($0) << 20) }
+    #expect(steps == [false, false, true, true, false, false, true])
   }
 }

@@ -33,6 +33,21 @@ struct DrainTests {
     }
   }
 
+  /// Their clients come back until the load balancer has noticed, each with a handshake.
+  @Test func beforeADrainAnswersCloseOnlyAsManyAsCanComeBack() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let worker = fixture.worker
+    let clients = try (0..<10).map { _ in try Client(fixture) }
+    for client in clients { _ = try client.ask() }
+    worker.handshakes.note(cost: .milliseconds(20))
+    worker.state.setLeaving(true)
+    for client in clients { _ = try client.ask() }
+    #expect(worker.connections.count(.idle) == 7)
+    clock.advance(.milliseconds(81))
+    for client in clients[3...] { _ = try client.ask() }
+    #expect(worker.connections.count(.idle) == 5)
+  }
+
   /// Ten clients that come back keep the worker busy for one second, and it has two.
   @Test func theyCloseOverTheTimeThatTheirClientsNeed() throws {
     let (fixture, clients) = try drain(handshakeCost: .milliseconds(100))
@@ -45,14 +60,18 @@ struct DrainTests {
       try worker.turn(waiting: 0)
       #expect(worker.connections.count(.idle) == left)
     }
-    // New clients are served once, and so are those that were idle.
+    // Who has come back stays until the end, and who asks keeps its time.
     let new = try Client(fixture)
     #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
     #expect(try clients[9].ask().hasPrefix("HTTP/1.1 200"))
-    #expect(worker.connections.count(.idle) == 2 && !worker.acceptor.isStopped)
+    #expect(worker.connections.count(.idle) == 4 && !worker.acceptor.isStopped)
+    // But shortly before that, the answer closes the connection.
+    clock.advance(.milliseconds(50))
+    #expect(try clients[7].ask().hasPrefix("HTTP/1.1 200"))
+    #expect(worker.connections.count(.idle) == 3)
 
     // At the end, nobody whose connection the kernel has accepted is turned away.
-    clock.advance(.milliseconds(900))
+    clock.advance(.milliseconds(850))
     let late = try (0..<3).map { _ in try Client(fixture) }
     try worker.turn(waiting: 60_000)
     #expect(worker.connections.count(.idle) == 0 && worker.acceptor.isStopped)
@@ -116,7 +135,7 @@ struct DrainTests {
   @Test func aFewCloseAtOnce() throws {
     let (fixture, _) = try drain(handshakeCost: .microseconds(100))
     #expect(fixture.worker.connections.count == 0 && !fixture.worker.isFinished)
-    clock.advance(.milliseconds(3))
+    clock.advance(.milliseconds(7))
     try fixture.worker.turn(waiting: 0)
     #expect(fixture.worker.isFinished)
   }

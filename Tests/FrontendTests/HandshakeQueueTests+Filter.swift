@@ -28,8 +28,7 @@ extension HandshakeQueueTests {
     #expect(worker.handshakes.isCrowded && worker.handshakes.gate.isOpen)
     for client in 0..<busy {
       for _ in 0..<20 {
-        _ = worker.handshakes.demands.add(
-          SocketAddress(ipv4: 0x0A00_0000 + client, port: 1), weight: 1, now: worker.now)
+        worker.countConnection(of: SocketAddress(ipv4: 0x0A00_0000 + client, port: 1))
       }
     }
     if isOverload { worker.loseClients(16) }
@@ -86,7 +85,7 @@ extension HandshakeQueueTests {
   @Test(arguments: [(false, false), (true, false), (false, true)])
   func modestClientsAreDroppedOnlyIfChecksAreSafe(isKnown: Bool, hasListener: Bool) throws {
     let fixture = try fixture { $0.hasHealthListener = hasListener }
-    if isKnown {
+    for _ in 0..<(isKnown ? 2 : 0) {
       let check = try Greeter(fixture, from: 0x7F00_0005)
       check.leave()
       while check.end == nil { try fixture.worker.turn(waiting: 60_000) }
@@ -111,9 +110,17 @@ extension HandshakeQueueTests {
     let fixture = try fixture { $0.hasHealthListener = hasListener }
     for number in 0..<UInt32(HealthCheckers.countMax) {
       let client = SocketAddress(ipv4: 0x0B00_0000 + number, port: 1)
-      fixture.worker.admission.healthCheckers.add(client, now: fixture.worker.now)
+      fixture.worker.addChecker(client)
     }
     #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen != hasListener)
+  }
+
+  /// HAProxy's plain check resets its connection before the kernel has completed it.
+  @Test(arguments: [1, 2]) func norWhileOnlyAStrayCheckIsKnown(checks: Int) throws {
+    let fixture = try fixture()
+    let (worker, stray) = (fixture.worker, SocketAddress(ipv4: 0x0B00_0000, port: 1))
+    for _ in 0..<checks { worker.admission.healthCheckers.add(stray, now: worker.now) }
+    #expect(try storm(fixture, of: .low) { try $0.greet() }.handshakes.gate.isOpen == (checks == 1))
   }
 
   @Test func aCheckThatOnlyConnectsIsNoticedInACrowdToo() throws {
@@ -148,7 +155,7 @@ extension HandshakeQueueTests {
       proxyProtocol: ProxyPolicy(mode: .any, sources: sources),
       change: { $0.turnHandshakesMax = 1 }
     ) { MisbehavingResponder() }
-    fixture.worker.admission.healthCheckers.add(.unix, now: fixture.worker.now)
+    fixture.worker.addChecker(.unix)
     let worker = try storm(fixture) { client in
       try client.send(Array("PROXY UNKNOWN\r\n".utf8))
       try client.greet()

@@ -23,7 +23,7 @@ struct HandshakeQueueTests {
   }
 
   /// Runs turns, and returns which client's handshake was begun in each.
-  private func begin(
+  func begin(
     _ count: Int, of clients: [Greeter], _ worker: Worker
   ) throws -> [Int] {
     try (0..<count).map { _ in
@@ -116,7 +116,7 @@ struct HandshakeQueueTests {
     let checkers: [UInt32] = (0..<4).map { 0x7F00_0101 + $0 }
     for address in checkers {
       let client = SocketAddress(ipv4: address, port: 1)
-      fixture.worker.admission.healthCheckers.add(client, now: fixture.worker.now)
+      fixture.worker.addChecker(client)
     }
     let clients =
       try (0..<4).map { _ in try Greeter(fixture) }
@@ -128,7 +128,7 @@ struct HandshakeQueueTests {
   @Test func aHealthCheckerThatOpensManyIsLikeAnyOther() throws {
     let fixture = try fixture()
     let address = SocketAddress(ipv4: 0x7F00_0005, port: 1)
-    fixture.worker.admission.healthCheckers.add(address, now: fixture.worker.now)
+    fixture.worker.addChecker(address)
     let clients = try (0..<4).map { _ in try Greeter(fixture, from: 0x7F00_0005) }
     #expect(clients.map(\.connection.demand) == [.checking, .checking, .checking, .raised])
   }
@@ -217,138 +217,22 @@ struct HandshakeQueueTests {
   @Test(arguments: [false, true]) func theyAreKnownByTheLotsOfTheirLane(isBusy: Bool) throws {
     let fixture = try fixture()
     let (worker, lots) = (fixture.worker, 0.25..<0.75)
-    worker.admission.healthCheckers.add(SocketAddress(ipv4: 0x7F00_0005, port: 0), now: worker.now)
+    worker.addChecker(SocketAddress(ipv4: 0x7F00_0005, port: 0))
     #expect(worker.state.takeFilter())
     worker.state.retriedLots.withLock { $0 = isBusy ? .init(busy: lots) : .init(low: lots) }
     let sources: [UInt32?] = (0..<80).map { $0 < 50 ? 0x7F00_0005 : nil }
     for client in try sources.map({ try Greeter(fixture, from: $0) }) {
       let connection = client.connection
       let isInLane = isBusy ? connection.demand.isBusy : connection.demand == .low
-      let hasLot = lots.contains(worker.state.hashes.lot(of: connection.peer))
+      let hasLot = lots.contains(worker.admission.hashes.lot(of: connection.peer))
       #expect((connection.standing == .retried) == (isInLane && hasLot))
     }
-  }
-
-  // MARK: Those that leave
-
-  @Test func clientsThatLeaveWhileTheyWaitAreCounted() throws {
-    let fixture = try fixture()
-    let clients = try (0..<4).map { _ in try Greeter(fixture) }
-    for client in clients { try client.greet() }
-    #expect(try begin(1, of: clients, fixture.worker) == [0])
-    clock.advance(.milliseconds(51))
-    #expect(try begin(1, of: clients, fixture.worker) == [1])
-    #expect(fixture.worker.handshakes.isCrowded)
-    clients[2].leave()
-    clients[3].leave(withReset: true)
-    try waitForEvents(2, fixture.worker)
-    try fixture.worker.turn(waiting: 0)
-    #expect(clients.map(\.end) == [nil, nil, .abandonedHandshake, .abandonedHandshake])
-    // Nobody waits any more.
-    #expect(!fixture.worker.handshakes.isCrowded && !fixture.worker.hasWork)
-  }
-
-  /// Each leaves in the turn after it was accepted, so none waits in the worker's queue for long.
-  @Test func aQueueInTheKernelIsACrowdWhoseLeaversCostNoHandshake() throws {
-    let fixture = try fixture { $0.acceptBudget = 2 }
-    let worker = fixture.worker
-    for number in 0..<40 as Range<UInt32> {
-      try Greeter.greetAndLeave(fixture, from: 0x7F01_0000 + number)
-    }
-    while worker.listeners[0].socket.connectionsWaiting < 40 { sched_yield() }
-    try worker.turn(waiting: 0)
-    clock.advance(.milliseconds(51))
-    while worker.listeners[0].socket.connectionsWaiting > 8 { try worker.turn(waiting: 0) }
-    let closed = worker.control.counts.closed
-    #expect(closed[.abandonedHandshake] >= 16 && worker.connections.count(.begun) == 0)
-    #expect(closed[.endOfStream] + closed[.reset] + closed[.handshakeFailed] == 0)
-  }
-
-  /// No event tells this worker that the queue is gone.
-  @Test func aQueueThatAnotherWorkerHasAcceptedIsNoCrowd() throws {
-    let fixture = try fixture { $0.acceptBudget = 2 }
-    let (worker, socket) = (fixture.worker, fixture.worker.listeners[0].socket)
-    let clients = try (0..<2).map { _ in try Greeter(fixture) }
-    for _ in 0..<4 { _ = try fixture.connect() }
-    while socket.connectionsWaiting < 4 { sched_yield() }
-    try worker.turn(waiting: 0)
-    while socket.connectionsWaiting > 0 { _ = socket.accept() }
-    while worker.connections.count > 2 { try worker.turn(waiting: 0) }
-    clock.advance(.milliseconds(51))
-    for client in clients { try client.greet() }
-    #expect(try begin(1, of: clients, worker) == [0])
-    #expect(!worker.handshakes.isCrowded)
-  }
-
-  @Test func whoGreetsAndResetsAtOnceIsNoHealthCheck() throws {
-    let fixture = try fixture()
-    let client = try Greeter(fixture)
-    try client.greet()
-    client.leave(withReset: true)
-    client.connection.breakOff(on: fixture.worker)
-    #expect(client.end == .reset)
-  }
-
-  @Test(arguments: [true, false], [50, 51])
-  func whoLeavesBeforeItWasKeptWaitingIsNotShed(resets: Bool, time: Int) throws {
-    let fixture = try fixture()
-    let clients = try (0..<2).map { _ in try Greeter(fixture) }
-    for client in clients { try client.greet() }
-    #expect(try begin(1, of: clients, fixture.worker) == [0])
-    clock.advance(.milliseconds(time))
-    clients[1].leave(withReset: resets)
-    try waitForEvents(1, fixture.worker)
-    try fixture.worker.turn(waiting: 0)
-    #expect(clients[1].end == (time > 50 ? .abandonedHandshake : resets ? .reset : .endOfStream))
-  }
-
-  @Test func aResetAfterHalfAMessageIsAReset() throws {
-    let fixture = try fixture()
-    let client = try Greeter(fixture)
-    try client.send([22, 3, 1, 0, 100, 1])
-    while !client.connection.transport.hasSession { try fixture.worker.turn(waiting: 60_000) }
-    client.leave(withReset: true)
-    while client.end == nil { try fixture.worker.turn(waiting: 60_000) }
-    #expect(client.end == .reset)
-  }
-
-  /// As load balancers do, to see whether somebody listens.
-  @Test func clientsThatSaidNothingHaveNotWaited() throws {
-    let fixture = try fixture()
-    let clients = try (0..<3).map { _ in try Greeter(fixture) }
-    for client in clients { client.leave() }
-    try waitForEvents(3, fixture.worker)
-    while fixture.worker.connections.count > 0 { try fixture.worker.turn(waiting: 0) }
-    #expect(clients.map(\.end) == [.noData, .noData, .noData])
-  }
-
-  @Test func onlyHandshakesHaveACost() throws {
-    let ticking = HandClock(step: .milliseconds(8))
-    let fixture = try WorkerFixture(time: ticking.source, security: Listener.Security.tls.get()) {
-      MisbehavingResponder()
-    }
-    let clients = try (0..<2).map { _ in try Greeter(fixture) }
-    try clients[0].greet()
-    try fixture.worker.turn(waiting: 0)
-    let cost = fixture.worker.handshakes.cost
-    #expect(clients[0].isBegun && cost == Timeout(.milliseconds(8)))
-    clients[1].leave()
-    try fixture.worker.turn(waiting: 60_000)
-    #expect(clients[1].end == .noData && fixture.worker.handshakes.cost == cost)
-  }
-
-  @Test func aMessageInPartsIsNoLoadForTheGate() throws {
-    let fixture = try fixture()
-    let client = try Greeter(fixture)
-    try client.greet(inParts: 3) { try fixture.worker.turn(waiting: 0) }
-    let lane = fixture.worker.handshakes.gate.low
-    #expect(client.isBegun && lane.arrivals == lane.turns)
   }
 
   // MARK: Limits
 
   @Test func inAStormEverySixteenthStillGetsATicket() {
-    var queue = HandshakeQueue(AddressHashes(), now: .zero, hasTLS: true)
+    var queue = HandshakeQueue(hasTLS: true)
     #expect((1...40).filter { _ in queue.takeTicket() } == [16, 32])
   }
 

@@ -47,6 +47,32 @@ final class OverloadTests {
     #expect(!fixture.worker.isOverloaded && !fixture.worker.makeRoom())
   }
 
+  @Test(arguments: [9, 10]) func norIsAClientThatHasLatelyAsked(seconds: Int) throws {
+    let fixture = try storm()
+    let (worker, client) = (fixture.worker, try Greeter(fixture))
+    client.connection.enter(.readingHead(.idle), since: worker.now, worker)
+    try turn(fixture, after: .seconds(seconds))
+    #expect(worker.isInBurst && worker.makeRoom() == (seconds == 10))
+  }
+
+  @Test func norDoesOneEndWithItsAnswer() throws {
+    let fixture = try storm()
+    let worker = fixture.worker
+    _ = try fixture.connect()
+    while worker.countWaiting() == 0 { sched_yield() }
+    worker.admission.askForRoom(now: worker.now + .seconds(-2))
+    #expect(!worker.needsPlaceOfActive())
+    while worker.hasWork { worker.beginHandshakes() }
+    #expect(worker.needsPlaceOfActive())
+  }
+
+  @Test func aWorkerThatLeavesClosesNobodyWhoWouldJoinTheCrowd() throws {
+    let worker = try storm().worker
+    #expect(!worker.isTimeToClose(clients[2].connection))
+    while worker.hasWork { try worker.turn(waiting: 0) }
+    #expect(worker.isTimeToClose(clients[2].connection))
+  }
+
   @Test(arguments: [15, 16]) func itIsAnOverloadIfClientsLeave(lost: Int) throws {
     let fixture = try storm()
     fixture.worker.loseClients(lost)
@@ -101,9 +127,9 @@ final class OverloadTests {
   func theKernelsQueueMovesForThem(isBusy: Bool, hasListener: Bool) throws {
     let fixture = try storm(hasListener: hasListener)
     let worker = fixture.worker
-    worker.admission.healthCheckers.add(Self.checker, now: worker.now)
+    worker.addChecker(Self.checker)
     for _ in 0..<(isBusy ? 20 : 1) {
-      _ = worker.handshakes.demands.add(Self.checker, weight: 1, now: worker.now)
+      worker.countConnection(of: Self.checker)
     }
     try turn(fixture, after: .milliseconds(100))
     let stays = isBusy || hasListener
@@ -116,7 +142,7 @@ final class OverloadTests {
     let worker = fixture.worker
     for number in 0..<UInt32(checkers) {
       let checker = SocketAddress(ipv4: 0x7F00_0005 + number, port: 0)
-      worker.admission.healthCheckers.add(checker, now: worker.now)
+      worker.addChecker(checker)
     }
     clock.advance(.milliseconds(100))
     var counts: [Int] = []
@@ -142,7 +168,7 @@ final class OverloadTests {
   @Test(arguments: [99, 100]) func aFilterThatWasTakenIsAskedForAgainLater(time: Int) throws {
     let fixture = try storm(of: 64, places: 64)
     let worker = fixture.worker
-    worker.admission.healthCheckers.add(Self.checker, now: worker.now)
+    worker.addChecker(Self.checker)
     for _ in 0..<50 { worker.handshakes.note(cost: .zero) }
     try #require(worker.state.takeFilter())
     try turn(fixture, after: .milliseconds(100))
@@ -198,9 +224,9 @@ final class OverloadTests {
     }
     let worker = fixture.worker
     // Addresses that share a counter by chance would count as one.
-    for client in UInt32(0)..<100 where worker.handshakes.demands.busyCount < busy {
+    for client in UInt32(0)..<100 where worker.admission.busyCount < busy {
       let address = SocketAddress(ipv4: 0x0A00_0000 + client, port: 1)
-      for _ in 0..<20 { _ = worker.handshakes.demands.add(address, weight: 1, now: worker.now) }
+      for _ in 0..<20 { worker.countConnection(of: address) }
     }
     #expect(worker.makeRoom() == closes && (clients[7].end == .overload) == closes)
     #expect(!worker.makeRoom())
@@ -208,6 +234,16 @@ final class OverloadTests {
 }
 
 extension Worker {
+  /// Adds to the demand of a client.
+  func countConnection(of client: SocketAddress) {
+    _ = admission.demands.withLock { $0.add(client, weight: 1, now: now) }
+  }
+
+  /// Lets a client ask for health as a load balancer does: more than once.
+  func addChecker(_ client: SocketAddress) {
+    for _ in 0..<2 { admission.healthCheckers.add(client, now: now) }
+  }
+
   /// Counts clients as having left while they waited.
   func loseClients(_ count: Int) {
     for _ in 0..<count { control.counts.closed.add(.abandonedHandshake) }

@@ -161,6 +161,17 @@ struct RoomTests {
     #expect(clients.indices.filter { clients[$0].end != nil } == (moves ? [7] : []))
   }
 
+  /// Its backlog is 64, so no more can wait than there are places.
+  @Test(arguments: [48, 49]) func soDoesOneThatNearlyFillsTheBacklog(waiting: Int) throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let start = fixture.worker.now
+    clock.advance(.seconds(5))
+    let clients = try (0..<4).map { _ in try Greeter(fixture, from: 0x7F00_0101) }
+    try crowd(fixture, with: waiting)
+    fixture.worker.admission.askForRoom(now: start)
+    #expect(fixture.worker.makeRoom() == (waiting == 49) && clients[0].end == nil)
+  }
+
   /// Clients may leave just before they would count as stalled.
   @Test(arguments: [4, 5]) func aQueueThatNeverEndsMoves(seconds: Int) throws {
     let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 4 }) {
@@ -339,6 +350,17 @@ struct RoomTests {
       _ = fixture.worker.makeRoom()
     }
     #expect(clients[0].end == .overload)
+  }
+
+  @Test func norDoesItHideBehindANewerConnection() throws {
+    let (fixture, clients) = try greeters([nil])
+    try clients[0].send([22, 3, 1, 0, 100, 1])
+    try fixture.worker.turn(waiting: 0)
+    clock.advance(.seconds(1))
+    let newer = try Greeter(fixture)
+    try clients[0].send([0])
+    try fixture.worker.turn(waiting: 0)
+    #expect(fixture.worker.makeRoom() && clients[0].end == .overload && newer.end == nil)
   }
 
   /// As after a HelloRetryRequest.

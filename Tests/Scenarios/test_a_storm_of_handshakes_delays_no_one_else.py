@@ -166,9 +166,10 @@ def test_clients_of_a_stopped_server_come_back_over_time(serving, dial, greet, h
         # The first one is closed at once in any case.
         assert clients[0].read_to_end() == b""
         if spread:
+            # To close these now would bring their clients back, for one answer each time.
             with dial(run, seconds=60) as new:
-                assert new.request("GET", "/v1/x")["Connection"] == "close"
-            assert clients[3].request("GET", "/v1/x")["Connection"] == "close"
+                assert "Connection" not in new.request("GET", "/v1/x")
+            assert "Connection" not in clients[3].request("GET", "/v1/x")
             clock.move(datetime.timedelta(), datetime.timedelta(hours=2.5))
             # The worker looks at the clock again.
             clients[3].socket.close()

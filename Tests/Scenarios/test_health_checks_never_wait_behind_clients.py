@@ -3,6 +3,8 @@
 import contextlib
 import json
 import pathlib
+import re
+import resource
 import signal
 import socket
 
@@ -190,3 +192,10 @@ def test_a_head_that_is_no_text_is_little_work(checked, listener):
         return used() - before
 
     assert any(work(b"/x") < 10 * work(b"/vault-redirector-health") for _ in range(3))
+
+
+def test_the_table_of_descriptors_need_not_grow_in_a_storm(checked):
+    """Each time, the thread that needs a descriptor would wait for all processors."""
+    status = pathlib.Path(f"/proc/{checked().pid}/status").read_text()
+    allowed = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    assert int(re.search(r"FDSize:\s+(\d+)", status)[1]) >= min(allowed, 65536)
