@@ -43,11 +43,15 @@ extension Worker {
     return true
   }
 
+  /// Clients that are at work keep their places. They would come back into the crowd, and only let
+  /// one more wait here and not in the kernel. But the crowd needs a quarter of the places.
+  private var hasCrowdEnoughRoom: Bool {
+    handshakes.isCrowded && 4 * connections.count(.waiting) >= admission.placesForEachWorker
+  }
+
   private func mayLose(idle connection: Connection) -> Bool {
     let time = now - connection.stillSince
-    // A client that is at work would come back into the crowd, and its place would only let one
-    // more wait here and not in the kernel.
-    if handshakes.isCrowded { return time >= Overload.shortageMax }
+    if hasCrowdEnoughRoom { return time >= Overload.shortageMax }
     // Its last answers may still be in the kernel, which would discard them.
     return time >= limits.firstRequestTime || connection.transport.isOnItsWay
   }
@@ -107,11 +111,10 @@ extension Worker {
   @inline(__always)
   func needsPlaceOfActive() -> Bool { isFullForLong && takeEnding() }
 
-  /// Within `firstRequestTime`, as many connections may end as wait at its beginning; none in a
-  /// crowd, which they would only join.
+  /// Within `firstRequestTime`, as many connections may end as wait at its beginning.
   @inline(never)
   private func takeEnding() -> Bool {
-    if handshakes.isCrowded { return false }
+    if hasCrowdEnoughRoom { return false }
     if now >= shortage.endings.until {
       shortage.endings = (admission.share(of: countWaiting()), now + limits.firstRequestTime)
     }

@@ -47,16 +47,18 @@ final class OverloadTests {
     #expect(!fixture.worker.isOverloaded && !fixture.worker.makeRoom())
   }
 
-  @Test(arguments: [9, 10]) func norIsAClientThatHasLatelyAsked(seconds: Int) throws {
-    let fixture = try storm()
+  /// Seven handshakes wait.
+  @Test(arguments: [(9, 28, false), (10, 28, true), (9, 29, true)])
+  func norIsAClientThatHasLatelyAsked(seconds: Int, places: Int, isClosed: Bool) throws {
+    let fixture = try storm(places: places)
     let (worker, client) = (fixture.worker, try Greeter(fixture))
     client.connection.enter(.readingHead(.idle), since: worker.now, worker)
     try turn(fixture, after: .seconds(seconds))
-    #expect(worker.isInBurst && worker.makeRoom() == (seconds == 10))
+    #expect(worker.isInBurst && worker.makeRoom() == isClosed)
   }
 
   @Test func norDoesOneEndWithItsAnswer() throws {
-    let fixture = try storm()
+    let fixture = try storm(places: 28)
     let worker = fixture.worker
     _ = try fixture.connect()
     while worker.countWaiting() == 0 { sched_yield() }
