@@ -46,7 +46,8 @@ extension Worker {
   /// Clients that are at work keep their places. They would come back into the crowd, and only let
   /// one more wait here and not in the kernel. But the crowd needs a quarter of the places.
   private var hasCrowdEnoughRoom: Bool {
-    handshakes.isCrowded && 4 * connections.count(.waiting) >= admission.placesForEachWorker
+    let opening = [.silent, .waiting, .begun].reduce(0) { $0 + connections.count($1) }
+    return handshakes.isCrowded && 4 * opening >= admission.placesForEachWorker
   }
 
   private func mayLose(idle connection: Connection) -> Bool {
