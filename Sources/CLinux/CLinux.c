@@ -66,7 +66,7 @@ int clinux_join(pthread_t thread, int64_t nanoseconds) {
 
 void clinux_name_thread(const char *name) { pthread_setname_np(pthread_self(), name); }
 
-void clinux_use_one_arena(void) { mallopt(M_ARENA_MAX, 1); }
+void clinux_limit_arenas(int count) { mallopt(M_ARENA_MAX, count); }
 
 int32_t clinux_thread_number(void) { return gettid(); }
 

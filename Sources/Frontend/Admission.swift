@@ -186,6 +186,7 @@ package struct ConnectionLimit: Equatable, Sendable {
   /// How many connections fit into half of the memory if each takes the most it can; nil where the
   /// memory is not known.
   package let byMemory: Int?
+  private let memoryBytes: UInt64?
 
   /// Takes `asked`, or else the lower of the limits that descriptors and memory set.
   ///
@@ -198,17 +199,26 @@ package struct ConnectionLimit: Equatable, Sendable {
   ///   - bytesEach: the most memory that one connection can take; more than 0.
   ///   - asked: what the operator wants, at most `descriptors`; nil for the default.
   package init(descriptors: Int, memory: MemoryLimit?, bytesEach: Int, asked: Int?) {
-    let byMemory = memory.map {
-      max(Self.leastByMemory, Int(clamping: $0.bytes / 2 / UInt64(bytesEach)))
-    }
+    let byMemory = memory.map { Int(clamping: $0.bytes / 2 / UInt64(bytesEach)) }
     self.byMemory = byMemory
+    memoryBytes = memory?.bytes
     if let asked {
       (connections, source) = (asked, "--max-connections")
-    } else if let memory, let byMemory, byMemory < descriptors {
-      (connections, source) = (byMemory, memory.source)
+    } else if let memory, let byMemory, max(Self.leastByMemory, byMemory) < descriptors {
+      (connections, source) = (max(Self.leastByMemory, byMemory), memory.source)
     } else {
       (connections, source) = (descriptors, "RLIMIT_NOFILE")
     }
+  }
+
+  /// How many arenas malloc may have; nil for one for each thread.
+  ///
+  /// Each keeps its own peak until `MemoryReturn` looks, and any worker may have had all places. In
+  /// a small container on a large machine, these peaks together would be more than the memory.
+  package func arenasMax(workers: Int) -> Int? {
+    guard workers > 3, let memoryBytes else { return nil }
+    let arenas = max(2, Int(memoryBytes >> 28))
+    return arenas < workers ? arenas : nil
   }
 
   /// The connections would not fit into half of the memory if each took the most it can.

@@ -47,11 +47,13 @@ package struct MemoryLimit: Equatable, Sendable {
     return limits.min { $0.bytes < $1.bytes }
   }
 
-  /// Makes malloc use a single arena where RLIMIT_AS limits the address space. By default it maps
-  /// 64 MiB for each thread, touched or not, which would leave too little. Call it before the first
-  /// thread starts.
-  package static func spareAddresses() {
-    if limit(RLIMIT_AS) != nil { clinux_use_one_arena() }
+  /// Limits the arenas of malloc. Call it before the first thread starts.
+  ///
+  /// - Parameter count: at least 1; nil for no limit. Where RLIMIT_AS limits the address space,
+  ///   there is only one: each maps 64 MiB, touched or not, which would leave too little.
+  package static func limitArenas(to count: Int?) {
+    guard let count = limit(RLIMIT_AS) == nil ? count : 1 else { return }
+    clinux_limit_arenas(Int32(clamping: count))
   }
 
   /// Gives memory that malloc has free back to the system (malloc_trim(3)). It costs the more, the

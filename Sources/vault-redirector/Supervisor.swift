@@ -63,7 +63,7 @@ final class Supervisor {
     _ configuration: Configuration, start: LogLine, environment: [String: String]
   ) throws(StartupError) {
     self.configuration = configuration
-    MemoryLimit.spareAddresses()
+    MemoryLimit.limitArenas(to: configuration.connections.arenasMax(workers: configuration.workers))
     // The limits for connections are calculated from the raised limit.
     let mend = "RLIMIT_NOFILE: set the soft limit to the hard one (LimitNOFILE= in a unit)"
     try Self.orSystemError(mend) { () throws(SystemError) in try FileDescriptor.raiseLimit() }

@@ -32,6 +32,15 @@ struct ConnectionLimitTests {
     #expect(limit(65_000, bytes).connections == 65_000)
   }
 
+  @Test func aMinimumThatDoesNotFitIsJudgedToo() {
+    #expect(limit(1000, 127 << 20).exceedsMemory && !limit(1000, 128 << 20).exceedsMemory)
+  }
+
+  @Test(arguments: [(3, 128, nil), (4, 128, 2), (16, 1024, 4), (16, 4096, nil)])
+  func manyWorkersShareArenasIfMemoryIsSmall(workers: Int, mebibytes: UInt64, arenas: Int?) {
+    #expect(limit(1000, mebibytes << 20).arenasMax(workers: workers) == arenas)
+  }
+
   @Test func unknownMemoryLeavesItToDescriptors() {
     #expect(limit(77, nil).connections == 77)
     #expect(limit(77, nil).byMemory == nil)

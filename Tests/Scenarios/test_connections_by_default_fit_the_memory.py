@@ -138,6 +138,22 @@ def test_a_control_group(redirector, in_a_group, text, connections):
     assert number == connections
 
 
+def test_many_workers_in_a_small_group_share_their_arenas(redirector, in_a_group):
+    """malloc aligns each but the first to 64 MiB, and leaves its unused part inaccessible."""
+
+    def arenas(size: int) -> int:
+        run = redirector(*NODE, "--workers", "6", prefix=in_a_group(f"{size * MIB}\n"))
+        with Connection(run.port) as connection:
+            connection.request("GET", "/vault-redirector-health")
+        # The process is that of bubblewrap.
+        pid = pathlib.Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text().strip()
+        maps = pathlib.Path(f"/proc/{pid}/maps").read_text()
+        unused = re.findall(r"^(\w+)-(\w+) ---p", maps, re.MULTILINE)
+        return 1 + sum(60 * MIB < int(end, 16) - int(start, 16) for start, end in unused)
+
+    assert arenas(128) == 2 < arenas(4096)
+
+
 @pytest.mark.parametrize("text", ["max\n", "", "99999999999999999999\n", f"{2**63}\n"])
 def test_a_control_group_that_limits_nothing(redirector, in_a_group, text):
     run = redirector(*NODE, prefix=in_a_group(text))
@@ -151,7 +167,7 @@ def test_more_than_fit_are_a_warning(redirector, binary):
     prefix = ("prlimit", f"--data={64 * MIB}:{64 * MIB}")
     run = redirector(*NODE, "--max-connections", "100", prefix=prefix)
     line = run.wait_for_line(WARNING)
-    assert "level=warning" in line and f"64 fit, at {368 << 10} bytes each" in line
+    assert "level=warning" in line and f" fit, at {368 << 10} bytes each" in line
     assert limit_of(run)[:2] == (100, "--max-connections")
     done = subprocess.run(
         [*prefix, binary, *NODE, "--max-connections", "100", "--check-config"], capture_output=True,
@@ -159,9 +175,15 @@ def test_more_than_fit_are_a_warning(redirector, binary):
     assert done.returncode == 0 and done.stdout.startswith(f"warning: {WARNING}")
 
 
+def test_so_is_a_memory_that_is_too_small_for_the_fewest(redirector):
+    run = redirector(*NODE, "--workers", "2", prefix=("prlimit", f"--data={64 * MIB}"))
+    assert limit_of(run)[0] == 64 and run.wait_for_line("64 connections can take more than half")
+
+
 def test_as_many_as_fit_are_none(redirector):
     run = redirector(
-        *NODE, "--max-connections", "64", prefix=("prlimit", f"--data={64 * MIB}:{64 * MIB}"))
+        *NODE, "--max-connections", "64", "--workers", "1",
+        prefix=("prlimit", f"--stack={STACK}:{STACK}", f"--data={128 * MIB}"))
     assert limit_of(run)[:2] == (64, "--max-connections")
     assert run.stop() == 0
     assert not any("max-connections: " in line for line in run.lines)

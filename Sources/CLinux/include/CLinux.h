@@ -39,8 +39,8 @@ int clinux_forbid_dumps(void);
 /// The machine's memory in bytes (sysinfo(2), which needs no /proc); 0 on failure.
 uint64_t clinux_memory_bytes(void);
 
-/// Makes malloc use a single arena (mallopt(3)). Call it before the first thread starts.
-void clinux_use_one_arena(void);
+/// Makes malloc use at most so many arenas (mallopt(3)). Call it before the first thread starts.
+void clinux_limit_arenas(int count);
 
 /// Gives all memory that malloc has free back to the system (malloc_trim(3)).
 void clinux_return_free_memory(void);
