@@ -2,7 +2,7 @@ import Sys
 
 /// Decides when a worker that is leaving closes each connection.
 ///
-/// Their clients connect again at once, and come back here until their load balancer has noticed.
+/// Clients connect again at once, and come back here until their load balancer has noticed.
 /// If each answer closed its connection, every request would cost a TLS handshake.
 struct Departure {
   /// An answer closes its connection so much before its time. That is safer than to close it when

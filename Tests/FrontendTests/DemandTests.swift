@@ -13,14 +13,16 @@ struct DemandTests {
   }
 
   /// A second of as many connections as eight workers can serve, each from another address.
-  @Test(arguments: [1, 8]) func moreWorkersHaveMoreCounters(workers: Int) {
-    var counter = DemandCounter(hashes, workers: workers, now: .zero)
+  @Test(arguments: [1, 8]) func moreWorkersHaveMoreCounters(workers: Int) throws {
+    let wakeups = try (0..<workers).map { _ in try Wakeup() }
+    let admission = Admission(FrontendLimits(), wakeups: wakeups)
+    var counter = admission.demands.withLock { $0 }
     for _ in 0..<20 { _ = counter.add(client, weight: 1, now: .zero) }
     let low = (0..<32_000 as Range<UInt32>).map { number in
       counter.add(SocketAddress(ipv4: 0x0B00_0000 + number, port: 1), weight: 1, now: .zero)
     }.suffix(1000).count { $0 == .low }
     #expect((low > 990) == (workers == 8) && counter.busyCount == 1)
-    #expect(zip(counter.busy, hashes(client)).allSatisfy { row, place in row[place] })
+    #expect(zip(counter.busy, admission.hashes(client)).allSatisfy { row, place in row[place] })
   }
 
   @Test mutating func itRisesWithTheConnections() {

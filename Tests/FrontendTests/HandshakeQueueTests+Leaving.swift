@@ -68,6 +68,19 @@ extension HandshakeQueueTests {
     #expect(!worker.handshakes.isCrowded)
   }
 
+  @Test func thoseThatLeaveAfterTheirTurnDoNotFillTheTableOfCheckers() throws {
+    let fixture = try fixture()
+    let worker = fixture.worker
+    for number in 0..<UInt32(HealthCheckers.doubtfulMax + 5) {
+      let client = try Greeter(fixture, from: 0x7F02_0000 + number)
+      try client.greet()
+      while !client.isBegun { try worker.turn(waiting: 0) }
+      client.connection.close(worker, .noData)
+    }
+    #expect(
+      worker.admission.healthCheckers.all(now: worker.now).count == HealthCheckers.doubtfulMax)
+  }
+
   @Test func whoGreetsAndResetsAtOnceIsNoHealthCheck() throws {
     let fixture = try fixture()
     let client = try Greeter(fixture)
