@@ -7,7 +7,9 @@ import Sys
 struct Departure {
   /// An answer closes its connection so much before its time. That is safer than to close it when
   /// it is idle, which may cross a request (RFC 9112 §9.5).
-  static let lead: Duration = .milliseconds(100)
+  fileprivate static let lead: Duration = .seconds(1)
+  /// Before a drain, closings may be so far ahead of their pace. Their handshakes make no crowd.
+  private static let advance: Duration = .milliseconds(100)
   /// What a new connection costs besides the answer to its first TLS message.
   private static let otherCost: Duration = .microseconds(250)
 
@@ -28,7 +30,7 @@ struct Departure {
 
   /// Before a drain: whether one more connection may be closed now. If so, it is counted.
   mutating func takeClosing(pause: Duration, now: MonotonicTime) -> Bool {
-    guard next - now <= Self.lead else { return false }
+    guard next - now <= Self.advance else { return false }
     next = max(next, now) + pause
     return true
   }

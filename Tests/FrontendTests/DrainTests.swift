@@ -54,24 +54,25 @@ struct DrainTests {
     let worker = fixture.worker
     #expect(worker.isDraining && worker.connections.count(.idle) == 9)
     // A deadline may fire a little late.
-    clock.advance(.milliseconds(100))
-    for left in [7, 5, 3] {
-      clock.advance(.milliseconds(400))
-      try worker.turn(waiting: 0)
-      #expect(worker.connections.count(.idle) == left)
-    }
+    clock.advance(.milliseconds(500))
+    try worker.turn(waiting: 0)
+    #expect(worker.connections.count(.idle) == 7)
     // Who has come back stays until the end, and who asks keeps its time.
     let new = try Client(fixture)
     #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
     #expect(try clients[9].ask().hasPrefix("HTTP/1.1 200"))
-    #expect(worker.connections.count(.idle) == 4 && !worker.acceptor.isStopped)
-    // But shortly before that, the answer closes the connection.
-    clock.advance(.milliseconds(50))
+    #expect(worker.connections.count(.idle) == 8 && !worker.acceptor.isStopped)
+    // But in the second before that, the answer closes the connection.
     #expect(try clients[7].ask().hasPrefix("HTTP/1.1 200"))
-    #expect(worker.connections.count(.idle) == 3)
+    #expect(worker.connections.count(.idle) == 7)
+    for left in [5, 3] {
+      clock.advance(.milliseconds(400))
+      try worker.turn(waiting: 0)
+      #expect(worker.connections.count(.idle) == left)
+    }
 
     // At the end, nobody whose connection the kernel has accepted is turned away.
-    clock.advance(.milliseconds(850))
+    clock.advance(.milliseconds(900))
     let late = try (0..<3).map { _ in try Client(fixture) }
     try worker.turn(waiting: 60_000)
     #expect(worker.connections.count(.idle) == 0 && worker.acceptor.isStopped)
