@@ -20,14 +20,15 @@ def load(run, seconds):
 
 
 def test_200000_requests(serving):
-    run = serving()
+    # A second worker may get its first connections only after the start of the measurement.
+    run = serving("--workers", "1")
     load(run, 1)  # The first connections allocate what is allocated only once.
-    before = run.memory()["Rss"]
+    before = run.memory()["Anonymous"]
     counted = scrape(run)("http_requests_total", code="307")
     done = 0
     while done < REQUESTS:
         done += load(run, 2)
-    assert run.memory()["Rss"] - before <= 2 << 20
+    assert run.memory()["Anonymous"] - before <= 2 << 20
 
     metrics = scrape(run)
     # wrk stops without reading its last answers.
