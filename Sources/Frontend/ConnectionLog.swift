@@ -11,9 +11,9 @@ final class ConnectionLog {
   private let tellsOfEach: Bool
   private var proxyErrors = LogLimiter()
   private var scarcity = LogLimiter()
-  /// The crowd of waiting handshakes that the log has told of: when it was seen last, and how many
-  /// clients were lost before it.
-  private(set) var crowd: (last: MonotonicTime, lostBefore: UInt64)?
+  /// The crowd of handshakes that the log has told of: when it was seen last, how many clients were
+  /// lost before it, and whether any had to wait for too long.
+  private(set) var crowd: (last: MonotonicTime, lostBefore: UInt64, hasWaited: Bool)?
   private static let calmTime: Duration = .seconds(10)
   private(set) var reportedFaults: Set<String> = []
 
@@ -49,13 +49,22 @@ final class ConnectionLog {
 
   /// Tells that TLS handshakes wait for too long, once until `isCalm` tells the end.
   func isCrowded(_ counts: FrontendCounts, now: MonotonicTime) {
-    defer { crowd?.last = now }
-    if crowd != nil { return }
-    crowd = (last: now, lostBefore: Self.lost(counts))
-    log.warning("TLS handshakes wait for too long: the newest are begun first")
+    if crowd?.hasWaited != true {
+      log.warning("TLS handshakes wait for too long: the newest are begun first")
+    }
+    crowd = (last: now, lostBefore: crowd?.lostBefore ?? Self.lost(counts), hasWaited: true)
   }
 
-  /// Tells that no handshake waits any more, when this has lasted for ten seconds.
+  /// Tells that a handshake is shed, unless a crowd has been told of. Handshakes that are never
+  /// finished can take all room, though none waits. Call it before this one is counted.
+  func sheds(_ counts: FrontendCounts, now: MonotonicTime) {
+    defer { crowd?.last = now }
+    if crowd != nil { return }
+    crowd = (last: now, lostBefore: Self.lost(counts), hasWaited: false)
+    log.warning("unfinished TLS handshakes are closed for lack of time or room")
+  }
+
+  /// Tells that no handshake waits or is shed any more, when this has lasted for ten seconds.
   ///
   /// - Parameter isLast: the worker ends, and cannot tell it later.
   func isCalm(_ counts: FrontendCounts, now: MonotonicTime, isLast: Bool) {

@@ -89,6 +89,10 @@ extension Worker {
     connection.endHandshake(on: self)
     admission.giveBackPlace()
     control.counts.levels.set(.connections, to: connections.count)
+    if reason == .overload {
+      connectionLog.sheds(control.counts, now: now)
+      isStormy = true
+    }
     control.counts.closed.add(reason)
     connectionLog.closed(connection, reason)
     acceptor.connectionClosed(self)

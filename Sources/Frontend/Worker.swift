@@ -42,8 +42,8 @@ final class Worker {
   private(set) var waiting: ArraySlice<UInt64> = []
   let connectionLog: ConnectionLog
   var handshakes: HandshakeQueue
-  /// Handshakes have waited for too long, and the log or the kernel's filter must hear the end.
-  private var isStormy = false
+  /// Handshakes were late or shed, and the log or the kernel's filter must hear the end.
+  var isStormy = false
   /// The number of this turn of the loop.
   private(set) var turnNumber: UInt64 = 0
   private var answersInTurn: UInt64 = 0

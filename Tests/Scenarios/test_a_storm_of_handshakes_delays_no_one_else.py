@@ -16,6 +16,7 @@ from harness.preload import HANDSHAKES, Hold
 from harness.tls import client_hello
 
 CROWDED = "TLS handshakes wait for too long"
+SHED = "unfinished TLS handshakes are closed"
 CALM = "no TLS handshake waits any more"
 
 
@@ -140,6 +141,26 @@ def test_handshakes_of_one_address(serving, dial, certificates):
             client = stack.enter_context(dial(run, source="127.0.0.5"))
             assert client.request("GET", "/v1/x").status == 307
     assert scrape(run)("connections_rejected_total", reason="address_limit") == 1
+
+
+@pytest.mark.parametrize("end", ["calm", "stop"])
+def test_shedding_is_told_though_nobody_waits(serving, dial, certificates, clock, end):
+    run = serving(
+        "--workers", "1", "--max-connections", "3", "--handshake-timeout", "600",
+        "--handshake-delay-target", "60", environment=clock.environment)
+    hello = client_hello(certificates.client_context())
+    with contextlib.ExitStack() as stack:
+        for _ in range(3 + 2):
+            unfinished = stack.enter_context(Connection(run.port, seconds=60))
+            unfinished.send(hello)
+            assert unfinished.socket.recv(1)
+        wait_for_count(run, "tls_handshakes_shed_total", 2, reason="overload")
+    if end == "calm":
+        clock.move(datetime.timedelta(seconds=10), datetime.timedelta(seconds=10))
+        run.wait_for_line(CALM)
+    run.stop()
+    told = [line for line in run.lines if "TLS handshake" in line]
+    assert len(told) == 2 and SHED in told[0] and CALM in told[1] and "clients_lost=2" in told[1]
 
 
 @pytest.mark.parametrize("spread", [0, 3600])
