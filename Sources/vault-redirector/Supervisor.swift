@@ -195,6 +195,10 @@ final class Supervisor {
         let isSearching = discovery.check()
         credentials?.check()
         pool.check()
+        if isCutting, !pool.isAlive {
+          exitWithoutWorkers(
+            "a worker hangs: the process ends without waiting for it", code: ExitCode.cut.rawValue)
+        }
         var traffic = pool.traffic
         traffic.lostLines = logWriter.droppedLines
         pulse.update { [traffic] in
@@ -279,6 +283,8 @@ final class Supervisor {
       log.warning("shutdown timeout: open connections are closed now")
       pool.stop()
       isCutting = true
+      // Workers that do not hang have until then to answer their held requests.
+      nextCheck = now + .seconds(1)
     }
   }
 
@@ -300,11 +306,15 @@ final class Supervisor {
   }
 
   private func exitAtOnce(_ signal: Int32) -> Never {
-    log.warning("second signal: stopping at once")
+    // The exit code that a shell reports for a process that the signal itself ended.
+    exitWithoutWorkers("second signal: stopping at once", code: 128 + signal)
+  }
+
+  private func exitWithoutWorkers(_ reason: String, code: Int32) -> Never {
+    log.warning("\(reason)")
     logWriter.stop(within: .milliseconds(50))
     pool.removeFilters()
-    // The exit code that a shell reports for a process that the signal itself ended.
-    exit(128 + signal)
+    exit(code)
   }
 
   private static func orSystemError<Result>(

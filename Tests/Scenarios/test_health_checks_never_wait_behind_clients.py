@@ -88,6 +88,20 @@ def test_while_the_only_worker_is_in_a_handshake(checked, certificates, tmp_path
         assert client.request("GET", "/v1/x").status == 307
 
 
+@pytest.mark.parametrize("is_known", [False, True])
+def test_a_stop_ends_though_that_worker_hangs(checked, tmp_path, is_known):
+    hold = Hold(tmp_path, HANDSHAKES)
+    run = checked("--workers", "1", "--shutdown-timeout", "1", environment=hold.environment)
+    hold.begin()
+    with Connection(run.port, seconds=60) as client:
+        client.send(b"\x16")
+        hold.wait()
+        if is_known:
+            run.wait_for_line("a worker hangs")
+        assert run.stop() == 1
+    assert "the process ends without waiting for it" in run.lines[-1]
+
+
 def test_with_every_place_for_clients_taken(checked, dial, transport):
     run = checked("--max-connections", "4", "--head-timeout", "600", tls=transport == "tls")
     with contextlib.ExitStack() as stack:
