@@ -1,4 +1,5 @@
 import COpenSSL
+import Sys
 
 /// The CAs whose client certificates are accepted, and the revocation lists, loaded and ready for
 /// verification. Immutable.
@@ -10,8 +11,9 @@ final class ClientTrust: @unchecked Sendable {
   let verification: ClientVerification
   let authorities: CertificateChain
   private let lists: [RevocationList]
-  /// Those of `authorities`, which owns them, that are revoked or descend only from revoked ones.
-  private let barred: [OpaquePointer]
+  /// The CAs that are revoked or descend from a revoked one, by their index in `authorities`, and
+  /// the last second in which each is accepted.
+  private let barred: [Int: Int64]
   // Owned by this object: created in `init`, and freed in `deinit` before the lists that it refers
   // to.
   private let store: OpaquePointer
@@ -25,7 +27,7 @@ final class ClientTrust: @unchecked Sendable {
     self.verification = verification
     self.authorities = authorities
     self.lists = lists
-    unsafe barred = Self.barred(of: authorities.pointers, by: lists)
+    barred = Self.barred(of: authorities, by: lists)
     guard let store = unsafe X509_STORE_new() else { throw .library(reason: "out of memory") }
     unsafe self.store = store
     var flags = UInt(X509_V_FLAG_PARTIAL_CHAIN)
@@ -98,26 +100,46 @@ final class ClientTrust: @unchecked Sendable {
         return false
       }
       return lists.contains { unsafe $0.revokes(certificate) }
-        || (unsafe barred.contains { unsafe X509_cmp($0, certificate) == 0 })
+        || (unsafe isBarred(certificate, at: WallClock.now()))
+    }
+  }
+
+  private func isBarred(_ certificate: OpaquePointer, at now: Int64) -> Bool {
+    // The caller owns one certificate, and `authorities` the other.
+    barred.contains { index, last in
+      unsafe last < now && X509_cmp(authorities.pointers[index], certificate) == 0
     }
   }
 
   /// A chain ends at its first CA of the file, and does not show that one above it is revoked.
+  ///
+  /// A CA may have several certificates with one key. If one is revoked, the CAs below it are
+  /// accepted only for as long as another one is.
   private static func barred(
-    of all: [OpaquePointer], by lists: [RevocationList]
-  ) -> [OpaquePointer] {
-    // The caller owns all certificates.
+    of authorities: CertificateChain, by lists: [RevocationList]
+  ) -> [Int: Int64] {
+    // `authorities` owns all certificates.
+    let all = unsafe authorities.pointers
     let indices = unsafe all.indices
-    var barred = Set(indices.filter { index in lists.contains { unsafe $0.revokes(all[index]) } })
-    while !barred.isEmpty {
-      let more = indices.filter { child in
-        let issuers = indices.filter { unsafe X509_check_issued(all[$0], all[child]) == X509_V_OK }
-        return !barred.contains(child) && !issuers.isEmpty && barred.isSuperset(of: issuers)
-      }
-      if more.isEmpty { break }
-      barred.formUnion(more)
+    var barred: [Int: Int64] = [:]
+    for index in indices where lists.contains(where: { unsafe $0.revokes(all[index]) }) {
+      barred[index] = .min
     }
-    return unsafe barred.map { unsafe all[$0] }
+    if barred.isEmpty { return barred }
+    let ends = authorities.facts.map(\.notAfter)
+    let issuers = indices.map { child in
+      indices.filter { unsafe X509_check_issued(all[$0], all[child]) == X509_V_OK }
+    }
+    // Each round but the last makes a time earlier, and there are only so many.
+    while true {
+      let before = barred
+      for child in indices {
+        guard let first = issuers[child].compactMap({ barred[$0] }).min() else { continue }
+        let last = issuers[child].reduce(first) { max($0, min(barred[$1] ?? .max, ends[$1])) }
+        barred[child] = min(barred[child] ?? .max, last)
+      }
+      if barred == before { return barred }
+    }
   }
 
   /// Identifies the sessions that may be resumed: a hash of the mode, the depth and the CAs. After
@@ -221,7 +243,7 @@ final class ClientTrust: @unchecked Sendable {
       unsafe X509_STORE_CTX_set0_trusted_stack(verification, alone)
       unsafe X509_VERIFY_PARAM_set_time(X509_STORE_CTX_get0_param(verification), Int(now))
     }
-    return unsafe barred.contains(authority) ? X509_V_ERR_CERT_REVOKED : error
+    return unsafe isBarred(authority, at: now) ? X509_V_ERR_CERT_REVOKED : error
   }
 
   /// The validity of the CAs and of the lists.

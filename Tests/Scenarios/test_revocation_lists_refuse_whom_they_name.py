@@ -22,11 +22,11 @@ USERS = "issuingDistributionPoint=critical,@point\n[point]\nonlyuser=TRUE\n"
 def is_served(serving, certificates, tmp_path):
     """Starts a run with these CAs and lists; returns it, and a function that asks as a client."""
 
-    def start(authorities, lists=()):
+    def start(authorities, lists=(), **options):
         words = ["--client-ca", join(tmp_path / "ca.pem", *authorities)]
         if lists:
             words += ["--client-crl", join(tmp_path / "crl.pem", *lists)]
-        run = serving(*words)
+        run = serving(*words, **options)
 
         def ask(pair, *chain) -> bool:
             shown = join(tmp_path / "shown.pem", pair.certificate, *chain)
@@ -155,6 +155,26 @@ def test_the_cas_below_a_revoked_one_are_refused_with_it(is_served, root, team, 
             [each.certificate for each in every], [each.revocation_list() for each in every])
         assert ask(other) and ask(member) != is_revoked
         assert any("CN=Desk" in line and "revoked" in line for line in run.lines) == is_revoked
+
+
+@pytest.mark.parametrize("hours", [-1, 1])
+def test_another_certificate_of_the_revoked_ca_counts_until_it_expires(
+    is_served, root, team, clock, tmp_path, hours
+):
+    hour = datetime.timedelta(hours=1)
+    twin = root.issue(
+        "Team", extensions=AUTHORITY, key=team.pair.key, start=-DAYS, end=hours * hour)
+    group = Authority(tmp_path / "group", "Group", issuer=team)
+    desk = Authority(tmp_path / "desk", "Desk", issuer=group)
+    member, other = (each.issue("member", extensions=CLIENT) for each in (desk, root))
+    root.revoke(team.pair)
+    every = [desk, group, team, root]
+    _, ask = is_served(
+        [each.certificate for each in (*every, twin)], [each.revocation_list() for each in every],
+        environment=clock.environment)
+    assert ask(other) and ask(member) == (hours > 0)
+    clock.move(2 * hour)
+    assert ask(other) and not ask(member)
 
 
 def test_a_ca_renewed_with_its_key(is_served, root, tmp_path):
