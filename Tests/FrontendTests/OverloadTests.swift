@@ -68,6 +68,21 @@ final class OverloadTests {
     #expect(worker.needsPlaceOfActive())
   }
 
+  /// The backlog is 64. Clients of a burst that the kernel drops try again.
+  @Test(arguments: [true, false]) func norForABacklogThatIsNearlyFull(isBurst: Bool) throws {
+    let fixture = try storm()
+    let worker = fixture.worker
+    let newest = try Greeter(fixture)
+    while !isBurst, worker.hasWork { try turn(fixture) }
+    newest.connection.demand = .raised
+    newest.connection.enter(newest.connection.phase, since: worker.now, worker)
+    for _ in 0..<49 { _ = try fixture.connect() }
+    while worker.countWaiting() < 49 { sched_yield() }
+    worker.admission.askForRoom(now: worker.now + .seconds(-5))
+    #expect(worker.isInBurst == isBurst && worker.makeRoom() != isBurst)
+    #expect((newest.end == nil) == isBurst)
+  }
+
   @Test func aWorkerThatLeavesClosesNobodyWhoWouldJoinTheCrowd() throws {
     let worker = try storm().worker
     #expect(!worker.isTimeToClose(clients[2].connection))

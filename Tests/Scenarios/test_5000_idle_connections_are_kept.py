@@ -3,13 +3,26 @@
 An idle TLS connection keeps no record buffers.
 """
 
+import contextlib
+
 import pytest
 
 from harness.metrics import wait_for_count
 from harness.openssl import VERSION
+from harness.polling import wait_until
+from harness.preload import preload
 
 # A bare session of OpenSSL 3.5 has 7.2 KiB more than one of 3.0. Record buffers would add 21.
 TLS_BYTES = (18 if VERSION == (3, 0) else 26) << 10
+
+# In place of giving memory back, it makes the file $TRIMMED.
+TRIMS = r"""
+#include <fcntl.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+int malloc_trim(size_t pad) { return close(creat(getenv("TRIMMED"), 0600)) == 0; }
+"""
 
 
 @pytest.mark.parametrize(("tls", "count", "bytes_each"), [
@@ -32,3 +45,21 @@ def test_idle(serving, dial, many_descriptors, tls, count, bytes_each):
         assert response["Location"].endswith(f"/{number}")
         connection.socket.close()
     wait_for_count(run, "connections_active", 1)
+
+
+def test_free_memory_is_given_back_while_they_grow(serving, dial, many_descriptors, tmp_path):
+    """No connection closes. But one worker's free memory is of no use to another that grows."""
+    trimmed = tmp_path / "trimmed"
+    run = serving(
+        "--keep-alive-timeout", "600",
+        environment=preload(tmp_path, TRIMS) | {"TRIMMED": str(trimmed)})
+    with contextlib.ExitStack() as stack:
+        idle = []
+
+        def grow() -> bool:
+            if len(idle) < 5000:
+                idle.extend(stack.enter_context(dial(run, seconds=60)) for _ in range(25))
+            return trimmed.exists()
+
+        wait_until("memory to be given back", grow, interval=0.05)
+        assert all(connection.request("GET", "/").status == 307 for connection in idle)
