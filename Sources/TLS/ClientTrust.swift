@@ -11,9 +11,7 @@ final class ClientTrust: @unchecked Sendable {
   let verification: ClientVerification
   let authorities: CertificateChain
   private let lists: [RevocationList]
-  /// The CAs that are revoked or descend from a revoked one, by their index in `authorities`, and
-  /// the last second in which each is accepted.
-  private let barred: [Int: Int64]
+  private let suspects: SuspectAuthorities?
   // Owned by this object: created in `init`, and freed in `deinit` before the lists that it refers
   // to.
   private let store: OpaquePointer
@@ -27,7 +25,7 @@ final class ClientTrust: @unchecked Sendable {
     self.verification = verification
     self.authorities = authorities
     self.lists = lists
-    barred = Self.barred(of: authorities, by: lists)
+    suspects = try SuspectAuthorities(among: authorities, lists: lists)
     guard let store = unsafe X509_STORE_new() else { throw .library(reason: "out of memory") }
     unsafe self.store = store
     var flags = UInt(X509_V_FLAG_PARTIAL_CHAIN)
@@ -88,58 +86,24 @@ final class ClientTrust: @unchecked Sendable {
     return error == X509_V_OK ? X509_V_ERR_UNSPECIFIED : error
   }
 
-  /// Whether any list revokes a certificate of `chain`, the client's own first.
+  /// Whether any list revokes a certificate of `chain`, the client's own first, or a CA above it.
   ///
   /// OpenSSL looks into one list for each certificate. It prefers an old list that is valid to a
   /// newer one that is not, and knows nothing of several lists of one CA, as clusters of Vault with
   /// performance replication have them.
   private func revokes(_ chain: OpaquePointer?) -> Bool {
     // The caller's verification owns the chain.
-    (0..<max(0, unsafe OPENSSL_sk_num(chain))).contains { index in
-      guard let certificate = unsafe OpaquePointer(OPENSSL_sk_value(chain, index)) else {
-        return false
-      }
-      return lists.contains { unsafe $0.revokes(certificate) }
-        || (unsafe isBarred(certificate, at: WallClock.now()))
+    let all = unsafe (0..<max(0, OPENSSL_sk_num(chain))).compactMap { index in
+      unsafe OpaquePointer(OPENSSL_sk_value(chain, index))
     }
+    if unsafe all.contains(where: { unsafe isListed($0) }) { return true }
+    guard let suspects, let own = unsafe all.first, let last = unsafe all.last else { return false }
+    return unsafe suspects.bars(own, below: last, chain: chain, at: WallClock.now())
   }
 
-  private func isBarred(_ certificate: OpaquePointer, at now: Int64) -> Bool {
-    // The caller owns one certificate, and `authorities` the other.
-    barred.contains { index, last in
-      unsafe last < now && X509_cmp(authorities.pointers[index], certificate) == 0
-    }
-  }
-
-  /// A chain ends at its first CA of the file, and does not show that one above it is revoked.
-  ///
-  /// A CA may have several certificates with one key. If one is revoked, the CAs below it are
-  /// accepted only for as long as another one is.
-  private static func barred(
-    of authorities: CertificateChain, by lists: [RevocationList]
-  ) -> [Int: Int64] {
-    // `authorities` owns all certificates.
-    let all = unsafe authorities.pointers
-    let indices = unsafe all.indices
-    var barred: [Int: Int64] = [:]
-    for index in indices where lists.contains(where: { unsafe $0.revokes(all[index]) }) {
-      barred[index] = .min
-    }
-    if barred.isEmpty { return barred }
-    let ends = authorities.facts.map(\.notAfter)
-    let issuers = indices.map { child in
-      indices.filter { unsafe X509_check_issued(all[$0], all[child]) == X509_V_OK }
-    }
-    // Each round but the last makes a time earlier, and there are only so many.
-    while true {
-      let before = barred
-      for child in indices {
-        guard let first = issuers[child].compactMap({ barred[$0] }).min() else { continue }
-        let last = issuers[child].reduce(first) { max($0, min(barred[$1] ?? .max, ends[$1])) }
-        barred[child] = min(barred[child] ?? .max, last)
-      }
-      if barred == before { return barred }
-    }
+  private func isListed(_ certificate: OpaquePointer) -> Bool {
+    // The caller owns the certificate.
+    lists.contains { unsafe $0.revokes(certificate) }
   }
 
   /// Identifies the sessions that may be resumed: a hash of the mode, the depth and the CAs. After
@@ -243,7 +207,8 @@ final class ClientTrust: @unchecked Sendable {
       unsafe X509_STORE_CTX_set0_trusted_stack(verification, alone)
       unsafe X509_VERIFY_PARAM_set_time(X509_STORE_CTX_get0_param(verification), Int(now))
     }
-    return unsafe isBarred(authority, at: now) ? X509_V_ERR_CERT_REVOKED : error
+    let isBarred = unsafe suspects?.bars(authority, below: authority, chain: nil, at: now) ?? false
+    return unsafe isBarred || isListed(authority) ? X509_V_ERR_CERT_REVOKED : error
   }
 
   /// The validity of the CAs and of the lists.

@@ -157,24 +157,49 @@ def test_the_cas_below_a_revoked_one_are_refused_with_it(is_served, root, team, 
         assert any("CN=Desk" in line and "revoked" in line for line in run.lines) == is_revoked
 
 
-@pytest.mark.parametrize("hours", [-1, 1])
-def test_another_certificate_of_the_revoked_ca_counts_until_it_expires(
-    is_served, root, team, clock, tmp_path, hours
-):
-    hour = datetime.timedelta(hours=1)
-    twin = root.issue(
-        "Team", extensions=AUTHORITY, key=team.pair.key, start=-DAYS, end=hours * hour)
+HOURS = datetime.timedelta(hours=1)
+# How the root certifies the key of a revoked CA once more, and whether that helps at first.
+TWINS = {
+    "until-soon": ({"end": HOURS}, True),
+    "expired": ({"start": -DAYS, "end": -HOURS}, False),
+    "not-yet-valid": ({"start": DAYS}, False),
+    "no-ca": ({"extensions": CLIENT}, False),
+    "no-ca-below": ({"extensions": "basicConstraints=critical,CA:TRUE,pathlen:0\n"}, False),
+    "other-key": ({"key": None}, False),
+    "by-its-own-child": ({}, False),
+}
+
+
+@pytest.mark.parametrize("kind", TWINS)
+def test_only_a_sound_twin_of_the_revoked_ca_helps(is_served, root, team, clock, tmp_path, kind):
     group = Authority(tmp_path / "group", "Group", issuer=team)
     desk = Authority(tmp_path / "desk", "Desk", issuer=group)
+    changes, helps = TWINS[kind]
+    twin = (group if kind == "by-its-own-child" else root).issue(
+        "Team", **{"extensions": AUTHORITY, "key": team.pair.key} | changes)
     member, other = (each.issue("member", extensions=CLIENT) for each in (desk, root))
     root.revoke(team.pair)
     every = [desk, group, team, root]
     _, ask = is_served(
         [each.certificate for each in (*every, twin)], [each.revocation_list() for each in every],
         environment=clock.environment)
-    assert ask(other) and ask(member) == (hours > 0)
-    clock.move(2 * hour)
+    assert ask(other) and ask(member) == helps
+    clock.move(2 * HOURS)
     assert ask(other) and not ask(member)
+
+
+def test_nor_does_it_help_to_name_an_earlier_certificate_of_it(is_served, root, team, tmp_path):
+    group = Authority(tmp_path / "group", "Group", issuer=team)
+    naming = team.issue(
+        "Group", extensions=f"{AUTHORITY}authorityKeyIdentifier=keyid:always,issuer:always\n",
+        key=group.pair.key)
+    renewed = root.issue("Team", extensions=AUTHORITY, key=team.pair.key)
+    root.revoke(renewed)
+    _, ask = is_served(
+        [each.certificate for each in (naming, renewed, root)],
+        [each.revocation_list() for each in (group, team, root)])
+    assert ask(root.issue("member", extensions=CLIENT))
+    assert not ask(group.issue("member", extensions=CLIENT))
 
 
 def test_a_ca_renewed_with_its_key(is_served, root, tmp_path):
