@@ -55,13 +55,13 @@ final class ConnectionLog {
     crowd = (last: now, lostBefore: crowd?.lostBefore ?? Self.lost(counts), hasWaited: true)
   }
 
-  /// Tells that a handshake is shed, unless a crowd has been told of. Handshakes that are never
-  /// finished can take all room, though none waits. Call it before this one is counted.
+  /// Tells that a handshake is shed, unless a crowd has been told of. Others can take all room,
+  /// though no handshake waits in the worker. Call it before this one is counted.
   func sheds(_ counts: FrontendCounts, now: MonotonicTime) {
     defer { crowd?.last = now }
     if crowd != nil { return }
     crowd = (last: now, lostBefore: Self.lost(counts), hasWaited: false)
-    log.warning("unfinished TLS handshakes are closed for lack of time or room")
+    log.warning("TLS handshakes are lost for lack of time or room")
   }
 
   /// Tells that no handshake waits or is shed any more, when this has lasted for ten seconds.

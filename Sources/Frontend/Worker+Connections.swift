@@ -89,7 +89,7 @@ extension Worker {
     connection.endHandshake(on: self)
     admission.giveBackPlace()
     control.counts.levels.set(.connections, to: connections.count)
-    if reason == .overload {
+    if reason == .overload || reason == .abandonedHandshake {
       connectionLog.sheds(control.counts, now: now)
       isStormy = true
     }

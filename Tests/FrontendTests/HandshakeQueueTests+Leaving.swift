@@ -50,6 +50,8 @@ extension HandshakeQueueTests {
     first.connection.close(worker, .answered)
     while worker.listeners[0].socket.connectionsWaiting > 1 { try worker.turn(waiting: 0) }
     #expect(fixture.closed(.abandonedHandshake) >= 2 && fixture.closed(.endOfStream) == 0)
+    // The log tells of all of them, though none has waited in the worker.
+    #expect(worker.connectionLog.crowd?.lostBefore == 0 && worker.isStormy)
   }
 
   /// No event tells this worker that the queue is gone.

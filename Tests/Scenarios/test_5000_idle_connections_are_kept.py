@@ -7,7 +7,7 @@ import contextlib
 
 import pytest
 
-from harness.metrics import wait_for_count
+from harness.metrics import scrape, wait_for_count
 from harness.openssl import VERSION
 from harness.polling import wait_until
 from harness.preload import preload
@@ -15,13 +15,17 @@ from harness.preload import preload
 # A bare session of OpenSSL 3.5 has 7.2 KiB more than one of 3.0. Record buffers would add 21.
 TLS_BYTES = (18 if VERSION == (3, 0) else 26) << 10
 
-# In place of giving memory back, it makes the file $TRIMMED.
+# In place of giving memory back, the main thread makes the file $TRIMMED. Another one does it after
+# each load of the TLS files.
 TRIMS = r"""
+#define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-int malloc_trim(size_t pad) { return close(creat(getenv("TRIMMED"), 0600)) == 0; }
+int malloc_trim(size_t pad) {
+    return gettid() == getpid() && close(creat(getenv("TRIMMED"), 0600)) == 0;
+}
 """
 
 
@@ -55,11 +59,13 @@ def test_free_memory_is_given_back_while_they_grow(serving, dial, many_descripto
         environment=preload(tmp_path, TRIMS) | {"TRIMMED": str(trimmed)})
     with contextlib.ExitStack() as stack:
         idle = []
+        assert not trimmed.exists()
 
         def grow() -> bool:
-            if len(idle) < 5000:
-                idle.extend(stack.enter_context(dial(run, seconds=60)) for _ in range(25))
+            for _ in range(25 if len(idle) < 5000 else 0):
+                idle.append(stack.enter_context(dial(run, seconds=60)))
+                assert idle[-1].request("GET", "/").status == 307
             return trimmed.exists()
 
         wait_until("memory to be given back", grow, interval=0.05)
-        assert all(connection.request("GET", "/").status == 307 for connection in idle)
+        assert scrape(run)("connections_active") > len(idle)

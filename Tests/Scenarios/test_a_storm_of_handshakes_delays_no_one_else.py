@@ -16,7 +16,7 @@ from harness.preload import HANDSHAKES, Hold
 from harness.tls import client_hello
 
 CROWDED = "TLS handshakes wait for too long"
-SHED = "unfinished TLS handshakes are closed"
+SHED = "TLS handshakes are lost"
 CALM = "no TLS handshake waits any more"
 
 
