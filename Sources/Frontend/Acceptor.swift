@@ -82,7 +82,8 @@ final class Acceptor {
     }
     let own = worker.listeners.indices.filter { !worker.listeners[$0].socket.isHandedOver }
     let sockets = own.map { worker.listeners[$0].socket }
-    let isLast = isPublic && worker.state.allEndAccepting
+    // When the time is over, nobody accepts any more, and a worker that hangs would never say so.
+    let isLast = isPublic && (worker.state.allEndAccepting || worker.isStopping)
     // If the system refuses the filter, new clients can prolong the drain up to its timeout.
     if isLast { for socket in sockets { _ = SegmentFilter.closed.install(on: socket) } }
     for index in own where !worker.isStopping {

@@ -71,6 +71,9 @@ extension Connection {
 
   /// Closes the connection, because a drain has no time left.
   func cut(on worker: Worker) {
+    if case .closed = phase { return }
+    // A worker that is late has not seen the last requests. They are answered, or count as cut.
+    if !isUnderWay, transport.lookAgain() { advance(on: worker) }
     let reason: CloseReason =
       if case .lingering(let earlier, _) = phase { earlier } else { .drained }
     close(worker, isUnderWay ? .drainTimeout : reason)

@@ -222,7 +222,7 @@ final class Connection {
     let usual = phase.timeout(worker.limits, waited: waitedForTurns)
     guard worker.isDraining else { return usual }
     if case .holding = phase { return min(usual, Timeout(worker.holdsEnd - since)) }
-    if list == .idle, case let time = worker.departure.time(of: token), time > since {
+    if list == .idle, case let time = worker.departureTime(of: token), time > since {
       return min(usual, Timeout(time - since))
     }
     return isUnderWay ? usual : min(usual, worker.limits.drainSilenceTimeout)

@@ -1,4 +1,5 @@
 import Sys
+import Synchronization
 
 /// Decides when a worker that is leaving closes each connection.
 ///
@@ -8,16 +9,16 @@ struct Departure {
   /// An answer closes its connection so much before its time. That is safer than to close it when
   /// it is idle, which may cross a request (RFC 9112 §9.5).
   fileprivate static let lead: Duration = .seconds(1)
-  /// Before a drain, closings may be so far ahead of their pace. Their handshakes make no crowd.
-  private static let advance: Duration = .milliseconds(100)
+  /// Closings may be so far ahead of their pace. Their handshakes make no crowd.
+  fileprivate static let advance: Duration = .milliseconds(100)
   /// What a new connection costs besides the answer to its first TLS message.
   private static let otherCost: Duration = .microseconds(250)
 
   /// Before a drain: the time that closings have used up.
   private var next = MonotonicTime.zero
-  /// In a drain: when each connection is closed that was idle at its beginning, by its token.
-  private var times: [UInt64: MonotonicTime] = [:]
-  /// When all others are.
+  /// In a drain: when each connection is closed that was open at its beginning, by its token.
+  fileprivate var times: [UInt64: MonotonicTime] = [:]
+  /// When the last one is, and the worker is ready to accept no more.
   private(set) var end = MonotonicTime.zero
 
   /// The time between two closings: twice what a new connection takes, so that half is left for
@@ -35,22 +36,38 @@ struct Departure {
     return true
   }
 
-  /// Begins a drain, and gives each of these connections its time, within `limit`.
-  mutating func spread(_ tokens: [UInt64], pause: Duration, limit: Timeout, now: MonotonicTime) {
-    let whole = min(.nanoseconds(limit.nanoseconds), pause * tokens.count)
-    for (index, token) in tokens.enumerated() { times[token] = now + whole / tokens.count * index }
+  /// Gives each connection its time, within `limit`. Those that are not idle have the last.
+  fileprivate mutating func spread(
+    idle: [UInt64], of all: [UInt64], pause: Duration, limit: Timeout, now: MonotonicTime
+  ) {
+    let whole = min(.nanoseconds(limit.nanoseconds), pause * idle.count)
     end = now + whole
+    for token in all { times[token] = end }
+    for (index, token) in idle.enumerated() { times[token] = now + whole / idle.count * index }
   }
-
-  /// In a drain: when this connection is closed. Those that have come back stay until the end.
-  func time(of token: UInt64) -> MonotonicTime { times[token] ?? end }
 }
 
 extension Worker {
+  /// Decides when a drain closes each connection that is open now.
+  func planDeparture(idle: [UInt64]) {
+    departure.spread(
+      idle: idle, of: connections.all.map(\.token), pause: Departure.pause(cost: handshakes.cost),
+      limit: limits.closeSpread, now: now)
+    guard departure.end - now > Departure.advance else { return }
+    state.spreadEnd.withLock { $0 = max($0, departure.end) }
+  }
+
+  /// In a drain: when this connection is closed. One that has come since stays until no worker
+  /// accepts any more, or its client would come back once more, for another handshake.
+  func departureTime(of token: UInt64) -> MonotonicTime {
+    departure.times[token] ?? max(departure.end, state.spreadEnd.withLock { $0 } + Departure.lead)
+  }
+
   /// Whether this answer of a worker that is leaving closes its connection.
   @inline(never)
   func isTimeToClose(_ connection: Connection) -> Bool {
-    if isDraining { return departure.time(of: connection.token) - now <= Departure.lead }
+    if isStopping { return true }
+    if isDraining { return departureTime(of: connection.token) - now <= Departure.lead }
     let pause = Departure.pause(cost: handshakes.cost)
     return !handshakes.isCrowded && departure.takeClosing(pause: pause, now: now)
   }

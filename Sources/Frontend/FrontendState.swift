@@ -25,6 +25,8 @@ final class FrontendState: Sendable {
   private let weight = Atomic<Double>(0)
   /// `StormGate.Lane.retriedLots` of the worker that controls the filter.
   let retriedLots = Mutex(StormGate.RetriedLots())
+  /// The latest `Departure.end` of the workers that spread their closings; zero if none does.
+  let spreadEnd = Mutex(MonotonicTime.zero)
 
   /// - Parameter workers: how many will call `endAccepting`.
   init(workers: Int) {

@@ -264,11 +264,10 @@ final class Worker {
     }
     // A socket is closed with the last reference to its connection, so the list holds none.
     let idle = connections.all(.idle).map(\.token)
-    let pause = Departure.pause(cost: handshakes.cost)
-    departure.spread(idle, pause: pause, limit: limits.closeSpread, now: now)
+    planDeparture(idle: idle)
     for token in idle {
       guard let connection = connections.find(token: token) else { continue }
-      if departure.time(of: token) - now > .milliseconds(DeadlineQueue.tickMilliseconds) {
+      if departureTime(of: token) - now > .milliseconds(DeadlineQueue.tickMilliseconds) {
         connection.setDeadline(self)
       } else if connection.transport.lookAgain() {
         // Many connections take time, and a request has come since the first look.

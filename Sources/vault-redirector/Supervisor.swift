@@ -27,8 +27,9 @@ final class Supervisor {
   private static let signalsToken: UInt64 = 1
   private static let finishedToken: UInt64 = 2
   private static let reloadedToken: UInt64 = 3
-  /// The longest time from the end of the workers to that of the process.
-  private static let endTimeMax = Duration.seconds(5)
+  /// The longest time from the end of a drain to that of the process. It takes six seconds to know
+  /// that a worker hangs.
+  private static let endTimeMax = Duration.seconds(8)
 
   private let configuration: Configuration
   private let signals: SignalReader

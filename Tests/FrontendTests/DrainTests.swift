@@ -1,4 +1,6 @@
+import Glibc
 import Sys
+import Synchronization
 import Testing
 
 @testable import Frontend
@@ -75,8 +77,47 @@ struct DrainTests {
     clock.advance(.milliseconds(900))
     let late = try (0..<3).map { _ in try Client(fixture) }
     try worker.turn(waiting: 60_000)
-    #expect(worker.connections.count(.idle) == 0 && worker.acceptor.isStopped)
-    for client in late { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
+    #expect(worker.connections.count(.idle) == 1 && worker.acceptor.isStopped)
+    for client in late + [new] { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
+    #expect(worker.connections.count(.idle) == 0)
+  }
+
+  /// - Parameter others: for so many milliseconds after this worker, another one accepts.
+  @Test(arguments: [0, 3000], [true, false])
+  func whoHasComeBackIsClosedOnlyWhenItCannotAgain(others: Int, asksAgain: Bool) throws {
+    let (fixture, _) = try drain(handshakeCost: .milliseconds(100))
+    let worker = fixture.worker
+    let end = worker.departure.end + .milliseconds(others)
+    if others > 0 { worker.state.spreadEnd.withLock { $0 = end } }
+    let new = try Client(fixture)
+    #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
+    clock.advance(end - worker.now - .milliseconds(1))
+    #expect(try new.ask().hasPrefix("HTTP/1.1 200") && worker.connections.count(.idle) == 1)
+    clock.advance(asksAgain ? .milliseconds(1) : .milliseconds(1200))
+    if asksAgain { _ = try new.ask() } else { try worker.turn(waiting: 0) }
+    #expect(worker.connections.count(.idle) == 0)
+  }
+
+  /// The worker hears that the time is over before it hears of the request.
+  @Test func aRequestThatALateWorkerHasNotSeenIsAnswered() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let (worker, client) = (fixture.worker, try Greeter(fixture))
+    worker.state.stage = .stopping
+    worker.control.wakeup.signal()
+    try client.send(Array("GET /ok HTTP/1.1\r\nHost: a\r\n\r\n".utf8))
+    while !client.connection.transport.hasUnreadBytes { sched_yield() }
+    try worker.turn(waiting: 60_000)
+    #expect(client.connection.requests == 1 && worker.isFinished)
+  }
+
+  @Test func whenTheTimeIsOverThePortClosesThoughAnotherWorkerHangs() throws {
+    let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
+    let worker = fixture.worker
+    worker.state.stage = .stopping
+    worker.control.wakeup.signal()
+    try worker.turn(waiting: 60_000)
+    // A socket that no longer listens is readable.
+    #expect(worker.listeners[0].socket.isReadable && worker.state.unaccepted == 0)
   }
 
   /// - Parameter isInTime: a place comes free before the drain is over.
