@@ -10,9 +10,10 @@ import COpenSSL
 /// it caches there.
 @safe
 final class SuspectAuthorities: @unchecked Sendable {
-  /// The store has a reference to each of them.
-  private let suspects: [OpaquePointer]
-  /// All CAs that are not revoked. Owned by this object.
+  private let authorities: CertificateChain
+  /// Indices of `authorities`.
+  private let suspects: [Int]
+  /// The roots and what descends from them, without revoked CAs. Owned by this object.
   private let store: OpaquePointer
 
   /// Nil if no CA descends from a revoked one.
@@ -25,23 +26,39 @@ final class SuspectAuthorities: @unchecked Sendable {
       all.indices, all.map { one in lists.contains { unsafe $0.revokes(one) } }
     )
     let sound = indices.filter { !isRevoked[$0] }
-    var (issuers, others) = (indices.filter { isRevoked[$0] }, Set(sound))
-    while let issuer = issuers.popLast() {
-      let children = others.filter { unsafe Self.hasSigned(all[issuer], all[$0]) }
-      others.subtract(children)
-      issuers += children
-    }
-    if others.count == sound.count { return nil }
-    unsafe suspects = sound.filter { !others.contains($0) }.map { unsafe all[$0] }
+    suspects = Self.descendants(of: indices.filter { isRevoked[$0] }, among: sound, authorities)
+    if suspects.isEmpty { return nil }
+    self.authorities = authorities
+    // OpenSSL takes the first issuer that fits, and tries no other. So none may be a dead end.
+    let roots = sound.filter { unsafe Self.hasSigned(all[$0], all[$0]) }
+    let rooted = roots + Self.descendants(of: roots, among: sound, authorities)
     guard let store = unsafe X509_STORE_new() else { throw .library(reason: "out of memory") }
     unsafe self.store = store
-    guard sound.allSatisfy({ unsafe X509_STORE_add_cert(store, all[$0]) == 1 }) else {
-      throw .library(reason: OpenSSLError.takeFirst()?.text ?? "refused a client CA")
-    }
+    // Without the flag, a CA's new key that its old one has certified can pass for a root.
+    guard unsafe X509_STORE_set_flags(store, UInt(X509_V_FLAG_CHECK_SS_SIGNATURE)) == 1,
+      rooted.allSatisfy({ unsafe X509_STORE_add_cert(store, all[$0]) == 1 })
+    else { throw .library(reason: OpenSSLError.takeFirst()?.text ?? "refused a client CA") }
   }
 
   deinit {
     unsafe X509_STORE_free(store)
+  }
+
+  /// Those of `candidates` that descend from `ancestors`, the nearest first. All are indices.
+  private static func descendants(
+    of ancestors: [Int], among candidates: [Int], _ authorities: CertificateChain
+  ) -> [Int] {
+    // `authorities` owns all certificates.
+    let all = unsafe authorities.pointers
+    var (found, others) = (ancestors, Set(candidates).subtracting(ancestors))
+    var next = 0
+    while next < found.count {
+      let children = others.filter { unsafe hasSigned(all[found[next]], all[$0]) }
+      others.subtract(children)
+      found += children.sorted()
+      next += 1
+    }
+    return Array(found.dropFirst(ancestors.count))
   }
 
   /// By name and key alone: `child` may name the serial number of another certificate of its CA.
@@ -66,7 +83,8 @@ final class SuspectAuthorities: @unchecked Sendable {
     at now: Int64
   ) -> Bool {
     // This function owns the verification, which borrows the store and the caller's certificates.
-    guard unsafe suspects.contains(where: { unsafe X509_cmp($0, authority) == 0 }) else {
+    let all = unsafe authorities.pointers
+    guard suspects.contains(where: { unsafe X509_cmp(all[$0], authority) == 0 }) else {
       return false
     }
     guard let verification = unsafe X509_STORE_CTX_new() else { return true }

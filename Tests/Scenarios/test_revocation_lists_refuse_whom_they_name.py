@@ -202,6 +202,33 @@ def test_nor_does_it_help_to_name_an_earlier_certificate_of_it(is_served, root, 
     assert not ask(group.issue("member", extensions=CLIENT))
 
 
+def test_nor_a_new_key_that_looks_like_a_root(is_served, root, team, tmp_path):
+    """It has the revoked CA's name, and does not say which key has signed it."""
+    successor = Authority(tmp_path / "successor", "Team", issuer=team)
+    unnamed = team.issue(
+        "Team", extensions=f"{AUTHORITY}authorityKeyIdentifier=none\n", key=successor.pair.key)
+    expired = root.issue("Team", extensions=AUTHORITY, key=team.pair.key, start=-DAYS, end=-HOURS)
+    group = Authority(tmp_path / "group", "Group", issuer=successor)
+    root.revoke(team.pair)
+    _, ask = is_served(
+        [each.certificate for each in (group, unnamed, team, expired, root)],
+        [each.revocation_list(extensions=NAMED) for each in (group, root)])
+    assert ask(root.issue("member", extensions=CLIENT))
+    assert not ask(group.issue("member", extensions=CLIENT))
+
+
+def test_a_revoked_cross_certificate_of_the_root_refuses_nobody(is_served, root, team, tmp_path):
+    """Another one comes first in the file, whose issuer is not in it."""
+    old, absent = (Authority(tmp_path / name, name) for name in ("Old", "Absent"))
+    revoked, dead_end = (
+        each.issue("Root", extensions=AUTHORITY, key=root.pair.key) for each in (old, absent))
+    old.revoke(revoked)
+    _, ask = is_served(
+        [each.certificate for each in (team, dead_end, root, revoked, old)],
+        [each.revocation_list() for each in (team, root, old)])
+    assert ask(team.issue("member", extensions=CLIENT))
+
+
 def test_a_ca_renewed_with_its_key(is_served, root, tmp_path):
     """Clients and lists name the certificate that issued them, not only its key."""
     named = "authorityKeyIdentifier=keyid:always,issuer:always\n"
