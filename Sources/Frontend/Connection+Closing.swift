@@ -73,7 +73,7 @@ extension Connection {
   func cut(on worker: Worker) {
     if case .closed = phase { return }
     // A worker that is late has not seen the last requests. They are answered, or count as cut.
-    if !isUnderWay, transport.lookAgain() { advance(on: worker) }
+    if !isUnderWay, transport.hasUnreadBytes, transport.lookAgain() { advance(on: worker) }
     let reason: CloseReason =
       if case .lingering(let earlier, _) = phase { earlier } else { .drained }
     close(worker, isUnderWay ? .drainTimeout : reason)

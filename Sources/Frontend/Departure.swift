@@ -60,14 +60,19 @@ extension Worker {
   /// In a drain: when this connection is closed. One that has come since stays until no worker
   /// accepts any more, or its client would come back once more, for another handshake.
   func departureTime(of token: UInt64) -> MonotonicTime {
-    departure.times[token] ?? max(departure.end, state.spreadEnd.withLock { $0 } + Departure.lead)
+    departure.times[token] ?? max(departure.end, state.spreadEnd.withLock { $0 } + departureLead)
+  }
+
+  /// The spread may take half of a drain's time, and closing needs some, too.
+  private var departureLead: Duration {
+    min(Departure.lead, .nanoseconds(limits.drainTimeout.nanoseconds / 4))
   }
 
   /// Whether this answer of a worker that is leaving closes its connection.
   @inline(never)
   func isTimeToClose(_ connection: Connection) -> Bool {
     if isStopping { return true }
-    if isDraining { return departureTime(of: connection.token) - now <= Departure.lead }
+    if isDraining { return departureTime(of: connection.token) - now <= departureLead }
     let pause = Departure.pause(cost: handshakes.cost)
     return !handshakes.isCrowded && departure.takeClosing(pause: pause, now: now)
   }

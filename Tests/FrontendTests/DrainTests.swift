@@ -10,10 +10,12 @@ struct DrainTests {
   private let clock = HandClock()
 
   /// A worker with ten idle clients, which begins to drain.
-  private func drain(handshakeCost: Duration) throws -> (WorkerFixture, [Client]) {
-    let fixture = try WorkerFixture(time: clock.source, change: { $0.acceptBudget = 1 }) {
-      MisbehavingResponder()
-    }
+  private func drain(
+    handshakeCost: Duration, timeout: Duration = .seconds(20)
+  ) throws -> (WorkerFixture, [Client]) {
+    let fixture = try WorkerFixture(
+      time: clock.source, change: { ($0.acceptBudget, $0.drainTimeout) = (1, Timeout(timeout)) }
+    ) { MisbehavingResponder() }
     let clients = try (0..<10).map { _ in try Client(fixture) }
     for client in clients { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
     #expect(fixture.worker.connections.count(.idle) == 10)
@@ -96,6 +98,27 @@ struct DrainTests {
     clock.advance(asksAgain ? .milliseconds(1) : .milliseconds(1200))
     if asksAgain { _ = try new.ask() } else { try worker.turn(waiting: 0) }
     #expect(worker.connections.count(.idle) == 0)
+  }
+
+  @Test func andBeforeAShortDrainIsOver() throws {
+    let (fixture, _) = try drain(handshakeCost: .milliseconds(50), timeout: .seconds(2))
+    let new = try Client(fixture)
+    #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
+    clock.advance(.milliseconds(1700))
+    try fixture.worker.turn(waiting: 0)
+    #expect(fixture.worker.connections.count(.idle) == 0)
+    withExtendedLifetime(new) {}
+  }
+
+  @Test func aCheckThatOnlyConnectedIsNotCut() throws {
+    let fixture = try WorkerFixture(time: clock.source, security: Listener.Security.tls.get()) {
+      MisbehavingResponder()
+    }
+    let client = try Greeter(fixture)
+    client.leave()
+    while !client.connection.transport.hasPeerFinished { sched_yield() }
+    client.connection.cut(on: fixture.worker)
+    #expect(client.end == .drained)
   }
 
   /// The worker hears that the time is over before it hears of the request.
