@@ -53,6 +53,7 @@ extension Worker {
     departure.spread(
       idle: idle, of: connections.all.map(\.token), pause: Departure.pause(cost: handshakes.cost),
       limit: limits.closeSpread, now: now)
+    // A few connections are closed at once, and nobody who comes meanwhile prolongs the stop.
     guard departure.end - now > Departure.advance else { return }
     state.spreadEnd.withLock { $0 = max($0, departure.end) }
   }
