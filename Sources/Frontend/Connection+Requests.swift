@@ -82,7 +82,7 @@ extension Connection {
       date: worker.date, mayHold: mayHold && hasHold, isLeaving: worker.isLeaving)
 
     let responder = worker.responders[listenerIndex]
-    let room = responder.responseBytesMax + head.target.range.count
+    let room = responder.responseBytesMax + head.target.encodedCount
     let before = transport.unsentBytes
     let outcome = receive.withBytes { bytes in
       transport.write(atLeast: room) { output in
@@ -97,7 +97,15 @@ extension Connection {
     case .hold:
       worker.buffers.faults.report("a responder holds a request that it must answer")
       close(worker, .internalError)
+    case .rejected(let status, let reason):
+      worker.listeners[listenerIndex].reportRejection(reason, client)
+      complete(status: status, locationHost: "", unsentBytes: 0)
     case .answered(let status, let locationHost, let unsentBytes):
+      complete(status: status, locationHost: locationHost, unsentBytes: unsentBytes)
+    }
+
+    @inline(__always)
+    func complete(status: Int, locationHost: String, unsentBytes: Int) {
       let bytes = transport.unsentBytes - before + unsentBytes
       let cost = 1 + bytes / worker.limits.turnAnswerBytes
       requestsLeft = max(0, requestsLeft - cost)

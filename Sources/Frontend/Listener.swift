@@ -32,17 +32,21 @@ package struct Listener: Sendable {
   package let proxyProtocol: ProxyPolicy
   /// Creates a worker's responder. Each worker calls it once on its own thread.
   package let makeResponder: @Sendable () -> any Responder
+  /// Called on a worker's thread for each `ResponderOutcome.rejected`.
+  package let reportRejection: @Sendable (_ reason: String, _ client: SocketAddress) -> Void
 
   /// Describes a listener. `socket` is bound already.
   package init(
     name: Name, socket: ListeningSocket, security: Security, proxyProtocol: ProxyPolicy = .off,
-    makeResponder: @escaping @Sendable () -> any Responder
+    makeResponder: @escaping @Sendable () -> any Responder,
+    reportRejection: @escaping @Sendable (String, SocketAddress) -> Void = { _, _ in }
   ) {
     self.name = name
     self.socket = socket
     self.security = security
     self.proxyProtocol = proxyProtocol
     self.makeResponder = makeResponder
+    self.reportRejection = reportRejection
   }
 
   /// Connections begin with a TLS handshake, after a PROXY header where one is expected.

@@ -62,6 +62,26 @@ extension OutputSpan<UInt8> {
     }
   }
 
+  /// Appends a request's path and query as part of a URL: unchanged, except that non-ASCII bytes
+  /// are percent-encoded.
+  @inline(__always)
+  package mutating func append(_ target: RequestTarget, in bytes: Span<UInt8>) {
+    if target.needsSlash { append("/") }
+    let text = bytes.extracting(target.range)
+    if target.nonASCIICount == 0 { append(contentsOf: text) } else { append(encoding: text) }
+  }
+
+  private mutating func append(encoding text: Span<UInt8>) {
+    func digit(_ value: UInt8) -> UInt8 {
+      value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "A") + value - 10
+    }
+    for index in text.indices {
+      let byte = text[index]
+      let escape: InlineArray<3, UInt8> = [UInt8(ascii: "%"), digit(byte >> 4), digit(byte & 15)]
+      append(contentsOf: byte < 0x80 ? text.extracting(index...index) : escape.span)
+    }
+  }
+
   /// Appends a number in decimal digits; it must not be negative.
   mutating func append(decimal value: Int) {
     assert(value >= 0, "an answer has no negative numbers")
@@ -133,6 +153,7 @@ func reasonPhrase(for status: Int) -> StaticString {
   case 404: "Not Found"
   case 405: "Method Not Allowed"
   case 408: "Request Timeout"
+  case 409: "Conflict"
   case 414: "URI Too Long"
   case 417: "Expectation Failed"
   case 421: "Misdirected Request"

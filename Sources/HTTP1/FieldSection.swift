@@ -24,6 +24,8 @@ struct FieldSection {
   private(set) var asksKeepAlive = false
   /// The Expect field is `100-continue`.
   private(set) var expectsContinue = false
+  /// The Upgrade field is `websocket`.
+  private(set) var asksWebSocket = false
 
   init(fieldsMax: Int) {
     fieldsLeft = fieldsMax
@@ -111,12 +113,14 @@ struct FieldSection {
     case 4 where bytes.matchesIgnoringCase(name, "host"):
       guard host == nil else { throw .duplicateHost }
       let value = bytes.trimmingWhitespace(value)
-      guard bytes.isAuthority(value) else { throw .invalidHost }
+      guard bytes.isHost(value) else { throw .invalidHost }
       host = value
     case 6 where bytes.matchesIgnoringCase(name, "expect"):
       let value = bytes.trimmingWhitespace(value)
       guard bytes.matchesIgnoringCase(value, "100-continue") else { throw .unknownExpectation }
       expectsContinue = true
+    case 7 where bytes.matchesIgnoringCase(name, "upgrade"):
+      asksWebSocket = bytes.matchesIgnoringCase(bytes.trimmingWhitespace(value), "websocket")
     case 10 where bytes.matchesIgnoringCase(name, "connection"):
       takeConnectionOptions(bytes, value)
     case 14 where bytes.matchesIgnoringCase(name, "content-length"):

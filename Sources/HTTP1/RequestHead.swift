@@ -16,26 +16,28 @@ package struct RequestHead: Equatable, Sendable {
   /// True if the client has sent `Expect: 100-continue` and waits for an answer before it sends the
   /// body (RFC 9110 §10.1.1).
   package var expectsContinue: Bool
-  /// The offsets of the value of `Host`; nil if an HTTP/1.0 request has none.
+  /// True for a WebSocket handshake (RFC 6455 §4.1).
+  package var isWebSocket: Bool
+  /// The offsets of the value of `Host`, which may be empty; nil if an HTTP/1.0 request has none.
   package var host: Range<Int>?
   /// The length of the head in bytes, from the request line to the empty line, including both. The
   /// body, or the next head, begins after it.
   package var headBytes: Int
 
-  /// Creates a head; the properties describe the values.
-  package init(
-    method: Method, methodRange: Range<Int>, target: RequestTarget, version: HTTPVersion,
-    keepsAlive: Bool, framing: BodyFraming, expectsContinue: Bool, host: Range<Int>?, headBytes: Int
-  ) {
-    self.method = method
-    self.methodRange = methodRange
-    self.target = target
-    self.version = version
-    self.keepsAlive = keepsAlive
-    self.framing = framing
-    self.expectsContinue = expectsContinue
-    self.host = host
-    self.headBytes = headBytes
+  /// The offsets of the value of the first field called `name`, which must be in lower case.
+  ///
+  /// This scans the head again, so it is for fields that few requests need.
+  package func field(_ name: StaticString, in bytes: Span<UInt8>) -> Range<Int>? {
+    // The parser has checked that each line ends in CRLF, and has no other control byte but HTAB.
+    var start = bytes.endOfFieldValue(from: target.range.upperBound) + 2
+    while start < headBytes - 2 {
+      let (colon, end) = (bytes.endOfToken(from: start), bytes.endOfFieldValue(from: start))
+      if bytes.matchesIgnoringCase(start..<colon, name) {
+        return bytes.trimmingWhitespace((colon + 1)..<end)
+      }
+      start = end + 2
+    }
+    return nil
   }
 }
 
@@ -49,13 +51,14 @@ package struct RequestTarget: Equatable, Sendable {
   package var needsSlash: Bool
   /// The offset of the first `?` in `range`, or the end of `range`: the end of the path.
   package var pathEnd: Int
+  /// How many bytes in `range` are not ASCII. Java sends UTF-8 paths so, and curl queries.
+  package var nonASCIICount = 0
 
-  /// Creates a target; the properties describe the values.
-  package init(range: Range<Int>, needsSlash: Bool, pathEnd: Int) {
-    self.range = range
-    self.needsSlash = needsSlash
-    self.pathEnd = pathEnd
-  }
+  /// The offsets of the path, without the query.
+  package var path: Range<Int> { range.lowerBound..<pathEnd }
+
+  /// The length in a `Location`, where each non-ASCII byte takes three (RFC 3986 §2.1).
+  package var encodedCount: Int { (needsSlash ? 1 : 0) + range.count + 2 * nonASCIICount }
 }
 
 extension RequestTarget {
@@ -75,7 +78,7 @@ extension RequestTarget {
     }
     var path = authority
     while path < pathEnd, bytes[path] != UInt8(ascii: "/") { path &+= 1 }
-    guard bytes.isAuthority(authority..<path) else { throw .targetAuthority }
+    guard path > authority, bytes.isHost(authority..<path) else { throw .targetAuthority }
     self.init(range: path..<whole.upperBound, needsSlash: path == pathEnd, pathEnd: pathEnd)
   }
 

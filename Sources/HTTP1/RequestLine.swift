@@ -14,6 +14,7 @@ struct RequestLine {
   private var partStart = 0
   /// The offset of the first `?` of the target; nil if there is none.
   private var query: Int?
+  private var nonASCIICount = 0
 
   private(set) var method: Method?
   private(set) var methodRange = 0..<0
@@ -121,11 +122,14 @@ struct RequestLine {
       if query == nil { query = end }
     case UInt8(ascii: " "):
       target = try RequestTarget(bytes, partStart..<end, query: query)
+      target.nonASCIICount = nonASCIICount
       begin(.version, at: position)
     case UInt8(ascii: "\r"):
       phase = .missingVersion
     case UInt8(ascii: "#"):
       throw .targetFragment
+    case 0x80...:
+      nonASCIICount &+= 1
     case let byte:
       throw .unexpected(byte, else: .targetByte)
     }

@@ -77,6 +77,7 @@ package struct RequestParser: Sendable {
       // HTTP/1.0 has no expectations, and without a body the client does not wait (RFC 9110
       // §10.1.1).
       expectsContinue: fields.expectsContinue && version == .http11 && framing != .none,
+      isWebSocket: fields.asksWebSocket,
       host: fields.host,
       headBytes: position)
   }
@@ -195,7 +196,7 @@ package enum RequestError: String, Error, Sendable, CaseIterable {
     case .headTooLong: "the request head is too long"
     case .missingHost: "an HTTP/1.1 request needs a Host field"
     case .duplicateHost: "the request has more than one Host field"
-    case .invalidHost: "the Host field is not a valid host and port"
+    case .invalidHost: "the Host field has a byte that no host name has"
     case .invalidContentLength: "the Content-Length field is not a number"
     case .duplicateContentLength: "the request has more than one Content-Length field"
     case .contentLengthAndTransferEncoding:

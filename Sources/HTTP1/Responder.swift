@@ -8,7 +8,7 @@ package protocol Responder: AnyObject {
   /// - Parameters:
   ///   - head: the parsed request.
   ///   - bytes: the bytes from which `head` was parsed; its offsets refer to them.
-  ///   - output: has room for `responseBytesMax` bytes and the request's target.
+  ///   - output: has room for `responseBytesMax` bytes and the target's `encodedCount`.
   func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
@@ -77,6 +77,9 @@ package enum ResponderOutcome: Equatable, Sendable {
   /// its `Location`, for the access log; empty if it has none. `unsentBytes` is the size of a body
   /// that was created and then left out, because the request was HEAD.
   case answered(status: Int, locationHost: String = "", unsentBytes: Int = 0)
+  /// The responder has appended an error for a valid request that it will not serve. Operators
+  /// should learn of it: the frontend reports `reason` together with the client's address.
+  case rejected(status: Int, reason: String)
   /// The responder has appended nothing, because the answer is not known yet. The request waits.
   case hold
 }

@@ -8,6 +8,15 @@ extension UInt8 {
     return isLetter || self < 0x80 && ((self < 0x40 ? low : high) &>> UInt64(self)) & 1 == 1
   }
 
+  /// True for letters, digits and `!$%&'()*+,-.:;=[]_~`.
+  @inline(__always)
+  var isHostByte: Bool {
+    switch Unicode.Scalar(self) {
+    case "!", "$"...".", "0"...";", "=", "[", "]", "_", "~": true
+    default: isLetter
+    }
+  }
+
   /// True for a control byte that is forbidden in a head: all but HTAB (RFC 9110 §5.5).
   @inline(__always)
   var isForbiddenControl: Bool { (self < 0x20 && self != UInt8(ascii: "\t")) || self == 0x7F }
@@ -96,6 +105,17 @@ extension Span<UInt8> {
     return index
   }
 
+  /// True if `range` has only bytes that can occur in a host and port (RFC 3986 §3.2.2), or none.
+  ///
+  /// Like Vault's HTTP server, this does not check the structure, because real clients send an empty
+  /// host, or an IPv6 address with a zone or without brackets. The value never reaches a response.
+  @inline(__always)
+  func isHost(_ range: Range<Int>) -> Bool {
+    var index = skip(from: range.lowerBound, \.nameBytes)
+    while index < range.upperBound, self[index].isHostByte { index &+= 1 }
+    return index >= range.upperBound
+  }
+
   /// The offset of the first byte at or after `start` that is outside 0x21…0x7E, or is `?` or `#`,
   /// or the end.
   @inline(__always)
@@ -129,6 +149,17 @@ extension Span<UInt8> {
       guard self[range.lowerBound &+ index] == expected else { return false }
     }
     return true
+  }
+
+  /// True if `range` begins with `literal`.
+  package func hasPrefix(_ range: Range<Int>, _ literal: StaticString) -> Bool {
+    matches(range.prefix(literal.utf8CodeUnitCount), literal)
+  }
+
+  /// True if `range` ends with `literal`.
+  @inline(__always)
+  package func hasSuffix(_ range: Range<Int>, _ literal: StaticString) -> Bool {
+    matches(range.suffix(literal.utf8CodeUnitCount), literal)
   }
 
   /// True if the bytes of `range` are `literal` in upper or lower case; `literal` must be in lower

@@ -19,6 +19,8 @@ package final class RedirectResponder: Responder {
   private var host = ""
   /// The bytes between the value of `Date` and the request's target in `Location`.
   private let redirectHead = RenderedText()
+  /// The same with the scheme `ws` or `wss`: WebSocket libraries follow no other.
+  private let webSocketHead = RenderedText()
   /// Matches the `Host` of a request that was redirected back to us.
   private let loopHost = HostMatch()
   private var hasReportedLoop = false
@@ -33,7 +35,8 @@ package final class RedirectResponder: Responder {
     adoptNode()
   }
 
-  /// Answers health, or redirects: 307; 508 for a loop; 503, or a hold, while no node is active.
+  /// Answers health, or redirects: 307; 421 for an `UnsafeRedirect`; 508 for a loop; 503, or a hold,
+  /// while no node is active.
   package func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
@@ -41,6 +44,10 @@ package final class RedirectResponder: Responder {
     if latest.refresh() { adoptNode() }
     if isHealthPath(head.target, in: bytes) {
       return answer(health(head.method, context), context, &output)
+    }
+    if let hazard = UnsafeRedirect(head, bytes), !settings.allowsUnsafeRedirects {
+      _ = answer(.error(421, hazard.message), context, &output)
+      return .rejected(status: 421, reason: hazard.rawValue)
     }
     guard hasNode else {
       return context.mayHold ? .hold : answer(Self.noActiveNode, context, &output)
@@ -51,9 +58,12 @@ package final class RedirectResponder: Responder {
     }
     output.append("HTTP/1.1 307 Temporary Redirect\r\nDate: ")
     output.append(context.date)
-    redirectHead.withBytes { output.append(contentsOf: $0) }
-    if head.target.needsSlash { output.append("/") }
-    output.append(contentsOf: bytes.extracting(head.target.range))
+    if head.isWebSocket {
+      webSocketHead.withBytes { output.append(contentsOf: $0) }
+    } else {
+      redirectHead.withBytes { output.append(contentsOf: $0) }
+    }
+    output.append(head.target, in: bytes)
     output.append("\r\n")
     output.appendEndOfHead(context)
     return .answered(status: 307, locationHost: host)
@@ -79,24 +89,18 @@ package final class RedirectResponder: Responder {
     loopHost.adopt(node?.target)
     hasReportedLoop = false
     guard let target = node?.target else { return }
-    redirectHead.render(
+    let fields =
       "\r\nServer: vault-redirector/\(settings.version)\r\nCache-Control: no-store\r\n"
-        + "Content-Length: 0\r\nLocation: \(target.origin)")
+      + "Content-Length: 0\r\nLocation: "
+    redirectHead.render(fields + target.origin)
+    webSocketHead.render(fields + (target.scheme == .https ? "wss://" : "ws://") + target.authority)
   }
 
   /// Whether a request asks for the health of this program, which is answered whether or not a node
   /// is active.
   @inline(__always)
   package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool {
-    let path: StaticString = "/vault-redirector-health"
-    let start = target.range.lowerBound
-    let count = path.utf8CodeUnitCount
-    guard target.pathEnd - start == count, !target.needsSlash else { return false }
-    for offset in 0..<count {
-      // `offset` is below the literal's length.
-      if unsafe path.utf8Start[offset] != bytes[start + offset] { return false }
-    }
-    return true
+    bytes.matches(target.path, "/vault-redirector-health")
   }
 
   private func health(_ method: Method, _ context: ResponseContext) -> Answer {
@@ -145,6 +149,8 @@ package struct RedirectSettings: Sendable {
   /// How long health stays good while the published state is not confirmed; zero: as long as a node
   /// is published.
   package var healthStale: Duration
+  /// Redirects an `UnsafeRedirect` like any other request.
+  package var allowsUnsafeRedirects: Bool
   /// Called on a worker's thread when a request's `Host` is the active node itself, which is a
   /// redirect loop: once for each published node and responder, so up to once for each worker and
   /// listener.
@@ -153,7 +159,8 @@ package struct RedirectSettings: Sendable {
   /// Each parameter sets the property of its name.
   package init(
     version: String, sourceURL: String, consulHostPort: String?, healthGrace: Duration = .zero,
-    healthStale: Duration = .zero, reportLoop: @escaping @Sendable (ActiveNode) -> Void = { _ in }
+    healthStale: Duration = .zero, allowsUnsafeRedirects: Bool = false,
+    reportLoop: @escaping @Sendable (ActiveNode) -> Void = { _ in }
   ) {
     precondition(version.utf8.count <= 64, "a version longer than 64 bytes")
     self.version = version
@@ -161,6 +168,7 @@ package struct RedirectSettings: Sendable {
     self.consulHostPort = consulHostPort
     self.healthGrace = healthGrace
     self.healthStale = healthStale
+    self.allowsUnsafeRedirects = allowsUnsafeRedirects
     self.reportLoop = reportLoop
   }
 }

@@ -86,6 +86,11 @@ extension StatusReport {
     json.member("open", Int64(traffic.heldRequests))
     json.member("max", Int64(setup.heldMax))
     json.close("}")
+    json.open("{", key: "unsafe_redirects_refused")
+    for tally in unsafeRedirects {
+      json.member(tally.reason.rawValue, Int64(clamping: tally.count))
+    }
+    json.close("}")
     for (key, count) in Self.rates {
       json.open("{", key: key)
       json.member("total", Int64(clamping: count(traffic)))

@@ -25,7 +25,10 @@ extension StatusReport {
 
   /// Everything that is not as it should be, the worst first.
   var problems: [Problem] {
-    let found = processProblems + discoveryProblems + nodeProblems + clientProblems + expiryProblems
+    let found = [
+      processProblems, discoveryProblems, nodeProblems, clientProblems, unsafeRedirectProblems,
+      expiryProblems,
+    ].flatMap { $0 }
     return found.filter { $0.severity == .alarm } + found.filter { $0.severity == .warning }
   }
 
@@ -125,6 +128,25 @@ extension StatusReport {
       default: return nil
       }
       return Problem(severity: .alarm, text: "All clients of the CA \(name) are refused: \(reason)")
+    }
+  }
+
+  /// A refusal stays on the page for long enough that its user can come and look.
+  private var unsafeRedirectProblems: [Problem] {
+    unsafeRedirects.compactMap { tally in
+      guard let (client, time) = tally.last, now.monotonic - time.monotonic < .seconds(900)
+      else { return nil }
+      let request =
+        switch tally.reason {
+        case .agentBody: "A write through Vault Agent or Vault Proxy"
+        case .snapshotSave: "A snapshot save"
+        case .snapshotRestore: "A snapshot restore"
+        }
+      let age = (now.monotonic - time.monotonic).words
+      return Problem(
+        severity: .warning,
+        text: "\(request) from \(client) was refused \(age) ago (\(tally.count) in total): "
+          + "this client mishandles redirects, and needs a Vault node's address")
     }
   }
 

@@ -40,6 +40,7 @@ package struct StatusReport: Sendable {
   let setup: Setup
   let readiness: Readiness
   let pulse: Pulse
+  let unsafeRedirects: [UnsafeRedirectTally]
   /// Each once, the first to expire first.
   private let expiring: [Expiring]
   /// The hosts of several nodes.
@@ -50,7 +51,11 @@ package struct StatusReport: Sendable {
   /// Collects the facts of one moment.
   ///
   /// - Parameter expiring: the certificates and revocation lists in use; empty without TLS.
-  package init(_ setup: Setup, _ readiness: Readiness, _ pulse: Pulse, expiring: [Expiring]) {
+  package init(
+    _ setup: Setup, _ readiness: Readiness, _ pulse: Pulse, expiring: [Expiring],
+    unsafeRedirects: [UnsafeRedirectTally] = []
+  ) {
+    self.unsafeRedirects = unsafeRedirects
     self.setup = setup
     self.readiness = readiness
     self.pulse = pulse

@@ -13,6 +13,7 @@ struct Configuration {
   /// True if changed certificate files are reloaded without a signal.
   let watchesCredentials: Bool
   let proxyProtocol: ProxyPolicy
+  let allowsUnsafeRedirects: Bool
   let discovery: DiscoveryConfiguration
   /// How long the health check still succeeds while no node is active.
   let healthGrace: Duration
@@ -44,6 +45,7 @@ struct Configuration {
     tls = try TLSConfiguration(options)
     watchesCredentials = options.tls.certWatch == .on
     proxyProtocol = try ProxyPolicy(listening)
+    allowsUnsafeRedirects = listening.allowUnsafeRedirects
     do {
       discovery = try DiscoveryConfiguration(options, environment: environment)
     } catch {

@@ -22,9 +22,10 @@ extension Configuration {
     pulse: Published<Pulse>, wantsDrain: Published<Bool>, metrics: MetricsRegistry, log: Log
   ) throws(StartupError) -> [Listener] {
     let makeResponder = redirectResponder(cell: cell, log: log)
+    let unsafeRedirects = UnsafeRedirectReporter(log: log, metrics: metrics)
     let sources = OperationsResponder.Sources(
       metrics: metrics, pulse: pulse, wantsDrain: wantsDrain, contexts: contexts,
-      shownCertificates: shownCertificates,
+      shownCertificates: shownCertificates, unsafeRedirects: unsafeRedirects,
       setup: StatusReport.Setup(
         version: Version.number, started: TimeSource.system.now(),
         connectionsMax: limits.connectionsMax, heldMax: limits.heldMax))
@@ -36,7 +37,8 @@ extension Configuration {
         case .public:
           Listener(
             name: .public, socket: socket, security: contexts.map { .tls($0) } ?? .plain,
-            proxyProtocol: proxyProtocol, makeResponder: makeResponder)
+            proxyProtocol: proxyProtocol, makeResponder: makeResponder,
+            reportRejection: unsafeRedirects.report)
         case .admin, .health:
           Listener(name: place.name, socket: socket, security: .plain) {
             OperationsResponder(
@@ -69,6 +71,7 @@ extension Configuration {
     RedirectSettings(
       version: Version.number, sourceURL: Version.sourceURL, consulHostPort: consulHostPort,
       healthGrace: healthGrace, healthStale: healthStale,
+      allowsUnsafeRedirects: allowsUnsafeRedirects,
       reportLoop: { node in
         log.warning(
           "request refused: its Host is the active node itself, a redirect would be a loop",

@@ -22,6 +22,12 @@ struct ListeningOptions: ParsableArguments {
   @Flag(help: "Let a TLS port redirect to http, where everybody on the way can read tokens.")
   var allowDowngrade = false
 
+  @Flag(
+    help: ArgumentHelp(
+      "Redirect writes relayed by Vault Agent or Proxy, and CLI snapshots, although these clients "
+        + "mishandle a redirect. (default: they get 421)"))
+  var allowUnsafeRedirects = false
+
   @Option(help: "Version of the PROXY protocol header that each connection must begin with.")
   var proxyProtocol = ProxyProtocolMode.off
 

@@ -18,6 +18,7 @@ final class OperationsResponder: Responder {
     /// The TLS contexts for clients; nil where they use plain HTTP.
     let contexts: Published<TLSContext>?
     let shownCertificates: ShownCertificates
+    let unsafeRedirects: UnsafeRedirectReporter
     let setup: StatusReport.Setup
   }
 
@@ -92,7 +93,8 @@ final class OperationsResponder: Responder {
     default:
       let report = StatusReport(
         sources.setup, readiness, sources.pulse.load(),
-        expiring: (sources.contexts?.load().expiring ?? []) + sources.shownCertificates.expiring)
+        expiring: (sources.contexts?.load().expiring ?? []) + sources.shownCertificates.expiring,
+        unsafeRedirects: sources.unsafeRedirects.tallies)
       if path == "/status" {
         return Answer(status: 200, body: report.json(bytesMax: bodyBytesMax))
       }

@@ -70,8 +70,11 @@ private func checkHead(_ head: RequestHead, _ bytes: Span<UInt8>, _ limits: Mess
     (target.range.lowerBound...target.range.upperBound).contains(target.pathEnd),
     "the path ends in the target")
   for index in target.range {
-    check((0x21...0x7E).contains(bytes[index]) && bytes[index] != 0x23, "a target is visible ASCII")
+    check(bytes[index] > 0x20 && bytes[index] != 0x23, "a target has no space and no fragment")
   }
+  check(
+    target.range.count { bytes[$0] >= 0x80 } == target.nonASCIICount,
+    "each byte that must be percent-encoded is counted")
   if target.needsSlash {
     check(target.pathEnd == target.range.lowerBound, "a target that needs a slash has no path")
   } else {
@@ -83,8 +86,9 @@ private func checkHead(_ head: RequestHead, _ bytes: Span<UInt8>, _ limits: Mess
 
   check(head.host != nil || head.version == .http10, "HTTP/1.1 has a host")
   if let host = head.host {
-    check(!host.isEmpty && host.upperBound < count, "a host is in the head")
+    check(host.upperBound < count, "a host is in the head")
   }
+  check(head.field("host", in: bytes) == head.host, "a lookup finds what the parser found")
   check(head.framing != .length(0), "a body has at least one byte")
   check(head.framing != .chunked || head.version == .http11, "HTTP/1.0 has no chunked bodies")
   check(!head.expectsContinue || head.framing != .none, "100-continue needs a body")

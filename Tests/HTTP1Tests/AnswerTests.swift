@@ -13,6 +13,11 @@ private func written(_ answer: Answer, _ context: ResponseContext) -> String {
   return written { $0.append(answer, server: server.span, context: context) }
 }
 
+@Test("Every status that a route returns has its reason phrase", arguments: [409, 421, 508])
+func reasonPhrases(status: Int) {
+  #expect(!reasonPhrase(for: status).description.isEmpty)
+}
+
 @Test("An answer has all fields and its body; the answer to HEAD has no body")
 func wholeAnswer() {
   let answer = Answer(

@@ -62,19 +62,19 @@ final class Fixture {
     var mayHold = false
     var isLeaving = false
     var host = "redirector.example.com"
-    var needsSlash = false
+    /// Further field lines, each with its CRLF.
+    var fields = ""
   }
 
   func ask(_ asked: Asked = Asked()) -> (outcome: ResponderOutcome, text: String) {
-    let bytes = Array((asked.target + asked.host).utf8)
-    let end = asked.target.utf8.count
-    let path = asked.target.utf8.firstIndex(of: UInt8(ascii: "?"))
-    let pathEnd = path.map { asked.target.utf8.distance(from: asked.target.startIndex, to: $0) }
-    let head = RequestHead(
-      method: asked.method, methodRange: 0..<0,
-      target: RequestTarget(range: 0..<end, needsSlash: asked.needsSlash, pathEnd: pathEnd ?? end),
-      version: asked.version, keepsAlive: asked.keepsAlive, framing: .none, expectsContinue: false,
-      host: end..<bytes.count, headBytes: bytes.count)
+    let line = "\("\(asked.method)".uppercased()) \(asked.target) HTTP/1.1"
+    let bytes = Array("\(line)\r\nHost: \(asked.host)\r\n\(asked.fields)\r\n".utf8)
+    var parser = RequestParser()
+    guard case .complete(let head) = parser.parse(bytes.span) else {
+      Issue.record("not a request: \(asked)")
+      return (.hold, "")
+    }
+    let end = head.target.encodedCount
     let context = ResponseContext(
       keepsAlive: asked.keepsAlive, version: asked.version, isHead: asked.method == .head,
       date: HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT"), mayHold: asked.mayHold,
@@ -90,7 +90,10 @@ final class Fixture {
 extension ResponderOutcome {
   /// The status of the answer; nil while the request is held.
   var status: Int? {
-    if case .answered(let status, _, _) = self { status } else { nil }
+    switch self {
+    case .answered(let status, _, _), .rejected(let status, _): status
+    case .hold: nil
+    }
   }
 }
 

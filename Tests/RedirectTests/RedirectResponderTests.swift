@@ -30,7 +30,7 @@ struct RedirectResponderTests {
   func slash(target: String, expected: String) throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("2001:db8::1", scheme: .http))
-    let answer = fixture.ask(.init(target: target, needsSlash: true))
+    let answer = fixture.ask(.init(target: "http://other.example" + target))
     #expect(answer.text.contains("\r\nLocation: http://[2001:db8::1]:8200\(expected)\r\n"))
   }
 

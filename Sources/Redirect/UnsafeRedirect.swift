@@ -1,0 +1,113 @@
+package import HTTP1
+package import Sys
+
+/// A kind of request that its client is known to mishandle after a 307, often while it reports
+/// success. It gets 421 instead: Vault's clients print that error and do not retry it.
+///
+/// The raw value is the `reason` in metrics and in the log.
+package enum UnsafeRedirect: String, CaseIterable, Sendable {
+  /// Vault Agent and Vault Proxy replace the body of a relayed request with `null` on the second
+  /// hop. Vault then applies its defaults: `token create -policy=app` returns a root token.
+  case agentBody = "agent_body"
+  /// The Go client reads the snapshot from the 307, which has no body (vault#15258).
+  case snapshotSave = "snapshot_save"
+  /// The Go client cannot rewind the file, and OpenBao's reports success all the same.
+  case snapshotRestore = "snapshot_restore"
+
+  /// Nil if the request can be redirected.
+  @inline(__always)
+  package init?(_ head: RequestHead, _ bytes: Span<UInt8>) {
+    if Self.isGoSnapshot(head, bytes) {
+      self = head.method == .get ? .snapshotSave : .snapshotRestore
+    } else if Self.hasParameters(head), Self.isRelayedByVault(head, bytes) {
+      self = .agentBody
+    } else {
+      return nil
+    }
+  }
+
+  /// What would have gone wrong, and what to do instead.
+  package var message: StaticString {
+    switch self {
+    case .agentBody:
+      """
+      vault-redirector refused this request, and nothing has reached Vault: Vault Agent and Vault \
+      Proxy lose the request body when they follow a redirect, so Vault would ignore your \
+      parameters. Send writes to the redirector without the agent, or set the agent's \
+      vault.address to a Vault node or a TCP load balancer.
+      """
+    case .snapshotSave:
+      """
+      vault-redirector refused this request: this client cannot save a snapshot through a \
+      redirect. Set -address to the active node (active_vault in /vault-redirector-health), or \
+      use curl -L.
+      """
+    case .snapshotRestore:
+      """
+      vault-redirector refused this request, and nothing was restored: this client cannot upload \
+      a snapshot through a redirect. Set -address to the active node (active_vault in \
+      /vault-redirector-health), or use curl -L.
+      """
+    }
+  }
+
+  /// A namespace may precede these paths. Go's own `net/http` follows the redirect correctly;
+  /// `X-Vault-Request` tells Vault's client library from it.
+  @inline(__always)
+  private static func isGoSnapshot(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
+    let path = head.target.path
+    guard
+      bytes.hasSuffix(path, "/sys/storage/raft/snapshot")
+        || bytes.hasSuffix(path, "/sys/storage/raft/snapshot-force"),
+      head.method == .get || head.method == .post,
+      let agent = head.field("user-agent", in: bytes)
+    else { return false }
+    return bytes.hasPrefix(agent, "Go-http-client/")
+      && head.field("x-vault-request", in: bytes) != nil
+  }
+
+  /// `vault write -f` sends `null`, and other clients `{}`. Losing those changes nothing.
+  @inline(__always)
+  private static func hasParameters(_ head: RequestHead) -> Bool {
+    switch head.framing {
+    case .none: false
+    case .length(let count): count > 4
+    case .chunked: true
+    }
+  }
+
+  /// Reads `Vault Agent API Proxy/2.0.1 (+https://…; go1.26.3); <the caller's User-Agent>`.
+  private static func isRelayedByVault(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
+    guard let agent = head.field("user-agent", in: bytes),
+      bytes.hasPrefix(agent, "Vault Agent API Proxy/")
+        || bytes.hasPrefix(agent, "Vault Proxy API Proxy/")
+    else { return false }
+    let text = String(decoding: agent.prefix(256).map { bytes[$0] }, as: UTF8.self)
+    // OpenBao's agent and proxy keep the body, but send the same name. Only the version differs:
+    // 2.6 is the oldest OpenBao known to be correct, and Vault has not reached that number.
+    let version = text.drop { $0 != "/" }.dropFirst().split(separator: ".").prefix(2)
+    guard version.map({ Int($0) ?? 0 }).lexicographicallyPrecedes([2, 6]) else { return false }
+    // A token is renewed even without its body, which has only the advisory `increment`.
+    if bytes.hasSuffix(head.target.path, "/auth/token/renew-self") { return false }
+    // The cache renews leases itself, correctly, and names no caller. The path must be checked too,
+    // because a caller need not send a User-Agent.
+    return text.contains("); ") || !bytes.hasSuffix(head.target.path, "/sys/leases/renew")
+  }
+}
+
+/// How often one kind of unsafe redirect was refused, and to whom last.
+package struct UnsafeRedirectTally: Sendable {
+  package let reason: UnsafeRedirect
+  package private(set) var count: UInt64 = 0
+  /// Nil before the first.
+  package private(set) var last: (client: SocketAddress, time: Moment)?
+
+  package init(_ reason: UnsafeRedirect) {
+    self.reason = reason
+  }
+
+  package mutating func add(_ client: SocketAddress, at time: Moment) {
+    count += 1
+    last = (client, time)
+  }
+}

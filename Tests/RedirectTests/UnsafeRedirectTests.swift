@@ -1,0 +1,61 @@
+import HTTP1
+import Redirect
+import Testing
+
+private func relay(_ name: String = "Agent", _ version: String = "2.0.1") -> String {
+  "Vault \(name) API Proxy/\(version) (+https://www.vaultproject.io/; go1.26.3)"
+}
+
+private let go = "Go-http-client/1.1"
+private let cli = "User-Agent: \(go)\r\nX-Vault-Request: true\r\n"
+private let snapshot = "/v1/sys/storage/raft/snapshot"
+
+private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.Asked {
+  Fixture.Asked(
+    method: .put, target: path, fields: "Content-Length: \(bytes)\r\nuser-agent: \(agent)\r\n")
+}
+
+@Suite struct UnsafeRedirectTests {
+  @Test(
+    "An unsafe request gets 421 at once, also while no node is active",
+    arguments: [
+      (put("/v1/auth/token/create", by: "\(relay()); \(go)"), UnsafeRedirect.agentBody),
+      (put("/v1/kv/a", by: "\(relay("Proxy")); curl/8.1"), .agentBody),
+      (put("/v1/kv/a", by: "\(relay("Agent", "1.21.4+ent")); \(go)"), .agentBody),
+      (put("/v1/kv/a", by: relay()), .agentBody),
+      (put("/v1/sys/leases/renew", by: "\(relay()); \(go)"), .agentBody),
+      (Fixture.Asked(target: snapshot, fields: cli), .snapshotSave),
+      (Fixture.Asked(target: "/v1/a/b/sys/storage/raft/snapshot?x", fields: cli), .snapshotSave),
+      (Fixture.Asked(method: .post, target: snapshot, fields: cli), .snapshotRestore),
+      (Fixture.Asked(method: .post, target: snapshot + "-force", fields: cli), .snapshotRestore),
+    ])
+  func refused(_ request: Fixture.Asked, _ reason: UnsafeRedirect) {
+    var request = request
+    request.mayHold = true
+    let (outcome, text) = Fixture().ask(request)
+    #expect(outcome == .rejected(status: 421, reason: reason.rawValue))
+    #expect(text.hasSuffix("\r\n\r\n{\"errors\":[\"\(reason.message)\"]}\n"))
+  }
+
+  @Test(
+    "Requests that survive a redirect get one",
+    arguments: [
+      put("/v1/kv/a", by: "\(relay()); \(go)", bytes: 0),
+      put("/v1/auth/approle/role/a/secret-id", by: "\(relay()); \(go)", bytes: "null".count),
+      put("/v1/sys/leases/renew", by: relay()),
+      put("/v1/team/auth/token/renew-self", by: relay("Proxy")),
+      put("/v1/auth/token/renew-self", by: "\(relay()); \(go)"),
+      put("/v1/auth/approle/login", by: "Vault Agent Auto-Auth/2.0.1"),
+      put("/v1/kv/a", by: "\(relay("Agent", "2.6.1")); \(go)"),
+      put("/v1/kv/a", by: "\(relay("Proxy", "2.10.0")); \(go)"),
+      put("/v1/kv/a", by: go),
+      Fixture.Asked(target: snapshot, fields: "User-Agent: \(go)\r\n"),
+      Fixture.Asked(target: snapshot, fields: "User-Agent: curl/8\r\nX-Vault-Request: true\r\n"),
+      Fixture.Asked(target: snapshot + "-auto/config", fields: cli),
+    ])
+  func redirected(_ request: Fixture.Asked) throws {
+    let fixture = Fixture()
+    fixture.cell.publish(try node("vault-a"))
+    #expect(fixture.ask(request).outcome.status == 307)
+  }
+}
