@@ -1,8 +1,7 @@
 // swift-tools-version: 6.3
 import PackageDescription
 
-// The dependency list of a target is the floor plan: an import that is not drawn here does not
-// build. `scripts/check` holds the same plan against every `import` line.
+// Each target's dependency list says what it may import. `scripts/check` has SwiftPM enforce that.
 
 let safety: [SwiftSetting] = [
   .strictMemorySafety(),
@@ -10,9 +9,6 @@ let safety: [SwiftSetting] = [
   .enableUpcomingFeature("ExistentialAny"),
   .enableUpcomingFeature("InternalImportsByDefault"),
 ]
-
-// For modules that no client's request passes through: they are compiled for size, not for speed.
-let small = safety + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
 let package = Package(
   name: "vault-redirector",
@@ -22,36 +18,36 @@ let package = Package(
     .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
   ],
   targets: [
-    // Floor 0: C
+    // Layer 0: C
     .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
     .systemLibrary(
       name: "CCurl", pkgConfig: "libcurl", providers: [.apt(["libcurl4-openssl-dev"])]),
     .target(name: "CLinux"),
 
-    // Floor 1
+    // Layer 1
     .target(name: "Sys", dependencies: ["CLinux"], swiftSettings: safety),
     .target(name: "HTTP1", swiftSettings: safety),
     .target(
       name: "Telemetry", dependencies: ["Sys", .product(name: "Logging", package: "swift-log")],
       swiftSettings: safety),
 
-    // Floor 2
+    // Layer 2
     .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
     .target(name: "ProxyProtocol", dependencies: ["Sys"], swiftSettings: safety),
     .target(name: "Redirect", dependencies: ["HTTP1", "Sys"], swiftSettings: safety),
 
-    // Floor 3
+    // Layer 3
     .target(
       name: "Frontend", dependencies: ["Sys", "TLS", "ProxyProtocol", "HTTP1", "Telemetry"],
       swiftSettings: safety),
     .target(
       name: "Discovery", dependencies: ["CCurl", "TLS", "Redirect", "Telemetry", "Sys"],
-      swiftSettings: small),
+      swiftSettings: safety),
     .target(
       name: "Status", dependencies: ["Redirect", "TLS", "Telemetry", "Sys"],
-      swiftSettings: small),
+      swiftSettings: safety),
 
-    // Floor 4
+    // Layer 4
     .executableTarget(
       name: "vault-redirector",
       dependencies: [
@@ -59,20 +55,10 @@ let package = Package(
         "Telemetry",
         .product(name: "ArgumentParser", package: "swift-argument-parser"),
       ],
-      swiftSettings: small),
+      swiftSettings: safety),
 
-    // What tests of two floors share.
+    // What tests of two modules share.
     .target(name: "GuardPage", path: "Tests/GuardPage", swiftSettings: safety),
-
-    // Lives scripts of connections, and looks for what is wrong: scripts/simulate.
-    .executableTarget(
-      name: "Simulation",
-      dependencies: [
-        "Frontend", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys", "HTTP1", "Telemetry",
-        "COpenSSL",
-        .product(name: "Logging", package: "swift-log"),
-      ],
-      path: "Tests/Simulation", exclude: ["defects", "Clusters/defects"], swiftSettings: safety),
 
     .testTarget(name: "SysTests", dependencies: ["Sys"], swiftSettings: safety),
     .testTarget(
@@ -96,3 +82,16 @@ let package = Package(
   ],
   swiftLanguageModes: [.v6]
 )
+
+// The seeded simulators reach into modules with `@testable import`, which a plain release build
+// does not allow. `scripts/simulate` sets this variable, and the flags that they need.
+if Context.environment["REDIRECTOR_SIMULATION"] != nil {
+  package.targets.append(
+    .executableTarget(
+      name: "Simulation",
+      dependencies: [
+        "Frontend", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys", "HTTP1", "Telemetry",
+        "COpenSSL", .product(name: "Logging", package: "swift-log"),
+      ],
+      path: "Tests/Simulation", exclude: ["defects", "Clusters/defects"], swiftSettings: safety))
+}

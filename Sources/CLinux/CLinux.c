@@ -10,7 +10,6 @@
 #include <sched.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
-#include <sys/syscall.h>
 #include <sys/sysinfo.h>
 #include <time.h>
 #include <unistd.h>
@@ -83,24 +82,4 @@ int getaddrinfo(const char *restrict name, const char *restrict service,
   if (res_init() != 0) return EAI_SYSTEM;
   _res.options |= RES_IGNTC | RES_USE_EDNS0;
   return original(name, service, hints, list);
-}
-
-// OpenSSL asks for the process's number with each random number, to notice a fork: a system call
-// each time, and a hundredth of a handshake together. The whole process uses this getpid(2). The
-// program never forks; if a library does, the child has its own number.
-static pid_t process_number;
-
-static void read_process_number(void) { process_number = (pid_t)syscall(SYS_getpid); }
-
-__attribute__((constructor)) static void keep_process_number(void) {
-  if (pthread_atfork(NULL, NULL, read_process_number) == 0) read_process_number();
-}
-
-pid_t getpid(void) { return process_number ? process_number : (pid_t)syscall(SYS_getpid); }
-
-// Debian's libcurl loads GnuTLS for LDAP and RTMP, which this program never speaks. With this
-// function, GnuTLS sets itself up only if somebody asks it to (GNUTLS_SKIP_GLOBAL_INIT in
-// gnutls.h), which saves 0.6 MiB. scripts/build exports it.
-int _gnutls_global_init_skip(void) {
-  return 1;
 }

@@ -159,7 +159,8 @@ final class DiscoveryMachine {
       $0.lastContact = consul?.freshness?.lastContact
     }
     switch finding {
-    case .repeating: publisher.debug("consul's answer is old, asking its leader instead")
+    case .repeating:
+      publisher.debug(.consulResponseStale, "consul's response is stale; querying its leader")
     case .failure(let reason):
       consulFailures += 1
       publisher.fellSilent(reason)
@@ -185,10 +186,13 @@ final class DiscoveryMachine {
         publisher.answered(at: now, note: note, confirms: mayConfirm)
       } else {
         publisher.fellSilent(
-          note ?? "consul is rebuilding its catalogue", logging: "consul's answer is incomplete")
+          note ?? "consul is rebuilding its catalogue",
+          logging: (.consulResponsePartial, "consul's response is incomplete"))
       }
     case .outdated:
-      publisher.fellSilent(note ?? "consul's answer is old", logging: "consul's answers are old")
+      publisher.fellSilent(
+        note ?? "consul's answer is old",
+        logging: (.consulResponseStale, "consul's responses are stale"))
       // That no node is active may be old, too.
       let isAllWeKnow = catalogue == nil || catalogue?.completeness == .outdated
       if confirms(new) ?? isAllWeKnow { publisher.heard(at: now) }

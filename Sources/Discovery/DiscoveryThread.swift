@@ -76,7 +76,7 @@ package final class DiscoveryThread: @unchecked Sendable {
   @discardableResult
   package func check() -> Bool {
     guard heartbeat.check() else {
-      if cell.overrule(nil) { log.warning("discovery runs again") }
+      if cell.overrule(nil) { log.warning(.discoveryResumed, "discovery runs again") }
       return true
     }
     let age = cell.load().status.lastKnown.map { time.now().monotonic - $0.monotonic }
@@ -86,9 +86,10 @@ package final class DiscoveryThread: @unchecked Sendable {
     guard cell.overrule(isExpired ? .expired : .silent, because: "discovery hangs: \(reason)")
     else { return false }
     log.error(
+      .discoveryStuck,
       isExpired
-        ? "discovery hangs, and nothing was confirmed for --stale-limit: no node is used"
-        : "discovery hangs, the last known state stays in use",
+        ? "discovery is stuck for longer than --stale-limit; no node is used"
+        : "discovery is stuck; keeping the last known state",
       metadata: ["reason": "\(reason)"])
     return false
   }
@@ -151,8 +152,9 @@ package final class DiscoveryThread: @unchecked Sendable {
   private func warnOfFailure() {
     if loop.isFailing, !isFailing {
       log.error(
+        .discoveryPollFailed,
         """
-        discovery cannot wait for answers and checks ten times a second instead: \
+        discovery cannot wait for responses and polls ten times a second instead: \
         memory or descriptors have run out
         """)
     }
@@ -170,6 +172,7 @@ package final class DiscoveryThread: @unchecked Sendable {
     if let failure = hosts.failure {
       if !hasWarnedOfHosts {
         log.warning(
+          .localAddressesUnknown,
           """
           this machine's own addresses are unknown: a redirect to itself may go unnoticed; \
           a systemd unit needs AF_NETLINK in RestrictAddressFamilies=

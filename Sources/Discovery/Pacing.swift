@@ -73,7 +73,7 @@ final class PacedLog {
   private var warnings = TokenBucket(capacity: linesAtOnce, refill: .seconds(1))
   private var changes = TokenBucket(capacity: linesAtOnce, refill: .seconds(1))
   /// The newest change of the active node, if it was left out.
-  private var newestChange: (message: Log.Message, metadata: Log.Metadata)?
+  private var newestChange: (event: Event, message: Log.Message, metadata: Log.Metadata)?
   /// Lines left out since the last written one; nil while none are.
   private var leftOut: Int?
 
@@ -83,40 +83,40 @@ final class PacedLog {
   }
 
   /// Debug lines are never left out, since all of them are needed to find a fault.
-  func debug(_ message: Log.Message, metadata: Log.Metadata? = nil) {
-    log.debug(message, metadata: metadata)
+  func debug(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    log.debug(event, message, metadata: metadata)
   }
 
-  func info(_ message: Log.Message, metadata: Log.Metadata = [:]) {
-    write(.info, message, metadata, \.infos)
+  func info(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    write(.info, event, message, metadata, \.infos)
   }
 
-  func warning(_ message: Log.Message, metadata: Log.Metadata = [:]) {
-    write(.warning, message, metadata, \.warnings)
+  func warning(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    write(.warning, event, message, metadata, \.warnings)
   }
 
-  func error(_ message: Log.Message, metadata: Log.Metadata = [:]) {
-    write(.error, message, metadata, \.warnings)
+  func error(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    write(.error, event, message, metadata, \.warnings)
   }
 
   /// Logs a change of the active node. If it is left out and no other follows, `catchUp` writes it:
   /// the log's last word about the active node is true.
-  func change(_ message: Log.Message, metadata: Log.Metadata = [:]) {
-    let isWritten = write(.warning, message, metadata, \.changes)
-    newestChange = isWritten ? nil : (message, metadata)
+  func change(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    let isWritten = write(.warning, event, message, metadata, \.changes)
+    newestChange = isWritten ? nil : (event, message, metadata)
   }
 
   /// Writes the change that was left out last, if there is room for it now.
   func catchUp() {
     guard let newestChange else { return }
     leftOut = leftOut.map { $0 - 1 }
-    change(newestChange.message, metadata: newestChange.metadata)
+    change(newestChange.event, newestChange.message, metadata: newestChange.metadata)
   }
 
   /// - Returns: false if the line is left out.
   @discardableResult
   private func write(
-    _ level: Log.Level, _ message: Log.Message, _ metadata: Log.Metadata,
+    _ level: Log.Level, _ event: Event, _ message: Log.Message, _ metadata: Log.Metadata,
     _ allowance: ReferenceWritableKeyPath<PacedLog, TokenBucket>
   ) -> Bool {
     // Lines below the log level do not use up the allowance.
@@ -126,7 +126,7 @@ final class PacedLog {
     guard self[keyPath: allowance].take(now: now) == nil else {
       if leftOut == nil {
         log.warning(
-          "nodes change too often to log every change, health and metrics show their state")
+          .logRateLimited, "nodes change too often to log every change; see health and metrics")
       }
       leftOut = (leftOut ?? 0) + 1
       return false
@@ -136,7 +136,7 @@ final class PacedLog {
       if count > 0 { metadata["left_out"] = "\(count)" }
       leftOut = isCalm ? nil : 0
     }
-    log.log(level: level, message, metadata: metadata)
+    log.log(level, event, message, metadata: metadata)
     return true
   }
 }

@@ -45,9 +45,10 @@ final class Publisher {
     if confirms { status.lastKnown = time }
     say(note)
     if old.state == .silent || old.state == .expired {
-      log.warning(isConsul ? "consul answers again" : "a vault node answers again")
+      log.warning(
+        .discoveryRecovered, isConsul ? "consul responds again" : "a vault node responds again")
     }
-    if let note, note != old.lastError { log.warning("\(note)") }
+    if let note, note != old.lastError { log.warning(.discoveryWarning, "\(note)") }
   }
 
   /// The published state was confirmed at `time`, although the source may not answer.
@@ -58,18 +59,18 @@ final class Publisher {
 
   /// The source has failed. What was known before stays in use.
   ///
-  /// - Parameter message: what is wrong with the source's answer; nil if there is no answer.
-  func fellSilent(_ reason: String, logging message: Log.Message? = nil) {
+  /// - Parameter line: what is wrong with the source's answer; nil if there is no answer.
+  func fellSilent(_ reason: String, logging line: (Event, Log.Message)? = nil) {
     let isNew = status.state == .starting || status.state == .current
     if isNew { status.state = .silent }
     say(sanitized(reason))
-    let message: Log.Message =
-      message ?? (isConsul ? "consul does not answer" : "no vault node answers")
+    let (event, message) =
+      line ?? (.discoveryFailed, isConsul ? "consul query failed" : "no vault node responds")
     if isNew {
       let kept = published?.target.origin ?? "no node"
-      log.warning(message, metadata: ["reason": "\(reason)", "kept": "\(kept)"])
+      log.warning(event, message, metadata: ["reason": "\(reason)", "kept": "\(kept)"])
     } else {
-      log.debug(message, metadata: ["reason": "\(reason)"])
+      log.debug(event, message, metadata: ["reason": "\(reason)"])
     }
   }
 
@@ -80,7 +81,8 @@ final class Publisher {
     // Without a node, clients were not redirected before either.
     if published != nil {
       log.error(
-        "no answer for longer than --stale-limit, clients are not redirected any more",
+        .discoveryExpired,
+        "no response for longer than --stale-limit; clients are no longer redirected",
         metadata: ["source": "\(status.source.rawValue)", "reason": "\(status.lastError ?? "")"])
     }
     publish(nil)
@@ -111,7 +113,8 @@ final class Publisher {
     if isSeveral, !hasSeenSeveral {
       let names = claiming.map(\.name).joined(separator: " ")
       log.warning(
-        "several nodes are active in consul, the newest registration is preferred",
+        .multipleActiveNodes,
+        "several nodes are active in consul; preferring the newest registration",
         metadata: ["nodes": "\(names)", "first": "\(claiming[0].name)"])
     }
     hasSeenSeveral = isSeveral
@@ -124,7 +127,7 @@ final class Publisher {
     guard !reasons.isEmpty, reasons != lastForbidden else { return }
     metrics.update { $0.refusedTargets += UInt64(reasons.count) }
     log.error(
-      "an active node is refused as target",
+      .targetRefused, "an active node is refused as target",
       metadata: ["reason": "\(reasons.joined(separator: "; "))"])
   }
 
@@ -151,7 +154,7 @@ final class Publisher {
 
   private func warn(_ known: Selection.Known, _ refusal: Refusal) {
     log.warning(
-      "a vault node cannot be used",
+      .nodeUnusable, "a vault node cannot be used",
       metadata: ["node": "\(known.node.name)", "reason": "\(refusal.text)"])
   }
 
@@ -171,7 +174,7 @@ final class Publisher {
 
   func nodeChanged(_ name: String, from old: VaultState, to new: VaultState) {
     log.info(
-      "vault node changed state",
+      .nodeStateChanged, "vault node changed state",
       metadata: ["node": "\(name)", "from": "\(old.name)", "to": "\(new.text)"])
   }
 
@@ -179,15 +182,16 @@ final class Publisher {
   func lookedUp(_ host: String, _ change: VaultNames.Change) {
     if let failure = change.failure {
       log.warning(
-        "a vault node's name cannot be looked up, its known addresses stay in use",
+        .dnsFailed, "cannot resolve a vault node's name; keeping its known addresses",
         metadata: ["name": "\(host)", "reason": "\(sanitized(failure))"])
     }
     if change.isBack {
-      log.warning("a vault node's name can be looked up again", metadata: ["name": "\(host)"])
+      log.warning(
+        .dnsRecovered, "a vault node's name resolves again", metadata: ["name": "\(host)"])
     }
     if let addresses = change.addresses {
       log.info(
-        "a vault node's name has other addresses now",
+        .dnsChanged, "a vault node's addresses changed",
         metadata: ["name": "\(host)", "addresses": "\(addresses.joined(separator: " "))"])
     }
   }
@@ -195,12 +199,12 @@ final class Publisher {
   /// A reload could not read the token file.
   func keptToken(_ reason: String) {
     log.warning(
-      "consul's token cannot be read again, the old one stays in use",
+      .consulTokenReloadFailed, "cannot reload consul's token; keeping the old one",
       metadata: ["reason": "\(reason)"])
   }
 
-  func debug(_ text: String) {
-    log.debug("\(text)")
+  func debug(_ event: Event, _ text: String) {
+    log.debug(event, "\(text)")
   }
 
   /// Logs what there was no room for. Call it in each turn of the loop.
@@ -213,14 +217,14 @@ final class Publisher {
     // Why no node can be used is said only while none is.
     if node != old { say(sourceNote) }
     guard cell.publish(node) else { return }
-    guard node != old else { return log.change("no active vault node") }
+    guard node != old else { return log.change(.noActiveNode, "no active vault node") }
     metrics.update { $0.changes += 1 }
     var metadata: Log.Metadata = [
       "from": "\(old?.target.origin ?? "none")", "to": "\(node?.target.origin ?? "none")",
       "node": "\(node?.name ?? "none")",
     ]
     if node == nil { metadata["reason"] = "\(states)" }
-    log.change("active vault node changed", metadata: metadata)
+    log.change(.activeNodeChanged, "active vault node changed", metadata: metadata)
   }
 
   /// Why no node is active: the state of each, or of the first few.

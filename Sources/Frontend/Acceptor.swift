@@ -189,7 +189,7 @@ final class Acceptor {
         try start(index, worker)
       } catch {
         worker.log.error(
-          "cannot watch a listening socket; trying again in one second",
+          .listenerFailed, "cannot poll a listening socket; retrying in one second",
           metadata: ["reason": "\(error)"])
         modes[index] = .paused(until: worker.now + Self.lastPause)
       }

@@ -52,7 +52,7 @@ extension Connection {
   private func accessLine(
     _ worker: Worker, status: Int, since start: MonotonicTime
   ) -> LogLine {
-    var line = LogLine(worker.logWriter.format, level: .info, message: "request")
+    var line = LogLine(worker.logWriter.format, level: .info, .access, message: "request")
     line.append("client", client.description)
     if proxy.client != nil { line.append("lb", peer.description) }
     if let endpoint = proxy.vpcEndpointID { line.append("vpce", endpoint) }

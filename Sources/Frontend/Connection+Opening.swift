@@ -162,7 +162,8 @@ extension Connection {
       return true
     } catch {
       worker.log.error(
-        "cannot create a TLS session; the connection was closed", metadata: ["reason": "\(error)"])
+        .connectionFailed, "cannot create a TLS session; the connection was closed",
+        metadata: ["reason": "\(error)"])
       return false
     }
   }

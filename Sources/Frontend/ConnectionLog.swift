@@ -27,7 +27,7 @@ final class ConnectionLog {
   ) {
     guard let suppressed = proxyErrors.permit(now) else { return }
     log.warning(
-      "PROXY header refused",
+      .proxyHeaderRefused, "PROXY header refused",
       metadata: [
         "reason": "\(error.message)", "peer": "\(peer)", "suppressed": "\(suppressed)",
       ])
@@ -36,21 +36,21 @@ final class ConnectionLog {
   func refusedSource(_ peer: SocketAddress, now: MonotonicTime) {
     guard let suppressed = proxyErrors.permit(now) else { return }
     log.warning(
-      "connection refused: its address is not in --proxy-protocol-from",
+      .proxySourceRefused, "connection refused: its address is not in --proxy-protocol-from",
       metadata: ["peer": "\(peer)", "suppressed": "\(suppressed)"])
   }
 
   func cannotAccept(_ error: SystemError, now: MonotonicTime) {
     guard let suppressed = scarcity.permit(now) else { return }
     log.warning(
-      "cannot accept connections; raise LimitNOFILE or lower --max-connections",
+      .acceptFailed, "cannot accept connections; raise LimitNOFILE or lower --max-connections",
       metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
   }
 
   /// Tells that TLS handshakes wait for too long, once until `isCalm` tells the end.
   func isCrowded(_ counts: FrontendCounts, now: MonotonicTime) {
     if crowd?.hasWaited != true {
-      log.warning("TLS handshakes wait for too long: the newest are begun first")
+      log.warning(.overloadStarted, "TLS handshake queue is congested; serving the newest first")
     }
     crowd = (last: now, lostBefore: crowd?.lostBefore ?? Self.lost(counts), hasWaited: true)
   }
@@ -61,7 +61,7 @@ final class ConnectionLog {
     defer { crowd?.last = now }
     if crowd != nil { return }
     crowd = (last: now, lostBefore: Self.lost(counts), hasWaited: false)
-    log.warning("TLS handshakes are lost for lack of time or room")
+    log.warning(.overloadStarted, "shedding TLS handshakes")
   }
 
   /// Tells that no handshake waits or is shed any more, when this has lasted for ten seconds.
@@ -71,7 +71,7 @@ final class ConnectionLog {
     guard let crowd, isLast || now - crowd.last >= Self.calmTime else { return }
     self.crowd = nil
     log.warning(
-      "no TLS handshake waits any more",
+      .overloadEnded, "TLS handshake queue has recovered",
       metadata: ["clients_lost": "\(Self.lost(counts) - crowd.lostBefore)"])
   }
 
@@ -82,7 +82,7 @@ final class ConnectionLog {
 
   func failed(_ failure: TLSFailure, _ connection: Connection) {
     log.debug(
-      "TLS failed",
+      .tlsFailed, "TLS failed",
       metadata: [
         "reason": "\(failure.message)", "client": "\(connection.client)",
         "conn": "\(connection.id)",
@@ -94,7 +94,7 @@ final class ConnectionLog {
     let name = "\(fault)"
     guard reportedFaults.insert(name).inserted else { return }
     log.error(
-      "internal error: a connection was closed; please report this",
+      .internalError, "internal error: a connection was closed; please report this",
       metadata: [
         "fault": "\(name)", "client": "\(connection.client)", "conn": "\(connection.id)",
       ])
@@ -103,7 +103,7 @@ final class ConnectionLog {
   func closed(_ connection: Connection, _ reason: CloseReason) {
     guard tellsOfEach else { return }
     log.debug(
-      "connection closed",
+      .connectionClosed, "connection closed",
       metadata: [
         "reason": "\(reason.rawValue)", "client": "\(connection.client)",
         "conn": "\(connection.id)", "requests": "\(connection.requests)",

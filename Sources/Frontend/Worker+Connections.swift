@@ -36,7 +36,8 @@ extension Worker {
       connection.setDeadline(self)
     } catch {
       log.error(
-        "cannot watch a connection for events; it was closed", metadata: ["reason": "\(error)"])
+        .connectionFailed, "cannot register a connection with epoll; closed it",
+        metadata: ["reason": "\(error)"])
       connection.close(self, .reset)
     }
   }
@@ -56,7 +57,8 @@ extension Worker {
       try poller.modify(connection.transport.number, interest, token: connection.token)
     } catch {
       log.error(
-        "cannot watch a connection for events; it was closed", metadata: ["reason": "\(error)"])
+        .connectionFailed, "cannot register a connection with epoll; closed it",
+        metadata: ["reason": "\(error)"])
       connection.close(self, .reset)
     }
   }

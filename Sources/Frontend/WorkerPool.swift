@@ -164,10 +164,10 @@ package final class WorkerPool: Sendable {
     let hung = hangs.exchange(!hanging.isEmpty, ordering: .relaxed)
     if let name = hanging.first, !hung {
       configuration.log.error(
-        "a worker hangs; while none serves clients, this redirector drains",
+        .workerStuck, "a worker is stuck; health checks fail while no worker serves clients",
         metadata: ["listener": "\(name.rawValue)"])
     } else if hanging.isEmpty, hung {
-      configuration.log.warning("all workers run again")
+      configuration.log.warning(.workerRecovered, "all workers run again")
     }
   }
 

@@ -1,17 +1,61 @@
 package import Logging
 
-/// The logger of swift-log, so that other modules need not import it.
-package typealias Log = Logging.Logger
+/// swift-log's logger, with an `Event` required on every line.
+package struct Log: Sendable {
+  package typealias Level = Logger.Level
+  package typealias Message = Logger.Message
+  package typealias Metadata = Logger.Metadata
 
-extension Logging.Logger {
-  /// A logger that writes lines of `level` and above, in the writer's format.
-  package static func lines(_ writer: LogWriter, level: Level) -> Logging.Logger {
-    Logging.Logger(label: "vault-redirector") { _ in LineHandler(writer: writer, level: level) }
+  /// The metadata key under which a handler finds the event.
+  package static let eventKey = "event"
+
+  private let logger: Logger
+
+  package init(handler: some LogHandler) {
+    logger = Logger(label: "vault-redirector") { _ in handler }
   }
 
-  /// A logger that writes nothing.
-  package static var silent: Logging.Logger {
-    Logging.Logger(label: "vault-redirector") { _ in SwiftLogNoOpLogHandler() }
+  /// A log that writes lines of `level` and above, in the writer's format.
+  package static func lines(_ writer: LogWriter, level: Level) -> Log {
+    Log(handler: LineHandler(writer: writer, level: level))
+  }
+
+  /// A log that writes nothing.
+  package static var silent: Log { Log(handler: SwiftLogNoOpLogHandler()) }
+
+  /// The lowest level that is logged.
+  package var logLevel: Level { logger.logLevel }
+
+  package func log(
+    _ level: Level, _ event: Event, _ message: Message, metadata: @autoclosure () -> Metadata = [:]
+  ) {
+    guard level >= logLevel else { return }
+    var metadata = metadata()
+    metadata[Self.eventKey] = .string(event.rawValue)
+    logger.log(level: level, message, metadata: metadata)
+  }
+
+  package func debug(
+    _ event: Event, _ message: Message, metadata: @autoclosure () -> Metadata = [:]
+  ) {
+    log(.debug, event, message, metadata: metadata())
+  }
+
+  package func info(_ event: Event, _ message: Message, metadata: @autoclosure () -> Metadata = [:])
+  {
+    log(.info, event, message, metadata: metadata())
+  }
+
+  package func warning(
+    _ event: Event, _ message: Message, metadata: @autoclosure () -> Metadata = [:]
+  ) {
+    log(.warning, event, message, metadata: metadata())
+  }
+
+  package func error(
+    _ event: Event, _ message: Message, metadata: @autoclosure () -> Metadata = [:]
+  ) {
+    log(.error, event, message, metadata: metadata())
   }
 }
 
@@ -38,8 +82,11 @@ package struct LineHandler: LogHandler {
   /// Writes one line, with its metadata sorted by key.
   package func log(event: LogEvent) {
     guard writer.isEnabled else { return }
-    var line = LogLine(writer.format, level: event.level, message: event.message.description)
-    let merged = metadata.merging(event.metadata ?? [:]) { $1 }
+    var merged = metadata.merging(event.metadata ?? [:]) { $1 }
+    // Only `Log` has this handler, and it always sets the key.
+    guard let name = merged.removeValue(forKey: Log.eventKey), let kind = Event(rawValue: "\(name)")
+    else { return }
+    var line = LogLine(writer.format, level: event.level, kind, message: "\(event.message)")
     for (key, value) in merged.sorted(by: { $0.key < $1.key }) {
       line.append(key, value.description)
     }

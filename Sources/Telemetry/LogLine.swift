@@ -33,18 +33,20 @@ package struct LogLine {
   let format: Format
   private let bytesMax: Int
 
-  /// Starts a line with its level and message.
+  /// Starts a line with its level, event and message.
   ///
   /// - Parameter bytesMax: the most bytes in the line. Above the default, a line may be torn where
   ///   other processes write to the same pipe.
   package init(
-    _ format: Format, level: Logging.Logger.Level, message: String, bytesMax: Int = Self.bytesMax
+    _ format: Format, level: Logging.Logger.Level, _ event: Event, message: String,
+    bytesMax: Int = Self.bytesMax
   ) {
     self.format = format
     self.level = level
     self.bytesMax = bytesMax
     bytes.reserveCapacity(256)
     append("level", level.rawValue)
+    append("event", event.rawValue)
     append("msg", message)
   }
 

@@ -138,7 +138,8 @@ package final class LogWriter: Sendable {
   /// Writes a line in place of those that were lost here, and sets `lost` to 0 if that succeeds.
   private func tellLost(_ lost: inout Int, after isCut: inout Bool) {
     if lost == 0 { return }
-    var line = LogLine(format, level: .warning, message: "lines of this log were lost here")
+    var line = LogLine(
+      format, level: .warning, .logLinesDropped, message: "log lines were dropped here")
     line.append("lines", "\(lost)")
     if put(whole(line), after: &isCut) { lost = 0 }
   }

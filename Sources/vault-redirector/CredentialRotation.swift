@@ -127,6 +127,7 @@ final class CredentialRotation {
     for replaced in result.replaced {
       let (old, new) = (replaced.old, replaced.new)
       log.warning(
+        new == old ? .certificateUnchanged : .certificateReloaded,
         new == old ? "certificate reloaded: it is the same as before" : "certificate reloaded",
         metadata: [
           "subject": "\(new.subject)", "serial": "\(new.serial)",
@@ -155,7 +156,7 @@ final class CredentialRotation {
     guard logWriter.isEnabled else { return }
     for error in untold {
       log.error(
-        "certificates not reloaded: the old content of this file stays in force",
+        .tlsReloadFailed, "certificates not reloaded; keeping this file's previous content",
         metadata: ["reason": "\(error)"])
     }
     untold = []
@@ -165,7 +166,7 @@ final class CredentialRotation {
   /// set back can make a certificate invalid.
   private func warnOfFlaws(_ flaws: [TLSFinding]) {
     for flaw in news + flaws where !flaw.isOfExpiry && told.insert(flaw).inserted {
-      log.warning("\(flaw)")
+      log.warning(.tlsFileWarning, "\(flaw)")
     }
     (news, told) = ([], Set(flaws))
   }
@@ -178,7 +179,7 @@ final class CredentialRotation {
     defer { warnedTicketKeys = old }
     guard let old, old != warnedTicketKeys else { return }
     log.warning(
-      "ticket keys are not rotated: replace them every day",
+      .ticketKeysStale, "ticket keys are not rotated: replace them every day",
       metadata: [
         "file": "\(configuration.ticketKeyPath ?? "")",
         "written": "\(WallClock.text(old))",
@@ -190,7 +191,9 @@ final class CredentialRotation {
     guard let directoryWatch else { return }
     for directory in Set(configuration.paths.flatMap(directories))
     where !directoryWatch.add(directory) {
-      log.debug("a directory cannot be watched", metadata: ["directory": "\(directory)"])
+      log.debug(
+        .directoryWatchFailed, "a directory cannot be watched",
+        metadata: ["directory": "\(directory)"])
     }
   }
 }

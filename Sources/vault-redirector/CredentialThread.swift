@@ -86,9 +86,9 @@ final class CredentialThread: Sendable {
     let isLate = heartbeat.check()
     guard isLate != self.isLate.exchange(isLate, ordering: .relaxed) else { return }
     if isLate {
-      log.error("reading the TLS files takes long: until it ends, their old content stays in force")
+      log.error(.tlsReloadStuck, "reading the TLS files is blocked; keeping their previous content")
     } else {
-      log.warning("the TLS files have been read")
+      log.warning(.tlsReloadResumed, "the TLS files have been read")
     }
   }
 

@@ -68,6 +68,7 @@ extension Log {
     switch one {
     case .certificate(let role, let path, let facts):
       warning(
+        isOver ? .certificateExpired : .certificateExpiring,
         isOver ? "certificate has expired" : "certificate expires soon",
         metadata: [
           "role": "\(role.rawValue)", "subject": "\(facts.subject)", "serial": "\(facts.serial)",
@@ -75,6 +76,7 @@ extension Log {
         ])
     case .revocationList(let path, let issuer, _, _):
       warning(
+        isOver ? .crlExpired : .crlExpiring,
         isOver
           ? "revocation list has expired: without another one, its issuer's clients are refused"
           : "revocation list expires soon",

@@ -48,7 +48,7 @@ extension Configuration {
         }
       listeners.append(listener)
       log.info(
-        "listening",
+        .listening, "listening",
         metadata: [
           "address": "\(place.file.map { "unix:\($0)" } ?? socket.address.description)",
           "listener": "\(listener.name.rawValue)",
@@ -74,7 +74,7 @@ extension Configuration {
       allowsUnsafeRedirects: allowsUnsafeRedirects,
       reportLoop: { node in
         log.warning(
-          "request refused: its Host is the active node itself, a redirect would be a loop",
+          .redirectLoop, "request refused: its Host is the active node, so a redirect would loop",
           metadata: ["node": "\(node.name)", "target": "\(node.target.origin)"])
       })
   }

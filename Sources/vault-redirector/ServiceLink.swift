@@ -32,7 +32,7 @@ final class ServiceLink {
       nextSign = manager.watchdogTimeout.map { _ in .now() }
     } catch {
       log.warning(
-        "the service manager cannot be told anything: check NOTIFY_SOCKET",
+        .sdNotifyFailed, "cannot notify systemd: check NOTIFY_SOCKET",
         metadata: ["reason": "\(error)"])
       return nil
     }
@@ -96,7 +96,7 @@ final class ServiceLink {
     } catch {
       if !hasFailed {
         log.warning(
-          "the service manager was not told; it is told again", metadata: ["reason": "\(error)"])
+          .sdNotifyFailed, "sd_notify failed; retrying", metadata: ["reason": "\(error)"])
       }
       hasFailed = true
       return false

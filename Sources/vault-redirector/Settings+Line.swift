@@ -10,8 +10,8 @@ extension Settings {
     // Long lists of nodes and ciphers are to be whole, too. The log has just begun, so hardly
     // anybody else writes to it at the same time.
     var line = LogLine(
-      configuration.logFormat, level: .info,
-      message: "starting with these settings, and the defaults for all others", bytesMax: 65_536)
+      configuration.logFormat, level: .info, .starting,
+      message: "starting with these settings; all others have their defaults", bytesMax: 65_536)
     line.append("version", Version.number)
     line.append("workers", "\(configuration.workers)")
     line.append("connections", "\(configuration.limits.connectionsMax)")

@@ -137,7 +137,7 @@ final class Supervisor {
     // Nobody reads signals from here on, so a second one ends the process by itself.
     SignalReader.unblock([SIGTERM, SIGINT])
     if !discovery.stop(within: patience) {
-      log.warning("discovery hangs: the process ends without waiting for it")
+      log.warning(.threadAbandoned, "discovery is stuck; exiting without it")
     }
     // A journal may pause for a while, and the last lines are often the ones that are wanted.
     defer { logWriter.stop(within: patience) }
@@ -146,28 +146,30 @@ final class Supervisor {
     }
     let cut = pool.cutConnections
     if cut > 0 {
-      log.warning("stopped before all requests were finished", metadata: ["connections": "\(cut)"])
+      log.warning(
+        .requestsDropped, "stopped before all requests were finished",
+        metadata: ["connections": "\(cut)"])
       return .cut
     }
-    log.info("stopped")
+    log.info(.stopped, "stopped")
     return .success
   }
 
   private func reportLimit() {
     log.info(
-      "connections are limited",
+      .connectionLimit, "connection limit set",
       metadata: [
         "connections": "\(configuration.limits.connectionsMax)",
         "from": "\(configuration.connections.source)",
         "bytes_each": "\(configuration.limits.connectionBytesMax)",
       ])
-    for finding in configuration.findings { log.warning("\(finding)") }
+    for finding in configuration.findings { log.warning(.configWarning, "\(finding)") }
   }
 
   private func disableLogIfAsked() {
     guard configuration.isLogDisabled else { return }
     log.warning(
-      "logging is disabled; SIGUSR1 enables it", metadata: ["pid": "\(getpid())"])
+      .loggingDisabled, "logging disabled; SIGUSR1 enables it", metadata: ["pid": "\(getpid())"])
     logWriter.isEnabled = false
   }
 
@@ -198,7 +200,7 @@ final class Supervisor {
         pool.check()
         if isCutting, !pool.isAlive {
           exitWithoutWorkers(
-            "a worker hangs: the process ends without waiting for it", code: ExitCode.cut.rawValue)
+            .threadAbandoned, "a worker is stuck; exiting without it", code: ExitCode.cut.rawValue)
         }
         var traffic = pool.traffic
         traffic.lostLines = logWriter.droppedLines
@@ -238,7 +240,7 @@ final class Supervisor {
       // Load balancers have had the time since an earlier drain. Nobody is told before it is true.
       if leavingSince == nil { setLeaving(true) }
       pulse.update { $0.isStopping = true }
-      log.info("stopping: open requests are finished first")
+      log.info(.stopping, "stopping: finishing in-flight requests")
       let drainTime = Duration.nanoseconds(configuration.limits.drainTimeout.nanoseconds)
       service?.stopping(within: configuration.drainDelay + drainTime + Self.endTimeMax)
       endStages()
@@ -250,10 +252,13 @@ final class Supervisor {
   private func switchDrain(isOn: Bool) {
     guard isOn != (leavingSince != nil) else { return }
     setLeaving(isOn)
-    log.warning(
-      isOn
-        ? "draining: health checks fail, so that load balancers send new clients to other servers"
-        : "the drain is over: health checks tell the truth again")
+    if isOn {
+      log.warning(
+        .drainStarted,
+        "draining: health checks fail, so that load balancers send new clients to other servers")
+    } else {
+      log.warning(.drainEnded, "drain cancelled: health checks pass again")
+    }
   }
 
   private func setLeaving(_ isLeaving: Bool) {
@@ -281,7 +286,7 @@ final class Supervisor {
       pool.drain()
       drainEnd = now + configuration.limits.drainTimeout
     } else if let end = drainEnd, now >= end, !isCutting {
-      log.warning("shutdown timeout: open connections are closed now")
+      log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
       pool.stop()
       isCutting = true
       // Workers that do not hang have until then to answer their held requests.
@@ -299,20 +304,22 @@ final class Supervisor {
     // Both messages are written while the log is on.
     logWriter.isEnabled = true
     if isEnabled {
-      log.warning("logging enabled; SIGUSR2 disables it", metadata: ["pid": "\(getpid())"])
+      log.warning(
+        .loggingEnabled, "logging enabled; SIGUSR2 disables it", metadata: ["pid": "\(getpid())"])
     } else {
-      log.warning("logging disabled; SIGUSR1 enables it", metadata: ["pid": "\(getpid())"])
+      log.warning(
+        .loggingDisabled, "logging disabled; SIGUSR1 enables it", metadata: ["pid": "\(getpid())"])
       logWriter.isEnabled = false
     }
   }
 
   private func exitAtOnce(_ signal: Int32) -> Never {
     // The exit code that a shell reports for a process that the signal itself ended.
-    exitWithoutWorkers("second signal: stopping at once", code: 128 + signal)
+    exitWithoutWorkers(.forcedExit, "second signal: exiting immediately", code: 128 + signal)
   }
 
-  private func exitWithoutWorkers(_ reason: String, code: Int32) -> Never {
-    log.warning("\(reason)")
+  private func exitWithoutWorkers(_ event: Event, _ reason: Log.Message, code: Int32) -> Never {
+    log.warning(event, reason)
     logWriter.stop(within: .milliseconds(50))
     pool.removeFilters()
     exit(code)

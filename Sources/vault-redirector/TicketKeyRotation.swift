@@ -40,7 +40,7 @@ struct TicketKeyRotation {
     if let state {
       ring = try TicketKeyRing(state, at: now)
       log.info(
-        "the ticket keys from before the restart are in use",
+        .ticketKeysRestored, "the ticket keys from before the restart are in use",
         metadata: ["newest_key": "\(WallClock.text(state.rotated))"])
     } else {
       ring = try TicketKeyRing(at: now)
@@ -68,7 +68,8 @@ struct TicketKeyRotation {
       return true
     } catch {
       log.error(
-        "ticket keys not rotated: the old ones stay in force", metadata: ["reason": "\(error)"])
+        .ticketRotationFailed, "ticket keys not rotated; keeping the old ones",
+        metadata: ["reason": "\(error)"])
       return false
     }
   }
@@ -78,6 +79,7 @@ struct TicketKeyRotation {
       try ring.state.write(to: path)
       if let unused {
         log.warning(
+          .ticketStateFailed,
           "--ticket-key-state: \(unused): new keys replace it, and clients make full handshakes")
       }
       (nextWrite, unwritten) = (nil, nil)
@@ -85,8 +87,9 @@ struct TicketKeyRotation {
       nextWrite = now + Self.retryTime
       if error != unwritten {
         log.warning(
+          .ticketStateFailed,
           """
-          --ticket-key-state: \(error): mend this, or clients make full handshakes after a restart
+          --ticket-key-state: \(error): fix this, or clients make full handshakes after a restart
           """)
       }
       // While the log is off, nobody sees the line, so it comes again.

@@ -35,7 +35,7 @@ final class UnsafeRedirectReporter: Sendable {
     }
     guard let suppressed else { return }
     log.warning(
-      "request refused: its client would mishandle a redirect",
+      .unsafeRedirectRefused, "request refused: its client would mishandle a redirect",
       metadata: ["reason": "\(reason)", "client": "\(client)", "suppressed": "\(suppressed)"])
   }
 }

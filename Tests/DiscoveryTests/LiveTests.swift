@@ -71,9 +71,9 @@ struct LiveTests {
     #expect(await fixture.nextChange() == "vault-a:8200")
     #expect(await fixture.nextChange() == "vault-b:8200")
     fixture.watcher.stop()
-    #expect(fixture.logged.lines(containing: "warning consul does not answer").count == 1)
+    #expect(fixture.logged.lines(containing: "warning discovery_failed").count == 1)
     #expect(fixture.logged.lines(containing: "kept=http://vault-a:8200").count == 1)
-    #expect(fixture.logged.lines(containing: "warning consul answers again").count == 1)
+    #expect(fixture.logged.lines(containing: "warning discovery_recovered").count == 1)
   }
 
   @Test("`stop` does not wait for an open blocking query")
@@ -122,8 +122,8 @@ struct LiveTests {
     #expect(await fixture.nextChange() == "vault-a:8200")
     fixture.watcher.check()
     #expect(fixture.cell.load().status.state == .current)
-    #expect(fixture.logged.lines(containing: "discovery hangs").count == 1)
-    #expect(fixture.logged.lines(containing: "discovery runs again").count == 1)
+    #expect(fixture.logged.lines(containing: "discovery_stuck").count == 1)
+    #expect(fixture.logged.lines(containing: "discovery_resumed").count == 1)
     #expect(fixture.watcher.stop(within: .seconds(60)))
   }
 

@@ -32,11 +32,7 @@ final class LogCapture: Sendable {
 
   func lines(containing text: String) -> [String] { lines.filter { $0.contains(text) } }
 
-  var log: Log {
-    var log = Log(label: "test") { _ in Handler(capture: self) }
-    log.logLevel = .debug
-    return log
-  }
+  var log: Log { Log(handler: Handler(capture: self)) }
 
   fileprivate func append(_ line: String) {
     captured.withLock { $0.append(line) }
@@ -54,9 +50,11 @@ private struct Handler: LogHandler {
   }
 
   func log(event: LogEvent) {
-    let pairs = (event.metadata ?? [:]).sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+    var metadata = event.metadata ?? [:]
+    let name = metadata.removeValue(forKey: Log.eventKey) ?? ""
+    let pairs = metadata.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
     capture.append(
-      (["\(event.level)", "\(event.message)"] + pairs).joined(separator: " "))
+      (["\(event.level)", "\(name)"] + pairs + ["msg=\(event.message)"]).joined(separator: " "))
   }
 }
 

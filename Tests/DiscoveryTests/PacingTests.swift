@@ -123,7 +123,7 @@ struct PacingTests {
       #expect(fixture.status.state == .current)
     }
     #expect(tried.count == 3)
-    #expect(fixture.logged.lines(containing: "warning consul does not answer").count == 1)
+    #expect(fixture.logged.lines(containing: "warning discovery_failed").count == 1)
     // The first agent answers again, and is used from now on.
     while try fixture.nextQuery().host != "one" {
       fixture.clock.advance(by: .seconds(10))
@@ -145,10 +145,10 @@ struct PacingTests {
     // Half of 0, of 250 ms and of 500 ms, because `random` is 0.5.
     #expect(fixture.clock.now.monotonic - .seconds(1000) == .milliseconds(375))
     #expect(fixture.node == "a")
-    #expect(fixture.logged.lines(containing: "consul does not answer").count == 4)
-    #expect(fixture.logged.lines(containing: "warning consul does not answer").count == 1)
+    #expect(fixture.logged.lines(containing: "discovery_failed").count == 4)
+    #expect(fixture.logged.lines(containing: "warning discovery_failed").count == 1)
     try fixture.consul(consulAnswer(entry("a")))
-    #expect(fixture.logged.lines(containing: "consul answers again").count == 1)
+    #expect(fixture.logged.lines(containing: "discovery_recovered").count == 1)
   }
 
   @Test("Without an active node, connections are replaced soon, to find the new one")
@@ -198,11 +198,11 @@ struct PacingTests {
     let logged = LogCapture()
     let log = PacedLog(logged.log, time: ManualClock().source)
     for _ in 0..<2 * PacedLog.linesAtOnce {
-      log.info("vault node changed state")
-      log.error("an active node is refused as target")
+      log.info(.nodeStateChanged, "vault node changed state")
+      log.error(.targetRefused, "an active node is refused as target")
     }
-    log.change("active vault node changed")
-    #expect(logged.lines.last?.hasPrefix("warning active vault node changed") == true)
+    log.change(.activeNodeChanged, "active vault node changed")
+    #expect(logged.lines.last?.hasPrefix("warning active_node_changed") == true)
   }
 
   @Test("The last change of the active node is logged, if later")
@@ -210,13 +210,13 @@ struct PacingTests {
     let (logged, clock) = (LogCapture(), ManualClock())
     let log = PacedLog(logged.log, time: clock.source)
     let count = PacedLog.linesAtOnce + 10
-    for number in 1...count { log.change("change \(number)") }
+    for number in 1...count { log.change(.activeNodeChanged, "change \(number)") }
     log.catchUp()
     #expect(logged.lines.last?.contains("change \(count)") == false)
     clock.advance(by: .seconds(1))
     log.catchUp()
     log.catchUp()
-    #expect(logged.lines.last == "warning change \(count) left_out=9")
+    #expect(logged.lines.last == "warning active_node_changed left_out=9 msg=change \(count)")
     #expect(logged.lines.count { $0.contains("change \(count)") } == 1)
   }
 }

@@ -281,9 +281,8 @@ struct ProbeTests {
     }
     func lines() -> [String] { fixture.logged.lines.filter { !$0.hasPrefix("debug") } }
     change(for: .seconds(60))
-    let notice =
-      "warning nodes change too often to log every change, health and metrics show their state"
-    #expect(lines().count { $0 == notice } == 1)
+    let notice = "warning log_rate_limited "
+    #expect(lines().count { $0.hasPrefix(notice) } == 1)
     for level in ["info ", "warning "] {
       #expect((250...262).contains(lines().count { $0.hasPrefix(level) && $0 != notice }))
     }
@@ -297,7 +296,7 @@ struct ProbeTests {
     #expect(lines().count >= before + 3)
     #expect(!lines()[(before + 1)...].contains { $0.contains("left_out") })
     change(for: .seconds(60))
-    #expect(lines().count { $0 == notice } == 2)
+    #expect(lines().count { $0.hasPrefix(notice) } == 2)
   }
 
   @Test(

@@ -54,7 +54,7 @@ struct SilenceTests {
     _ = fixture.due()
     #expect(fixture.node == nil)
     #expect(fixture.status.state == .expired)
-    #expect(fixture.logged.lines(containing: "error no answer for longer").count == 1)
+    #expect(fixture.logged.lines(containing: "error discovery_expired").count == 1)
     fixture.machine.take(.success(consulAnswer(entry("a"))), to: .consul, now: fixture.clock.now)
     #expect(fixture.node == "a")
   }
@@ -67,7 +67,7 @@ struct SilenceTests {
     fixture.clock.advance(by: .seconds(300))
     _ = fixture.due()
     #expect(fixture.status.state == .expired)
-    #expect(fixture.logged.lines(containing: "no answer for longer").isEmpty)
+    #expect(fixture.logged.lines(containing: "discovery_expired").isEmpty)
   }
 
   @Test("A blocking query lasts for half the stale limit at most")
@@ -129,7 +129,7 @@ struct SilenceTests {
       }
     }
     try hear(old, for: .seconds(120))
-    #expect(fixture.logged.lines(containing: "warning consul's answers are old").count == 1)
+    #expect(fixture.logged.lines(containing: "warning consul_response_stale").count == 1)
     // An old answer that names another node does not confirm this one, which then expires.
     var other = consulAnswer(entry("a", tags: #"["standby"]"#) + "," + entry("b"))
     other.fields["x-consul-knownleader"] = "false"
@@ -358,6 +358,6 @@ struct SilenceTests {
         .failure(OutboundFailure(kind: .refused, reason: reason)), to: fixture.health(of: 0),
         now: fixture.clock.now)
     }
-    #expect(fixture.logged.lines(containing: "vault node changed state").count == 1)
+    #expect(fixture.logged.lines(containing: "node_state_changed").count == 1)
   }
 }

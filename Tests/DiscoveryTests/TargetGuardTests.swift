@@ -140,7 +140,7 @@ struct TargetGuardTests {
     let evil = entry("evil", modifyIndex: 99)
     for _ in 0..<3 { try fixture.consul(consulAnswer(evil + "," + entry("vault-a"))) }
     #expect(fixture.node == "vault-a")
-    #expect(fixture.logged.lines(containing: "refused as target").count == 1)
+    #expect(fixture.logged.lines(containing: "target_refused").count == 1)
     #expect(fixture.logged.lines(containing: "evil:8200 is outside --allow-target").count == 1)
     fixture.metrics.update { #expect($0.refusedTargets == 1) }
   }

@@ -25,7 +25,7 @@ struct TraceTests {
     #expect(asked[0] == "http://127.0.0.1:8500/v1/health/service/vault?stale")
     #expect(asked[1] == "http://127.0.0.1:8500/v1/health/service/vault?stale&index=24&wait=10000ms")
     #expect(asked[21].hasSuffix("&index=51&wait=10000ms"))
-    #expect(fixture.logged.lines(containing: "active vault node changed").count == 7)
+    #expect(fixture.logged.lines(containing: "active_node_changed").count == 7)
   }
 
   @Test("The same failover without pauses: every answer takes effect at once")

@@ -30,7 +30,7 @@ struct VerificationTests {
     try fixture.consul(consulAnswer(entry("a", modifyIndex: 99) + "," + entry("b", modifyIndex: 1)))
     fixture.probes(["a": 429, "b": 200])
     #expect(fixture.node == "b")
-    #expect(fixture.logged.lines(containing: "several nodes are active").count == 1)
+    #expect(fixture.logged.lines(containing: "multiple_active_nodes").count == 1)
   }
 
   @Test("The published node stays while it answers 200, even if Consul already lists another")
@@ -142,8 +142,9 @@ struct VerificationTests {
     let reason = "untrusted: self-signed certificate"
     #expect(fixture.status.lastError == "no node can be used: \(reason)")
     #expect(fixture.status.nodes.map(\.reason) == [reason, "it says that it is standby"])
-    let lines = fixture.logged.lines(containing: "warning a vault node cannot be used")
-    #expect(lines == ["warning a vault node cannot be used node=a reason=\(reason)"])
+    let lines = fixture.logged.lines(containing: "warning node_unusable")
+    #expect(
+      lines.map { $0.hasPrefix("warning node_unusable node=a reason=\(reason) msg=") } == [true])
     fixture.metrics.update { #expect($0.refusals[.tls] == 1) }
     let table = NodeTable(fixture.machine)
     #expect(table.rows[0].verdict == "no: \(reason)")

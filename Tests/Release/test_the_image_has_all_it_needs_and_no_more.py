@@ -24,7 +24,7 @@ def test_it_redirects_without_privileges(container, nodes, certificates, tmp_pat
     run = container(
         *TLS, "--vault-addr", f"https://{SERVICE}:{active.port}",
         "--vault-cacert", "/etc/vault-redirector/ca.crt")
-    run.wait_for_line("active vault node changed")
+    run.wait_for_event("active_node_changed")
     response, *_ = fetch(run, certificates.client_context())
     assert (response.status, response["Location"]) == (307, f"{active.origin}/v1/sys/health")
     status = pathlib.Path(f"/proc/{run.pid}/status").read_text()
@@ -42,7 +42,7 @@ def test_its_bundle_says_whom_it_trusts(container, nodes, certificates, root):
     original = (root / BUNDLE).read_bytes()
     try:
         (root / BUNDLE).write_bytes(original + certificates.ca.read_bytes())
-        container(*arguments).wait_for_line("active vault node changed")
+        container(*arguments).wait_for_event("active_node_changed")
     finally:
         (root / BUNDLE).write_bytes(original)
 

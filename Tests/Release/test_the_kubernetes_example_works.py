@@ -12,7 +12,7 @@ from harness.http import Connection
 from harness.polling import wait_until
 from support import NODES, said
 
-EXAMPLE = REPOSITORY / "scripts/kubernetes"
+EXAMPLE = REPOSITORY / "scripts/deploy/kubernetes"
 OBJECTS = list(yaml.safe_load_all((EXAMPLE / "vault-redirector.yaml").read_text()))
 MONITOR = yaml.safe_load((EXAMPLE / "service-monitor.yaml").read_text())
 DEPLOYMENT, PUBLIC, METRICS, BUDGET = OBJECTS

@@ -57,7 +57,7 @@ def test_what_is_linked_in(spdx, release, checkout, tmp_path):
     symbols = said("nm", "--defined-only", "--just-symbols", one(tmp_path, "**/*.debug"))
     modules = set(re.findall(r"(?m)^\$s\d+(\w+)MXM$", symbols))
     ours = {path.name.replace("-", "_") for path in (checkout / "Sources").iterdir()}
-    assert modules - ours <= set().union(*SIGNS.values()), "add it to scripts/release.d/parts.py"
+    assert modules - ours <= set().union(*SIGNS.values()), "add it to scripts/packaging/release/parts.py"
     present = modules | set(symbols.split())
     named = {re.sub(r"(-\d+)?-dev$", "", name) for name in related(spdx, "STATIC_LINK")}
     assert named == {name for name, signs in SIGNS.items() if signs & present}

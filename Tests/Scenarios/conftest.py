@@ -21,6 +21,15 @@ from harness.vault import StandInVault
 from harness.watching import Watching
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item, call):
+    """Only a feature that the platform lacks may skip a test. A missing tool is a failure."""
+    report = yield
+    if report.skipped and "platform lacks" not in str(report.longrepr):
+        report.outcome, report.longrepr = "failed", f"must not be skipped: {report.longrepr}"
+    return report
+
+
 @pytest.fixture(scope="session")
 def binary() -> str:
     """The release binary: scripts/test builds it and names it in REDIRECTOR_BINARY."""
@@ -78,7 +87,7 @@ def serving(
         if tls:
             words += ["-c", certificates.chain, "-k", certificates.key]
         run = redirector(*words, *arguments, **{"listeners": 2, **options})
-        run.wait_for_line("active vault node changed")
+        run.wait_for_event("active_node_changed")
         return run
 
     return start
@@ -93,7 +102,7 @@ def serving_once(request, binary, certificates, vault, tmp_path_factory) -> Iter
         words += ["-c", certificates.chain, "-k", certificates.key]
     log = tmp_path_factory.mktemp("serving") / "redirector.log"
     run = Redirector(*words, binary=binary, log=log, listeners=2)
-    run.wait_for_line("active vault node changed")
+    run.wait_for_event("active_node_changed")
     yield run
     run.end()
 
@@ -157,7 +166,7 @@ def every_metric(binary, certificates, vault, tmp_path_factory) -> Metrics:
         run = Redirector(
             *words, consul.address, binary=binary, log=directory / "log", listeners=3)
         try:
-            run.wait_for_line("active vault node changed")
+            run.wait_for_event("active_node_changed")
             return scrape(run)
         finally:
             run.end()
@@ -201,5 +210,5 @@ def hosts(tmp_path: pathlib.Path) -> Hosts:
     """Host names for a binary that is started with `prefix=hosts.prefix`."""
     hosts = Hosts(tmp_path / "hosts")
     if not hosts.may_be_had():
-        pytest.skip("needs a mount namespace")
+        pytest.skip("platform lacks mount namespaces")
     return hosts

@@ -1,5 +1,6 @@
 import Logging
 import Synchronization
+import Telemetry
 
 /// Records what the frontend logs about closed connections. Operators get no other report of a
 /// close.
@@ -24,9 +25,7 @@ final class CloseRecorder: Sendable {
 
   fileprivate func add(_ close: Close) { closes.withLock { $0.append(close) } }
 
-  var log: Logger {
-    Logger(label: "simulation") { [self] _ in RecordingHandler(recorder: self) }
-  }
+  var log: Log { Log(handler: RecordingHandler(recorder: self)) }
 }
 
 /// Records the lines about closed connections and ignores all others.
@@ -43,7 +42,7 @@ private struct RecordingHandler: LogHandler {
   }
 
   func log(event: LogEvent) {
-    guard event.message.description == "connection closed", let fields = event.metadata else {
+    guard let fields = event.metadata, fields[Log.eventKey] == "connection_closed" else {
       return
     }
     var close = CloseRecorder.Close()

@@ -47,7 +47,7 @@ struct JSONLineTests {
     var random = Seeded(state: 16)
     for _ in 0..<2000 {
       let values = (0..<3).map { _ in String(decoding: Self.bytes(&random), as: UTF8.self) }
-      var line = LogLine(.json, level: .info, message: values[0])
+      var line = LogLine(.json, level: .info, .access, message: values[0])
       line.append("a", values[1])
       line.append("b", values[2])
       let parsed = try Self.parse(line)
@@ -67,11 +67,11 @@ struct JSONLineTests {
     ("é", "é"), ("a\u{202E}b", "a\\u202eb"), ("\u{E0001}", "\\udb40\\udc01"),
   ])
   func hiddenCharactersAreEscaped(value: String, written: String) {
-    var line = LogLine(.json, level: .info, message: "m")
+    var line = LogLine(.json, level: .info, .access, message: "m")
     line.append("v", value)
     #expect(
       String(decoding: line.bytes, as: UTF8.self)
-        == "\"level\":\"info\",\"msg\":\"m\",\"v\":\"\(written)\"")
+        == "\"level\":\"info\",\"event\":\"access\",\"msg\":\"m\",\"v\":\"\(written)\"")
   }
 
   @Test(arguments: [
@@ -80,18 +80,18 @@ struct JSONLineTests {
     ("conn", "٣", "\"٣\""), ("serial", "12", "\"12\""),
   ])
   func aNumberHasNoQuotes(key: String, value: String, written: String) {
-    var line = LogLine(.json, level: .info, message: "m")
+    var line = LogLine(.json, level: .info, .access, message: "m")
     line.append(key, value)
     #expect(String(decoding: line.bytes, as: UTF8.self).hasSuffix(",\"\(key)\":\(written)"))
   }
 
   @Test func aLongValueIsCutBetweenCharacters() throws {
     for piece in ["x", "\u{1}", "é", "\"", "\u{E0001}", "😀"] {
-      var line = LogLine(.json, level: .info, message: "m")
+      var line = LogLine(.json, level: .info, .access, message: "m")
       line.append("long", String(repeating: piece, count: 5000))
       line.append("after", "there is no room for this one")
       let parsed = try Self.parse(line)
-      #expect(parsed.keys.sorted() == ["level", "long", "msg"])
+      #expect(parsed.keys.sorted() == ["event", "level", "long", "msg"])
       #expect(line.bytes.count > LogLine.bytesMax - 24)
       let shown = try #require(parsed["long"]).dropLast(3)
       #expect(shown.unicodeScalars.allSatisfy { String($0) == piece })

@@ -12,9 +12,10 @@ struct LogTests {
     ("a\u{200B}b\u{2028}", "v=\"a\\u200bb\\u2028\""),
   ])
   func aValueCannotForgeALine(value: String, written: String) {
-    var line = LogLine(.logfmt, level: .info, message: "m")
+    var line = LogLine(.logfmt, level: .info, .access, message: "m")
     line.append("v", value)
-    #expect(String(decoding: line.bytes, as: UTF8.self) == "level=info msg=m " + written)
+    #expect(
+      String(decoding: line.bytes, as: UTF8.self) == "level=info event=access msg=m " + written)
   }
 
   /// Reads a pipe until its end.
@@ -40,32 +41,35 @@ struct LogTests {
     let ends = try Self.makePipe()
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
     let log = Log.lines(writer, level: .info)
-    log.warning("first", metadata: ["b": "2", "a": "1"])
+    log.warning(.access, "first", metadata: ["b": "2", "a": "1"])
     try writer.start()
-    log.debug("below the level")
+    log.debug(.access, "below the level")
     writer.isEnabled = false
-    log.error("while it is disabled")
+    log.error(.access, "while it is disabled")
     writer.isEnabled = true
-    log.info("second")
+    log.info(.access, "second")
     writer.stop(within: .seconds(60))
     close(ends.writing)
     let text = Self.readAll(ends.reading)
     close(ends.reading)
     #expect(
-      text == "<4>level=warning msg=first a=1 b=2\n<6>level=info msg=second\n")
+      text
+        == "<4>level=warning event=access msg=first a=1 b=2\n<6>level=info event=access msg=second\n"
+    )
   }
 
   @Test func aPlainLineBeginsWithTheTime() throws {
     let ends = try Self.makePipe()
     let writer = try LogWriter(descriptor: ends.writing, style: .plain)
     try writer.start()
-    Log.lines(writer, level: .info).info("x")
+    Log.lines(writer, level: .info).info(.access, "x")
     writer.stop(within: .seconds(60))
     close(ends.writing)
     let text = Self.readAll(ends.reading)
     close(ends.reading)
     #expect(
-      text.wholeMatch(of: /ts=\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z level=info msg=x\n/) != nil)
+      text.wholeMatch(
+        of: /ts=\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z level=info event=access msg=x\n/) != nil)
   }
 
   @Test(arguments: [LogWriter.Style.plain, .journal])
@@ -73,7 +77,7 @@ struct LogTests {
     let ends = try Self.makePipe()
     let writer = try LogWriter(descriptor: ends.writing, style: style, format: .json)
     try writer.start()
-    Log.lines(writer, level: .info).info("x", metadata: ["b": "2", "a": "1"])
+    Log.lines(writer, level: .info).info(.access, "x", metadata: ["b": "2", "a": "1"])
     writer.stop(within: .seconds(60))
     close(ends.writing)
     var text = Self.readAll(ends.reading)
@@ -85,7 +89,7 @@ struct LogTests {
     let time = /."ts":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z",/
     let rest = try #require(text.prefixMatch(of: time)).range.upperBound
     #expect(text.hasPrefix("{"))
-    #expect(text[rest...] == "\"level\":\"info\",\"msg\":\"x\",\"a\":\"1\",\"b\":\"2\"}\n")
+    #expect(text[rest...] == "\"level\":\"info\",\"event\":\"access\",\"msg\":\"x\",\"a\":\"1\",\"b\":\"2\"}\n")
   }
 
   /// Fills a pipe that nobody reads. Returns how many bytes it took.
@@ -109,7 +113,7 @@ struct LogTests {
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
     try writer.start()
     let count = 3 * LogWriter.linesMax
-    for _ in 0..<count { writer.write(LogLine(.logfmt, level: .info, message: "x")) }
+    for _ in 0..<count { writer.write(LogLine(.logfmt, level: .info, .access, message: "x")) }
     // The writer drops lines at once when its queue is full. At the end it drops those that still
     // wait.
     #expect(writer.droppedLines >= UInt64(count - 2 * LogWriter.linesMax))
@@ -128,15 +132,16 @@ struct LogTests {
     let filled = Self.fill(ends.writing)
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
     try writer.start()
-    writer.write(LogLine(.logfmt, level: .info, message: "first"))
-    writer.write(LogLine(.logfmt, level: .info, message: "second"))
+    writer.write(LogLine(.logfmt, level: .info, .access, message: "first"))
+    writer.write(LogLine(.logfmt, level: .info, .access, message: "second"))
     var part = [UInt8](repeating: 0, count: filled)
     // The array has room for the bytes that read(2) writes.
     #expect(unsafe read(ends.reading, &part, filled) == filled)
     writer.stop(within: .seconds(60))
     close(ends.writing)
     #expect(
-      Self.readAll(ends.reading) == "<6>level=info msg=first\n<6>level=info msg=second\n")
+      Self.readAll(ends.reading)
+        == "<6>level=info event=access msg=first\n<6>level=info event=access msg=second\n")
     #expect(writer.droppedLines == 0)
     close(ends.reading)
   }
@@ -148,7 +153,7 @@ struct LogTests {
     try #require(fcntl(ends.writing, 1031, 1 << 20) == 1 << 20)
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
     for number in 1...LogWriter.linesMax + 3 {
-      writer.write(LogLine(.logfmt, level: .info, message: "\(number)"))
+      writer.write(LogLine(.logfmt, level: .info, .access, message: "\(number)"))
     }
     try writer.start()
     writer.stop(within: .seconds(60))
@@ -159,8 +164,8 @@ struct LogTests {
     #expect(lines.count == LogWriter.linesMax + 1)
     #expect(
       lines.suffix(2) == [
-        "<6>level=info msg=\(LogWriter.linesMax)",
-        "<4>level=warning msg=\"lines of this log were lost here\" lines=3",
+        "<6>level=info event=access msg=\(LogWriter.linesMax)",
+        "<4>level=warning event=log_lines_dropped msg=\"log lines were dropped here\" lines=3",
       ])
   }
 
@@ -169,7 +174,7 @@ struct LogTests {
     let ends = try Self.makePipe()
     close(ends.reading)
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
-    for _ in 0..<10 { writer.write(LogLine(.logfmt, level: .info, message: "x")) }
+    for _ in 0..<10 { writer.write(LogLine(.logfmt, level: .info, .access, message: "x")) }
     try writer.start()
     writer.stop(within: .seconds(60))
     #expect(writer.droppedLines == 10)
@@ -182,26 +187,27 @@ struct LogTests {
       String(repeating: "x", count: length), String(repeating: "\u{1}", count: length),
       String(repeating: "é", count: length), String(repeating: "\"", count: length),
     ] {
-      var line = LogLine(.logfmt, level: .info, message: "m")
+      var line = LogLine(.logfmt, level: .info, .access, message: "m")
       line.append("first", "1")
       line.append("long", value)
       line.append("after", "there is no room for this one")
       let text = String(decoding: line.bytes, as: UTF8.self)
       #expect(line.bytes.count <= LogLine.bytesMax && line.bytes.count > LogLine.bytesMax - 20)
-      #expect(text.hasPrefix("level=info msg=m first=1 long=\"") && text.hasSuffix("...\""))
+      #expect(
+        text.hasPrefix("level=info event=access msg=m first=1 long=\"") && text.hasSuffix("...\""))
       #expect(!text.contains("\u{FFFD}"))
     }
   }
 
   @Test func aValueIsClippedWhereItIsTold() {
-    var line = LogLine(.logfmt, level: .info, message: "m")
+    var line = LogLine(.logfmt, level: .info, .access, message: "m")
     line.append("a", "0123456789", clip: 8)
     line.append("b", "01234567", clip: 8)
     line.append("c", "\u{1}\u{1}\u{1}", clip: 8)
     line.append("d", "", clip: 8)
     let text = String(decoding: line.bytes, as: UTF8.self)
     #expect(
-      text == "level=info msg=m a=\"01234567...\" b=01234567 c=\"\\u0001...\" d=\"\"")
+      text == "level=info event=access msg=m a=\"01234567...\" b=01234567 c=\"\\u0001...\" d=\"\"")
   }
 
   @Test func journalIsKnownByDeviceAndInode() {

@@ -42,16 +42,20 @@ update_packages() {
   return 1
 }
 
-# Installs those of the Debian packages that are missing.
+# Installs those of the Debian packages that are missing. PACKAGE:PROGRAM is missing only if that
+# program is not in PATH.
 install_packages() {
   local package missing=()
   for package in "$@"; do
-    [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] ||
+    if [[ $package == *:* ]]; then
+      command -v "${package#*:}" >/dev/null || missing+=("${package%:*}")
+    elif [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" != installed ]; then
       missing+=("$package")
+    fi
   done
   [ ${#missing[@]} -gt 0 ] || return 0
   command -v apt-get >/dev/null || die "please install: ${missing[*]}"
-  echo "installing ${missing[*]}" >&2
+  echo "installing system packages with apt: ${missing[*]}" >&2
   quietly update_packages
   quietly as_root env DEBIAN_FRONTEND=noninteractive \
     apt-get -qy -o DPkg::Lock::Timeout=300 install --no-install-recommends "${missing[@]}"
@@ -99,7 +103,7 @@ apt_from() {
 }
 
 # Takes a newer systemd out of Debian's backports: Debian 12 has 252, and notify-reload.conf needs
-# 253. Only a test runs it, in a container. Without it, that test is skipped.
+# 253. Only a test runs it, in a container.
 unpack_systemd() {
   local directory package
   echo "unpacking a newer systemd (in .tools)" >&2
@@ -115,19 +119,16 @@ unpack_systemd() {
   rm -rf "$directory"
 }
 
-# install_conda NAME PACKAGE...: installs programs that Debian does not have in .tools/NAME. Without
-# micromamba, or if it fails, the tests that need them are skipped.
+# install_conda NAME PACKAGE...: installs programs that Debian does not have in .tools/NAME.
 install_conda() {
   local directory=$root/.tools/$1
   shift
   [ -d "$directory" ] && return
-  command -v micromamba >/dev/null || return 0
+  command -v micromamba >/dev/null || die "please install micromamba, for conda-forge's $*"
   echo "installing $* (conda-forge, in .tools)" >&2
-  if micromamba create -y -q -p "$directory.new" -c conda-forge "$@"; then
-    mv "$directory.new" "$directory"
-  else
-    rm -rf "$directory.new"
-  fi >/dev/null 2>&1
+  rm -rf "$directory.new"
+  quietly micromamba create -y -q -p "$directory.new" -c conda-forge "$@"
+  mv "$directory.new" "$directory"
 }
 
 install_hashicorp() {
@@ -176,6 +177,7 @@ need_binary() {
     REDIRECTOR_BINARY=$(tail -n 1 "$build")
     rm -f "$build"
   fi
+  REDIRECTOR_BINARY=$(realpath "$REDIRECTOR_BINARY")
   export REDIRECTOR_BINARY
 }
 
@@ -211,35 +213,70 @@ need_seed() (
     'cryptography<42' pem==21.2.0 service-identity==23.1.0 'setuptools<70'
 )
 
-need_slow_test() {
-  command -v testssl >/dev/null || install_packages testssl.sh bsdextrautils
-  command -v node >/dev/null || install_packages nodejs
-  command -v javac >/dev/null || install_packages default-jdk-headless
-  install_conda opentofu opentofu terraform-provider-vault
-  install_conda kubernetes kubernetes-server kubernetes-client etcd
-}
+# Takes HAProxy and nginx out of Debian unstable, with their libraries: `check-reuse-pool` needs
+# HAProxy 3.2, and Debian 12's njs has no `js_periodic`.
+unpack_rivals() (
+  echo "unpacking HAProxy and nginx from Debian unstable (in .tools)" >&2
+  directory=$(mktemp -d)
+  trap 'rm -rf "$directory"' EXIT
+  cd "$directory"
+  apt_from sid install -y --download-only --no-install-recommends haproxy nginx libnginx-mod-http-js
+  for package in archives/*.deb; do quietly dpkg -x "$package" .; done
+  mkdir -p "$root/.tools"
+  mv usr "$root/.tools/rivals"
+)
 
-need_test() {
+# need_tiers TIER...: installs what these test tiers need. All system packages come first, in one
+# step that names them.
+need_tiers() {
+  local tier packages=(
+    python3:python3 openssl:openssl curl:curl gcc:gcc gnutls-bin:gnutls-cli sslscan:sslscan wrk:wrk
+    iproute2:ss bubblewrap:bwrap systemd:systemd-analyze)
+  if [ -z "${REDIRECTOR_BINARY:-}" ] && ! pkg-config --exists openssl libcurl 2>/dev/null; then
+    packages+=(pkg-config libssl-dev libcurl4-openssl-dev)
+  fi
+  for tier in "$@"; do
+    case $tier in
+      default | vault | systemd | rivals) ;;
+      slow) packages+=(haproxy:haproxy testssl.sh:testssl bsdextrautils) ;;
+      clients) packages+=(golang-go:go nodejs:node default-jdk-headless:javac) ;;
+      packaging) packages+=(haproxy:haproxy debhelper debootstrap lintian skopeo umoci) ;;
+      *) die "no such tier: $tier" ;;
+    esac
+  done
+  install_packages "${packages[@]}"
+
   need_cluster
-  need_round_robin
-  command -v gnutls-cli >/dev/null || install_packages gnutls-bin
-  command -v sslscan >/dev/null || install_packages sslscan
-  command -v go >/dev/null || install_packages golang-go
-  command -v wrk >/dev/null || install_packages wrk
-  command -v ss >/dev/null || install_packages iproute2
-  command -v bwrap >/dev/null || install_packages bubblewrap
-  command -v systemd-analyze >/dev/null || install_packages systemd
   command -v promtool >/dev/null || unpack_program promtool prometheus
-  [ -d "$root/.tools/systemd" ] || ! systemctl --version | grep -q '^systemd 252 .*deb12' ||
-    unpack_systemd
-  install_hashicorp
-  [ "${REDIRECTOR_SLOW_TESTS:-}" != 1 ] || need_slow_test
-  # The Twisted of 0.2.0 imports cgi, which Python has only up to 3.12.
-  ! python3 -c 'import cgi' 2>/dev/null || need_seed ||
-    echo "without 0.2.0: it cannot be installed here" >&2
   install_python xdist 'pytest-xdist>=3'
+  install_python pytest_timeout 'pytest-timeout>=2'
   install_python hvac 'hvac>=2'
   install_python prometheus_client 'prometheus-client>=0.21'
+  for tier in "$@"; do
+    case $tier in
+      vault) install_hashicorp ;;
+      systemd)
+        [ -d "$root/.tools/systemd" ] || ! systemctl --version | grep -q '^systemd 252 .*deb12' ||
+          unpack_systemd
+        ;;
+      clients)
+        install_hashicorp
+        install_conda opentofu opentofu terraform-provider-vault
+        # The Twisted of 0.2.0 imports cgi, which Python has only up to 3.12.
+        ! python3 -c 'import cgi' 2>/dev/null || need_seed
+        ;;
+      packaging) install_conda kubernetes kubernetes-server kubernetes-client etcd ;;
+      rivals) [ -d "$root/.tools/rivals" ] || unpack_rivals ;;
+    esac
+  done
+}
+
+# In a directory of their own: each install into .tools/python replaces the programs in its bin.
+need_linters() {
+  local python_tools=$root/.tools/linters
+  PYTHONPATH=$python_tools:$PYTHONPATH PATH=$python_tools/bin:$PATH
+  install_packages shellcheck:shellcheck
+  install_python 'ruff, mypy' 'ruff==0.14.*' 'mypy==1.18.*'
 }
 
 need_image() {
@@ -260,6 +297,7 @@ need_release_test() {
   install_packages skopeo umoci
   command -v docker-registry >/dev/null || unpack_program docker-registry docker-registry
   install_python pytest 'pytest>=8'
+  install_python pytest_timeout 'pytest-timeout>=2'
   # These bring some fifty packages, which must not replace those that the scenarios use.
   local python_tools=$root/.tools/validators
   PYTHONPATH=$python_tools:$PYTHONPATH
@@ -272,13 +310,6 @@ need_package() {
   need_build
   command -v python3 >/dev/null || install_packages python3
   command -v dh >/dev/null || install_packages debhelper
-}
-
-need_package_test() {
-  need_package
-  need_test
-  command -v debootstrap >/dev/null || install_packages debootstrap
-  command -v lintian >/dev/null || install_packages lintian
 }
 
 need_bench() {

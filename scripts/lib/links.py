@@ -2,8 +2,7 @@
 
     links.py ROOT [--fetch]
 
-Prints a line for each broken link, and for each file that a page names but that does not exist. The
-exit code is 1 if there is one. Of links to other sites it checks only the form, unless --fetch.
+Prints a line for each broken link. The exit code is 1 if there is one. Of links to other sites it checks only the form, unless --fetch.
 """
 
 import functools
@@ -13,8 +12,6 @@ import re
 import sys
 import urllib.parse
 import urllib.request
-
-from map import citations
 
 CATALOG = "Sources/vault-redirector/vault-redirector.docc"
 FENCED = r"(?ms:^ *```.*?^ *```$)"
@@ -83,7 +80,6 @@ def main() -> int:
     found = [
         f"{page.relative_to(root)}:{number}: {link} {fault}"
         for page in pages for number, link, fault in faults(page, "--fetch" in sys.argv[2:])]
-    found += [line for line in citations(root) if root / line.partition(":")[0] in pages]
     for line in found:
         print(line)
     return 1 if found else 0

@@ -18,7 +18,6 @@ PROGRAMS = {
     "bao": openbao.binary(), "vault": real.PROGRAMS["vault"], "curl": shutil.which("curl"),
     "hvac": sys.executable, "Go": shutil.which("go"), "Node.js": shutil.which("node"),
     "Java": shutil.which("javac"), "OpenTofu": shutil.which(TOOLS / "opentofu/bin/tofu")}
-SLOW = {"Node.js", "Java", "OpenTofu"}
 FILES = {
     "sh": "example.sh", "go": "hash.go", "javascript": "hash.mjs", "java": "Hash.java",
     "hcl": "main.tf"}
@@ -28,11 +27,9 @@ SETTINGS = {
     "PYTHONPATH": str(TOOLS / "python")}
 
 
-def obstacle(client: str) -> str | None:
-    """Why this client is not tried here; None if it is."""
-    if client in SLOW and os.environ.get("REDIRECTOR_SLOW_TESTS") != "1":
-        return "is a large install: REDIRECTOR_SLOW_TESTS=1 runs it"
-    return None if PROGRAMS[client] else f"there is no {client} here"
+def tier(client: str) -> str:
+    """The marker of this client's tests."""
+    return "clients" if client in ("Go", "Node.js", "Java", "OpenTofu") else "vault"
 
 
 class Outcome(NamedTuple):

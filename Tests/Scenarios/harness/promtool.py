@@ -1,4 +1,4 @@
-"""Lets promtool play the series of a scrape to the rules of scripts/prometheus-alerts.yml."""
+"""Lets promtool play the series of a scrape to the rules of scripts/deploy/prometheus/prometheus-alerts.yml."""
 
 import json
 import pathlib
@@ -7,7 +7,7 @@ import subprocess
 from .certs import REPOSITORY
 from .metrics import PREFIX, Metrics
 
-ALERTS = REPOSITORY / "scripts" / "prometheus-alerts.yml"
+ALERTS = REPOSITORY / "scripts/deploy/prometheus/prometheus-alerts.yml"
 
 Labels = dict[str, str]
 

@@ -1,7 +1,7 @@
 """A real Consul agent, and a real Vault whose nodes register themselves with it.
 
 `CONSUL_BIN` and `VAULT_BIN` name the programs. Otherwise they are looked for in PATH and in .tools,
-where scripts/test installs them if it can.
+where scripts/test installs them.
 """
 
 import json
@@ -11,8 +11,6 @@ import shutil
 import subprocess
 import urllib.request
 import uuid
-
-import pytest
 
 from .certs import Certificates
 from .openbao import Cluster
@@ -27,10 +25,9 @@ PROGRAMS = {
 
 
 def program(name: str) -> str:
-    """The path of `consul` or `vault`; skips the test where there is none."""
+    """The path of `consul` or `vault`."""
     path = PROGRAMS[name]
-    if path is None:
-        pytest.skip(f"needs {name}: {name.upper()}_BIN can name it")
+    assert path, f"needs {name}: {name.upper()}_BIN can name it"
     return path
 
 

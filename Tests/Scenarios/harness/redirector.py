@@ -16,10 +16,10 @@ from .polling import wait_until
 
 # As logfmt and as JSON.
 LISTENING = re.compile(
-    r'\bmsg(?:=|":")listening\b.*\baddress(?:=|":")(\S+):(\d+)\b'
+    r'\bevent(?:=|":")listening\b.*\baddress(?:=|":")(\S+):(\d+)\b'
     r'.*\blistener(?:=|":")(\w+)\b.*\btransport(?:=|":")(\w+)')
 
-SETTINGS = "starting with these settings"
+EVENT = re.compile(r'\bevent(?:=|":")(\w+)')
 CRASHES = {
     signal.SIGILL, signal.SIGTRAP, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV}
 
@@ -32,6 +32,11 @@ class Listener:
     transport: str
 
 
+def event_of(line: str) -> str | None:
+    match = EVENT.search(line)
+    return match and match[1]
+
+
 @contextlib.contextmanager
 def for_root():
     """Skips the test if the code in this block needs root, and the tests run as another user."""
@@ -40,7 +45,7 @@ def for_root():
     except PermissionError as error:
         if os.geteuid() == 0:
             raise
-        pytest.skip(f"{error}: the program is not dumpable; run the tests as root to measure it")
+        pytest.skip(f"platform lacks root, to inspect a process that is not dumpable: {error}")
 
 
 class Redirector:
@@ -76,7 +81,7 @@ class Redirector:
             )
         self.pid = self.process.pid
         try:
-            self._wait(lambda: len(self.listeners) >= listeners, f"{listeners} × msg=listening", 60)
+            self._wait(lambda: len(self.listeners) >= listeners, f"{listeners} × event=listening", 60)
         except BaseException:
             self.kill()
             raise
@@ -87,12 +92,12 @@ class Redirector:
 
         That one repeats all options, so that it would match whatever a test looks for.
         """
-        return [line for line in self._all_lines if SETTINGS not in line]
+        return [line for line in self._all_lines if event_of(line) != "starting"]
 
     @property
     def settings(self) -> str:
         """The line that repeats all options; empty if the log is off."""
-        return next((line for line in self._all_lines if SETTINGS in line), "")
+        return next((line for line in self._all_lines if event_of(line) == "starting"), "")
 
     @property
     def _all_lines(self) -> list[str]:
@@ -132,6 +137,10 @@ class Redirector:
         find = lambda: next(filter(matches, self.lines[after:]), None)
         return self._wait(find, "such a line", seconds)
 
+    def wait_for_event(self, name: str, seconds: float = 60, after: int = 0) -> str:
+        """The first log line with this `event`, from index `after` on, in either format."""
+        return self.wait_for_line(lambda line: event_of(line) == name, seconds, after)
+
     def signal(self, number: int):
         self.process.send_signal(number)
 
@@ -159,7 +168,7 @@ class Redirector:
         code = self.process.returncode
         # A shell or a sandbox in front of the program returns 128 + the signal's number.
         assert not {-code, code - 128} & CRASHES, f"the program crashed: {code}"
-        assert not [line for line in self._all_lines if "internal error" in line]
+        assert not [line for line in self._all_lines if event_of(line) == "internal_error"]
 
     def memory(self) -> dict[str, int]:
         """Bytes by the kernel's names, such as `Rss`, `Anonymous` and `Private_Dirty`."""

@@ -27,7 +27,7 @@ from .polling import wait_until
 from .redirector import Redirector
 from .seccomp import Filters
 
-UNIT_FILE = REPOSITORY / "scripts/systemd/vault-redirector.service"
+UNIT_FILE = REPOSITORY / "scripts/deploy/systemd/vault-redirector.service"
 UNIT = UNIT_FILE.read_text()
 USER, KEY_GROUP = 61184, 61185  # The first ID of DynamicUser='s range, and a group next to it.
 STAGE = "/mnt"
@@ -274,11 +274,11 @@ class Sandboxed(Redirector):
 def obstacle() -> str | None:
     """Why this machine cannot make such a sandbox; None if it can."""
     if os.geteuid() != 0:
-        return "needs root, as systemd does, to mount a procfs and to become another user"
+        return "platform lacks root, to mount a procfs and to become another user"
     for program in ("bwrap", "systemd-analyze", "setpriv", "unshare"):
         if not shutil.which(program):
             return f"needs {program}"
     tried = subprocess.run(
         ["unshare", "--mount", "--net", "setpriv", "--reuid", str(USER), "--clear-groups", "bwrap",
          "--unshare-user", "--ro-bind", "/", "/", "true"], capture_output=True, text=True)
-    return None if tried.returncode == 0 else f"needs namespaces: {tried.stderr.strip()}"
+    return None if tried.returncode == 0 else f"platform lacks namespaces: {tried.stderr.strip()}"

@@ -13,7 +13,7 @@ from .boot import FIRST_ID
 from .certs import REPOSITORY, Certificates
 from .polling import wait_until
 
-FILES = REPOSITORY / "scripts/systemd"
+FILES = REPOSITORY / "scripts/deploy/systemd"
 UNIT = "vault-redirector.service"
 KEY_GROUP = 101
 # From systemd 253 on, `Type=notify-reload` exists. scripts/test unpacks one here if the machine's
@@ -120,6 +120,9 @@ class Systemd:
         """Waits until the journal has a line with these words."""
         wait_until(words, lambda: words in self.journal())
 
+    def wait_for_event(self, name: str):
+        self.wait_for_line(f"event={name} ")
+
 
 class FreshSystem(Systemd):
     """A whole system of its own, without the program: everything in it may be changed.
@@ -166,7 +169,7 @@ def _network_of(process: int):
 def obstacle() -> str | None:
     """Why this machine cannot run such a container; None if it can."""
     if os.geteuid() != 0:
-        return "needs root, to make a control group"
+        return "platform lacks root, to make a control group"
     for program in ("bwrap", "setpriv", "unshare", "nsenter", "/usr/lib/systemd/systemd"):
         if not shutil.which(program):
             return f"needs {program}"
@@ -178,4 +181,4 @@ def obstacle() -> str | None:
             setpriv --reuid {FIRST_ID} --clear-groups true
             unshare --user --map-root-user --cgroup --net --pid --fork --mount-proc true"""],
         capture_output=True, text=True)
-    return None if tried.returncode == 0 else f"needs namespaces: {tried.stderr.strip()}"
+    return None if tried.returncode == 0 else f"platform lacks namespaces: {tried.stderr.strip()}"

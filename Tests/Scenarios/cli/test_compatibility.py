@@ -1,0 +1,60 @@
+"""What a release has offered keeps working: its interface, and the data that it has stored."""
+
+import base64
+import hashlib
+import json
+import os
+import pathlib
+import re
+import time
+
+import pytest
+
+from harness.certs import REPOSITORY
+from harness.interface import interface
+from harness.tls import fetch, versioned
+
+RELEASED = json.loads(pathlib.Path(__file__).with_name("released-interface.json").read_text())
+
+
+@pytest.fixture(scope="module")
+def current(binary):
+    return interface(binary)
+
+
+@pytest.mark.parametrize("kind", ["flags", "variables", "routes", "json", "metrics", "log keys"])
+def test_nothing_released_is_gone(current, kind):
+    assert RELEASED[kind]
+    assert set(RELEASED[kind]) - set(current[kind]) == set()
+
+
+@pytest.mark.parametrize("kind", ["rare log keys", "client variables"])
+def test_names_that_one_run_cannot_show_are_still_documented(kind):
+    """Other tests hold the manual to the program."""
+    manual = "".join(page.read_text() for page in [
+        REPOSITORY / "README.md", *REPOSITORY.glob("Sources/*/*.docc/*.md")])
+    assert set(RELEASED[kind]) - set(re.findall(r"`(\w+)`", manual)) == set()
+
+
+@pytest.mark.parametrize("version", ["1.2", "1.3"])
+@pytest.mark.parametrize("age", [0, 1, 2])
+def test_a_ticket_state_file_of_version_1_resumes_sessions(
+    serving, certificates, tmp_path, version, age
+):
+    def private(name, content):
+        (tmp_path / name).touch(mode=0o600)
+        (tmp_path / name).write_bytes(content)
+        return tmp_path / name
+
+    # A key is a name (16 bytes), an AES key (32) and an HMAC key (32). The ticket comes from a
+    # process that is given the key by other means, so that the writer of the state has no part.
+    keys = [os.urandom(80) for _ in range(3)]
+    context = versioned(certificates.client_context(), version)
+    shared = private("shared", 3 * (base64.b64encode(keys[age]) + b"\n"))
+    _, session, _ = fetch(serving("--ticket-key-file", shared), context)
+
+    state = b"vault-redirector ticket keys 1" + int(time.time() - 60).to_bytes(8, "big")
+    state += b"".join(keys)
+    run = serving("--ticket-key-state", private("state", state + hashlib.sha256(state).digest()))
+    response, _, is_resumed = fetch(run, context, session)
+    assert (response.status, is_resumed) == (307, True)

@@ -1,0 +1,193 @@
+"""Real clients send the examples of Clients.md to a real OpenBao, and do what its tables say."""
+
+import concurrent.futures
+import contextlib
+import time
+
+import pytest
+
+from harness import handbook
+from harness.consul import StandInConsul, entry
+from harness.examples import Examples, tier
+from harness.metrics import scrape
+from harness.openbao import Cluster
+from harness.polling import wait_until
+from harness.ports import Port
+
+DOES = {row["client"]: row for row in handbook.table("Clients", "What they do")}
+DIFFERS = {row["client"]: row for row in handbook.table("Clients", "Where they differ")}
+SNAPSHOTS = {row["client"]: row for row in handbook.table("Clients", "Snapshots")}
+SILENT = "**reports success**"
+ARRIVES = {
+    "follows": True, "arrives": True, "waits": True, "sent on": True,
+    "fails": False, "dropped": False, SILENT: False}
+RETRIES = {
+    "bao": {"bao": "VAULT_MAX_RETRIES=2 bao"}, "vault": {"vault": "VAULT_MAX_RETRIES=2 vault"},
+    "curl": {"curl": "curl --retry 2"}}
+BEARER = {
+    "curl": {"X-Vault-Token:": "Authorization: Bearer"},
+    "Go": {'"X-Vault-Token",': '"Authorization", "Bearer " +'},
+    "Node.js": {'"X-Vault-Token":': '"Authorization": "Bearer " +'},
+    "Java": {'"X-Vault-Token",': '"Authorization", "Bearer " +'}}
+# What the page warns of above each example.
+MISTAKES = {
+    "curl": {" -L": ""},
+    "Go": {"bytes.NewReader(body)": "struct{ *bytes.Reader }{bytes.NewReader(body)}"},
+    "Node.js": {"body: fs.readFileSync": 'duplex: "half", body: fs.createReadStream'},
+    "Java": {".followRedirects(HttpClient.Redirect.NORMAL)": ""}}
+
+
+def each(clients):
+    return pytest.mark.parametrize("client", [
+        pytest.param(name, marks=getattr(pytest.mark, tier(name)))
+        for name in clients])
+
+
+@pytest.fixture(scope="module")
+def plain_port():
+    with contextlib.closing(Port()) as port:
+        yield port.number
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, certificates, plain_port):
+    """One node, which also listens without TLS."""
+    scratch = tmp_path_factory.mktemp("openbao")
+    listener = f"""
+listener "tcp" {{
+  address         = "127.0.0.1:{plain_port}"
+  cluster_address = "127.0.0.1:0"
+  tls_disable     = true
+}}"""
+    with Cluster(scratch, certificates, size=1, settings=listener) as cluster:
+        cluster.serve()
+        yield cluster
+
+
+@pytest.fixture
+def examples(cluster, tmp_path):
+    return Examples(cluster, tmp_path)
+
+
+@pytest.fixture
+def start(redirector, certificates, cluster):
+    """Starts a redirector to this port, with a Consul of its own. With None, no node is active."""
+    with contextlib.ExitStack() as stack:
+
+        def start(*arguments, to=cluster.nodes[0].port, scheme="--https"):
+            consul = stack.enter_context(StandInConsul())
+            consul.set([entry("a", port=to)] if to else [])
+            run = redirector(
+                "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--ip", scheme, *arguments,
+                "-c", certificates.chain, "-k", certificates.key, consul.address, listeners=2)
+            consul.wait_until_heard()
+            run.consul = consul
+            return run
+
+        yield start
+
+
+def answers(run, code: int) -> float:
+    return scrape(run)("http_requests_total", code=str(code))
+
+
+@each(DOES)
+@pytest.mark.parametrize(
+    "column, size", [("307", 100), ("PUT of 700 kB", 700_000), ("PUT of 8 MB", 8_000_000)])
+def test_token_and_body_arrive(examples, start, client, column, size):
+    # On a busy machine, an upload may take longer than the deadlines allow by default.
+    run = start("--body-timeout", 60, "--linger-timeout", 60)
+    outcome = examples.run(client, run.port, size)
+    assert outcome.has_arrived == ARRIVES[DOES[client][column]], outcome.output
+
+
+@pytest.mark.clients
+def test_a_hold_of_ten_seconds(examples, start, cluster):
+    """All clients wait at the same time, each at a redirector of its own."""
+    runs = {client: start("--hold", 120, to=None) for client in DOES}
+
+    def elect_late(run):
+        wait_until("a request to wait", lambda: scrape(run)("http_requests_held"), 240, 0.25)
+        time.sleep(10)
+        run.consul.set([entry("a", port=cluster.nodes[0].port)])
+
+    with concurrent.futures.ThreadPoolExecutor(2 * len(runs)) as pool:
+        outcomes = pool.map(lambda client: examples.run(client, runs[client].port, 700_000), runs)
+        list(pool.map(elect_late, runs.values()))
+    for (client, run), outcome in zip(runs.items(), outcomes):
+        assert outcome.has_arrived == ARRIVES[DOES[client]["hold of 10 s"]], (client, outcome)
+        assert scrape(run)("http_requests_held_total") == 1, f"{client} has tried again"
+
+
+@each(DOES)
+def test_tries_at_503(examples, start, client):
+    run = start(to=None)
+    assert not examples.run(client, run.port).has_arrived
+    assert answers(run, 503) == int(DOES[client]["tries at 503"])
+
+
+@each(RETRIES)
+def test_more_tries_on_request(examples, start, client):
+    run = start(to=None)
+    examples.run(client, run.port, edits=RETRIES[client])
+    assert answers(run, 503) == 3
+
+
+@each(DOES)
+def test_a_second_redirect(examples, start, client):
+    second = start()
+    outcome = examples.run(client, start(to=second.port).port)
+    assert answers(second, 307)
+    said = DIFFERS[client]["a second 307"]
+    assert (outcome.has_arrived, outcome.code != 0) == (ARRIVES[said], said == "fails"), outcome
+
+
+@each(DOES)
+def test_from_https_to_http(examples, start, plain_port, client):
+    run = start(to=plain_port, scheme="--allow-downgrade")
+    outcome = examples.run(client, run.port)
+    assert answers(run, 307)
+    assert outcome.has_arrived == ARRIVES[DIFFERS[client]["from https to http"]], outcome.output
+
+
+@each(client for client in DOES if DIFFERS[client]["`Authorization`"] != "not used")
+def test_a_bearer_token(examples, start, cluster, client):
+    assert examples.run(client, cluster.nodes[0].port, edits=BEARER[client]).has_arrived
+    outcome = examples.run(client, start().port, edits=BEARER[client])
+    assert outcome.has_arrived == ARRIVES[DIFFERS[client]["`Authorization`"]], outcome.output
+
+
+@each(MISTAKES)
+def test_a_mistake_shows_only_behind_a_redirector(examples, start, cluster, client):
+    assert examples.run(client, cluster.nodes[0].port, edits=MISTAKES[client]).has_arrived
+    outcome = examples.run(client, start().port, edits=MISTAKES[client])
+    assert not outcome.has_arrived
+    assert client != "curl" or (outcome.code, outcome.output) == (0, "")
+
+
+@each(SNAPSHOTS)
+def test_snapshots_need_the_node_itself(examples, start, cluster, tmp_path, client):
+    def code(words, port):
+        return examples.shell(f"{client} operator raft snapshot {words}", port, tmp_path)[0]
+
+    # The node refuses this file. So a restore that succeeds has not reached it.
+    (tmp_path / "nonsense").write_text("no snapshot")
+    node, ours = cluster.nodes[0].port, start().port
+    assert code("save good", node) == 0 and code("restore nonsense", node) != 0
+    for verb, file in (("save", "other"), ("restore", "nonsense"), ("restore", "good")):
+        assert ("fails" if code(f"{verb} {file}", ours) else SILENT) == SNAPSHOTS[client][verb]
+
+
+@pytest.mark.vault
+def test_curl_saves_and_restores_a_snapshot(examples, start, cluster, tmp_path):
+    save, restore = handbook.blocks("Clients", "Snapshots")
+    port = start().port
+    assert examples.shell(save, port, tmp_path) == (0, "")
+    cluster.mount_kv("later")
+    assert examples.shell(restore, port, tmp_path) == (0, "")
+
+    def is_restored():
+        mounts = cluster.call(cluster.nodes[0], "GET", "sys/mounts")
+        return mounts and mounts.status == 200 and "later/" not in mounts.body["data"]
+
+    wait_until("the later mount to be gone", is_restored)

@@ -1,0 +1,220 @@
+"""The real 0.2.0 and this program, side by side, do what Migration.md says."""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from harness import handbook
+from harness.consul import entry
+from harness.http import Connection
+from harness.polling import wait_until
+from harness.ports import Port
+
+LIBRARIES = handbook.REPOSITORY / ".tools/seed"
+ENVIRONMENT = {"PYTHONPATH": str(LIBRARIES), "PYTHONWARNINGS": "ignore", "TZ": "JST-9"}
+OLD, NEW = BOTH = "in 0.2.0", "now"  # The titles of the columns.
+HEALTH = "/vault-redirector-health"
+STANDBY = entry("vault-b", "192.0.2.2", tags=("standby",), checks=(("mine", "passing"),))
+
+pytestmark = [
+    pytest.mark.clients,
+    pytest.mark.skipif(sys.version_info >= (3, 13), reason="platform lacks cgi, which 0.2.0 needs")]
+
+
+def table(section):
+    return handbook.table("Migration", section)
+
+
+def gist(cell):
+    return cell.partition(",")[0]
+
+
+class Run:
+    """Either program, with no option added."""
+
+    def __init__(self, words, port, certificates, log):
+        self.port, self.log = port, log
+        self._tls = certificates.client_context() if "chain.pem" in " ".join(words) else None
+        with log.open("w") as file:
+            self.process = subprocess.Popen(
+                words, env=os.environ | ENVIRONMENT, cwd=certificates.directory, stdout=file,
+                stderr=file, preexec_fn=self._reset_signals)
+
+    @staticmethod
+    def _reset_signals():
+        """Tests that run in the background, or with nohup, would pass these on as ignored."""
+        for number in (signal.SIGINT, signal.SIGHUP):
+            signal.signal(number, signal.SIG_DFL)
+
+    def get(self, target="/v1/a"):
+        with Connection(self.port, tls=self._tls, seconds=60) as connection:
+            return connection.request("GET", target)
+
+    def health(self):
+        return json.loads(self.get(HEALTH).body)
+
+    def answers_or_has_ended(self):
+        with contextlib.suppress(ConnectionError):
+            return self.process.poll() is not None or self.health()
+
+    def follow(self, node):
+        wait_until(f"{node} to be named", lambda: self.health()["active_vault"] == node)
+
+    def end(self):
+        self.process.kill()
+        self.process.wait()
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def launch(stack, certificates, consul, tmp_path):
+    """Runs a command until the test ends. Consul lists an active node and a standby."""
+    consul.set([entry("vault-a", "192.0.2.1"), STANDBY])
+
+    def launch(words, port):
+        run = Run(words, port, certificates, tmp_path / f"{port}.log")
+        stack.callback(run.end)
+        wait_until("its start", run.answers_or_has_ended)
+        return run
+
+    return launch
+
+
+@pytest.fixture
+def free_port(stack):
+    return lambda: stack.enter_context(contextlib.closing(Port("0.0.0.0"))).number
+
+
+@pytest.fixture
+def start(launch, free_port, binary, consul):
+    programs = {OLD: [sys.executable, "-m", "vault_redirector.runner"], NEW: [binary]}
+
+    def start(which, options=""):
+        port = free_port()
+        return launch([*programs[which], f"-P{port}", *options.split(), consul.address], port)
+
+    return start
+
+
+def test_there_and_back_again(launch, free_port, binary, consul, certificates):
+    port = free_port()
+    here = {
+        "8443": str(port), "127.0.0.1:8500": consul.address, "/usr/bin/vault-redirector": binary}
+    options, *checks, new, old = [
+        re.sub("|".join(here), lambda match: here[match[0]], command)
+        for command in handbook.commands("Migration")]
+    shell = lambda command: ["sh", "-ec", f"{options}; exec {command}"]
+
+    run = launch(shell(old), port)
+    said = [subprocess.check_output(shell(check), cwd=certificates.directory) for check in checks]
+    assert all(b"vault-a:8200" in each for each in said[-2:])
+    for command in (new, old):
+        run.process.terminate()
+        assert run.process.wait(60) == 0
+        run = launch(shell(command), port)
+        assert run.get()["Location"] == "https://vault-a:8200/v1/a"
+        assert (run.health()["version"] == "0.2.0") == (command == old)
+
+
+def test_every_flag_has_its_row(start):
+    flags = lambda text: set(re.findall(r"(?<![\w|-])--?[a-zA-Z][a-z-]*", text))
+    old, new = (start(which, "-h").log.read_text() for which in BOTH)
+    assert flags(" ".join(row["flag"] for row in table("Flags"))) == flags(old)
+    assert flags(re.sub(r"(?s)```.*?```|`-SIP.*? 7`", "", handbook.text("Migration"))) <= flags(new)
+
+
+@pytest.mark.parametrize("options, origin", [
+    ("", "http://vault-a"), ("-SIlvv --poll 7", "https://192.0.2.1"),
+    ("--https --ip --verbose --log-disable --poll-interval 1 --cert-path chain.pem "
+     "--key-path key.pem", "https://192.0.2.1")])
+def test_the_same_flags_give_the_same_redirect(start, options, origin):
+    target = "/v1/a%2Fb?list=true"
+    for which in BOTH:
+        assert start(which, options).get(target)["Location"] == f"{origin}:8200{target}"
+
+
+def test_the_check_decides_only_now(start):
+    start(OLD, "-C mine").follow("vault-a:8200")
+    start(NEW, "-C mine").follow("vault-b:8200")
+    assert start(NEW, "-C service:vault --print-target").process.returncode == 69
+
+
+def test_only_the_old_one_waits_for_its_poll_and_logs_requests(start, consul):
+    old, new = (start(which, "-v -p 600") for which in BOTH)
+    assert old.get().status == new.get().status == 307
+    consul.set([entry("vault-c")])
+    wait_until("the change", lambda: re.search("node changed.*vault-c", new.log.read_text()))
+    assert old.health()["active_vault"] == "vault-a:8200"
+    assert "/v1/a" in old.log.read_text() and "/v1/a" not in new.log.read_text()
+
+
+@pytest.mark.parametrize("which", BOTH)
+@pytest.mark.parametrize("row", table("Signals"), ids=lambda row: row["signal"])
+def test_signals(start, row, which):
+    run, number = start(which), signal.Signals[row["signal"]]
+    run.follow("vault-a:8200")
+    run.process.send_signal(number)
+    if gist(row[which]) == "goes on":
+        assert run.get().status == 307
+    else:
+        assert run.process.wait(60) == {"dies": -number, "exits with 0": 0}[gist(row[which])]
+
+
+@pytest.mark.parametrize("when", sorted({row["when"] for row in table("Paths")}))
+def test_paths(start, consul, when):
+    runs = {
+        OLD: start(OLD, "-p 0.1"),
+        NEW: start(NEW, "--hold 0 --health-grace 250 --health-stale 250")}
+    runs[NEW].follow("vault-a:8200")
+    if when == "Consul fails":
+        consul.status(500)
+        runs[OLD].follow(None)
+        wait_until("the error", lambda: runs[NEW].health()["discovery"]["last_error"])
+    elif when == "none is active any more":
+        consul.set([entry("vault-a", "192.0.2.1", tags=("standby",)), STANDBY])
+        for run in runs.values():
+            run.follow(None)
+    for row in (row for row in table("Paths") if row["when"] == when):
+        for which, run in runs.items():
+            assert run.get(row["path"].strip("`")).status == int(gist(row[which])), (which, row)
+
+
+def test_keys_of_the_health_check(start, consul):
+    runs = start(OLD, "-p 0.1"), start(NEW, "--health-grace 0")
+    runs[1].follow("vault-a:8200")
+    old, new = (run.health() for run in runs)
+    rows = {row["key"].strip("`"): row for row in table("Keys of the health check")}
+    assert (set(old), set(new)) == ({key for key in rows if rows[key][OLD]}, set(rows))
+    for key in set(old) - {"healthy"}:
+        assert (old[key] == new[key]) == (rows[key][NEW] == "the same"), key
+    assert re.search(r"T[\d:.]+$", old["last_consul_poll"]) and new["last_consul_poll"][-1] == "Z"
+
+    consul.set([entry("vault-a", "192.0.2.1", tags=("standby",))])
+    wait_until("both to fail", lambda: all(run.get(HEALTH).status == 503 for run in runs))
+    assert [run.health()["healthy"] for run in runs] == [True, False]
+
+
+@pytest.mark.parametrize("row", table("Exit codes"), ids=lambda row: row["at the start"])
+def test_exit_codes(start, consul, row):
+    options = ""
+    match row["at the start"]:
+        case "an unknown flag": options = "--unknown"
+        case "`-c` without `-k`": options = "-S -c chain.pem"
+        case "a file is missing": options = "-S -c chain.pem -k missing.pem"
+        case "`-c` without `-S`": options = "-c chain.pem -k key.pem"
+        case "no node is active": consul.set([STANDBY])
+        case "Consul fails": consul.status(500)
+    for which in BOTH:
+        code = start(which, options).process.returncode
+        assert ("runs" if code is None else str(code)) == row[which], which

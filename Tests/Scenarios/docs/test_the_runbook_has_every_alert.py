@@ -1,0 +1,53 @@
+"""Each alert links to its entry in Runbook.md, and what the operator's pages quote exists.
+
+test_an_operator_can_follow_the_handbook.py runs their commands.
+"""
+
+import re
+import subprocess
+
+import pytest
+
+from harness import handbook
+from harness.promtool import ALERTS, series
+from test_every_key_of_the_log_is_described import SOURCES
+
+RUNBOOK, ENTRIES = handbook.text("Runbook"), handbook.sections("Runbook")
+RULES = [rule.split("\n", 1) for rule in ALERTS.read_text().split("- alert: ")[1:]]
+
+
+def quoted(pattern: str, text: str = RUNBOOK) -> set[str]:
+    found = set(re.findall(pattern, text))
+    assert found, f"nothing is like {pattern}"
+    return found
+
+
+def test_each_alert_has_an_entry_and_each_such_entry_an_alert():
+    assert quoted(r"### (VaultRedirector\w+)") == {name for name, _ in RULES}
+
+
+def test_each_alert_links_to_its_entry():
+    [home] = quoted(r'sourceURL = "(.*)"', SOURCES)
+    page = f"{home}/blob/HEAD/{handbook.CATALOG.relative_to(handbook.REPOSITORY)}/Runbook.md"
+    for name, rule in RULES:
+        if alias := re.search(r"annotations: \*(\w+)", rule):
+            [rule] = [other for _, other in RULES if f"annotations: &{alias[1]}\n" in other]
+        assert quoted(r"runbook_url: (.*)", rule) == {f"{page}#{name.lower()}"}
+
+
+def test_the_metrics_exist(every_metric):
+    assert quoted(r"vault_redirector_\w+") <= {name for name, _, _ in series(every_metric)}
+
+
+def test_the_states_and_reasons_exist(every_metric):
+    real = {word for name, labels, _ in series(every_metric) for word in (name, *labels.values())}
+    # A state has no series while no node is in it.
+    real |= quoted(r"`(\w+)`", *quoted(r"\| `vault_nodes` .*", handbook.text("Metrics")))
+    first_cells = " ".join(quoted(r"\n\| (`[^|]*)"))
+    assert quoted(r"`(\w+)`", first_cells) <= real
+
+
+@pytest.mark.parametrize("page", ["Walkthrough", "Deploy", "Runbook"])
+def test_the_options_exist(binary, page):
+    real = quoted(r"--[\w-]+", subprocess.check_output([binary, "--help"], text=True))
+    assert quoted(r"`(--[\w-]+)", handbook.text(page)) <= real

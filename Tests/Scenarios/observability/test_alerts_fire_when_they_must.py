@@ -1,0 +1,329 @@
+"""Each alert of scripts/deploy/prometheus/prometheus-alerts.yml fires when it must, and not before.
+
+promtool plays the metrics of a real redirector to the rules, with some of the series changed. All
+alerts are watched in each case, so that none fires for another's reason.
+"""
+
+import dataclasses
+import math
+import pathlib
+import re
+import subprocess
+
+import pytest
+
+from harness.metrics import LABEL, PREFIX, Metrics
+from harness.promtool import ALERTS, TARGET_LABELS, play, series, written
+
+DAY = 86400
+FIRING = 'count by (alertname, severity) (ALERTS{alertstate="firing"}) > bool 0'
+
+
+@dataclasses.dataclass(frozen=True)
+class Part:
+    """Some minutes of a series. Without a value, the scrapes fail."""
+
+    minutes: float
+    value: float | None
+    growth: float = 0  # in a minute
+
+
+def notation(parts: list[Part], minutes: float, seconds: int) -> str:
+    """These minutes of a series, scraped each `seconds`, as promtool writes it."""
+    words = []
+    for part in parts:
+        count = round(min(part.minutes, minutes) * 60 / seconds)
+        minutes -= part.minutes
+        if count > 0 and part.value is None:
+            words.append(f"stale _x{count - 1}")
+        elif count > 0:
+            words.append(f"{part.value}+{part.growth * seconds / 60}x{count - 1}")
+    return " ".join(words)
+
+
+def always(value: float, growth: float = 0) -> list[Part]:
+    return [Part(math.inf, value, growth)]
+
+
+def after(minutes: float, value: float, growth: float = 0, before: float = 0) -> list[Part]:
+    return [Part(minutes, before), *always(value, growth)]
+
+
+def certificate(role: str, left: float, lifetime: float) -> dict[str, list[Part]]:
+    """A certificate that has these days left at the start."""
+    return {
+        f'tls_certificate_not_after_timestamp_seconds{{role="{role}"}}': always(left * DAY),
+        f'tls_certificate_lifetime_seconds{{role="{role}"}}': always(lifetime * DAY)}
+
+
+def revocation_list(hours: float) -> dict[str, list[Part]]:
+    """A list as Vault makes it, for 72 hours."""
+    return {
+        "tls_crl_next_update_timestamp_seconds": always(hours * 3600),
+        "tls_crl_lifetime_seconds": always(72 * 3600)}
+
+
+def handshakes(**failures: float) -> dict[str, list[Part]]:
+    """100 handshakes a minute that succeed, and others that fail, by reason."""
+    return {
+        'tls_handshakes_total{version="1.3",resumed="false"}': always(0, 100),
+        **{f'tls_handshake_failures_total{{reason="{reason}"}}': always(0, growth)
+           for reason, growth in failures.items()}}
+
+
+def answers(growth: dict[str, float]) -> dict[str, list[Part]]:
+    """So many answers a minute, by status."""
+    return {f'http_requests_total{{code="{code}",method="GET"}}': always(0, each)
+            for code, each in growth.items()}
+
+
+def shed(*parts: Part) -> dict[str, list[Part]]:
+    return {**handshakes(), 'tls_handshakes_shed_total{reason="overload"}': list(parts)}
+
+
+# What differs from two healthy redirectors, and which alerts fire after how many minutes. "*" is
+# for all series but `up`: only whether they are there.
+CASES = {
+    "nothing is wrong": ({}, {1: "", 20: ""}),
+    "a restart": (
+        {"start_time_seconds": after(5, 300),
+         "active_node_known": [Part(5, 1), Part(0.25, 0), *always(1)],
+         "active_node_changes_total": [Part(5, 5), Part(0.25, 0), *always(1)],
+         "internal_errors_total": after(5, 0, before=3),
+         "log_messages_dropped_total": after(5, 0, before=9),
+         "accept_pauses_total": after(5, 0, before=7)},
+        {5: "", 6: "", 7: "", 12: ""}),
+    "failed scrapes": (
+        {"*": [Part(5, 0), Part(4.5, None), Part(60, 0)],
+         "up": [Part(5, 1), Part(1.75, 0), Part(60, 1)]},
+        {5: "", 6.75: "", 9: "", 10: "", 15: ""}),
+    "no active node": (
+        {"active_node_known": [Part(5, 1), Part(5, 0), Part(5, 1)]},
+        {5.75: "", 6: "NoActiveNode critical", 9.75: "NoActiveNode critical", 10: ""}),
+    "no active node, and a failed scrape": (
+        {"active_node_known": [Part(5, 1), Part(0.5, 0), Part(0.25, None), Part(5, 0)]},
+        {5.75: "", 6: "NoActiveNode critical"}),
+    "no active node, because nothing answers": (
+        {"active_node_known": after(5, 0, before=1), "discovery_stale": after(5, 1)},
+        {5.75: "", 6: "NoActiveNode critical",
+         7: "DiscoveryStale warning, NoActiveNode critical"}),
+    "nodes that are sealed and silent in turn": (
+        {"active_node_known": after(5, 0, before=1),
+         "discovery_stale": [Part(5, 0), *[Part(0.5, each) for each in (1, 0) * 9], *always(0)]},
+        {6: "NoActiveNode critical", 9: "NoActiveNode critical"}),
+    "silence of Consul": (
+        {"discovery_stale": after(5, 1), "active_candidates": after(5, 0, before=1),
+         "discovery_confirmation_age_seconds": after(5, 0, 60)},
+        {6.75: "", 7: "DiscoveryStale warning", 7.5: "DiscoveryStale warning",
+         7.75: "DiscoveryStale critical, DiscoveryStale warning"}),
+    "silence of Consul, while the active node answers": (
+        {"discovery_stale": after(5, 1)},
+        {6.75: "", 7: "DiscoveryStale warning", 20: "DiscoveryStale warning"}),
+    "an active node that nobody confirms": (
+        {"active_candidates": after(5, 0, before=1)},
+        {6.75: "", 7: "ActiveNodeUnconfirmed critical"}),
+    "a name server that fails now and then": (
+        {'discovery_lookups_total{result="error"}': always(0, 0.8)}, {16: ""}),
+    "a name that has left DNS": (
+        {'discovery_lookups_total{result="error"}': after(5, 0, 6)},
+        {10: "", 12: "NameNotFound warning"}),
+    "one client that comes back": (
+        answers({"307": 100, "508": 10}), {16: ""}),
+    "a stranger with the active node's name, and nobody else": (
+        answers({"307": 0, "508": 1}), {16: ""}),
+    "a stranger who asks often": (answers({"307": 0, "508": 1000}), {16: ""}),
+    "a stranger and a client, both seldom": (answers({"307": 3, "508": 3}), {16: ""}),
+    "all clients come back": (
+        answers({"307": 100, "508": 100}), {4.75: "", 5.5: "RedirectsLoop warning"}),
+    "a drain for a deploy": ({"draining": [Part(5, 0), Part(50, 1), *always(0)]}, {60: "", 70: ""}),
+    "a drain that was forgotten": (
+        {"draining": after(5, 1)}, {64: "", 65: "Drains warning"}),
+    "two candidates": (
+        {"active_candidates": after(5, 2, before=1)}, {7.75: "", 8: "SeveralActiveNodes warning"}),
+    "four elections in an hour": (
+        {"active_node_changes_total": [Part(2, 1), Part(10, 1, 0.8), *always(9)]},
+        {12: "", 20: ""}),
+    "seven elections in an hour": (
+        {"active_node_changes_total": [Part(2, 1), Part(10, 1, 1.4), *always(15)]},
+        {8: "", 14: "ActiveNodeUnstable warning"}),
+    "one of two is down": (
+        {'up{instance="a"}': after(5, 0, before=1)}, {9.75: "", 10: "Down warning"}),
+    "both are down": (
+        {"up": after(5, 0, before=1)},
+        {6.75: "", 7: "Down critical", 10: "Down critical, Down warning"}),
+    "two restarts in an hour": (
+        {"start_time_seconds": [Part(5, 1), Part(5, 2), *always(3)]}, {15: ""}),
+    "three restarts in an hour": (
+        {"start_time_seconds": [Part(3, 1), Part(3, 2), Part(3, 3), *always(4)]},
+        {9.75: "", 10: "RestartsOften warning"}),
+    "a bug": (
+        {"internal_errors_total": after(5, 1)}, {5.75: "", 6: "InternalErrors warning"}),
+    "a leaf with more than a third left": (certificate("leaf", 31.1, 90), {1440: ""}),
+    "a leaf with a third left for a day": (
+        certificate("leaf", 29.9, 90), {1430: "", 1440: "CertificateExpires warning"}),
+    "a leaf with a little more than a sixth left": (certificate("leaf", 15.1, 90), {10: ""}),
+    "a leaf with a sixth left": (
+        certificate("leaf", 14.9, 90), {4: "", 5: "CertificateExpires critical"}),
+    "a certificate of the chain that has expired": (
+        certificate("chain", -1, 90), {5: "CertificateExpires critical"}),
+    "a CA with a quarter of ten years left": (certificate("client_ca", 900, 3650), {1440: ""}),
+    "a CA with half a year left": (
+        certificate("client_ca", 179, 3650), {1440: "CertificateExpires warning"}),
+    "a CA with two months left": (
+        certificate("client_ca", 59, 3650), {5: "CertificateExpires critical"}),
+    "a revocation list that Vault is about to replace": (revocation_list(11), {10: ""}),
+    "a revocation list with less than an eighth left": (
+        revocation_list(8.9), {4: "", 5: "RevocationListExpires warning"}),
+    "a revocation list with less than a sixteenth left": (
+        revocation_list(4.4),
+        {4: "", 5: "RevocationListExpires critical, RevocationListExpires warning"}),
+    "a revocation list that has expired": (
+        revocation_list(-2),
+        {5: "RevocationListExpires critical, RevocationListExpires warning"}),
+    "ticket keys of two days": (
+        {"tls_ticket_keys_modified_timestamp_seconds": always(600 - 2 * DAY)},
+        {69: "", 72: "TicketKeysOld warning"}),
+    "a reload that fails": (
+        {"tls_reload_consecutive_failures": after(5, 1)}, {9.75: "", 10: "ReloadFails warning"}),
+    "a few clients with an old CA": (handshakes(unknown_ca=4), {16: ""}),
+    "some clients with an old CA": (
+        handshakes(unknown_ca=4, certificate_expired=2),
+        {9.75: "", 10.25: "HandshakesFail warning"}),
+    "almost half of the clients refused": (
+        handshakes(client_certificate_untrusted=95), {16: "HandshakesFail warning"}),
+    "more than half of the clients refused": (
+        handshakes(client_certificate_expired=105),
+        {4.75: "", 5.25: "HandshakesFail critical",
+         10.25: "HandshakesFail critical, HandshakesFail warning"}),
+    "a stranger, and no other new connection": (
+        {**handshakes(unknown_ca=1, not_tls=9),
+         'tls_handshakes_total{version="1.3",resumed="false"}': always(0, 0)},
+        {16: "HandshakesFail warning"}),
+    "scanners": (
+        handshakes(not_tls=900, protocol_version=900, no_shared_cipher=900, connection_reset=900),
+        {16: ""}),
+    "scanners without a certificate": (
+        handshakes(client_certificate_missing=900), {9.75: "", 16: "HandshakesFail warning"}),
+    "scanners without a certificate, and most clients refused": (
+        handshakes(client_certificate_missing=900, client_certificate_expired=105),
+        {4.75: "", 5.25: "HandshakesFail critical"}),
+    "a few handshakes shed": (shed(Part(60, 0, 4)), {16: ""}),
+    "a storm of four minutes": (
+        shed(Part(5, 0), Part(4, 0, 300), Part(60, 1200)), {9: "", 13: "", 16: ""}),
+    "a storm without end": (
+        shed(Part(5, 0), Part(60, 0, 300)), {15: "", 15.5: "HandshakesShed warning"}),
+    "no room for a moment": ({"accept_pauses_total": after(5, 8)}, {8: "", 10: "", 12: ""}),
+    "no room for long": (
+        {"accept_pauses_total": after(5, 1, 4)}, {9.75: "", 10: "ConnectionsFull warning"}),
+    "log lines dropped": (
+        {"log_messages_dropped_total": after(5, 70)},
+        {5.75: "", 6: "LogDropsLines warning", 16: ""}),
+}
+
+
+def matches(selector: str, name: str, labels: dict[str, str]) -> bool:
+    key, _, rest = selector.partition("{")
+    if key == "*":
+        return name != "up"
+    return name.removeprefix(PREFIX) == key and dict(LABEL.findall(rest)).items() <= labels.items()
+
+
+def play_case(metrics: Metrics, directory: pathlib.Path, case: str, **tests: list[dict]) -> str:
+    """Plays what two redirectors, a and b, report to the rules. Returns promtool's complaints."""
+    changes, expected = CASES[case]
+    # Hours have too many scrapes and evaluations to play all of them.
+    seconds, evaluation = (15, 15) if max(expected) <= 30 else (60, 60)
+    if max(expected) > 180:
+        seconds, evaluation = 240, 600
+    rules, found, used = ALERTS.read_text(), [], set()
+    for instance in "ab":
+        for name, labels, value in series(metrics):
+            if name not in rules:
+                continue
+            labels = {**labels, **TARGET_LABELS, "instance": instance}
+            parts = always(value)
+            for selector in filter(lambda one: matches(one, name, labels), changes):
+                used.add(selector)
+                parts = changes[selector]
+                if selector == "*":
+                    parts = [dataclasses.replace(part, value=None if part.value is None else value)
+                             for part in parts]
+            found.append({
+                "series": written(name, labels),
+                "values": notation(parts, max(expected) + 1, seconds)})
+    assert used == set(changes), "the program has no such series"
+    return play(
+        directory, evaluation, {"interval": f"{seconds}s", "input_series": found, **tests})
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_what_fires_when(every_metric, tmp_path, case):
+    checks = []
+    for minutes, firing in CASES[case][1].items():
+        alerts = [alert.split() for alert in firing.split(", ") if alert]
+        checks.append({
+            "expr": FIRING, "eval_time": f"{round(minutes * 60)}s", "exp_samples": [
+                {"value": 1, "labels": written(
+                    "", {"alertname": f"VaultRedirector{name}", "severity": severity})}
+                for name, severity in alerts]})
+    assert play_case(every_metric, tmp_path, case, promql_expr_test=checks) == ""
+
+
+# Texts that depend on the value: a case, its alert, and what that says.
+SAID = [
+    ("no active node", "NoActiveNode", "knows no active Vault node\"",
+     "unseal or restart those nodes"),
+    ("no active node, because nothing answers", "NoActiveNode",
+     "knows no active Vault node, because it gets no usable answer from Consul",
+     "Vault itself may be well. Clients wait", "Do not restart redirectors"),
+    ("a leaf with a sixth left", "CertificateExpires", "of a expires in 14d 21h 31m 0s: "),
+    ("a certificate of the chain that has expired", "CertificateExpires", "of a has expired: "),
+    ("a revocation list with less than an eighth left", "RevocationListExpires",
+     "of a expires in 8h 49m 0s: "),
+    ("a revocation list that has expired", "RevocationListExpires", "of a has expired: "),
+]
+
+
+@pytest.mark.parametrize(("case", "alert", "words"), [(one[0], one[1], one[2:]) for one in SAID])
+def test_what_is_said(every_metric, tmp_path, case, alert, words):
+    minutes = min(at for at, firing in CASES[case][1].items() if alert in firing)
+    # promtool tells what it got in place of nothing.
+    said = play_case(every_metric, tmp_path, case, alert_rule_test=[{
+        "alertname": f"VaultRedirector{alert}", "eval_time": f"{round(minutes * 60)}s",
+        "exp_alerts": []}])
+    assert [word for word in words if word not in said] == [], said
+
+
+def test_each_alert_has_a_case():
+    rules = re.findall(
+        r"alert: VaultRedirector(\w+)\n.*?severity: (\w+)", ALERTS.read_text(), re.DOTALL)
+    fired = {alert for _, expected in CASES.values()
+             for firing in expected.values() for alert in firing.split(", ") if alert}
+    assert {" ".join(rule) for rule in rules} == fired
+
+
+def test_each_says_what_to_do(every_metric):
+    for rule in ALERTS.read_text().split("- alert: ")[1:]:
+        assert "for: " in rule
+        expression, _, annotations = rule.partition("annotations:")
+        # One that begins with `*` repeats those of the rule before.
+        assert annotations.startswith(" *") or all(
+            f"{part}: " in annotations for part in ("summary", "description", "runbook"))
+        known = set(TARGET_LABELS)
+        for name, labels, _ in series(every_metric):
+            if re.search(rf"\b{name}\b", expression):
+                known |= labels.keys()
+        assert set(re.findall(r"\$labels\.(\w+)", annotations)) <= known, rule
+
+
+def test_each_reason_is_one_of_the_program(every_metric):
+    real = {labels["reason"] for _, labels, _ in every_metric.samples if "reason" in labels}
+    for pattern in re.findall(r'reason=~"([^"]*)"', ALERTS.read_text()):
+        for one in pattern.split("|"):
+            assert any(re.fullmatch(one, reason) for reason in real), one
+
+
+def test_promtool_has_no_complaint():
+    done = subprocess.run(
+        ["promtool", "check", "rules", ALERTS], capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stderr) == (0, "")

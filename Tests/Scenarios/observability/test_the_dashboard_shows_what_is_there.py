@@ -1,0 +1,66 @@
+"""Each query of scripts/deploy/grafana/grafana-dashboard.json finds something in the real program's metrics."""
+
+import itertools
+import json
+import re
+
+from harness.certs import REPOSITORY
+from harness.promtool import TARGET_LABELS, play, series, written
+
+DASHBOARD = json.loads((REPOSITORY / "scripts/deploy/grafana/grafana-dashboard.json").read_text())
+PANELS = DASHBOARD["panels"]
+# Those that Grafana 10 has without a plugin.
+BUILT_IN = {"stat", "timeseries", "state-timeline", "bargauge"}
+
+
+def queries() -> list[tuple[str, str]]:
+    """Each query with its legend, and without Grafana's variables."""
+    targets = [target for panel in PANELS for target in panel["targets"]]
+    targets += [
+        {**one, "legendFormat": one["textFormat"]} for one in DASHBOARD["annotations"]["list"]]
+    return [
+        (target["expr"].replace("$instance", ".+").replace("$__rate_interval", "5m"),
+         target["legendFormat"]) for target in targets]
+
+
+def test_each_query_finds_something(every_metric, tmp_path):
+    # Everything grows, so that rates and what is shown only above 0 are there, too.
+    played = [
+        {"series": written(name, {**labels, **TARGET_LABELS}), "values": f"{value}+1x40"}
+        for name, labels, value in series(every_metric)]
+    # The standard metrics depend on what the system tells of the process.
+    known = {name for name, *_ in series(every_metric)}
+    checks = [
+        {"expr": f"count({query}) > bool 0", "eval_time": "10m",
+         "exp_samples": [{"labels": "{}", "value": 1}]}
+        for query, _ in queries()
+        if all(name in known for name in re.findall(r"\bprocess_\w+", query))]
+    assert len(checks) > len(PANELS)
+    group = {"interval": "15s", "input_series": played, "promql_expr_test": checks}
+    assert play(tmp_path, 600, group) == ""
+
+
+def test_each_label_is_one_of_the_metrics(every_metric):
+    for query, legend in queries():
+        known = set(TARGET_LABELS)
+        for name, labels, _ in series(every_metric):
+            if re.search(rf"\b{name}\b", query):
+                known |= labels.keys()
+        groups = re.findall(r"\bby \(([^)]*)\)", query)
+        used = {label.strip() for group in groups for label in group.split(",")}
+        assert used | set(re.findall(r"{{(\w+)}}", legend)) <= known, query
+
+
+def test_the_panels_fill_one_screen():
+    assert {panel["type"] for panel in PANELS} <= BUILT_IN
+    assert len({panel["id"] for panel in PANELS}) == len(PANELS)
+    cells = [
+        cell for panel in PANELS for place in [panel["gridPos"]] for cell in itertools.product(
+            range(place["x"], place["x"] + place["w"]), range(place["y"], place["y"] + place["h"]))]
+    # Grafana has 24 columns. 25 rows are what a screen of 1080 lines shows.
+    assert sorted(cells) == list(itertools.product(range(24), range(25)))
+
+
+def test_the_data_source_can_be_chosen():
+    sources = re.findall(r'"uid": "([^"]*)"', json.dumps([DASHBOARD["templating"], PANELS]))
+    assert set(sources) == {"${datasource}"}

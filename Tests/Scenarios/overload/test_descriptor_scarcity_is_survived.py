@@ -1,0 +1,110 @@
+"""With few descriptors, open connections are still served, and idle ones make room.
+
+Nothing spins, and the redirector recovers by itself.
+"""
+
+import resource
+import subprocess
+import time
+
+import pytest
+
+from harness.http import Connection
+from harness.metrics import scrape, wait_for_count
+from harness.polling import wait_until
+
+HALF = b"GET / HTTP/1.1\r\nHost: x\r\n"
+
+
+def processor_seconds(run):
+    """The CPU time of the process; /proc/PID/stat has it in hundredths of a second."""
+    text = open(f"/proc/{run.pid}/stat").read()
+    fields = text[text.rindex(")") + 2:].split()
+    return (int(fields[11]) + int(fields[12])) / 100
+
+
+def test_ulimit_64(serving, dial, transport):
+    run = serving(
+        "--head-timeout", "60", prefix=("prlimit", "--nofile=64:64"), tls=transport == "tls")
+    first = dial(run, seconds=60)
+    assert first.request("GET", "/").status == 307
+
+    # More connections than there is room for, all of them in the middle of a head: only the first
+    # one is idle.
+    busy = [Connection(run.port, seconds=60) for _ in range(100)]
+    if transport == "plain":
+        for connection in busy:
+            connection.send(HALF)
+    wait_until("accepting to pause", lambda: scarce(run), seconds=60)
+    assert run.descriptors() <= 64
+    before, began = processor_seconds(run), time.monotonic()
+    time.sleep(1)  # Waits for no event: the process must do nothing meanwhile.
+    share = (processor_seconds(run) - before) / (time.monotonic() - began)
+    assert share < 0.3, "it spins"
+
+    for connection in busy:
+        connection.socket.close()
+    with dial(run, seconds=60) as new:
+        assert new.request("GET", "/").status == 307
+    wait_for_count(run, "connections_active", 1)
+    assert run.descriptors() < 40
+    with dial(run, seconds=60) as new:
+        assert new.request("GET", "/").status == 307
+    assert run.stop(60) == 0
+    first.socket.close()
+
+
+def scarce(run):
+    """Whether no place is left; the admin listener has some of its own to report this."""
+    return scrape(run)("accept_pauses_total") > 0
+
+
+def test_a_limit_that_falls_while_it_runs(serving, dial, vault):
+    run = serving("--head-timeout", "60", tls=False)
+    kept = dial(run, seconds=60)
+    kept.send(HALF)
+    idle = [dial(run, seconds=60) for _ in range(4)]
+    for connection in idle:
+        assert connection.request("GET", "/").status == 307
+    soft, hard = resource.prlimit(run.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(run.pid, resource.RLIMIT_NOFILE, (run.descriptors(), hard))
+
+    # Each new connection takes the place of an idle one.
+    new = [dial(run, seconds=60) for _ in range(3)]
+    for connection in new:
+        assert connection.request("GET", "/").status == 307
+    # When none is idle any more, new ones wait.
+    for connection in new:
+        connection.send(HALF)
+    late = [dial(run, seconds=60) for _ in range(5)]
+    run.wait_for_event("accept_failed", seconds=60)
+    kept.send(b"\r\n")
+    assert kept.response().status == 307
+
+    resource.prlimit(run.pid, resource.RLIMIT_NOFILE, (soft, hard))
+    for connection in late:
+        assert connection.request("GET", "/").status == 307
+    assert scrape(run)("accept_errors_total") > 0
+    for connection in (kept, *idle, *new, *late):
+        connection.socket.close()
+    wait_for_count(run, "connections_active", 1)
+
+
+WORDS = ("--bind", "127.0.0.1", "--workers", "4", "--vault-addr", "https://127.0.0.1:1")
+
+
+@pytest.mark.parametrize("limit", [8, 20, 31])
+def test_too_few_to_start_is_one_line_and_an_exit_code(binary, limit):
+    done = subprocess.run(
+        ["prlimit", f"--nofile={limit}:{limit}", binary, *WORDS, "-P", "0"],
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 71
+    [line] = done.stderr.splitlines()
+    assert "RLIMIT_NOFILE" in line and "raise it to 32" in line
+
+
+def test_just_enough_to_start_serves(redirector, dial):
+    run = redirector(*WORDS, prefix=("prlimit", "--nofile=32:32"))
+    for _ in range(20):
+        with dial(run, seconds=60) as connection:
+            assert connection.request("GET", "/").status == 503

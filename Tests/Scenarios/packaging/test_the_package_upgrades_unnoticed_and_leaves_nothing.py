@@ -1,0 +1,138 @@
+"""The Debian package in a fresh Debian: installed, configured, upgraded under load, and purged.
+
+scripts/test-in builds the package, makes the system, and runs this. dpkg and systemd are real,
+and so are the files that the package installs.
+"""
+
+import os
+import pathlib
+import re
+import subprocess
+
+import pytest
+
+from harness import handbook
+from harness.consul import StandInConsul, entry
+from harness.systemd import FreshSystem, obstacle
+from harness.tls import fetch
+from test_a_real_systemd_runs_the_unit import Load
+
+PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
+UNITS = ("vault-redirector.socket", "vault-redirector.service")
+HOOK = "/usr/lib/vault-redirector/install-certificate"
+CHAIN, KEY = "/etc/vault-redirector/chain.pem", "/etc/vault-redirector/key.pem"
+OPTIONS = ("-v", "-S", "-c", CHAIN, "-k", KEY, "127.0.0.1:8500")
+# What certbot, lego 4 and lego 5 tell their hooks.
+TOLD_TO_HOOKS = [
+    ["RENEWED_LINEAGE=/srv"],
+    ["LEGO_CERT_PATH=/srv/fullchain.pem", "LEGO_CERT_KEY_PATH=/srv/privkey.pem"],
+    ["LEGO_HOOK_CERT_PATH=/srv/fullchain.pem", "LEGO_HOOK_CERT_KEY_PATH=/srv/privkey.pem"]]
+
+pytestmark = pytest.mark.packaging
+
+
+@pytest.fixture
+def system():
+    assert obstacle() is None
+    with FreshSystem(SYSTEM) as system:
+        consul = StandInConsul()
+        consul.port = 8500  # The unit asks this one, and nobody else has it in this network.
+        with consul:
+            consul.set([entry("vault-a", address="192.0.2.1")])
+            yield system
+
+
+def older(folder: pathlib.Path) -> pathlib.Path:
+    """The same package with a version just below its own."""
+    subprocess.run(["dpkg-deb", "--raw-extract", PACKAGE, folder / "tree"], check=True)
+    control = folder / "tree/DEBIAN/control"
+    lines = control.read_text().splitlines()
+    lines = [f"{line}~before" if line.startswith("Version: ") else line for line in lines]
+    control.write_text("\n".join(lines) + "\n")
+    package = folder / "older.deb"
+    subprocess.run(
+        ["dpkg-deb", "--root-owner-group", "-Znone", "--build", folder / "tree", package],
+        check=True, stdout=subprocess.DEVNULL)
+    return package
+
+
+def install(system: FreshSystem, package: str | pathlib.Path):
+    system.put(package, "/srv/package.deb")
+    system.run("dpkg", "--install", "/srv/package.deb")
+    system.run("rm", "/srv/package.deb")
+
+
+def files(system: FreshSystem) -> set[str]:
+    """All files but the records of dpkg and of systemd, and the place for units' own
+    directories."""
+    others = ["/var/lib/dpkg/*", "/run/systemd/*", "/run/log/journal/*", "/run/private"]
+    words = [word for path in others for word in ("-not", "-path", path)]
+    return set(system.run("find", "/", "/run", "-xdev", *words).splitlines())
+
+
+def states(system: FreshSystem) -> list[str]:
+    return [system.run("systemctl", verb, unit, check=False).strip()
+            for unit in UNITS for verb in ("is-enabled", "is-active")]
+
+
+def print_sizes(system: FreshSystem):
+    """Of the package, of its files, and of the service while no client is connected."""
+    installed = system.run("dpkg-query", "-Wf", "${Installed-Size}", "vault-redirector")
+    status = system.run("cat", f"/proc/{system.show('MainPID')[0]}/status")
+    memory = dict(re.findall(r"(\w+):\s+(\d+) kB", status))
+    kibibytes = {
+        "package size": os.path.getsize(PACKAGE) // 1024, "installed size": installed,
+        "resident memory at rest": memory["VmRSS"], "of that, anonymous": memory["RssAnon"]}
+    for name, size in kibibytes.items():
+        print(f"{name}: {int(size) / 1024:.1f} MiB")
+
+
+def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
+    system.put(PACKAGE, "/srv/vault-redirector_1.deb")
+    # The container has no network, so apt cannot fetch what the package only recommends.
+    system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
+    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("Installing", "The package")))
+    assert states(system) == 2 * ["disabled", "inactive"]
+
+
+def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
+    before = files(system)
+    install(system, older(tmp_path))
+    # Without a certificate, it would be in vain to start it.
+    assert states(system) == 2 * ["disabled", "inactive"]
+
+    system.put(certificates.chain, "/srv/fullchain.pem")
+    system.put(certificates.key, "/srv/privkey.pem")
+    for variables in TOLD_TO_HOOKS:
+        system.run("rm", "-f", CHAIN, KEY)
+        system.run("env", *variables, HOOK)
+        report = system.run("vault-redirector", "--check-config", *OPTIONS)
+    system.run("rm", "/srv/fullchain.pem", "/srv/privkey.pem")
+    print(report)
+    assert not [path for path in before if "libswift" in path]
+
+    system.run("sh", "-c", f"echo 'OPTIONS={' '.join(OPTIONS)}' >>/etc/default/vault-redirector")
+    system.run("systemctl", "enable", "--now", *UNITS)
+    tls = certificates.client_context()
+    location = fetch(system, tls)[0]["Location"]
+    # With the options in the unit, it would be the address.
+    assert location == "https://vault-a:8200/v1/sys/health"
+    print("redirects to", location)
+    print_sizes(system)
+
+    load = Load(system, tls, keep_alive=0)
+    replaced = system.show("MainPID")
+    install(system, PACKAGE)
+    assert system.show("MainPID") != replaced
+    assert states(system) == 2 * ["enabled", "active"]
+    assert fetch(system, tls)[0]["Location"] == location
+    load.wait()
+    load.stop(system, UNITS[0])
+    print(
+        "answers during the upgrade:", sum(client.answers for client in load.clients), "refused: 0")
+
+    system.run("systemctl", "start", *UNITS)
+    system.run("dpkg", "--purge", "vault-redirector")
+    left = files(system) - before
+    print("files left after the purge:", *sorted(left) or ["none"])
+    assert not left

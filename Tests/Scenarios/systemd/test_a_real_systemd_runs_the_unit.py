@@ -1,0 +1,184 @@
+"""A real systemd starts, reloads, drains, replaces and stops the program, as the unit file says.
+
+systemd runs in a container of its own, and the unit in its whole sandbox: nothing is switched off.
+But MemoryMax= is not in force, because the container's control group has no controllers. Nor is
+OOMScoreAdjust=, because the container's root may not lower it, and LimitNOFILE= only up to the
+machine's own limit.
+"""
+
+import json
+
+import pytest
+
+from harness.authority import Authority
+from harness.consul import StandInConsul, entry
+from harness.http import Connection
+from harness.polling import wait_until
+from harness.systemd import FILES, Systemd, obstacle
+from harness.tls import client_context, fetch, leaf, leaf_of
+from test_a_drain_finishes_every_request_received import Client
+
+pytestmark = [
+    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+
+
+@pytest.fixture
+def systemd(request, binary, certificates, tmp_path):
+    """systemd with the unit, which is not started, and the Consul that the unit asks."""
+    newest = getattr(request, "param", "") == "newest"
+    with Systemd(tmp_path, binary, certificates, newest) as systemd:
+        consul = StandInConsul()
+        consul.port = 8500  # Nobody else has it in this network.
+        with consul:
+            consul.set([entry("vault-a", address="192.0.2.1")])
+            yield systemd
+
+
+@pytest.fixture
+def tls(certificates):
+    return certificates.client_context()
+
+
+def test_a_start_ends_when_clients_are_served(systemd, tls):
+    systemd.systemctl("start")
+    assert fetch(systemd, tls)[0]["Location"] == "https://192.0.2.1:8200/v1/sys/health"
+    wait_until("the node", lambda: systemd.show("StatusText")[0].startswith(
+        "redirecting to https://192.0.2.1:8200 (vault-a)"))
+
+
+def test_a_port_below_1024(systemd, tls):
+    systemd.port = 443
+    systemd.add((FILES / "low-port.conf").read_text() + "Environment=VAULT_REDIRECTOR_PORT=443\n")
+    systemd.systemctl("start")
+    assert fetch(systemd, tls)[0].status == 307
+
+
+def test_a_reload_takes_a_new_certificate_and_no_broken_one(systemd, tmp_path):
+    systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_CERT_WATCH=off\n")
+    systemd.systemctl("start")
+    root = Authority(tmp_path / "root")
+    tls, pair = client_context(root.certificate), root.issue()
+    systemd.replace(chain=pair.certificate, key=pair.key)
+    systemd.systemctl("reload")
+    systemd.wait_for_event("certificate_reloaded")
+    assert leaf(systemd, tls) == leaf_of(pair.certificate)
+
+    (systemd.files / "chain.pem").write_text("nonsense")
+    systemd.systemctl("reload")
+    systemd.wait_for_event("tls_reload_failed")
+    assert leaf(systemd, tls) == leaf_of(pair.certificate)
+    assert systemd.show("ActiveState", "NRestarts") == ["active", "0"]
+
+
+@pytest.mark.parametrize("systemd", ["newest"], indirect=True)
+def test_a_reload_can_wait_until_the_files_are_loaded(systemd, tmp_path):
+    """With notify-reload.conf, each reload ends with the new certificate in force."""
+    version = int(systemd.run("systemctl", "--version").split()[1])
+    if version < 253:
+        pytest.skip(f"platform lacks systemd 253: this is {version}")
+    systemd.add((FILES / "notify-reload.conf").read_text())
+    systemd.systemctl("start")
+    root = Authority(tmp_path / "root")
+    tls = client_context(root.certificate)
+    for _ in range(5):
+        pair = root.issue()
+        systemd.replace(chain=pair.certificate, key=pair.key)
+        systemd.systemctl("reload")
+        assert leaf(systemd, tls) == leaf_of(pair.certificate)
+    (systemd.files / "chain.pem").write_text("nonsense")
+    systemd.systemctl("reload")
+    assert systemd.show("ActiveState", "NRestarts") == ["active", "0"]
+
+
+class Load:
+    """Eight clients that send one request after the other, until the unit has stopped."""
+
+    def __init__(self, systemd: Systemd, tls, keep_alive: int = 4):
+        self.clients = [Client(systemd, tls, keeps_alive=index < keep_alive) for index in range(8)]
+        for client in self.clients:
+            client.start()
+        self.wait()
+
+    def wait(self):
+        """Waits until each client has three more answers."""
+        before = [client.answers for client in self.clients]
+        wait_until("more answers", lambda: all(
+            client.answers >= count + 3 for client, count in zip(self.clients, before)))
+
+    def stop(self, systemd: Systemd, *units: str):
+        """Stops the unit, and others. Each request was answered until it listened no more."""
+        for client in self.clients:
+            client.stopping.set()
+        systemd.systemctl("stop", *units)
+        for client in self.clients:
+            client.join(60)
+            assert client.failure is None
+        assert systemd.show("ActiveState", "Result", "ExecMainStatus") == [
+            "inactive", "success", "0"]
+
+
+def test_a_stop_fails_no_request(systemd, tls):
+    systemd.systemctl("start")
+    Load(systemd, tls).stop(systemd)
+
+
+def test_a_drain_gets_the_time_that_it_needs(systemd, tls):
+    """With nlb.conf, but a drain takes 10 s instead of 60, and a stop may take 2 s instead of
+    90."""
+    text = (FILES / "nlb.conf").read_text()
+    assert text.endswith("=60\n")
+    systemd.add(text.replace("=60\n", "=10\nTimeoutStopSec=2s\n"))
+    systemd.systemctl("start")
+    load = Load(systemd, tls)
+    systemd.systemctl("stop", "--no-block")
+    wait_until("health to fail", lambda: not is_healthy(systemd, tls))
+    wait_until("the status", lambda: systemd.show("StatusText")[0].startswith("draining: "))
+    load.wait()
+    load.stop(systemd)
+
+
+def test_a_restart_refuses_nobody_whom_a_socket_keeps(systemd, tls):
+    """With vault-redirector.socket, clients wait for the next process, and notice nothing else."""
+    systemd.install("vault-redirector.socket")
+    systemd.add((FILES / "socket.conf").read_text())
+    systemd.systemctl("start")
+    load = Load(systemd, tls, keep_alive=0)
+    for _ in range(3):
+        systemd.systemctl("restart")
+        load.wait()
+    load.stop(systemd, "vault-redirector.socket")
+
+
+def is_healthy(systemd: Systemd, tls) -> bool:
+    with Connection(systemd.port, tls=tls) as connection:
+        response = connection.request("GET", "/vault-redirector-health", Connection="close")
+        return json.loads(response.body)["healthy"]
+
+
+def test_a_process_that_hangs_is_replaced(systemd, tls):
+    """Clients resume their sessions with the next process."""
+    systemd.add("[Service]\nWatchdogSec=5s\nRestartSec=0\n")
+    systemd.systemctl("start")
+    _, session, _ = fetch(systemd, tls)
+    hanging = systemd.show("MainPID")
+    systemd.systemctl("kill", "--signal=STOP")
+    systemd.wait_for_line("Watchdog timeout")
+    wait_until("the next process", lambda: (
+        systemd.show("ActiveState") == ["active"] and systemd.show("MainPID") != hanging))
+    assert fetch(systemd, tls, session)[2]
+
+
+def test_wrong_options_are_not_tried_again(systemd):
+    systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_NO_SUCH_OPTION=1\n")
+    systemd.systemctl("start", check=False)
+    assert systemd.show("SubState", "ExecMainStatus", "NRestarts") == ["failed", "64", "0"]
+
+
+def test_a_missing_file_is_waited_for(systemd, certificates, tls):
+    systemd.add("[Service]\nRestartSec=1s\n")
+    (systemd.files / "key.pem").unlink()
+    systemd.systemctl("start", check=False)
+    wait_until("another start", lambda: systemd.show("NRestarts") != ["0"])
+    systemd.replace(key=certificates.key)
+    wait_until("its success", lambda: systemd.show("ActiveState") == ["active"])
+    assert fetch(systemd, tls)[0].status == 307

@@ -1,0 +1,51 @@
+"""The commands in the text of Operations.md and Deploy.md work under a real systemd."""
+
+import re
+
+from harness import handbook
+from harness.http import Connection
+from harness.polling import wait_until
+from test_a_real_systemd_runs_the_unit import pytestmark, systemd, tls
+
+
+def quoted(beginning: str, page: str = "Operations") -> str:
+    """The first code in the page's text that begins like this."""
+    return re.search(f"`({re.escape(beginning)}[^`]*)`", handbook.text(page))[1]
+
+
+def start(systemd, variable: str):
+    systemd.add(f"[Service]\nEnvironment={variable}\n")
+    systemd.systemctl("start")
+
+
+def test_a_drain_begins_and_ends(systemd, tls):
+    def health():
+        with Connection(systemd.port, tls=tls) as connection:
+            return connection.request("GET", "/vault-redirector-health").status
+
+    start(systemd, "VAULT_REDIRECTOR_ADMIN=127.0.0.1:9090")
+    wait_until("an active node", lambda: health() == 200)
+    for begin in (
+        quoted("systemctl kill"), quoted("systemctl kill", "Deploy"), quoted("curl -X POST")
+    ):
+        end = begin.replace("RTMIN+1", "RTMIN+2").replace("/drain", "/undrain")
+        for command, status in ((begin, 503), (end, 200)):
+            systemd.run("sh", "-c", command)
+            wait_until(f"{status} after {command}", lambda: health() == status)
+
+
+def test_metrics_and_settings_are_shown(systemd):
+    start(systemd, quoted("--admin unix:/").replace("--admin ", "VAULT_REDIRECTOR_ADMIN="))
+    assert "vault_redirector_" in systemd.run("sh", "-c", quoted("curl --unix-socket"))
+    systemd.wait_for_event("active_node_changed")
+    assert "command_line=" in systemd.run("sh", "-c", quoted("journalctl -u"))
+
+
+def test_the_file_of_options_is_read(systemd):
+    (options,) = handbook.blocks("Operations", "Options in a file", language="")
+    (systemd.files / "options").write_text(options)
+    (systemd.files / "options").chmod(0o644)
+    start(systemd, quoted("OPTIONS=@"))
+    systemd.wait_for_line("my tag")
+    with Connection(8443) as connection:  # No node has that tag.
+        assert connection.request("GET", "/vault-redirector-health").status == 503
