@@ -1,4 +1,4 @@
-"""Checks the links that docc does not check, in the READMEs and in the handbook.
+"""Checks the links in the READMEs and in the manual.
 
     links.py ROOT [--fetch]
 
@@ -13,7 +13,7 @@ import sys
 import urllib.parse
 import urllib.request
 
-CATALOG = "Sources/vault-redirector/vault-redirector.docc"
+CATALOG = "docs"
 FENCED = r"(?ms:^ *```.*?^ *```$)"
 CODE = r"``[^`]+``|`[^`]+`"
 # [text](target), <https://target>, an attribute in HTML, and [name]: target
@@ -58,16 +58,11 @@ def local_fault(link: str, page: pathlib.Path) -> str | None:
 
 def faults(page: pathlib.Path, fetches: bool):
     """The line, the link and its fault, for each broken link of a page."""
-    is_for_docc = page.parent.suffix == ".docc"
     text = without(f"{FENCED}|{CODE}", page.read_text())
-    if is_for_docc:  # It checks its own links, and its images.
-        text = without(r"\]\(<?doc:[^)]*\)|!\[[^\]]*\]\([^):]*\)", text)
     for number, line in enumerate(text.splitlines(), 1):
         for link in map("".join, LINK.findall(line)):
             if ":" in link:
                 fault = remote_fault(link, fetches)
-            elif is_for_docc:
-                fault = "may lead nowhere in the built site: use a doc: link"
             else:
                 fault = local_fault(link, page)
             if fault:

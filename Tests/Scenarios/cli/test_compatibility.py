@@ -32,7 +32,7 @@ def test_nothing_released_is_gone(current, kind):
 def test_names_that_one_run_cannot_show_are_still_documented(kind):
     """Other tests hold the manual to the program."""
     manual = "".join(page.read_text() for page in [
-        REPOSITORY / "README.md", *REPOSITORY.glob("Sources/*/*.docc/*.md")])
+        REPOSITORY / "README.md", *REPOSITORY.glob("docs/*.md")])
     assert set(RELEASED[kind]) - set(re.findall(r"`(\w+)`", manual)) == set()
 
 

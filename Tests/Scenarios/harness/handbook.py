@@ -1,4 +1,4 @@
-"""Reads commands and tables from the handbook, so that tests run what a reader would type.
+"""Reads commands and tables from the manual in docs/, so that tests run what a reader would type.
 
 A page is named without `.md`, and a section by the text of its heading. A section ends at the next
 heading of any level.
@@ -10,7 +10,7 @@ import textwrap
 from typing import NamedTuple
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
-CATALOG = REPOSITORY / "Sources/vault-redirector/vault-redirector.docc"
+CATALOG = REPOSITORY / "docs"
 FENCED = r"^ *```(?P<language>[^\n]*)\n(?P<text>.*?)^ *```$"
 HEADING = r"^#+ (?P<heading>[^\n]+)"
 
