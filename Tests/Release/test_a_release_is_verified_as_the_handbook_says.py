@@ -1,4 +1,4 @@
-"""The commands in Security.md accept a release, and none that somebody has tampered with."""
+"""The commands in security.md accept a release, and none that somebody has tampered with."""
 
 import os
 import re
@@ -7,11 +7,10 @@ import subprocess
 
 import pytest
 
-from harness.certs import REPOSITORY
+from harness import handbook
 from support import one, said
 
-PAGE = (REPOSITORY / "Sources/vault-redirector/vault-redirector.docc/Security.md").read_text()
-(COMMANDS,) = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
+(COMMANDS,) = handbook.blocks("security", "Verify a release")
 NEW_SUMS = "echo >>$(ls *.oci.tar); sha256sum vault-redirector* >SHA256SUMS"
 NEW_KEY = "ssh-keygen -q -t ed25519 -N '' -f key; rm SHA256SUMS.sig"
 

@@ -1,7 +1,7 @@
 import Redirect
 
 /// Chooses the active node from all that is known. The core is one table, `standing`, which is
-/// shown in Decisions and covered by tests.
+/// shown in docs/discovery.md and covered by tests.
 ///
 /// If nodes are asked themselves, a node that reports itself as active is the active one, and
 /// Consul's tags only break ties. Otherwise only Consul's answer counts.

@@ -1,4 +1,4 @@
-"""What Consistency.md says about OpenBao's standbys, on a real cluster.
+"""What docs/discovery.md says about OpenBao's standbys, on a real cluster.
 
 Raft reaches the third node through a relay. While that is stalled, the node learns of no write, but
 still answers reads and forwards writes. So no result depends on the speed of the machine.
@@ -138,21 +138,21 @@ def test_a_standby_that_forwards_health_checks_is_not_taken_for_active(cluster, 
 
 def lost_in(section: str, *options: str) -> dict[str, str]:
     """Runs the section's command with few increments; returns what each row has lost."""
-    command, = handbook.commands("Consistency", section)
+    command, = handbook.commands("discovery", section)
     output = subprocess.check_output(
         [*command.split(), "--increments", "32", *options], cwd=handbook.REPOSITORY, text=True)
     return dict(re.findall(r"(?m)^(r.*?)  +\d+ +(\d+)", output))
 
 
 def test_the_page_s_command_counts():
-    lost = lost_in("Count them")
+    lost = lost_in("Standby reads")
     assert "round robin" in lost and lost["redirector"] == "0"
 
 
 def test_the_page_s_remedies_work():
-    section = "OpenBao's own remedies"
+    section = "Other remedies"
     lost = lost_in(section, "--failovers", "1")
     assert "redirector, failovers: 1" in lost
-    for row in handbook.table("Consistency", section):
+    for row in handbook.table("discovery", section):
         if row["lost of 2,000"] == "0":
             assert lost["round robin, " + row["round robin with"].replace("`", "")] == "0"

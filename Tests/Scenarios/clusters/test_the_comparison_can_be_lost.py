@@ -1,7 +1,6 @@
-"""scripts/compare counts what is wrong as wrong, and Comparison.md shows what was measured."""
+"""scripts/compare counts what is wrong as wrong, and performance.md shows what was measured."""
 
 import contextlib
-import shlex
 import subprocess
 import sys
 import time
@@ -62,12 +61,6 @@ def test_errors_at_a_cold_start_are_counted(binary, certificates, tmp_path, monk
     wait_until("a start with errors", errors)  # On a busy machine, the client may come too late.
 
 
-@pytest.mark.parametrize("language, name", [("haproxy", "haproxy.cfg"), ("lua", "haproxy.lua")])
-def test_the_page_has_the_measured_haproxy_files(language, name):
-    [shown] = handbook.blocks("Comparison", language=language)
-    assert shown == (contenders.HERE / name).read_text()
-
-
 @pytest.mark.rivals
 @pytest.mark.parametrize("kind", [contenders.HAProxy, contenders.Nginx])
 def test_a_rival_s_script_chooses_the_newer_of_two_active_nodes(kind, certificates, tmp_path):
@@ -80,18 +73,9 @@ def test_a_rival_s_script_chooses_the_newer_of_two_active_nodes(kind, certificat
             observer.first_redirect(node.origin, began)
 
 
-@pytest.mark.rivals
-def test_haproxy_accepts_them(certificates, tmp_path):
-    directory = contenders.HAProxy(tmp_path, certificates, []).directory
-    (directory / "haproxy.cfg").write_text(*handbook.blocks("Comparison", language="haproxy"))
-    haproxy = f'haproxy() {{ {shlex.join(map(str, contenders.HAProxy.program()))} "$@"; }}\n'
-    [script] = handbook.blocks("Comparison", "The HAProxy file")
-    subprocess.run(["sh", "-ec", haproxy + script], cwd=directory, check=True)
-
-
 def test_the_page_has_the_table_and_the_chart_of_the_raw_figures(tmp_path):
-    [command] = handbook.commands("Comparison", "Method")
+    [command] = handbook.commands("performance", "Method")
     chart = tmp_path / "chart.svg"
     table = subprocess.check_output([*command.split(), "--svg", chart], cwd=REPOSITORY, text=True)
-    assert "| HAProxy |" in table and table in handbook.text("Comparison")
-    assert chart.read_text() == (handbook.CATALOG / "comparison.svg").read_text()
+    assert "| HAProxy |" in table and table in handbook.text("performance")
+    assert chart.read_text() == (handbook.CATALOG / "images/comparison.svg").read_text()

@@ -76,7 +76,7 @@ def names(known: dict) -> Callable[[str], list[str]]:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/bench", description=__doc__,
-        epilog="Performance.md says what each scenario means.")
+        epilog="docs/performance.md describes the scenarios.")
     parser.add_argument("--quick", action="store_true", help="few short rounds: 3 minutes, hints")
     parser.add_argument("--rounds", type=int, default=21)
     parser.add_argument("--seconds", type=float, default=1, help="of a round")

@@ -4,8 +4,6 @@ import argparse
 import contextlib
 import json
 import pathlib
-import re
-import subprocess
 import sys
 import tempfile
 import time
@@ -18,61 +16,31 @@ from harness import openbao, script
 from harness.certs import REPOSITORY, Certificates
 from machine import Machine, Noise, allow_descriptors, version
 
-STORM = "p256-3x-1s"
-STORM_SERVERS = {"ours": "vault-redirector", "haproxy": "HAProxy", "nginx": "nginx"}
 OUTPUT = REPOSITORY / ".build" / "compare"
 
 
 def parse_options() -> argparse.Namespace:
-    known = [*trials.ALL, "storm"]
+    known = list(trials.ALL)
     file = {"type": pathlib.Path, "metavar": "FILE"}
     parser = argparse.ArgumentParser(
-        prog="scripts/compare", description=__doc__, epilog="Comparison.md has the method.")
-    parser.add_argument("--quick", action="store_true", help="one round and no storm: hints")
+        prog="scripts/compare", description=__doc__, epilog="docs/performance.md has the method.")
+    parser.add_argument("--quick", action="store_true", help="one round: rough figures")
     parser.add_argument("--rounds", type=int, default=3, help="of 12 elections; 3 by default")
     parser.add_argument(
         "--trials", type=bench.names(known), default=known, help=f"of {','.join(known)}")
-    parser.add_argument(
-        "--storm", **file, help=f"take the storm {STORM} from this file of scripts/bench --json")
     parser.add_argument("--json", **file, default=OUTPUT / "comparison.json", help="raw figures")
     parser.add_argument("--svg", **file, default=OUTPUT / "comparison.svg", help="the chart")
     parser.add_argument(
         "--render", **file, help="measure nothing, and show the figures of this file of --json")
     if "--quick" in sys.argv:
-        parser.set_defaults(rounds=1, trials=list(trials.ALL))
+        parser.set_defaults(rounds=1)
     return parser.parse_args()
-
-
-def read_storm(path: pathlib.Path) -> dict:
-    """The bench's figures in our form. Ours has its defaults in the tuned rows, too."""
-    found, figures = json.loads(path.read_text()), {}
-    for row in found["rows"]:
-        server, tuned, remark = re.fullmatch(r"(\w+)(-tuned)?(.*)", row["server"]).groups()
-        if row["scenario"] != STORM or server not in STORM_SERVERS or remark:
-            continue  # A remark says that the client could not keep up the storm.
-        for how in ("tuned", "plain") if server == "ours" else ["tuned" if tuned else "plain"]:
-            cells = figures.setdefault(f"storm, {how}, {row['column']}", {})
-            cells[STORM_SERVERS[server]] = row["values"]
-    if not figures:
-        raise RuntimeError(f"{path} has no storm {STORM}")
-    return {"machine": found["machine"], "figures": figures}
-
-
-def run_storm(scratch: pathlib.Path) -> dict:
-    command = [
-        REPOSITORY / "scripts" / "bench", "--scenarios", "storm", "--storms", STORM,
-        "--servers", ",".join(STORM_SERVERS), "--json", scratch / "storm.json"]
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-    return read_storm(scratch / "storm.json")
 
 
 def run_trial(name: str, rounds: int, results: dict):
     """Adds the trial's figures to the results, unless it fails."""
     with contextlib.ExitStack() as stack:
         scratch = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="compare.")))
-        if name == "storm":
-            results["storm"] = run_storm(scratch)
-            return
         stage = trials.Stage(scratch, Certificates.make(scratch / "certs"), stack, rounds)
         for figure, contender, value in list(trials.ALL[name](stage)):
             value = round(value, 2) if isinstance(value, float) else value
@@ -110,13 +78,11 @@ def main() -> int:
     script.prepare()
     options = parse_options()
     try:
-        given = {"storm": read_storm(options.storm)} if options.storm else {}
-        results = options.render and json.loads(options.render.read_text()) | given
-    except (OSError, ValueError, RuntimeError) as error:
+        results = options.render and json.loads(options.render.read_text())
+    except (OSError, ValueError) as error:
         sys.exit(f"compare: {error}")
     if not options.render:
-        names = [name for name in options.trials if name not in given]
-        results = measure(names, options.rounds) | given
+        results = measure(options.trials, options.rounds)
         write(options.json, json.dumps(results) + "\n")
     write(options.svg, report.draw(results))
     print(report.markdown(results))

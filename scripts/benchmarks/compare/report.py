@@ -24,28 +24,15 @@ class Row:
     summary: Callable = mean
     unit: str = ""
     digits: int = 0
-    best: Callable = min
     panel: str = ""
 
     def cells(self, results: dict) -> dict[str, float]:
-        figures = results["figures"] | storm_figures(results)
         return {
             name: round(self.summary(values), self.digits)
-            for name, values in figures.get(self.figure, {}).items() if values}
+            for name, values in results["figures"].get(self.figure, {}).items() if values}
 
     def show(self, value: float) -> str:
         return f"{value:,.{self.digits}f} {self.unit}".strip()
-
-
-def storm_figures(results: dict) -> dict:
-    """Adds answers a second. A share of its own capacity would flatter the slowest server."""
-    figures = dict(results.get("storm", {}).get("figures", {}))
-    for storm in ("storm, plain", "storm, tuned"):
-        capacities = figures.get(f"{storm}, capacity")
-        figures[f"{storm}, answers"] = {
-            name: [share * capacity / 100 for share, capacity in zip(shares, capacities[name])]
-            for name, shares in figures.get(f"{storm}, in time", {}).items()}
-    return figures
 
 
 def mean_count(errors: list[dict[str, int]]) -> float:
@@ -56,9 +43,9 @@ ERROR_PANELS = {
     ("kill -9", "hold"): "Errors of 20 clients in a crash, with hold",
     ("kill -9", "no hold"): "Errors of 20 clients in a crash, without hold"}
 ROWS = [
-    Row("Failover: first right redirect, median", "delay", median, "ms",
+    Row("Failover: first correct redirect, median", "delay", median, "ms",
         panel="First redirect to a new active node, median"),
-    Row("Failover: first right redirect, maximum", "delay", max, "ms",
+    Row("Failover: first correct redirect, maximum", "delay", max, "ms",
         panel="First redirect to a new active node, maximum"),
     Row("Failover: redirects to a wrong or dead node", "wrong", digits=1,
         panel="Wrong or dead nodes named in a failover"),
@@ -76,17 +63,9 @@ ROWS = [
     Row("Two active nodes: sent to the old one, after 2 s", "split, later", unit="%",
         panel="Sent to the older of two active nodes, after 2 s"),
     Row("Cold start: wrong redirects and errors", "start, wrong", sum),
-    Row("Cold start: first right redirect", "start", median, "ms"),
+    Row("Cold start: first correct redirect", "start", median, "ms"),
     Row("New certificate: failed requests", "certificate, failed", sum),
-    Row("New certificate: first shown", "certificate", median, "ms"),
-    Row("Storm: answers in time, a second", "storm, plain, answers", median, best=max),
-    Row("Storm, rivals tuned for it: answers in time, a second", "storm, tuned, answers", median,
-        best=max),
-    Row("Storm, rivals tuned for it: failed health checks, clients' port",
-        "storm, tuned, health failed", median, "%",
-        panel="Storm of 100 hosts, rivals tuned: failed health checks"),
-    Row("Storm, rivals tuned for it: failed health checks, own port",
-        "storm, tuned, plain health failed", median, "%"),
+    Row("New certificate: first served", "certificate", median, "ms"),
 ]
 
 
@@ -94,15 +73,15 @@ def markdown(results: dict) -> str:
     lines = [["", *NAMES], ["---", *["---:"] * len(NAMES)]]
     for row in ROWS:
         if cells := row.cells(results):
-            best = row.best(cells.values())
+            best = min(cells.values())
             shown = {
                 name: f"**{row.show(value)}**" if value == best else row.show(value)
                 for name, value in cells.items()}
             lines.append([row.title, *(shown.get(name, "–") for name in NAMES)])
     table = "\n".join(f"| {' | '.join(line)} |" for line in lines)
     caption = (
-        "The best figure of each row is bold: where that is another's, it did as well as "
-        f"vault-redirector or better. –: does not apply, or not measured. {conditions(results)}")
+        "Lower is better, and the best of each row is bold. –: not applicable or not measured. "
+        f"{conditions(results)}")
     return f"{table}\n\n{textwrap.fill(caption, 100, break_on_hyphens=False)}"
 
 
@@ -112,13 +91,10 @@ def conditions(results: dict) -> str:
         sum(map(len, results["figures"].get(figure, {}).values()))
         for figure in ("election", "election under load"))
     sentences = [
-        f"{timed} elections were timed, and {loaded} had clients; their counts are per election",
+        f"{timed} elections were timed, and {loaded} had clients; counts are per election",
         ", ".join(f"{name} {version}" for name, version in results["versions"].items()),
         f"{machine['processor']}, {machine['virtual cores']} virtual cores, of which other "
         f"programs took {results['cores taken by others']}"]
-    if storm := results.get("storm"):
-        sentences.append("The storm had HAProxy {haproxy} and nginx {nginx}".format(
-            **storm["machine"]))
     if results["broken"]:
         sentences.append(f"Trials that failed: {', '.join(results['broken'])}")
     return ". ".join(sentences) + "."
