@@ -29,7 +29,7 @@ def in_a_network_of_its_own(binary: str, variant: str):
     """Runs `variant` below in a network in which 198.51.100.7 is this machine's address."""
     done = subprocess.run(
         ["unshare", "--net", sys.executable, "-B", __file__, binary, variant], capture_output=True,
-        text=True, timeout=300, env={**os.environ, "PYTHONPATH": f"{HERE}:{os.environ['PYTHONPATH']}"})
+        text=True, timeout=300, env={**os.environ, "PYTHONPATH": f"{HERE}:{HERE}/discovery:{os.environ['PYTHONPATH']}"})
     assert done.returncode == 0, done.stdout + done.stderr
 
 
