@@ -16,7 +16,7 @@ final class DiscoveryMetrics: Sendable {
     var changes: UInt64 = 0
     var candidates = 0
     var refusedTargets: UInt64 = 0
-    /// How often a node was refused for a new reason.
+    /// Node rejections, counted when a node's rejection reason changes.
     var refusals: [Refusal.Reason: UInt64] = [:]
     var knowsLeader: Bool?
     var lastContact: Duration?
@@ -66,21 +66,21 @@ final class DiscoveryMetrics: Sendable {
     for node in snapshot.status.nodes { states[node.state, default: 0] += 1 }
     return [
       MetricFamily(
-        "active_node_info", .gauge, help: "The node that clients are sent to.",
+        "active_node_info", .gauge, help: "The current redirect target; always 1.",
         info.map { [$0] } ?? []),
       MetricFamily(
         "active_node_known", .gauge, help: "1 while an active node is known.",
         [MetricSample(snapshot.node == nil ? 0 : 1)]),
       MetricFamily(
-        "active_node_changes_total", .counter, help: "How often the active node changed.",
+        "active_node_changes_total", .counter, help: "Changes of the active node.",
         [MetricSample(Double(values.changes))]),
       MetricFamily(
         "active_node_last_change_timestamp_seconds", .gauge,
-        help: "When the active node changed last.",
+        help: "Unix time of the last change of the active node.",
         snapshot.since.map { [MetricSample(Double($0.epochSeconds))] } ?? []),
       MetricFamily(
         "active_candidates", .gauge,
-        help: "Nodes that could be chosen; more than 1 if several seem to be active.",
+        help: "Nodes eligible as the target; more than 1 if several claim to be active.",
         [MetricSample(Double(values.candidates))]),
       MetricFamily(
         "vault_nodes", .gauge, help: "Nodes by their last known state.",
@@ -89,15 +89,15 @@ final class DiscoveryMetrics: Sendable {
         }
       ),
       MetricFamily(
-        "probe_status_code", .gauge, help: "The last status of sys/health; 0 for no answer.",
+        "probe_status_code", .gauge, help: "Last sys/health status; 0 for no response.",
         values.probeStatus.map { MetricSample(Double($0.status), [("node", $0.node)]) }),
       MetricFamily(
         "discovery_refused_targets_total", .counter,
-        help: "Active nodes refused as targets: not allowed, or this redirector itself.",
+        help: "Active nodes rejected as targets: outside --allow-target, or this redirector.",
         [MetricSample(Double(values.refusedTargets))]),
       MetricFamily(
         "discovery_refusals_total", .counter,
-        help: "How often a node was refused for a new reason.",
+        help: "Node rejections, counted when a node's rejection reason changes.",
         Refusal.Reason.allCases.map {
           MetricSample(Double(values.refusals[$0] ?? 0), [("reason", $0.rawValue)])
         }),
@@ -119,44 +119,44 @@ final class DiscoveryMetrics: Sendable {
         }),
       MetricFamily(
         "discovery_request_duration_seconds", .histogram,
-        help: "Duration of answered requests; Consul's include its waiting time.",
+        help: "Duration of completed requests, including the wait of Consul's blocking queries.",
         values.durations.sorted { $0.key.rawValue < $1.key.rawValue }.flatMap {
           DurationHistogram.samples([$0.value], [("source", $0.key.rawValue)])
         }),
       MetricFamily(
         "discovery_lookups_total", .counter,
-        help: "Name lookups by result.",
+        help: "DNS lookups by result.",
         [true, false].map { isAnswer in
           MetricSample(
             Double(values.lookups[isAnswer] ?? 0), [("result", isAnswer ? "ok" : "error")])
         }),
       MetricFamily(
         "discovery_last_success_timestamp_seconds", .gauge,
-        help: "When Consul or a Vault node last answered.",
+        help: "Unix time of the last response from Consul or a Vault node.",
         status.lastSuccess.map { [MetricSample(Double($0.epochSeconds))] } ?? []),
       MetricFamily(
         "discovery_confirmation_age_seconds", .gauge,
-        help: "How long ago Consul or the active node last confirmed which node is active.",
+        help: "Time since Consul or the active node last confirmed which node is active.",
         status.lastKnown.map {
           [MetricSample(max(0, (now.monotonic - $0.monotonic).decimalSeconds))]
         } ?? []),
       MetricFamily(
         "discovery_stale", .gauge,
-        help: "1 while Consul or all Vault nodes do not answer, or not well, or discovery hangs.",
+        help: "1 while discovery is stuck or gets no valid response from Consul or any node.",
         [MetricSample(isStale ? 1 : 0)]),
     ]
     guard status.source == .consul else { return families }
     families += [
       MetricFamily(
-        "discovery_index", .gauge, help: "Consul's index of the last answer.",
+        "discovery_index", .gauge, help: "X-Consul-Index of the last response.",
         status.index.map { [MetricSample(Double($0))] } ?? []),
       MetricFamily(
         "consul_known_leader", .gauge,
-        help: "1 while the Consul server that answers knows a leader.",
+        help: "1 while the responding Consul server has a leader.",
         values.knowsLeader.map { [MetricSample($0 ? 1 : 0)] } ?? []),
       MetricFamily(
         "consul_last_contact_seconds", .gauge,
-        help: "How long ago the Consul server that answers last heard from its leader.",
+        help: "Time since the responding Consul server last had contact with its leader.",
         values.lastContact.map { [MetricSample($0.decimalSeconds)] } ?? []),
     ]
     return families

@@ -2,20 +2,20 @@ package import Sys
 package import TLS
 package import Telemetry
 
-/// How the process is doing. The main thread publishes it once a second.
+/// Process health. The main thread publishes it once a second.
 package struct Pulse: Sendable {
-  /// After this time without news, the main thread hangs.
+  /// The main thread counts as stuck after this long without an update.
   private static let ageMax: Duration = .seconds(10)
 
   private var time: MonotonicTime
   private var areThreadsAlive = true
-  /// A replaced TLS file could not be used, and its old content is in force.
+  /// A replaced TLS file could not be used, and its previous content is still in use.
   private(set) var hasFailedReload = false
-  /// What is wrong with the TLS files that are in force.
+  /// Warnings about the TLS files in use.
   private(set) var flaws: [TLSFinding] = []
-  /// A signal has stopped the process, which cannot be taken back.
+  /// Shutdown has begun. Unlike a drain, it cannot be cancelled.
   package var isStopping = false
-  /// What clients were served in the last minute.
+  /// Client traffic over the last minute.
   private(set) var traffic: TrafficHistory
 
   /// The process has started at `start`, and has served nobody yet.
@@ -24,7 +24,7 @@ package struct Pulse: Sendable {
     traffic = TrafficHistory(since: start)
   }
 
-  /// Takes what the main thread sees now.
+  /// Records the main thread's heartbeat.
   package mutating func renew(
     areThreadsAlive: Bool, hasFailedReload: Bool, flaws: [TLSFinding], _ traffic: Traffic,
     at now: MonotonicTime
@@ -36,7 +36,7 @@ package struct Pulse: Sendable {
     self.traffic.add(traffic, at: now)
   }
 
-  /// Whether neither a worker, nor discovery, nor the main thread hangs.
+  /// False if a worker, the discovery thread or the main thread is stuck.
   package func isAlive(at now: MonotonicTime) -> Bool {
     areThreadsAlive && now - time < Self.ageMax
   }

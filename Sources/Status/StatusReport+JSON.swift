@@ -4,8 +4,8 @@ import TLS
 import Telemetry
 
 extension StatusReport {
-  /// The report as JSON; Operations.md lists its keys. It has at most `bytesMax` bytes, because it
-  /// leaves out what is at the end of long lists.
+  /// The report as JSON; docs/operations.md lists its keys. Long lists are truncated to fit
+  /// `bytesMax`.
   package func json(bytesMax: Int) -> [UInt8] { fitting(bytesMax) { $0.json } }
 
   private var json: [UInt8] {

@@ -4,8 +4,8 @@ import TLS
 import Telemetry
 
 extension StatusReport {
-  /// The report as an HTML page, which loads itself again after a few seconds. It has at most
-  /// `bytesMax` bytes, because it leaves out what is at the end of long lists. Serve it with
+  /// The report as an HTML page, which refreshes itself every few seconds. It has at most
+  /// `bytesMax` bytes, because long lists are truncated. Serve it with
   /// `pageFields`.
   package func page(bytesMax: Int) -> [UInt8] { fitting(bytesMax) { Array($0.page.text.utf8) } }
 
@@ -32,7 +32,7 @@ extension StatusReport {
     </main>
     <footer>
     <p>vault-redirector \(setup.version), up for \(uptime.words). Times are in UTC.</p>
-    <p>This page is renewed every 5 seconds. For programs: <a href="/status">/status</a>,
+    <p>Refreshes every 5 seconds. Endpoints: <a href="/status">/status</a>,
     <a href="/metrics">/metrics</a>, <a href="/livez">/livez</a>, <a href="/readyz">/readyz</a></p>
     </footer>
     </body>
@@ -58,14 +58,14 @@ extension StatusReport {
     let since: HTML =
       snapshot.since.map {
         "for \((now.monotonic - $0.monotonic).words), since \(clock($0))"
-      } ?? "since the start"
+      } ?? "since startup"
     guard let node = snapshot.node else {
       return "<h1>No active node\(readiness.knowsNone ? "" : " is known")</h1>\n<p>\(since)</p>"
     }
     return """
       <h1><bdi>\(label(node.name))</bdi></h1>
       <p>has been the active node \(since).<br>
-      Clients are sent to <code>\(node.target.origin)</code></p>
+      Redirecting to <code>\(node.target.origin)</code></p>
       """
   }
 
@@ -88,7 +88,7 @@ extension StatusReport {
     let items = nodes.shown.map { node -> HTML in
       let isActive = isActive(node)
       let role = isActive ? "active" : node.isWell ? "well" : "unwell"
-      // A standby is what it should be, so that a reason would only distract.
+      // A healthy standby needs no rejection reason.
       let reason: HTML = node.isWell ? "" : "<small>\(node.reason ?? "")</small>"
       let name = label(node.name)
       let isNamed = node.address == name || node.address.hasPrefix(name + ":")
@@ -99,8 +99,9 @@ extension StatusReport {
 
         """
     }
-    let source = snapshot.status.source == .consul ? "Consul" : "The nodes themselves"
-    let age: HTML = answerAge.map { "\(source) answered \($0.words) ago." } ?? "No answer yet."
+    let source = snapshot.status.source == .consul ? "Consul" : "a node"
+    let age: HTML =
+      answerAge.map { "Last response from \(source): \($0.words) ago." } ?? "No response yet."
     return """
       <section aria-labelledby="nodes">
       <h2 id="nodes">Nodes</h2>
@@ -118,7 +119,7 @@ extension StatusReport {
     let traffic = minute.latest
     func rate(_ name: HTML, _ count: (Traffic) -> UInt64) -> HTML {
       """
-      <div><dt>\(name)</dt><dd><b>\(decimal(minute.perSecond(count)))</b> a second
+      <div><dt>\(name)</dt><dd><b>\(decimal(minute.perSecond(count)))</b> per second
       <small>\(grouped(Int64(clamping: count(traffic)))) in total</small></dd></div>
 
       """
@@ -128,11 +129,11 @@ extension StatusReport {
       <h2 id="clients">Clients</h2>
       <dl>
       <div><dt>Connections</dt><dd><b>\(grouped(Int64(traffic.connections)))</b> open
-      <small>\(grouped(Int64(setup.connectionsMax))) are possible</small></dd></div>
-      <div><dt>Waiting requests</dt><dd><b>\(grouped(Int64(traffic.heldRequests)))</b> held
-      <small>\(grouped(Int64(setup.heldMax))) are possible</small></dd></div>
+      <small>limit \(grouped(Int64(setup.connectionsMax)))</small></dd></div>
+      <div><dt>Held requests</dt><dd><b>\(grouped(Int64(traffic.heldRequests)))</b> waiting
+      <small>limit \(grouped(Int64(setup.heldMax)))</small></dd></div>
       \(rate("Redirects") { $0.redirects })\(rate("TLS handshakes") { $0.handshakes })</dl>
-      <p class="note">Rates are those of the last minute.</p>
+      <p class="note">Rates are averaged over the last minute.</p>
       </section>
       """
   }
@@ -154,7 +155,7 @@ extension StatusReport {
     }
     return """
       <section aria-labelledby="changes">
-      <h2 id="changes">Last changes</h2>
+      <h2 id="changes">Active node history</h2>
       <ol>
       \(items)</ol>
       </section>
@@ -179,7 +180,7 @@ extension StatusReport {
       let word: HTML = severity == .fine ? "" : "<strong>\(severity.name)</strong> "
       return """
         <li class="\(severity.rawValue)"><span class="name"><bdi>\(one.name)</bdi>
-        <small>\(one.kind), until \(date(one.end))</small></span>
+        <small>\(one.kind), valid until \(date(one.end))</small></span>
         <span class="role">\(word)\(left)</span>
         <meter max="100" low="\(low)" high="\(high)" optimum="100" \
         value="\(min(99, share))">\(share) %</meter></li>
@@ -195,7 +196,7 @@ extension StatusReport {
       """
   }
 
-  // MARK: Words
+  // MARK: Formatting
 
   private func rest(_ count: Int) -> HTML {
     count == 0 ? "" : "\n<p class=\"note\">… and \(count) more.</p>"
@@ -232,7 +233,7 @@ extension StatusReport {
 }
 
 extension StatusReport.Severity {
-  /// Differs in its form, not only in its colour.
+  /// Severities differ in shape as well as colour, for colour-blind readers.
   fileprivate var sign: String {
     switch self {
     case .fine: "✓"
@@ -243,17 +244,17 @@ extension StatusReport.Severity {
 
   fileprivate var name: String {
     switch self {
-    case .fine: "Fine"
+    case .fine: "OK"
     case .warning: "Warning"
-    case .alarm: "Alarm"
+    case .alarm: "Critical"
     }
   }
 
   fileprivate var words: String {
     switch self {
-    case .fine: "All is well"
-    case .warning: "Please look at this"
-    case .alarm: "Help is needed now"
+    case .fine: "Healthy"
+    case .warning: "Warning"
+    case .alarm: "Critical"
     }
   }
 }
@@ -262,10 +263,10 @@ extension Expiring {
   fileprivate var kind: String {
     switch self {
     case .certificate(.leaf, _, let facts): "server certificate, \(facts.key)"
-    case .certificate(.chain, _, _): "its issuer"
+    case .certificate(.chain, _, _): "chain certificate"
     case .certificate(.clientAuthority, _, _): "client CA"
-    case .certificate(.shown, _, _): "certificate for Consul or Vault"
-    case .revocationList: "revocation list"
+    case .certificate(.shown, _, _): "outbound client certificate"
+    case .revocationList: "CRL"
     }
   }
 }

@@ -4,7 +4,7 @@ import TLS
 import Telemetry
 
 extension StatusReport {
-  /// How urgent something is; the raw value is the one in JSON.
+  /// The raw value is the one in JSON; the page shows `alarm` as "Critical".
   enum Severity: String, Comparable {
     case fine, warning, alarm
 
@@ -13,17 +13,16 @@ extension StatusReport {
     }
   }
 
-  /// Something that an operator should know.
   struct Problem: Equatable {
     let severity: Severity
     /// A sentence without a full stop.
     let text: String
   }
 
-  /// That of the worst problem.
+  /// The severity of the worst problem.
   var severity: Severity { problems.map(\.severity).max() ?? .fine }
 
-  /// Everything that is not as it should be, the worst first.
+  /// All current problems, the worst first.
   var problems: [Problem] {
     let found = [
       processProblems, discoveryProblems, nodeProblems, clientProblems, unsafeRedirectProblems,
@@ -35,32 +34,32 @@ extension StatusReport {
   private var processProblems: [Problem] {
     var found: [Problem] = []
     if !isAlive {
-      found.append(Problem(severity: .alarm, text: "A thread hangs: the log says which one"))
+      found.append(Problem(severity: .alarm, text: "A thread is stuck; see the log"))
     }
     if pulse.hasFailedReload {
-      let text = "A replaced TLS file cannot be used: its old content is in force, the log says why"
+      let text = "TLS reload failed: the previous content is still in use; see the log"
       found.append(Problem(severity: .warning, text: text))
     }
     if pulse.traffic.perSecond({ $0.loops }) > 0 {
-      let text = "Clients come back with the active node's name: check that it does not lead here"
+      let text = "Redirect loop: the active node's name may point to this redirector"
       found.append(Problem(severity: .warning, text: text))
     }
     let shed = pulse.traffic.perSecond { $0.shed }
     if shed > max(1, pulse.traffic.perSecond { $0.handshakes } / 20) {
-      let text = "More clients connect than can be served: TLS handshakes are shed"
+      let text = "Overloaded: TLS handshakes are being shed"
       found.append(Problem(severity: .warning, text: text))
     }
     if pulse.traffic.perSecond({ $0.lostLines }) > 0 {
-      let text = "Lines of the log are lost: see whether what reads it works, and has room"
+      let text = "Log lines are being dropped: check the log reader and its disk space"
       found.append(Problem(severity: .warning, text: text))
     }
     if readiness.isLeaving {
-      let text = "This redirector drains or stops: load balancers should send clients to others"
+      let text = "Draining or shutting down: health checks fail"
       found.append(Problem(severity: .warning, text: text))
     }
     let open = pulse.traffic.latest.connections
     if open * 10 >= setup.connectionsMax * 9 {
-      let text = "Almost all connections are in use: \(open) of \(setup.connectionsMax)"
+      let text = "Near the connection limit: \(open) of \(setup.connectionsMax)"
       found.append(Problem(severity: .warning, text: text))
     }
     return found
@@ -71,26 +70,26 @@ extension StatusReport {
     let cause = status.lastError.map { ": \($0)" } ?? ""
     let asked = status.source == .consul ? "Consul" : "the Vault nodes"
     if readiness.isStale, let last = status.lastKnown {
-      // Others may answer meanwhile.
+      // Standbys may still respond, so this is not the age of the last response.
       let age = (now.monotonic - last.monotonic).words
-      let text = "For \(age), nothing has confirmed which node is active\(cause)"
+      let text = "The active node has not been confirmed for \(age)\(cause)"
       return [Problem(severity: .alarm, text: text)]
     }
     switch status.state {
     case .starting:
-      return [Problem(severity: .warning, text: "There is no answer of \(asked) yet\(cause)")]
+      return [Problem(severity: .warning, text: "No response from \(asked) yet\(cause)")]
     case .silent, .expired:
-      let age = answerAge.map { "The last good answer of \(asked) is \($0.words) old" }
+      let age = answerAge.map { "No valid response from \(asked) for \($0.words)" }
       return [
         Problem(
           severity: snapshot.node == nil ? .alarm : .warning,
-          text: (age ?? "There is no good answer of \(asked)") + cause)
+          text: (age ?? "No valid response from \(asked)") + cause)
       ]
     case .current where snapshot.node == nil:
       return [
         Problem(
           severity: readiness.isInGrace ? .warning : .alarm,
-          text: "Clients wait, or get 503, until a node is active\(cause)")
+          text: "No active node: requests are held, then get 503\(cause)")
       ]
     case .current:
       return status.lastError.map { [Problem(severity: .warning, text: $0)] } ?? []
@@ -101,7 +100,7 @@ extension StatusReport {
     let nodes = snapshot.status.nodes
     let active = Set(nodes.filter { $0.state == "active" && $0.reason == nil }.map(\.address))
     let several = Problem(
-      severity: .warning, text: "\(active.count) nodes are active, and clients are sent to one")
+      severity: .warning, text: "\(active.count) nodes are active; redirecting to one of them")
     return (active.count > 1 ? [several] : []) + unwellProblems(nodes.filter { !$0.isWell })
   }
 
@@ -109,11 +108,11 @@ extension StatusReport {
     guard let first = unwell.first else { return [] }
     let text =
       unwell.count == 1
-      ? "\(label(first.name)) \(first.ailment)" : "\(unwell.count) nodes could not take over"
+      ? "\(label(first.name)) \(first.ailment)" : "\(unwell.count) nodes are unhealthy"
     return [Problem(severity: .warning, text: text)]
   }
 
-  /// What keeps clients from connecting, for another reason than an expiry.
+  /// TLS misconfigurations that lock clients out, other than expiry.
   private var clientProblems: [Problem] {
     pulse.flaws.compactMap { flaw in
       let (name, reason): (String, String)
@@ -121,7 +120,7 @@ extension StatusReport {
       case .clientsRefused(_, let authority, let serial, let text):
         (name, reason) = ("\(authority.clipped(to: 256)) (serial \(serial.clipped(to: 96)))", text)
       case .revocationListUnverified(_, let issuer):
-        (name, reason) = (issuer.clipped(to: 256), "no client CA has signed its revocation list")
+        (name, reason) = (issuer.clipped(to: 256), "its CRL is not signed by a client CA")
       case .noSubjectAlternativeName, .notForServers, .noCipherForKeys, .noUsualGroup,
         .noUsualClient:
         return Problem(severity: .warning, text: "\(flaw)".clipped(to: 400))
@@ -154,7 +153,7 @@ extension StatusReport {
     allExpiring.shown.compactMap { one in
       let severity = one.severity(at: now)
       if severity == .fine { return nil }
-      let what = if case .certificate = one { "certificate" } else { "revocation list" }
+      let what = if case .certificate = one { "certificate" } else { "CRL" }
       let left = Duration.seconds(one.end - now.epochSeconds)
       let end =
         one.isEarly(at: now)
@@ -166,18 +165,18 @@ extension StatusReport {
 }
 
 extension NodeReport {
-  /// Whether the node serves, or could take over. A state that is not known yet counts as well.
+  /// Whether the node serves, or could take over. A node that was not yet probed counts as healthy.
   var isWell: Bool {
     ["active", "standby", "performance-standby", "dr-secondary", "unknown"].contains(state)
   }
 
-  /// What is wrong with a node that is not well, as it follows the node's name.
+  /// What is wrong with an unhealthy node, worded to follow its name.
   fileprivate var ailment: String {
     switch state {
     case "refusing": "refuses connections"
-    case "unreachable": "does not answer"
-    case "untrusted": "shows no certificate that is trusted"
-    case "unexpected": "does not answer as Vault does"
+    case "unreachable": "is unreachable"
+    case "untrusted": "fails TLS verification"
+    case "unexpected": "returns an unexpected response"
     case "critical": "has a critical check in Consul"
     default: "is \(state)"
     }
@@ -185,7 +184,7 @@ extension NodeReport {
 }
 
 extension Duration {
-  /// For people: `0.4 s`, `12 s`, `5 min`, `3 h 20 min`, `2 days`.
+  /// Human-readable: `0.4 s`, `12 s`, `5 min`, `3 h 20 min`, `2 days`.
   var words: String {
     let seconds = max(0, components.seconds)
     switch seconds {

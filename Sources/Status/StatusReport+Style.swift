@@ -1,6 +1,6 @@
 extension StatusReport {
-  /// The header fields of the page: it may load and run nothing, and its style is the one whose
-  /// SHA-256 is here. A scenario compares them, and says what to write after a change.
+  /// The page's response headers. The CSP allows only the inline stylesheet, by its SHA-256; a
+  /// scenario test prints the new digest when `style` changes.
   package static let pageFields: StaticString = """
     Content-Security-Policy: default-src 'none'; \
     style-src 'sha256-68Ey+ht71tDIOlxDNRzgDNmrgBzvfFQz0pLItPvgA18='; \
@@ -9,7 +9,7 @@ extension StatusReport {
     Referrer-Policy: no-referrer\r\n
     """
 
-  /// No value from outside ever gets in here.
+  /// Not escaped: never interpolate external input.
   static let style = """
     :root{--back:#f5f6f4;--card:#fff;--text:#1c2326;--soft:#5c676d;--line:#e3e6e2;\
     --fine:#1b7549;--fine-back:#e8f4ec;--warning:#8a5a00;--warning-back:#fdf3dc;\

@@ -3,8 +3,8 @@ package import Sys
 package import TLS
 import Telemetry
 
-/// What operators are shown of this process at one moment. `json` and `page` write the same facts,
-/// and judge them by the same `problems`.
+/// A snapshot of the process for operators. `json` and `page` render the same facts and the same
+/// `problems`.
 package struct StatusReport: Sendable {
   /// What does not change while the process runs.
   package struct Setup: Sendable {
@@ -12,12 +12,11 @@ package struct StatusReport: Sendable {
     package var version: String
     /// When the process started.
     package var started: Moment
-    /// The most connections of clients at once.
+    /// The limit on client connections.
     package var connectionsMax: Int
-    /// The most requests that may wait for an active node at once.
+    /// The limit on requests held for an active node.
     package var heldMax: Int
 
-    /// Each parameter sets the property of its name.
     package init(version: String, started: Moment, connectionsMax: Int, heldMax: Int) {
       self.version = version
       self.started = started
@@ -26,7 +25,7 @@ package struct StatusReport: Sendable {
     }
   }
 
-  /// A list of which only the beginning may be shown, because the size of an answer is limited.
+  /// A list that may be truncated, because the response size is limited.
   struct Excerpt<Item: Sendable>: Sendable {
     let shown: [Item]
     let leftOut: Int
@@ -41,11 +40,11 @@ package struct StatusReport: Sendable {
   let readiness: Readiness
   let pulse: Pulse
   let unsafeRedirects: [UnsafeRedirectTally]
-  /// Each once, the first to expire first.
+  /// Deduplicated, and sorted by expiry.
   private let expiring: [Expiring]
-  /// The hosts of several nodes.
+  /// Hosts that more than one node uses.
   private let sharedHosts: Set<String>
-  /// The most items of each list.
+  /// The limit on items per list.
   private var itemsMax = 256
 
   /// Collects the facts of one moment.
@@ -73,7 +72,7 @@ package struct StatusReport: Sendable {
   var uptime: Duration { now.monotonic - setup.started.monotonic }
   var isAlive: Bool { pulse.isAlive(at: now.monotonic) }
 
-  /// How long ago Consul or a Vault node last answered; nil if none has.
+  /// How long ago Consul or a Vault node last responded; nil if none has.
   var answerAge: Duration? {
     snapshot.status.lastSuccess.map { now.monotonic - $0.monotonic }
   }
@@ -84,7 +83,7 @@ package struct StatusReport: Sendable {
     return excerpt(nodes.filter(isActive) + nodes.filter { !isActive($0) })
   }
 
-  /// The beginning of a list, as far as there is room for it.
+  /// Truncates a list to `itemsMax`.
   func excerpt<Item>(_ items: [Item]) -> Excerpt<Item> { Excerpt(items, max: itemsMax) }
 
   /// Whether clients are sent to this node. With `--target-template`, others can have its address.
@@ -92,14 +91,14 @@ package struct StatusReport: Sendable {
     node.address == snapshot.node?.target.authority && node.name == snapshot.node?.name
   }
 
-  /// What people call a node. Without Consul, its name is a URL, of which they need the host alone,
-  /// unless several nodes have the same.
+  /// A node's display name. Without Consul the name is a URL, which is shortened to its host, or to
+  /// host and port if several nodes share the host.
   func label(_ name: String) -> String {
     guard let (host, authority) = Self.parts(ofURL: name) else { return name }
     return sharedHosts.contains(host) ? authority : host
   }
 
-  /// The host, and the host with its port; nil if the name is no URL.
+  /// The host, and the host with its port; nil if the name is not a URL.
   private static func parts(ofURL name: String) -> (host: String, authority: String)? {
     guard let start = name.firstRange(of: "://")?.upperBound else { return nil }
     let authority = name[start...]
@@ -119,7 +118,7 @@ package struct StatusReport: Sendable {
     excerpt(expiring.filter { if case .revocationList = $0 { true } else { false } })
   }
 
-  /// Everything that has a date on which it expires, whatever its kind.
+  /// All certificates and CRLs.
   var allExpiring: Excerpt<Expiring> { excerpt(expiring) }
 
   /// Writes the report with lists that are as long as `bytesMax` allows.
@@ -142,7 +141,7 @@ extension Expiring {
       case .certificate(_, _, let facts): facts.subject
       case .revocationList(_, let issuer, _, _): issuer
       }
-    // The size of an answer is limited, and that of a name is not.
+    // Names are unbounded, and the response size is limited.
     return name.clipped(to: 256)
   }
 

@@ -82,17 +82,17 @@ final class CredentialCounts: Sendable {
         [MetricSample(Double(state.consecutiveFailures))]),
       MetricFamily(
         "tls_last_reload_timestamp_seconds", .gauge,
-        help: "When all TLS files were last loaded successfully.",
+        help: "Unix time of the last successful load of all TLS files.",
         [MetricSample(Double(state.lastReload))]),
       MetricFamily(
-        "tls_ticket_key_rotations_total", .counter, help: "New session ticket keys.",
+        "tls_ticket_key_rotations_total", .counter, help: "Session ticket key rotations.",
         [MetricSample(Double(state.ticketRotations))]),
     ]
       + (state.ticketKeysModified.map { modified in
         [
           MetricFamily(
             "tls_ticket_keys_modified_timestamp_seconds", .gauge,
-            help: "When the ticket key file was last written.", [MetricSample(Double(modified))])
+            help: "Modification time of --ticket-key-file.", [MetricSample(Double(modified))])
         ]
       } ?? [])
   }
@@ -110,13 +110,13 @@ final class CredentialCounts: Sendable {
     }
     return [
       gauge(
-        "tls_certificate_not_after_timestamp_seconds", "When a certificate expires.", shown, \.end),
+        "tls_certificate_not_after_timestamp_seconds", "Certificate expiry time.", shown, \.end),
       gauge(
-        "tls_certificate_not_before_timestamp_seconds", "When a certificate becomes valid.", shown,
+        "tls_certificate_not_before_timestamp_seconds", "Start of certificate validity.", shown,
         \.start
       ),
       gauge(
-        "tls_certificate_lifetime_seconds", "How long a certificate is valid.", shown,
+        "tls_certificate_lifetime_seconds", "Certificate validity period.", shown,
         \.lifetimeSeconds),
     ]
   }
@@ -130,13 +130,13 @@ final class CredentialCounts: Sendable {
     return [
       gauge(
         "tls_crl_next_update_timestamp_seconds",
-        "When a revocation list expires; after that, clients of its issuer are refused.", shown,
+        "CRL expiry time (nextUpdate), after which the issuer's clients are rejected.", shown,
         \.end),
       gauge(
-        "tls_crl_last_update_timestamp_seconds", "When a revocation list was issued.", shown,
+        "tls_crl_last_update_timestamp_seconds", "CRL issue time (thisUpdate).", shown,
         \.start),
       gauge(
-        "tls_crl_lifetime_seconds", "How long a revocation list is valid.", shown, \.lifetimeSeconds
+        "tls_crl_lifetime_seconds", "CRL validity period.", shown, \.lifetimeSeconds
       ),
     ]
   }

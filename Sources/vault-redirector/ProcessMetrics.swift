@@ -14,17 +14,18 @@ func registerProcess(in metrics: MetricsRegistry) {
     let families: [MetricFamily?] = [
       gauge("build_info", "Always 1; the labels are the versions in use.", 1, versions),
       MetricFamily(
-        "process_cpu_seconds_total", .counter, help: "Processor time, in seconds.",
+        "process_cpu_seconds_total", .counter, help: "User and system CPU time in seconds.",
         [MetricSample(usage.processorTime.decimalSeconds)]),
       gauge("start_time_seconds", "The same as process_start_time_seconds.", start),
-      gauge("process_start_time_seconds", "When the process started.", start),
-      gauge("process_max_fds", "Descriptors that may be open.", Double(usage.descriptorsMax)),
-      usage.descriptors.map { gauge("process_open_fds", "Descriptors that are open.", Double($0)) },
+      gauge("process_start_time_seconds", "Unix time at which the process started.", start),
+      gauge("process_max_fds", "Limit on open file descriptors.", Double(usage.descriptorsMax)),
+      usage.descriptors.map { gauge("process_open_fds", "Open file descriptors.", Double($0)) },
       usage.memory.map {
-        gauge("process_resident_memory_bytes", "Memory in use.", Double($0.resident))
+        gauge(
+          "process_resident_memory_bytes", "Resident memory size in bytes.", Double($0.resident))
       },
       usage.memory.map {
-        gauge("process_virtual_memory_bytes", "Memory that is mapped.", Double($0.mapped))
+        gauge("process_virtual_memory_bytes", "Virtual memory size in bytes.", Double($0.mapped))
       },
     ]
     return families.compactMap(\.self)

@@ -5,7 +5,7 @@ import TLS
 import Telemetry
 import Testing
 
-@Suite("What operators are shown")
+@Suite("Status report")
 struct StatusReportTests {
   private let start = Moment(monotonic: .zero + .seconds(1000), epochSeconds: 1_795_301_377)
 
@@ -66,12 +66,12 @@ struct StatusReportTests {
       nextUpdate: start.epochSeconds + days * 86_400)
   }
 
-  @Test("With an active node and nothing else to say, all is well")
+  @Test("An active node without problems is healthy")
   func fine() throws {
     let report = try report(nodes: [NodeReport(name: "a", address: "vault-a:8200", state: "active")]
     )
     #expect(report.problems.isEmpty && report.severity == .fine)
-    #expect(text(report.page(bytesMax: 1 << 17)).contains("All is well"))
+    #expect(text(report.page(bytesMax: 1 << 17)).contains("Healthy"))
     #expect(text(report.json(bytesMax: 1 << 17)).contains(#""severity":"fine","problems":[]"#))
   }
 
@@ -103,11 +103,11 @@ struct StatusReportTests {
   func silence() throws {
     let confirmed = try report(after: 999, silence: 300).problems
     #expect(confirmed.map(\.severity) == [.warning])
-    #expect(confirmed.first?.text == "The last good answer of Consul is 5 min old")
+    #expect(confirmed.first?.text == "No valid response from Consul for 5 min")
     for silence: Int64 in [0, 300] {
       let lost = try report(after: 999, silence: silence, confirmed: 40).problems
       #expect(lost.map(\.severity) == [.alarm])
-      #expect(lost.first?.text == "For 40 s, nothing has confirmed which node is active")
+      #expect(lost.first?.text == "The active node has not been confirmed for 40 s")
     }
   }
 

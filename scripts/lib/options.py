@@ -1,6 +1,6 @@
-"""Writes the tables of options in README.md, or a manual page, from what the binary says.
+"""Generates the flag tables of docs/configuration.md, or the manual page, from the binary.
 
-    options.py BINARY         writes the tables of options in README.md again
+    options.py BINARY         rewrites the flag tables in docs/configuration.md
     options.py --man BINARY   prints the manual page vault-redirector.8
 """
 
@@ -11,7 +11,22 @@ import subprocess
 import sys
 import typing
 
-README = pathlib.Path(__file__).resolve().parents[2] / "README.md"
+PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/configuration.md"
+
+# The page's headings, each with a pattern for the long names of its flags. The first match wins.
+TOPICS = {
+    "Commands": r"help|version|check-config|print-target|json",
+    "Listeners": r"port|bind|workers|proxy-protocol.*|admin.*|health-listen",
+    "TLS": r"(cert|key|tls|ticket|client)-.*",
+    "Consul": r"service|.*-tag|select|checkid|datacenter|namespace|partition|poll-interval",
+    "Probes": r"verify-target|(vault|probe)-.*",
+    "Redirect target": r"https|ip|target.*|allow-.*",
+    "Failover": r"hold.*|.*stale.*|.*-grace",
+    "Shutdown": r"drain-delay|close-spread|shutdown-timeout",
+    "Limits": r"max-.*|backlog",
+    "Timeouts": r".*-timeout|handshake-delay-target",
+    "Logging": r"verbose|access-log|log-.*",
+}
 
 # The parts of a text that need backticks: flags, variables, paths, URLs and placeholders.
 CODE = re.compile(
@@ -58,13 +73,20 @@ def marked(text: str) -> str:
     return CODE.sub(r"`\g<0>`", text)
 
 
-def with_tables(readme: str, command: dict) -> str:
-    """The text of README.md, with a row for each flag in the table of its group."""
-    options = options_of(command)
-    for group in dict.fromkeys(option.group for option in options):
-        rows = [f"| {group} | meaning | default |", "|---|---|---|"]
-        for option in options:
-            if option.group != group or not option.names:
+def topic_of(option: Option) -> str:
+    for topic, pattern in TOPICS.items():
+        if re.fullmatch(f"--({pattern})", option.names[-1]):
+            return topic
+    raise SystemExit(f"{option.names[-1]} needs a topic in TOPICS")
+
+
+def with_tables(page: str, command: dict) -> str:
+    """The page, with a row for each flag in the table under its topic's heading."""
+    flags = [option for option in options_of(command) if option.names]
+    for topic in TOPICS:
+        rows = ["| Flag | Meaning | Default |", "|---|---|---|"]
+        for option in flags:
+            if topic_of(option) != topic:
                 continue
             meaning = marked(option.meaning)
             if option.words:
@@ -72,12 +94,11 @@ def with_tables(readme: str, command: dict) -> str:
             names = ", ".join(f"`{name}`" for name in option.names)
             rows.append(
                 f"| {names} | {meaning} | {marked(option.default)} |".replace("|  |", "| |"))
-        table = "\n".join(rows) + "\n"
-        heading = rf"(?m)^\| {re.escape(group)} \| meaning \| default \|\n(\|.*\n)*"
-        readme, count = re.subn(heading, lambda _: table, readme)
+        section = f"### {topic}\n\n" + "\n".join(rows) + "\n"
+        page, count = re.subn(rf"(?m)^### {topic}\n\n(\|.*\n)+", lambda _: section, page)
         if count != 1:
-            raise SystemExit(f"{README.name} needs one table that begins `{rows[0]}`")
-    return readme
+            raise SystemExit(f"{PAGE.name} needs one table directly under `### {topic}`")
+    return page
 
 
 def manual(command: dict) -> str:
@@ -106,7 +127,7 @@ def manual(command: dict) -> str:
             lines.append(f"Default: {text(option.default)}.")
     lines += [
         ".SH SEE ALSO", "Variables, signals and exit codes are described in",
-        f"/usr/share/doc/{text(name)}."]
+        f"/usr/share/doc/{text(name)}/docs/configuration.md."]
     return "\n".join(lines) + "\n"
 
 
@@ -117,7 +138,7 @@ def main(arguments: list[str]) -> None:
     if arguments[0] == "--man":
         print(manual(described), end="")
     else:
-        README.write_text(with_tables(README.read_text(), described))
+        PAGE.write_text(with_tables(PAGE.read_text(), described))
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ def test_from_one_node_to_the_next(redirector, cluster, certificates):
     wait_until("the state of the first node", lambda: state() == "refusing")
     assert status(run)["severity"] == "warning"
     page = Page(run)
-    assert f"Clients are sent to {second.api}" in page.text
+    assert f"Redirecting to {second.api}" in page.text
     assert f"{first.api.removeprefix('https://')} refuses connections" in page.text
 
     cluster.restart(first)

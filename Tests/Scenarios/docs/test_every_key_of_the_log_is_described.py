@@ -1,11 +1,12 @@
-"""The table in Operations.md has the keys of all lines of the log, and says which are numbers."""
+"""docs/metrics.md lists every log key and event once, and says which keys are numbers."""
 
 import pathlib
 import re
 
+from harness import handbook
+
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 SOURCES = "\n".join(path.read_text() for path in sorted((ROOT / "Sources").rglob("*.swift")))
-OPERATIONS = (ROOT / "Sources/vault-redirector/vault-redirector.docc/Operations.md").read_text()
 
 
 def literal(text: str, start: int) -> str:
@@ -27,11 +28,16 @@ def keys() -> set[str]:
     return found | set(re.findall(r'\bappend\("(\w+)", ', SOURCES)) | {"ts"}
 
 
+def events() -> list[str]:
+    declared = (ROOT / "Sources/Telemetry/Event.swift").read_text()
+    return [raw or name for name, raw in re.findall(r'case (\w+)(?: = "(\w+)")?', declared)]
+
+
 def rows() -> dict[str, str]:
-    """The meaning of each key in the table."""
-    table = OPERATIONS.partition("| key | meaning | in lines about |\n")[2].partition("\n\n")[0]
-    cells = [line.split(" | ") for line in table.splitlines()[1:]]
-    described = [(key, row[1]) for row in cells for key in re.findall(r"`(\w+)`", row[0])]
+    """The meaning of each key in the table, in lower case."""
+    described = [
+        (key, row["Meaning"].lower()) for row in handbook.table("metrics", "Log keys")
+        for key in re.findall(r"`(\w+)`", row["Key"])]
     assert len(dict(described)) == len(described), "a key is there twice"
     return dict(described)
 
@@ -47,7 +53,5 @@ def test_it_says_which_are_numbers():
 
 
 def test_every_event_is_described():
-    declared = (ROOT / "Sources/Telemetry/Event.swift").read_text()
-    events = [raw or name for name, raw in re.findall(r'case (\w+)(?: = "(\w+)")?', declared)]
-    table = OPERATIONS.partition("| event | meaning |\n")[2].partition("\n\n")[0]
-    assert sorted(re.findall(r"(?m)^\| `(\w+)`", table)) == sorted(events)
+    cells = " ".join(row["Event"] for row in handbook.table("metrics", "Log events"))
+    assert sorted(re.findall(r"`(\w+)`", cells)) == sorted(events())

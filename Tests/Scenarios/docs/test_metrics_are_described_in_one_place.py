@@ -1,11 +1,11 @@
-"""The page Metrics describes each metric of the program, each label and its values, and no
+"""docs/metrics.md describes each metric of the program, each label and its values, and no
 others."""
 
 import re
 
 from harness.certs import REPOSITORY
 
-PAGE = REPOSITORY / "Sources/vault-redirector/vault-redirector.docc/Metrics.md"
+PAGE = REPOSITORY / "docs/metrics.md"
 CODE = re.compile(r"`([^`]+)`")
 # A label, and its values if they are listed behind it.
 LABEL = re.compile(r"`(\w+)`(?: \(([^)]*)\))?")
@@ -14,12 +14,12 @@ LABEL = re.compile(r"`(\w+)`(?: \(([^)]*)\))?")
 def tables() -> list[tuple[str, list[list[str]]]]:
     """The heading above each table, and the table's cells."""
     found, heading = [], ""
-    for line in PAGE.read_text().splitlines():
+    for line in PAGE.read_text().partition("## Log format")[0].splitlines():
         if line.startswith("#"):
             heading = line.strip("# ")
         elif line.startswith("|") and not line.startswith("|---"):
             cells = [cell.strip() for cell in line.strip("|").split("|")]
-            if cells[0] in ("metric", "reason", "result"):
+            if cells[0] in ("Metric", "Reason", "Result"):
                 found.append((heading, []))
             found[-1][1].append(cells)
     return found
@@ -30,7 +30,7 @@ def described() -> dict[str, dict[str, set[str]]]:
     return {
         CODE.findall(row[0])[0]: {
             label: set(CODE.findall(values)) for label, values in LABEL.findall(row[1])}
-        for _, table in tables() if table[0][0] == "metric" for row in table[1:]}
+        for _, table in tables() if table[0][0] == "Metric" for row in table[1:]}
 
 
 def real(metrics) -> dict[str, dict[str, set[str]]]:
@@ -56,12 +56,12 @@ def test_every_metric_with_its_labels(every_metric):
 
 
 def test_every_reason(every_metric):
-    explained = [(heading, table) for heading, table in tables() if table[0][0] != "metric"]
+    explained = [(heading, table) for heading, table in tables() if table[0][0] != "Metric"]
     assert explained
     for heading, table in explained:
         values = [value for row in table[1:] for value in CODE.findall(row[0])]
         assert len(values) == len(set(values))
-        assert set(values) == real(every_metric)[heading.strip("`")][table[0][0]]
+        assert set(values) == real(every_metric)[heading.strip("`")][table[0][0].lower()]
 
 
 def test_names_tell_what_counts(every_metric):

@@ -1,4 +1,4 @@
-"""README's tables, the manual page and shell completions agree with the program itself."""
+"""docs/configuration.md, the manual page and shell completions agree with the program."""
 
 import pathlib
 import re
@@ -18,15 +18,20 @@ def command(binary):
     return options.command(binary)
 
 
-def test_the_tables_of_the_readme_are_up_to_date(command):
+def test_the_flag_tables_are_up_to_date(command):
     """If this fails, `python3 scripts/lib/options.py BINARY` writes the tables."""
-    readme = options.README.read_text()
-    assert options.with_tables(readme, command) == readme
+    page = options.PAGE.read_text()
+    assert options.with_tables(page, command) == page
 
 
 def test_a_table_that_is_missing_is_noticed(command):
-    with pytest.raises(SystemExit, match=re.escape("begins `| Listening |")):
-        options.with_tables(options.README.read_text().replace("| Listening |", "| |"), command)
+    with pytest.raises(SystemExit, match="under `### Listeners`"):
+        options.with_tables(options.PAGE.read_text().replace("### Listeners", "###"), command)
+
+
+def test_a_flag_without_a_topic_is_noticed():
+    with pytest.raises(SystemExit, match="--novel needs a topic"):
+        options.topic_of(options.Option("", ["--novel"], "", "", [], ""))
 
 
 def test_the_manual_page_has_every_option(binary, command):

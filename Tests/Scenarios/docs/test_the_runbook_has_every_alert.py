@@ -1,4 +1,4 @@
-"""Each alert links to its entry in Runbook.md, and what the operator's pages quote exists.
+"""Each alert links to its entry in docs/runbook.md, and what the operator's pages quote exists.
 
 test_an_operator_can_follow_the_handbook.py runs their commands.
 """
@@ -10,9 +10,9 @@ import pytest
 
 from harness import handbook
 from harness.promtool import ALERTS, series
-from test_every_key_of_the_log_is_described import SOURCES
+from test_every_key_of_the_log_is_described import SOURCES, events
 
-RUNBOOK, ENTRIES = handbook.text("Runbook"), handbook.sections("Runbook")
+RUNBOOK = handbook.text("runbook")
 RULES = [rule.split("\n", 1) for rule in ALERTS.read_text().split("- alert: ")[1:]]
 
 
@@ -27,8 +27,7 @@ def test_each_alert_has_an_entry_and_each_such_entry_an_alert():
 
 
 def test_each_alert_links_to_its_entry():
-    [home] = quoted(r'sourceURL = "(.*)"', SOURCES)
-    page = f"{home}/blob/HEAD/{handbook.CATALOG.relative_to(handbook.REPOSITORY)}/Runbook.md"
+    page = "file:///usr/share/doc/vault-redirector/docs/runbook.md"
     for name, rule in RULES:
         if alias := re.search(r"annotations: \*(\w+)", rule):
             [rule] = [other for _, other in RULES if f"annotations: &{alias[1]}\n" in other]
@@ -42,12 +41,20 @@ def test_the_metrics_exist(every_metric):
 def test_the_states_and_reasons_exist(every_metric):
     real = {word for name, labels, _ in series(every_metric) for word in (name, *labels.values())}
     # A state has no series while no node is in it.
-    real |= quoted(r"`(\w+)`", *quoted(r"\| `vault_nodes` .*", handbook.text("Metrics")))
-    first_cells = " ".join(quoted(r"\n\| (`[^|]*)"))
+    real |= quoted(r"`(\w+)`", *quoted(r"\| `vault_nodes` .*", handbook.text("metrics")))
+    first_cells = " ".join(quoted(r"\n\| (`[^|]*)", RUNBOOK.partition("## Log messages")[0]))
     assert quoted(r"`(\w+)`", first_cells) <= real
 
 
-@pytest.mark.parametrize("page", ["Walkthrough", "Deploy", "Runbook"])
+def test_the_log_messages_exist():
+    for row in handbook.table("runbook", "Log messages"):
+        assert row["Event"].strip("`") in events()
+        for message in quoted(r"`([^`]+)`", row["Message"]):
+            assert f'"{message}"' in SOURCES
+
+
+@pytest.mark.parametrize(
+    "page", ["configuration", "load-balancers", "metrics", "operations", "runbook"])
 def test_the_options_exist(binary, page):
     real = quoted(r"--[\w-]+", subprocess.check_output([binary, "--help"], text=True))
     assert quoted(r"`(--[\w-]+)", handbook.text(page)) <= real

@@ -129,7 +129,7 @@ def test_operators_see_it(deaf):
     run.fill()
     wait_until("the warning", lambda: [
         problem for problem in status(run)["problems"]
-        if problem["severity"] == "warning" and "Lines of the log are lost" in problem["text"]])
+        if problem["severity"] == "warning" and "Log lines are being dropped" in problem["text"]])
 
 
 def test_a_second_signal_ends_it_at_once(deaf):

@@ -271,11 +271,11 @@ def test_what_fires_when(every_metric, tmp_path, case):
 
 # Texts that depend on the value: a case, its alert, and what that says.
 SAID = [
-    ("no active node", "NoActiveNode", "knows no active Vault node\"",
-     "unseal or restart those nodes"),
+    ("no active node", "NoActiveNode", "has no active Vault node\"",
+     "Unseal or restart"),
     ("no active node, because nothing answers", "NoActiveNode",
-     "knows no active Vault node, because it gets no usable answer from Consul",
-     "Vault itself may be well. Clients wait", "Do not restart redirectors"),
+     "has no active Vault node, because it gets no valid response from Consul",
+     "Vault itself may be healthy. Requests are held", "Do not restart redirectors"),
     ("a leaf with a sixth left", "CertificateExpires", "of a expires in 14d 21h 31m 0s: "),
     ("a certificate of the chain that has expired", "CertificateExpires", "of a has expired: "),
     ("a revocation list with less than an eighth left", "RevocationListExpires",

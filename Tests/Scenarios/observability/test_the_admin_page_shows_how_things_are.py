@@ -87,11 +87,11 @@ def test_a_silent_consul_is_no_alarm_while_the_active_node_answers(watch, consul
 
         # Older than `--health-stale`.
         wait_until("the age of Consul's answer", lambda: says(
-            "warning", r"The last good answer of Consul is ([3-9]|\d\d)(\.\d)? s old: "))
+            "warning", r"No valid response from Consul for ([3-9]|\d\d)(\.\d)? s: "))
         wait_until("a confirmation", lambda: (
             watching.metrics()("discovery_confirmation_age_seconds") < 2))
         node.status, node.body = 500, b"a proxy's page"
-        wait_until("an alarm", lambda: says("alarm", "For .* s, nothing has confirmed which node"))
+        wait_until("an alarm", lambda: says("alarm", "The active node has not been confirmed for"))
         assert watching.metrics()("discovery_confirmation_age_seconds") >= 2
 
 

@@ -1,4 +1,4 @@
-"""The commands in the text of Operations.md and Deploy.md work under a real systemd."""
+"""The commands in operations.md and configuration.md work under a real systemd."""
 
 import re
 
@@ -8,7 +8,7 @@ from harness.polling import wait_until
 from test_a_real_systemd_runs_the_unit import pytestmark, systemd, tls
 
 
-def quoted(beginning: str, page: str = "Operations") -> str:
+def quoted(beginning: str, page: str = "operations") -> str:
     """The first code in the page's text that begins like this."""
     return re.search(f"`({re.escape(beginning)}[^`]*)`", handbook.text(page))[1]
 
@@ -25,9 +25,7 @@ def test_a_drain_begins_and_ends(systemd, tls):
 
     start(systemd, "VAULT_REDIRECTOR_ADMIN=127.0.0.1:9090")
     wait_until("an active node", lambda: health() == 200)
-    for begin in (
-        quoted("systemctl kill"), quoted("systemctl kill", "Deploy"), quoted("curl -X POST")
-    ):
+    for begin in (quoted("systemctl kill"), quoted("curl -X POST")):
         end = begin.replace("RTMIN+1", "RTMIN+2").replace("/drain", "/undrain")
         for command, status in ((begin, 503), (end, 200)):
             systemd.run("sh", "-c", command)
@@ -42,10 +40,10 @@ def test_metrics_and_settings_are_shown(systemd):
 
 
 def test_the_file_of_options_is_read(systemd):
-    (options,) = handbook.blocks("Operations", "Options in a file", language="")
+    (options,) = handbook.blocks("configuration", "Options file", language="")
     (systemd.files / "options").write_text(options)
     (systemd.files / "options").chmod(0o644)
-    start(systemd, quoted("OPTIONS=@"))
+    start(systemd, quoted("OPTIONS=@", "configuration"))
     systemd.wait_for_line("my tag")
     with Connection(8443) as connection:  # No node has that tag.
         assert connection.request("GET", "/vault-redirector-health").status == 503

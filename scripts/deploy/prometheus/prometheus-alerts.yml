@@ -1,53 +1,54 @@
-# Alerts for Prometheus: name this file in `rule_files`.
+# Prometheus alerting rules: list this file in `rule_files`.
 #
-# `severity: critical` is meant to wake somebody, `warning` can wait until the morning. Where an
-# alert has both, let Alertmanager inhibit the warning. The thresholds suit the default options.
+# Each runbook_url points to the runbook that the Debian package installs. Replace the prefix if you
+# publish the manual elsewhere.
 #
-# last_over_time carries a value over failed scrapes: otherwise each of them would end the alert, or
-# begin its `for` again.
+# `severity: critical` should page; `warning` can wait until the morning. Where an alert has both,
+# let Alertmanager inhibit the warning. The thresholds suit the default options.
+#
+# last_over_time carries a value over failed scrapes: otherwise each would resolve the alert or
+# restart its `for`.
 groups:
   - name: vault-redirector
     rules:
-      # The value is 1 if nothing answers, and 0 if the answer is that no node is active. With an
-      # alert for each, nodes that alternate between the two would set off neither.
+      # The value is 1 if discovery gets no response, and 0 if it finds no active node. With
+      # separate alerts, a cluster that alternates between the two would fire neither.
       - alert: VaultRedirectorNoActiveNode
         expr: >-
           (last_over_time(vault_redirector_active_node_known[5m]) == 0)
           + last_over_time(vault_redirector_discovery_stale[5m])
-        for: 1m # An election takes less, also with Vault's data in Consul.
+        for: 1m # Longer than an election, even with Consul storage.
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.instance }} knows no active Vault node{{ if $value }}, because it gets no
-            usable answer from Consul, or from any Vault node{{ end }}
+            {{ $labels.instance }} has no active Vault node{{ if $value }}, because it gets no valid
+            response from Consul or any Vault node{{ end }}
           description: >-
-            {{ if $value }}Vault itself may be well.{{ else }}No node that it may use has been
-            active for longer than an election takes.{{ end }} Clients wait for --hold, and then get
-            503.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectornoactivenode
+            {{ if $value }}Vault itself may be healthy.{{ else }}No eligible node has been active
+            for longer than an election takes.{{ end }} Requests are held for --hold, then get 503.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornoactivenode
           runbook: >-
-            {{ if $value }}Read last_error in /vault-redirector-health. Then mend Consul's agent,
-            its token, or the network to the nodes. Restart Vault only if its nodes are down. Do not
-            restart redirectors: they would forget the last known node.{{ else }}Ask for
-            /vault-redirector-health: it gives the reason for each node that is not used. If that is a
-            certificate or --allow-target, mend the options. Otherwise
-            unseal or restart those nodes. If one works, but its health check times out, raise
-            --probe-timeout. If other redirectors know an active node, compare what Consul, the
-            network and the options are for this one.{{ end }}
+            {{ if $value }}Read last_error in /vault-redirector-health, then fix the Consul agent,
+            its token or the network. Do not restart redirectors: they would forget the last known
+            node.{{ else }}/vault-redirector-health gives each node's rejection reason. Unseal or
+            restart nodes that are down. For a certificate error or --allow-target, fix the options;
+            for a slow node, raise --probe-timeout. If other redirectors have an active node,
+            compare this host's Consul agent, network and options with theirs.{{ end }}
 
       - alert: VaultRedirectorDiscoveryStale
         expr: last_over_time(vault_redirector_discovery_stale[5m]) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} gets no usable answer from Consul, or from any Vault node'
+          summary: >-
+            {{ $labels.instance }} gets no valid response from Consul or any Vault node
           description: >-
-            With --verify-target, the nodes that are known still say themselves which one is active,
-            and clients are sent there. New nodes are not found.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectordiscoverystale
-          runbook: &answers >-
-            Read last_error in /vault-redirector-health. Then mend Consul's agent, its token, or the
-            network to Vault. Do not restart the redirector: it would forget the last known node.
+            New nodes are not discovered. With --verify-target, known nodes are still probed and
+            redirects follow the active one.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordiscoverystale
+          runbook: >-
+            Read last_error in /vault-redirector-health, then fix the Consul agent, its token or the
+            network. Do not restart redirectors: they would forget the last known node.
 
       - alert: VaultRedirectorDiscoveryStale
         expr: >-
@@ -56,12 +57,15 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: 'Nothing confirms to {{ $labels.instance }} which Vault node is active'
+          summary: >-
+            {{ $labels.instance }} cannot confirm which Vault node is active
           description: >-
-            Clients are sent to the last active node for --stale-limit (5 minutes), and then get
-            503. A failover would go unnoticed, and health is 503 already.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectordiscoverystale
-          runbook: *answers
+            Health checks fail, and a failover would go unnoticed. Clients are redirected to the
+            last active node for --stale-limit (5 minutes), then get 503.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordiscoverystale
+          runbook: >-
+            Read last_error in /vault-redirector-health, then fix the Consul agent, its token or the
+            network. Do not restart redirectors: they would forget the last known node.
 
       - alert: VaultRedirectorActiveNodeUnconfirmed
         expr: >-
@@ -71,33 +75,35 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: 'Clients of {{ $labels.instance }} are sent to a node that does not say it is active'
+          summary: >-
+            {{ $labels.instance }} redirects to a node that does not confirm it is active
           description: >-
-            The last active node does not answer as Vault does, and no other node is active. It is
-            kept, because the fault may be on the way to it.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectoractivenodeunconfirmed
+            The last active node gives no valid response, and no other node is active. It stays the
+            target, because clients may still reach it.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectoractivenodeunconfirmed
           runbook: >-
-            Ask for /vault-redirector-health: it gives the state of each node. Then look into the
-            log of the active one, and at what is between it and this redirector.
+            /vault-redirector-health gives each node's state. Check the active node's log and the
+            network path from this redirector.
 
-      # Names in --vault-addr are looked up every ten seconds. This is a name that is lost, and not a
-      # name server that fails now and then.
+      # Names in --vault-addr are resolved every ten seconds. The threshold catches a missing
+      # record, but not an occasional resolver failure.
       - alert: VaultRedirectorNameNotFound
         expr: rate(vault_redirector_discovery_lookups_total{result="error"}[5m]) > 0.02
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot look up a Vault node's name"
+          summary: >-
+            {{ $labels.instance }} cannot resolve a Vault node's name
           description: >-
-            Its last known addresses stay in use, and clients may still be sent to this name. Those
-            that cannot look it up either do not reach Vault.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectornamenotfound
+            The last known addresses stay in use. Clients may still be redirected to the name, and
+            fail if they cannot resolve it either.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornamenotfound
           runbook: >-
-            The log names it: "cannot be looked up". Mend its DNS record, or this machine's name
-            servers. If the name is gone for good, correct --vault-addr.
+            The dns_failed log event has the name. Fix its DNS record or this host's resolvers. If
+            the node is gone, remove its --vault-addr.
 
-      # Clients that come back were redirected before: if all of them do, half of the answers are 508.
-      # Anybody can cause a 508 with the node's name as Host, so that this must not wake anybody.
+      # In a real loop every 307 is followed by a 508. Anyone can provoke a 508 by sending the
+      # node's name as Host, so this must not page.
       - alert: VaultRedirectorRedirectsLoop
         expr: >-
           (sum without (code, method) (rate(vault_redirector_http_requests_total{code="508"}[5m]))
@@ -106,110 +112,120 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Clients come back to {{ $labels.instance }} with the active node's name"
+          summary: >-
+            Redirect loop at {{ $labels.instance }}
           description: >-
-            They get 508. If that name leads to this redirector, or to its load balancer, clients do
-            not reach Vault.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorredirectsloop
+            Requests arrive with the active node's name as Host and get 508. If that name resolves
+            to this redirector or its load balancer, clients cannot reach Vault.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorredirectsloop
           runbook: >-
-            Look up the host of vault_redirector_active_node_info as a client does, and correct its
-            DNS record, or send clients to another name (--target, --target-template).
+            Resolve the target of vault_redirector_active_node_info from a client's host. Fix its
+            DNS record, or redirect to another name (--target, --target-template).
 
       - alert: VaultRedirectorDrains
         expr: last_over_time(vault_redirector_draining[5m]) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has been in a drain for an hour'
-          description: Its health checks fail, so that load balancers send clients to the others.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectordrains
+          summary: >-
+            {{ $labels.instance }} has been draining for an hour
+          description: >-
+            Its health checks fail, so load balancers send clients to other redirectors.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordrains
           runbook: >-
-            If its maintenance is over, end the drain on its machine: systemctl kill -s RTMIN+2
+            If maintenance is over, end the drain on that host: systemctl kill -s RTMIN+2
             vault-redirector
 
       - alert: VaultRedirectorSeveralActiveNodes
         expr: last_over_time(vault_redirector_active_candidates[5m]) > 1
-        for: 3m # Vault's tags in Consul may be a minute late after an election.
+        for: 3m # Vault's tags in Consul can lag by a minute after an election.
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} sees {{ $value }} active Vault nodes'
+          summary: >-
+            {{ $labels.instance }} sees {{ $value }} active Vault nodes
           description: >-
-            Clients are sent to one of them, and it may be the wrong one: a node of another cluster
-            under the same service name, or a dead registration in Consul.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorseveralactivenodes
+            Clients may be redirected to the wrong one: a node of another cluster with the same
+            service name, or a stale registration in Consul.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorseveralactivenodes
           runbook: >-
-            Run vault-redirector --print-target with the options of the service. With --vault-addr,
-            remove the one that is wrong, or seal the old node. With Consul, remove the dead
-            registration, or tell the clusters apart by --require-tag; --verify-target asks the
-            nodes themselves.
+            Run vault-redirector --print-target with the service's options. Remove the wrong
+            --vault-addr or the stale registration. With Consul, --require-tag separates clusters
+            and --verify-target skips dead nodes.
 
       - alert: VaultRedirectorActiveNodeUnstable
         expr: increase(vault_redirector_active_node_changes_total[1h]) > 10
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'The active Vault node has changed {{ $value | humanize }} times in an hour'
+          summary: >-
+            The active Vault node has changed {{ $value | humanize }} times in an hour
           description: >-
-            {{ $labels.instance }} sees one election after the other. An election counts twice if
-            no node was active in between.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectoractivenodeunstable
+            {{ $labels.instance }} sees repeated elections. An election counts twice if no node was
+            active in between.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectoractivenodeunstable
           runbook: >-
-            Look into Vault's log for the reason why nodes lose their leadership: storage that is
-            slow, a node that restarts, or a clock that jumps.
+            Check Vault's log for the cause of the lost leadership: slow storage, restarts or clock
+            jumps.
 
       - alert: VaultRedirectorDown
         expr: up == 0 and last_over_time(vault_redirector_start_time_seconds[7d])
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} does not answer Prometheus'
-          description: The process has ended, its machine is down, or its --admin cannot be reached.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectordown
+          summary: >-
+            Prometheus cannot scrape {{ $labels.instance }}
+          description: >-
+            The process or its host is down, or --admin is unreachable.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordown
           runbook: >-
-            Run systemctl status vault-redirector on that machine, and read the end of its log.
+            Run systemctl status vault-redirector on that host, and read the end of the log.
 
       - alert: VaultRedirectorDown
         expr: sum by (job) (up and last_over_time(vault_redirector_start_time_seconds[7d])) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: 'No redirector of {{ $labels.job }} answers Prometheus'
-          description: Clients probably reach no redirector at all, or Prometheus reaches none.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectordown
+          summary: >-
+            Prometheus cannot scrape any redirector of {{ $labels.job }}
+          description: >-
+            Either all redirectors are down, or Prometheus cannot reach them.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordown
           runbook: >-
-            Try a client. If it fails, start the redirectors, and read the end of their logs. Until
-            they run, clients can use the address of the active Vault node itself.
+            Try a client. If it fails, start the redirectors and read their logs. Meanwhile, clients
+            can use the active Vault node's own address.
 
       - alert: VaultRedirectorRestartsOften
         expr: changes(vault_redirector_start_time_seconds[1h]) > 2
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has restarted {{ $value }} times in an hour'
+          summary: >-
+            {{ $labels.instance }} has restarted {{ $value }} times in an hour
           description: >-
-            Each restart ends all connections. Without --ticket-key-state, each client also makes a
-            full TLS handshake after it.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorrestartsoften
+            Each restart closes all connections. Without --ticket-key-state, every client then needs
+            a full TLS handshake.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorrestartsoften
           runbook: >-
-            Read the log from before each start: it ends with the reason, such as a lack of memory
-            (MemoryMax=), a worker that hangs, or an option that is wrong.
+            Read the log before each start for the cause: out of memory (MemoryMax=), a stuck worker
+            or an invalid option.
 
       - alert: VaultRedirectorInternalErrors
         expr: increase(vault_redirector_internal_errors_total[1h]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has met a bug of its own'
-          description: Each of these errors has cost one client its connection, and nothing else.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorinternalerrors
+          summary: >-
+            {{ $labels.instance }} has had internal errors
+          description: >-
+            Each error is a bug that closed one connection. No restart is needed.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorinternalerrors
           runbook: >-
-            Find the line with level=error that names the bug in the log, and report it with the
-            version and the options.
+            Report the internal_error log event with the version and the options.
 
       # Automatic renewal replaces a certificate when a third of its lifetime is left, within a day.
       # Vault Agent waits until a tenth is left, unless lease_renewal_threshold is lower: set that
-      # to 0.6, or change these fractions. A CA lives for years, so that half a year and two months
-      # are the most.
+      # to 0.6, or change these fractions. A CA lives for years, so the thresholds are capped at
+      # 180 and 60 days.
       - alert: VaultRedirectorCertificateExpires
         expr: >-
           last_over_time(vault_redirector_tls_certificate_not_after_timestamp_seconds[5m]) - time()
@@ -222,13 +238,12 @@ groups:
             A certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in
             {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}: {{ $labels.cn }}
           description: >-
-            Its role is {{ $labels.role }}, its serial number {{ $labels.serial }}. Without a leaf
-            and a chain that are valid, clients refuse to connect. Without a client_ca, their
-            certificates are refused.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorcertificateexpires
+            Role {{ $labels.role }}, serial {{ $labels.serial }}. Clients reject an expired leaf or
+            chain, and the redirector rejects the clients of an expired client_ca.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorcertificateexpires
           runbook: >-
-            Find out why it was not renewed, and replace the file. It is loaded within ten seconds,
-            or on SIGHUP. The log says if it cannot be used.
+            Find out why renewal failed, and replace the file. It is reloaded within ten seconds, or
+            on SIGHUP; the log reports a failed reload.
 
       - alert: VaultRedirectorCertificateExpires
         expr: >-
@@ -239,8 +254,8 @@ groups:
         labels: {severity: critical}
         annotations: *certificate
 
-      # These are smaller fractions, because lists are renewed later. Vault makes a new one when a
-      # sixth is left: 12 of 72 hours.
+      # CRLs are renewed later than certificates, hence the smaller fractions. Vault rebuilds one
+      # when a sixth is left: 12 of 72 hours.
       - alert: VaultRedirectorRevocationListExpires
         expr: >-
           last_over_time(vault_redirector_tls_crl_next_update_timestamp_seconds[5m]) - time()
@@ -249,14 +264,14 @@ groups:
         labels: {severity: warning}
         annotations: &list
           summary: >-
-            A revocation list of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in
+            A CRL of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in
             {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}: {{ $labels.issuer }}
           description: >-
-            Without a list that is valid, all clients with certificates of this issuer are refused.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorrevocationlistexpires
+            Without a valid CRL, all clients with certificates from this issuer are rejected.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorrevocationlistexpires
           runbook: >-
-            Fetch the current list from the CA, and replace the file of --client-crl. If the CA has
-            no newer one, have it make one.
+            Replace the --client-crl file with the CA's current CRL. If the CA has no newer one,
+            have it issue one.
 
       - alert: VaultRedirectorRevocationListExpires
         expr: >-
@@ -274,28 +289,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The ticket keys of {{ $labels.instance }} are {{ $value | humanizeDuration }} old
+            The session ticket keys of {{ $labels.instance }} are {{ $value | humanizeDuration }}
+            old
           description: >-
-            Whoever gets such a key can decrypt recorded connections of TLS 1.2 that had its
-            tickets, so that it must not live for long.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorticketkeysold
+            A stolen key decrypts the recorded TLS 1.2 connections that used its tickets, so keys
+            must be short-lived.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorticketkeysold
           runbook: >-
-            Find out why the file of --ticket-key-file was not replaced today, and replace it on all
-            redirectors that share it.
+            Fix the job that rotates --ticket-key-file, and replace the file on all redirectors that
+            share it.
 
       - alert: VaultRedirectorReloadFails
         expr: last_over_time(vault_redirector_tls_reload_consecutive_failures[5m]) > 0
-        for: 5m # Some tools take a while between the certificate and its key.
+        for: 5m # Some tools write the key well after the certificate.
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} cannot load a replaced TLS file'
+          summary: >-
+            {{ $labels.instance }} cannot reload a TLS file
           description: >-
-            The old content stays in force: a certificate that will expire, or a revocation list
-            that lacks somebody.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorreloadfails
+            The previous content stays in use: a certificate that will expire, or an outdated CRL. A
+            restart would fail.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorreloadfails
           runbook: >-
-            Run vault-redirector --check-config with the options of the service: it names the file
-            and what is wrong with it.
+            Run vault-redirector --check-config with the service's options: it names the file and
+            the error.
 
       # Scanners cause the other reasons: no TLS, old versions and ciphers, broken messages.
       - record: vault_redirector:tls_handshake_failures:ratio5m
@@ -312,18 +329,18 @@ groups:
         labels: {severity: warning}
         annotations: &handshakes
           summary: >-
-            {{ $value | humanizePercentage }} of the TLS handshakes with {{ $labels.instance }} fail
+            {{ $value | humanizePercentage }} of TLS handshakes with {{ $labels.instance }} fail
           description: >-
-            Clients refuse the certificate of this server, or the server refuses theirs. Scanners,
-            and clients with old protocols, are not counted.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorhandshakesfail
+            Clients reject the server certificate, or the server rejects theirs. Scanners and
+            outdated protocols are not counted.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorhandshakesfail
           runbook: >-
-            See which reason of vault_redirector_tls_handshake_failures_total grows. unknown_ca and
-            certificate_…: serve a chain that clients trust. client_certificate_…: look at
-            --client-ca and --client-crl, or at the client if it is only one.
+            See which reason of vault_redirector_tls_handshake_failures_total grows. For unknown_ca
+            and certificate_*, serve a chain that clients trust. For client_certificate_*, check
+            --client-ca and --client-crl, or the client if it is only one.
 
-      # Without client_certificate_missing, because scanners have no certificate: they must not wake
-      # anybody. Nor must a few strangers, where clients seldom connect anew.
+      # Excludes client_certificate_missing, because scanners have no certificate and must not
+      # page. The minimum rate ignores a few stray failures on a quiet server.
       - alert: VaultRedirectorHandshakesFail
         expr: >-
           sum without (reason) (rate(vault_redirector_tls_handshake_failures_total{
@@ -345,44 +362,45 @@ groups:
           sum without (reason) (rate(vault_redirector_tls_handshakes_shed_total[5m]))
           / (sum without (reason) (rate(vault_redirector_tls_handshakes_shed_total[5m]))
           + sum without (version, resumed) (rate(vault_redirector_tls_handshakes_total[5m]))) > 0.05
-        for: 10m # A storm after an election or a deploy is over by then.
+        for: 10m # Outlasts the reconnect burst after an election or a deploy.
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} has no time for {{ $value | humanizePercentage }} of its clients
+            {{ $labels.instance }} sheds {{ $value | humanizePercentage }} of its TLS handshakes
           description: >-
-            More clients connect than the processors have time for, and it goes on. Those that the
-            kernel drops come on top: see vault_redirector_listen_drops_total.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorhandshakesshed
+            The connection rate has exceeded CPU capacity for ten minutes. Connections that the
+            kernel drops are counted separately, in vault_redirector_listen_drops_total.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorhandshakesshed
           runbook: >-
-            Find the client that connects again and again, and limit it (--max-handshakes-per-ip).
-            If there is none, use a P-256 certificate, and add processors or redirectors.
+            Find the client that keeps reconnecting and limit it (--max-handshakes-per-ip). If there
+            is none, use a P-256 certificate, and add cores or redirectors.
 
       - alert: VaultRedirectorConnectionsFull
         expr: increase(vault_redirector_accept_pauses_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has no room for new connections'
+          summary: >-
+            {{ $labels.instance }} cannot accept new connections
           description: >-
-            The limit of connections is reached, or descriptors or memory have run out, and none of
-            the connections is idle. New clients wait.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorconnectionsfull
+            The connection limit is reached, or file descriptors or memory are exhausted, and no
+            connection can be evicted. New clients wait in the backlog.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorconnectionsfull
           runbook: >-
-            If a few addresses have most of the connections (ss -tn), set --max-connections-per-ip.
-            Otherwise raise what limits them. With -v, the line "connection limit set" at the
-            start of the log names it.
+            If a few addresses hold most connections (ss -tn), set --max-connections-per-ip.
+            Otherwise raise the limit; with -v, the connection_limit log event says what it derives
+            from.
 
       - alert: VaultRedirectorLogDropsLines
         expr: increase(vault_redirector_log_messages_dropped_total[10m]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has dropped {{ $value | humanize }} log lines'
+          summary: >-
+            {{ $labels.instance }} has dropped {{ $value | humanize }} log lines
           description: >-
-            What reads its standard error is too slow, or has stopped. Clients are served all the
-            same.
-          runbook_url: https://github.com/manheim/vault-redirector/blob/HEAD/Sources/vault-redirector/vault-redirector.docc/Runbook.md#vaultredirectorlogdropslines
+            The reader of its standard error is slow or has stopped. Clients are still served.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorlogdropslines
           runbook: >-
-            See whether journald, or what else reads the log, still works and has room on its disk.
-            If the access log is too much for it, turn that off with --access-log off.
+            Check that journald, or whatever reads the log, is running and has disk space. If it
+            cannot keep up with the access log, set --access-log off.
