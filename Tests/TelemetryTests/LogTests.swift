@@ -89,7 +89,9 @@ struct LogTests {
     let time = /."ts":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z",/
     let rest = try #require(text.prefixMatch(of: time)).range.upperBound
     #expect(text.hasPrefix("{"))
-    #expect(text[rest...] == "\"level\":\"info\",\"event\":\"access\",\"msg\":\"x\",\"a\":\"1\",\"b\":\"2\"}\n")
+    #expect(
+      text[rest...]
+        == "\"level\":\"info\",\"event\":\"access\",\"msg\":\"x\",\"a\":\"1\",\"b\":\"2\"}\n")
   }
 
   /// Fills a pipe that nobody reads. Returns how many bytes it took.

@@ -35,7 +35,7 @@ class Deaf:
         os.close(writing)
         self.pipe = os.fdopen(reading, "rb", buffering=0)
         text = b""
-        while b"event=active_node_changed" not in text:
+        while b"active_node_changed" not in text:
             piece = self.pipe.read(4096)
             assert piece, text.decode()
             text += piece
