@@ -1,4 +1,4 @@
-"""Real clients send the examples of Clients.md to a real OpenBao, and do what its tables say."""
+"""Real clients send the examples of docs/clients.md to a real OpenBao, and behave as it says."""
 
 import concurrent.futures
 import contextlib
@@ -8,19 +8,16 @@ import pytest
 
 from harness import handbook
 from harness.consul import StandInConsul, entry
-from harness.examples import Examples, tier
+from harness.examples import PROGRAMS, Examples, tier
 from harness.metrics import scrape
 from harness.openbao import Cluster
 from harness.polling import wait_until
 from harness.ports import Port
 
-DOES = {row["client"]: row for row in handbook.table("Clients", "What they do")}
-DIFFERS = {row["client"]: row for row in handbook.table("Clients", "Where they differ")}
-SNAPSHOTS = {row["client"]: row for row in handbook.table("Clients", "Snapshots")}
-SILENT = "**reports success**"
-ARRIVES = {
-    "follows": True, "arrives": True, "waits": True, "sent on": True,
-    "fails": False, "dropped": False, SILENT: False}
+CLIENTS = list(PROGRAMS)
+# Clients that are not listed follow the redirect.
+AT_A_SECOND_REDIRECT = {"bao": "reports success", "vault": "reports success", "OpenTofu": "fails"}
+REFUSE_A_DOWNGRADE = {"bao", "vault", "Java", "OpenTofu"}
 RETRIES = {
     "bao": {"bao": "VAULT_MAX_RETRIES=2 bao"}, "vault": {"vault": "VAULT_MAX_RETRIES=2 vault"},
     "curl": {"curl": "curl --retry 2"}}
@@ -29,7 +26,7 @@ BEARER = {
     "Go": {'"X-Vault-Token",': '"Authorization", "Bearer " +'},
     "Node.js": {'"X-Vault-Token":': '"Authorization": "Bearer " +'},
     "Java": {'"X-Vault-Token",': '"Authorization", "Bearer " +'}}
-# What the page warns of above each example.
+# What the page warns of.
 MISTAKES = {
     "curl": {" -L": ""},
     "Go": {"bytes.NewReader(body)": "struct{ *bytes.Reader }{bytes.NewReader(body)}"},
@@ -91,20 +88,19 @@ def answers(run, code: int) -> float:
     return scrape(run)("http_requests_total", code=str(code))
 
 
-@each(DOES)
-@pytest.mark.parametrize(
-    "column, size", [("307", 100), ("PUT of 700 kB", 700_000), ("PUT of 8 MB", 8_000_000)])
-def test_token_and_body_arrive(examples, start, client, column, size):
+@each(CLIENTS)
+@pytest.mark.parametrize("size", [100, 700_000, 8_000_000])
+def test_token_and_body_arrive(examples, start, client, size):
     # On a busy machine, an upload may take longer than the deadlines allow by default.
     run = start("--body-timeout", 60, "--linger-timeout", 60)
     outcome = examples.run(client, run.port, size)
-    assert outcome.has_arrived == ARRIVES[DOES[client][column]], outcome.output
+    assert outcome.has_arrived, outcome.output
 
 
 @pytest.mark.clients
 def test_a_hold_of_ten_seconds(examples, start, cluster):
     """All clients wait at the same time, each at a redirector of its own."""
-    runs = {client: start("--hold", 120, to=None) for client in DOES}
+    runs = {client: start("--hold", 120, to=None) for client in CLIENTS}
 
     def elect_late(run):
         wait_until("a request to wait", lambda: scrape(run)("http_requests_held"), 240, 0.25)
@@ -115,15 +111,15 @@ def test_a_hold_of_ten_seconds(examples, start, cluster):
         outcomes = pool.map(lambda client: examples.run(client, runs[client].port, 700_000), runs)
         list(pool.map(elect_late, runs.values()))
     for (client, run), outcome in zip(runs.items(), outcomes):
-        assert outcome.has_arrived == ARRIVES[DOES[client]["hold of 10 s"]], (client, outcome)
+        assert outcome.has_arrived, (client, outcome)
         assert scrape(run)("http_requests_held_total") == 1, f"{client} has tried again"
 
 
-@each(DOES)
+@each(CLIENTS)
 def test_tries_at_503(examples, start, client):
     run = start(to=None)
     assert not examples.run(client, run.port).has_arrived
-    assert answers(run, 503) == int(DOES[client]["tries at 503"])
+    assert answers(run, 503) == (3 if client == "OpenTofu" else 1)
 
 
 @each(RETRIES)
@@ -133,28 +129,28 @@ def test_more_tries_on_request(examples, start, client):
     assert answers(run, 503) == 3
 
 
-@each(DOES)
+@each(CLIENTS)
 def test_a_second_redirect(examples, start, client):
     second = start()
     outcome = examples.run(client, start(to=second.port).port)
     assert answers(second, 307)
-    said = DIFFERS[client]["a second 307"]
-    assert (outcome.has_arrived, outcome.code != 0) == (ARRIVES[said], said == "fails"), outcome
+    said = AT_A_SECOND_REDIRECT.get(client, "follows")
+    assert (outcome.has_arrived, outcome.code != 0) == (said == "follows", said == "fails"), outcome
 
 
-@each(DOES)
+@each(CLIENTS)
 def test_from_https_to_http(examples, start, plain_port, client):
     run = start(to=plain_port, scheme="--allow-downgrade")
     outcome = examples.run(client, run.port)
     assert answers(run, 307)
-    assert outcome.has_arrived == ARRIVES[DIFFERS[client]["from https to http"]], outcome.output
+    assert outcome.has_arrived == (client not in REFUSE_A_DOWNGRADE), outcome.output
 
 
-@each(client for client in DOES if DIFFERS[client]["`Authorization`"] != "not used")
+@each(BEARER)
 def test_a_bearer_token(examples, start, cluster, client):
     assert examples.run(client, cluster.nodes[0].port, edits=BEARER[client]).has_arrived
     outcome = examples.run(client, start().port, edits=BEARER[client])
-    assert outcome.has_arrived == ARRIVES[DIFFERS[client]["`Authorization`"]], outcome.output
+    assert outcome.has_arrived == (client == "Java"), outcome.output
 
 
 @each(MISTAKES)
@@ -165,7 +161,7 @@ def test_a_mistake_shows_only_behind_a_redirector(examples, start, cluster, clie
     assert client != "curl" or (outcome.code, outcome.output) == (0, "")
 
 
-@each(SNAPSHOTS)
+@each(["bao", "vault"])
 def test_snapshots_need_the_node_itself(examples, start, cluster, tmp_path, client):
     def code(words, port):
         return examples.shell(f"{client} operator raft snapshot {words}", port, tmp_path)[0]
@@ -175,12 +171,12 @@ def test_snapshots_need_the_node_itself(examples, start, cluster, tmp_path, clie
     node, ours = cluster.nodes[0].port, start().port
     assert code("save good", node) == 0 and code("restore nonsense", node) != 0
     for verb, file in (("save", "other"), ("restore", "nonsense"), ("restore", "good")):
-        assert ("fails" if code(f"{verb} {file}", ours) else SILENT) == SNAPSHOTS[client][verb]
+        assert code(f"{verb} {file}", ours) != 0
 
 
 @pytest.mark.vault
 def test_curl_saves_and_restores_a_snapshot(examples, start, cluster, tmp_path):
-    save, restore = handbook.blocks("Clients", "Snapshots")
+    save, restore = handbook.blocks("clients", "Snapshots")
     port = start().port
     assert examples.shell(save, port, tmp_path) == (0, "")
     cluster.mount_kv("later")

@@ -1,4 +1,4 @@
-"""The real 0.2.0 and this program, side by side, do what Migration.md says."""
+"""The real 0.2.0 and this program, side by side, do what docs/migration.md says."""
 
 import contextlib
 import json
@@ -18,7 +18,7 @@ from harness.ports import Port
 
 LIBRARIES = handbook.REPOSITORY / ".tools/seed"
 ENVIRONMENT = {"PYTHONPATH": str(LIBRARIES), "PYTHONWARNINGS": "ignore", "TZ": "JST-9"}
-OLD, NEW = BOTH = "in 0.2.0", "now"  # The titles of the columns.
+OLD, NEW = BOTH = "in 0.2.0", "now"
 HEALTH = "/vault-redirector-health"
 STANDBY = entry("vault-b", "192.0.2.2", tags=("standby",), checks=(("mine", "passing"),))
 
@@ -26,13 +26,18 @@ pytestmark = [
     pytest.mark.clients,
     pytest.mark.skipif(sys.version_info >= (3, 13), reason="platform lacks cgi, which 0.2.0 needs")]
 
-
-def table(section):
-    return handbook.table("Migration", section)
-
-
-def gist(cell):
-    return cell.partition(",")[0]
+# In each pair, 0.2.0 comes first. None stands for a process that keeps running.
+EXIT_CODES_AT_SIGNALS = {
+    "SIGUSR1": (None, None), "SIGUSR2": (None, None), "SIGHUP": (-signal.SIGHUP, None),
+    "SIGTERM": (0, 0), "SIGINT": (0, 0)}
+EXIT_CODES_AT_THE_START = {
+    "an unknown flag": (2, 64), "-c without -k": (1, 64), "a file is missing": (1, 66),
+    "-c without -S": (None, 78), "no node is active": (3, None), "Consul fails": (1, None)}
+STATUSES = {
+    "a node is active": {
+        "/v1/a%2Fb?list=true": (307, 307), HEALTH: (200, 200), f"{HEALTH}?a": (307, 200)},
+    "none is active any more": {"/v1/a": (500, 503), HEALTH: (503, 200)},
+    "Consul fails": {"/v1/a": (500, 307), HEALTH: (503, 200)}}
 
 
 class Run:
@@ -113,7 +118,7 @@ def test_there_and_back_again(launch, free_port, binary, consul, certificates):
         "8443": str(port), "127.0.0.1:8500": consul.address, "/usr/bin/vault-redirector": binary}
     options, *checks, new, old = [
         re.sub("|".join(here), lambda match: here[match[0]], command)
-        for command in handbook.commands("Migration")]
+        for command in handbook.commands("migration")]
     shell = lambda command: ["sh", "-ec", f"{options}; exec {command}"]
 
     run = launch(shell(old), port)
@@ -127,11 +132,11 @@ def test_there_and_back_again(launch, free_port, binary, consul, certificates):
         assert (run.health()["version"] == "0.2.0") == (command == old)
 
 
-def test_every_flag_has_its_row(start):
+def test_every_old_flag_and_every_flag_of_the_page_exists(start):
     flags = lambda text: set(re.findall(r"(?<![\w|-])--?[a-zA-Z][a-z-]*", text))
     old, new = (start(which, "-h").log.read_text() for which in BOTH)
-    assert flags(" ".join(row["flag"] for row in table("Flags"))) == flags(old)
-    assert flags(re.sub(r"(?s)```.*?```|`-SIP.*? 7`", "", handbook.text("Migration"))) <= flags(new)
+    assert flags(old) <= flags(new)
+    assert flags(re.sub(r"(?s)```.*?```", "", handbook.text("migration"))) <= flags(new)
 
 
 @pytest.mark.parametrize("options, origin", [
@@ -160,18 +165,18 @@ def test_only_the_old_one_waits_for_its_poll_and_logs_requests(start, consul):
 
 
 @pytest.mark.parametrize("which", BOTH)
-@pytest.mark.parametrize("row", table("Signals"), ids=lambda row: row["signal"])
-def test_signals(start, row, which):
-    run, number = start(which), signal.Signals[row["signal"]]
+@pytest.mark.parametrize("name", EXIT_CODES_AT_SIGNALS)
+def test_signals(start, name, which):
+    run, code = start(which), EXIT_CODES_AT_SIGNALS[name][BOTH.index(which)]
     run.follow("vault-a:8200")
-    run.process.send_signal(number)
-    if gist(row[which]) == "goes on":
+    run.process.send_signal(signal.Signals[name])
+    if code is None:
         assert run.get().status == 307
     else:
-        assert run.process.wait(60) == {"dies": -number, "exits with 0": 0}[gist(row[which])]
+        assert run.process.wait(60) == code
 
 
-@pytest.mark.parametrize("when", sorted({row["when"] for row in table("Paths")}))
+@pytest.mark.parametrize("when", STATUSES)
 def test_paths(start, consul, when):
     runs = {
         OLD: start(OLD, "-p 0.1"),
@@ -185,19 +190,17 @@ def test_paths(start, consul, when):
         consul.set([entry("vault-a", "192.0.2.1", tags=("standby",)), STANDBY])
         for run in runs.values():
             run.follow(None)
-    for row in (row for row in table("Paths") if row["when"] == when):
-        for which, run in runs.items():
-            assert run.get(row["path"].strip("`")).status == int(gist(row[which])), (which, row)
+    for path, statuses in STATUSES[when].items():
+        assert tuple(runs[which].get(path).status for which in BOTH) == statuses, path
 
 
 def test_keys_of_the_health_check(start, consul):
     runs = start(OLD, "-p 0.1"), start(NEW, "--health-grace 0")
     runs[1].follow("vault-a:8200")
     old, new = (run.health() for run in runs)
-    rows = {row["key"].strip("`"): row for row in table("Keys of the health check")}
-    assert (set(old), set(new)) == ({key for key in rows if rows[key][OLD]}, set(rows))
-    for key in set(old) - {"healthy"}:
-        assert (old[key] == new[key]) == (rows[key][NEW] == "the same"), key
+    assert set(new) == set(old) | {"since", "discovery"}
+    for key in ("application", "consul_host_port", "active_vault"):
+        assert old[key] == new[key], key
     assert re.search(r"T[\d:.]+$", old["last_consul_poll"]) and new["last_consul_poll"][-1] == "Z"
 
     consul.set([entry("vault-a", "192.0.2.1", tags=("standby",))])
@@ -205,16 +208,15 @@ def test_keys_of_the_health_check(start, consul):
     assert [run.health()["healthy"] for run in runs] == [True, False]
 
 
-@pytest.mark.parametrize("row", table("Exit codes"), ids=lambda row: row["at the start"])
-def test_exit_codes(start, consul, row):
+@pytest.mark.parametrize("when", EXIT_CODES_AT_THE_START)
+def test_exit_codes(start, consul, when):
     options = ""
-    match row["at the start"]:
+    match when:
         case "an unknown flag": options = "--unknown"
-        case "`-c` without `-k`": options = "-S -c chain.pem"
+        case "-c without -k": options = "-S -c chain.pem"
         case "a file is missing": options = "-S -c chain.pem -k missing.pem"
-        case "`-c` without `-S`": options = "-c chain.pem -k key.pem"
+        case "-c without -S": options = "-c chain.pem -k key.pem"
         case "no node is active": consul.set([STANDBY])
         case "Consul fails": consul.status(500)
-    for which in BOTH:
-        code = start(which, options).process.returncode
-        assert ("runs" if code is None else str(code)) == row[which], which
+    codes = tuple(start(which, options).process.returncode for which in BOTH)
+    assert codes == EXIT_CODES_AT_THE_START[when]

@@ -1,6 +1,5 @@
-"""Each command in the README runs, and the README names exactly the flags that exist."""
+"""The README's commands run, and it and the setup pages name only flags that exist."""
 
-import json
 import os
 import pathlib
 import re
@@ -9,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness.http import Connection
+from harness import handbook
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 README = (ROOT / "README.md").read_text()
@@ -18,7 +17,7 @@ UNIT = (ROOT / "scripts/deploy/systemd/vault-redirector.service").read_text()
 
 def commands() -> list[str]:
     blocks = re.findall(r"```sh\n(.*?)```", README, re.DOTALL)
-    return [line for block in blocks for line in block.splitlines() if line.strip()]
+    return re.sub(r"\\\n *| +#.*", "", "".join(blocks)).splitlines()
 
 
 def exec_start() -> str:
@@ -55,24 +54,24 @@ def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
         ("ca.pem", certificates.ca)
     ):
         (certs / name).symlink_to(path)
+    (tmp_path / "vault-ca.pem").symlink_to(certificates.ca)
     words = [word.replace("/etc/vault-redirector/", "certs/") for word in shlex.split(command)[1:]]
     run = subprocess.run(
         [binary, *words, "--check-config"], cwd=tmp_path, capture_output=True, text=True)
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-def test_the_readme_has_every_flag_and_no_other(help_text):
-    tables = "".join(line for line in README.splitlines(True) if line.startswith("| `-"))
-    assert flags(help_text) == flags(tables)
-    ours = re.sub(r"(?m)^.*scripts/.*$", "", README)
-    assert flags(ours) <= flags(help_text)
+@pytest.mark.parametrize("page", ["../README", "install", "clients", "load-balancers"])
+def test_flags_and_variables_exist(help_text, page):
+    text = re.sub(r"(?ms)^```.*?^```", "", handbook.text(page))
+    named = flags(" ".join(re.findall(r"`(-[^`]*)`", text))) - {"--connect-to", "--fail", "--retry"}
+    for name in re.findall(r"VAULT_REDIRECTOR_(\w+)", handbook.text(page)):
+        named.add("--" + name.lower().replace("_", "-"))
+    assert named <= flags(help_text)
 
 
-def test_health_has_the_keys_that_the_readme_names(serving):
-    sentence = re.search(r"The body has (.*?)\.\n", README, re.DOTALL)[1]
-    run = serving(tls=False)
-    with Connection(run.port) as client:
-        body = json.loads(client.request("GET", "/vault-redirector-health").body)
-    named = set(re.findall(r"`(\w+)`", sentence))
-    assert named and named <= set(body)
-    assert set(body) <= named
+def test_the_check_shows_a_redirect(serving, certificates, tmp_path):
+    (curl,) = [command for command in commands() if command.startswith("curl ")]
+    (tmp_path / "certs").symlink_to(certificates.directory)
+    curl = curl.replace(":8080", f":{serving().port}")
+    assert subprocess.check_output(curl, shell=True, cwd=tmp_path).startswith(b"HTTP/1.1 307 ")

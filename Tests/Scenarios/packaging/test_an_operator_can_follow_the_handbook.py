@@ -1,12 +1,14 @@
-"""The commands of Walkthrough.md, Deploy.md and Runbook.md print what these pages show.
+"""The commands of docs/install.md, load-balancers.md and runbook.md work, and the traps are real.
 
 They are typed into a fresh Debian, with a real apt, systemd and OpenBao. scripts/test-in builds the
-package, makes the system, and runs this. Each test begins where the walk-through ends.
+package, makes the system, and runs this. Each test begins where the first redirect ends.
+
+    namespace client     namespace nlb (also the router)      the container
+    198.51.100.7         198.51.100.1 | 192.0.2.1             192.0.2.10: redirector and vault-a
 """
 
 import os
 import subprocess
-import time
 
 import pytest
 
@@ -15,28 +17,89 @@ from harness.systemd import FreshSystem, obstacle
 from harness.terminal import Terminal, steps
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
-DEPLOY, RUNBOOK = steps("Deploy"), steps("Runbook")
+BALANCERS, RUNBOOK = steps("load-balancers"), steps("runbook")
+(HAPROXY,) = handbook.blocks("load-balancers", language="haproxy")
 SETTINGS, KEY = "/etc/default/vault-redirector", "/etc/vault-redirector/key.pem"
 UNITS = "vault-redirector.socket vault-redirector.service"
-CURL = "ip netns exec client curl -sS"
-STATUS = f"{CURL} -L -o /dev/null -w '%{{http_code}}'"
-LOGIN = "Login with a client certificate"
+URL = "https://vault.example.com"
+CLIENT = "ip netns exec client"
+STATUS = "curl -sSL -o /dev/null -w '%{http_code}' --connect-timeout 3"
+JOURNAL = "journalctl -u vault-redirector -o cat"
+TOOLS = "ca-certificates curl dbus haproxy iproute2 jq nftables"
+
+# Only vault-a runs. The addresses of the other two nodes refuse connections.
+LAB = """
+ip netns add client
+ip netns add nlb
+ip link add lab type veth peer name targets netns nlb
+ip -n client link add lab type veth peer name clients netns nlb
+
+ip -n nlb address add 192.0.2.1/24 dev targets
+ip -n nlb address add 198.51.100.1/24 dev clients
+ip -n nlb link set targets up
+ip -n nlb link set clients up
+ip netns exec nlb sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
+
+ip -n client address add 198.51.100.7/24 dev lab
+ip -n client link set lab up
+ip -n client route add default via 198.51.100.1
+
+for host in 10 11 12; do ip address add 192.0.2.$host/24 dev lab; done
+ip link set lab up
+ip route add 198.51.100.0/24 via 192.0.2.1
+printf '%s %s.example.com\\n' 198.51.100.1 vault \
+  192.0.2.10 vault-a 192.0.2.11 vault-b 192.0.2.12 vault-c >>/etc/hosts
+
+certificate() {
+  openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=$1 \
+    -addext $2 -addext basicConstraints=CA:FALSE -out $3 -keyout $4
+}
+certificate vault.example.com subjectAltName=DNS:vault.example.com chain.pem key.pem
+certificate vault-a.example.com subjectAltName=DNS:vault-a.example.com node.crt node.key
+certificate app extendedKeyUsage=clientAuth app.crt app.key
+cat chain.pem node.crt >ca.pem
+cp chain.pem /usr/local/share/ca-certificates/redirector.crt
+cp node.crt /usr/local/share/ca-certificates
+update-ca-certificates
+
+cat >bao.hcl <<END
+listener "tcp" {
+  address       = "192.0.2.10:8200"
+  tls_cert_file = "/root/node.crt"
+  tls_key_file  = "/root/node.key"
+}
+audit "file" "lab" {
+  options { file_path = "/root/audit.log" }
+}
+END
+systemd-run --unit bao --service-type notify \
+  bao server -dev -dev-root-token-id root -dev-no-store-token -config /root/bao.hcl
+"""
+# With client IP preservation, an NLB changes only the destination of each packet.
+PRESERVE = """ip netns exec nlb nft 'table ip preserve { chain arriving {
+  type nat hook prerouting priority dstnat
+  ip daddr 198.51.100.1 tcp dport 443 dnat to 192.0.2.10:8080; }; }'"""
+# For each layout: the section with the redirector's settings, and HAProxy in the balancer's role.
+LAYOUTS = {
+    "haproxy": ("PROXY protocol", HAPROXY),
+    "nlb": (
+        "PROXY protocol", HAPROXY.replace("port 8081", "check-ssl verify none check-send-proxy")),
+    "classic": ("AWS Classic Load Balancer", HAPROXY.replace("send-proxy-v2", "send-proxy"))}
 
 pytestmark = pytest.mark.packaging
 
 
 def download_packages():
-    """Fills apt's cache for the first step, because the container has no way out."""
-    [command] = handbook.commands("Walkthrough", "1. Install")
-    download = command.replace("./vault-redirector_*.deb", "--download-only")
+    """Fills apt's cache, because the container has no way out."""
+    download = f"apt-get install -y --download-only {TOOLS}"
     subprocess.run(
         ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
         check=True, stdout=subprocess.DEVNULL)
 
 
 @pytest.fixture(scope="module")
-def walked():
-    """A terminal after the walk-through. Prints how long its steps took."""
+def installed():
+    """A terminal after the steps of install.md."""
     assert obstacle() is None
     download_packages()
     with FreshSystem(SYSTEM) as system:
@@ -44,50 +107,89 @@ def walked():
         system.put(openbao.binary(), "/usr/local/bin/bao")
         # `ip netns exec` replaces /sys. A container may mount a sysfs only while it sees another.
         system.run("mount", "-t", "sysfs", "sysfs", "/mnt")
-        terminal, start = Terminal(system), time.monotonic()
-        for section, its_steps in steps("Walkthrough").items():
-            terminal.follow(its_steps)
-            print(f"done after {time.monotonic() - start:5.1f} s: {section}")
-        terminal.type(f"tar -cPf walked.tar {SETTINGS} {KEY} /srv/lab/bao.hcl /srv/lab/nlb.cfg")
+        terminal = Terminal(system)
+        terminal.type(f"apt-get install -y ./vault-redirector_1.deb {TOOLS}")
+        terminal.type(LAB)
+        terminal.follow(steps("install")["First redirect"])
+        terminal.type(f"echo VAULT_REDIRECTOR_ACCESS_LOG=on >>{SETTINGS}")
+        terminal.type(f"tar -cPf installed.tar {SETTINGS} {KEY} /root/bao.hcl")
         terminal.type("systemctl start dbus")  # As a boot does. `systemd-run -P` needs it.
         yield terminal
 
 
 @pytest.fixture
-def terminal(walked):
+def terminal(installed):
     """Undoes what the test before has done, and empties the journal."""
-    walked.type(f"""
+    installed.type("systemctl stop nlb", check=False)
+    installed.type(f"""
         systemctl stop {UNITS}
-        tar -xPf walked.tar
+        tar -xPf installed.tar
         ip netns exec nlb nft flush ruleset
         journalctl --rotate --vacuum-time 1us
         systemctl reset-failed
         systemctl restart bao
         systemctl start {UNITS}""")
-    walked.expect("curl -s http://127.0.0.1:9090/status | jq .ready", "true")
-    walked.type("systemctl restart nlb")
-    walked.expect(f"{STATUS} https://vault.test/v1/sys/health", "200")
-    return walked
+    installed.expect("curl -s http://127.0.0.1:9090/status | jq .ready", "true")
+    return installed
 
 
-@pytest.mark.parametrize("page", ["Walkthrough", "Deploy", "Runbook"])
-def test_the_package_has_the_page(walked, page):
-    assert walked.type(f"zcat /usr/share/doc/vault-redirector/{page}.md.gz").startswith("# ")
+def balance(terminal, layout: str):
+    section, configuration = LAYOUTS[layout]
+    terminal.follow(BALANCERS[section])
+    terminal.type(f"""echo '{configuration.replace("inter 5s", "inter 500ms")}' >nlb.cfg
+        systemd-run --unit nlb --service-type notify \
+          ip netns exec nlb haproxy -Ws -f /root/nlb.cfg""")
+    terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 
 
-def test_deploy_from_top_to_bottom(terminal):
-    for its_steps in DEPLOY.values():
-        terminal.follow(its_steps)
+@pytest.mark.parametrize("page", ["install", "load-balancers", "runbook"])
+def test_the_package_has_the_page(installed, page):
+    assert installed.type(f"cat /usr/share/doc/vault-redirector/docs/{page}.md").startswith("# ")
 
 
-@pytest.mark.parametrize("section", [None, "AWS Classic Load Balancer"])
-def test_the_balancer_s_checks_see_a_drain_and_its_end(terminal, section):
-    terminal.follow(DEPLOY[section] if section else [])
-    terminal.type("sed -i 's/inter 5s/inter 500ms/' /srv/lab/nlb.cfg; systemctl restart nlb")
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_the_redirector_and_vault_see_the_client_s_address(terminal, layout):
+    balance(terminal, layout)
+    terminal.type(f"BAO_ADDR={URL} BAO_TOKEN=root {CLIENT} bao write sys/tools/hash input=aGVsbG8=")
+    terminal.expect(JOURNAL, "… client=198.51.100.7:… lb=192.0.2.1:… status=307 …")
+    terminal.expect("tail -n 1 audit.log | jq -r .request.remote_address", "198.51.100.7")
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_the_balancer_s_checks_see_a_drain_and_its_end(terminal, layout):
+    balance(terminal, layout)
     terminal.type("systemctl kill -s RTMIN+1 vault-redirector")
-    terminal.expect(f"{CURL} https://vault.test/", "curl: (35) …")
+    terminal.expect(f"{CLIENT} curl -sS {URL}", "curl: (35) …")
     terminal.type("systemctl kill -s RTMIN+2 vault-redirector")
-    terminal.expect(f"{STATUS} https://vault.test/v1/sys/health", "200")
+    terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
+
+
+def test_preserved_addresses_arrive_but_a_target_cannot_reach_itself(terminal):
+    terminal.type(PRESERVE)
+    terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
+    terminal.expect(JOURNAL, "… client=198.51.100.7:… status=307 …")
+    terminal.expect(f"{STATUS} {URL}/v1/sys/health", "curl: (28) …")
+    terminal.type("ip netns exec nlb nft flush ruleset")
+    balance(terminal, "nlb")
+    terminal.expect(f"{STATUS} {URL}/v1/sys/health", "200")
+
+
+def test_preserved_addresses_are_rejected_with_proxy_protocol(terminal):
+    balance(terminal, "nlb")
+    terminal.type(PRESERVE)
+    terminal.expect(
+        f"{CLIENT} curl -s {URL} || {JOURNAL}", "…--proxy-protocol-from… peer=198.51.100.7:…")
+
+
+def test_the_drop_in_for_an_nlb_sets_the_drain_delay(terminal):
+    try:
+        terminal.follow(BALANCERS["AWS Network Load Balancer"])
+        terminal.expect("systemctl show -p Environment vault-redirector", "…_DRAIN_DELAY=60…")
+    finally:
+        terminal.type("""
+            rm -f /etc/systemd/system/vault-redirector.service.d/nlb.conf
+            systemctl daemon-reload
+            systemctl kill -s KILL vault-redirector""")
 
 
 @pytest.mark.parametrize(("authorized", "answer"), [
@@ -97,13 +199,28 @@ def test_a_header_replaces_the_key_for_authorized_addresses(terminal, authorized
         f'authorized_addrs = "{authorized}"', "reject_not_present = false",
         'client_cert_header = "X-Tls-Client-Cert"',
     ):
-        terminal.type(f"sed -i '/^listener/a x_forwarded_for_{setting}' /srv/lab/bao.hcl")
+        terminal.type(f"sed -i '/^listener/a x_forwarded_for_{setting}' bao.hcl")
     terminal.type("systemctl restart bao")
-    terminal.follow(DEPLOY[LOGIN])
+    balance(terminal, "nlb")
+    terminal.type(f"""
+        export BAO_ADDR={URL} BAO_TOKEN=root
+        bao auth enable cert
+        bao write auth/cert/certs/app certificate=@app.crt token_bound_cidrs=198.51.100.7""")
+    login = f"{CLIENT} curl -sSL -X POST {URL}/v1/auth/cert/login"
+    terminal.expect(f"{login} --cert app.crt --key app.key", '…"common_name":"app"…')
     terminal.expect(f"""
-        certificate=$(openssl x509 -in /srv/lab/app.crt -outform der | base64 -w 0)
-        {CURL} -L -X POST -H "X-Tls-Client-Cert: $certificate" -H 'X-Forwarded-For: 198.51.100.7' \
-          https://vault.test/v1/auth/cert/login""", answer)
+        certificate=$(openssl x509 -in app.crt -outform der | base64 -w 0)
+        {login} -H "X-Tls-Client-Cert: $certificate" -H 'X-Forwarded-For: 198.51.100.7'""", answer)
+
+
+@pytest.mark.parametrize(("status", "setting"), [
+    ("64", "HOLT=1"), ("66", "KEY_PATH=/root/key.pem"), ("71", "ADMIN=127.0.0.1:8200"),
+    ("78", "CERT_PATH=/usr/local/share/ca-certificates/node.crt")])
+def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
+    terminal.type(f"echo VAULT_REDIRECTOR_{setting} >>{SETTINGS}")
+    terminal.type("systemctl restart vault-redirector", check=False)
+    terminal.expect(f"{JOURNAL}; systemctl show -p ExecMainStatus vault-redirector",
+                    f"vault-redirector: …\nExecMainStatus={status}")
 
 
 def restart_with(*settings: str) -> str:
@@ -112,25 +229,27 @@ def restart_with(*settings: str) -> str:
     return f"echo '{lines}' >>{SETTINGS}; systemctl restart vault-redirector"
 
 
-SEAL = "BAO_TOKEN=root bao operator seal -address https://vault-a.test:8200"
+SEAL = "BAO_TOKEN=root bao operator seal -address https://vault-a.example.com:8200"
 DRAIN = "curl -fsS -X POST http://127.0.0.1:9090/drain"
 # What causes the trouble of an entry. The commands of the other entries run while all is well.
 CAUSES = {
-    "Look first": SEAL,
+    # With one node only: the status page names a single sealed node, but counts several.
+    "Look first":
+        restart_with("OPTIONS=--vault-addr https://vault-a.example.com:8200") + f"; {SEAL}",
     "VaultRedirectorNoActiveNode": SEAL,
-    "VaultRedirectorDiscoveryStale": restart_with("OPTIONS=-S 127.0.0.1:8500"),
+    "VaultRedirectorDiscoveryStale":
+        f"sed -i /VAULT_CACERT/d {SETTINGS}; " + restart_with("OPTIONS=-S 127.0.0.1:8500"),
     "VaultRedirectorRedirectsLoop":
-        f"{STATUS} -H 'Host: vault-a.test:8200' https://vault.test/ | grep 508",
+        f"{STATUS} -H 'Host: vault-a.example.com:8200' {URL} | grep 508",
     "VaultRedirectorSeveralActiveNodes": restart_with(
-        "OPTIONS=--vault-addr https://vault-a.test:8200 --vault-addr http://127.0.0.1:8200"
+        "OPTIONS=--vault-addr https://vault-a.example.com:8200 --vault-addr http://127.0.0.1:8200"
         " --allow-downgrade"),
     "VaultRedirectorActiveNodeUnstable": SEAL,
     "VaultRedirectorDown": f"systemctl stop {UNITS}",
     "VaultRedirectorRestartsOften": "systemctl kill -s KILL vault-redirector",
     "VaultRedirectorDrains": DRAIN,
-    "VaultRedirectorReloadFails": f"cp /srv/lab/vault-a.test.key {KEY}",
-    "VaultRedirectorHandshakesFail":
-        f"! {CURL} --cacert /srv/lab/vault-a.test.crt --capath /srv https://vault.test/",
+    "VaultRedirectorReloadFails": f"cp node.key {KEY}",
+    "VaultRedirectorHandshakesFail": f"! {STATUS} --cacert node.crt --capath /srv {URL}",
     "It does not start": f"chmod 600 {KEY}; ! systemctl restart vault-redirector",
     "The balancer has no healthy target": DRAIN,
     "PROXY headers are refused": restart_with("VAULT_REDIRECTOR_PROXY_PROTOCOL=v1"),
@@ -144,27 +263,18 @@ CAUSES = {
 
 @pytest.mark.parametrize("entry", RUNBOOK | CAUSES)
 def test_the_runbook(terminal, entry):
-    """The first step shows the trouble. Further ones work only when its cause is mended."""
+    """The first step shows the trouble. Further ones work only when its cause is fixed."""
     (typed, shown), *remedies = RUNBOOK[entry]
+    balance(terminal, "nlb")
+    terminal.type(f"tar -cPf working.tar {SETTINGS} {KEY}")
     terminal.type(CAUSES.get(entry, ""))
-    on_host = "ip netns exec client " if entry.startswith("Clients") else ""
-    terminal.expect(on_host + typed, shown)
+    terminal.expect(f"{CLIENT} {typed}" if entry.startswith("Clients") else typed, shown)
     for remedy in remedies:
         with pytest.raises(AssertionError):
             terminal.follow([remedy])
-        terminal.type("tar -xPf walked.tar")
+        terminal.type("tar -xPf working.tar")
         terminal.follow([remedy])
-        terminal.expect(f"{STATUS} https://vault.test/v1/sys/health", "200")
-
-
-@pytest.mark.parametrize(("status", "setting"), [
-    ("64", "HOLT=1"), ("66", "KEY_PATH=/root/walked.tar"), ("71", "ADMIN=127.0.0.1:8200"),
-    ("78", "CERT_PATH=/srv/lab/vault-a.test.crt")])
-def test_why_it_does_not_start(terminal, status, setting):
-    assert status in [row["status"] for row in handbook.table("Runbook", "It does not start")]
-    terminal.type(restart_with(f"VAULT_REDIRECTOR_{setting}"), check=False)
-    look, _ = RUNBOOK["It does not start"]
-    terminal.expect(look.typed, f"vault-redirector: …\nExecMainStatus={status}")
+        terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 
 
 def test_the_remedy_starts_no_socket_that_is_not_in_use(terminal):

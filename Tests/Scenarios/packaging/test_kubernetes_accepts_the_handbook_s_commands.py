@@ -1,4 +1,4 @@
-"""A real API server takes the commands of Installing.md. It has no nodes, so no pod runs."""
+"""A real API server takes the commands of docs/install.md. It has no nodes, so no pod runs."""
 
 import contextlib
 import json
@@ -77,7 +77,7 @@ def shell(api_port, tmp_path):
 
 def test_the_secrets_have_what_the_pods_mount(shell, tmp_path):
     (tmp_path / "scripts").symlink_to(handbook.REPOSITORY / "scripts")
-    shell("".join(handbook.blocks("Installing", "Kubernetes")))
+    shell("".join(handbook.blocks("install", "Kubernetes")))
 
     get = lambda what: json.loads(shell(f"kubectl -n vault get -o json {what}"))
     (volume,) = get("deployment/vault-redirector")["spec"]["template"]["spec"]["volumes"]

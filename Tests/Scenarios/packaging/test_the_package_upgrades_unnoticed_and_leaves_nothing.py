@@ -91,7 +91,7 @@ def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
     system.put(PACKAGE, "/srv/vault-redirector_1.deb")
     # The container has no network, so apt cannot fetch what the package only recommends.
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
-    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("Installing", "The package")))
+    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Debian package")))
     assert states(system) == 2 * ["disabled", "inactive"]
 
 

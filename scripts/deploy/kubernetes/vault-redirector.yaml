@@ -1,5 +1,5 @@
 # Redirectors for a Vault in the namespace `vault`, whose headless service is `vault-internal`.
-# Installing.md in the handbook says what to change, and which secrets to make.
+# docs/install.md says what to change, and which secrets to create.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
