@@ -4,7 +4,7 @@ import Glibc
 /// An open descriptor with one owner. It closes when its owner releases it.
 package struct FileDescriptor: ~Copyable, Sendable {
   /// The descriptor's number, for system calls. It stays owned here.
-  package private(set) var number: Int32
+  package let number: Int32
 
   /// Takes ownership of `number`, which must be open and have no other owner.
   package init(owning number: Int32) {
@@ -12,16 +12,10 @@ package struct FileDescriptor: ~Copyable, Sendable {
     self.number = number
   }
 
-  /// Takes the descriptor from an owner that cannot be consumed. That is left with the number -1,
-  /// on which every call fails with EBADF.
-  init(taking other: inout FileDescriptor) {
-    (number, other.number) = (other.number, -1)
-  }
-
   deinit {
     // close(2) on Linux frees the descriptor whatever it returns. A second call could close a
     // descriptor that another thread has opened since.
-    if number >= 0 { _ = close(number) }
+    _ = close(number)
   }
 }
 

@@ -69,8 +69,8 @@ package final class ListeningSocket: Sendable {
     _ = try systemCall("fcntl") { fcntl(descriptor.number, F_SETFL, flags | O_NONBLOCK) }
     if handed.address?.family != .unix {
       try Self.prepareConnections(of: descriptor.number, buffers)
-      // An earlier process that was killed may have left one.
-      SegmentFilter.remove(from: descriptor.number)
+      // A socket filter outlives the process that attached it, and would drop our connections.
+      try? setOption(descriptor.number, SOL_SOCKET, SO_DETACH_FILTER, 0)
     }
     // On a listening socket, this changes only the length of the queue.
     _ = try systemCall("listen") { listen(descriptor.number, backlog) }
@@ -100,27 +100,19 @@ package final class ListeningSocket: Sendable {
   /// The descriptor to register for reading. It stays owned here.
   package var number: Int32 { descriptor.number }
 
-  /// How many connections wait to be accepted; 0 where the kernel does not tell.
-  package var connectionsWaiting: Int { queue.length }
-
-  /// Whether three quarters of the backlog are taken. Beyond it, the kernel drops connections.
-  package var isNearlyFull: Bool {
-    let (length, backlog) = queue
-    return 4 * length > 3 * backlog
-  }
-
-  private var queue: (length: Int, backlog: Int) {
+  /// The length of the accept queue; 0 if the kernel does not report it.
+  package var connectionsWaiting: Int {
     var info = tcp_info()
     var length = socklen_t(MemoryLayout<tcp_info>.size)
     // The kernel writes at most `length` bytes into `info`.
     let result = unsafe getsockopt(
       descriptor.number, Int32(IPPROTO_TCP), TCP_INFO, &info, &length)
-    // For a listening socket, the kernel puts them into these fields (tcp_get_info in the kernel).
-    return result == 0 ? (Int(info.tcpi_unacked), Int(info.tcpi_sacked)) : (0, 0)
+    // For a listening socket, tcp_get_info in the kernel puts the length into this field.
+    return result == 0 ? Int(info.tcpi_unacked) : 0
   }
 
-  /// How many segments the kernel has dropped since the socket was made: by a `SegmentFilter`, or
-  /// because the queue was full. It begins at 0 again after 2³² (SO_MEMINFO, SK_MEMINFO_DROPS).
+  /// Segments that the kernel has dropped since the socket was created, as when the accept queue is
+  /// full (SO_MEMINFO, SK_MEMINFO_DROPS). Wraps at 2³².
   package var drops: UInt32 {
     var counts = [UInt32](repeating: 0, count: 9)
     var length = socklen_t(4 * counts.count)

@@ -20,16 +20,11 @@ package struct SocketBuffers: Sendable, Equatable {
 /// A connected stream socket, non-blocking. Confined to one thread. What is said of the kernel's
 /// buffers is for TCP: a Unix socket has none between its two ends.
 package struct StreamSocket: ~Copyable {
-  private var descriptor: FileDescriptor
+  private let descriptor: FileDescriptor
 
   /// Takes ownership of a connected, non-blocking socket.
   package init(descriptor: consuming FileDescriptor) {
     self.descriptor = descriptor
-  }
-
-  /// Moves the connection to a new owner. Every later read or write on this one fails.
-  package mutating func take() -> StreamSocket {
-    StreamSocket(descriptor: FileDescriptor(taking: &descriptor))
   }
 
   /// The descriptor to register with a poller, and for TLS to read from. It stays owned here.

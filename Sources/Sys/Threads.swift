@@ -77,18 +77,6 @@ package final class NamedThread: Sendable {
   }
 }
 
-extension NamedThread {
-  /// Lets a thread that waits for this processor run, if the calling thread has had its time slice.
-  ///
-  /// Linux notices the end of a slice only when it adds up a thread's time: at its next tick, up to
-  /// 10 ms away, or when that time is asked for. Unlike sched_yield(2), asking forfeits nothing.
-  package static func endSpentSlice() {
-    var time = timespec()
-    // The kernel fills the structure. Every thread has this clock, so the call cannot fail.
-    _ = unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
-  }
-}
-
 /// Notices that a thread hangs: it calls `beat` in each turn of its loop, and another thread calls
 /// `check` once a second. Counting these calls, and not seconds, raises no alarm after the whole
 /// process was paused.

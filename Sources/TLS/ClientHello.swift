@@ -89,39 +89,6 @@ extension TLSContext {
   }
 }
 
-/// Looks at a ClientHello before OpenSSL does, to decide which client comes first. It may be wrong:
-/// OpenSSL alone decides what a client gets.
-package enum HelloPeek {
-  /// Whether the client offers to resume a session: by a pre-shared key (RFC 8446 §4.2.11) or by a
-  /// session ticket (RFC 5077 §3.2).
-  ///
-  /// - Parameter bytes: the first bytes from the client, from the header of the TLS record on.
-  package static func offersSession(_ bytes: Span<UInt8>) -> Bool {
-    // The headers of the record and of the message, the version, and the random bytes. Then come
-    // the session ID, the cipher suites and the compression methods, each behind its length.
-    var position = 5 + 4 + 2 + 32
-    for lengthBytes in [1, 2, 1] {
-      guard let length = number(in: bytes, at: position, bytes: lengthBytes) else { return false }
-      position += lengthBytes + length
-    }
-    // Behind the length of all extensions, each one has a type and a length.
-    position += 2
-    while let type = number(in: bytes, at: position, bytes: 2),
-      let length = number(in: bytes, at: position + 2, bytes: 2)
-    {
-      if type == 41 || type == 35 && length > 0 { return true }
-      position += 4 + length
-    }
-    return false
-  }
-
-  /// Nil if the bytes end before the number does.
-  private static func number(in bytes: Span<UInt8>, at position: Int, bytes count: Int) -> Int? {
-    guard position + count <= bytes.count else { return nil }
-    return (position..<position + count).reduce(0) { $0 << 8 | Int(bytes[$1]) }
-  }
-}
-
 /// Recognises what a client sent instead of its first TLS record, by the 5 bytes where the record
 /// header should be.
 ///

@@ -95,13 +95,6 @@ extension TLSSession {
     return .done(hasMore: hasPendingBytes || OpenSSL_version_num() >= 0x3020_0000)
   }
 
-  /// Sends no ticket at the end of this handshake, if it is one of TLS 1.3 (RFC 8446 §4.6.1). The
-  /// client's next handshake is then a full one. It does nothing once the handshake is complete.
-  package mutating func omitTicket() {
-    // This only stores the number, and cannot fail.
-    _ = unsafe SSL_set_num_tickets(ssl, 0)
-  }
-
   /// Decrypts data from the client and appends it to `output`: at least 1 byte, at most one record,
   /// and at most the free capacity of `output`, which must not be 0.
   package mutating func read(into output: inout OutputSpan<UInt8>) -> TLSProgress {
