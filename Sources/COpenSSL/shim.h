@@ -59,21 +59,10 @@ static inline int copenssl_set_send_bytes(SSL_CTX *context, int bytes) {
 static inline void copenssl_set_behaviour(SSL_CTX *context) {
   SSL_CTX_set_options(context, SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION |
                                    SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_CIPHER_SERVER_PREFERENCE |
-                                   SSL_OP_PRIORITIZE_CHACHA);
-  SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN);
+                                   SSL_OP_PRIORITIZE_CHACHA | SSL_OP_CLEANSE_PLAINTEXT);
+  SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN | SSL_MODE_RELEASE_BUFFERS);
   SSL_CTX_set_read_ahead(context, 1);
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-}
-
-/// Switches wiping on or off: OpenSSL then wipes decrypted data from its record buffer after a
-/// read. If this is on when a session ends, OpenSSL also wipes the whole record buffer, 16 KiB of
-/// ciphertext. It is therefore switched on only for the time of a read.
-static inline void copenssl_wipe_plaintext(SSL *ssl, int wipes) {
-  if (wipes) {
-    SSL_set_options(ssl, SSL_OP_CLEANSE_PLAINTEXT);
-  } else {
-    SSL_clear_options(ssl, SSL_OP_CLEANSE_PLAINTEXT);
-  }
 }
 
 /// Refuses compressed certificates (RFC 8879), which OpenSSL 3.2 and newer accept by default.
@@ -95,28 +84,18 @@ static inline void copenssl_forget_peer_authorities(SSL *ssl) {
   while (sk_X509_NAME_num(names) > 0) X509_NAME_free(sk_X509_NAME_pop(names));
 }
 
-/// After a successful verification, frees those of the peer's certificates that are not in the
-/// chain, and removes them from their stack.
-static inline void copenssl_forget_unused_certificates(X509_STORE_CTX *verification) {
-  STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(verification);
-  STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(verification);
-  for (int index = sk_X509_num(sent) - 1; index >= 0; index--) {
-    int is_used = 0;
-    for (int link = 0; link < sk_X509_num(chain); link++) {
-      is_used |= X509_cmp(sk_X509_value(sent, index), sk_X509_value(chain, link)) == 0;
-    }
-    if (!is_used) X509_free(sk_X509_delete(sent, index));
-  }
-}
-
 /// Adds an error to the error queue of this thread. This program's own errors have the library
 /// `ERR_LIB_USER`.
 static inline void copenssl_raise(int library, int reason) { ERR_raise(library, reason); }
 
-/// Reserves a place for an object in every context, and returns its index. OpenSSL calls `release`
-/// when a context is freed.
-static inline int copenssl_context_index(CRYPTO_EX_free *release) {
-  return SSL_CTX_get_ex_new_index(0, NULL, NULL, NULL, release);
+/// An ALPN callback that selects http/1.1. A client that does not offer it gets the alert
+/// no_application_protocol (RFC 7301 §3.2).
+static inline int copenssl_select_http11(SSL *ssl, const unsigned char **out, unsigned char *length,
+                                         const unsigned char *in, unsigned count, void *unused) {
+  static const unsigned char ours[] = "\x08http/1.1";
+  int result =
+      SSL_select_next_proto((unsigned char **)out, length, ours, sizeof ours - 1, in, count);
+  return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
 /// Prepares the encryption or decryption of a session ticket, with AES-CBC and HMAC-SHA256; returns

@@ -17,94 +17,82 @@ enum CertificateMessage {
   /// RFC 3279 §2.3.5).
   private static let fieldType: [UInt8] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x01]
 
-  /// Checks the messages of one session (SSL_set_msg_callback(3)).
+  /// A message callback (SSL_set_msg_callback(3)), which sees each message before it is parsed.
   static let check:
     @convention(c) (
       Int32, Int32, Int32, UnsafeRawPointer?, Int, OpaquePointer?, UnsafeMutableRawPointer?
-    ) -> Void = { isWritten, version, contentType, bytes, count, _, _ in
-      guard isWritten == 0, contentType == SSL3_RT_HANDSHAKE, let bytes = unsafe bytes else {
-        return
+    ) -> Void = { isWritten, version, contentType, bytes, count, ssl, _ in
+      guard isWritten == 0, contentType == SSL3_RT_HANDSHAKE, count > 7, let bytes = unsafe bytes
+      else { return }
+      // OpenSSL passes `count` readable bytes, and its session, both valid during the call.
+      let buffer = unsafe UnsafeRawBufferPointer(start: bytes, count: count)
+      guard unsafe buffer[0] == UInt8(SSL3_MT_CERTIFICATE) else { return }
+      let message = unsafe Array(buffer)
+      if definesCurve(message) {
+        unsafe reject(buffer, of: ssl, ERR_LIB_EC, EC_R_UNKNOWN_GROUP)
+      } else if certificateCount(message, isTLS13: version == TLS1_3_VERSION) > certificatesMax {
+        unsafe reject(buffer, of: ssl, ERR_LIB_SSL, SSL_R_EXCESSIVE_MESSAGE_SIZE)
       }
-      let message = unsafe UnsafeRawBufferPointer(start: bytes, count: count)
-      unsafe refuseOwnCurves(in: message)
-      unsafe refuseLongList(in: message, isTLS13: version == TLS1_3_VERSION)
     }
 
-  /// Makes OpenSSL refuse `message`, which it has received and not parsed yet, if a certificate in
-  /// it defines a curve.
-  static func refuseOwnCurves(in message: UnsafeRawBufferPointer) {
-    guard unsafe isCertificates(message) else { return }
-    let definesCurve = (0...message.count - fieldType.count).contains { start in
-      // Nearly every byte differs from the first one already.
-      unsafe message[start] == fieldType[0]
-        && message[start..<start + fieldType.count].elementsEqual(fieldType)
+  /// The first step of every certificate verify callback. Returns the session of `context`, an
+  /// `X509_STORE_CTX`; nil, with its error set, if `check` rejected the message, or if a
+  /// certificate would be too costly to verify.
+  static func admit(_ context: OpaquePointer?) -> OpaquePointer? {
+    // The context is valid during the callback, and so are its session and its certificates.
+    let index = SSL_get_ex_data_X509_STORE_CTX_idx()
+    guard let ssl = unsafe OpaquePointer(X509_STORE_CTX_get_ex_data(context, index)),
+      unsafe SSL_get_verify_result(ssl) != Int(X509_V_ERR_APPLICATION_VERIFICATION),
+      let leaf = unsafe Certificate(retaining: X509_STORE_CTX_get0_cert(context))
+    else {
+      unsafe X509_STORE_CTX_set_error(context, X509_V_ERR_APPLICATION_VERIFICATION)
+      return nil
     }
-    if definesCurve { unsafe refuse(message, ERR_LIB_EC, EC_R_UNKNOWN_GROUP) }
+    let sent = unsafe [leaf] + Certificate.all(in: X509_STORE_CTX_get0_untrusted(context))
+    guard sent.contains(where: \.hasRelativeDistributionPoint) else { return unsafe ssl }
+    unsafe X509_STORE_CTX_set_error(context, X509_V_ERR_INVALID_EXTENSION)
+    return nil
   }
 
-  /// The same if it has more than `certificatesMax` certificates (RFC 5246 §7.4.2, RFC 8446
-  /// §4.4.2).
-  static func refuseLongList(in message: UnsafeRawBufferPointer, isTLS13: Bool) {
-    guard unsafe isCertificates(message) else { return }
-    /// Returns the place behind a field that begins with its length, in so many bytes.
+  private static func definesCurve(_ message: [UInt8]) -> Bool {
+    message.indices.contains { message[$0] == fieldType[0] && message[$0...].starts(with: fieldType) }
+  }
+
+  /// RFC 5246 §7.4.2, RFC 8446 §4.4.2. A malformed message is left for OpenSSL to reject.
+  private static func certificateCount(_ message: [UInt8], isTLS13: Bool) -> Int {
+    /// The offset after a field that begins with its length.
     func end(of start: Int, lengthBytes: Int) -> Int {
       guard start + lengthBytes <= message.count else { return message.count }
-      let length = unsafe message[start..<start + lengthBytes].reduce(0) { $0 << 8 | Int($1) }
+      let length = message[start..<start + lengthBytes].reduce(0) { $0 << 8 | Int($1) }
       return start + lengthBytes + length
     }
-    // Behind the message's type and length, TLS 1.3 has a context. Then follows the list's length.
-    var place = (isTLS13 ? end(of: 4, lengthBytes: 1) : 4) + 3
+    // After the type and the length, TLS 1.3 has a request context. Then comes the list's length.
+    var offset = (isTLS13 ? end(of: 4, lengthBytes: 1) : 4) + 3
     var count = 0
-    while place < message.count {
-      place = end(of: place, lengthBytes: 3)
+    while offset < message.count {
+      offset = end(of: offset, lengthBytes: 3)
       // In TLS 1.3, extensions follow each certificate.
-      if isTLS13 { place = end(of: place, lengthBytes: 2) }
+      if isTLS13 { offset = end(of: offset, lengthBytes: 2) }
       count += 1
     }
-    if count > certificatesMax { unsafe refuse(message, ERR_LIB_SSL, SSL_R_EXCESSIVE_MESSAGE_SIZE) }
+    return count
   }
 
-  /// Whether verifying a certificate would cost too much. For each revocation list that it names
-  /// relative to its issuer (RFC 5280 §4.2.1.13), OpenSSL copies the issuer's whole name, before it
-  /// looks for a trusted CA. With a thousand of them, 16 KiB take seconds and 100 MB of memory.
-  ///
-  /// - Parameters:
-  ///   - certificate: the peer's own.
-  ///   - others: a stack of those that it has sent with it; nil for none.
-  static func isCostly(_ certificate: OpaquePointer?, and others: OpaquePointer?) -> Bool {
-    // OpenSSL returns -1 for a stack that is nil, and each certificate is valid during the call.
-    let count = unsafe max(0, OPENSSL_sk_num(others))
-    return unsafe hasRelativeNames(certificate)
-      || (0..<count).contains { index in
-        unsafe hasRelativeNames(OpaquePointer(OPENSSL_sk_value(others, index)))
-      }
-  }
-
-  private static func hasRelativeNames(_ certificate: OpaquePointer?) -> Bool {
-    // This function owns the stack of points, which it frees with all of them.
-    let found = unsafe X509_get_ext_d2i(certificate, NID_crl_distribution_points, nil, nil)
-    guard let points = unsafe found.map({ OpaquePointer($0) }) else { return false }
-    defer { unsafe CRL_DIST_POINTS_free(points) }
-    // Hardly any certificate has one: RFC 5280 advises against them.
-    return (0..<(unsafe OPENSSL_sk_num(points))).contains { index in
-      let point = unsafe OPENSSL_sk_value(points, index)?.assumingMemoryBound(to: DIST_POINT.self)
-      // 1 is a name relative to the issuer, 0 a full one.
-      return unsafe point?.pointee.distpoint?.pointee.type == 1
-    }
-  }
-
-  private static func isCertificates(_ message: UnsafeRawBufferPointer) -> Bool {
-    unsafe message.count > 7 && message[0] == UInt8(SSL3_MT_CERTIFICATE)
-  }
-
-  private static func refuse(
-    _ message: UnsafeRawBufferPointer, _ library: Int32, _ reason: Int32
+  /// A message callback cannot fail, so the rejection takes two steps.
+  private static func reject(
+    _ message: UnsafeRawBufferPointer, of ssl: OpaquePointer?, _ library: Int32, _ reason: Int32
   ) {
     // The first error in the queue is the one that is reported.
     copenssl_raise(library, reason)
-    // The message is in a buffer of OpenSSL's own, which it parses after this call. No callback can
-    // refuse a message, but one whose list is longer than itself is invalid.
-    let start = unsafe UnsafeMutableRawBufferPointer(mutating: message)
-    for index in 4..<7 { unsafe start[index] = 0xff }
+    // This step guarantees the rejection: `admit` fails on the mark, and SSL_VERIFY_PEER makes that
+    // fatal even where verification is off. The caller's session is valid.
+    if let ssl = unsafe ssl {
+      unsafe SSL_set_verify_result(ssl, Int(X509_V_ERR_APPLICATION_VERIFICATION))
+      unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
+    }
+    // This step only saves the cost of parsing, by making the list longer than its message. The
+    // pointer is const, but the memory is the session's heap buffer, with more than 7 bytes.
+    let bytes = unsafe UnsafeMutableRawBufferPointer(mutating: message)
+    for index in 4..<7 { unsafe bytes[index] = 0xff }
   }
 }

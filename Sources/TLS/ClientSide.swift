@@ -19,7 +19,7 @@ private let messageCountIndex = CRYPTO_get_ex_new_index(
 /// OpenSSL reads such messages in loops of its own, which go on as long as bytes arrive: a
 /// HelloRequest or the parts of one message during the handshake, a key update or a session ticket
 /// after it. Without the limit, any server could keep the calling thread for ever, because no
-/// timeout is checked in these loops. Certificates that would take OpenSSL seconds to parse are
+/// timeout is checked in these loops. Certificates that would take OpenSSL seconds to parse
 /// or to verify are refused (`CertificateMessage`).
 package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   unsafe copenssl_refuse_compressed_certificates(OpaquePointer(context))
@@ -30,13 +30,7 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   unsafe SSL_CTX_set_cert_verify_callback(
     OpaquePointer(context),
     { verification, _ in
-      let certificate = unsafe X509_STORE_CTX_get0_cert(verification)
-      let others = unsafe X509_STORE_CTX_get0_untrusted(verification)
-      guard unsafe !CertificateMessage.isCostly(certificate, and: others) else {
-        unsafe X509_STORE_CTX_set_error(verification, X509_V_ERR_INVALID_EXTENSION)
-        return 0
-      }
-      return unsafe X509_verify_cert(verification)
+      unsafe CertificateMessage.admit(verification) == nil ? 0 : X509_verify_cert(verification)
     }, nil)
   // The callback is a C function that captures nothing, and exists as long as the program.
   unsafe SSL_CTX_set_msg_callback(OpaquePointer(context)) {
@@ -44,10 +38,7 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
     guard isWritten == 0, let ssl = unsafe ssl, let bytes = unsafe bytes else { return }
     switch type {
     case SSL3_RT_HANDSHAKE:
-      // OpenSSL passes a whole message with this number of bytes.
-      let message = unsafe UnsafeRawBufferPointer(start: bytes, count: byteCount)
-      unsafe CertificateMessage.refuseOwnCurves(in: message)
-      unsafe CertificateMessage.refuseLongList(in: message, isTLS13: version == TLS1_3_VERSION)
+      unsafe CertificateMessage.check(isWritten, version, type, bytes, byteCount, ssl, nil)
     // A record's header, and the real type of an encrypted one. Either begins with the type.
     case SSL3_RT_HEADER, SSL3_RT_INNER_CONTENT_TYPE:
       // OpenSSL passes the header or the type, so there is at least one byte.
@@ -81,12 +72,8 @@ package func checkAuthorities(in path: String, at now: Int64) throws(TLSError) -
 /// Removes the ciphers of TLS 1.2 for which the server chooses a Diffie-Hellman group: one of ten
 /// thousand bits takes a second. All others stay as they are configured.
 private func refuseChosenGroups(in context: OpaquePointer) {
-  let ciphers = unsafe SSL_CTX_get_ciphers(context)
-  // The context owns the list, and the names are constants.
-  let names = (0..<max(0, unsafe OPENSSL_sk_num(ciphers))).map { index in
-    unsafe String(
-      cString: SSL_CIPHER_get_name(OpaquePointer(OPENSSL_sk_value(ciphers, index))))
-  }
+  // The caller's context is valid, and OpenSSL copies the new list.
+  let names = unsafe Cipher.all(in: context).map(\.name)
   let kept = names.filter { name in !["DHE-", "ADH-", "TLS_"].contains { name.hasPrefix($0) } }
   // Without any, OpenSSL keeps its list.
   unsafe SSL_CTX_set_cipher_list(context, kept.joined(separator: ":"))

@@ -27,6 +27,17 @@ package let isOpenSSLStarted: Bool = {
   return OPENSSL_init_ssl(UInt64(options), nil) == 1
 }()
 
+/// Empty if openssl.cnf leaves no SHA-256, and so no TLS either.
+func sha256(_ bytes: Span<UInt8>) -> [UInt8] {
+  startOpenSSL()
+  var digest = [UInt8](repeating: 0, count: 32)
+  // OpenSSL reads within the span, and writes 32 bytes.
+  let isDone = unsafe bytes.withUnsafeBytes { source in
+    unsafe EVP_Digest(source.baseAddress, source.count, &digest, nil, EVP_sha256(), nil) == 1
+  }
+  return isDone ? digest : []
+}
+
 /// Wipes the memory that OpenSSL frees while it reads a key. Its decoders would otherwise leave a
 /// line of the PEM text and the whole DER form of the key in freed memory. So it is for a failed
 /// session, which may have a token.

@@ -46,15 +46,13 @@ struct PEMFile {
 
   /// All certificates, in the order of the file.
   func certificates() throws(TLSError) -> CertificateChain {
-    // The reader is a valid memory BIO. Each certificate is a new object that `CertificateChain`
-    // takes over. The memory is wiped because the same file may contain the key, which OpenSSL then
-    // decodes on its way to the certificates.
-    let found = try unsafe blocks(
-      "CERTIFICATE", named: "certificate", release: X509_free
-    ) { reader in
+    // The reader is a valid memory BIO, and each certificate is a new object. Memory is wiped
+    // because the file may also contain the key, which OpenSSL decodes on its way.
+    let found = try unsafe blocks("CERTIFICATE", named: "certificate") { reader in
       unsafe WipedMemory.during { unsafe PEM_read_bio_X509(reader, nil, refuse, nil) }
+        .map { unsafe Certificate(owning: $0) }
     }
-    return unsafe CertificateChain(owning: found)
+    return CertificateChain(certificates: found)
   }
 
   /// All certificates of a file of CAs by which servers are verified, as OpenSSL reads it for
@@ -62,12 +60,12 @@ struct PEMFile {
   /// commented out.
   func authorities() throws(TLSError) -> CertificateChain {
     // As in `certificates`.
-    let found = try unsafe blocks(
-      "CERTIFICATE", named: "certificate", skipsComments: true, release: X509_free
-    ) { reader in
+    let found = try unsafe blocks("CERTIFICATE", named: "certificate", skipsComments: true) {
+      reader in
       unsafe WipedMemory.during { unsafe PEM_read_bio_X509_AUX(reader, nil, refuse, nil) }
+        .map { unsafe Certificate(owning: $0) }
     }
-    return unsafe CertificateChain(owning: found)
+    return CertificateChain(certificates: found)
   }
 
   /// All revocation lists, in the order of the file. The signature of each is checked with the keys
@@ -81,54 +79,41 @@ struct PEMFile {
   private func decodeRevocationLists(
     of authorities: CertificateChain
   ) throws(TLSError) -> [RevocationList] {
-    // The reader is a valid memory BIO, and each list is a new object. `RevocationList` takes over
-    // each one, even if it throws. The lists after that one are freed here.
-    let found = try unsafe blocks(
-      "X509 CRL", named: "revocation list", release: X509_CRL_free
-    ) { reader in
-      unsafe PEM_read_bio_X509_CRL(reader, nil, refuse, nil)
+    // The reader is a valid memory BIO, and each CRL is a new object.
+    var found = try unsafe blocks("X509 CRL", named: "revocation list") { reader in
+      unsafe PEM_read_bio_X509_CRL(reader, nil, refuse, nil).map { unsafe CRL(owning: $0) }
     }
-    if unsafe found.count > RevocationList.countMax {
-      unsafe found.forEach { unsafe X509_CRL_free($0) }
-      throw .unusable(
-        path: path, reason: "it holds more than \(RevocationList.countMax) revocation lists")
+    if found.count > RevocationList.countMax {
+      throw .unusable(path: path, reason: "contains more than \(RevocationList.countMax) CRLs")
     }
     var lists: [RevocationList] = []
-    do {
-      while unsafe lists.count < found.count {
-        let next = unsafe found[lists.count]
-        lists.append(try unsafe RevocationList(owning: next, authorities, path: path))
-      }
-    } catch {
-      unsafe found.dropFirst(lists.count + 1).forEach { unsafe X509_CRL_free($0) }
-      throw error
+    // Moved out one by one, so that a large CRL is freed before its indexed copy is parsed.
+    while !found.isEmpty {
+      lists.append(try RevocationList(found.removeFirst(), authorities, path: path))
     }
     return lists
   }
 
   /// Calls `read` until the end of the file, and returns the objects it has found, at least one.
-  /// The caller must release each of them. OpenSSL skips a block whose `label` does not begin its
-  /// line; such a file is damaged, unless it `skipsComments` and has another block.
-  private func blocks(
+  /// OpenSSL skips a block whose `label` does not begin its line; such a file is damaged, unless it
+  /// `skipsComments` and has another block.
+  private func blocks<Block>(
     _ label: String, named name: String, skipsComments: Bool = false,
-    release: (OpaquePointer?) -> Void,
-    _ read: (OpaquePointer) -> OpaquePointer?
-  ) throws(TLSError) -> [OpaquePointer] {
-    var found: [OpaquePointer] = unsafe []
+    _ read: (OpaquePointer) -> Block?
+  ) throws(TLSError) -> [Block] {
+    var found: [Block] = []
     let end = unsafe withReader { reader in
-      while let block = unsafe read(reader) { unsafe found.append(block) }
+      while let block = unsafe read(reader) { found.append(block) }
       return OpenSSLError.takeLast()
     }
     let isAtEnd = end?.isReason(PEM_R_NO_START_LINE, of: ERR_LIB_PEM) == true
-    let mayLack = unsafe skipsComments && !found.isEmpty
-    if unsafe !isAtEnd || !mayLack && count(of: "-----BEGIN \(label)-----") > found.count {
-      // No other code has a pointer to them.
-      unsafe found.forEach { unsafe release($0) }
+    let mayLack = skipsComments && !found.isEmpty
+    if !isAtEnd || !mayLack && count(of: "-----BEGIN \(label)-----") > found.count {
       let reason = isAtEnd ? "a PEM \(name) is not at the beginning of its line" : end?.text
       throw .damaged(path: path, reason: reason ?? "unknown")
     }
-    if unsafe found.isEmpty { throw .notPEM(path: path, expected: name) }
-    return unsafe found
+    if found.isEmpty { throw .notPEM(path: path, expected: name) }
+    return found
   }
 
   /// Like `privateKey()`, but first tries the type of the leaf's key. Without a type, OpenSSL 3.0
@@ -136,7 +121,7 @@ struct PEMFile {
   func privateKey(for chain: CertificateChain) throws(TLSError) -> PrivateKey {
     // The chain owns its leaf. The key is a new object that `PrivateKey` takes over.
     let key = unsafe withReader { reader in
-      unsafe WipedMemory.during { unsafe copenssl_read_key_for(chain.leaf, reader, refuse) }
+      unsafe WipedMemory.during { unsafe copenssl_read_key_for(chain.leaf.pointer, reader, refuse) }
     }
     if let key = unsafe key { return unsafe PrivateKey(owning: key) }
     return try privateKey()

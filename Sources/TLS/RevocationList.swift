@@ -1,6 +1,21 @@
 import COpenSSL
 import Synchronization
 
+/// Owns one reference to an `X509_CRL`.
+@safe
+final class CRL {
+  /// Valid as long as this object.
+  let pointer: OpaquePointer
+
+  init(owning pointer: OpaquePointer) {
+    unsafe self.pointer = pointer
+  }
+
+  deinit {
+    unsafe X509_CRL_free(pointer)
+  }
+}
+
 /// A certificate revocation list (CRL).
 ///
 /// OpenSSL itself hashes the whole list in every handshake that uses it, before it knows whether
@@ -26,8 +41,9 @@ final class RevocationList: @unchecked Sendable {
   /// the whole process at that moment.
   static let decoding = Mutex(())
 
-  /// Valid as long as this object is.
-  let pointer: OpaquePointer
+  private let crl: CRL
+  /// Valid as long as this object.
+  var pointer: OpaquePointer { unsafe crl.pointer }
   /// Keeps the keys alive that `signers` point to.
   private let authorities: CertificateChain
   /// The keys that have signed the list.
@@ -39,23 +55,22 @@ final class RevocationList: @unchecked Sendable {
   /// The list has more than `unverifiedBytesMax` bytes.
   let isLong: Bool
 
-  /// Takes over the caller's reference to `list`, even if it throws.
-  ///
   /// - Parameters:
   ///   - authorities: the CAs that may have signed the list.
   ///   - path: the file that contains the list.
   /// - Throws: `.unusable` for a delta list, which changes another list, and for an indirect one;
   ///   `.library` if OpenSSL has no memory left.
-  init(owning list: OpaquePointer, _ authorities: CertificateChain, path: String) throws(TLSError) {
+  init(_ parsed: consuming CRL, _ authorities: CertificateChain, path: String) throws(TLSError) {
     self.authorities = authorities
     // The list and the authorities own all pointers below, which are valid as long as these exist.
+    let list = unsafe parsed.pointer
     let name = unsafe X509_CRL_get_issuer(list)
     issuer = unsafe CertificateFacts.text(of: name)
     lastUpdate = unsafe CertificateFacts.seconds(X509_CRL_get0_lastUpdate(list))
-    let namesakes = unsafe authorities.pointers.filter { authority in
-      unsafe X509_NAME_cmp(X509_get_subject_name(authority), name) == 0
+    let namesakes = authorities.certificates.filter { authority in
+      unsafe X509_NAME_cmp(X509_get_subject_name(authority.pointer), name) == 0
     }
-    let signers = unsafe namesakes.compactMap { unsafe X509_get0_pubkey($0) }.filter { key in
+    let signers = unsafe namesakes.compactMap { unsafe $0.publicKey }.filter { key in
       unsafe X509_CRL_verify(list, key) == 1
     }
     ERR_clear_error()
@@ -63,22 +78,19 @@ final class RevocationList: @unchecked Sendable {
     isLong = unsafe i2d_X509_CRL(list, nil) > Self.unverifiedBytesMax
     let isDelta = unsafe Self.isDelta(list)
     if unsafe isDelta || Self.isIndirect(list) {
-      unsafe X509_CRL_free(list)
       let kind = isDelta ? "a delta" : "an indirect list"
       throw .unusable(
         path: path, reason: "the list of `\(issuer)` is \(kind); only complete lists are supported")
     }
     if unsafe signers.isEmpty, !isLong {
-      unsafe pointer = list
+      crl = parsed
       return
     }
-    guard let indexed = unsafe Self.indexed(list) else {
-      throw .library(reason: OpenSSLError.takeFirst()?.text ?? "out of memory")
-    }
-    unsafe pointer = indexed
+    guard let indexed = Self.indexed(parsed) else { throw .fromErrorQueue() }
+    crl = indexed
     // The pointer holds no reference. Only `isSigned` reads it, during a verification that keeps
     // this object alive.
-    unsafe X509_CRL_set_meth_data(indexed, Unmanaged.passUnretained(self).toOpaque())
+    unsafe X509_CRL_set_meth_data(indexed.pointer, Unmanaged.passUnretained(self).toOpaque())
   }
 
   /// True if the list has entries of other issuers (RFC 5280 §5.2.5). OpenSSL does not support such
@@ -96,9 +108,7 @@ final class RevocationList: @unchecked Sendable {
   private static func isDelta(_ list: OpaquePointer) -> Bool {
     // The caller owns the list, which owns its entries.
     if unsafe X509_CRL_get_ext_by_NID(list, NID_delta_crl, -1) >= 0 { return true }
-    guard let revoked = unsafe X509_CRL_get_REVOKED(list) else { return false }
-    return unsafe (0..<OPENSSL_sk_num(revoked)).contains { index in
-      let entry = unsafe OpaquePointer(OPENSSL_sk_value(revoked, index))
+    return unsafe elements(of: X509_CRL_get_REVOKED(list)).contains { entry in
       if unsafe X509_REVOKED_get0_extensions(entry) == nil { return false }
       // A new object, which this function frees, or nil if the entry has no reason.
       let reason = unsafe X509_REVOKED_get_ext_d2i(entry, NID_crl_reason, nil, nil)
@@ -108,18 +118,14 @@ final class RevocationList: @unchecked Sendable {
     }
   }
 
-  deinit {
-    unsafe X509_CRL_free(pointer)
-  }
-
-  /// Whether the list revokes `certificate`. Only the issuer's name and the serial number count
+  /// Whether the CRL has an entry for `certificate`. Only the issuer's name and the serial number count
   /// (RFC 5280 §5.3), because a CA with a new key also lists what its old key has signed.
-  func revokes(_ certificate: OpaquePointer) -> Bool {
-    // The caller owns the certificate. The list owns the entry that it finds.
+  func contains(_ certificate: Certificate) -> Bool {
+    // Both objects own their pointers. The CRL owns the entry that it finds.
     var entry: OpaquePointer?
-    let (issuer, its) = unsafe (X509_CRL_get_issuer(pointer), X509_get_issuer_name(certificate))
-    return unsafe X509_NAME_cmp(issuer, its) == 0
-      && X509_CRL_get0_by_cert(pointer, &entry, certificate) != 0
+    let issuer = unsafe X509_get_issuer_name(certificate.pointer)
+    return unsafe X509_NAME_cmp(X509_CRL_get_issuer(pointer), issuer) == 0
+      && X509_CRL_get0_by_cert(pointer, &entry, certificate.pointer) != 0
   }
 
   /// Of the lists that replace each other, only the newest one, in the order of the file. The
@@ -195,12 +201,12 @@ final class RevocationList: @unchecked Sendable {
 
   /// Returns a sorted copy of `list` that uses `method`, and releases `list`. Returns nil if there
   /// is no memory left.
-  private static func indexed(_ list: OpaquePointer) -> OpaquePointer? {
+  private static func indexed(_ list: consuming CRL) -> CRL? {
     var bytes: UnsafeMutablePointer<UInt8>?
     // OpenSSL allocates the encoded bytes, and this function frees them. The copy has no pointer
     // into them.
-    let count = unsafe i2d_X509_CRL(list, &bytes)
-    unsafe X509_CRL_free(list)
+    let count = unsafe i2d_X509_CRL(list.pointer, &bytes)
+    _ = consume list
     defer { unsafe CRYPTO_free(bytes, #fileID, #line) }
     guard count > 0, let method = unsafe method else { return nil }
     var start = unsafe UnsafePointer(bytes)
@@ -212,7 +218,7 @@ final class RevocationList: @unchecked Sendable {
     // The stack is sorted in the order that `find` expects (X509_REVOKED_cmp). It is nil if the
     // list is empty.
     if let revoked = unsafe X509_CRL_get_REVOKED(copy) { unsafe OPENSSL_sk_sort(revoked) }
-    return unsafe copy
+    return unsafe CRL(owning: copy)
   }
 
   /// Returns 1 if `key` has signed the list. The signature was verified when the list was loaded.

@@ -13,9 +13,11 @@ package final class TLSContext: @unchecked Sendable {
   private let context: OpaquePointer
   private let credentials: [TLSCredentials]
   /// Verifies client certificates; nil if clients are not asked for one.
-  package let clients: ClientTrustStore?
+  let clients: ClientTrustStore?
   private let ticketFinding: TLSFinding?
   private let policy: TLSPolicy
+  /// Retained for the ticket callback.
+  private let tickets: TicketKeyRing
   /// The key exchange groups in force, in OpenSSL's notation.
   private let groups: String
 
@@ -36,12 +38,12 @@ package final class TLSContext: @unchecked Sendable {
     precondition(!credentials.isEmpty, "a server needs a certificate")
     startOpenSSL()
     ERR_clear_error()
-    guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { throw Self.refusal() }
+    guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { throw .fromErrorQueue() }
     do {
       try unsafe configure(context)
       groups = try unsafe policy.install(in: context)
       try unsafe Self.install(credentials, in: context)
-      if let clients, let trust { try unsafe clients.install(trust, in: context) }
+      if let trust { try unsafe ClientVerifier.install(trust, in: context) }
       try unsafe identify(context, credentials, policy, trust)
       try unsafe tickets.install(in: context)
     } catch {
@@ -54,6 +56,7 @@ package final class TLSContext: @unchecked Sendable {
     self.clients = clients
     self.ticketFinding = ticketFinding
     self.policy = policy
+    self.tickets = tickets
   }
 
   deinit {
@@ -69,7 +72,7 @@ package final class TLSContext: @unchecked Sendable {
   ///
   /// - Throws: `.tooWeak` or `.unusable` for the pair; `.policy` or `.weakPolicy` for the policy.
   static func check(_ pair: TLSCredentials, under policy: TLSPolicy) throws(TLSError) {
-    guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { throw refusal() }
+    guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { throw .fromErrorQueue() }
     // No other code has a pointer to the context.
     defer { unsafe SSL_CTX_free(context) }
     _ = try unsafe policy.install(in: context)
@@ -208,8 +211,8 @@ extension TLSContext {
 ///   session cache.
 /// - A missing close_notify counts as the end of the stream, because HTTP itself tells where a
 ///   request ends.
-/// - Record buffers stay allocated until `TLSSession.releaseBuffers`. OpenSSL reads ahead, so that
-///   one `recv` fetches a whole record.
+/// - An idle session holds no record buffers, and decrypted data is wiped from them. OpenSSL reads
+///   ahead, so that one `recv` fetches a whole record.
 /// - A certificate chain is sent as configured, and not built again for each handshake.
 /// - A read continues through records without data; `TLSWire` limits how far.
 private func configure(_ context: OpaquePointer) throws(TLSError) {
@@ -222,8 +225,8 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
   guard unsafe SSL_CTX_set_num_tickets(context, 1) == 1,
     unsafe SSL_CTX_set_max_early_data(context, 0) == 1,
     unsafe copenssl_set_send_bytes(context, 4096) == 1
-  else { throw TLSContext.refusal() }
-  unsafe SSL_CTX_set_alpn_select_cb(context, selectApplicationProtocol, nil)
+  else { throw .fromErrorQueue() }
+  unsafe SSL_CTX_set_alpn_select_cb(context, copenssl_select_http11, nil)
   unsafe FirstRecord.watch(context)
   unsafe TLSContext.boundHellos(of: context)
 }
@@ -238,78 +241,9 @@ private func identify(
 ) throws(TLSError) {
   let names = Set(credentials.flatMap(\.chain.serviceNames)).sorted().joined(separator: ",")
   let text = Array("\(names)\n\(policy.identity)".utf8) + (clients?.sessionIdentity ?? [])
-  var identity = [UInt8](repeating: 0, count: 32)
-  // SHA-256 writes 32 bytes. OpenSSL copies the identity, which may have at most as many.
-  guard unsafe EVP_Digest(text, text.count, &identity, nil, EVP_sha256(), nil) == 1,
+  let identity = sha256(text.span)
+  // OpenSSL copies the identity, which may have up to 32 bytes.
+  guard !identity.isEmpty,
     unsafe SSL_CTX_set_session_id_context(context, identity, UInt32(identity.count)) == 1
-  else { throw TLSContext.refusal() }
-}
-
-extension TLSContext {
-  /// The error for settings that OpenSSL refuses only if there is no memory left.
-  fileprivate static func refusal() -> TLSError {
-    .library(reason: OpenSSLError.takeFirst()?.text ?? "refused a setting")
-  }
-}
-
-/// Selects http/1.1 from the client's list. A list without it is refused with
-/// no_application_protocol (RFC 7301 §3.2).
-private func selectApplicationProtocol(
-  _ ssl: OpaquePointer?, _ selected: UnsafeMutablePointer<UnsafePointer<UInt8>?>?,
-  _ selectedCount: UnsafeMutablePointer<UInt8>?, _ offered: UnsafePointer<UInt8>?, _ count: UInt32,
-  _ argument: UnsafeMutableRawPointer?
-) -> Int32 {
-  // OpenSSL passes `count` readable bytes, which it has checked to be a list of names with their
-  // lengths. The selected name may point into them.
-  let list = unsafe UnsafeBufferPointer(start: offered, count: Int(count))
-  var start = 0
-  while start < list.count {
-    let end = unsafe start + 1 + Int(list[start])
-    guard end <= list.count else { break }
-    let name = unsafe list[(start + 1)..<end]
-    if unsafe name.elementsEqual("http/1.1".utf8) {
-      unsafe selected?.pointee = offered.map { unsafe $0 + start + 1 }
-      unsafe selectedCount?.pointee = UInt8(end - start - 1)
-      return SSL_TLSEXT_ERR_OK
-    }
-    start = end
-  }
-  return SSL_TLSEXT_ERR_ALERT_FATAL
-}
-
-/// A place in which an `SSL_CTX` keeps one of our objects alive, as long as a session holds the
-/// context.
-@safe
-struct ContextAttachment: Sendable {
-  /// The `TicketKeyRing` of a context.
-  static let tickets = ContextAttachment()
-  /// The `ClientTrustStore` of a context.
-  static let clients = ContextAttachment()
-
-  private let index: Int32
-
-  private init() {
-    index = unsafe copenssl_context_index { _, object, _, _, _, _ in
-      // Releases the reference that `attach` stored; nil in a context without one.
-      if let object = unsafe object { unsafe Unmanaged<AnyObject>.fromOpaque(object).release() }
-    }
-  }
-
-  /// Stores a reference to `object` in `context`, which releases it when it is freed.
-  ///
-  /// - Throws: `.library` if there is no memory left.
-  func attach(_ object: AnyObject, to context: OpaquePointer) throws(TLSError) {
-    let reference = unsafe Unmanaged.passRetained(object)
-    if unsafe SSL_CTX_set_ex_data(context, index, reference.toOpaque()) == 1 { return }
-    unsafe reference.release()
-    throw .library(reason: "out of memory")
-  }
-
-  /// The object in the context of `ssl`; nil if there is none.
-  func object<Object: AnyObject>(of ssl: OpaquePointer, as type: Object.Type) -> Object? {
-    // The session keeps the context alive, and the context keeps the object alive. `attach` is
-    // called with only one type for each place.
-    guard let data = unsafe SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), index) else { return nil }
-    return unsafe Unmanaged<Object>.fromOpaque(data).takeUnretainedValue()
-  }
+  else { throw .fromErrorQueue() }
 }

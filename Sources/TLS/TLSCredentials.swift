@@ -24,10 +24,10 @@ final class TLSCredentials: Sendable {
     chain = try PEMFile(path: certificatePath).certificates()
     key = try keyFile.privateKey(for: chain)
     secrecyFinding = keyFile.secrecyFinding
-    facts = unsafe CertificateFacts(chain.leaf)
+    facts = chain.leaf.facts
     // All pointers are valid as long as this object exists.
-    let owner = unsafe chain.pointers.firstIndex { [key] certificate in
-      unsafe X509_check_private_key(certificate, key.pointer) == 1
+    let owner = chain.certificates.firstIndex { [key] certificate in
+      unsafe X509_check_private_key(certificate.pointer, key.pointer) == 1
     }
     ERR_clear_error()
     switch owner {
@@ -64,16 +64,13 @@ final class TLSCredentials: Sendable {
   /// Sets the certificate, chain and key that `context` uses for this type of key. The chain is
   /// sent in the order of the file.
   func install(in context: OpaquePointer) throws(TLSError) {
-    guard let stack = unsafe OPENSSL_sk_new_null() else { throw .library(reason: "out of memory") }
-    // The stack holds no references of its own; the context takes its own ones.
-    defer { unsafe OPENSSL_sk_free(stack) }
-    for index in unsafe chain.pointers.indices.dropFirst() {
-      guard unsafe OPENSSL_sk_push(stack, UnsafeRawPointer(chain.pointers[index])) > 0 else {
-        throw .library(reason: "out of memory")
-      }
+    guard let stack = CertificateStack(Array(chain.certificates.dropFirst())) else {
+      throw .fromErrorQueue()
     }
     ERR_clear_error()
-    if unsafe SSL_CTX_use_cert_and_key(context, chain.leaf, key.pointer, stack, 1) == 1 { return }
+    // The context takes its own references.
+    let leaf = unsafe chain.leaf.pointer
+    if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, stack.pointer, 1) == 1 { return }
     throw refusal(OpenSSLError.takeFirst())
   }
 
@@ -84,24 +81,5 @@ final class TLSCredentials: Sendable {
       return .tooWeak(path: certificatePath, reason: error.text)
     }
     return .unusable(path: certificatePath, reason: error.text)
-  }
-}
-
-/// A private key. OpenSSL wipes it when the last reference is released.
-///
-/// `@unchecked` is right because nothing changes a key after it is parsed but OpenSSL's caches in
-/// it, which OpenSSL locks. OpenSSL counts its references atomically.
-@safe
-final class PrivateKey: @unchecked Sendable {
-  /// Valid as long as this object exists.
-  let pointer: OpaquePointer
-
-  /// Takes over one reference to the key.
-  init(owning pointer: OpaquePointer) {
-    unsafe self.pointer = pointer
-  }
-
-  deinit {
-    unsafe EVP_PKEY_free(pointer)
   }
 }

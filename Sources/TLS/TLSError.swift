@@ -43,6 +43,11 @@ package enum TLSError: Error, Equatable, Sendable {
   /// OpenSSL has no memory left, or has a bug.
   case library(reason: String)
 
+  /// For a call that fails only for lack of memory or by a bug. Empties OpenSSL's error queue.
+  static func fromErrorQueue() -> TLSError {
+    .library(reason: OpenSSLError.takeFirst()?.text ?? "out of memory")
+  }
+
   /// True if the file cannot be read (exit code 66). All other errors are about files or options
   /// that can be read but not used (exit code 78).
   package var isFileUnreadable: Bool {

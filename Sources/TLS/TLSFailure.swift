@@ -195,8 +195,7 @@ extension TLSFailure {
   private var errorText: String { OpenSSLError(code: detail).text }
 
   private var verificationText: String {
-    // OpenSSL returns a constant, null-terminated string for every number.
-    unsafe String(cString: X509_verify_cert_error_string(Int(bitPattern: detail)))
+    VerificationError(code: Int32(truncatingIfNeeded: detail)).description
   }
 }
 

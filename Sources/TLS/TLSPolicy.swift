@@ -150,11 +150,7 @@ struct Cipher {
   /// All ciphers that `context` offers, the preferred one first.
   static func all(in context: OpaquePointer) -> [Cipher] {
     // The context owns the stack and its ciphers.
-    let stack = unsafe SSL_CTX_get_ciphers(context)
-    return unsafe (0..<OPENSSL_sk_num(stack)).compactMap { index in
-      guard let pointer = unsafe OPENSSL_sk_value(stack, index) else { return nil }
-      return unsafe Cipher(pointer: OpaquePointer(pointer))
-    }
+    unsafe elements(of: SSL_CTX_get_ciphers(context)).map { unsafe Cipher(pointer: $0) }
   }
 
   var isTLS13: Bool { unsafe SSL_CIPHER_get_kx_nid(pointer) == NID_kx_any }

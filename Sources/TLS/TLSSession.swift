@@ -19,58 +19,45 @@ package struct TLSSession: ~Copyable {
     case handshaking, open, failed
   }
 
-  // Owned by this value: created in `init`, freed in `deinit`.
+  // Owned by this value: created in `init` and freed in `deinit`, so every use of it is safe.
   private let ssl: OpaquePointer
   private let wire: TLSWire
   private var phase = Phase.handshaking
   private var hasSentCloseNotify = false
-  /// Verifies the client's certificate; nil if the client is not asked for one.
-  private let clients: ClientTrustStore?
-  /// The generation of `clients` that has verified this client.
-  private var judgedGeneration: UInt64
-  /// When the client is verified again although nothing was replaced: its certificate, or the
-  /// revocation list of its issuer, may have expired.
-  private var nextJudgement: MonotonicTime
-  private static let judgementInterval = Timeout(seconds: 60)
+  /// Retained for OpenSSL's callbacks, which hold no references.
+  private let context: TLSContext
+  /// Nil if no client certificate is requested.
+  private let verifier: ClientVerifier?
 
   /// Creates a session that waits for its ClientHello.
   ///
   /// - Parameters:
-  ///   - context: OpenSSL's own reference keeps it alive as long as the session.
   ///   - wire: what the session reads from and writes to; its socket must outlive the session.
   ///   - now: the current time.
   /// - Throws: `.library` if there is no memory left.
   package init(context: TLSContext, wire: TLSWire, now: MonotonicTime) throws(TLSError) {
     ERR_clear_error()
-    guard let ssl = unsafe context.makeSession() else { throw Self.outOfMemory() }
-    guard let bio = unsafe wire.makeBIO() else {
+    guard let ssl = unsafe context.makeSession() else { throw .fromErrorQueue() }
+    let verifier = context.clients.flatMap { unsafe ClientVerifier($0, for: ssl, now: now) }
+    guard verifier != nil || context.clients == nil, unsafe wire.attach(to: ssl) else {
       unsafe SSL_free(ssl)
-      throw Self.outOfMemory()
+      throw .fromErrorQueue()
     }
-    // The session takes over the BIO's only reference, for both directions.
-    unsafe SSL_set_bio(ssl, bio, bio)
     unsafe SSL_set_accept_state(ssl)
     unsafe self.ssl = ssl
     self.wire = wire
-    clients = context.clients
-    judgedGeneration = clients?.generation ?? 0
-    nextJudgement = now + Self.judgementInterval
+    self.context = context
+    self.verifier = verifier
   }
 
   deinit {
-    // Wipes decrypted data that nobody has read, together with the record buffer that contains it.
-    if unsafe SSL_pending(ssl) > 0 { unsafe copenssl_wipe_plaintext(ssl, 1) }
     let ssl = unsafe ssl
-    if phase == .failed {
-      // A record that was refused may have been decrypted, or have come in plain text.
+    if unsafe phase == .failed || SSL_pending(ssl) > 0 {
+      // The record buffer may hold plaintext: unread data, or a rejected record.
       WipedMemory.during { unsafe SSL_free(ssl) }
     } else {
       unsafe SSL_free(ssl)
     }
-  }
-
-  private static func outOfMemory() -> TLSError {
-    .library(reason: OpenSSLError.takeFirst()?.text ?? "out of memory")
   }
 }
 
@@ -84,12 +71,10 @@ extension TLSSession {
     let waiting = unsafe attempt { ssl in unsafe SSL_do_handshake(ssl) }
     // Parsed, they can take thirty times their size, for the life of the session.
     unsafe copenssl_forget_peer_authorities(ssl)
-    if !wire.hasAnsweredHello, isResumed, protocolVersion == .tls12 { wire.noteResumption() }
     if let waiting { return waiting }
     phase = .open
-    wire.endHandshake()
     unsafe SSL_set_msg_callback(ssl, nil)
-    unsafe TLSWire.limitIdleMessages(of: ssl)
+    wire.endHandshake()
     // From 3.2 on, OpenSSL does not read ahead in a handshake. A request that came with the
     // client's last message is then still in the kernel.
     return .done(hasMore: hasPendingBytes || OpenSSL_version_num() >= 0x3020_0000)
@@ -107,9 +92,7 @@ extension TLSSession {
     let waiting = unsafe output.withUnsafeMutableBufferPointer { buffer, count in
       let free = unsafe buffer.baseAddress.map { unsafe $0 + count }
       let room = buffer.count - count
-      unsafe copenssl_wipe_plaintext(ssl, 1)
       let waiting = unsafe attempt { ssl in unsafe SSL_read_ex(ssl, free, room, &bytesRead) }
-      unsafe copenssl_wipe_plaintext(ssl, 0)
       count += bytesRead
       return waiting
     }
@@ -142,14 +125,6 @@ extension TLSSession {
       // 0 means that the peer's close_notify has not arrived yet. This call does not wait for it.
       unsafe SSL_shutdown(ssl) >= 0 ? 1 : -1
     }
-  }
-
-  /// Frees the two record buffers, about 21 KiB, until the next read or write. Does nothing while
-  /// one of them contains a part of a record.
-  package mutating func releaseBuffers() {
-    // Before 3.0.14, OpenSSL freed a buffer from which it went on reading (CVE-2024-4741). Newer
-    // versions refuse the call in that state, and this check avoids it in all versions.
-    if !isInRecord { _ = unsafe SSL_free_buffers(ssl) }
   }
 
   /// Part of a record has arrived, or data that nobody has read.
@@ -227,23 +202,8 @@ extension TLSSession {
   /// True if the client would still be accepted, or has sent no certificate. Verifies the
   /// certificate again if authorities or revocation lists were replaced since the last time, or if
   /// that was more than a minute before `now`.
-  @inline(__always)
-  package mutating func isClientTrusted(at now: MonotonicTime) -> Bool {
-    guard let clients, clients.generation != judgedGeneration || now >= nextJudgement else {
-      return true
-    }
-    return judgeClient(clients, now)
-  }
-
-  @inline(never)
-  private mutating func judgeClient(_ clients: ClientTrustStore, _ now: MonotonicTime) -> Bool {
-    // Read before the certificate is verified: whatever is published meanwhile applies the next
-    // time.
-    let generation = clients.generation
-    guard unsafe clients.isTrusted(ssl) else { return false }
-    judgedGeneration = generation
-    nextJudgement = now + Self.judgementInterval
-    return true
+  package func isClientTrusted(at now: MonotonicTime) -> Bool {
+    unsafe verifier?.isTrusted(ssl, at: now) ?? true
   }
 
   /// The subject of the client's certificate in RFC 2253 form, for the log; nil if the client sent

@@ -8,6 +8,7 @@ package import Sys
 /// OpenSSL has read loops of its own, for records without data and for messages in several records.
 /// The budget is therefore checked below OpenSSL: when it is used up, this type answers "no bytes
 /// yet", which ends every loop. Confined to the thread of its worker.
+@safe
 package final class TLSWire {
   /// The maximum number of steps that OpenSSL's state machine may take for one connection after the
   /// handshake. A key update takes 3 steps, or 5 if the client asks for the server's key update
@@ -43,11 +44,8 @@ package final class TLSWire {
   /// Bytes received until the handshake was complete.
   private var handshakeBytes = 0
   private var isHandshaking = true
-  private var sentBytes = 0
-  /// A request for another ClientHello has about 100 bytes. Every other answer has more, unless it
-  /// resumes a session of TLS 1.2.
-  private static let helloRetryBytesMax = 110
-  private var hasResumed = false
+  /// The session that owns the BIO; nil before `attach`, and once the session is freed.
+  private var ssl: OpaquePointer?
   /// The session tried to write more than the send buffer may contain.
   private(set) var hasOverflowed = false
   /// Steps after the handshake for messages without data.
@@ -70,15 +68,21 @@ package final class TLSWire {
   /// True if the client has sent anything.
   package var hasReceived: Bool { handshakeBytes > 0 }
 
-  /// True if the server has answered the ClientHello, and not just asked for another one (RFC 8446
-  /// §4.1.4).
-  package var hasAnsweredHello: Bool { sentBytes > Self.helloRetryBytesMax || hasResumed }
-
-  /// Records that the answer to the ClientHello has resumed a session of TLS 1.2.
-  func noteResumption() { hasResumed = true }
-
-  /// Records that the handshake is complete.
-  func endHandshake() { isHandshaking = false }
+  /// Whether the server has sent its ServerHello. A HelloRetryRequest (RFC 8446 §4.1.4) does not
+  /// count.
+  package var hasAnsweredHello: Bool {
+    // `destroy` clears the pointer before the session is freed.
+    guard let ssl = unsafe ssl else { return false }
+    switch unsafe SSL_get_state(ssl) {
+    case TLS_ST_BEFORE, TLS_ST_SR_CLNT_HELLO: return false
+    case TLS_ST_EARLY_DATA:
+      // TLS 1.3 waits in this state both after a HelloRetryRequest and after its Finished. With a
+      // count of 0, OpenSSL writes nothing and returns the length of the Finished that it sent.
+      var unused: UInt8 = 0
+      return unsafe SSL_get_finished(ssl, &unused, 0) > 0
+    default: return true
+    }
+  }
 
   /// Starts a new turn, in which the session may read `bytes` bytes.
   @inline(__always)
@@ -145,7 +149,7 @@ package final class TLSWire {
 
   private func isHandshakeTooLong(_ bytes: Int) -> Bool {
     handshakeBytes += bytes
-    if !hasAnsweredHello, handshakeBytes > Self.helloBytesMax { hasRefusedHello = true }
+    if handshakeBytes > Self.helloBytesMax, !hasAnsweredHello { hasRefusedHello = true }
     return hasRefusedHello || isFlooded
   }
 
@@ -157,7 +161,6 @@ package final class TLSWire {
   /// Appends `bytes` to the send buffer; returns false if there is no room for them.
   @inline(__always)
   func send(_ bytes: Span<UInt8>) -> Bool {
-    sentBytes &+= bytes.count
     if output.append(bytes) { return true }
     hasOverflowed = true
     return false
@@ -167,34 +170,36 @@ package final class TLSWire {
 // MARK: - As OpenSSL sees it
 
 extension TLSWire {
-  /// Creates the OpenSSL BIO through which a session reads from and writes to this wire. The caller
-  /// owns it, and it keeps the wire alive; nil if OpenSSL has no memory left.
-  ///
-  /// Reads stay within the budget of the turn. Writes are appended to the send buffer, so that
-  /// handshake messages, session tickets, an answer and close_notify leave in one `send`.
-  func makeBIO() -> OpaquePointer? {
-    guard let method = unsafe Self.method, let bio = unsafe BIO_new(method) else { return nil }
+  /// Gives `ssl` an OpenSSL BIO that calls this object and retains it. Returns false if out of
+  /// memory.
+  func attach(to ssl: OpaquePointer) -> Bool {
+    guard let method = unsafe Self.method, let bio = unsafe BIO_new(method) else { return false }
+    // `destroy` releases this reference.
     unsafe BIO_set_data(bio, Unmanaged.passRetained(self).toOpaque())
     unsafe BIO_set_init(bio, 1)
-    return unsafe bio
+    // The session takes over the BIO's only reference, for both directions.
+    unsafe SSL_set_bio(ssl, bio, bio)
+    unsafe self.ssl = ssl
+    return true
   }
 
-  /// Passes the wire of a BIO that `makeBIO` created to `body`; returns nil if the BIO has none.
+  /// Passes the wire of a BIO that `attach` created to `body`; returns nil if the BIO has none.
   @inline(__always)
   static func withWire<Result>(
     _ bio: OpaquePointer?, _ body: (TLSWire) -> Result
   ) -> Result? {
     guard let data = unsafe BIO_get_data(bio) else { return nil }
-    // `makeBIO` stored the pointer with a reference that only `destroy` releases.
+    // `attach` stored the pointer with a reference that only `destroy` releases.
     return unsafe Unmanaged<TLSWire>.fromOpaque(data)._withUnsafeGuaranteedRef(body)
   }
 
-  /// Limits the messages without data that the client of `ssl` may send after the handshake: key
+  /// Limits the messages without data that the client may send after the handshake: key
   /// updates, attempts to renegotiate, and alerts. One message above the limit ends the session,
   /// even while OpenSSL is in one of its read loops. Call it once, when the handshake is complete.
   ///
   /// Empty records are not counted here: OpenSSL itself fails at the 33rd of them in a row.
-  static func limitIdleMessages(of ssl: OpaquePointer) {
+  func endHandshake() {
+    isHandshaking = false
     // The callback is a C function that captures nothing, and exists as long as the program.
     unsafe SSL_set_info_callback(ssl) { ssl, event, _ in
       // OpenSSL reports one of these events for each step of a handshake message (a key update is
@@ -280,8 +285,9 @@ extension TLSWire {
       }
 
   private static let destroy: @convention(c) (OpaquePointer?) -> Int32 = { bio in
-    // Releases the reference that `makeBIO` took. OpenSSL destroys a BIO only once.
-    if let data = unsafe BIO_get_data(bio) { unsafe Unmanaged<TLSWire>.fromOpaque(data).release() }
+    // Releases the reference that `attach` took. OpenSSL destroys a BIO only once.
+    guard let data = unsafe BIO_get_data(bio) else { return 1 }
+    unsafe Unmanaged<TLSWire>.fromOpaque(data).takeRetainedValue().ssl = nil
     unsafe BIO_set_data(bio, nil)
     return 1
   }

@@ -28,7 +28,6 @@ package final class TicketKeyRing: Sendable {
   }
 
   private let keys: Mutex<Keys>
-  private let vectors = Mutex(TicketVectors())
 
   /// Creates a ring with one random key.
   ///
@@ -108,11 +107,12 @@ package final class TicketKeyRing: Sendable {
 extension TicketKeyRing {
   /// Makes `context` encrypt and decrypt its tickets with the keys of this ring.
   func install(in context: OpaquePointer) throws(TLSError) {
-    try unsafe ContextAttachment.tickets.attach(self, to: context)
     unsafe SSL_CTX_set_timeout(context, Self.ticketSeconds)
-    guard unsafe SSL_CTX_set_tlsext_ticket_key_evp_cb(context, Self.prepare) == 1 else {
-      throw .library(reason: "refused a ticket callback")
-    }
+    // Unretained: each `TLSSession` retains its `TLSContext`, which retains this ring.
+    let ring = unsafe Unmanaged.passUnretained(self).toOpaque()
+    guard unsafe SSL_CTX_set_ex_data(context, 0, ring) == 1,
+      unsafe SSL_CTX_set_tlsext_ticket_key_evp_cb(context, Self.prepare) == 1
+    else { throw .fromErrorQueue() }
   }
 
   /// OpenSSL's callback. Returns 1 to continue, 2 to continue and replace the ticket, 0 to have a
@@ -125,11 +125,13 @@ extension TicketKeyRing {
       // OpenSSL passes pointers to a name and a vector of 16 bytes each. They are writable when a
       // ticket is encrypted, and readable when it is decrypted.
       guard let ssl = unsafe ssl, let name = unsafe name, let vector = unsafe vector,
-        let ring = unsafe ContextAttachment.tickets.object(of: ssl, as: TicketKeyRing.self)
+        let data = unsafe SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), 0)
       else { return -1 }
+      // `install` stored the pointer, and says why it is valid.
+      let ring = unsafe Unmanaged<TicketKeyRing>.fromOpaque(data).takeUnretainedValue()
       if encrypts == 1 {
         let key = ring.encrypting
-        guard ring.vectors.withLock({ unsafe $0.take(into: vector) }),
+        guard unsafe RAND_bytes(vector, 16) == 1,
           unsafe key.prepare(cipher: cipher, mac: mac, vector: vector, encrypts: true)
         else { return -1 }
         unsafe key.copyName(to: name)
@@ -143,33 +145,6 @@ extension TicketKeyRing {
       // each other (RFC 8446 §C.4).
       return unsafe isOld || SSL_version(ssl) == TLSVersion.tls13.rawValue ? 2 : 1
     }
-}
-
-/// Random initialisation vectors for tickets, 64 at a time. OpenSSL's generator takes the same time
-/// for 16 bytes as for a kilobyte, and a new connection needs one vector. Each vector is used only
-/// once.
-struct TicketVectors {
-  private static let vectorBytes = 16
-
-  private var bytes = [UInt8](repeating: 0, count: 64 * vectorBytes)
-  /// The position of the next vector; at the end of `bytes`, all are used.
-  private var next = 64 * vectorBytes
-
-  /// Writes the next vector to `vector`, where `vectorBytes` bytes must be writable. Returns false
-  /// if OpenSSL has no random bytes.
-  mutating func take(into vector: UnsafeMutablePointer<UInt8>) -> Bool {
-    if next == bytes.count {
-      // OpenSSL writes only to the bytes of the array.
-      guard unsafe RAND_bytes(&bytes, Int32(bytes.count)) == 1 else { return false }
-      next = 0
-    }
-    for index in 0..<Self.vectorBytes {
-      unsafe vector[index] = bytes[next + index]
-      bytes[next + index] = 0
-    }
-    next += Self.vectorBytes
-    return true
-  }
 }
 
 /// A key that encrypts session tickets. It consists of a name, an AES key and an HMAC-SHA256 key.

@@ -1,4 +1,3 @@
-import COpenSSL
 import Glibc
 import Sys
 
@@ -9,7 +8,7 @@ import Sys
 /// name, version │ rotated: 8 bytes, big-endian │ 1 to 3 keys, the newest first │ SHA-256 of it all
 /// ```
 ///
-/// The keys need no dates. One key is made in each interval, so its place tells its age.
+/// The keys need no dates. One key is made in each interval, so its position gives its age. The digest detects corruption, not tampering.
 package struct TicketKeyState: Sendable {
   private static let name = Array("vault-redirector ticket keys ".utf8)
   private static let version = UInt8(ascii: "1")
@@ -91,7 +90,7 @@ package struct TicketKeyState: Sendable {
       bytes.append(UInt8(truncatingIfNeeded: rotated >> Int64(shift)))
     }
     for key in keys { key.append(to: &bytes) }
-    for byte in bytes.withBytes(Self.digest) { bytes.append(byte) }
+    for byte in bytes.withBytes(sha256) { bytes.append(byte) }
     do {
       try bytes.withBytes { bytes throws(SystemError) in try replaceFile(at: path, with: bytes) }
     } catch {
@@ -138,7 +137,7 @@ extension TicketKeyState {
     let (count, rest) = (end - Self.headBytes).quotientAndRemainder(
       dividingBy: TicketKey.randomBytes)
     guard 1...TicketKeyRing.countMax ~= count, rest == 0, bytes[Self.name.count] == Self.version,
-      Self.digest(bytes.extracting(..<end)) == (end..<bytes.count).map({ bytes[$0] })
+      sha256(bytes.extracting(..<end)) == (end..<bytes.count).map({ bytes[$0] })
     else { return nil }
     var keys: [TicketKey] = []
     for start in stride(from: Self.headBytes, to: end, by: TicketKey.randomBytes) {
@@ -153,17 +152,5 @@ extension TicketKeyState {
     // No clock shows a time before 1970.
     if rotated < 0 { return nil }
     self.init(keys: keys, rotated: rotated)
-  }
-
-  /// The SHA-256 of `bytes`. It finds damage, and keeps no secret: whoever can write the file can
-  /// also write a right one. Empty if openssl.cnf leaves no SHA-256, and so no TLS either.
-  private static func digest(_ bytes: Span<UInt8>) -> [UInt8] {
-    startOpenSSL()
-    var digest = [UInt8](repeating: 0, count: digestBytes)
-    // OpenSSL reads the bytes of the span, and writes 32 bytes, which is the size of the array.
-    let isDone = unsafe bytes.withUnsafeBytes { source in
-      unsafe EVP_Digest(source.baseAddress, source.count, &digest, nil, EVP_sha256(), nil) == 1
-    }
-    return isDone ? digest : []
   }
 }

@@ -29,6 +29,47 @@ struct CertificateMessageTests {
     ERR_clear_error()
   }
 
+  /// OpenSSL promises only a const buffer. If that is a copy, corrupting it rejects nothing.
+  @Test(arguments: [TLS1_2_VERSION, TLS1_3_VERSION], [10, 11])
+  func aLongListIsRejectedEvenIfTheCallbackSeesACopy(version: Int32, count: Int) throws {
+    let fixtures = try Fixtures.shared.get()
+    var chain = fixtures.ecdsaChain
+    for _ in 2..<count { chain = try Scratch.join(chain, fixtures.root) }
+    // Safe: this test owns the two contexts and the two sessions, and frees each once.
+    let serverContext = unsafe SSL_CTX_new(TLS_server_method())
+    defer { unsafe SSL_CTX_free(serverContext) }
+    unsafe SSL_CTX_use_certificate_chain_file(serverContext, chain)
+    unsafe SSL_CTX_use_PrivateKey_file(serverContext, fixtures.ecdsaKey, SSL_FILETYPE_PEM)
+    _ = unsafe copenssl_set_protocol_versions(serverContext, version, version)
+    // The client verifies nothing, as with VAULT_SKIP_VERIFY.
+    guard let clientContext = unsafe SSL_CTX_new(TLS_client_method()) else {
+      throw Subprocess.Failed(description: "SSL_CTX_new")
+    }
+    defer { unsafe SSL_CTX_free(clientContext) }
+    unsafe limitServerMessages(of: UnsafeMutableRawPointer(clientContext))
+    unsafe SSL_CTX_set_msg_callback(clientContext) {
+      isWritten, version, type, bytes, count, ssl, _ in
+      // Safe: OpenSSL passes `count` readable bytes, and the copy outlives the call.
+      var copy = unsafe Array(UnsafeRawBufferPointer(start: bytes, count: count))
+      unsafe copy.withUnsafeMutableBytes {
+        unsafe CertificateMessage.check(
+          isWritten, version, type, UnsafeRawPointer($0.baseAddress), count, ssl, nil)
+      }
+    }
+    let client = unsafe SSL_new(clientContext)
+    defer { unsafe SSL_free(client) }
+    let server = unsafe SSL_new(serverContext)
+    defer { unsafe SSL_free(server) }
+    try #require(unsafe copenssl_join(client, server) == 1)
+    var isConnected = false
+    for _ in 0..<3 {
+      isConnected = unsafe SSL_connect(client) == 1
+      unsafe SSL_accept(server)
+    }
+    ERR_clear_error()
+    #expect(isConnected == (count <= 10))
+  }
+
   /// Every prefix: the lengths in it reach beyond its end.
   @Test func aBrokenMessageIsLeftToOpenSSL() {
     let original = message(9, isTLS13: true)

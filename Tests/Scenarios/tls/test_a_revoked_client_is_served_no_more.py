@@ -9,7 +9,7 @@ import signal
 
 import pytest
 
-from harness.authority import CLIENT, Authority, join
+from harness.authority import AUTHORITY, CLIENT, Authority, Pair, join
 from harness.http import Connection, ConnectionEnded
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
@@ -97,6 +97,25 @@ def test_one_whose_authority_was_removed(asking, authorities, files, join_as):
         # The next reload does not judge the clients differently.
         reload(run, 2)
         assert staying.request("GET", "/v1/third").status == 307
+
+
+@pytest.mark.parametrize("version", ["1.2", "1.3"])
+def test_a_cross_certificate_keeps_a_connection_through_a_ca_rotation(
+    serving, join_as, tmp_path, version
+):
+    """The handshake did not need the cross-certificate; verification after the reload does."""
+    old, new = (Authority(tmp_path / name, name) for name in ("Old", "New"))
+    cross = new.issue("Old", extensions=AUTHORITY, key=old.pair.key)
+    bare = old.issue("member", extensions=CLIENT)
+    crossed = Pair(join(tmp_path / "chain.pem", bare.certificate, cross.certificate), bare.key)
+    trusted = join(tmp_path / "ca.pem", old.certificate)
+    run = serving("--client-ca", trusted, "--cert-watch", "off", "--workers", "1")
+    with join_as(run, crossed, version) as staying, join_as(run, bare, version) as leaving:
+        for count, authority in enumerate((old, new, new), 1):
+            join(trusted, authority.certificate)
+            reload(run, count)
+            assert staying.request("GET", "/v1/second").status == 307
+        assert leaving.request("GET", "/v1/second").status == 403
 
 
 def test_what_cannot_be_taken_judges_nobody(asking, authorities, files, join_as):

@@ -1,0 +1,96 @@
+import COpenSSL
+
+/// Decides whether a verified chain is revoked. Nothing else does: OpenSSL only checks that a
+/// usable CRL exists (`verifyCallback`).
+///
+/// OpenSSL's own check consults one CRL per certificate. It prefers an old valid CRL to a newer
+/// invalid one, and misses the several CRLs of one CA that Vault has with performance replication.
+/// It also stops at the first trusted CA, and so misses a revoked CA above that one.
+struct RevocationPolicy: Sendable {
+  let lists: [RevocationList]
+  /// The client CAs that descend from a revoked one. Such a CA may have a second certificate that
+  /// is not revoked, so its clients need a whole unrevoked path to a root (RFC 5280 §6.1).
+  private let tainted: [Certificate]
+  /// The unrevoked roots and their unrevoked descendants; nil if no CA is tainted.
+  private let unrevoked: CertificateStore?
+
+  init(_ lists: [RevocationList], authorities: [Certificate]) throws(TLSError) {
+    self.lists = lists
+    let revoked = authorities.filter { one in lists.contains { $0.contains(one) } }
+    let others = authorities.filter { one in !revoked.contains { $0 === one } }
+    tainted = Self.descendants(of: revoked, among: others)
+    if tainted.isEmpty {
+      unrevoked = nil
+      return
+    }
+    // OpenSSL takes the first issuer that fits and does not backtrack, so none may be a dead end.
+    let roots = others.filter { $0.hasSigned($0) }
+    // Without the flag, a CA's new key that its old key has certified can pass for a root.
+    unrevoked = try CertificateStore(
+      trusting: roots + Self.descendants(of: roots, among: others),
+      flags: X509_V_FLAG_CHECK_SS_SIGNATURE)
+  }
+
+  /// - Parameters:
+  ///   - chain: from the leaf to a client CA, which may be the leaf itself.
+  ///   - now: Unix time.
+  func isRevoked(_ chain: [Certificate], at now: Int64) -> Bool {
+    if chain.contains(where: { one in lists.contains { $0.contains(one) } }) { return true }
+    guard let unrevoked, let leaf = chain.first, let anchor = chain.last,
+      tainted.contains(where: anchor.isSame)
+    else { return false }
+    return (try? StoreContext(unrevoked, leaf: leaf, untrusted: chain).verify(at: now)) == nil
+  }
+
+  /// Those of `candidates` that descend from `ancestors`, nearest first.
+  private static func descendants(
+    of ancestors: [Certificate], among candidates: [Certificate]
+  ) -> [Certificate] {
+    var found = ancestors
+    var next = 0
+    while next < found.count {
+      let issuer = found[next]
+      found += candidates.filter { one in issuer.hasSigned(one) && !found.contains { $0 === one } }
+      next += 1
+    }
+    return Array(found.dropFirst(ancestors.count))
+  }
+
+  /// The errors of X509_verify_cert(3) that concern a CRL.
+  private static let crlErrors: Set<Int32> = [
+    X509_V_ERR_UNABLE_TO_GET_CRL, X509_V_ERR_UNABLE_TO_DECRYPT_CRL_SIGNATURE,
+    X509_V_ERR_CRL_SIGNATURE_FAILURE, X509_V_ERR_CRL_NOT_YET_VALID, X509_V_ERR_CRL_HAS_EXPIRED,
+    X509_V_ERR_ERROR_IN_CRL_LAST_UPDATE_FIELD, X509_V_ERR_ERROR_IN_CRL_NEXT_UPDATE_FIELD,
+    X509_V_ERR_CERT_REVOKED, X509_V_ERR_UNABLE_TO_GET_CRL_ISSUER, X509_V_ERR_KEYUSAGE_NO_CRL_SIGN,
+    X509_V_ERR_UNHANDLED_CRITICAL_CRL_EXTENSION, X509_V_ERR_DIFFERENT_CRL_SCOPE,
+    X509_V_ERR_CRL_PATH_VALIDATION_ERROR,
+  ]
+
+  /// Overrides these results of OpenSSL's CRL check, so that `isRevoked` decides:
+  ///
+  /// - The certificate is on the CRL that OpenSSL picked.
+  /// - The CRL is not valid yet: its issuer's clock may be ahead.
+  /// - Any, for the trust anchor: its issuer, and so the key of that CRL, may be absent.
+  /// - An intermediate's issuer has no CRL at all.
+  static let verifyCallback: X509_STORE_CTX_verify_cb = { isValid, context in
+    // OpenSSL passes the verification in progress, which owns the chain and its certificates.
+    let error = unsafe X509_STORE_CTX_get_error(context)
+    guard isValid == 0, crlErrors.contains(error) else { return isValid }
+    let depth = unsafe X509_STORE_CTX_get_error_depth(context)
+    let isAnchor = unsafe depth == OPENSSL_sk_num(X509_STORE_CTX_get0_chain(context)) - 1
+    var isIgnored =
+      error == X509_V_ERR_CERT_REVOKED || error == X509_V_ERR_CRL_NOT_YET_VALID
+      || depth > 0 && isAnchor
+    if !isIgnored, depth > 0, error == X509_V_ERR_UNABLE_TO_GET_CRL,
+      let certificate = unsafe X509_STORE_CTX_get_current_cert(context)
+    {
+      // A new stack of new references, or null; both are freed here.
+      let lists = unsafe X509_STORE_CTX_get1_crls(context, X509_get_issuer_name(certificate))
+      isIgnored = unsafe OPENSSL_sk_num(lists) <= 0
+      unsafe OPENSSL_sk_pop_free(lists) { unsafe X509_CRL_free(OpaquePointer($0)) }
+    }
+    if !isIgnored { return 0 }
+    unsafe X509_STORE_CTX_set_error(context, X509_V_OK)
+    return 1
+  }
+}

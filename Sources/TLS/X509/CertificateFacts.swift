@@ -1,0 +1,113 @@
+import COpenSSL
+import Glibc
+
+/// The facts about a certificate that logs and metrics show.
+package struct CertificateFacts: Hashable, Sendable {
+  /// The subject's name in RFC 2253 form, in UTF-8 and escaped: `CN=vault.example.com,O=Example`.
+  package let subject: String
+  /// The issuer's name in the same form.
+  package let issuer: String
+  /// The last common name of the subject; nil if it has none.
+  package let commonName: String?
+  /// The serial number in capital hexadecimal digits, as `openssl x509 -serial` prints it.
+  package let serial: String
+  /// The first second of validity, since 1970-01-01T00:00:00Z.
+  package let notBefore: Int64
+  /// The last second of validity, since 1970-01-01T00:00:00Z.
+  package let notAfter: Int64
+  /// `ECDSA P-256`, `RSA 2048`, or OpenSSL's name of the type.
+  package let key: String
+
+  /// Copies the facts from a valid certificate, which the caller continues to own.
+  init(_ certificate: OpaquePointer) {
+    // The certificate owns everything that is read below, and all of it is copied.
+    let name = unsafe X509_get_subject_name(certificate)
+    subject = unsafe Self.text(of: name)
+    issuer = unsafe Self.text(of: X509_get_issuer_name(certificate))
+    commonName = unsafe Self.commonName(of: name)
+    serial = unsafe Self.hexadecimal(X509_get0_serialNumber(certificate))
+    notBefore = unsafe Self.seconds(X509_get0_notBefore(certificate))
+    notAfter = unsafe Self.seconds(X509_get0_notAfter(certificate))
+    key = unsafe Self.publicKey(of: certificate).map { unsafe Self.keyName($0) } ?? "unknown"
+  }
+
+  /// The key, which the certificate owns; nil if this OpenSSL does not know its type, as 3.0 does
+  /// not know ML-DSA. Functions that take a key crash on null.
+  static func publicKey(of certificate: OpaquePointer) -> OpaquePointer? {
+    if let key = unsafe X509_get0_pubkey(certificate) { return unsafe key }
+    ERR_clear_error()
+    return nil
+  }
+
+  /// A name in RFC 2253 form; empty if the name has no parts.
+  static func text(of name: OpaquePointer?) -> String {
+    guard let name = unsafe name else { return "" }
+    // The caller keeps the name alive.
+    return unsafe printed { unsafe copenssl_print_name($0, name) >= 0 }
+  }
+
+  /// What `print` writes to a BIO, which it must not keep; empty if it returns false.
+  static func printed(by print: (OpaquePointer) -> Bool) -> String {
+    guard let bio = unsafe BIO_new(BIO_s_mem()) else { return "" }
+    // This function owns the BIO. Its memory is valid until the BIO is freed.
+    defer { unsafe BIO_free(bio) }
+    guard unsafe print(bio) else { return "" }
+    var bytes: UnsafeMutablePointer<CChar>?
+    let count = unsafe copenssl_memory(bio, &bytes)
+    let text = unsafe UnsafeRawBufferPointer(start: bytes, count: count)
+    return unsafe String(decoding: text, as: UTF8.self)
+  }
+
+  private static func commonName(of name: OpaquePointer?) -> String? {
+    var last: Int32 = -1
+    while case let next = unsafe X509_NAME_get_index_by_NID(name, NID_commonName, last), next >= 0 {
+      last = next
+    }
+    if last < 0 { return nil }
+    // The name owns the entry and its string. This function owns the UTF-8 copy and frees it.
+    let string = unsafe X509_NAME_ENTRY_get_data(X509_NAME_get_entry(name, last))
+    var bytes: UnsafeMutablePointer<UInt8>?
+    let count = unsafe ASN1_STRING_to_UTF8(&bytes, string)
+    if count < 0 { return nil }
+    defer { unsafe CRYPTO_free(bytes, #fileID, #line) }
+    return unsafe String(
+      decoding: UnsafeBufferPointer(start: bytes, count: Int(count)), as: UTF8.self)
+  }
+
+  /// The bytes of an ASN.1 integer or string in capital hexadecimal digits.
+  static func hexadecimal(_ integer: UnsafePointer<ASN1_INTEGER>?) -> String {
+    // It has `length` bytes; those of an integer are most significant first, without leading zeros.
+    let bytes = unsafe UnsafeBufferPointer(
+      start: ASN1_STRING_get0_data(integer), count: Int(ASN1_STRING_length(integer)))
+    let digits = Array("0123456789ABCDEF".utf8)
+    let text = unsafe bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
+    return String(decoding: text, as: UTF8.self)
+  }
+
+  /// Converts a time to seconds since 1970-01-01T00:00:00Z; 0 if it is malformed.
+  static func seconds(_ time: UnsafePointer<ASN1_TIME>?) -> Int64 {
+    var parts = unsafe tm()
+    // The result 1 means that the time is well formed and `parts` is set, in UTC.
+    guard unsafe ASN1_TIME_to_tm(time, &parts) == 1 else { return 0 }
+    return Int64(unsafe timegm(&parts))
+  }
+
+  private static func keyName(_ key: OpaquePointer) -> String {
+    let type = unsafe EVP_PKEY_get_base_id(key)
+    if type == EVP_PKEY_RSA { return "RSA \(unsafe EVP_PKEY_get_bits(key))" }
+    if type != EVP_PKEY_EC {
+      return unsafe OBJ_nid2sn(type).map { unsafe String(cString: $0) } ?? "unknown"
+    }
+    var name = [CChar](repeating: 0, count: 64)
+    var count = 0
+    // OpenSSL writes at most 64 bytes, and sets `count` to their number without the terminating
+    // null.
+    guard unsafe EVP_PKEY_get_group_name(key, &name, name.count, &count) == 1 else {
+      return "ECDSA"
+    }
+    let group = String(
+      decoding: name.prefix(count).map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
+    let common = ["prime256v1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"]
+    return "ECDSA \(common[group] ?? group)"
+  }
+}

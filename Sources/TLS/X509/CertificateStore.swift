@@ -1,0 +1,93 @@
+import COpenSSL
+
+/// Owns an `X509_STORE`: the trust anchors and CRLs for verification.
+///
+/// `@unchecked` is safe because nothing is added after `init`, and OpenSSL locks what it caches.
+@safe
+final class CertificateStore: @unchecked Sendable {
+  fileprivate let pointer: OpaquePointer
+  /// Retained because OpenSSL calls back into them.
+  private let lists: [RevocationList]
+
+  /// - Parameter flags: `X509_V_FLAG_…`.
+  init(
+    trusting anchors: [Certificate], lists: [RevocationList] = [], flags: Int32,
+    callback: X509_STORE_CTX_verify_cb? = nil
+  ) throws(TLSError) {
+    guard let store = unsafe X509_STORE_new() else { throw .fromErrorQueue() }
+    unsafe pointer = store
+    self.lists = lists
+    // The store is valid until `deinit`, and takes its own reference to each certificate and CRL.
+    unsafe X509_STORE_set_verify_cb(store, callback)
+    guard anchors.allSatisfy({ unsafe X509_STORE_add_cert(store, $0.pointer) == 1 }),
+      lists.allSatisfy({ unsafe X509_STORE_add_crl(store, $0.pointer) == 1 }),
+      unsafe X509_STORE_set_flags(store, UInt(flags)) == 1
+    else { throw .fromErrorQueue() }
+  }
+
+  deinit {
+    unsafe X509_STORE_free(pointer)
+  }
+}
+
+/// Why a certificate was rejected.
+struct VerificationError: Error, CustomStringConvertible {
+  /// `X509_V_ERR_…`.
+  let code: Int32
+
+  // OpenSSL returns a constant, null-terminated string for every code.
+  var description: String { unsafe String(cString: X509_verify_cert_error_string(Int(code))) }
+}
+
+/// Owns an `X509_STORE_CTX`, for one verification, and retains everything that it borrows.
+@safe
+final class StoreContext {
+  /// Valid as long as this object, which makes every use of it below safe.
+  private let pointer: OpaquePointer
+  private var borrowed: [AnyObject]
+
+  init(
+    _ store: CertificateStore, leaf: Certificate, untrusted: [Certificate]
+  ) throws(VerificationError) {
+    guard let stack = CertificateStack(untrusted), let context = unsafe X509_STORE_CTX_new() else {
+      throw VerificationError(code: X509_V_ERR_OUT_OF_MEM)
+    }
+    unsafe pointer = context
+    borrowed = [store, leaf, stack]
+    guard unsafe X509_STORE_CTX_init(context, store.pointer, leaf.pointer, stack.pointer) == 1
+    else { throw VerificationError(code: X509_V_ERR_UNSPECIFIED) }
+  }
+
+  deinit {
+    unsafe X509_STORE_CTX_free(pointer)
+  }
+
+  /// Requires a certificate for TLS clients, with at most `depth` intermediates.
+  func requireClient(depth: Int, securityLevel: Int32) throws(VerificationError) {
+    guard unsafe X509_STORE_CTX_set_default(pointer, "ssl_client") == 1 else {
+      throw VerificationError(code: X509_V_ERR_UNSPECIFIED)
+    }
+    unsafe X509_STORE_CTX_set_depth(pointer, Int32(clamping: depth))
+    unsafe X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(pointer), securityLevel)
+  }
+
+  /// Replaces the store's trust anchors. Its CRLs still apply.
+  func trustOnly(_ anchors: CertificateStack) {
+    borrowed.append(anchors)
+    unsafe X509_STORE_CTX_set0_trusted_stack(pointer, anchors.pointer)
+  }
+
+  /// Returns the verified chain, leaf first. Leaves OpenSSL's error queue as it was.
+  ///
+  /// - Parameter now: Unix time.
+  func verify(at now: Int64) throws(VerificationError) -> [Certificate] {
+    ERR_set_mark()
+    defer { ERR_pop_to_mark() }
+    unsafe X509_VERIFY_PARAM_set_time(X509_STORE_CTX_get0_param(pointer), Int(now))
+    if unsafe X509_verify_cert(pointer) == 1 {
+      return unsafe Certificate.all(in: X509_STORE_CTX_get0_chain(pointer))
+    }
+    let code = unsafe X509_STORE_CTX_get_error(pointer)
+    throw VerificationError(code: code == X509_V_OK ? X509_V_ERR_UNSPECIFIED : code)
+  }
+}
