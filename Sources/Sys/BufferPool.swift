@@ -1,3 +1,5 @@
+import Glibc
+
 /// Empty memory blocks for the buffers of one worker's connections. Confined to the worker's
 /// thread.
 ///
@@ -60,7 +62,7 @@ package final class BufferPool {
   func give(_ block: UnsafeMutablePointer<UInt8>, used: Int) {
     lentCount -= 1
     // The block has `blockBytes` bytes, and `used` is never more.
-    unsafe block.update(repeating: 0, count: used)
+    unsafe explicit_bzero(block, used)
     if keptCount < Self.keptMax {
       unsafe (kept + keptCount).initialize(to: block)
       keptCount += 1
@@ -96,7 +98,8 @@ package final class BufferPool {
   func giveScratch(_ scratch: UnsafeMutableBufferPointer<UInt8>, used: Int) {
     guard let base = scratch.baseAddress else { return }
     if scratch.count == Self.blockBytes { return unsafe give(base, used: used) }
-    unsafe base.update(repeating: 0, count: used)
+    // `takeScratch` allocated this memory, and `used` is within it.
+    unsafe explicit_bzero(base, used)
     unsafe base.deallocate()
   }
 

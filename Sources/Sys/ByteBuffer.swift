@@ -1,3 +1,5 @@
+import Glibc
+
 /// A queue of bytes for one connection: received bytes that are not processed yet, or bytes that
 /// are not sent yet. Confined to its worker's thread.
 ///
@@ -199,7 +201,7 @@ package final class ByteBuffer {
       unsafe pool.give(base, used: Int(end))
     } else {
       // Memory of this buffer's own, allocated in `move`, with `end` bytes initialized.
-      unsafe base.update(repeating: 0, count: Int(end))
+      unsafe explicit_bzero(base, Int(end))
       unsafe base.deallocate()
     }
     unsafe self.base = nil
