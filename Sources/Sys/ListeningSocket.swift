@@ -147,9 +147,9 @@ package final class ListeningSocket: Sendable {
     case none
     /// The connection ended before it was accepted: try the next one.
     case aborted
-    /// Descriptors, buffers or memory ran out (EMFILE, ENFILE, ENOBUFS, ENOMEM): wait before the
-    /// next try.
-    case scarce(SystemError)
+    /// The listener or the process is at fault, so an immediate retry would fail too: resources ran
+    /// out (EMFILE, ENFILE, ENOBUFS, ENOMEM), the listener was shut down (EINVAL), and the like.
+    case failed(SystemError)
   }
 
   /// Accepts the next connection without blocking. May be called from any thread.
@@ -165,9 +165,15 @@ package final class ListeningSocket: Sendable {
     if number < 0 {
       let code = errno
       switch code {
+      // A Unix listener that was shut down polls readable for ever, but reports EAGAIN.
+      case EAGAIN where address.family == .unix && isReadingShutDown(descriptor.number):
+        return .failed(SystemError("accept4", code: EINVAL))
       case EAGAIN: return .none
-      case EMFILE, ENFILE, ENOBUFS, ENOMEM: return .scarce(SystemError("accept4", code: code))
-      default: return .aborted
+      // Linux passes on the pending network error of the new connection (accept(2)).
+      case ECONNABORTED, ECONNRESET, ETIMEDOUT, EPROTO, ENOPROTOOPT, ENETDOWN, ENETUNREACH, ENONET,
+        EHOSTDOWN, EHOSTUNREACH, EINTR:
+        return .aborted
+      default: return .failed(SystemError("accept4", code: code))
       }
     }
     let socket = StreamSocket(descriptor: FileDescriptor(owning: number))

@@ -62,12 +62,7 @@ package struct StreamSocket: ~Copyable {
   }
 
   /// Whether the peer has closed or reset its side, even if its bytes are still unread.
-  package var hasPeerFinished: Bool {
-    // POLLRDHUP, which Glibc's module lacks, has the same value.
-    var event = pollfd(fd: number, events: Int16(EPOLLRDHUP.rawValue), revents: 0)
-    // The kernel reads and writes one structure.
-    return unsafe poll(&event, 1, 0) > 0
-  }
+  package var hasPeerFinished: Bool { isReadingShutDown(number) }
 
   /// Whether the kernel has sent all bytes, so that none wait for room on the peer's side. Waiting
   /// bytes would be lost if the socket closed and the peer sent more, because the kernel would
@@ -196,6 +191,14 @@ package enum TransferResult: Equatable, Sendable {
   case endOfStream
   /// ECONNRESET, EPIPE, ETIMEDOUT, …
   case failed(SystemError)
+}
+
+/// Whether the receiving side of a socket is shut down, or the socket is broken.
+func isReadingShutDown(_ number: Int32) -> Bool {
+  // POLLRDHUP, which Glibc's module lacks, has the same value.
+  var event = pollfd(fd: number, events: Int16(EPOLLRDHUP.rawValue), revents: 0)
+  // The kernel reads and writes one structure.
+  return unsafe poll(&event, 1, 0) > 0
 }
 
 /// Sets an integer option of a socket.

@@ -73,6 +73,17 @@ struct SocketTests {
     }
   }
 
+  @Test(arguments: [false, true]) func acceptFailsOnAListenerThatWasShutDown(isUnix: Bool) throws {
+    let name = try #require(UnixAddress("@shut-down-\(getpid())"))
+    let listener = try isUnix ? ListeningSocket(binding: name, backlog: 8) : Self.listener()
+    shutdown(listener.number, Int32(SHUT_RDWR))
+    guard case .failed(let error) = listener.accept() else {
+      Issue.record("accept did not fail")
+      return
+    }
+    #expect(error == SystemError("accept4", code: EINVAL))
+  }
+
   @Test func aPortInUseIsAnError() throws {
     let listener = try Self.listener()
     #expect(throws: SystemError("bind", code: EADDRINUSE)) {
