@@ -17,16 +17,10 @@ package struct MemoryLimit: Equatable, Sendable {
     self.source = source
   }
 
-  /// Reads the limits from the kernel.
+  /// Reads the limits from the kernel; nil if it reports none.
   ///
-  /// - Parameters:
-  ///   - threads: how many threads will still be started, each with its own stack.
-  ///   - membership: the file that lists the control groups of this process (cgroups(7)).
-  ///   - hierarchy: where control groups are mounted.
-  /// - Returns: nil where no limit is known, which happens on no Linux.
-  package static func current(
-    threads: Int = 0, membership: String = "/proc/self/cgroup", hierarchy: String = "/sys/fs/cgroup"
-  ) -> MemoryLimit? {
+  /// - Parameter threads: how many threads will still be started, each with its own stack.
+  package static func current(threads: Int = 0, groups: ControlGroups = .init()) -> MemoryLimit? {
     var limits: [MemoryLimit] = []
     let bytes = clinux_memory_bytes()
     if bytes > 0 { limits.append(MemoryLimit(bytes: bytes, source: "the machine's memory")) }
@@ -39,9 +33,12 @@ package struct MemoryLimit: Equatable, Sendable {
       let needed = used + stacks
       limits.append(MemoryLimit(bytes: bytes > needed ? bytes - needed : 0, source: name))
     }
-    for file in limitFiles(shortText(membership) ?? "", hierarchy: hierarchy) {
-      if let bytes = shortText(file).flatMap(limit(of:)) {
-        limits.append(MemoryLimit(bytes: bytes, source: file))
+    // Above memory.high the kernel throttles the process; above memory.max it kills it. For no
+    // limit, version 2 writes `max`, and version 1 a number near 2^63.
+    for directory in groups.directories(of: "memory") {
+      for name in ["memory.max", "memory.high", "memory.limit_in_bytes"] {
+        let file = "\(directory)/\(name)"
+        if let bytes = kernelNumbers(in: file).first { limits.append(.init(bytes: bytes, source: file)) }
       }
     }
     return limits.min { $0.bytes < $1.bytes }
@@ -81,55 +78,9 @@ package struct MemoryLimit: Equatable, Sendable {
   /// of that is data; nil where /proc does not tell.
   static func mappedBytes() -> (all: UInt64, resident: UInt64, data: UInt64)? {
     // Numbers of pages: all, resident, shared, text, libraries, data with stacks (proc(5)).
-    let pages = (shortText("/proc/self/statm") ?? "").split(whereSeparator: \.isWhitespace)
-      .map { UInt64($0) ?? 0 }
+    let pages = kernelNumbers(in: "/proc/self/statm")
     guard pages.count > 5 else { return nil }
     let page = UInt64(max(0, sysconf(Int32(_SC_PAGESIZE))))
     return (pages[0] * page, pages[1] * page, pages[5] * page)
-  }
-
-  /// The files with the memory limits for a process: that of its own control group, and those of
-  /// all groups above it.
-  ///
-  /// - Parameter membership: the lines of /proc/self/cgroup: `0::/path` for version 2,
-  ///   `7:memory:/path` for version 1.
-  package static func limitFiles(_ membership: String, hierarchy: String) -> [String] {
-    var files: [String] = []
-    for line in membership.split(separator: "\n") {
-      let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-      guard parts.count == 3 else { continue }
-      let root: String
-      let name: String
-      if parts[0] == "0", parts[1].isEmpty {
-        (root, name) = (hierarchy, "memory.max")
-      } else if parts[1].split(separator: ",").contains("memory") {
-        (root, name) = (hierarchy + "/memory", "memory.limit_in_bytes")
-      } else {
-        continue
-      }
-      // A path with `..` leads out of the namespace to a group that is not visible here. The root
-      // group is.
-      var path = parts[2].split(separator: "/")
-      if path.contains("..") { path = [] }
-      for count in stride(from: path.count, through: 0, by: -1) {
-        files.append(([root[...]] + path.prefix(count) + [name[...]]).joined(separator: "/"))
-      }
-    }
-    return files
-  }
-
-  /// The number in such a file; nil for `max` or any other text. For no limit, version 1 writes a
-  /// number near 2^63, which is more than any machine has.
-  package static func limit(of text: String) -> UInt64? {
-    UInt64(text.prefix { $0 != "\n" })
-  }
-
-  /// Reads a short file of the kernel, which does not tell its size; nil where it cannot be read or
-  /// is longer than 64 KiB.
-  static func shortText(_ path: String) -> String? {
-    // A file that is missing, or that a sandbox hides, sets no limit.
-    try? FileContents(path: path, bytesMax: 64 << 10).withBytes { bytes in
-      String(decoding: bytes.indices.map { bytes[$0] }, as: UTF8.self)
-    }
   }
 }

@@ -43,10 +43,8 @@ package final class NamedThread: Sendable {
   package var busyTime: Duration? {
     let number = number.value.load(ordering: .relaxed)
     // The first two numbers are nanoseconds: on a processor, and waiting for one.
-    let words = MemoryLimit.shortText("/proc/self/task/\(number)/schedstat")?.split(separator: " ")
-    guard let words, words.count > 1, let ran = Int64(words[0]), let waited = Int64(words[1])
-    else { return nil }
-    return .nanoseconds(ran + waited)
+    let times = kernelNumbers(in: "/proc/self/task/\(number)/schedstat")
+    return times.count > 1 ? .nanoseconds(times[0] &+ times[1]) : nil
   }
 
   /// Waits until the thread has ended. A second call returns at once.
@@ -116,11 +114,6 @@ private final class ThreadStart {
     self.number = number
     self.body = body
   }
-}
-
-/// The number of processors that this process may run on (sched_getaffinity(2)); at least 1.
-package func usableProcessors() -> Int {
-  max(1, Int(clinux_processors()))
 }
 
 /// Wakes a thread that waits in a poller. Any thread may signal it (eventfd(2)).

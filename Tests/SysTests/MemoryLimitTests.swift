@@ -3,7 +3,7 @@ import Testing
 
 @testable import Sys
 
-/// Tests how the memory limit is read from the control groups of this process.
+/// Tests how the memory and CPU limits are read from the control groups of this process.
 struct MemoryLimitTests {
   /// A new directory with these files, which are removed with this object.
   final class Folder {
@@ -33,6 +33,11 @@ struct MemoryLimitTests {
       made.append(("\(path)/\(name)", false))
     }
 
+    /// The groups that the file `member` lists, mounted here.
+    func groups(_ member: String = "member") -> ControlGroups {
+      ControlGroups(membershipFile: "\(path)/\(member)", mountPoint: path)
+    }
+
     deinit {
       for (path, isFolder) in made.reversed() {
         _ = unsafe isFolder ? rmdir(path) : unlink(path)
@@ -42,28 +47,19 @@ struct MemoryLimitTests {
   }
 
   @Test(arguments: [
-    ("0::/", ["/c/memory.max"]),
-    (
-      "0::/system.slice/a.service\n",
-      [
-        "/c/system.slice/a.service/memory.max", "/c/system.slice/memory.max", "/c/memory.max",
-      ]
-    ),
-    ("0::/a:b c", ["/c/a:b c/memory.max", "/c/memory.max"]),
+    ("0::/", ["/c"]),
+    ("0::/system.slice/a.service\n", ["/c/system.slice/a.service", "/c/system.slice", "/c"]),
+    ("0::/a:b c", ["/c/a:b c", "/c"]),
     // The group is outside of this process's namespace, which shows only its own root.
-    ("0::/../../x", ["/c/memory.max"]),
-    (
-      "5:cpu,memory:/docker/1",
-      [
-        "/c/memory/docker/1/memory.limit_in_bytes", "/c/memory/docker/memory.limit_in_bytes",
-        "/c/memory/memory.limit_in_bytes",
-      ]
-    ),
+    ("0::/../../x", ["/c"]),
+    ("5:cpu,memory:/docker/1", ["/c/memory/docker/1", "/c/memory/docker", "/c/memory"]),
     ("9:name=systemd:/\n4:pids:/x\n3:memory_of_another_kind:/\n0", []),
     ("", []),
   ])
-  func ownAndAllAround(membership: String, files: [String]) {
-    #expect(MemoryLimit.limitFiles(membership, hierarchy: "/c") == files)
+  func ownAndAllAround(membership: String, directories: [String]) throws {
+    let folder = try Folder(["member": membership])
+    let groups = ControlGroups(membershipFile: "\(folder.path)/member", mountPoint: "/c")
+    #expect(groups.directories(of: "memory") == directories)
   }
 
   @Test(arguments: [
@@ -71,8 +67,25 @@ struct MemoryLimitTests {
     ("9223372036854771712\n", 9_223_372_036_854_771_712),
     ("max\n", nil), ("", nil), ("-1\n", nil), ("1G\n", nil), ("99999999999999999999\n", nil),
   ])
-  func aNumberOrNone(text: String, bytes: UInt64?) {
-    #expect(MemoryLimit.limit(of: text) == bytes)
+  func aNumberOrNone(text: String, bytes: UInt64?) throws {
+    let folder = try Folder(["file": text])
+    #expect(kernelNumbers(in: "\(folder.path)/file").first == bytes)
+  }
+
+  @Test(arguments: [
+    (["a/cpu.max": "50000 100000\n"], Int?(1)), (["a/cpu.max": "200000 100000\n"], 2),
+    (["a/cpu.max": "250000 100000\n"], 3), (["a/cpu.max": "max 100000\n"], nil),
+    (["a/cpu.max": "800000 100000\n", "cpu.max": "100000 100000\n"], 1),
+    (["a/cpu.max": "1 0\n"], nil), ([:], nil),
+    (["cpu/a/cpu.cfs_quota_us": "100000\n", "cpu/a/cpu.cfs_period_us": "100000\n"], 1),
+    (["cpu/a/cpu.cfs_quota_us": "-1\n", "cpu/a/cpu.cfs_period_us": "100000\n"], nil),
+  ])
+  func theCPUQuotaLimitsTheProcessors(files: [String: String], limit: Int?) throws {
+    let folder = try Folder(files)
+    try folder.add("member", "3:cpu,cpuacct:/a\n0::/a\n")
+    let all = usableProcessors(groups: folder.groups("missing"))
+    #expect(folder.groups().cpuLimit == limit)
+    #expect(usableProcessors(groups: folder.groups()) == min(all, limit ?? all))
   }
 
   @Test func theLeastCounts() throws {
@@ -80,8 +93,17 @@ struct MemoryLimitTests {
       "member": "0::/a/b\n", "a/b/memory.max": "max\n", "a/memory.max": "16777216\n",
       "memory.max": "33554432\n",
     ])
-    let limit = MemoryLimit.current(membership: "\(groups.path)/member", hierarchy: groups.path)
+    let limit = MemoryLimit.current(groups: groups.groups())
     #expect(limit == MemoryLimit(bytes: 16_777_216, source: "\(groups.path)/a/memory.max"))
+  }
+
+  @Test func memoryHighIsALimit() throws {
+    let groups = try Folder([
+      "member": "0::/a/b\n", "a/b/memory.max": "33554432\n", "a/b/memory.high": "max\n",
+      "a/memory.high": "16777216\n",
+    ])
+    let limit = MemoryLimit.current(groups: groups.groups())
+    #expect(limit == MemoryLimit(bytes: 16_777_216, source: "\(groups.path)/a/memory.high"))
   }
 
   /// If no group has a limit, or none can be read, the machine's memory is the limit. That does not
@@ -90,7 +112,7 @@ struct MemoryLimitTests {
     let folder = try Folder(["member": "0::/a\n", "long": String(repeating: "1", count: 65_536)])
     for member in ["member", "long", "missing", ""] {
       let limit = try #require(
-        MemoryLimit.current(membership: "\(folder.path)/\(member)", hierarchy: folder.path))
+        MemoryLimit.current(groups: folder.groups(member)))
       #expect(limit.bytes > 64 << 20)
     }
   }

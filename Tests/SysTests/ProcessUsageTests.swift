@@ -11,6 +11,6 @@ import Testing
 }
 
 @Test func `the process knows its number and its arguments`() {
-  #expect(MemoryLimit.shortText("/proc/self/stat")?.hasPrefix("\(getpid()) ") == true)
+  #expect(kernelText(in: "/proc/self/stat")?.hasPrefix("\(getpid()) ") == true)
   #expect(processArguments() == Array(CommandLine.arguments.dropFirst()))
 }
