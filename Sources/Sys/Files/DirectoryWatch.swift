@@ -1,0 +1,75 @@
+import CLinux
+import Glibc
+
+/// Reports changes in directories: files that are written, renamed or replaced (inotify(7)).
+package final class DirectoryWatch: Sendable {
+  private let descriptor: FileDescriptor
+
+  /// Watches nothing yet.
+  ///
+  /// - Throws: the error of inotify_init1(2) where the user or the process has reached a limit.
+  package init() throws(SystemError) {
+    let number = try systemCall("inotify_init1") {
+      inotify_init1(Int32(IN_NONBLOCK | IN_CLOEXEC))
+    }
+    descriptor = FileDescriptor(owning: number)
+  }
+
+  /// The descriptor to register for reading. It stays owned here.
+  package var number: Int32 { descriptor.number }
+
+  /// Starts to watch a directory. A second call for the same directory changes nothing.
+  ///
+  /// - Returns: false where it cannot be watched: it does not exist, or the user has no watches
+  ///   left.
+  package func add(_ directory: String) -> Bool {
+    let events = UInt32(
+      IN_CLOSE_WRITE | IN_MOVED_TO | IN_CREATE | IN_DELETE | IN_ATTRIB | IN_ONLYDIR)
+    return unsafe inotify_add_watch(descriptor.number, directory, events) >= 0
+  }
+
+  /// Discards the reported events. The owner checks the files themselves.
+  package func clear() {
+    var events = [UInt8](repeating: 0, count: 4096)
+    // Each read writes at most `events.count` bytes into the array. EAGAIN ends the loop.
+    while unsafe read(descriptor.number, &events, events.count) > 0 {}
+  }
+}
+
+/// The directories to watch for changes of a file: its own, and that of every symbolic link on its
+/// path, because any of these links may be replaced.
+package func directories(of path: String) -> [String] {
+  var found: [String] = []
+  var path = path
+  // The kernel follows no more than 40 links either (path_resolution(7)).
+  for _ in 0..<40 {
+    guard let link = firstLink(in: path) else { break }
+    found.append(directory(of: link.path))
+    path = link.resolved
+  }
+  found.append(directory(of: path))
+  return found
+}
+
+/// Finds the first part of `path` that is a symbolic link. Returns it, and the path with the link
+/// replaced by its target.
+private func firstLink(in path: String) -> (path: String, resolved: String)? {
+  let ends = path.indices.filter { path[$0] == "/" && $0 != path.startIndex } + [path.endIndex]
+  for end in ends {
+    let link = String(path[..<end])
+    var target = [CChar](repeating: 0, count: Int(PATH_MAX))
+    // readlink(2) writes at most `target.count` bytes. EINVAL means that this is not a link.
+    let count = unsafe readlink(link, &target, target.count)
+    guard count > 0 else { continue }
+    let bytes = target[..<count].map(UInt8.init(truncatingIfNeeded:))
+    let text = String(decoding: bytes, as: UTF8.self)
+    let start = text.hasPrefix("/") ? "" : directory(of: link) + "/"
+    return (link, start + text + path[end...])
+  }
+  return nil
+}
+
+private func directory(of path: String) -> String {
+  guard let slash = path.lastIndex(of: "/") else { return "." }
+  return slash == path.startIndex ? "/" : String(path[..<slash])
+}

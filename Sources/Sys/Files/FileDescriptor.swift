@@ -1,0 +1,58 @@
+import Glibc
+
+/// An open descriptor with one owner. It closes when its owner releases it.
+package struct FileDescriptor: ~Copyable, Sendable {
+  /// The descriptor's number, for system calls. It stays owned here.
+  package let number: Int32
+
+  /// Takes ownership of `number`, which must be open and have no other owner.
+  package init(owning number: Int32) {
+    precondition(number >= 0, "a descriptor must not be negative")
+    self.number = number
+  }
+
+  deinit {
+    // close(2) on Linux frees the descriptor whatever it returns. A second call could close a
+    // descriptor that another thread has opened since.
+    _ = close(number)
+  }
+}
+
+/// The process's limits on open descriptors (getrlimit(2), RLIMIT_NOFILE).
+extension FileDescriptor {
+  /// How many descriptors the process can have after `raiseLimit`: its hard limit.
+  package static var countMax: Int { Int(clamping: limit.rlim_max) }
+
+  /// How many descriptors the process can have now: its soft limit.
+  static var countMaxNow: Int { Int(clamping: limit.rlim_cur) }
+
+  /// Raises the soft limit to the hard limit.
+  ///
+  /// - Throws: the error of setrlimit(2).
+  package static func raiseLimit() throws(SystemError) {
+    var limit = Self.limit
+    guard limit.rlim_cur < limit.rlim_max else { return }
+    limit.rlim_cur = limit.rlim_max
+    // The kernel only reads the structure, and only during the call.
+    _ = try systemCall("setrlimit") {
+      unsafe setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+    }
+  }
+
+  /// Makes the kernel's table large enough for 65,536 descriptors, or for all that are allowed.
+  /// Call it before the first thread starts: later, each doubling stops the thread that needs it
+  /// for about 10 ms (synchronize_rcu in the kernel), and the first storm needs eight.
+  package static func growTable() {
+    // If this fails, the table grows when it has to.
+    let copy = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, Int32(min(countMaxNow, 1 << 16) - 1))
+    if copy >= 0 { close(copy) }
+  }
+
+  private static var limit: rlimit {
+    var limit = rlimit()
+    // The kernel writes nothing but the structure, and fills it where it returns 0.
+    let isKnown = unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0
+    // A sandbox may forbid getrlimit(2). 1,024 is the usual default.
+    return isKnown ? limit : rlimit(rlim_cur: 1024, rlim_max: 1024)
+  }
+}

@@ -1,0 +1,81 @@
+import CLinux
+import Glibc
+
+/// Blocks signals for the whole process, so that the main thread can read them one by one
+/// (signalfd(2)).
+package final class SignalReader: Sendable {
+  private let descriptor: FileDescriptor
+
+  /// Blocks `signals` for this thread and all threads that it starts later, and ignores SIGPIPE,
+  /// SIGXFSZ and SIGTTOU. Call it before the first thread starts.
+  ///
+  /// - Throws: the error of signalfd(2).
+  package init(_ signals: [Int32]) throws(SystemError) {
+    Self.block(signals)
+    var set = Self.set(of: signals)
+    let number = try systemCall("signalfd") {
+      unsafe signalfd(-1, &set, Int32(SFD_CLOEXEC))
+    }
+    descriptor = FileDescriptor(owning: number)
+  }
+
+  /// Blocks `signals` until a `SignalReader` reads them, and ignores SIGPIPE, SIGXFSZ and SIGTTOU.
+  /// Call it first in a program that one of these signals would end or stop.
+  package static func block(_ signals: [Int32]) {
+    // A write then fails, which all writers handle: with EPIPE to a closed connection, and with
+    // EFBIG to a log file at the limit of its size (RLIMIT_FSIZE).
+    Glibc.signal(SIGPIPE, SIG_IGN)
+    Glibc.signal(SIGXFSZ, SIG_IGN)
+    // A line for a terminal that belongs to another job would stop all threads (`stty tostop`).
+    Glibc.signal(SIGTTOU, SIG_IGN)
+    change(SIG_BLOCK, signals)
+  }
+
+  /// Lets `signals` end the process by themselves. Call it on a thread that has blocked them, when
+  /// nobody reads them any more.
+  package static func unblock(_ signals: [Int32]) {
+    change(SIG_UNBLOCK, signals)
+  }
+
+  private static func change(_ how: Int32, _ signals: [Int32]) {
+    var set = set(of: signals)
+    // This cannot fail, because `how` and the pointer are valid.
+    _ = unsafe pthread_sigmask(how, &set, nil)
+  }
+
+  private static func set(of signals: [Int32]) -> sigset_t {
+    var set = sigset_t()
+    unsafe sigemptyset(&set)
+    for signal in signals { unsafe sigaddset(&set, signal) }
+    return set
+  }
+
+  /// The signals that stop and start sending new clients here: SIGRTMIN+1 and SIGRTMIN+2. The C
+  /// library keeps the first real-time signals for itself (signal(7)).
+  package static let drain = __libc_current_sigrtmin() + 1
+  package static let undrain = __libc_current_sigrtmin() + 2
+  /// Tells the main thread that operators have asked for a drain, or for its end. The two signals
+  /// above would not keep their order: of those that wait, the kernel delivers the lower one first.
+  package static let drainRequest = __libc_current_sigrtmin() + 3
+
+  /// Sends a signal to this process, as kill(2) in another one does.
+  package static func send(_ signal: Int32) {
+    // This cannot fail: the signal is valid, and a process may signal itself.
+    _ = kill(getpid(), signal)
+  }
+
+  /// Waits for the next signal and returns its number.
+  ///
+  /// - Throws: the error of read(2).
+  package func next() throws(SystemError) -> Int32 {
+    var info = signalfd_siginfo()
+    _ = try systemCall("read") {
+      unsafe read(descriptor.number, &info, MemoryLayout<signalfd_siginfo>.size)
+    }
+    return Int32(bitPattern: info.ssi_signo)
+  }
+
+  /// The descriptor to register for reading, to wait for signals together with other events. It
+  /// stays owned here.
+  package var number: Int32 { descriptor.number }
+}

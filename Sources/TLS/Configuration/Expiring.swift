@@ -1,0 +1,78 @@
+/// Something that expires, after which clients fail: a certificate of the server, a certificate of
+/// a client CA, or a revocation list.
+package enum Expiring: Hashable, Sendable {
+  /// The purpose of a certificate; the raw value is the label in metrics.
+  package enum Role: String, CaseIterable, Sendable {
+    /// The server's own certificate.
+    case leaf
+    /// A certificate that the server sends with the leaf.
+    case chain
+    /// A CA that signs client certificates.
+    case clientAuthority = "client_ca"
+    /// A certificate that this program shows to Consul or to Vault's nodes, or that it sends with
+    /// it.
+    case shown
+  }
+
+  /// A certificate, and the file that contains it.
+  case certificate(Role, path: String, CertificateFacts)
+  /// A revocation list, and the file that contains it. `issuer` is in RFC 2253 form; the times are
+  /// in seconds since 1970-01-01T00:00:00Z.
+  case revocationList(path: String, issuer: String, lastUpdate: Int64, nextUpdate: Int64)
+
+  /// The first second of validity, since 1970-01-01T00:00:00Z.
+  package var start: Int64 {
+    switch self {
+    case .certificate(_, _, let facts): facts.notBefore
+    case .revocationList(_, _, let lastUpdate, _): lastUpdate
+    }
+  }
+
+  /// The last second of validity, since 1970-01-01T00:00:00Z.
+  package var end: Int64 {
+    switch self {
+    case .certificate(_, _, let facts): facts.notAfter
+    case .revocationList(_, _, _, let nextUpdate): nextUpdate
+    }
+  }
+
+  /// The time from start to end, in seconds; never negative.
+  package var lifetimeSeconds: Int64 { max(0, end - start) }
+
+  /// How close the end is at `now`, which is in seconds since 1970-01-01T00:00:00Z.
+  package func stage(at now: Int64) -> ExpiryStage {
+    let left = end - now
+    if left < 0 { return .ended }
+    // A CA lives for years, so that half a year and two months are early enough.
+    if left <= min(lifetimeSeconds / 6, 60 * 86_400) { return .lastSixth }
+    return left <= min(lifetimeSeconds / 3, 180 * 86_400) ? .lastThird : .farOff
+  }
+
+  /// The warning of `--check-config` if this has expired at `now`; otherwise nil.
+  func finding(at now: Int64) -> TLSFinding? {
+    if stage(at: now) != .ended { return nil }
+    return switch self {
+    case .certificate(_, let path, let facts):
+      .expired(path: path, subject: facts.subject, notAfter: facts.notAfter)
+    case .revocationList(let path, let issuer, _, let nextUpdate):
+      .revocationListExpired(path: path, issuer: issuer, nextUpdate: nextUpdate)
+    }
+  }
+}
+
+/// How close an expiry is, in the steps at which the log warns. The steps are fractions of the
+/// lifetime, because certificates live for years or for hours.
+package enum ExpiryStage: Int, Comparable, Sendable, CaseIterable {
+  case farOff
+  /// At most a third of the lifetime, and half a year, is left. An automatic renewal has happened
+  /// by now.
+  case lastThird
+  /// At most a sixth of the lifetime, and two months, is left.
+  case lastSixth
+  case ended
+
+  /// The later stage is the greater one: a warning is due when the stage grows.
+  package static func < (left: ExpiryStage, right: ExpiryStage) -> Bool {
+    left.rawValue < right.rawValue
+  }
+}
