@@ -67,7 +67,7 @@ void clinux_name_thread(const char *name) { pthread_setname_np(pthread_self(), n
 
 void clinux_limit_arenas(int count) { mallopt(M_ARENA_MAX, count); }
 
-int32_t clinux_thread_number(void) { return gettid(); }
+int32_t clinux_gettid(void) { return gettid(); }
 
 void clinux_return_free_memory(void) { malloc_trim(0); }
 

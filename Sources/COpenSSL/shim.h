@@ -65,7 +65,7 @@ static inline void copenssl_set_behaviour(SSL_CTX *context) {
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
 }
 
-/// Refuses compressed certificates (RFC 8879), which OpenSSL 3.2 and newer accept by default.
+/// Rejects compressed certificates (RFC 8879), which OpenSSL 3.2 and newer accept by default.
 /// Nobody could look into them before OpenSSL parses them.
 static inline void copenssl_refuse_compressed_certificates(SSL_CTX *context) {
   // SSL_OP_NO_RX_CERTIFICATE_COMPRESSION, by its value: the library may be newer than its headers.

@@ -258,7 +258,7 @@ package enum DiscoveryError: Error, Equatable, Sendable {
     switch self {
     case .invalid(let option, let reason): "\(option): \(reason)"
     case .unreadable(let option, let path, let reason):
-      "\(option): cannot read \(shownPath(path)): \(reason)"
+      "\(option): cannot read \(redactedPath(path)): \(reason)"
     case .unfit(let option, let path, let reason): "\(option): \(path): \(reason)"
     case .credentials(let options, let error): "\(options): \(error)"
     }

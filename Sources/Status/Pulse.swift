@@ -12,7 +12,7 @@ package struct Pulse: Sendable {
   /// A replaced TLS file could not be used, and its previous content is still in use.
   private(set) var hasFailedReload = false
   /// Warnings about the TLS files in use.
-  private(set) var flaws: [TLSFinding] = []
+  private(set) var flaws: [TLSWarning] = []
   /// Shutdown has begun. Unlike a drain, it cannot be cancelled.
   package var isStopping = false
   /// Client traffic over the last minute.
@@ -26,7 +26,7 @@ package struct Pulse: Sendable {
 
   /// Records the main thread's heartbeat.
   package mutating func renew(
-    areThreadsAlive: Bool, hasFailedReload: Bool, flaws: [TLSFinding], _ traffic: Traffic,
+    areThreadsAlive: Bool, hasFailedReload: Bool, flaws: [TLSWarning], _ traffic: Traffic,
     at now: MonotonicTime
   ) {
     time = now

@@ -60,7 +60,7 @@ extension StatusReport {
 
   private func writeExpiring(to json: inout JSONText) {
     for (key, list) in [
-      ("certificates", certificates(.leaf, .chain, .shown)),
+      ("certificates", certificates(.leaf, .chain, .outbound)),
       ("client_cas", certificates(.clientAuthority)),
       ("revocation_lists", revocationLists),
     ] {

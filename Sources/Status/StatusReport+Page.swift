@@ -265,7 +265,7 @@ extension Expiring {
     case .certificate(.leaf, _, let facts): "server certificate, \(facts.key)"
     case .certificate(.chain, _, _): "chain certificate"
     case .certificate(.clientAuthority, _, _): "client CA"
-    case .certificate(.shown, _, _): "outbound client certificate"
+    case .certificate(.outbound, _, _): "outbound client certificate"
     case .revocationList: "CRL"
     }
   }

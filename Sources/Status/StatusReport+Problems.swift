@@ -117,12 +117,12 @@ extension StatusReport {
     pulse.flaws.compactMap { flaw in
       let (name, reason): (String, String)
       switch flaw {
-      case .clientsRefused(_, let authority, let serial, let text):
+      case .clientsRejected(_, let authority, let serial, let text):
         (name, reason) = ("\(authority.clipped(to: 256)) (serial \(serial.clipped(to: 96)))", text)
       case .revocationListUnverified(_, let issuer):
         (name, reason) = (issuer.clipped(to: 256), "its CRL is not signed by a client CA")
-      case .noSubjectAlternativeName, .notForServers, .noCipherForKeys, .noUsualGroup,
-        .noUsualClient:
+      case .noSubjectAlternativeName, .notForServers, .noCipherForKeys, .noCommonGroup,
+        .noCompatibleClient:
         return Problem(severity: .warning, text: "\(flaw)".clipped(to: 400))
       default: return nil
       }

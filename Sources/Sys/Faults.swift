@@ -1,10 +1,10 @@
-/// Takes reports of broken invariants. By design, no peer can break one. If it happens anyway, only
-/// one connection closes, and the process goes on.
+/// Collects reports of broken invariants. By design, no peer can break one. If it happens anyway,
+/// only one connection closes, and the process goes on.
 ///
 /// Each worker has one of these, confined to its thread. Code that finds a broken invariant reports
-/// it and continues in the safest way. After each connection's turn, the worker takes the report,
-/// closes that connection, and counts and logs the fault. In debug builds and in the simulation
-/// (`SIMULATOR`), a report traps, so that the cause is found in place.
+/// it and continues in the safest way. After each connection's time slice, the worker takes the
+/// report, closes that connection, and counts and logs the fault. In debug builds and in the
+/// simulation (`SIMULATOR`), a report traps, so that the cause is found in place.
 package final class Faults {
   /// Whether a report traps by default.
   package static var trapsByDefault: Bool {
@@ -25,14 +25,13 @@ package final class Faults {
     self.traps = traps
   }
 
-  /// Reports the fault that `name` describes.
   @inline(never)
   package func report(_ name: StaticString) {
     if traps { fatalError("\(name)") }
     if first == nil { first = name }
   }
 
-  /// Returns the first fault reported since the last call; nil where there was none.
+  /// Returns the first fault reported since the last call; nil if there was none.
   @inline(__always)
   package func take() -> StaticString? {
     guard let name = first else { return nil }

@@ -39,15 +39,15 @@ func sha256(_ bytes: Span<UInt8>) -> [UInt8] {
 }
 
 /// Wipes the memory that OpenSSL frees while it reads a key. Its decoders would otherwise leave a
-/// line of the PEM text and the whole DER form of the key in freed memory. So it is for a failed
-/// session, which may have a token.
+/// line of the PEM text and the whole DER form of the key in freed memory. The same goes for a
+/// failed session, whose buffer may hold a token.
 enum WipedMemory {
   /// How many calls of `during` are running. While it is not 0, the memory that other threads free
   /// is wiped too.
   private static let readers = Atomic<Int>(0)
 
   /// Replaces OpenSSL's allocator by the C library's, with wiping. This must happen before OpenSSL
-  /// is used for anything else; otherwise it refuses (CRYPTO_set_mem_functions(3)), nothing is
+  /// is used for anything else; otherwise it rejects (CRYPTO_set_mem_functions(3)), nothing is
   /// wiped, and everything else works.
   static func install() {
     // Each function behaves as malloc(3) specifies. OpenSSL keeps its own first function, which
@@ -66,6 +66,7 @@ enum WipedMemory {
   }
 
   private static func release(_ pointer: UnsafeMutableRawPointer?) {
+    // OpenSSL passes null, or memory from malloc that it no longer uses.
     guard let pointer = unsafe pointer else { return }
     if readers.load(ordering: .relaxed) == 0 { return unsafe free(pointer) }
     unsafe wipeAndFree(pointer)
@@ -110,7 +111,7 @@ struct OpenSSLError: Equatable {
   }
 
   /// Returns the latest error and empties the queue; nil if the queue was empty. For PEM files, the
-  /// latest error tells the end of the file from damage.
+  /// latest error distinguishes the end of the file from damage.
   static func takeLast() -> OpenSSLError? {
     let code = ERR_peek_last_error()
     ERR_clear_error()
@@ -124,7 +125,7 @@ struct OpenSSLError: Equatable {
     self.library == library && self.reason == reason
   }
 
-  /// True if OpenSSL has no memory left or has a bug; neither a peer nor a file can cause this.
+  /// True if out of memory or has a bug; neither a peer nor a file can cause this.
   var isFatal: Bool { Int(reason) & (ERR_RFLAG_FATAL) != 0 }
 
   /// OpenSSL's description of the error, or its number if there is none.

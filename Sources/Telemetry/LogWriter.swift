@@ -129,7 +129,7 @@ package final class LogWriter: Sendable {
       lines.removeAll(keepingCapacity: lines.count < 64)
       if isStopping { return }
       if queue.withLock({ $0.lines.isEmpty && $0.patience == nil }) {
-        _ = Self.wait(for: pending.number, POLLIN, milliseconds: -1)
+        _ = Self.wait(for: pending.fileDescriptor, POLLIN, milliseconds: -1)
       }
       pending.clear()
     }
@@ -180,7 +180,7 @@ package final class LogWriter: Sendable {
       }
       var waiting = [
         pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0),
-        pollfd(fd: pending.number, events: Int16(POLLIN), revents: 0),
+        pollfd(fd: pending.fileDescriptor, events: Int16(POLLIN), revents: 0),
       ]
       // The array holds the two entries that poll(2) reads and fills.
       guard unsafe poll(&waiting, 2, -1) > 0 else { continue }

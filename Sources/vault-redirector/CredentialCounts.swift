@@ -15,7 +15,7 @@ final class CredentialCounts: Sendable {
 
   private struct State {
     var expiring: [Expiring]
-    var flaws: [TLSFinding] = []
+    var flaws: [TLSWarning] = []
     var ticketKeysModified: Int64?
     var successes = 0
     var failures = 0
@@ -56,7 +56,7 @@ final class CredentialCounts: Sendable {
   var hasFailed: Bool { state.withLock { $0.consecutiveFailures > 0 } }
 
   /// What was wrong with the files in force at the last check, without expiries.
-  var flaws: [TLSFinding] {
+  var flaws: [TLSWarning] {
     get { state.withLock { $0.flaws } }
     set { state.withLock { $0.flaws = newValue } }
   }

@@ -32,9 +32,9 @@ final class CredentialRotation {
   /// The errors of the last reload that are not logged yet, because the log is off.
   private var untold: [TLSError] = []
   /// The warnings of the last reload that are not logged yet.
-  private var news: [TLSFinding] = []
+  private var news: [TLSWarning] = []
   /// The warnings at the last check, all of which are logged.
-  private var told: Set<TLSFinding> = []
+  private var told: Set<TLSWarning> = []
   private var expiry = ExpiryWarnings()
   /// The modification time of the ticket key file if it was old at the last check; otherwise nil.
   private var warnedTicketKeys: Int64?
@@ -73,7 +73,7 @@ final class CredentialRotation {
   var contexts: Published<TLSContext> { watch.contexts }
 
   /// The descriptor that reports changes of directories; nil if none is watched.
-  var number: Int32? { directoryWatch?.number }
+  var number: Int32? { directoryWatch?.fileDescriptor }
 
   /// Handles a change in a directory: checks the files now. If they are still changing, the next
   /// check is due soon anyway. An immediate one could find them as the last one did, and load a
@@ -110,7 +110,7 @@ final class CredentialRotation {
   }
 
   private func look(_ now: MonotonicTime) {
-    let found = watch.look()
+    let found = watch.poll()
     isSettling = found == .changing
     nextLook = now + (isSettling ? Self.settleTime : Self.slowPoll)
     if case .reloaded(let result) = found { report(result) }
@@ -137,14 +137,14 @@ final class CredentialRotation {
         ])
     }
     told = []
-    news = result.findings
+    news = result.warnings
     warn()
   }
 
   /// Logs each warning once. While the log is off, nobody would see a warning, so it is left for
   /// the first check after the log is turned on. Operators see flaws over `--admin` all the same.
   private func warn() {
-    counts.flaws = contexts.load().findings(at: WallClock.now()).filter { !$0.isOfExpiry }
+    counts.flaws = contexts.load().warnings(at: WallClock.now()).filter { !$0.isExpiry }
     guard logWriter.isEnabled else { return }
     warnOfErrors()
     warnOfFlaws(counts.flaws)
@@ -164,8 +164,8 @@ final class CredentialRotation {
 
   /// Logs what is wrong with the files, again after each reload. Without a reload, a clock that is
   /// set back can make a certificate invalid.
-  private func warnOfFlaws(_ flaws: [TLSFinding]) {
-    for flaw in news + flaws where !flaw.isOfExpiry && told.insert(flaw).inserted {
+  private func warnOfFlaws(_ flaws: [TLSWarning]) {
+    for flaw in news + flaws where !flaw.isExpiry && told.insert(flaw).inserted {
       log.warning(.tlsFileWarning, "\(flaw)")
     }
     (news, told) = ([], Set(flaws))

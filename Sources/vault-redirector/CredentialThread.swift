@@ -63,7 +63,7 @@ final class CredentialThread: Sendable {
     guard let rotation = rotation.withLock({ $0.take() }) else { return }
     rotation.warnAtStart()
     let poller = try Poller()
-    try poller.add(wakeup.number, .read, token: Self.wakeupToken)
+    try poller.add(wakeup.fileDescriptor, .read, token: Self.wakeupToken)
     if let number = rotation.number {
       try poller.add(number, .read, token: Self.directoriesToken)
     }

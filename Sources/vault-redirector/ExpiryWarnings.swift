@@ -49,7 +49,7 @@ final class ShownCertificates: Sendable {
   func check() {
     for file in files {
       // Discovery tells why libcurl cannot use a file. One that it still takes keeps its dates.
-      guard let found = try? Expiring.shown(in: file) else { continue }
+      guard let found = try? Expiring.outbound(in: file) else { continue }
       state.withLock { $0.expiring[file] = found }
     }
     let expiring = expiring

@@ -7,7 +7,7 @@ struct ListenerPlace {
     /// Has both IPv4 and IPv6 if `isDualStack`.
     case address(isDualStack: Bool)
     case file(UnixAddress)
-    case manager(HandedSocket)
+    case manager(ActivatedSocket)
   }
 
   let name: Listener.Name
@@ -26,7 +26,7 @@ struct ListenerPlace {
     _ options: Options, environment: [String: String]
   ) throws(StartupError) -> [ListenerPlace] {
     var places: [ListenerPlace] = []
-    for socket in HandedSocket.all(environment: environment) {
+    for socket in ActivatedSocket.all(environment: environment) {
       places.append(try ListenerPlace(socket, options))
     }
     // `refuseIneffective` has refused options for listeners that are there already.
@@ -120,7 +120,7 @@ extension ListenerPlace {
   ]
 
   /// Judges a socket by the name and the kind that its unit gives it.
-  private init(_ socket: HandedSocket, _ options: Options) throws(StartupError) {
+  private init(_ socket: ActivatedSocket, _ options: Options) throws(StartupError) {
     let option = "systemd's socket `\(socket.name)`"
     guard let name = Self.names.first(where: { $0.key == socket.name })?.value else {
       throw .usage(

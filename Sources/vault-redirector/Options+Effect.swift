@@ -11,7 +11,7 @@ extension Options {
   ///   - given: the long names of all flags that are set.
   ///   - sockets: from the service manager. They take the place of options.
   /// - Throws: wrong use, with the name of such a flag, and of the one that is the reason.
-  func refuseIneffective(_ given: Set<String>, beside sockets: [HandedSocket]) throws {
+  func refuseIneffective(_ given: Set<String>, beside sockets: [ActivatedSocket]) throws {
     func need(_ isMet: Bool, _ otherwise: String, for flags: String...) throws {
       guard !isMet, let flag = flags.first(where: given.contains) else { return }
       throw ValidationError("\(flag): has no effect \(otherwise)")

@@ -64,7 +64,7 @@ struct Options: ParsableCommand {
       let options = try parse(words)
       if options.inherited.version { return .show(Version.text) }
       try options.refuseIneffective(
-        settings.flags, beside: HandedSocket.all(environment: environment))
+        settings.flags, beside: ActivatedSocket.all(environment: environment))
       if options.tls.checkConfig { return .check(.success(options)) }
       return options.discovery.printTarget ? .printTarget(options) : .run(options)
     } catch {
@@ -150,7 +150,7 @@ struct Options: ParsableCommand {
         return "CONSUL_HOST_PORT: is given twice; separate several addresses by commas"
       }
       if value.utf8.count >= 20, !value.contains("@") {
-        line = line.replacing(value, with: shownPath(value))
+        line = line.replacing(value, with: redactedPath(value))
       }
     }
     // An unknown letter, and what was meant to be its value.

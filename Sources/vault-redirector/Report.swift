@@ -63,7 +63,7 @@ struct Report {
     let tls = attempt { () throws(StartupError) in try TLSConfiguration(options) }
     if let tls = tls ?? nil {
       if let context = attempt({ () throws(StartupError) in try Self.load(tls) }) {
-        warnings += context.findings(at: WallClock.now()).map { "\($0)" }
+        warnings += context.warnings(at: WallClock.now()).map { "\($0)" }
         facts = context.describe()
       } else {
         for error in tls.fileErrors { note(StartupError(tls: error, in: tls)) }
@@ -126,7 +126,7 @@ struct Report {
 
   private static func ticketStateFindings(_ tls: TLSConfiguration) -> [String] {
     guard let path = tls.ticketStatePath,
-      let finding = TicketKeyState.finding(path: path, at: WallClock.now())
+      let finding = TicketKeyState.check(path: path, at: WallClock.now())
     else { return [] }
     return ["--ticket-key-state: \(finding)"]
   }
@@ -148,7 +148,7 @@ struct Report {
         // Each host has IPv4.
         let address = isDualStack ? SocketAddress(ipv4: 0, port: place.address.port) : place.address
         name = address.description
-        try address.bindBriefly()
+        try address.checkBindable()
       }
       return nil
     } catch {

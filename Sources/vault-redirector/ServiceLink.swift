@@ -90,7 +90,7 @@ final class ServiceLink {
   /// - Returns: whether the manager has taken it.
   private func tell(_ assignments: [String]) -> Bool {
     do {
-      try manager.tell(assignments)
+      try manager.notify(assignments)
       hasFailed = false
       return true
     } catch {

@@ -212,7 +212,7 @@ private enum OptionFile {
         case .notRegular(let kind): "is \(kind) and not a regular file"
         case .tooLarge: "is too large: the limit is \(bytesMax) bytes"
         }
-      throw StartupError(exitCode: .noInput, message: "\(shownPath(path)): \(reason)")
+      throw StartupError(exitCode: .noInput, message: "\(redactedPath(path)): \(reason)")
     }
   }
 

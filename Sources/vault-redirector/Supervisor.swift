@@ -176,10 +176,10 @@ final class Supervisor {
   /// Handles signals until every worker has ended.
   private func answerSignals() throws(SystemError) {
     let poller = try Poller()
-    try poller.add(signals.number, .read, token: Self.signalsToken)
-    try poller.add(pool.finished.number, .read, token: Self.finishedToken)
+    try poller.add(signals.fileDescriptor, .read, token: Self.signalsToken)
+    try poller.add(pool.finished.fileDescriptor, .read, token: Self.finishedToken)
     if let credentials {
-      try poller.add(credentials.reloaded.number, .read, token: Self.reloadedToken)
+      try poller.add(credentials.reloaded.fileDescriptor, .read, token: Self.reloadedToken)
     }
     while true {
       let times = [nextCheck, service?.nextSign, leavingEnd, isCutting ? nil : drainEnd]

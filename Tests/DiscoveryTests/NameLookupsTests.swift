@@ -83,11 +83,11 @@ private struct Pipe: ~Copyable, Sendable {
   /// Waits until `count` bytes have arrived.
   func read(_ count: Int) {
     var byte: UInt8 = 0
-    for _ in 0..<count { #expect(unsafe Glibc.read(reader.number, &byte, 1) == 1) }
+    for _ in 0..<count { #expect(unsafe Glibc.read(reader.rawValue, &byte, 1) == 1) }
   }
 
   func write(_ count: Int) {
     let bytes = [UInt8](repeating: 0, count: count)
-    #expect(unsafe Glibc.write(writer.number, bytes, count) == count)
+    #expect(unsafe Glibc.write(writer.rawValue, bytes, count) == count)
   }
 }

@@ -18,7 +18,7 @@ struct StatusReportTests {
   private func report(
     after seconds: Int64 = 60, active: String? = "vault-a", grace: Duration = .seconds(15),
     nodes: [NodeReport] = [], expiring: [Expiring] = [], isLeaving: Bool = false,
-    hasFailedReload: Bool = false, flaws: [TLSFinding] = [], loops: UInt64 = 0,
+    hasFailedReload: Bool = false, flaws: [TLSWarning] = [], loops: UInt64 = 0,
     lostLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
@@ -133,7 +133,7 @@ struct StatusReportTests {
   func refused() throws {
     let name = String(repeating: "x", count: 9000)
     let report = try report(flaws: [
-      .clientsRefused(path: "/ca", authority: "CN=a", serial: "1F", reason: "no list"),
+      .clientsRejected(path: "/ca", authority: "CN=a", serial: "1F", reason: "no list"),
       .revocationListUnverified(path: "/crl", issuer: name), .noCipherForKeys,
       .weakCiphers(names: ["a"]),
     ])

@@ -41,7 +41,7 @@ struct ByteBufferTests {
       let used = expected.count * 2 / 3
       buffer.consume(used)
       expected.removeFirst(used)
-      if turns % 3 != 0 { buffer.settle(spare: spare) }
+      if turns % 3 != 0 { buffer.returnBlock(spare: spare) }
       #expect(contents(buffer) == expected)
     }
     buffer.removeAll()
@@ -53,7 +53,7 @@ struct ByteBufferTests {
     #expect(append([1, 2, 3], to: first) && append([9, 9, 9, 9], to: second))
     #expect(pool.blocksLent == 2)
     first.consume(1)
-    first.settle(spare: 10)
+    first.returnBlock(spare: 10)
     #expect(pool.blocksLent == 1 && pool.isClean)
     #expect(contents(first) == [2, 3])
     #expect(contents(second) == [9, 9, 9, 9])
@@ -117,7 +117,7 @@ struct ByteBufferTests {
     await #expect(processExitsWith: .failure) {
       let buffer = ByteBuffer(pool: BufferPool(faults: Faults()), bytesMax: 10)
       _ = buffer.append([1].span)
-      buffer.withBytes { _ in buffer.settle(spare: 0) }
+      buffer.withBytes { _ in buffer.returnBlock(spare: 0) }
     }
     await #expect(processExitsWith: .failure) {
       let buffer = ByteBuffer(pool: BufferPool(faults: Faults()), bytesMax: 1 << 20)

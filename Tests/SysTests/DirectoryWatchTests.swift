@@ -76,7 +76,7 @@ import Testing
         watch.add(directory) || directory.hasSuffix("/one")
       })
     // poll(2) writes to `entry` only.
-    var entry = pollfd(fd: watch.number, events: Int16(POLLIN), revents: 0)
+    var entry = pollfd(fd: watch.fileDescriptor, events: Int16(POLLIN), revents: 0)
     #expect(unsafe poll(&entry, 1, 0) == 0)
     scratch.link("new", to: "two")
     #expect(unsafe poll(&entry, 1, 120_000) == 1)

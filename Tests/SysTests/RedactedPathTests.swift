@@ -3,14 +3,14 @@ import Testing
 @testable import Sys
 
 @Suite("The name of a file, or a secret in its place")
-struct ShownPathTests {
+struct RedactedPathTests {
   @Test(arguments: [
     "/etc/ssl/private/vault.example.com/key", "./key", "../certs/prod/vault-redirector/key",
     "key.pem", "certs/vault-a.example.com/fullchain.pem",
     "/run/credentials/vault-redirector.service/key",
     "/nix/store/0c5b8v1k3z1i1rqx7l5d6m9l2a8n4p3s-certificates/ca", "/", "/missing",
   ])
-  func names(text: String) { #expect(shownPath(text) == text) }
+  func names(text: String) { #expect(redactedPath(text) == text) }
 
   @Test(arguments: [
     // An EC key, and the same key file in base64.
@@ -24,6 +24,6 @@ struct ShownPathTests {
     "eyJhbGciOiJFUzI1NiJ9.eyJpc3MiOiJ2In0.c2lnbmF0dXJlIG9mIHRoZSB0b2tlbg", "",
   ])
   func secrets(text: String) {
-    #expect(shownPath(text) == "a value that is not shown, since it may be a key")
+    #expect(redactedPath(text) == "[redacted: may be a key]")
   }
 }

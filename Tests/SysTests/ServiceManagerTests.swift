@@ -7,7 +7,7 @@ struct ServiceManagerTests {
   @Test func `all assignments arrive in one message, once somebody listens`() throws {
     let name = "@manager-\(UInt64.random(in: 0 ... .max))"
     let manager = try #require(try ServiceManager(environment: ["NOTIFY_SOCKET": name]))
-    #expect(throws: SystemError("sendto", code: ECONNREFUSED)) { try manager.tell(["READY=1"]) }
+    #expect(throws: SystemError("sendto", code: ECONNREFUSED)) { try manager.notify(["READY=1"]) }
     let number = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
     defer { close(number) }
     // The pointer is used only during the call.
@@ -15,7 +15,7 @@ struct ServiceManagerTests {
       (address, length) throws(SystemError) in
       try systemCall("bind") { unsafe bind(number, address, length) }
     }
-    try manager.tell(["READY=1", "STATUS=well"])
+    try manager.notify(["READY=1", "STATUS=well"])
     var message = [CChar](repeating: 0, count: 64)
     // The last byte stays 0.
     _ = unsafe recv(number, &message, 63, Int32(MSG_DONTWAIT))

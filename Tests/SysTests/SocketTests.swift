@@ -19,7 +19,7 @@ struct SocketTests {
     // connect(2) reads the structure during the call only, and its size is correct.
     let result = unsafe withUnsafePointer(to: &raw) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        unsafe Glibc.connect(client.number, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+        unsafe Glibc.connect(client.rawValue, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
       }
     }
     if result != 0 { throw SystemError("connect", code: errno) }
@@ -37,7 +37,7 @@ struct SocketTests {
     let listener = try Self.listener()
     #expect(listener.address.port != 0)
     let client = try Self.connect(to: listener.address)
-    try Self.waitReadable(listener.number)
+    try Self.waitReadable(listener.fileDescriptor)
     guard case .connection(let server, let peer) = listener.accept() else {
       Issue.record("no connection was accepted")
       return
@@ -48,10 +48,10 @@ struct SocketTests {
 
     var word = [UInt8](repeating: 0, count: 5)
     // The array has room for the five bytes that recv(2) writes.
-    #expect(unsafe recv(client.number, &word, 5, Int32(MSG_WAITALL)) == 5)
+    #expect(unsafe recv(client.rawValue, &word, 5, Int32(MSG_WAITALL)) == 5)
     #expect(word == text)
-    #expect(unsafe write(client.number, text, 5) == 5)
-    try Self.waitReadable(server.number)
+    #expect(unsafe write(client.rawValue, text, 5) == 5)
+    try Self.waitReadable(server.fileDescriptor)
 
     let block = ByteBuffer(pool: BufferPool(faults: Faults()), bytesMax: 1024)
     #expect(block.withFreeSpace(atLeast: 64) { server.peek(into: &$0) } == .bytes(5))
@@ -60,8 +60,8 @@ struct SocketTests {
     #expect(block.withFreeSpace(atLeast: 64) { server.receive(into: &$0) } == .bytes(3))
     #expect(block.withBytes { $0[0] } == UInt8(ascii: "l"))
     #expect(block.withFreeSpace(atLeast: 64) { server.receive(into: &$0) } == .wouldBlock)
-    shutdown(client.number, Int32(SHUT_WR))
-    try Self.waitReadable(server.number)
+    shutdown(client.rawValue, Int32(SHUT_WR))
+    try Self.waitReadable(server.fileDescriptor)
     #expect(block.withFreeSpace(atLeast: 64) { server.receive(into: &$0) } == .endOfStream)
   }
 
@@ -76,7 +76,7 @@ struct SocketTests {
   @Test(arguments: [false, true]) func acceptFailsOnAListenerThatWasShutDown(isUnix: Bool) throws {
     let name = try #require(UnixAddress("@shut-down-\(getpid())"))
     let listener = try isUnix ? ListeningSocket(binding: name, backlog: 8) : Self.listener()
-    shutdown(listener.number, Int32(SHUT_RDWR))
+    shutdown(listener.fileDescriptor, Int32(SHUT_RDWR))
     guard case .failed(let error) = listener.accept() else {
       Issue.record("accept did not fail")
       return
@@ -102,7 +102,7 @@ struct SocketTests {
   @Test func aWakeupIsSeenUntilItIsCleared() throws {
     let wakeup = try Wakeup()
     let poller = try Poller()
-    try poller.add(wakeup.number, .read, token: 7)
+    try poller.add(wakeup.fileDescriptor, .read, token: 7)
     #expect(try poller.wait(milliseconds: 0) == 0)
     wakeup.signal()
     wakeup.signal()
@@ -118,7 +118,7 @@ struct SocketTests {
     thread.join()
     thread.join()
     let poller = try Poller()
-    try poller.add(wakeup.number, .read, token: 1)
+    try poller.add(wakeup.fileDescriptor, .read, token: 1)
     #expect(try poller.wait(milliseconds: 0) == 1)
   }
 }

@@ -26,7 +26,7 @@ struct UnixSocketTests {
     // The pointer is used only during the call.
     _ = unsafe try #require(UnixAddress(text)).withSockaddr {
       (address, length) throws(SystemError) in
-      try systemCall("connect") { unsafe Glibc.connect(client.number, address, length) }
+      try systemCall("connect") { unsafe Glibc.connect(client.rawValue, address, length) }
     }
     return client
   }
@@ -61,13 +61,13 @@ struct UnixSocketTests {
     #expect(peer == .unix && peer.isLoopback && !peer.isUnspecified && "\(peer)" == "unix")
     #expect(listener.address == .unix && AddressBlock("0.0.0.0/0")?.contains(peer) == false)
     let text = Array("hello".utf8)
-    #expect(server.send(text.span) == .bytes(5) && server.isOnItsWay)
-    #expect(unsafe write(client.number, text, 5) == 5)
+    #expect(server.send(text.span) == .bytes(5) && server.isFlushed)
+    #expect(unsafe write(client.rawValue, text, 5) == 5)
     #expect(server.unreadBytes == 5)
     #expect(server.discard(3) == .bytes(3))
     #expect(server.discard(8) == .bytes(2))
     #expect(server.discard(8) == .wouldBlock)
-    shutdown(client.number, Int32(SHUT_WR))
+    shutdown(client.rawValue, Int32(SHUT_WR))
     #expect(server.discard(8) == .endOfStream)
   }
 
@@ -107,7 +107,7 @@ struct UnixSocketTests {
     // As in `connect`.
     _ = unsafe try #require(UnixAddress(path)).withSockaddr {
       (address, length) throws(SystemError) in
-      try systemCall("bind") { unsafe bind(left.number, address, length) }
+      try systemCall("bind") { unsafe bind(left.rawValue, address, length) }
     }
     let listener = try listen(at: path)
     _ = try connect(to: path)
@@ -129,7 +129,7 @@ struct UnixSocketTests {
   @Test func aSocketThatIsHandedOverGoesOnListening() throws {
     let manager = try listen(at: path)
     for _ in 0..<2 {
-      let handed = HandedSocket(dup(manager.number), name: "admin")
+      let handed = ActivatedSocket(dup(manager.fileDescriptor), name: "admin")
       #expect(handed.kind == .listening && handed.address == .unix)
       let client = try connect(to: path)
       let listener = try ListeningSocket(handed, backlog: 8)
@@ -147,9 +147,9 @@ struct UnixSocketTests {
   @Test func onlyAListeningSocketIsGoodForThat() throws {
     let stream = Int32(SOCK_STREAM.rawValue)
     let datagram = Int32(SOCK_DGRAM.rawValue)
-    #expect(HandedSocket(socket(AF_INET, stream, 0), name: "").kind == .connection)
-    #expect(HandedSocket(socket(AF_INET, datagram, 0), name: "").kind == .other)
-    #expect(HandedSocket(unsafe open("/dev/null", O_RDONLY), name: "").kind == .other)
-    #expect(HandedSocket(1 << 20, name: "").kind == .other)
+    #expect(ActivatedSocket(socket(AF_INET, stream, 0), name: "").kind == .connection)
+    #expect(ActivatedSocket(socket(AF_INET, datagram, 0), name: "").kind == .other)
+    #expect(ActivatedSocket(unsafe open("/dev/null", O_RDONLY), name: "").kind == .other)
+    #expect(ActivatedSocket(1 << 20, name: "").kind == .other)
   }
 }

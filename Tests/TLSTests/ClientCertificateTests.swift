@@ -107,7 +107,7 @@ import Testing
       except ssl.SSLError as error: print(error.reason)
       """)
     let (outcomes, _, output) = try server.serve(client: client) { _ in context }
-    #expect(outcomes[0].failure?.message == "client certificate refused (certificate has expired)")
+    #expect(outcomes[0].failure?.message == "client certificate rejected (certificate has expired)")
     #expect(output == "SSLV3_ALERT_CERTIFICATE_EXPIRED\n")
   }
 
@@ -130,7 +130,7 @@ import Testing
     #expect(try refusal(of: clients.deep, by: verification(depth: 1)) == nil)
     #expect(
       try refusal(of: clients.deep, by: verification(depth: 0))
-        == "client certificate refused (certificate chain too long)")
+        == "client certificate rejected (certificate chain too long)")
   }
 
   @Test func `trusts an intermediate without its root`() throws {
@@ -139,7 +139,7 @@ import Testing
     #expect(try refusal(of: clients.deep, by: department) == nil)
     #expect(
       try refusal(of: clients.right, by: department)
-        == "client certificate refused (unable to get local issuer certificate)")
+        == "client certificate rejected (unable to get local issuer certificate)")
   }
 
   @Test func `needs only the revocation list of the authority that signed the client`() throws {
@@ -148,7 +148,7 @@ import Testing
     #expect(try refusal(of: clients.deep, by: department) == nil)
     #expect(
       try refusal(of: clients.right, by: department)
-        == "client certificate refused (unable to get certificate CRL)")
+        == "client certificate rejected (unable to get certificate CRL)")
   }
 
   /// Connects a client twice, the second time with the session of the first connection. The server

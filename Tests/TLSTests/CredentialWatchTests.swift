@@ -29,73 +29,73 @@ import Testing
   }
 
   /// The result of a reload; nil if nothing was loaded.
-  private func reloaded(_ look: CredentialWatch.Look) -> TLSReloadResult? {
+  private func reloaded(_ look: CredentialWatch.PollResult) -> TLSReloadResult? {
     if case .reloaded(let result) = look { result } else { nil }
   }
 
   private var served: String { watch.contexts.load().facts[0].key }
 
   @Test mutating func `does not load unchanged files again`() {
-    #expect(watch.look() == .unchanged)
-    #expect(watch.look() == .unchanged)
+    #expect(watch.poll() == .unchanged)
+    #expect(watch.poll() == .unchanged)
     #expect(watch.contexts.generation == 1)
   }
 
   @Test mutating func `waits until both files match, and reports a mismatch once`() throws {
     try replace("chain.pem", with: fixtures.rsaChain)
-    #expect(watch.look() == .changing)
+    #expect(watch.poll() == .changing)
     let mismatch = TLSError.keyMismatch(
       certificatePath: "\(folder)/chain.pem", keyPath: "\(folder)/key.pem")
-    #expect(reloaded(watch.look())?.errors == [mismatch])
-    #expect(watch.look() == .unchanged)
+    #expect(reloaded(watch.poll())?.errors == [mismatch])
+    #expect(watch.poll() == .unchanged)
     #expect(served == "ECDSA P-256")
     #expect(watch.contexts.generation == 1)
     try replace("key.pem", with: fixtures.rsaKey)
-    #expect(watch.look() == .changing)
-    let result = try #require(reloaded(watch.look()))
+    #expect(watch.poll() == .changing)
+    let result = try #require(reloaded(watch.poll()))
     #expect(result.replaced.map(\.old.key) == ["ECDSA P-256"])
     #expect(result.replaced.map(\.new.key) == ["RSA 2048"])
     #expect(result.replaced[0].old.serial != result.replaced[0].new.serial)
-    #expect(result.errors.isEmpty && result.findings.isEmpty)
+    #expect(result.errors.isEmpty && result.warnings.isEmpty)
     #expect(served == "RSA 2048")
     #expect(watch.contexts.generation == 2)
-    #expect(watch.look() == .unchanged)
+    #expect(watch.poll() == .unchanged)
   }
 
   @Test mutating func `waits until a file is complete`() throws {
     let text = try Scratch.read(fixtures.ecdsaChain)
     try Scratch.write(String(text.prefix(100)), to: "\(folder)/chain.pem")
-    #expect(watch.look() == .changing)
+    #expect(watch.poll() == .changing)
     try Scratch.write(String(text.prefix(1000)), to: "\(folder)/chain.pem")
-    #expect(watch.look() == .changing)
+    #expect(watch.poll() == .changing)
     try Scratch.write(text, to: "\(folder)/chain.pem")
-    #expect(watch.look() == .changing)
-    #expect(reloaded(watch.look())?.replaced.count == 1, "a complete file was not loaded")
+    #expect(watch.poll() == .changing)
+    #expect(reloaded(watch.poll())?.replaced.count == 1, "a complete file was not loaded")
   }
 
   @Test mutating func `loads a file that was left out as soon as it stops changing`() throws {
     let (path, text) = ("\(folder)/chain.pem", try Scratch.read(fixtures.ecdsaChain))
     for count in 1...25 {
       try Scratch.write(text + String(repeating: "\n", count: count), to: path)
-      #expect(watch.look() == .changing)
+      #expect(watch.poll() == .changing)
     }
     try Scratch.write(text, to: path)
-    #expect(reloaded(watch.look())?.errors == [.beingWritten(path: path)])
-    #expect(watch.look() == .changing)
-    let result = try #require(reloaded(watch.look()), "the last state was not loaded")
+    #expect(reloaded(watch.poll())?.errors == [.beingWritten(path: path)])
+    #expect(watch.poll() == .changing)
+    let result = try #require(reloaded(watch.poll()), "the last state was not loaded")
     #expect(result.errors.isEmpty && result.replaced.count == 1)
-    #expect(watch.look() == .unchanged)
+    #expect(watch.poll() == .unchanged)
   }
 
   @Test mutating func `loads a file that was removed and came back unchanged`() throws {
     let (path, aside) = ("\(folder)/key.pem", "\(folder)/aside")
     #expect(unsafe rename(path, aside) == 0)
-    #expect(watch.look() == .changing)
-    #expect(reloaded(watch.look())?.errors == [.unreadable(path: path, errno: ENOENT)])
-    #expect(watch.look() == .unchanged)
+    #expect(watch.poll() == .changing)
+    #expect(reloaded(watch.poll())?.errors == [.unreadable(path: path, errno: ENOENT)])
+    #expect(watch.poll() == .unchanged)
     #expect(unsafe rename(aside, path) == 0)
-    #expect(watch.look() == .changing)
-    #expect(reloaded(watch.look())?.replaced.count == 1, "a file that came back was not loaded")
+    #expect(watch.poll() == .changing)
+    #expect(reloaded(watch.poll())?.replaced.count == 1, "a file that came back was not loaded")
   }
 
   @Test func `follows a symbolic link that is swapped`() throws {
@@ -118,13 +118,13 @@ import Testing
     // However often the old files are back, the next change still has to settle.
     for _ in 0..<25 {
       swap(to: "2")
-      #expect(watch.look() == .changing)
+      #expect(watch.poll() == .changing)
       swap(to: "1")
-      #expect(watch.look() == .unchanged)
+      #expect(watch.poll() == .unchanged)
     }
     swap(to: "2")
-    #expect(watch.look() == .changing)
-    #expect(reloaded(watch.look())?.replaced.count == 1, "a swapped link was not noticed")
+    #expect(watch.poll() == .changing)
+    #expect(reloaded(watch.poll())?.replaced.count == 1, "a swapped link was not noticed")
     #expect(watch.contexts.load().facts[0].key == "RSA 2048")
   }
 
@@ -136,7 +136,7 @@ import Testing
     try replace("key.pem", with: fixtures.rsaKey)
     #expect(watch.reload().errors.count == 1, "a pair that does not fit was loaded")
     // These files were tried already, so the next look finds nothing new.
-    #expect(watch.look() == .unchanged)
+    #expect(watch.poll() == .unchanged)
   }
 
   @Test func `reports a ticket key file that is not valid any more`() throws {
@@ -148,9 +148,9 @@ import Testing
     #expect(configuration.paths == [certificate, fixtures.ecdsaKey, keys])
     var watch = try CredentialWatch(configuration, tickets: try TicketKeyRing())
     try Scratch.write("bad\n", to: keys)
-    #expect(watch.look() == .changing)
+    #expect(watch.poll() == .changing)
     let error = TLSError.ticketKeys(path: keys, reason: "line 1: not base64")
-    #expect(reloaded(watch.look())?.errors == [error])
+    #expect(reloaded(watch.poll())?.errors == [error])
   }
 
   @Test func `if one file is bad, its old content stays, and the others are loaded`() throws {
@@ -217,9 +217,9 @@ import Testing
     // A copy that was cut off between two certificates looks complete.
     let rest = try Scratch.read(kept.pair.certificate)
     try Scratch.write(rest + (try Scratch.read(successor.pair.certificate)), to: path)
-    let lost = TLSFinding.clientAuthorityLost(path: path, authority: "CN=Gone")
-    #expect(watch.reload().findings.contains(lost))
-    #expect(!watch.reload().findings.contains(lost), "told again, although nothing has changed")
+    let lost = TLSWarning.clientAuthorityRemoved(path: path, authority: "CN=Gone")
+    #expect(watch.reload().warnings.contains(lost))
+    #expect(!watch.reload().warnings.contains(lost), "told again, although nothing has changed")
   }
 
   @Test mutating func `keeps a valid certificate if the new one is not valid now`() throws {
@@ -233,7 +233,7 @@ import Testing
       let result = watch.reload()
       #expect(result.errors.count == 1 && result.replaced.isEmpty)
       #expect(watch.contexts.load().facts == served)
-      #expect(watch.look() == .unchanged)
+      #expect(watch.poll() == .unchanged)
     }
   }
 
@@ -247,7 +247,7 @@ import Testing
     ] {
       try Scratch.write(try Scratch.read(list), to: lists)
       #expect(watch.reload().errors.isEmpty)
-      #expect(watch.contexts.load().findings(at: WallClock.now()).count > 0)
+      #expect(watch.contexts.load().warnings(at: WallClock.now()).count > 0)
     }
   }
 

@@ -114,20 +114,20 @@ final class LoopbackServer {
     _ context: TLSContext, _ descriptor: Int32, _ response: [UInt8]
   ) throws -> Outcome {
     let dribble = dribbles ? try Dribble(from: descriptor) : nil
-    let wire = TLSWire(descriptor: dribble?.input ?? descriptor, output: output)
-    wire.beginTurn(bytes: turnBytes)
-    var session = try TLSSession(context: context, wire: wire, now: .now())
+    let bio = SocketBIO(descriptor: dribble?.input ?? descriptor, output: output)
+    bio.setReadBudget(bytes: turnBytes)
+    var session = try TLSSession(context: context, bio: bio, now: .now())
     var outcome = Outcome()
     repeat {
       if outcome.waits > 0 {
         try wait(for: descriptor)
         dribble?.handOn()
-        wire.beginTurn(bytes: turnBytes)
+        bio.setReadBudget(bytes: turnBytes)
       }
       outcome.handshake = session.handshake()
       while outcome.handshake == .budgetSpent {
         outcome.yields += 1
-        wire.beginTurn(bytes: turnBytes)
+        bio.setReadBudget(bytes: turnBytes)
         outcome.handshake = session.handshake()
       }
       try flush(to: descriptor, &outcome)
@@ -160,10 +160,10 @@ final class LoopbackServer {
         if let held = intruderDescriptor.take() { close(held) }
         try wait(for: descriptor)
         dribble?.handOn()
-        wire.beginTurn(bytes: turnBytes)
+        bio.setReadBudget(bytes: turnBytes)
       case .budgetSpent:
         outcome.yields += 1
-        wire.beginTurn(bytes: turnBytes)
+        bio.setReadBudget(bytes: turnBytes)
       case .closed, .failed:
         outcome.end = progress
         return outcome

@@ -63,23 +63,23 @@ import Testing
     policy.groups = groups
     let context = try fixtures.context(policy: policy)
     #expect(context.describe().contains("a modern client gets: \(expected ?? "no connection")"))
-    let warnings = context.findings(at: WallClock.now()).map(\.description)
+    let warnings = context.warnings(at: WallClock.now()).map(\.description)
     #expect(warnings.count { $0.hasPrefix("--tls-groups: ") } == (expected == nil ? 2 : 0))
   }
 
   @Test(arguments: [
-    TLSFinding.notYetValid(path: "/file", subject: "CN=a", notBefore: 0),
+    TLSWarning.notYetValid(path: "/file", subject: "CN=a", notBefore: 0),
     .chainOutOfOrder(path: "/file", subject: "CN=a"),
     .revocationListExpired(path: "/file", issuer: "CN=a", nextUpdate: 0),
-    .revocationListsLost(path: "/file", issuer: "CN=a"),
-    .clientAuthorityLost(path: "/file", authority: "CN=a"),
+    .revocationListsRemoved(path: "/file", issuer: "CN=a"),
+    .clientAuthorityRemoved(path: "/file", authority: "CN=a"),
     .revocationListUnverified(path: "/file", issuer: "CN=a"),
-    .clientsRefused(path: "/file", authority: "CN=a", serial: "1F", reason: "no list"),
+    .clientsRejected(path: "/file", authority: "CN=a", serial: "1F", reason: "no list"),
   ])
-  func `a warning is one line with the file and the name`(finding: TLSFinding) {
-    let text = finding.description
+  func `a warning is one line with the file and the name`(warning: TLSWarning) {
+    let text = warning.description
     #expect(text.hasPrefix("/file: ") && text.contains("`CN=a`") && !text.contains("\n"))
-    #expect(finding.isOfExpiry == text.contains(" expired "))
+    #expect(warning.isExpiry == text.contains(" expired "))
   }
 
   /// Otherwise a session of one policy could be resumed under another one.

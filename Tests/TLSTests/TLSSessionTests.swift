@@ -201,7 +201,7 @@ import Testing
       client = subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
       try:
-        for _ in range(\(TLSWire.idleMessagesMax)):
+        for _ in range(\(SocketBIO.idleMessagesMax)):
           client.stdin.write(b"K\\n")
           client.stdin.flush()
           while b"KEYUPDATE" not in (line := client.stdout.readline()) and line: pass

@@ -2,8 +2,8 @@ import Glibc
 import TLS
 import Testing
 
-/// Tests the findings: problems that are reported at the start, but do not prevent it.
-@Suite struct TLSFindingTests {
+/// Tests the warnings: problems that are reported at the start, but do not prevent it.
+@Suite struct TLSWarningTests {
   private let fixtures: Fixtures
   /// Read each time, because a certificate is not valid before the second in which it was created.
   private var now: Int64 { Int64(time(nil)) }
@@ -12,15 +12,15 @@ import Testing
     fixtures = try Fixtures.shared.get()
   }
 
-  private func findings(_ certificate: String, _ key: String) throws -> [TLSFinding] {
+  private func warnings(_ certificate: String, _ key: String) throws -> [TLSWarning] {
     let pair = TLSConfiguration.CredentialPaths(certificate: certificate, key: key)
-    return try fixtures.context([pair]).findings(at: now)
+    return try fixtures.context([pair]).warnings(at: now)
   }
 
   @Test func `finds nothing wrong with a correct pair`() throws {
-    #expect(try findings(fixtures.ecdsaChain, fixtures.ecdsaKey) == [])
+    #expect(try warnings(fixtures.ecdsaChain, fixtures.ecdsaKey) == [])
     let withRoot = try Scratch.join(fixtures.ecdsaChain, fixtures.root)
-    #expect(try findings(withRoot, fixtures.ecdsaKey) == [])
+    #expect(try warnings(withRoot, fixtures.ecdsaKey) == [])
   }
 
   @Test(
@@ -39,17 +39,17 @@ import Testing
   @Test func `finds a chain out of order`() throws {
     let chain = try Scratch.join(
       try Scratch.join(fixtures.ecdsaLeaf, fixtures.root), fixtures.intermediate)
-    let expected = TLSFinding.chainOutOfOrder(path: chain, subject: "CN=localhost,O=Example")
-    #expect(try findings(chain, fixtures.ecdsaKey) == [expected])
+    let expected = TLSWarning.chainOutOfOrder(path: chain, subject: "CN=localhost,O=Example")
+    #expect(try warnings(chain, fixtures.ecdsaKey) == [expected])
   }
 
   @Test func `finds a missing intermediate`() throws {
     let leaf = fixtures.ecdsaLeaf
     let wrong = try Scratch.join(leaf, fixtures.root)
     for path in [leaf, wrong] {
-      let expected = TLSFinding.missingIssuer(
+      let expected = TLSWarning.missingIssuer(
         path: path, subject: "CN=localhost,O=Example", issuer: "CN=Intermediate,O=Example")
-      #expect(try findings(path, fixtures.ecdsaKey) == [expected])
+      #expect(try warnings(path, fixtures.ecdsaKey) == [expected])
       #expect(expected.description.hasPrefix("\(path): the issuer of "))
     }
   }
@@ -63,23 +63,23 @@ import Testing
       try Scratch.join(pair.certificate, fixtures.intermediate)
     }
     let (oldChain, newChain, namelessChain) = (try chain(old), try chain(new), try chain(nameless))
-    let expired = TLSFinding.expired(
+    let expired = TLSWarning.expired(
       path: oldChain, subject: "CN=old,O=Example", notAfter: 1_609_459_200)
-    #expect(try findings(oldChain, old.key) == [expired])
+    #expect(try warnings(oldChain, old.key) == [expired])
     #expect(expired.description.hasSuffix("`CN=old,O=Example` expired at 2021-01-01T00:00:00Z"))
-    let early = TLSFinding.notYetValid(
+    let early = TLSWarning.notYetValid(
       path: newChain, subject: "CN=new,O=Example", notBefore: 2_208_988_800)
-    #expect(try findings(newChain, new.key) == [early])
-    let unnamed = TLSFinding.noSubjectAlternativeName(path: namelessChain)
-    #expect(try findings(namelessChain, nameless.key) == [unnamed])
+    #expect(try warnings(newChain, new.key) == [early])
+    let unnamed = TLSWarning.noSubjectAlternativeName(path: namelessChain)
+    #expect(try warnings(namelessChain, nameless.key) == [unnamed])
   }
 
   @Test(arguments: [(0o600, false), (0o640, false), (0o644, true), (0o602, true)])
   func `finds a key file that every user can read or write`(mode: Int, isFound: Bool) throws {
     let key = try Scratch.write(try Scratch.read(fixtures.ecdsaKey), "mode.key")
     #expect(unsafe chmod(key, mode_t(mode)) == 0)
-    let expected = TLSFinding.secretOpenToAll(path: key, mode: UInt32(mode))
-    #expect(try findings(fixtures.ecdsaChain, key) == (isFound ? [expected] : []))
+    let expected = TLSWarning.worldAccessibleSecret(path: key, mode: UInt32(mode))
+    #expect(try warnings(fixtures.ecdsaChain, key) == (isFound ? [expected] : []))
     if mode == 0o644 { #expect(expected.description.contains("(mode 0644)")) }
   }
 
@@ -87,11 +87,11 @@ import Testing
     var policy = TLSPolicy.intermediate
     // Without DHE, which the OpenSSL of some machines never offers.
     policy.ciphers = "ECDHE+AESGCM:ECDHE-RSA-AES128-SHA:AES128-GCM-SHA256"
-    let findings = try fixtures.context(policy: policy).findings(at: now)
+    let warnings = try fixtures.context(policy: policy).warnings(at: now)
     let weak = ["ECDHE-RSA-AES128-SHA", "AES128-GCM-SHA256"]
-    #expect(findings == [.weakCiphers(names: weak)])
+    #expect(warnings == [.weakCiphers(names: weak)])
     policy.minimumVersion = .tls13
-    #expect(try fixtures.context(policy: policy).findings(at: now) == [])
+    #expect(try fixtures.context(policy: policy).warnings(at: now) == [])
   }
 
   @Test func `finds an expired revocation list`() throws {
@@ -99,9 +99,9 @@ import Testing
     let clients = ClientVerification(
       mode: .required, authoritiesPath: fixtures.clientAuthority.pair.certificate,
       revocationListsPath: list)
-    let expected = TLSFinding.revocationListExpired(
+    let expected = TLSWarning.revocationListExpired(
       path: list, issuer: "CN=Clients", nextUpdate: 1_609_459_200)
-    #expect(try fixtures.context(clients: clients).findings(at: now) == [expected])
+    #expect(try fixtures.context(clients: clients).warnings(at: now) == [expected])
   }
 
   @Test func `accepts a revocation list that is not valid yet, also beside an older one`() throws {
@@ -113,7 +113,7 @@ import Testing
     for path in [list, try Scratch.join(list, try authority.revocationList())] {
       let clients = ClientVerification(
         mode: .required, authoritiesPath: authority.pair.certificate, revocationListsPath: path)
-      #expect(try fixtures.context(clients: clients).findings(at: later).isEmpty)
+      #expect(try fixtures.context(clients: clients).warnings(at: later).isEmpty)
     }
   }
 
@@ -129,11 +129,11 @@ import Testing
     let list = try other.revocationList()
     var clients = ClientVerification(
       mode: .required, authoritiesPath: path, revocationListsPath: list)
-    let found = try fixtures.context(clients: clients).findings(at: later).map(\.description)
+    let found = try fixtures.context(clients: clients).warnings(at: later).map(\.description)
     #expect(found.count == 1)
-    #expect(found.first?.contains("clients that `CN=Edwards,O=Example`") == true)
+    #expect(found.first?.contains("certificates issued by `CN=Edwards,O=Example`") == true)
     #expect(found.first?.hasSuffix("unable to get certificate CRL") == true)
     clients.revocationListsPath = nil
-    #expect(try fixtures.context(clients: clients).findings(at: later) == [])
+    #expect(try fixtures.context(clients: clients).warnings(at: later) == [])
   }
 }

@@ -49,7 +49,7 @@ void clinux_return_free_memory(void);
 int clinux_join(pthread_t thread, int64_t nanoseconds);
 
 /// The kernel's number of the calling thread (gettid(2)).
-int32_t clinux_thread_number(void);
+int32_t clinux_gettid(void);
 
 /// Sets the name of the calling thread for ps and gdb; at most 15 bytes.
 void clinux_name_thread(const char *_Nonnull name);

@@ -3,23 +3,22 @@ import Glibc
 /// Empty memory blocks for the buffers of one worker's connections. Confined to the worker's
 /// thread.
 ///
-/// Blocks in the pool hold only zeros, because `give` clears every byte that was written. So no
+/// Blocks in the pool hold only zeros, because `recycle` clears every byte that was written. So no
 /// byte of one client can reach another, even after a mistake elsewhere, and no token stays here
 /// after its request.
 @safe @usableFromInline
 package final class BufferPool {
-  /// The size of a block in bytes: two TLS records, or the answers to a pipelining client in one
-  /// turn.
+  /// The size of a block in bytes: two TLS records, or the responses to a pipelining client in one
+  /// time slice.
   package static let blockBytes = 32 << 10
-  /// The most blocks that the pool keeps. More come back only after a turn that needed many, and
-  /// are freed.
+  /// The maximum number of blocks that the pool keeps. More come back only after a time slice that
+  /// needed many, and are freed.
   private static let keptMax = 8
 
-  /// Takes reports of misused buffers.
   package let faults: Faults
   // Room for `keptMax` pointers, of which the first `keptCount` are initialized. Allocated by hand,
   // because each access to an array inside a class calls Swift's runtime. Each block is owned by
-  // this object alone while it is here: allocated in `take`, freed in `give` or `deinit`.
+  // this object alone while it is here: allocated in `take`, freed in `recycle` or `deinit`.
   private let kept: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>>
   private var keptCount = 0
   private var lentCount = 0
@@ -40,7 +39,7 @@ package final class BufferPool {
   /// The number of blocks that buffers have borrowed. Each of them holds bytes.
   package var blocksLent: Int { lentCount }
 
-  /// Lends a block of `blockBytes` zeros. `give` takes it back.
+  /// Lends a block of `blockBytes` zeros. `recycle` takes it back.
   @inline(__always)
   func take() -> UnsafeMutablePointer<UInt8> {
     lentCount += 1
@@ -59,7 +58,7 @@ package final class BufferPool {
   /// Takes a block back. No other pointer to it may remain, and only its first `used` bytes may
   /// have been written.
   @inline(__always)
-  func give(_ block: UnsafeMutablePointer<UInt8>, used: Int) {
+  func recycle(_ block: UnsafeMutablePointer<UInt8>, used: Int) {
     lentCount -= 1
     // The block has `blockBytes` bytes, and `used` is never more.
     unsafe explicit_bzero(block, used)
@@ -74,7 +73,7 @@ package final class BufferPool {
   /// Lends memory to `body`, which must use what it writes there before it returns. The memory is
   /// cleared afterwards.
   ///
-  /// - Parameter bytes: the least room in bytes; may be more than a block.
+  /// - Parameter bytes: the minimum free space in bytes; may be more than a block.
   @inlinable @inline(__always)
   package func withScratch<Result>(
     atLeast bytes: Int, _ body: (inout OutputSpan<UInt8>) -> Result
@@ -83,7 +82,7 @@ package final class BufferPool {
     var output = unsafe OutputSpan(buffer: free, initializedCount: 0)
     let result = body(&output)
     // `finalize` returns how much of the memory `body` has written.
-    unsafe giveScratch(free, used: output.finalize(for: free))
+    unsafe recycleScratch(free, used: output.finalize(for: free))
     return result
   }
 
@@ -93,11 +92,11 @@ package final class BufferPool {
     return unsafe UnsafeMutableBufferPointer(start: take(), count: Self.blockBytes)
   }
 
-  /// Takes back what `takeScratch` has returned, whose size tells where it came from.
+  /// Takes back what `takeScratch` has returned, whose size shows where it came from.
   @usableFromInline
-  func giveScratch(_ scratch: UnsafeMutableBufferPointer<UInt8>, used: Int) {
+  func recycleScratch(_ scratch: UnsafeMutableBufferPointer<UInt8>, used: Int) {
     guard let base = scratch.baseAddress else { return }
-    if scratch.count == Self.blockBytes { return unsafe give(base, used: used) }
+    if scratch.count == Self.blockBytes { return unsafe recycle(base, used: used) }
     // `takeScratch` allocated this memory, and `used` is within it.
     unsafe explicit_bzero(base, used)
     unsafe base.deallocate()

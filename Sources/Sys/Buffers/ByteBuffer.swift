@@ -3,11 +3,12 @@ import Glibc
 /// A queue of bytes for one connection: received bytes that are not processed yet, or bytes that
 /// are not sent yet. Confined to its worker's thread.
 ///
-/// It has memory only while it holds bytes: a block of the worker's pool during a turn, and between
-/// turns memory of its own, as large as its content; the receive buffer keeps 2 KiB more. So an
-/// idle connection uses no buffer memory, and a block with bytes in it belongs to one connection.
+/// It has memory only while it holds bytes: a block of the worker's pool during a time slice, and
+/// between time slices memory of its own, as large as its content; the receive buffer keeps 2 KiB
+/// more. So an idle connection uses no buffer memory, and a block with bytes in it belongs to one
+/// connection.
 ///
-/// This class checks by itself (`isShown`) that its bytes do not change while they are in use.
+/// This class checks by itself (`isBorrowed`) that its bytes do not change while they are in use.
 /// Every request accesses it a dozen times; for a structure inside a class, each access would call
 /// Swift's runtime for that check.
 ///
@@ -16,7 +17,8 @@ import Glibc
 @safe @usableFromInline
 package final class ByteBuffer {
   private let pool: BufferPool
-  /// The most bytes it holds, and so the most that a peer can make this process store in it.
+  /// The maximum number of bytes it holds, and so the most that a peer can make this process store
+  /// in it.
   private let bytesMax: Int32
   // Nil, a block lent by the pool, or memory of this buffer's own: `release` gives back or frees
   // it.
@@ -28,13 +30,11 @@ package final class ByteBuffer {
   /// Where the next byte goes. No byte from here on was written since the memory was taken.
   private var end: Int32 = 0
   private var isLent = false
-  private var isShown = false
+  private var isBorrowed = false
 
-  /// An empty buffer.
-  ///
   /// - Parameters:
   ///   - pool: lends the blocks; belongs to the same thread.
-  ///   - bytesMax: the most bytes it holds at once; less than 2 GiB.
+  ///   - bytesMax: the maximum number of bytes it holds at once; less than 2 GiB.
   package init(pool: BufferPool, bytesMax: Int) {
     self.pool = pool
     self.bytesMax = Int32(clamping: bytesMax)
@@ -45,10 +45,9 @@ package final class ByteBuffer {
     release()
   }
 
-  /// Takes reports of broken invariants from the code that uses this buffer.
+  /// Collects reports of broken invariants from the code that uses this buffer.
   package var faults: Faults { pool.faults }
 
-  /// The number of bytes in the buffer.
   @inline(__always)
   package var count: Int { Int(end &- start) }
 
@@ -59,21 +58,21 @@ package final class ByteBuffer {
   /// Lets `body` read the bytes, which stay in the buffer.
   @inlinable @inline(__always)
   package func withBytes<Result>(_ body: (Span<UInt8>) -> Result) -> Result {
-    let (bytes, wasShown) = unsafe beginReading()
-    defer { endReading(wasShown: wasShown) }
+    let (bytes, wasBorrowed) = unsafe beginReading()
+    defer { endReading(wasBorrowed: wasBorrowed) }
     return body(unsafe Span(_unsafeElements: bytes))
   }
 
   @usableFromInline
-  func beginReading() -> (bytes: UnsafeBufferPointer<UInt8>, wasShown: Bool) {
-    defer { isShown = true }
-    // start..<end is initialized, and every change of it is refused while `isShown`.
+  func beginReading() -> (bytes: UnsafeBufferPointer<UInt8>, wasBorrowed: Bool) {
+    defer { isBorrowed = true }
+    // start..<end is initialized, and every change of it is rejected while `isBorrowed`.
     let bytes = unsafe UnsafeBufferPointer(start: base.map { unsafe $0 + Int(start) }, count: count)
-    return unsafe (bytes, isShown)
+    return unsafe (bytes, isBorrowed)
   }
 
   @usableFromInline
-  func endReading(wasShown: Bool) { isShown = wasShown }
+  func endReading(wasBorrowed: Bool) { isBorrowed = wasBorrowed }
 
   /// Removes the first `bytes` bytes. When the last byte is removed, the buffer releases its
   /// memory.
@@ -87,7 +86,6 @@ package final class ByteBuffer {
     if start == end { release() }
   }
 
-  /// Removes all bytes.
   package func removeAll() {
     release()
   }
@@ -95,8 +93,8 @@ package final class ByteBuffer {
   /// Lets `body` append bytes. `body` must not remove any of them again, because only the bytes
   /// that remain are cleared later.
   ///
-  /// - Parameter bytes: the least free space that `body` gets.
-  /// - Returns: nil, with nothing appended, where the buffer would hold more than `bytesMax`.
+  /// - Parameter bytes: the minimum free space that `body` gets.
+  /// - Returns: nil, with nothing appended, if the buffer would hold more than `bytesMax`.
   @inlinable @inline(__always)
   package func withFreeSpace<Result>(
     atLeast bytes: Int, _ body: (inout OutputSpan<UInt8>) -> Result
@@ -112,8 +110,8 @@ package final class ByteBuffer {
   @usableFromInline
   func beginWriting(atLeast bytes: Int) -> UnsafeMutableBufferPointer<UInt8>? {
     let permitted = Int(bytesMax) - count
-    guard bytes <= permitted, room >= bytes || makeRoom(for: bytes) else { return nil }
-    isShown = true
+    guard bytes <= permitted, room >= bytes || reserve(for: bytes) else { return nil }
+    isBorrowed = true
     // end..<capacity is owned or lent, and not in use.
     return unsafe UnsafeMutableBufferPointer(
       start: base.map { unsafe $0 + Int(end) }, count: min(room, permitted))
@@ -122,12 +120,12 @@ package final class ByteBuffer {
   @usableFromInline
   func endWriting(_ bytes: Int) {
     end += Int32(truncatingIfNeeded: bytes)
-    isShown = false
+    isBorrowed = false
     if isEmpty { release() }
   }
 
-  /// Appends a copy of `bytes`. Returns false, with nothing appended, where the buffer would hold
-  /// more than `bytesMax`.
+  /// Appends a copy of `bytes`. Returns false, with nothing appended, if the buffer would hold more
+  /// than `bytesMax`.
   package func append(_ bytes: Span<UInt8>) -> Bool {
     let appended: Void? = withFreeSpace(atLeast: bytes.count) { output in
       // The destination is this object's memory and `bytes` belongs to the caller, so they cannot
@@ -143,12 +141,12 @@ package final class ByteBuffer {
     return appended != nil
   }
 
-  /// Ends the connection's turn: gives a borrowed block back to the pool, and moves the remaining
-  /// bytes to memory of its own.
+  /// Call it at the end of a time slice. Gives a borrowed block back to the pool, and moves the
+  /// remaining bytes to memory of its own.
   ///
   /// - Parameter spare: the free space to add there, in bytes.
   @inline(__always)
-  package func settle(spare: Int) {
+  package func returnBlock(spare: Int) {
     if isLent { move(toCapacity: count + spare) }
   }
 
@@ -157,8 +155,8 @@ package final class ByteBuffer {
   private var room: Int { Int(capacity &- end) }
 
   @inline(never)
-  private func makeRoom(for bytes: Int) -> Bool {
-    guard !isShown else {
+  private func reserve(for bytes: Int) -> Bool {
+    guard !isBorrowed else {
       pool.faults.report("a buffer is written to while its bytes are in use")
       return false
     }
@@ -176,7 +174,9 @@ package final class ByteBuffer {
   /// Moves the bytes to other memory: to a block of the pool if the buffer has none yet and a block
   /// is large enough, else to memory of its own.
   private func move(toCapacity newCapacity: Int) {
-    guard !isShown else { return pool.faults.report("a buffer moves while its bytes are in use") }
+    guard !isBorrowed else {
+      return pool.faults.report("a buffer moves while its bytes are in use")
+    }
     let count = self.count
     let becomesLent = !isLent && newCapacity <= BufferPool.blockBytes
     // The new memory holds at least `count` bytes. It does not overlap the old memory, which is
@@ -194,11 +194,11 @@ package final class ByteBuffer {
   @inline(__always)
   private func release() {
     guard let base = unsafe base else { return }
-    guard !isShown else {
+    guard !isBorrowed else {
       return pool.faults.report("a buffer is emptied while its bytes are in use")
     }
     if isLent {
-      unsafe pool.give(base, used: Int(end))
+      unsafe pool.recycle(base, used: Int(end))
     } else {
       // Memory of this buffer's own, allocated in `move`, with `end` bytes initialized.
       unsafe explicit_bzero(base, Int(end))

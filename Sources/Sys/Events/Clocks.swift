@@ -1,24 +1,19 @@
 import Glibc
 
-/// A time on CLOCK_MONOTONIC, in nanoseconds. It never goes back, and does not tell the date.
+/// A time on CLOCK_MONOTONIC, in nanoseconds. It never goes back, and is unrelated to the date.
 package struct MonotonicTime: Comparable, Hashable, Sendable {
-  /// Nanoseconds since the clock's start.
   package var nanoseconds: Int64
 
-  /// A time by its nanoseconds since the clock's start.
   package init(nanoseconds: Int64) {
     self.nanoseconds = nanoseconds
   }
 
-  /// The clock's start: earlier than any time it shows.
   package static let zero = MonotonicTime(nanoseconds: 0)
 
-  /// The current time.
   package static func now() -> MonotonicTime {
     MonotonicTime(nanoseconds: nanosecondsNow(CLOCK_MONOTONIC))
   }
 
-  /// Whether `left` is earlier.
   @inline(__always)
   package static func < (left: MonotonicTime, right: MonotonicTime) -> Bool {
     left.nanoseconds < right.nanoseconds
@@ -27,23 +22,20 @@ package struct MonotonicTime: Comparable, Hashable, Sendable {
   /// Whether `left` is not earlier. Other modules would reach `Comparable`'s through the runtime.
   package static func >= (left: MonotonicTime, right: MonotonicTime) -> Bool { !(left < right) }
 
-  /// The time `duration` later.
   package static func + (time: MonotonicTime, duration: Duration) -> MonotonicTime {
     MonotonicTime(nanoseconds: time.nanoseconds + duration.wholeNanoseconds)
   }
 
-  /// The time `timeout` later.
   @inline(__always)
   package static func + (time: MonotonicTime, timeout: Timeout) -> MonotonicTime {
     MonotonicTime(nanoseconds: time.nanoseconds + timeout.nanoseconds)
   }
 
-  /// The time `duration` earlier.
   package static func - (time: MonotonicTime, duration: Duration) -> MonotonicTime {
     MonotonicTime(nanoseconds: time.nanoseconds - duration.wholeNanoseconds)
   }
 
-  /// The duration from `earlier` to `later`; negative where they are the other way round.
+  /// The duration from `earlier` to `later`; negative if they are the other way round.
   package static func - (later: MonotonicTime, earlier: MonotonicTime) -> Duration {
     Duration(attoseconds: Int128(later.nanoseconds - earlier.nanoseconds) &* 1_000_000_000)
   }
@@ -52,7 +44,6 @@ package struct MonotonicTime: Comparable, Hashable, Sendable {
 /// A duration in whole nanoseconds, for deadlines that change with every request: `Duration` is
 /// slower, because it calculates with 128 bits.
 package struct Timeout: Comparable, Hashable, Sendable {
-  /// The duration in nanoseconds.
   package let nanoseconds: Int64
 
   /// - Parameter duration: at most 292 years.
@@ -65,13 +56,11 @@ package struct Timeout: Comparable, Hashable, Sendable {
     self.init(.seconds(seconds))
   }
 
-  /// Zero seconds.
   package static let zero = Timeout(.zero)
 
   /// Whether `left` is longer. Other modules would reach `Comparable`'s through the runtime.
   package static func > (left: Timeout, right: Timeout) -> Bool { right < left }
 
-  /// Whether `left` is shorter.
   @inline(__always)
   package static func < (left: Timeout, right: Timeout) -> Bool {
     left.nanoseconds < right.nanoseconds
@@ -95,7 +84,7 @@ extension Duration {
 /// The date and time of day, for logs, people and certificates. This clock can be set back, so
 /// durations are measured with `MonotonicTime`.
 package enum WallClock {
-  /// Seconds since 1970-01-01T00:00:00Z.
+  /// Unix time.
   package static func now() -> Int64 {
     nanosecondsNow(CLOCK_REALTIME) / 1_000_000_000
   }
@@ -109,7 +98,7 @@ package enum WallClock {
 
   /// A time in the format of RFC 3339, in UTC: `2026-11-22T09:30:00Z`.
   ///
-  /// - Parameter seconds: since 1970-01-01T00:00:00Z.
+  /// - Parameter seconds: Unix time.
   package static func text(_ seconds: Int64) -> String {
     text(seconds, format: "%Y-%m-%dT%H:%M:%SZ")
   }
@@ -117,7 +106,7 @@ package enum WallClock {
   /// A time in the format of RFC 9110 §5.6.7: `Sun, 06 Nov 1994 08:49:37 GMT`. The names are
   /// English, because the program never calls setlocale(3).
   ///
-  /// - Parameter seconds: since 1970-01-01T00:00:00Z.
+  /// - Parameter seconds: Unix time.
   package static func httpText(_ seconds: Int64) -> String {
     text(seconds, format: "%a, %d %b %Y %H:%M:%S GMT")
   }
@@ -136,9 +125,8 @@ package enum WallClock {
 
 /// The same point in time on both clocks: the monotonic one for durations, the other for dates.
 package struct Moment: Equatable, Sendable {
-  /// The time for measuring durations.
   package let monotonic: MonotonicTime
-  /// Seconds since 1970-01-01T00:00:00Z.
+  /// Unix time.
   package let epochSeconds: Int64
 
   /// Both values must be from the same moment.
@@ -166,7 +154,6 @@ package struct TimeSource: Sendable {
     monotonic = { .now() }
   }
 
-  /// The system's clocks.
   package static let system = TimeSource()
 }
 

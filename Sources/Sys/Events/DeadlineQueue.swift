@@ -12,7 +12,7 @@ package final class DeadlineQueue {
   private static let nothing: Int32 = -1
 
   private struct Entry {
-    /// The tick in which the deadline fires; 0 where none is set.
+    /// The tick in which the deadline fires; 0 if none is set.
     var tick: Int64 = 0
     var previous: Int32 = DeadlineQueue.nothing
     var next: Int32 = DeadlineQueue.nothing
@@ -27,17 +27,13 @@ package final class DeadlineQueue {
   /// this tick are empty.
   private var nextTick: Int64 = 0
 
-  /// An empty queue.
-  ///
   /// - Parameter now: deadlines before this time fire in the next tick.
   package init(now: MonotonicTime) {
     currentTick = Self.tick(of: now)
   }
 
-  /// How many slots have a deadline.
   package var count: Int { setCount }
 
-  /// Whether `slot` has a deadline.
   package func isSet(_ slot: Int) -> Bool { slot < entries.count && entries[slot].tick != 0 }
 
   /// Sets or moves the deadline of `slot` (0 or more).
@@ -94,7 +90,7 @@ package final class DeadlineQueue {
   }
 
   /// How long a poller may sleep, in milliseconds: until the next occupied bucket, which is never
-  /// later than the next deadline; -1 where no deadline is set.
+  /// later than the next deadline; -1 if no deadline is set.
   package func sleepMilliseconds(now: MonotonicTime) -> Int32 {
     guard count > 0 else { return -1 }
     // This ends: at least one bucket is occupied, and every bucket comes round within `bucketCount`

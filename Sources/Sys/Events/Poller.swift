@@ -3,10 +3,8 @@ import Glibc
 
 /// The events that a registered descriptor waits for. They are level-triggered.
 package struct Interest: OptionSet, Hashable, Sendable {
-  /// The options as bits.
   package let rawValue: UInt8
 
-  /// Options from their bits.
   package init(rawValue: UInt8) {
     self.rawValue = rawValue
   }
@@ -32,11 +30,10 @@ package struct Interest: OptionSet, Hashable, Sendable {
 
 /// An event on a registered descriptor.
 package struct PollEvent: Sendable {
-  /// The token that the descriptor was registered with.
   package let token: UInt64
   /// There is something to read, or both directions are closed (EPOLLIN, EPOLLHUP).
   package let isReadable: Bool
-  /// The socket has an error (EPOLLERR): the peer reset the connection or does not answer any more.
+  /// The socket has an error (EPOLLERR): the peer reset the connection or is unreachable.
   package let isBroken: Bool
   /// Both directions are closed (EPOLLHUP). Bytes that arrived earlier may still be there to read.
   package let isShutDown: Bool
@@ -62,12 +59,10 @@ package final class Poller {
   private let events: UnsafeMutablePointer<epoll_event>
   private var count = 0
 
-  /// Watches no descriptor yet.
-  ///
-  /// - Throws: the error of epoll_create1(2) where the process has no descriptors left.
+  /// - Throws: the error of epoll_create1(2) if the process has no descriptors left.
   package init() throws(SystemError) {
-    let number = try systemCall("epoll_create1") { epoll_create1(Int32(EPOLL_CLOEXEC)) }
-    descriptor = FileDescriptor(owning: number)
+    let fd = try systemCall("epoll_create1") { epoll_create1(Int32(EPOLL_CLOEXEC)) }
+    descriptor = FileDescriptor(owning: fd)
     unsafe events = .allocate(capacity: Self.eventsMax)
   }
 
@@ -77,34 +72,34 @@ package final class Poller {
 
   /// Registers a descriptor, which stays owned by the caller. Its events carry `token`.
   ///
-  /// - Throws: the error of epoll_ctl(2), such as EEXIST where it is registered already.
-  package func add(_ number: Int32, _ interest: Interest, token: UInt64) throws(SystemError) {
-    try control(EPOLL_CTL_ADD, number, interest, token)
+  /// - Throws: the error of epoll_ctl(2), such as EEXIST if it is registered already.
+  package func add(_ fd: Int32, _ interest: Interest, token: UInt64) throws(SystemError) {
+    try control(EPOLL_CTL_ADD, fd, interest, token)
   }
 
   /// Changes the events that a registered descriptor waits for.
   ///
-  /// - Throws: the error of epoll_ctl(2), such as ENOENT where it is not registered.
-  package func modify(_ number: Int32, _ interest: Interest, token: UInt64) throws(SystemError) {
-    try control(EPOLL_CTL_MOD, number, interest, token)
+  /// - Throws: the error of epoll_ctl(2), such as ENOENT if it is not registered.
+  package func modify(_ fd: Int32, _ interest: Interest, token: UInt64) throws(SystemError) {
+    try control(EPOLL_CTL_MOD, fd, interest, token)
   }
 
   /// Removes a descriptor, which must still be open.
   ///
-  /// - Throws: the error of epoll_ctl(2), such as ENOENT where it is not registered.
-  package func remove(_ number: Int32) throws(SystemError) {
-    try control(EPOLL_CTL_DEL, number, [], 0)
+  /// - Throws: the error of epoll_ctl(2), such as ENOENT if it is not registered.
+  package func remove(_ fd: Int32) throws(SystemError) {
+    try control(EPOLL_CTL_DEL, fd, [], 0)
   }
 
   private func control(
-    _ operation: Int32, _ number: Int32, _ interest: Interest, _ token: UInt64
+    _ operation: Int32, _ fd: Int32, _ interest: Interest, _ token: UInt64
   ) throws(SystemError) {
     // epoll_data is a union. Only its 64-bit member is ever written and read here.
     var event = unsafe epoll_event()
     unsafe event.events = interest.events
     unsafe event.data.u64 = token
     _ = try systemCall("epoll_ctl") {
-      unsafe epoll_ctl(descriptor.number, operation, number, &event)
+      unsafe epoll_ctl(descriptor.rawValue, operation, fd, &event)
     }
   }
 
@@ -115,8 +110,9 @@ package final class Poller {
   /// - Throws: the error of epoll_wait(2), which only a bug can cause.
   package func wait(milliseconds: Int32) throws(SystemError) -> Int {
     count = 0
+    // The kernel writes at most `eventsMax` events, the capacity of `events`.
     let result = unsafe epoll_wait(
-      descriptor.number, events, Int32(Self.eventsMax), milliseconds)
+      descriptor.rawValue, events, Int32(Self.eventsMax), milliseconds)
     if result < 0 {
       let code = errno
       if code == EINTR { return 0 }

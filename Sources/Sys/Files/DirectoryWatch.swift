@@ -5,34 +5,32 @@ import Glibc
 package final class DirectoryWatch: Sendable {
   private let descriptor: FileDescriptor
 
-  /// Watches nothing yet.
-  ///
-  /// - Throws: the error of inotify_init1(2) where the user or the process has reached a limit.
+  /// - Throws: the error of inotify_init1(2) if the user or the process has reached a limit.
   package init() throws(SystemError) {
-    let number = try systemCall("inotify_init1") {
+    let fd = try systemCall("inotify_init1") {
       inotify_init1(Int32(IN_NONBLOCK | IN_CLOEXEC))
     }
-    descriptor = FileDescriptor(owning: number)
+    descriptor = FileDescriptor(owning: fd)
   }
 
-  /// The descriptor to register for reading. It stays owned here.
-  package var number: Int32 { descriptor.number }
+  /// Borrowed, for a poller.
+  package var fileDescriptor: Int32 { descriptor.rawValue }
 
   /// Starts to watch a directory. A second call for the same directory changes nothing.
   ///
-  /// - Returns: false where it cannot be watched: it does not exist, or the user has no watches
-  ///   left.
+  /// - Returns: false if it cannot be watched: it does not exist, or the user has no watches left.
   package func add(_ directory: String) -> Bool {
     let events = UInt32(
       IN_CLOSE_WRITE | IN_MOVED_TO | IN_CREATE | IN_DELETE | IN_ATTRIB | IN_ONLYDIR)
-    return unsafe inotify_add_watch(descriptor.number, directory, events) >= 0
+    // The C string is valid during the call.
+    return unsafe inotify_add_watch(descriptor.rawValue, directory, events) >= 0
   }
 
   /// Discards the reported events. The owner checks the files themselves.
   package func clear() {
     var events = [UInt8](repeating: 0, count: 4096)
     // Each read writes at most `events.count` bytes into the array. EAGAIN ends the loop.
-    while unsafe read(descriptor.number, &events, events.count) > 0 {}
+    while unsafe read(descriptor.rawValue, &events, events.count) > 0 {}
   }
 }
 

@@ -16,31 +16,30 @@ package final class FileContents {
 
   /// The file's permissions: the last nine bits of the mode in stat(2).
   package let mode: UInt32
-  /// When the file was last written, in seconds since 1970-01-01T00:00:00Z.
+  /// When the file was last written, in Unix time.
   package let modified: Int64
   /// True if the file belongs to the user of this process.
   package let isOwn: Bool
   // Owned by this object alone: allocated in `init`, wiped and freed in `deinit`. The first `count`
   // bytes are initialized.
   private let storage: UnsafeMutablePointer<UInt8>
-  /// The file's size in bytes.
   package let count: Int
 
-  /// Reads the whole file. It never blocks: anything but a regular file is refused at once.
+  /// Reads the whole file. It never blocks: anything but a regular file is rejected at once.
   ///
   /// - Parameters:
-  ///   - bytesMax: the most bytes that the file may have.
+  ///   - bytesMax: the maximum number of bytes that the file may have.
   ///   - followsLink: false if the path must not name a symbolic link (ELOOP).
-  /// - Throws: `unreadable` also where the file grows meanwhile (EAGAIN).
+  /// - Throws: `unreadable` also if the file grows meanwhile (EAGAIN).
   package init(path: String, bytesMax: Int, followsLink: Bool = true) throws(Failure) {
     // Without O_NONBLOCK, opening a FIFO would block until another process writes to it.
     let flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY | (followsLink ? 0 : O_NOFOLLOW)
-    let number = unsafe open(path, flags)
-    if number < 0 { throw .unreadable(errno) }
-    let descriptor = FileDescriptor(owning: number)
+    let fd = unsafe open(path, flags)
+    if fd < 0 { throw .unreadable(errno) }
+    let descriptor = FileDescriptor(owning: fd)
     var status = stat()
-    // The descriptor is open, and fstat fills `status` where it returns 0.
-    if unsafe fstat(descriptor.number, &status) != 0 { throw .unreadable(errno) }
+    // The descriptor is open, and fstat fills `status` if it returns 0.
+    if unsafe fstat(descriptor.rawValue, &status) != 0 { throw .unreadable(errno) }
     if let kind = Self.kind(ofSpecial: status.st_mode) { throw .notRegular(kind: kind) }
     if status.st_size > bytesMax { throw .tooLarge }
     // One byte more than the file has now, to notice if it grows meanwhile. The kernel's own files
@@ -51,7 +50,7 @@ package final class FileContents {
     var failure: Failure?
     while failure == nil {
       // read(2) writes at most as many bytes as the storage has left.
-      let result = unsafe read(descriptor.number, storage + count, capacity - count)
+      let result = unsafe read(descriptor.rawValue, storage + count, capacity - count)
       let code = errno
       if result == 0 { break }
       if result > 0 {
@@ -81,7 +80,7 @@ package final class FileContents {
   /// Whether there is something else than a regular file at this path. It opens nothing.
   package static func isSpecial(_ path: String) -> Bool {
     var status = stat()
-    // stat(2) fills `status` where it returns 0.
+    // stat(2) fills `status` if it returns 0.
     return unsafe stat(path, &status) == 0 && kind(ofSpecial: status.st_mode) != nil
   }
 
@@ -117,15 +116,15 @@ package final class FileContents {
 package func replaceFile(at path: String, with bytes: Span<UInt8>) throws(SystemError) {
   var name = Array("\(path).XXXXXX".utf8CString)
   // mkstemp(3) replaces the last six characters of the array, and creates a file of that name.
-  let number = unsafe mkstemp(&name)
-  if number < 0 { throw SystemError("open", code: errno) }
-  let descriptor = FileDescriptor(owning: number)
+  let fd = unsafe mkstemp(&name)
+  if fd < 0 { throw SystemError("open", code: errno) }
+  let descriptor = FileDescriptor(owning: fd)
   do throws(SystemError) {
     var rest = bytes
     while !rest.isEmpty {
       // write(2) reads the bytes of the span, which outlives the call.
       let count = try systemCall("write") {
-        unsafe rest.withUnsafeBytes { unsafe write(descriptor.number, $0.baseAddress, $0.count) }
+        unsafe rest.withUnsafeBytes { unsafe write(descriptor.rawValue, $0.baseAddress, $0.count) }
       }
       rest = rest.extracting(droppingFirst: count)
     }

@@ -2,19 +2,18 @@ import Glibc
 
 /// An open descriptor with one owner. It closes when its owner releases it.
 package struct FileDescriptor: ~Copyable, Sendable {
-  /// The descriptor's number, for system calls. It stays owned here.
-  package let number: Int32
+  package let rawValue: Int32
 
-  /// Takes ownership of `number`, which must be open and have no other owner.
-  package init(owning number: Int32) {
-    precondition(number >= 0, "a descriptor must not be negative")
-    self.number = number
+  /// Takes ownership of `rawValue`, which must be open and have no other owner.
+  package init(owning rawValue: Int32) {
+    precondition(rawValue >= 0, "a descriptor must not be negative")
+    self.rawValue = rawValue
   }
 
   deinit {
     // close(2) on Linux frees the descriptor whatever it returns. A second call could close a
     // descriptor that another thread has opened since.
-    _ = close(number)
+    _ = close(rawValue)
   }
 }
 
@@ -41,7 +40,7 @@ extension FileDescriptor {
 
   /// Makes the kernel's table large enough for 65,536 descriptors, or for all that are allowed.
   /// Call it before the first thread starts: later, each doubling stops the thread that needs it
-  /// for about 10 ms (synchronize_rcu in the kernel), and the first storm needs eight.
+  /// for about 10 ms (synchronize_rcu in the kernel), and the first connection burst needs eight.
   package static func growTable() {
     // If this fails, the table grows when it has to.
     let copy = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, Int32(min(countMaxNow, 1 << 16) - 1))
@@ -50,7 +49,7 @@ extension FileDescriptor {
 
   private static var limit: rlimit {
     var limit = rlimit()
-    // The kernel writes nothing but the structure, and fills it where it returns 0.
+    // The kernel writes nothing but the structure, and fills it if it returns 0.
     let isKnown = unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0
     // A sandbox may forbid getrlimit(2). 1,024 is the usual default.
     return isKnown ? limit : rlimit(rlim_cur: 1024, rlim_max: 1024)

@@ -1,10 +1,10 @@
-/// The name of a file as an operator gave it, for an error's text. What may be a key or a token in
-/// place of the name is not shown.
+/// A path as the operator gave it, for an error message; redacted if it may be a key or a token
+/// that was passed by mistake.
 ///
 /// A name is shown if it begins with `/`, `./` or `../`, or ends with a dot and at most nine more
 /// bytes, such as `.pem`. It is never shown if it has a control byte or a line of a PEM file, or if
 /// it looks like a key: a key in base64 may begin with `/`.
-package func shownPath(_ text: String) -> String {
+package func redactedPath(_ text: String) -> String {
   let bytes = Array(text.utf8)
   let ending = bytes.lastIndex(of: UInt8(ascii: ".")).map { bytes[$0...] } ?? []
   let looksLikeName =
@@ -13,7 +13,7 @@ package func shownPath(_ text: String) -> String {
   let mayBeSecret =
     bytes.contains { $0 < 0x20 } || hasPEMBlock(text) || looksLikeKey(text)
   return looksLikeName && !mayBeSecret
-    ? text : "a value that is not shown, since it may be a key"
+    ? text : "[redacted: may be a key]"
 }
 
 /// Whether a text is 40 or more digits of base64, with capitals, small letters and numbers. Hardly

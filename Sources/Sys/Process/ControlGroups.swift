@@ -6,7 +6,8 @@ package struct ControlGroups {
   private let membership: String
   private let mountPoint: String
 
-  package init(membershipFile: String = "/proc/self/cgroup", mountPoint: String = "/sys/fs/cgroup") {
+  package init(membershipFile: String = "/proc/self/cgroup", mountPoint: String = "/sys/fs/cgroup")
+  {
     membership = kernelText(in: membershipFile) ?? ""
     self.mountPoint = mountPoint
   }

@@ -5,13 +5,11 @@ import Glibc
 /// machine's memory, the limits of the process's control groups, and what RLIMIT_AS and RLIMIT_DATA
 /// leave. Those two count mapped memory, most of which is never touched.
 package struct MemoryLimit: Equatable, Sendable {
-  /// The limit in bytes.
   package let bytes: UInt64
   /// What sets the limit: `the machine's memory`, a file of a control group, or the name of a
   /// resource limit.
   package let source: String
 
-  /// A limit in bytes, and what sets it.
   package init(bytes: UInt64, source: String) {
     self.bytes = bytes
     self.source = source
@@ -38,7 +36,9 @@ package struct MemoryLimit: Equatable, Sendable {
     for directory in groups.directories(of: "memory") {
       for name in ["memory.max", "memory.high", "memory.limit_in_bytes"] {
         let file = "\(directory)/\(name)"
-        if let bytes = kernelNumbers(in: file).first { limits.append(.init(bytes: bytes, source: file)) }
+        if let bytes = kernelNumbers(in: file).first {
+          limits.append(.init(bytes: bytes, source: file))
+        }
       }
     }
     return limits.min { $0.bytes < $1.bytes }
@@ -46,8 +46,8 @@ package struct MemoryLimit: Equatable, Sendable {
 
   /// Limits the arenas of malloc. Call it before the first thread starts.
   ///
-  /// - Parameter count: at least 1; nil for no limit. Where RLIMIT_AS limits the address space,
-  ///   there is only one: each maps 64 MiB, touched or not, which would leave too little.
+  /// - Parameter count: at least 1; nil for no limit. If RLIMIT_AS limits the address space, there
+  ///   is only one: each maps 64 MiB, touched or not, which would leave too little.
   package static func limitArenas(to count: Int?) {
     guard let count = limit(RLIMIT_AS) == nil ? count : 1 else { return }
     clinux_limit_arenas(Int32(clamping: count))
@@ -59,23 +59,23 @@ package struct MemoryLimit: Equatable, Sendable {
     clinux_return_free_memory()
   }
 
-  /// The memory that this process has in use, in bytes; 0 where /proc does not tell.
+  /// The memory that this process has in use, in bytes; 0 if /proc does not report it.
   package static var residentBytes: UInt64 { mappedBytes()?.resident ?? 0 }
 
-  /// The size of a thread's stack where RLIMIT_STACK sets none (pthread_create(3)).
+  /// The size of a thread's stack if RLIMIT_STACK sets none (pthread_create(3)).
   private static let stackBytes: UInt64 = 2 << 20
 
-  /// The soft limit; nil where there is none.
+  /// The soft limit; nil if there is none.
   private static func limit(_ resource: __rlimit_resource) -> UInt64? {
     var limit = rlimit()
-    // The kernel fills the structure where it returns 0.
+    // The kernel fills the structure if it returns 0.
     guard unsafe getrlimit(__rlimit_resource_t(resource.rawValue), &limit) == 0 else { return nil }
     // All bits set means RLIM_INFINITY: no limit.
     return limit.rlim_cur == rlim_t.max ? nil : UInt64(limit.rlim_cur)
   }
 
   /// The memory of this process now, in bytes: all that is mapped, what of that is in use, and what
-  /// of that is data; nil where /proc does not tell.
+  /// of that is data; nil if /proc does not report it.
   static func mappedBytes() -> (all: UInt64, resident: UInt64, data: UInt64)? {
     // Numbers of pages: all, resident, shared, text, libraries, data with stacks (proc(5)).
     let pages = kernelNumbers(in: "/proc/self/statm")

@@ -5,6 +5,7 @@ import Glibc
 /// it.
 package func processEnvironment() -> [String: String] {
   var variables: [String: String] = [:]
+  // environ(7) ends with a null pointer, and no other thread changes it yet.
   for text in unsafe strings(clinux_environment()) {
     if let equals = text.utf8.firstIndex(of: UInt8(ascii: "=")) {
       variables[String(text[..<equals])] = String(text[text.index(after: equals)...])
@@ -14,8 +15,9 @@ package func processEnvironment() -> [String: String] {
 }
 
 /// The arguments after the program's name. Swift's `CommandLine` looks for them by means of /proc,
-/// and silently has none where that is not mounted.
+/// and silently has none if that is not mounted.
 package func processArguments() -> [String] {
+  // argv ends with a null pointer, and never changes.
   Array(unsafe strings(clinux_arguments()).dropFirst())
 }
 
@@ -40,10 +42,10 @@ package func forbidDumps() throws(SystemError) {
 /// Opens /dev/null for each standard stream that is closed. Call it before anything else opens a
 /// descriptor: it would get the number of such a stream, and the log would be written into it.
 package func openStandardStreams() {
-  var number: Int32
-  // open(2) returns the lowest number that is free, or -1 where a sandbox hides /dev/null.
-  repeat { number = unsafe open("/dev/null", O_RDWR) } while (0...STDERR_FILENO).contains(number)
-  if number >= 0 { _ = close(number) }
+  var fd: Int32
+  // open(2) returns the lowest number that is free, or -1 if a sandbox hides /dev/null.
+  repeat { fd = unsafe open("/dev/null", O_RDWR) } while (0...STDERR_FILENO).contains(fd)
+  if fd >= 0 { _ = close(fd) }
 }
 
 /// Writes `text` to standard output, and waits as long as that takes.
@@ -53,7 +55,7 @@ package func writeToStandardOutput(_ text: String) throws(SystemError) {
   var rest = Array(text.utf8)[...]
   while !rest.isEmpty {
     var waiting = pollfd(fd: STDOUT_FILENO, events: Int16(POLLOUT), revents: 0)
-    // One entry, which poll(2) reads and fills. If it fails, write(2) tells why.
+    // One entry, which poll(2) reads and fills. If it fails, write(2) reports why.
     _ = unsafe poll(&waiting, 1, -1)
     // The bytes stay in place during the call.
     let count = try systemCall("write") {

@@ -5,9 +5,9 @@ import Glibc
 package struct ProcessUsage: Sendable {
   /// The processor time of all threads.
   package let processorTime: Duration
-  /// The memory that is in use, and all that is mapped, in bytes; nil where /proc does not tell.
+  /// The memory that is in use, and all that is mapped, in bytes; nil if /proc does not report it.
   package let memory: (resident: UInt64, mapped: UInt64)?
-  /// The number of open descriptors; nil where /proc does not tell.
+  /// The number of open descriptors; nil if /proc does not report it.
   package let descriptors: Int?
   /// How many descriptors the process may open.
   package let descriptorsMax: Int

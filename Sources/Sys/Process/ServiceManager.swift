@@ -1,17 +1,17 @@
 import Glibc
 
-/// The service manager that started this process, such as systemd, and wants to be told when the
-/// process is ready, reloads or stops (sd_notify(3)).
+/// The service manager that started this process, such as systemd, and expects a notification when
+/// the process is ready, reloads or stops (sd_notify(3)).
 package final class ServiceManager: Sendable {
   private let socket: FileDescriptor
   private let address: UnixAddress
-  /// How long it waits for the next `WATCHDOG=1` before it ends the process; nil where it does not
+  /// How long it waits for the next `WATCHDOG=1` before it ends the process; nil if it does not
   /// (sd_watchdog_enabled(3)). A longer time counts as a day, so that clocks can add it.
   package let watchdogTimeout: Duration?
 
   /// Reads `NOTIFY_SOCKET`: a path, or `@` and a name in the abstract namespace (unix(7)).
   ///
-  /// - Returns: nil where no manager wants to be told.
+  /// - Returns: nil if the variable is not set.
   /// - Throws: EINVAL for a name that no socket can have, or the error of socket(2).
   package init?(environment: [String: String]) throws(SystemError) {
     guard let name = environment["NOTIFY_SOCKET"], !name.isEmpty else { return nil }
@@ -24,18 +24,18 @@ package final class ServiceManager: Sendable {
       .flatMap { process && $0 > 0 ? min(.microseconds($0), .seconds(86_400)) : nil }
   }
 
-  /// Tells the manager one or several things at once, such as `READY=1`. It does not wait.
+  /// Sends one notification with these assignments, such as `READY=1`. It does not wait.
   ///
   /// - Parameter assignments: without line feeds.
   /// - Throws: the error of sendto(2): EAGAIN while the manager's queue is full, ECONNREFUSED or
   ///   ENOENT while nobody listens.
-  package func tell(_ assignments: [String]) throws(SystemError) {
+  package func notify(_ assignments: [String]) throws(SystemError) {
     let text = Array(assignments.joined(separator: "\n").utf8)
-    let number = socket.number
+    let fd = socket.rawValue
     // A manager that has restarted listens on a new socket, so each message names the address. The
     // array and the address are readable during the call.
     _ = unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
-      try systemCall("sendto") { unsafe sendto(number, text, text.count, 0, pointer, length) }
+      try systemCall("sendto") { unsafe sendto(fd, text, text.count, 0, pointer, length) }
     }
   }
 }

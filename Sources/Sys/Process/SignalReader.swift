@@ -13,10 +13,11 @@ package final class SignalReader: Sendable {
   package init(_ signals: [Int32]) throws(SystemError) {
     Self.block(signals)
     var set = Self.set(of: signals)
-    let number = try systemCall("signalfd") {
+    // The kernel reads the set during the call only.
+    let fd = try systemCall("signalfd") {
       unsafe signalfd(-1, &set, Int32(SFD_CLOEXEC))
     }
-    descriptor = FileDescriptor(owning: number)
+    descriptor = FileDescriptor(owning: fd)
   }
 
   /// Blocks `signals` until a `SignalReader` reads them, and ignores SIGPIPE, SIGXFSZ and SIGTTOU.
@@ -45,6 +46,7 @@ package final class SignalReader: Sendable {
 
   private static func set(of signals: [Int32]) -> sigset_t {
     var set = sigset_t()
+    // Both functions write only to the set.
     unsafe sigemptyset(&set)
     for signal in signals { unsafe sigaddset(&set, signal) }
     return set
@@ -54,8 +56,8 @@ package final class SignalReader: Sendable {
   /// library keeps the first real-time signals for itself (signal(7)).
   package static let drain = __libc_current_sigrtmin() + 1
   package static let undrain = __libc_current_sigrtmin() + 2
-  /// Tells the main thread that operators have asked for a drain, or for its end. The two signals
-  /// above would not keep their order: of those that wait, the kernel delivers the lower one first.
+  /// Notifies the main thread of a request to drain or undrain. The two signals above would not
+  /// keep their order: of those that wait, the kernel delivers the lower one first.
   package static let drainRequest = __libc_current_sigrtmin() + 3
 
   /// Sends a signal to this process, as kill(2) in another one does.
@@ -69,13 +71,13 @@ package final class SignalReader: Sendable {
   /// - Throws: the error of read(2).
   package func next() throws(SystemError) -> Int32 {
     var info = signalfd_siginfo()
+    // The kernel writes at most one structure.
     _ = try systemCall("read") {
-      unsafe read(descriptor.number, &info, MemoryLayout<signalfd_siginfo>.size)
+      unsafe read(descriptor.rawValue, &info, MemoryLayout<signalfd_siginfo>.size)
     }
     return Int32(bitPattern: info.ssi_signo)
   }
 
-  /// The descriptor to register for reading, to wait for signals together with other events. It
-  /// stays owned here.
-  package var number: Int32 { descriptor.number }
+  /// Borrowed, for a poller.
+  package var fileDescriptor: Int32 { descriptor.rawValue }
 }

@@ -1,9 +1,9 @@
 import Glibc
 
-/// A socket that the service manager has made and hands to this process (sd_listen_fds(3)). The
-/// manager keeps it open: while no process serves it, clients wait.
-package struct HandedSocket: Sendable {
-  /// What a socket is good for.
+/// A socket passed to this process by socket activation (sd_listen_fds(3)). The manager keeps it
+/// open: while no process serves it, clients wait.
+package struct ActivatedSocket: Sendable {
+  /// What the descriptor turned out to be.
   package enum Kind: Sendable {
     /// It accepts connections.
     case listening
@@ -15,21 +15,20 @@ package struct HandedSocket: Sendable {
 
   /// The name that its unit gives it (`FileDescriptorName=`).
   package let name: String
-  /// What it is good for.
   package let kind: Kind
   /// The address that it is bound to; nil for those of kind `other`.
   package let address: SocketAddress?
-  let number: Int32
+  let fileDescriptor: Int32
 
   /// The first one, after the standard streams (SD_LISTEN_FDS_START).
-  private static let firstNumber: Int32 = 3
+  private static let firstDescriptor: Int32 = 3
   private static let variables = ["LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"]
 
   /// The sockets for this process. No program that it may start gets them: they close at execve(2),
   /// and the variables are removed. Call it before the first thread starts.
   ///
   /// - Parameter environment: as it was at the start.
-  package static func all(environment: [String: String]) -> [HandedSocket] {
+  package static func all(environment: [String: String]) -> [ActivatedSocket] {
     guard environment["LISTEN_PID"].flatMap({ Int32($0) }) == getpid(),
       let count = environment["LISTEN_FDS"].flatMap({ Int32($0) }), count > 0
     else { return [] }
@@ -37,34 +36,34 @@ package struct HandedSocket: Sendable {
     for variable in variables { _ = unsafe unsetenv(variable) }
     let names = (environment["LISTEN_FDNAMES"] ?? "").split(
       separator: ":", omittingEmptySubsequences: false)
-    // The first one that is not open is enough to tell of a wrong count, however great it is.
-    let last = (0..<count).first { fcntl(firstNumber + $0, F_GETFD) < 0 } ?? count - 1
+    // The first one that is not open is enough to report a wrong count, however large.
+    let last = (0..<count).first { fcntl(firstDescriptor + $0, F_GETFD) < 0 } ?? count - 1
     return (0...last).map { index in
-      HandedSocket(
-        firstNumber + index,
+      ActivatedSocket(
+        firstDescriptor + index,
         name: names.indices.contains(Int(index)) ? String(names[Int(index)]) : "")
     }
   }
 
   /// Looks at a descriptor, which need not be open. `ListeningSocket` takes ownership of it.
-  init(_ number: Int32, name: String) {
-    self.number = number
+  init(_ fileDescriptor: Int32, name: String) {
+    self.fileDescriptor = fileDescriptor
     self.name = name
-    // This fails only if the descriptor is not open, which `kind` then tells.
-    _ = fcntl(number, F_SETFD, FD_CLOEXEC)
-    address = try? ListeningSocket.boundAddress(number)
-    if address == nil || Self.option(SO_TYPE, of: number) != Int32(SOCK_STREAM.rawValue) {
+    // This fails only if the descriptor is not open, which `kind` then reports.
+    _ = fcntl(fileDescriptor, F_SETFD, FD_CLOEXEC)
+    address = try? ListeningSocket.boundAddress(fileDescriptor)
+    if address == nil || Self.option(SO_TYPE, of: fileDescriptor) != Int32(SOCK_STREAM.rawValue) {
       kind = .other
     } else {
-      kind = Self.option(SO_ACCEPTCONN, of: number) == 1 ? .listening : .connection
+      kind = Self.option(SO_ACCEPTCONN, of: fileDescriptor) == 1 ? .listening : .connection
     }
   }
 
   /// - Returns: nil if this is no socket.
-  private static func option(_ name: Int32, of number: Int32) -> Int32? {
+  private static func option(_ name: Int32, of fileDescriptor: Int32) -> Int32? {
     var value: Int32 = 0
     var length = socklen_t(MemoryLayout<Int32>.size)
     // The kernel writes at most `length` bytes into `value`.
-    return unsafe getsockopt(number, SOL_SOCKET, name, &value, &length) == 0 ? value : nil
+    return unsafe getsockopt(fileDescriptor, SOL_SOCKET, name, &value, &length) == 0 ? value : nil
   }
 }

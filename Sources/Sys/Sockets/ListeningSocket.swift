@@ -5,19 +5,16 @@ import Glibc
 /// safe from any thread.
 package final class ListeningSocket: Sendable {
   private let descriptor: FileDescriptor
-  /// The address it listens on. Where port 0 was asked for, this has the port that the kernel
-  /// chose.
+  /// The address it listens on. If port 0 was asked for, this has the port that the kernel chose.
   package let address: SocketAddress
-  /// The service manager has the socket, too, and hands it to the next process. Connections that
-  /// nobody accepts wait there.
-  package let isHandedOver: Bool
+  /// The service manager keeps the socket open for the next process. Connections that nobody
+  /// accepts wait there.
+  package let isSocketActivated: Bool
   /// The file of a Unix socket that this process has made.
   private let file: SocketFile?
 
-  /// Binds the socket and listens.
-  ///
   /// - Parameters:
-  ///   - address: port 0 lets the kernel choose. `::` also accepts IPv4 where `dualStack` is set.
+  ///   - address: port 0 lets the kernel choose. `::` also accepts IPv4 if `dualStack` is set.
   ///   - backlog: the longest queue of connections that are not accepted yet; the kernel caps it at
   ///     net.core.somaxconn.
   ///   - buffers: what the kernel may buffer for each accepted connection; nil: as much as
@@ -31,19 +28,19 @@ package final class ListeningSocket: Sendable {
     let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
     let descriptor = FileDescriptor(
       owning: try systemCall("socket") { socket(domain, type, 0) })
-    try setOption(descriptor.number, SOL_SOCKET, SO_REUSEADDR, 1)
+    try setOption(descriptor.rawValue, SOL_SOCKET, SO_REUSEADDR, 1)
     if address.family == .ipv6 {
-      try setOption(descriptor.number, Int32(IPPROTO_IPV6), IPV6_V6ONLY, dualStack ? 0 : 1)
+      try setOption(descriptor.rawValue, Int32(IPPROTO_IPV6), IPV6_V6ONLY, dualStack ? 0 : 1)
     }
-    try Self.prepareConnections(of: descriptor.number, buffers)
+    try Self.prepareConnections(of: descriptor.rawValue, buffers)
     // The pointer is used only during the call.
     _ = unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
-      try systemCall("bind") { unsafe bind(descriptor.number, pointer, length) }
+      try systemCall("bind") { unsafe bind(descriptor.rawValue, pointer, length) }
     }
-    _ = try systemCall("listen") { listen(descriptor.number, backlog) }
-    self.address = try Self.boundAddress(descriptor.number)
+    _ = try systemCall("listen") { listen(descriptor.rawValue, backlog) }
+    self.address = try Self.boundAddress(descriptor.rawValue)
     self.descriptor = descriptor
-    isHandedOver = false
+    isSocketActivated = false
     file = nil
   }
 
@@ -51,54 +48,54 @@ package final class ListeningSocket: Sendable {
   init(_ descriptor: consuming FileDescriptor, at file: SocketFile?) {
     self.descriptor = descriptor
     address = .unix
-    isHandedOver = false
+    isSocketActivated = false
     self.file = file
   }
 
-  /// Listens on a socket that the service manager hands over.
+  /// Listens on a socket from socket activation.
   ///
   /// - Parameters:
-  ///   - handed: a listening socket. Use each one once.
+  ///   - activated: a listening socket. Use each one once.
   ///   - backlog, buffers: as above. They replace what the socket's unit sets.
   /// - Throws: the error of the call that failed.
   package init(
-    _ handed: HandedSocket, backlog: Int32, buffers: SocketBuffers? = nil
+    _ activated: ActivatedSocket, backlog: Int32, buffers: SocketBuffers? = nil
   ) throws(SystemError) {
-    let descriptor = FileDescriptor(owning: handed.number)
-    let flags = try systemCall("fcntl") { fcntl(descriptor.number, F_GETFL) }
-    _ = try systemCall("fcntl") { fcntl(descriptor.number, F_SETFL, flags | O_NONBLOCK) }
-    if handed.address?.family != .unix {
-      try Self.prepareConnections(of: descriptor.number, buffers)
+    let descriptor = FileDescriptor(owning: activated.fileDescriptor)
+    let flags = try systemCall("fcntl") { fcntl(descriptor.rawValue, F_GETFL) }
+    _ = try systemCall("fcntl") { fcntl(descriptor.rawValue, F_SETFL, flags | O_NONBLOCK) }
+    if activated.address?.family != .unix {
+      try Self.prepareConnections(of: descriptor.rawValue, buffers)
       // A socket filter outlives the process that attached it, and would drop our connections.
-      try? setOption(descriptor.number, SOL_SOCKET, SO_DETACH_FILTER, 0)
+      try? setOption(descriptor.rawValue, SOL_SOCKET, SO_DETACH_FILTER, 0)
     }
     // On a listening socket, this changes only the length of the queue.
-    _ = try systemCall("listen") { listen(descriptor.number, backlog) }
-    address = try Self.boundAddress(descriptor.number)
+    _ = try systemCall("listen") { listen(descriptor.rawValue, backlog) }
+    address = try Self.boundAddress(descriptor.rawValue)
     self.descriptor = descriptor
-    isHandedOver = true
+    isSocketActivated = true
     file = nil
   }
 
   deinit { file?.remove() }
 
-  /// Sets the options that accepted sockets inherit: answers leave at once, and the kernel finds
-  /// dead peers.
+  /// Sets the options that accepted sockets inherit: responses are sent at once, and the kernel
+  /// finds dead peers.
   private static func prepareConnections(
-    of number: Int32, _ buffers: SocketBuffers?
+    of fd: Int32, _ buffers: SocketBuffers?
   ) throws(SystemError) {
-    try setOption(number, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
-    try setOption(number, SOL_SOCKET, SO_KEEPALIVE, 1)
+    try setOption(fd, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
+    try setOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1)
     // Treats a byte that was sent as urgent like any other byte of the stream.
-    try setOption(number, SOL_SOCKET, SO_OOBINLINE, 1)
-    try setOption(number, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 60)
+    try setOption(fd, SOL_SOCKET, SO_OOBINLINE, 1)
+    try setOption(fd, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 60)
     guard let buffers else { return }
-    try setOption(number, SOL_SOCKET, SO_SNDBUF, Int32(clamping: buffers.sendBytes / 2))
-    try setOption(number, SOL_SOCKET, SO_RCVBUF, Int32(clamping: buffers.receiveBytes / 2))
+    try setOption(fd, SOL_SOCKET, SO_SNDBUF, Int32(clamping: buffers.sendBytes / 2))
+    try setOption(fd, SOL_SOCKET, SO_RCVBUF, Int32(clamping: buffers.receiveBytes / 2))
   }
 
-  /// The descriptor to register for reading. It stays owned here.
-  package var number: Int32 { descriptor.number }
+  /// Borrowed, for a poller.
+  package var fileDescriptor: Int32 { descriptor.rawValue }
 
   /// The length of the accept queue; 0 if the kernel does not report it.
   package var connectionsWaiting: Int {
@@ -106,7 +103,7 @@ package final class ListeningSocket: Sendable {
     var length = socklen_t(MemoryLayout<tcp_info>.size)
     // The kernel writes at most `length` bytes into `info`.
     let result = unsafe getsockopt(
-      descriptor.number, Int32(IPPROTO_TCP), TCP_INFO, &info, &length)
+      descriptor.rawValue, Int32(IPPROTO_TCP), TCP_INFO, &info, &length)
     // For a listening socket, tcp_get_info in the kernel puts the length into this field.
     return result == 0 ? Int(info.tcpi_unacked) : 0
   }
@@ -116,31 +113,31 @@ package final class ListeningSocket: Sendable {
   package var drops: UInt32 {
     var counts = [UInt32](repeating: 0, count: 9)
     var length = socklen_t(4 * counts.count)
-    // The kernel writes at most `length` bytes. One that cannot tell leaves the zeros.
-    _ = unsafe getsockopt(descriptor.number, SOL_SOCKET, SO_MEMINFO, &counts, &length)
+    // The kernel writes at most `length` bytes. One that lacks the option leaves the zeros.
+    _ = unsafe getsockopt(descriptor.rawValue, SOL_SOCKET, SO_MEMINFO, &counts, &length)
     return counts[8]
   }
 
-  /// Whether a connection waits to be accepted. Unlike `connectionsWaiting`, every kernel tells.
+  /// Whether a connection waits to be accepted. Unlike `connectionsWaiting`, this works on every
+  /// kernel.
   package var isReadable: Bool {
-    var event = pollfd(fd: descriptor.number, events: Int16(POLLIN), revents: 0)
+    var event = pollfd(fd: descriptor.rawValue, events: Int16(POLLIN), revents: 0)
     // The kernel reads and writes one structure.
     return unsafe poll(&event, 1, 0) > 0
   }
 
   /// Stops listening: the kernel refuses new connections, and resets those that are not accepted
-  /// yet. A socket that was handed over stays as it is, for the next process. May be called from
+  /// yet. A socket from socket activation stays as it is, for the next process. May be called from
   /// any thread.
   package func stop() {
-    if isHandedOver { return }
+    if isSocketActivated { return }
     // First the file, because a socket that still listens is not replaced by another process.
     file?.remove()
     // This cannot fail on a listening socket. The descriptor stays open until its owner releases
     // it, because it may still be in a poller.
-    _ = shutdown(descriptor.number, Int32(SHUT_RDWR))
+    _ = shutdown(descriptor.rawValue, Int32(SHUT_RDWR))
   }
 
-  /// The result of `accept`.
   package enum Accepted: ~Copyable {
     case connection(StreamSocket, SocketAddress)
     /// No connection is waiting.
@@ -157,16 +154,16 @@ package final class ListeningSocket: Sendable {
     var storage = sockaddr_storage()
     var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
     // The kernel writes at most `length` bytes into the storage, which has room for any address.
-    let number = unsafe withUnsafeMutablePointer(to: &storage) { pointer in
+    let fd = unsafe withUnsafeMutablePointer(to: &storage) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
-        unsafe clinux_accept4(descriptor.number, address, &length)
+        unsafe clinux_accept4(descriptor.rawValue, address, &length)
       }
     }
-    if number < 0 {
+    if fd < 0 {
       let code = errno
       switch code {
       // A Unix listener that was shut down polls readable for ever, but reports EAGAIN.
-      case EAGAIN where address.family == .unix && isReadingShutDown(descriptor.number):
+      case EAGAIN where address.family == .unix && isReadingShutDown(descriptor.rawValue):
         return .failed(SystemError("accept4", code: EINVAL))
       case EAGAIN: return .none
       // Linux passes on the pending network error of the new connection (accept(2)).
@@ -176,18 +173,18 @@ package final class ListeningSocket: Sendable {
       default: return .failed(SystemError("accept4", code: code))
       }
     }
-    let socket = StreamSocket(descriptor: FileDescriptor(owning: number))
+    let socket = StreamSocket(descriptor: FileDescriptor(owning: fd))
     guard let peer = unsafe SocketAddress(sockaddr: &storage) else { return .aborted }
     return .connection(socket, peer)
   }
 
-  static func boundAddress(_ number: Int32) throws(SystemError) -> SocketAddress {
+  static func boundAddress(_ fd: Int32) throws(SystemError) -> SocketAddress {
     var storage = sockaddr_storage()
     var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
     // As in `accept`.
     let result = unsafe withUnsafeMutablePointer(to: &storage) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
-        unsafe getsockname(number, address, &length)
+        unsafe getsockname(fd, address, &length)
       }
     }
     if result != 0 { throw SystemError("getsockname", code: errno) }

@@ -3,7 +3,6 @@ import Glibc
 /// An IPv4 or IPv6 address with a port, or `unix`. An IPv4 address that is mapped into IPv6 is
 /// stored as IPv4.
 package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
-  /// The address family.
   package enum Family: UInt8, Sendable {
     case ipv4, ipv6, unix
   }
@@ -12,7 +11,6 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
   /// have no name. Its port is 0, which no IP socket has.
   package static let unix = SocketAddress(family: .unix, high: 0, low: 0, port: 0, scope: 0)
 
-  /// The address family.
   package let family: Family
   /// The first 8 bytes of the address in network order. An IPv4 address is in the upper 4.
   package let high: UInt64
@@ -52,6 +50,7 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     if bare.hasPrefix("["), bare.hasSuffix("]") { bare = String(bare.dropFirst().dropLast()) }
     var four = in_addr()
     var six = in6_addr()
+    // inet_pton(3) reads a C string, and writes one address of the given family.
     if unsafe inet_pton(AF_INET, bare, &four) == 1 {
       self.init(ipv4: UInt32(bigEndian: four.s_addr), port: port)
     } else if unsafe inet_pton(AF_INET6, bare, &six) == 1 {
@@ -68,7 +67,7 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
   package init?(sockaddr address: UnsafeRawPointer) {
     switch unsafe Int32(address.loadUnaligned(as: sa_family_t.self)) {
     case AF_INET:
-      // The family tells that this is a sockaddr_in, and below a sockaddr_in6.
+      // The family shows that this is a sockaddr_in, and below a sockaddr_in6.
       let address = unsafe address.loadUnaligned(as: sockaddr_in.self)
       self.init(
         ipv4: UInt32(bigEndian: address.sin_addr.s_addr), port: UInt16(bigEndian: address.sin_port))
@@ -170,15 +169,15 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
   /// notices.
   ///
   /// - Throws: the error of bind(2), such as EADDRINUSE, EACCES or EADDRNOTAVAIL.
-  package func bindBriefly() throws(SystemError) {
+  package func checkBindable() throws(SystemError) {
     let domain = family == .ipv4 ? AF_INET : AF_INET6
     let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
     let descriptor = FileDescriptor(owning: try systemCall("socket") { socket(domain, type, 0) })
     // With this, a process that binds the address at the same moment succeeds, too.
-    try setOption(descriptor.number, SOL_SOCKET, SO_REUSEADDR, 1)
+    try setOption(descriptor.rawValue, SOL_SOCKET, SO_REUSEADDR, 1)
     // The pointer is used only during the call.
     _ = unsafe try withSockaddr { (pointer, length) throws(SystemError) in
-      try systemCall("bind") { unsafe bind(descriptor.number, pointer, length) }
+      try systemCall("bind") { unsafe bind(descriptor.rawValue, pointer, length) }
     }
   }
 

@@ -10,7 +10,6 @@ package struct SocketBuffers: Sendable, Equatable {
   /// Bytes that have arrived and are not read yet.
   package var receiveBytes: Int
 
-  /// Both sizes in bytes, with the kernel's overhead.
   package init(sendBytes: Int, receiveBytes: Int) {
     self.sendBytes = sendBytes
     self.receiveBytes = receiveBytes
@@ -27,16 +26,16 @@ package struct StreamSocket: ~Copyable {
     self.descriptor = descriptor
   }
 
-  /// The descriptor to register with a poller, and for TLS to read from. It stays owned here.
+  /// Borrowed, for a poller and for TLS.
   @inline(__always)
-  package var number: Int32 { descriptor.number }
+  package var fileDescriptor: Int32 { descriptor.rawValue }
 
   /// Sets how many bytes must have arrived before a poller reports them (SO_RCVLOWAT); the default
   /// is 1.
   ///
   /// - Throws: the error of setsockopt(2).
   package func setReceiveLowWater(_ bytes: Int) throws(SystemError) {
-    try setOption(number, SOL_SOCKET, SO_RCVLOWAT, Int32(clamping: bytes))
+    try setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, Int32(clamping: bytes))
   }
 
   /// Reads bytes that have arrived, up to the free capacity of `output`, which must not be full.
@@ -51,32 +50,32 @@ package struct StreamSocket: ~Copyable {
   }
 
   /// The number of bytes that have arrived and are not read yet.
-  package var unreadBytes: Int { max(0, Int(clinux_unread(number))) }
+  package var unreadBytes: Int { max(0, Int(clinux_unread(fileDescriptor))) }
 
   /// Whether a read would return something now: a byte, the end of the stream, or an error.
   package var isReadable: Bool {
     var byte: UInt8 = 0
     // recv(2) writes at most one byte, which also stays in the kernel.
-    let result = unsafe recv(number, &byte, 1, Int32(MSG_PEEK))
+    let result = unsafe recv(fileDescriptor, &byte, 1, Int32(MSG_PEEK))
     return result >= 0 || (errno != EAGAIN && errno != EINTR)
   }
 
   /// Whether the peer has closed or reset its side, even if its bytes are still unread.
-  package var hasPeerFinished: Bool { isReadingShutDown(number) }
+  package var hasPeerFinished: Bool { isReadingShutDown(fileDescriptor) }
 
   /// Whether the kernel has sent all bytes, so that none wait for room on the peer's side. Waiting
   /// bytes would be lost if the socket closed and the peer sent more, because the kernel would
-  /// answer with a reset.
-  package var isOnItsWay: Bool {
+  /// respond with RST.
+  package var isFlushed: Bool {
     // This fails only for a Unix socket, whose bytes are on the peer's side at once.
-    clinux_unsent(number) <= 0
+    clinux_unsent(fileDescriptor) <= 0
   }
 
   /// Discards up to `bytes` received bytes without copying them (MSG_TRUNC, tcp(7)).
   package func discard(_ bytes: Int) -> TransferResult {
     while true {
       // With MSG_TRUNC the kernel writes no bytes, so the buffer may be null.
-      let result = recv(number, nil, bytes, Int32(MSG_TRUNC))
+      let result = recv(fileDescriptor, nil, bytes, Int32(MSG_TRUNC))
       if result > 0 { return .bytes(result) }
       if result == 0 { return .endOfStream }
       let code = errno
@@ -91,7 +90,7 @@ package struct StreamSocket: ~Copyable {
     var copy = [UInt8](repeating: 0, count: bytes)
     // recv(2) writes at most `bytes` bytes into the array, which are wiped. An interrupted call is
     // made again at the next event.
-    let result = unsafe recv(number, &copy, bytes, 0)
+    let result = unsafe recv(fileDescriptor, &copy, bytes, 0)
     let code = errno
     unsafe explicit_bzero(&copy, bytes)
     if result > 0 { return .bytes(result) }
@@ -111,7 +110,7 @@ package struct StreamSocket: ~Copyable {
       // recv(2) initializes as many bytes as it returns, and never more than there is room for.
       let result = unsafe output.withUnsafeMutableBufferPointer { storage, count in
         guard let base = storage.baseAddress else { return -1 }
-        let received = unsafe recv(number, base + count, storage.count - count, flags)
+        let received = unsafe recv(fileDescriptor, base + count, storage.count - count, flags)
         if received > 0 { count += received }
         return received
       }
@@ -133,7 +132,7 @@ package struct StreamSocket: ~Copyable {
     while true {
       // send(2) only reads, and only within the span.
       let result = unsafe bytes.withUnsafeBufferPointer { source in
-        unsafe Glibc.send(number, source.baseAddress, source.count, flags)
+        unsafe Glibc.send(fileDescriptor, source.baseAddress, source.count, flags)
       }
       if result >= 0 { return .bytes(result) }
       let code = errno
@@ -146,39 +145,39 @@ package struct StreamSocket: ~Copyable {
   /// retransmission timeout: a fifth of a second, and more on a slow path (TCP_CORK, tcp(7)).
   package func cork() {
     // This fails only on a broken connection, which the next read or write reports.
-    try? setOption(number, Int32(IPPROTO_TCP), TCP_CORK, 1)
+    try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_CORK, 1)
   }
 
   /// Sends the bytes that the kernel holds.
   package func uncork() {
     // As in `cork`.
-    try? setOption(number, Int32(IPPROTO_TCP), TCP_CORK, 0)
+    try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_CORK, 0)
   }
 
   /// Limits how long the kernel keeps unsent bytes for a peer that takes none, when the socket is
   /// closed. Without it, the kernel tries for minutes. Call it just before the close.
   ///
-  /// - Parameter rest: counts from when the peer had no room (TCP_USER_TIMEOUT, tcp(7)); zero to
+  /// - Parameter timeout: counts from when the peer had no room (TCP_USER_TIMEOUT, tcp(7)); zero to
   ///   discard the bytes at once, with a reset (SO_LINGER, socket(7)).
-  package func limitRest(to rest: Timeout) {
-    if isOnItsWay { return }
-    if rest > .zero {
+  package func limitLinger(to timeout: Timeout) {
+    if isFlushed { return }
+    if timeout > .zero {
       // As in `cork`.
       try? setOption(
-        number, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT,
-        Int32(clamping: max(1, rest.nanoseconds / 1_000_000)))
+        fileDescriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT,
+        Int32(clamping: max(1, timeout.nanoseconds / 1_000_000)))
     } else {
       var discards = linger(l_onoff: 1, l_linger: 0)
       // The kernel reads the structure. As in `cork`, an error does not matter.
       _ = unsafe setsockopt(
-        number, SOL_SOCKET, SO_LINGER, &discards, socklen_t(MemoryLayout<linger>.size))
+        fileDescriptor, SOL_SOCKET, SO_LINGER, &discards, socklen_t(MemoryLayout<linger>.size))
     }
   }
 
-  /// Tells the peer that no more bytes follow (FIN). Reading still works.
+  /// Sends FIN. Reading still works.
   package func shutdownWriting() {
-    // This fails only on a connection that is closed already, where the peer needs no FIN.
-    _ = shutdown(number, Int32(SHUT_WR))
+    // This fails only on a connection that is closed already, whose peer needs no FIN.
+    _ = shutdown(fileDescriptor, Int32(SHUT_WR))
   }
 }
 
@@ -194,19 +193,20 @@ package enum TransferResult: Equatable, Sendable {
 }
 
 /// Whether the receiving side of a socket is shut down, or the socket is broken.
-func isReadingShutDown(_ number: Int32) -> Bool {
+func isReadingShutDown(_ fileDescriptor: Int32) -> Bool {
   // POLLRDHUP, which Glibc's module lacks, has the same value.
-  var event = pollfd(fd: number, events: Int16(EPOLLRDHUP.rawValue), revents: 0)
+  var event = pollfd(fd: fileDescriptor, events: Int16(EPOLLRDHUP.rawValue), revents: 0)
   // The kernel reads and writes one structure.
   return unsafe poll(&event, 1, 0) > 0
 }
 
 /// Sets an integer option of a socket.
 func setOption(
-  _ number: Int32, _ level: Int32, _ name: Int32, _ value: Int32
+  _ fileDescriptor: Int32, _ level: Int32, _ name: Int32, _ value: Int32
 ) throws(SystemError) {
   var value = value
+  // The kernel reads `value` during the call only.
   _ = try systemCall("setsockopt") {
-    unsafe setsockopt(number, level, name, &value, socklen_t(MemoryLayout<Int32>.size))
+    unsafe setsockopt(fileDescriptor, level, name, &value, socklen_t(MemoryLayout<Int32>.size))
   }
 }

@@ -70,7 +70,7 @@ extension ListeningSocket {
     do throws(SystemError) {
       // Nobody can connect before listen(2), so nobody uses the mode that bind(2) has given it.
       if let file { _ = try systemCall("chmod") { unsafe chmod(file.path, 0o660) } }
-      _ = try systemCall("listen") { listen(descriptor.number, backlog) }
+      _ = try systemCall("listen") { listen(descriptor.rawValue, backlog) }
     } catch {
       file?.remove()
       throw error
@@ -82,13 +82,14 @@ extension ListeningSocket {
   private static func bind(_ address: UnixAddress) throws(SystemError) -> FileDescriptor {
     let descriptor = try unixSocket()
     do throws(SystemError) {
-      try bind(descriptor.number, to: address)
+      try bind(descriptor.rawValue, to: address)
     } catch {
-      guard error.code == EADDRINUSE, let path = address.path, try isLeft(address, path) else {
+      guard error.code == EADDRINUSE, let path = address.path, try isStale(address, path) else {
         throw error
       }
+      // The C string is valid during the call.
       _ = try systemCall("unlink") { unsafe unlink(path) }
-      try bind(descriptor.number, to: address)
+      try bind(descriptor.rawValue, to: address)
     }
     return descriptor
   }
@@ -98,15 +99,15 @@ extension ListeningSocket {
     return FileDescriptor(owning: try systemCall("socket") { socket(AF_UNIX, type, 0) })
   }
 
-  private static func bind(_ number: Int32, to address: UnixAddress) throws(SystemError) {
+  private static func bind(_ fd: Int32, to address: UnixAddress) throws(SystemError) {
     // The pointer is used only during the call.
     _ = unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
-      try systemCall("bind") { unsafe Glibc.bind(number, pointer, length) }
+      try systemCall("bind") { unsafe Glibc.bind(fd, pointer, length) }
     }
   }
 
   /// Whether the file is a socket that a process has left behind: nobody listens on it.
-  private static func isLeft(
+  private static func isStale(
     _ address: UnixAddress, _ path: String
   ) throws(SystemError) -> Bool {
     guard SocketFile(path: path) != nil else { return false }
@@ -114,7 +115,7 @@ extension ListeningSocket {
     do throws(SystemError) {
       // As in `bind`.
       _ = unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
-        try systemCall("connect") { unsafe connect(client.number, pointer, length) }
+        try systemCall("connect") { unsafe connect(client.rawValue, pointer, length) }
       }
       return false
     } catch {
@@ -127,21 +128,21 @@ extension ListeningSocket {
 struct SocketFile: Sendable {
   let path: String
   private let device: dev_t
-  private let number: ino_t
+  private let inode: ino_t
 
   /// - Returns: nil if there is no socket at `path`.
   init?(path: String) {
     var status = stat()
-    // lstat(2) fills the structure where it returns 0.
+    // lstat(2) fills the structure if it returns 0.
     guard unsafe lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFSOCK else { return nil }
     self.path = path
     device = status.st_dev
-    number = status.st_ino
+    inode = status.st_ino
   }
 
   /// Removes the file, unless another one has taken its place.
   func remove() {
-    guard let now = SocketFile(path: path), now.device == device, now.number == number else {
+    guard let now = SocketFile(path: path), now.device == device, now.inode == inode else {
       return
     }
     // A file that cannot be removed does no harm: the next process replaces it.

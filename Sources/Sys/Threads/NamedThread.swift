@@ -5,20 +5,19 @@ import Synchronization
 /// A thread with a name. Its owner joins or detaches it.
 package final class NamedThread: Sendable {
   private let thread: Mutex<pthread_t?>
-  private let number = ThreadNumber()
-  /// The name that it was started with.
+  private let id = ThreadID()
   package let name: String
 
   /// Starts `body` on a new thread.
   ///
   /// - Parameter name: the name in ps and gdb, which show its first 15 bytes.
-  /// - Throws: EAGAIN where the system has no room for another thread.
+  /// - Throws: EAGAIN if the system has no room for another thread.
   package init(
     named name: String, _ body: sending @escaping () -> Void
   ) throws(SystemError) {
     self.name = name
-    let start = ThreadStart(name: name, number: number, body: body)
-    // The new thread releases this reference. Where no thread was started, it is released below.
+    let start = ThreadStart(name: name, id: id, body: body)
+    // The new thread releases this reference. If no thread was started, it is released below.
     let reference = unsafe Unmanaged.passRetained(start)
     var thread = pthread_t()
     let code = unsafe pthread_create(
@@ -26,7 +25,7 @@ package final class NamedThread: Sendable {
       { pointer in
         guard let pointer = unsafe pointer else { return nil }
         let start = unsafe Unmanaged<ThreadStart>.fromOpaque(pointer).takeRetainedValue()
-        start.number.value.store(clinux_thread_number(), ordering: .relaxed)
+        start.id.value.store(clinux_gettid(), ordering: .relaxed)
         unsafe clinux_name_thread(start.name)
         start.body()
         return nil
@@ -38,12 +37,12 @@ package final class NamedThread: Sendable {
     self.thread = Mutex(thread)
   }
 
-  /// How long the thread has run or waited for a processor; nil if the kernel does not tell, or the
+  /// How long the thread has run or waited for a CPU; nil if the kernel does not report it, or the
   /// thread has ended.
   package var busyTime: Duration? {
-    let number = number.value.load(ordering: .relaxed)
-    // The first two numbers are nanoseconds: on a processor, and waiting for one.
-    let times = kernelNumbers(in: "/proc/self/task/\(number)/schedstat")
+    let id = id.value.load(ordering: .relaxed)
+    // The first two numbers are nanoseconds: on a CPU, and waiting for one.
+    let times = kernelNumbers(in: "/proc/self/task/\(id)/schedstat")
     return times.count > 1 ? .nanoseconds(times[0] &+ times[1]) : nil
   }
 
@@ -75,7 +74,7 @@ package final class NamedThread: Sendable {
   }
 }
 
-/// Notices that a thread hangs: it calls `beat` in each turn of its loop, and another thread calls
+/// Notices that a thread hangs: it calls `beat` in each loop iteration, and another thread calls
 /// `check` once a second. Counting these calls, and not seconds, raises no alarm after the whole
 /// process was paused.
 package final class Heartbeat: Sendable {
@@ -88,7 +87,6 @@ package final class Heartbeat: Sendable {
     self.missedMax = missedMax
   }
 
-  /// Tells that the thread runs.
   package func beat() {
     missed.store(0, ordering: .releasing)
   }
@@ -99,19 +97,19 @@ package final class Heartbeat: Sendable {
   }
 }
 
-/// The kernel's number of a thread (gettid(2)); 0 until it runs.
-private final class ThreadNumber: Sendable {
+/// A thread's ID (gettid(2)); 0 until it runs.
+private final class ThreadID: Sendable {
   let value = Atomic<Int32>(0)
 }
 
 private final class ThreadStart {
   let name: String
-  let number: ThreadNumber
+  let id: ThreadID
   let body: () -> Void
 
-  init(name: String, number: ThreadNumber, body: @escaping () -> Void) {
+  init(name: String, id: ThreadID, body: @escaping () -> Void) {
     self.name = String(name.prefix(15))
-    self.number = number
+    self.id = id
     self.body = body
   }
 }

@@ -25,8 +25,6 @@ package final class Published<Value: Sendable>: Sendable {
     current.withLock { $0 }
   }
 
-  /// Replaces the value.
-  ///
   /// - Returns: the previous value.
   @discardableResult
   package func publish(_ value: Value) -> Value {
@@ -52,7 +50,6 @@ package final class Latest<Value: Sendable> {
   /// The value at the last call of `refresh`.
   package private(set) var value: Value
 
-  /// Loads the current value.
   package init(of source: Published<Value>) {
     self.source = source
     generation = source.generation

@@ -18,10 +18,8 @@ final class ClientTrust: Sendable {
     let crlFlags =
       verification.revocationListsPath == nil
       ? 0 : X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL
-    // The callback is a C function that captures nothing.
-    store = try unsafe CertificateStore(
-      trusting: authorities.certificates, lists: lists, flags: X509_V_FLAG_PARTIAL_CHAIN | crlFlags,
-      callback: RevocationPolicy.verifyCallback)
+    store = try CertificateStore(
+      trusting: authorities.certificates, lists: lists, flags: X509_V_FLAG_PARTIAL_CHAIN | crlFlags)
   }
 
   /// Verifies a client certificate now, and returns its chain, leaf first.
@@ -43,8 +41,8 @@ final class ClientTrust: Sendable {
   }
 
   /// Identifies the sessions that may be resumed: a hash of the mode, the depth and the CAs. After
-  /// a change of these, clients need a full handshake. Revocation lists are not part of it, because
-  /// they are checked at every resumption.
+  /// a change of these, clients need a full handshake. CRLs are not part of it, because they are
+  /// checked at every resumption.
   var sessionIdentity: [UInt8] {
     var text = Array("\(verification.mode.rawValue) \(verification.depth)".utf8)
     for der in authorities.certificates.map(\.der) { text += sha256(der.span) }
@@ -52,27 +50,25 @@ final class ClientTrust: Sendable {
   }
 
   /// Whether this object takes megabytes of memory.
-  var hasLongList: Bool { lists.contains(where: \.isLong) }
+  var hasLargeCRL: Bool { lists.contains(where: \.isLarge) }
 
-  // MARK: - For the operator
+  // MARK: - Diagnostics
 
-  /// One line for `--check-config`.
   var description: String {
     let lists = verification.revocationListsPath.map { ", revocation lists in \($0)" } ?? ""
     return "\(verification.mode.rawValue), signed by \(verification.authoritiesPath)\(lists), "
       + "at most \(verification.depth) intermediates"
   }
 
-  /// Warnings about the client CAs and the revocation lists at `now`, in seconds since
-  /// 1970-01-01T00:00:00Z.
-  func findings(at now: Int64) -> [TLSFinding] {
+  /// Warnings about the client CAs and the CRLs at `now`, in Unix time.
+  func warnings(at now: Int64) -> [TLSWarning] {
     let path = verification.revocationListsPath ?? ""
-    return expiring.compactMap { $0.finding(at: now) } + lists.compactMap { $0.flaw(path: path) }
-      + refusing(at: now)
+    return expiring.compactMap { $0.warning(at: now) } + lists.compactMap { $0.warning(path: path) }
+      + unusableAuthorities(at: now)
   }
 
-  /// One warning for each CA whose clients would all be refused. An expiry has its own warning.
-  private func refusing(at now: Int64) -> [TLSFinding] {
+  /// One warning for each CA whose clients would all be rejected. An expiry has its own warning.
+  private func unusableAuthorities(at now: Int64) -> [TLSWarning] {
     let facts = authorities.facts
     let issuers = Set(facts.filter { $0.subject != $0.issuer }.map(\.issuer))
     return zip(authorities.certificates, facts).compactMap { certificate, authority in
@@ -86,7 +82,7 @@ final class ClientTrust: Sendable {
       // A CA that has issued another CA of the file may not issue client certificates at all.
       case X509_V_ERR_UNABLE_TO_GET_CRL where issuers.contains(authority.subject): return nil
       default:
-        return .clientsRefused(
+        return .clientsRejected(
           path: verification.authoritiesPath, authority: authority.subject,
           serial: authority.serial, reason: error.description)
       }

@@ -3,12 +3,12 @@ import Sys
 
 /// Verifies the certificates of all clients, whichever context their connection began with.
 ///
-/// All contexts share one store. Reloaded authorities and revocation lists therefore apply to
-/// connected clients too, and no context keeps old ones.
+/// All contexts share one store. Reloaded authorities and CRLs therefore apply to connected clients
+/// too, and no context keeps old ones.
 final class ClientTrustStore: Sendable {
   private let current: Published<ClientTrust>
-  /// Replaced values that workers may still be using. Freeing a long revocation list would block a
-  /// worker for too long, so the publishing thread does it.
+  /// Replaced values that workers may still be using. Freeing a long CRL would block a worker for
+  /// too long, so the publishing thread does it.
   private let retired = Mutex<[ClientTrust]>([])
 
   init(_ trust: ClientTrust) {
@@ -19,7 +19,7 @@ final class ClientTrustStore: Sendable {
   /// be verified again.
   var generation: UInt64 { current.generation }
 
-  /// The authorities and revocation lists now in force.
+  /// The authorities and CRLs now in effect.
   func load() -> ClientTrust { current.load() }
 
   /// Verifies all clients with `trust` from now on.
@@ -33,7 +33,7 @@ final class ClientTrustStore: Sendable {
     var freesMuch = false
     retired.withLock { retired in
       for index in retired.indices.reversed() where isKnownUniquelyReferenced(&retired[index]) {
-        freesMuch = retired.remove(at: index).hasLongList || freesMuch
+        freesMuch = retired.remove(at: index).hasLargeCRL || freesMuch
       }
     }
     // The entries of a long list are small. malloc would keep their memory for more of them.

@@ -1,26 +1,23 @@
 /// Something that expires, after which clients fail: a certificate of the server, a certificate of
-/// a client CA, or a revocation list.
+/// a client CA, or a CRL.
 package enum Expiring: Hashable, Sendable {
   /// The purpose of a certificate; the raw value is the label in metrics.
   package enum Role: String, CaseIterable, Sendable {
-    /// The server's own certificate.
     case leaf
     /// A certificate that the server sends with the leaf.
     case chain
     /// A CA that signs client certificates.
     case clientAuthority = "client_ca"
-    /// A certificate that this program shows to Consul or to Vault's nodes, or that it sends with
-    /// it.
-    case shown
+    /// An outbound client certificate for Consul or Vault, or one of its chain.
+    case outbound = "shown"
   }
 
-  /// A certificate, and the file that contains it.
   case certificate(Role, path: String, CertificateFacts)
-  /// A revocation list, and the file that contains it. `issuer` is in RFC 2253 form; the times are
-  /// in seconds since 1970-01-01T00:00:00Z.
+  /// A CRL, and the file that contains it. `issuer` is in RFC 2253 form; the times are in Unix
+  /// time.
   case revocationList(path: String, issuer: String, lastUpdate: Int64, nextUpdate: Int64)
 
-  /// The first second of validity, since 1970-01-01T00:00:00Z.
+  /// The first second of validity, in Unix time.
   package var start: Int64 {
     switch self {
     case .certificate(_, _, let facts): facts.notBefore
@@ -28,7 +25,7 @@ package enum Expiring: Hashable, Sendable {
     }
   }
 
-  /// The last second of validity, since 1970-01-01T00:00:00Z.
+  /// The last second of validity, in Unix time.
   package var end: Int64 {
     switch self {
     case .certificate(_, _, let facts): facts.notAfter
@@ -39,7 +36,7 @@ package enum Expiring: Hashable, Sendable {
   /// The time from start to end, in seconds; never negative.
   package var lifetimeSeconds: Int64 { max(0, end - start) }
 
-  /// How close the end is at `now`, which is in seconds since 1970-01-01T00:00:00Z.
+  /// How close the end is at `now`, which is in Unix time.
   package func stage(at now: Int64) -> ExpiryStage {
     let left = end - now
     if left < 0 { return .ended }
@@ -49,7 +46,7 @@ package enum Expiring: Hashable, Sendable {
   }
 
   /// The warning of `--check-config` if this has expired at `now`; otherwise nil.
-  func finding(at now: Int64) -> TLSFinding? {
+  func warning(at now: Int64) -> TLSWarning? {
     if stage(at: now) != .ended { return nil }
     return switch self {
     case .certificate(_, let path, let facts):

@@ -2,12 +2,9 @@
 package struct TLSConfiguration: Equatable, Sendable {
   /// The paths of a PEM certificate chain, leaf first, and of its PEM key.
   package struct CredentialPaths: Equatable, Sendable {
-    /// The path of the certificate chain.
     package var certificate: String
-    /// The path of the key.
     package var key: String
 
-    /// Stores the paths; reads no file.
     package init(certificate: String, key: String) {
       self.certificate = certificate
       self.key = key
@@ -16,9 +13,8 @@ package struct TLSConfiguration: Equatable, Sendable {
 
   /// At least one pair, and at most one for each type of key.
   package var credentials: [CredentialPaths]
-  /// The TLS versions and algorithms to offer.
   package var policy: TLSPolicy
-  /// How client certificates are verified; nil if clients are not asked for one.
+  /// How client certificates are verified; nil if clients are not asked for a certificate.
   package var clients: ClientVerification?
   /// The path of a file with session ticket keys that several servers share; nil for random keys of
   /// this process.
@@ -27,7 +23,6 @@ package struct TLSConfiguration: Equatable, Sendable {
   /// for none.
   package var ticketStatePath: String?
 
-  /// Stores the configuration; reads no file.
   package init(
     credentials: [CredentialPaths], policy: TLSPolicy = .intermediate,
     clients: ClientVerification? = nil, ticketKeyPath: String? = nil,
@@ -48,8 +43,7 @@ package struct TLSConfiguration: Equatable, Sendable {
 
   /// Reads every file and creates a context from them.
   ///
-  /// This takes milliseconds, and seconds with long revocation lists: do not call it on a worker's
-  /// thread.
+  /// This takes milliseconds, and seconds with long CRLs: do not call it on a worker's thread.
   ///
   /// - Parameter tickets: receives the keys of the ticket key file, but only if all other files can
   ///   be used.
@@ -89,30 +83,26 @@ package struct ClientVerification: Equatable, Sendable {
   /// What happens to a client without a certificate. If a client sends a certificate, it must be
   /// valid in both modes.
   package enum Mode: String, CaseIterable, Sendable {
-    /// The client is served.
     case optional
-    /// The client is refused.
     case required
   }
 
   /// The maximum size in bytes of the CAs' names. Each handshake sends all names to the client, in
   /// a message whose extensions must stay below 64 KiB together (RFC 8446 §4.3.2 and §4.2.4, RFC
-  /// 5246 §7.4.4). Above that, OpenSSL refuses every client.
+  /// 5246 §7.4.4). Above that, OpenSSL rejects every client.
   private static let namesBytesMax = 65_000
 
-  /// Whether a client needs a certificate.
   package var mode: Mode
   /// A file with the CA certificates in PEM form. Each one is trusted by itself, even if it is not
   /// a root, and its name is sent to clients as a hint.
   package var authoritiesPath: String
-  /// A file with revocation lists in PEM form; nil for no revocation check. It must contain a list
-  /// of each CA that signs client certificates.
+  /// A file with CRLs in PEM form; nil for no revocation check. It must contain a list of each CA
+  /// that signs client certificates.
   package var revocationListsPath: String?
   /// The maximum number of intermediate certificates between the client's certificate and a trusted
   /// one.
   package var depth: Int
 
-  /// Stores the settings, which are described at the properties; reads no file.
   package init(
     mode: Mode, authoritiesPath: String, revocationListsPath: String? = nil, depth: Int = 4
   ) {
@@ -122,8 +112,6 @@ package struct ClientVerification: Equatable, Sendable {
     self.depth = depth
   }
 
-  /// Reads the CAs.
-  ///
   /// - Throws: `.unusable` if their names are too long for a handshake; otherwise why the file
   ///   cannot be read.
   func readAuthorities() throws(TLSError) -> CertificateChain {
@@ -135,7 +123,7 @@ package struct ClientVerification: Equatable, Sendable {
       reason: "its CA names take \(bytes) bytes; a handshake has room for \(bytesMax)")
   }
 
-  /// Reads the revocation lists; empty if no file is configured.
+  /// Reads the CRLs; empty if no file is configured.
   func readRevocationLists(of authorities: CertificateChain) throws(TLSError) -> [RevocationList] {
     guard let path = revocationListsPath else { return [] }
     return try PEMFile(path: path, bytesMax: PEMFile.revocationListBytesMax)

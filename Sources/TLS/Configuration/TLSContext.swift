@@ -4,21 +4,21 @@ import Sys
 /// The settings that all TLS connections share: certificates, policy and resumption. Immutable
 /// after `init`.
 ///
-/// `@unchecked` is right because nothing is set on the `SSL_CTX` after `init`. OpenSSL counts its
+/// `@unchecked` is safe because nothing is set on the `SSL_CTX` after `init`. OpenSSL counts its
 /// references atomically, and locks its own state when several threads create sessions at the same
 /// time.
 @safe
 package final class TLSContext: @unchecked Sendable {
-  // This object owns one reference and releases it in `deinit`. Each session holds another one.
+  // This object owns one reference until `deinit`, so every use of it here is safe.
   private let context: OpaquePointer
   private let credentials: [TLSCredentials]
-  /// Verifies client certificates; nil if clients are not asked for one.
+  /// Verifies client certificates; nil if clients are not asked for a certificate.
   let clients: ClientTrustStore?
-  private let ticketFinding: TLSFinding?
+  private let ticketWarning: TLSWarning?
   private let policy: TLSPolicy
   /// Retained for the ticket callback.
   private let tickets: TicketKeyRing
-  /// The key exchange groups in force, in OpenSSL's notation.
+  /// The key exchange groups in effect, in OpenSSL's notation.
   private let groups: String
 
   /// Creates a context from files that are already read.
@@ -29,11 +29,11 @@ package final class TLSContext: @unchecked Sendable {
   ///   - trust: what `clients` holds, or will hold when this context is used; nil if `clients` is
   ///     nil.
   ///   - tickets: the ticket keys, which can outlive this context.
-  ///   - ticketFinding: a warning about the ticket key file.
+  ///   - ticketWarning: a warning about the ticket key file.
   /// - Throws: the file or the option that cannot be used.
   init(
     credentials: [TLSCredentials], policy: TLSPolicy, clients: ClientTrustStore?,
-    trust: ClientTrust?, tickets: TicketKeyRing, ticketFinding: TLSFinding?
+    trust: ClientTrust?, tickets: TicketKeyRing, ticketWarning: TLSWarning?
   ) throws(TLSError) {
     precondition(!credentials.isEmpty, "a server needs a certificate")
     startOpenSSL()
@@ -54,7 +54,7 @@ package final class TLSContext: @unchecked Sendable {
     unsafe self.context = context
     self.credentials = credentials
     self.clients = clients
-    self.ticketFinding = ticketFinding
+    self.ticketWarning = ticketWarning
     self.policy = policy
     self.tickets = tickets
   }
@@ -63,7 +63,7 @@ package final class TLSContext: @unchecked Sendable {
     unsafe SSL_CTX_free(context)
   }
 
-  /// Creates an OpenSSL session, which the caller owns; nil if there is no memory left.
+  /// Creates an OpenSSL session, which the caller owns; nil if out of memory.
   func makeSession() -> OpaquePointer? {
     unsafe SSL_new(context)
   }
@@ -83,7 +83,7 @@ package final class TLSContext: @unchecked Sendable {
     _ credentials: [TLSCredentials], in context: OpaquePointer
   ) throws(TLSError) {
     for (index, one) in credentials.enumerated() {
-      // A context has one place for each type of key, and a second pair would replace the first
+      // A context has one slot for each type of key, and a second pair would replace the first
       // without an error.
       if let first = credentials[..<index].first(where: { $0.keyType == one.keyType }) {
         throw .sameKeyType(
@@ -94,10 +94,9 @@ package final class TLSContext: @unchecked Sendable {
   }
 }
 
-// MARK: - For the operator
+// MARK: - Diagnostics
 
 extension TLSContext {
-  /// The facts about each server certificate.
   package var facts: [CertificateFacts] { credentials.map(\.facts) }
 
   /// The validity of everything whose expiry makes clients fail.
@@ -105,26 +104,25 @@ extension TLSContext {
     credentials.flatMap(\.expiring) + (clients?.load().expiring ?? [])
   }
 
-  /// Warnings about files and options that can be used nevertheless, at `now`, in seconds since
-  /// 1970-01-01T00:00:00Z.
-  package func findings(at now: Int64) -> [TLSFinding] {
-    var findings = credentials.flatMap { $0.findings(at: now) }
+  /// Warnings about files and options that can be used nevertheless, at `now`, in Unix time.
+  package func warnings(at now: Int64) -> [TLSWarning] {
+    var warnings = credentials.flatMap { $0.warnings(at: now) }
     let weak = policy.minimumVersion == .tls13 ? [] : cipherNames { !$0.isInMozillasPolicy }
-    if !weak.isEmpty { findings.append(.weakCiphers(names: weak)) }
-    if policy.minimumVersion == .tls12, !hasCipherForKeys { findings.append(.noCipherForKeys) }
+    if !weak.isEmpty { warnings.append(.weakCiphers(names: weak)) }
+    if policy.minimumVersion == .tls12, !hasCipherForKeys { warnings.append(.noCipherForKeys) }
     if policy.groups != nil {
       let hasOld = policy.minimumVersion == .tls12 && hasCipherForKeys
       let versions: [TLSVersion] = hasOld ? [.tls12, .tls13] : [.tls13]
-      findings += versions.filter { groupOfClient(upTo: $0) == nil }.map { .noUsualGroup($0) }
-    } else if isUnusual, groupOfClient(upTo: .tls13) == nil {
-      findings.append(.noUsualClient)
+      warnings += versions.filter { groupOfClient(upTo: $0) == nil }.map { .noCommonGroup($0) }
+    } else if hasUncommonSettings, groupOfClient(upTo: .tls13) == nil {
+      warnings.append(.noCompatibleClient)
     }
-    findings += clients?.load().findings(at: now) ?? []
-    if let ticketFinding { findings.append(ticketFinding) }
-    return findings
+    warnings += clients?.load().warnings(at: now) ?? []
+    if let ticketWarning { warnings.append(ticketWarning) }
+    return warnings
   }
 
-  /// The settings in force, one line each: versions, ciphers, groups, certificates and client
+  /// The settings in effect, one line each: versions, ciphers, groups, certificates and client
   /// verification.
   package func describe() -> [String] {
     let versions = TLSVersion.allCases.filter { version in
@@ -152,12 +150,12 @@ extension TLSContext {
   ///
   /// - Returns: nil if the handshake fails.
   private func groupOfClient(upTo version: TLSVersion) -> String? {
-    // The callbacks of the real context need a `TLSWire`. All that is created here is freed here,
+    // The callbacks of the real context need a `SocketBIO`. All that is created here is freed here,
     // and the sessions own the two ends of the pipe.
     guard let bare = unsafe SSL_CTX_new(TLS_method()) else { return "unknown" }
     defer { unsafe SSL_CTX_free(bare) }
     defer { ERR_clear_error() }
-    // `*` marks the key shares that are sent. OpenSSL before 3.5 refuses the first list, and with
+    // `*` marks the key shares that are sent. OpenSSL before 3.5 rejects the first list, and with
     // FIPS 140 also the second one.
     let lists = ["*X25519MLKEM768:*X25519:", "X25519:", ""]
     // Policy and certificates were accepted in `init`, so only memory can be lacking.
@@ -185,7 +183,7 @@ extension TLSContext {
   }
 
   /// Only then is it worth a handshake at each start to see whether clients can connect.
-  private var isUnusual: Bool {
+  private var hasUncommonSettings: Bool {
     !policy.cipherSuites.split(separator: ":").contains("TLS_AES_128_GCM_SHA256")
       || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }
   }
@@ -209,12 +207,12 @@ extension TLSContext {
 ///
 /// - No compression (CRIME), no renegotiation, no early data (a PUT must not be replayable), no
 ///   session cache.
-/// - A missing close_notify counts as the end of the stream, because HTTP itself tells where a
+/// - A missing close_notify counts as the end of the stream, because HTTP itself shows where a
 ///   request ends.
 /// - An idle session holds no record buffers, and decrypted data is wiped from them. OpenSSL reads
 ///   ahead, so that one `recv` fetches a whole record.
 /// - A certificate chain is sent as configured, and not built again for each handshake.
-/// - A read continues through records without data; `TLSWire` limits how far.
+/// - A read continues through records without data; `SocketBIO` limits how far.
 private func configure(_ context: OpaquePointer) throws(TLSError) {
   unsafe copenssl_set_behaviour(context)
   unsafe copenssl_refuse_compressed_certificates(context)
@@ -228,7 +226,7 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
   else { throw .fromErrorQueue() }
   unsafe SSL_CTX_set_alpn_select_cb(context, copenssl_select_http11, nil)
   unsafe FirstRecord.watch(context)
-  unsafe TLSContext.boundHellos(of: context)
+  unsafe TLSContext.limitClientHellos(of: context)
 }
 
 /// Sets the identity of `context`: a ticket resumes a session only in a context with the same one.

@@ -3,16 +3,14 @@ import COpenSSL
 /// A certificate chain and its key, loaded from two files and checked to belong together.
 /// Immutable.
 final class TLSCredentials: Sendable {
-  /// The file that contains the chain.
   let certificatePath: String
-  /// The file that contains the key.
   let keyPath: String
   /// The facts about the leaf, which is the server's own certificate.
   let facts: CertificateFacts
 
   let chain: CertificateChain
   private let key: PrivateKey
-  private let secrecyFinding: TLSFinding?
+  private let permissionWarning: TLSWarning?
 
   /// Reads a PEM chain, leaf first, and a PEM key. Both may be in one file.
   ///
@@ -23,7 +21,7 @@ final class TLSCredentials: Sendable {
     self.keyPath = keyPath
     chain = try PEMFile(path: certificatePath).certificates()
     key = try keyFile.privateKey(for: chain)
-    secrecyFinding = keyFile.secrecyFinding
+    permissionWarning = keyFile.permissionWarning
     facts = chain.leaf.facts
     // All pointers are valid as long as this object exists.
     let owner = chain.certificates.firstIndex { [key] certificate in
@@ -48,12 +46,12 @@ final class TLSCredentials: Sendable {
   }
 
   /// Warnings about files that can be served nevertheless.
-  func findings(at now: Int64) -> [TLSFinding] {
-    chain.findings(path: certificatePath, at: now) + (secrecyFinding.map { [$0] } ?? [])
+  func warnings(at now: Int64) -> [TLSWarning] {
+    chain.warnings(path: certificatePath, at: now) + (permissionWarning.map { [$0] } ?? [])
   }
 
   /// Why the first certificate is not valid at `now`; nil if it is.
-  func invalidity(at now: Int64) -> TLSFinding? {
+  func invalidity(at now: Int64) -> TLSWarning? {
     if now > facts.notAfter {
       return .expired(path: certificatePath, subject: facts.subject, notAfter: facts.notAfter)
     }
@@ -71,11 +69,11 @@ final class TLSCredentials: Sendable {
     // The context takes its own references.
     let leaf = unsafe chain.leaf.pointer
     if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, stack.pointer, 1) == 1 { return }
-    throw refusal(OpenSSLError.takeFirst())
+    throw tlsError(OpenSSLError.takeFirst())
   }
 
-  private func refusal(_ error: OpenSSLError?) -> TLSError {
-    guard let error else { return .library(reason: "refused a certificate without a reason") }
+  private func tlsError(_ error: OpenSSLError?) -> TLSError {
+    guard let error else { return .library(reason: "rejected a certificate without a reason") }
     let weaknesses = [SSL_R_EE_KEY_TOO_SMALL, SSL_R_CA_KEY_TOO_SMALL, SSL_R_CA_MD_TOO_WEAK]
     if error.library == ERR_LIB_SSL, weaknesses.contains(error.reason) {
       return .tooWeak(path: certificatePath, reason: error.text)

@@ -7,16 +7,15 @@ package enum TLSError: Error, Equatable, Sendable {
   case unreadable(path: String, errno: Int32)
   /// The path names a directory, a FIFO, a device or a socket.
   case notRegular(path: String, kind: String)
-  /// The file has changed at each look for ten seconds.
+  /// The file has changed at each poll for ten seconds.
   case beingWritten(path: String)
-  /// The file holds nothing but white space.
   case empty(path: String)
   /// The file has more than `bytesMax` bytes, far more than any valid file of its kind.
   case tooLarge(path: String, bytesMax: Int)
   /// The file has no PEM block of the `expected` kind.
   case notPEM(path: String, expected: String)
-  /// The file has a PEM block of the expected kind, but it cannot be decoded: it is cut off or
-  /// changed.
+  /// The file has a PEM block of the expected kind, but it cannot be decoded: it is truncated or
+  /// corrupt.
   case damaged(path: String, reason: String)
   /// The key is encrypted. A daemon cannot ask anybody for its password.
   case encryptedKey(path: String)
@@ -28,19 +27,19 @@ package enum TLSError: Error, Equatable, Sendable {
   case sameKeyType(firstPath: String, secondPath: String, key: String)
   /// The file has no session ticket keys that can be used, or too few.
   case ticketKeys(path: String, reason: String)
-  /// OpenSSL's security level (2 or higher) refuses a key or a signature of the chain.
+  /// OpenSSL's security level (2 or higher) rejects a key or a signature of the chain.
   case tooWeak(path: String, reason: String)
   /// The file is valid, but this server cannot use it.
   case unusable(path: String, reason: String)
-  /// A new certificate is not valid now, but the old one is. The finding says why, and names the
+  /// A new certificate is not valid now, but the old one is. The warning says why, and names the
   /// file.
-  case notValidNow(TLSFinding)
+  case notValidNow(TLSWarning)
   /// OpenSSL does not accept the value of a policy option.
   case policy(option: String, value: String)
   /// A policy option lowers OpenSSL's security level below 2, or allows ciphers without
   /// authentication or encryption.
   case weakPolicy(option: String, value: String)
-  /// OpenSSL has no memory left, or has a bug.
+  /// OpenSSL is out of memory, or has a bug.
   case library(reason: String)
 
   /// For a call that fails only for lack of memory or by a bug. Empties OpenSSL's error queue.
@@ -72,17 +71,17 @@ package enum TLSError: Error, Equatable, Sendable {
 }
 
 extension TLSError: CustomStringConvertible {
-  /// One line for the operator; it begins with the file or the option.
+  /// Begins with the file or the option.
   package var description: String {
     switch self {
     case .unreadable(let path, let errno):
-      "\(shownPath(path)): cannot be read: \(SystemError.text(of: errno))"
+      "\(redactedPath(path)): cannot be read: \(SystemError.text(of: errno))"
     case .notRegular(let path, let kind): "\(path): is \(kind) and not a regular file"
-    case .beingWritten(let path): "\(path): is being written all the time"
+    case .beingWritten(let path): "\(path): keeps changing"
     case .empty(let path): "\(path): is empty"
     case .tooLarge(let path, let bytesMax):
       "\(path): is too large: the limit is \(bytesMax) bytes"
-    case .notPEM(let path, let expected): "\(path): holds no PEM \(expected)"
+    case .notPEM(let path, let expected): "\(path): contains no PEM \(expected)"
     case .damaged(let path, let reason): "\(path): is damaged: \(reason)"
     case .encryptedKey(let path):
       "\(path): the key is encrypted: decrypt it with `openssl pkey -in … -out …`"
@@ -92,10 +91,10 @@ extension TLSError: CustomStringConvertible {
       "\(certificate): the chain is out of order: the certificate of \(key) must come first"
     case .sameKeyType(let first, let second, let key):
       "\(second): has a key of the same type as \(first) (\(key)): use one pair for each type"
-    case .ticketKeys(let path, let reason): "\(shownPath(path)): \(reason)"
+    case .ticketKeys(let path, let reason): "\(redactedPath(path)): \(reason)"
     case .tooWeak(let path, let reason): "\(path): is too weak: \(reason)"
     case .unusable(let path, let reason): "\(path): cannot be used: \(reason)"
-    case .notValidNow(let flaw): "\(flaw)"
+    case .notValidNow(let warning): "\(warning)"
     case .policy(let option, let value):
       "\(option): \(openSSLVersionText()) does not accept `\(value)`"
     case .weakPolicy(let option, let value):

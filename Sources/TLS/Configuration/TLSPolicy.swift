@@ -51,7 +51,7 @@ package struct TLSPolicy: Equatable, Sendable {
 
   /// Applies this policy to `context`, and changes no other setting.
   ///
-  /// - Returns: the key exchange groups in force, in OpenSSL's notation.
+  /// - Returns: the key exchange groups in effect, in OpenSSL's notation.
   /// - Throws: `.policy` or `.weakPolicy`, with the option whose value cannot be used.
   func install(in context: OpaquePointer) throws(TLSError) -> String {
     ERR_clear_error()
@@ -61,7 +61,7 @@ package struct TLSPolicy: Equatable, Sendable {
     guard unsafe copenssl_set_protocol_versions(context, least, most) == 1 else {
       throw .policy(option: "--tls-min", value: minimumVersion.label)
     }
-    // A stricter level from the system's openssl.cnf stays in force.
+    // A stricter level from the system's openssl.cnf stays in effect.
     if unsafe SSL_CTX_get_security_level(context) < Self.leastSecurityLevel {
       unsafe SSL_CTX_set_security_level(context, Self.leastSecurityLevel)
     }
@@ -83,7 +83,7 @@ package struct TLSPolicy: Equatable, Sendable {
       if unsafe copenssl_set_groups(context, groups) == 1 { return groups }
       throw .policy(option: "--tls-groups", value: groups)
     }
-    // OpenSSL refuses a whole list if it does not know one name in it, so each name is tried alone.
+    // OpenSSL rejects a whole list if it does not know one name in it, so each name is tried alone.
     let known = Self.mozillasGroups.filter { unsafe copenssl_set_groups(context, $0) == 1 }
     // A client that knows a group before a slash gets it, even if it has sent only a key share for
     // a later one, and so needs another round trip (SSL_CTX_set1_groups_list(3)).
@@ -113,13 +113,12 @@ package enum TLSVersion: Int32, Comparable, Sendable, CaseIterable {
     self = version
   }
 
-  /// The older version is the lesser one.
   package static func < (left: TLSVersion, right: TLSVersion) -> Bool {
     left.rawValue < right.rawValue
   }
 }
 
-/// The key exchange groups that metrics and the log tell apart, by their names there.
+/// The key exchange groups that metrics and the log distinguish, by their names there.
 package enum TLSGroup: String, CaseIterable, Sendable {
   case x25519MLKEM768 = "X25519MLKEM768"
   case p256MLKEM768 = "SecP256r1MLKEM768"
@@ -142,7 +141,7 @@ package enum TLSGroup: String, CaseIterable, Sendable {
   }
 }
 
-/// A cipher of a context; valid as long as the context.
+/// A cipher suite. Its pointer is always safe to use: OpenSSL's `SSL_CIPHER` objects are static.
 @safe
 struct Cipher {
   private let pointer: OpaquePointer
@@ -162,7 +161,7 @@ struct Cipher {
       && (exchange == NID_kx_ecdhe || exchange == NID_kx_any)
   }
 
-  /// True if the server proves itself with an RSA key; false for an elliptic curve's.
+  /// True if the server authenticates with an RSA key; false for an elliptic curve's.
   var isForRSA: Bool { unsafe SSL_CIPHER_get_auth_nid(pointer) == NID_auth_rsa }
 
   /// True if the cipher has no authentication or no encryption.

@@ -4,7 +4,7 @@ import COpenSSL
 /// verifies anything, so what they cost must be limited before.
 ///
 /// Certificates that define an elliptic curve of their own, which RFC 5480 §2.1.1 forbids, are
-/// refused: a chosen curve takes OpenSSL a second for each certificate. So are more than ten
+/// rejected: a chosen curve takes OpenSSL a second for each certificate. So are more than ten
 /// certificates: a hundred small ones keep a worker busy for a tenth of a second.
 enum CertificateMessage {
   /// The maximum size in bytes of a client's message: about eight certificates.
@@ -55,7 +55,9 @@ enum CertificateMessage {
   }
 
   private static func definesCurve(_ message: [UInt8]) -> Bool {
-    message.indices.contains { message[$0] == fieldType[0] && message[$0...].starts(with: fieldType) }
+    message.indices.contains {
+      message[$0] == fieldType[0] && message[$0...].starts(with: fieldType)
+    }
   }
 
   /// RFC 5246 §7.4.2, RFC 8446 §4.4.2. A malformed message is left for OpenSSL to reject.

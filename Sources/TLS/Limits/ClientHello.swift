@@ -2,9 +2,9 @@ import COpenSSL
 
 /// Bounds for the lists in a ClientHello.
 ///
-/// OpenSSL keeps these lists for the life of the session, some of them at fifty times their size on
-/// the wire, and walks the list of groups once for each key share. Without bounds, one ClientHello
-/// can cost megabytes of memory for a connection, or tens of milliseconds of a worker's time. Real
+/// OpenSSL keeps these lists for the life of the session, some of them at fifty times their encoded
+/// size, and walks the list of groups once for each key share. Without bounds, one ClientHello can
+/// cost megabytes of memory for a connection, or tens of milliseconds of a worker's time. Real
 /// clients stay far below every bound.
 extension TLSContext {
   /// Cipher suites; OpenSSL itself knows fewer than 200.
@@ -26,7 +26,7 @@ extension TLSContext {
   private static let offeredSessionsMax = 8
 
   /// Makes OpenSSL check each ClientHello of `context` before it processes it.
-  static func boundHellos(of context: OpaquePointer) {
+  static func limitClientHellos(of context: OpaquePointer) {
     // The callback is a C function that captures nothing, and exists as long as the program.
     unsafe SSL_CTX_set_client_hello_cb(
       context,
@@ -34,7 +34,7 @@ extension TLSContext {
         guard let ssl = unsafe ssl, unsafe !TLSContext.isWithinBounds(ssl) else {
           return SSL_CLIENT_HELLO_SUCCESS
         }
-        unsafe TLSWire.withWire(SSL_get_rbio(ssl)) { $0.refuseHello() }
+        unsafe SocketBIO.with(SSL_get_rbio(ssl)) { $0.rejectHello() }
         unsafe alert?.pointee = SSL_AD_ILLEGAL_PARAMETER
         return SSL_CLIENT_HELLO_ERROR
       }, nil)

@@ -9,7 +9,7 @@ import COpenSSL
 /// tickets, and a key update once in many gigabytes.
 private let serverMessagesMax = 256
 
-/// The place where each session keeps that number.
+/// The ex_data index of that count.
 private let messageCountIndex = CRYPTO_get_ex_new_index(
   CRYPTO_EX_INDEX_SSL, 0, nil, nil, nil, nil)
 
@@ -19,13 +19,13 @@ private let messageCountIndex = CRYPTO_get_ex_new_index(
 /// OpenSSL reads such messages in loops of its own, which go on as long as bytes arrive: a
 /// HelloRequest or the parts of one message during the handshake, a key update or a session ticket
 /// after it. Without the limit, any server could keep the calling thread for ever, because no
-/// timeout is checked in these loops. Certificates that would take OpenSSL seconds to parse
-/// or to verify are refused (`CertificateMessage`).
+/// timeout is checked in these loops. Certificates that would take OpenSSL seconds to parse or to
+/// verify are rejected (`CertificateMessage`).
 package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   unsafe copenssl_refuse_compressed_certificates(OpaquePointer(context))
   unsafe copenssl_set_peer_certificate_bytes(
     OpaquePointer(context), CertificateMessage.serverBytesMax)
-  unsafe refuseChosenGroups(in: OpaquePointer(context))
+  unsafe disableFiniteFieldDH(in: OpaquePointer(context))
   // OpenSSL passes the verification that it has prepared, with the server's certificates.
   unsafe SSL_CTX_set_cert_verify_callback(
     OpaquePointer(context),
@@ -45,13 +45,13 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
       if unsafe bytes.load(as: UInt8.self) == UInt8(SSL3_RT_APPLICATION_DATA) { return }
     default: return
     }
-    // The place is for a pointer, but holds the number itself: nothing ever follows it.
+    // The slot holds the count itself, and is never dereferenced.
     let count = unsafe Int(bitPattern: SSL_get_ex_data(ssl, messageCountIndex)) + 1
     let number = unsafe UnsafeMutableRawPointer(bitPattern: count)
-    // Storing fails if there is no memory left. Then nothing would be counted.
+    // Storing fails if out of memory. Then nothing would be counted.
     let isCounted = unsafe SSL_set_ex_data(ssl, messageCountIndex, number) == 1
     if isCounted, count <= serverMessagesMax { return }
-    unsafe TLSWire.stopReading(ssl)
+    unsafe SocketBIO.stopReading(ssl)
     // libcurl logs this. Without it, the connection would seem to have ended in good order.
     copenssl_raise(ERR_LIB_SSL, SSL_R_UNEXPECTED_MESSAGE)
   }
@@ -59,11 +59,11 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
 
 /// Checks a file of CAs by which this program verifies servers.
 ///
-/// - Parameter now: in seconds since 1970-01-01T00:00:00Z.
+/// - Parameter now: Unix time.
 /// - Returns: a warning for each CA if all of them have expired. Old ones beside a valid one do no
 ///   harm.
 /// - Throws: why the file cannot be read or used.
-package func checkAuthorities(in path: String, at now: Int64) throws(TLSError) -> [TLSFinding] {
+package func checkAuthorities(in path: String, at now: Int64) throws(TLSError) -> [TLSWarning] {
   let authorities = try PEMFile(path: path).authorities().facts
   guard authorities.allSatisfy({ $0.notAfter < now }) else { return [] }
   return authorities.map { .expired(path: path, subject: $0.subject, notAfter: $0.notAfter) }
@@ -71,7 +71,7 @@ package func checkAuthorities(in path: String, at now: Int64) throws(TLSError) -
 
 /// Removes the ciphers of TLS 1.2 for which the server chooses a Diffie-Hellman group: one of ten
 /// thousand bits takes a second. All others stay as they are configured.
-private func refuseChosenGroups(in context: OpaquePointer) {
+private func disableFiniteFieldDH(in context: OpaquePointer) {
   // The caller's context is valid, and OpenSSL copies the new list.
   let names = unsafe Cipher.all(in: context).map(\.name)
   let kept = names.filter { name in !["DHE-", "ADH-", "TLS_"].contains { name.hasPrefix($0) } }
@@ -80,24 +80,24 @@ private func refuseChosenGroups(in context: OpaquePointer) {
 }
 
 extension Expiring {
-  /// The validity of the certificates that this program shows to servers.
+  /// The validity of the outbound client certificates.
   ///
   /// - Parameter path: the PEM file that contains them.
   /// - Throws: why the file cannot be read or used.
-  package static func shown(in path: String) throws(TLSError) -> [Expiring] {
-    try PEMFile(path: path).certificates().facts.map { .certificate(.shown, path: path, $0) }
+  package static func outbound(in path: String) throws(TLSError) -> [Expiring] {
+    try PEMFile(path: path).certificates().facts.map { .certificate(.outbound, path: path, $0) }
   }
 }
 
 extension TLSConfiguration.CredentialPaths {
-  /// Checks the files of a certificate that this program shows to servers.
+  /// Checks the files of an outbound client certificate.
   ///
-  /// - Parameter now: in seconds since 1970-01-01T00:00:00Z.
+  /// - Parameter now: Unix time.
   /// - Returns: a warning for each certificate that has expired.
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the first
   ///   certificate.
-  package func checkForClient(at now: Int64) throws(TLSError) -> [TLSFinding] {
+  package func checkForClient(at now: Int64) throws(TLSError) -> [TLSWarning] {
     try TLSCredentials(certificatePath: certificate, keyPath: key).expiring
-      .compactMap { $0.finding(at: now) }
+      .compactMap { $0.warning(at: now) }
   }
 }

@@ -31,7 +31,7 @@ struct CredentialFiles {
         try take(or: kept, &errors) { () throws(TLSError) in
           try check(pair.certificate, pair.key)
           let new = try TLSCredentials(certificatePath: pair.certificate, keyPath: pair.key)
-          // Without old content, the context that is made next refuses the pair as well.
+          // Without old content, the context that is made next rejects the pair as well.
           if kept != nil { try TLSContext.check(new, under: configuration.policy) }
           return new
         })
@@ -69,27 +69,27 @@ struct CredentialFiles {
     }
   }
 
-  /// The verification of client certificates with these files; nil if clients are not asked for
-  /// one.
+  /// The verification of client certificates with these files; nil if clients are not asked for a
+  /// certificate.
   func trust(_ configuration: TLSConfiguration) throws(TLSError) -> ClientTrust? {
     guard let clients = configuration.clients, let authorities else { return nil }
     return try ClientTrust(clients, authorities, lists)
   }
 
-  /// Warnings for the client CAs of `old` whose keys are gone, and for its revocation lists that
-  /// are gone and that no newer one replaces. A file that was cut off can look complete.
-  func lost(since old: CredentialFiles, _ configuration: TLSConfiguration) -> [TLSFinding] {
+  /// Warnings for the client CAs of `old` whose keys were removed, and for its CRLs that were
+  /// removed without a newer replacement. A file that was truncated can look complete.
+  func removed(since old: CredentialFiles, _ configuration: TLSConfiguration) -> [TLSWarning] {
     guard let clients = configuration.clients else { return [] }
     let kept = authorities?.namesByKey ?? [:]
-    let lostNames = (old.authorities?.namesByKey ?? [:]).filter { kept[$0.key] == nil }.values
-    let lostLists = RevocationList.newest(of: old.lists).filter { one in
+    let removedNames = (old.authorities?.namesByKey ?? [:]).filter { kept[$0.key] == nil }.values
+    let removedLists = RevocationList.newest(of: old.lists).filter { one in
       !lists.contains { $0.replaces(one) }
     }
-    return Set(lostNames).sorted().map {
-      .clientAuthorityLost(path: clients.authoritiesPath, authority: $0)
+    return Set(removedNames).sorted().map {
+      .clientAuthorityRemoved(path: clients.authoritiesPath, authority: $0)
     }
-      + Set(lostLists.map(\.issuer)).sorted().map {
-        .revocationListsLost(path: clients.revocationListsPath ?? "", issuer: $0)
+      + Set(removedLists.map(\.issuer)).sorted().map {
+        .revocationListsRemoved(path: clients.revocationListsPath ?? "", issuer: $0)
       }
   }
 
@@ -100,6 +100,6 @@ struct CredentialFiles {
   ) throws(TLSError) -> TLSContext {
     try TLSContext(
       credentials: credentials, policy: configuration.policy, clients: clients, trust: trust,
-      tickets: tickets, ticketFinding: ticketKeys?.secrecyFinding)
+      tickets: tickets, ticketWarning: ticketKeys?.permissionWarning)
   }
 }

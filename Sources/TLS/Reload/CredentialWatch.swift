@@ -4,22 +4,22 @@ package import Sys
 /// Detects changed files, and replaces the TLS context as soon as the new files fit together.
 /// Confined to one thread, which must not be a worker's.
 ///
-///     unchanged ──files differ──► changing ──same at the next look──► reloaded ──► unchanged
+///     unchanged ──files differ──► changing ──same at the next poll──► reloaded ──► unchanged
 ///                                  └──differ again──┘
 ///
 /// Files that were read but cannot be used are not tried again until they change. A file that could
-/// not be read is tried again at each look, because the cause may be somewhere else: a lack of
+/// not be read is tried again at each poll, because the cause may be somewhere else: a lack of
 /// descriptors ends without a change of the file.
 ///
-/// This type has no timer. Its owner calls `look` when the kernel reports a change, again shortly
+/// This type has no timer. Its owner calls `poll` when the kernel reports a change, again shortly
 /// after each `.changing`, and from time to time in any case.
 package struct CredentialWatch {
-  /// The result of one look at the files.
-  package enum Look: Equatable, Sendable {
+  /// The result of one poll of the files.
+  package enum PollResult: Equatable, Sendable {
     /// The files have not changed since the last attempt to load them, and what could not be read
     /// then still cannot.
     case unchanged
-    /// The files have changed since the last look and may still be changing: look again shortly.
+    /// The files have changed since the last poll and may still be changing: poll again shortly.
     case changing
     /// The files were loaded again: they had changed, or one of them has become readable.
     case reloaded(TLSReloadResult)
@@ -30,7 +30,7 @@ package struct CredentialWatch {
   package let contexts: Published<TLSContext>
   private let tickets: TicketKeyRing
   private let clients: ClientTrustStore?
-  /// The files that are in force.
+  /// The files that are in effect.
   private var files: CredentialFiles
   /// The state of the files at the last attempt to load them, successful or not; nil for a file
   /// that was left out because it was being written. That one is loaded when it stops changing.
@@ -38,13 +38,13 @@ package struct CredentialWatch {
   /// The paths of the files that could not be read at that attempt.
   private var unread: [String] = []
   /// When to try a certificate again that was not valid at that attempt: it is by then, or the old
-  /// one is not any more. In seconds since 1970-01-01T00:00:00Z.
+  /// one is not any more. In Unix time.
   private var firstUse: Int64?
-  /// The state at the last look, if it differed from `attempted`.
+  /// The state at the last poll, if it differed from `attempted`.
   private var pending: [FileState]?
-  /// How many looks in a row have found other files than the one before.
+  /// How many polls in a row have found other files than the one before.
   private var changes = 0
-  /// After so many, the files are loaded that have not changed since the last look: one that is
+  /// After so many, the files are loaded that have not changed since the last poll: one that is
   /// written all the time must not keep the others back.
   private static let changesMax = 25
 
@@ -54,7 +54,7 @@ package struct CredentialWatch {
   package init(_ configuration: TLSConfiguration, tickets: TicketKeyRing) throws(TLSError) {
     self.configuration = configuration
     self.tickets = tickets
-    // Taken before the files are read: a change in between is then found at the next look.
+    // Taken before the files are read: a change in between is then found at the next poll.
     attempted = configuration.fileStates
     var errors: [TLSError] = []
     files = try CredentialFiles(configuration, keeping: nil, &errors)
@@ -69,8 +69,8 @@ package struct CredentialWatch {
   package var isDue: Bool { firstUse.map { $0 <= WallClock.now() } ?? false }
 
   /// Checks the files for changes. Loads them if they have changed, and are the same as at the last
-  /// look, or if one can be read that could not be read before.
-  package mutating func look() -> Look {
+  /// poll, or if one can be read that could not be read before.
+  package mutating func poll() -> PollResult {
     let now = configuration.fileStates
     if now == attempted {
       pending = nil
@@ -85,7 +85,7 @@ package struct CredentialWatch {
     let changing = paths(whose: now, differFrom: pending ?? now)
     let changed = Set(paths(whose: now, differFrom: attempted))
     var result = reload(without: changing)
-    // Whoever renews a revocation list does not ask about the certificates.
+    // A reload of other files reports no certificate as replaced.
     let pairs = configuration.credentials.flatMap { [$0.certificate, $0.key] }
     if changed.isDisjoint(with: pairs) { result.replaced = [] }
     return .reloaded(result)
@@ -105,8 +105,8 @@ package struct CredentialWatch {
     pending = nil
     changes = 0
     firstUse = nil
-    // Frees old revocation lists first. However fast reloads follow each other, at most two
-    // generations of lists are then in memory beside the one that is being read.
+    // Frees old CRLs first. However fast reloads follow each other, at most two generations of
+    // lists are then in memory beside the one that is being read.
     releaseRetired()
     var result = TLSReloadResult()
     do throws(TLSError) {
@@ -120,7 +120,7 @@ package struct CredentialWatch {
       guard case .unreadable(let path, _) = error else { return nil }
       return path
     }
-    result.findings += contexts.load().findings(at: WallClock.now())
+    result.warnings += contexts.load().warnings(at: WallClock.now())
     return result
   }
 
@@ -137,19 +137,19 @@ package struct CredentialWatch {
     for (old, new) in zip(files.credentials, next.credentials) where old !== new {
       result.replaced.append(.init(old: old.facts, new: new.facts))
     }
-    result.findings += next.lost(since: files, configuration)
+    result.warnings += next.removed(since: files, configuration)
     files = next
     result.hasNewTicketKey = useTicketKeys()
   }
 
   /// Keeps the old pair if the new certificate is not valid now, but the old one is. Client CAs and
-  /// revocation lists have no such rule: the old ones could accept a client that is refused now.
+  /// CRLs have no such rule: the old ones could accept a client that is rejected now.
   private mutating func keepValid(_ next: inout CredentialFiles, _ result: inout TLSReloadResult) {
     let now = WallClock.now()
     for (index, old) in files.credentials.enumerated() {
       let new = next.credentials[index]
-      guard let flaw = new.invalidity(at: now), old.invalidity(at: now) == nil else { continue }
-      result.errors.append(.notValidNow(flaw))
+      guard let warning = new.invalidity(at: now), old.invalidity(at: now) == nil else { continue }
+      result.errors.append(.notValidNow(warning))
       next.credentials[index] = old
       let times = [firstUse, new.facts.notBefore, old.facts.notAfter + 1]
       firstUse = times.compactMap(\.self).filter { $0 > now }.min()
@@ -157,7 +157,7 @@ package struct CredentialWatch {
   }
 
   /// Creates the new context. If the new pairs cannot be used together, some or all of the old ones
-  /// stay in force: a bad pair must not keep new revocation lists back.
+  /// stay in effect: a bad pair must not keep new CRLs back.
   private func makeContext(
     _ next: inout CredentialFiles, _ trust: ClientTrust?, _ result: inout TLSReloadResult
   ) throws(TLSError) -> TLSContext {
@@ -194,12 +194,10 @@ package struct CredentialWatch {
     files.ticketKeys.map { tickets.replace(with: $0) } ?? false
   }
 
-  /// When the ticket key file was last written, in seconds since 1970-01-01T00:00:00Z; nil without
-  /// such a file.
+  /// When the ticket key file was last written, in Unix time; nil without such a file.
   package var ticketKeysModified: Int64? { files.ticketKeys?.modified }
 
-  /// Frees replaced authorities and revocation lists that no worker uses any more. Call it from
-  /// time to time.
+  /// Frees replaced authorities and CRLs that no worker uses any more. Call it from time to time.
   package func releaseRetired() {
     clients?.releaseRetired()
   }
@@ -209,7 +207,6 @@ package struct CredentialWatch {
 package struct TLSReloadResult: Equatable, Sendable {
   /// The server certificate of one pair before and after the reload.
   package struct Replacement: Equatable, Sendable {
-    /// The certificate that was served before.
     package let old: CertificateFacts
     /// The certificate that is served now; it can be the same one.
     package let new: CertificateFacts
@@ -218,10 +215,10 @@ package struct TLSReloadResult: Equatable, Sendable {
   /// One entry for each pair of certificate and key that was read again; none if only other files
   /// had changed.
   package internal(set) var replaced: [Replacement] = []
-  /// Why files could not be used. The old content of each of these files stays in force.
+  /// Why files could not be used. The old content of each of these files stays in effect.
   package internal(set) var errors: [TLSError] = []
-  /// Warnings about the files that are in force now.
-  package internal(set) var findings: [TLSFinding] = []
+  /// Warnings about the files that are in effect now.
+  package internal(set) var warnings: [TLSWarning] = []
   /// True if session tickets are now encrypted with another key than before.
   package internal(set) var hasNewTicketKey = false
 }

@@ -2,23 +2,23 @@ import COpenSSL
 import Glibc
 package import Sys
 
-/// Connects a TLS session to its socket and to the connection's send buffer. Reads are limited by a
-/// budget of bytes for each turn of the worker.
+/// A custom BIO that connects a TLS session to its socket and to the connection's send buffer.
+/// Reads are limited by a budget of bytes for each time slice of the connection.
 ///
 /// OpenSSL has read loops of its own, for records without data and for messages in several records.
-/// The budget is therefore checked below OpenSSL: when it is used up, this type answers "no bytes
-/// yet", which ends every loop. Confined to the thread of its worker.
+/// The budget is therefore enforced in the BIO, beneath `SSL_read`: when it is used up, the BIO
+/// reports "retry", which ends every loop. Confined to the thread of its worker.
 @safe
-package final class TLSWire {
+package final class SocketBIO {
   /// The maximum number of steps that OpenSSL's state machine may take for one connection after the
   /// handshake. A key update takes 3 steps, or 5 if the client asks for the server's key update
   /// too: the 22nd, or the 14th, is one too many. Each one costs the server a key derivation or a
   /// message and serves no purpose, and no client needs a dozen.
   package static let idleMessagesMax = 64
 
-  /// The maximum number of bytes that a client may send before the server answers its ClientHello.
-  /// Post-quantum key shares, a ticket that contains a client certificate, and the bytes that are
-  /// read ahead come to half of it.
+  /// The maximum number of bytes that a client may send before the server responds to its
+  /// ClientHello. Post-quantum key shares, a ticket that contains a client certificate, and the
+  /// bytes that are read ahead come to half of it.
   static let helloBytesMax = 48 << 10
   /// The same for the whole handshake, with the client's certificates, and 16 KiB of early data
   /// that is skipped. OpenSSL would skip empty records of those without end (RFC 8446 §4.2.10).
@@ -26,21 +26,20 @@ package final class TLSWire {
 
   /// A non-blocking stream socket. Its owner keeps it open as long as the session exists.
   let descriptor: Int32
-  /// The connection's send buffer.
   let output: ByteBuffer
   // `budget` and `handshakeBytes` are private, and other modules read them through `bytesLeft` and
   // `hasReceived`. Swift then sees that only this class changes them, and leaves out its
   // exclusivity check at each read.
   private var budget = 0
-  /// True if a read in this turn was refused because the budget was used up, not because there were
-  /// no bytes.
+  /// True if a read in this time slice was deferred because the budget was used up, not because
+  /// there were no bytes.
   private(set) var isBudgetSpent = false
   /// The client has closed its side of the connection.
   private(set) var isAtEnd = false
   /// The `errno` of the last failed read, or 0.
   private(set) var systemError: Int32 = 0
   /// The ClientHello, or one of its lists, is longer than any client needs.
-  private(set) var hasRefusedHello = false
+  private(set) var hasRejectedHello = false
   /// Bytes received until the handshake was complete.
   private var handshakeBytes = 0
   private var isHandshaking = true
@@ -48,11 +47,9 @@ package final class TLSWire {
   private var ssl: OpaquePointer?
   /// The session tried to write more than the send buffer may contain.
   private(set) var hasOverflowed = false
-  /// Steps after the handshake for messages without data.
+  /// Steps after the handshake for messages without application data.
   private var idleMessages = 0
 
-  /// Connects a session to a socket and a send buffer.
-  ///
   /// - Parameters:
   ///   - descriptor: a non-blocking stream socket, which the caller owns and which must outlive the
   ///     session.
@@ -62,7 +59,7 @@ package final class TLSWire {
     self.output = output
   }
 
-  /// The number of bytes that the session may still read in this turn.
+  /// The number of bytes that the session may still read in this time slice.
   package var bytesLeft: Int { budget }
 
   /// True if the client has sent anything.
@@ -70,7 +67,7 @@ package final class TLSWire {
 
   /// Whether the server has sent its ServerHello. A HelloRetryRequest (RFC 8446 §4.1.4) does not
   /// count.
-  package var hasAnsweredHello: Bool {
+  package var hasSentServerHello: Bool {
     // `destroy` clears the pointer before the session is freed.
     guard let ssl = unsafe ssl else { return false }
     switch unsafe SSL_get_state(ssl) {
@@ -84,32 +81,31 @@ package final class TLSWire {
     }
   }
 
-  /// Starts a new turn, in which the session may read `bytes` bytes.
+  /// Starts a new time slice, in which the session may read `bytes` bytes.
   @inline(__always)
-  package func beginTurn(bytes: Int) {
+  package func setReadBudget(bytes: Int) {
     budget = bytes
     isBudgetSpent = false
   }
 
-  /// Counts a step for a message without data; returns false if it is one too many.
+  /// Counts a step for a message without application data; returns false if it is one too many.
   func countIdleMessage() -> Bool {
     idleMessages += 1
     return !isFlooded
   }
 
-  /// True if the client has sent more messages without data than any client needs.
+  /// True if the client has sent more messages without application data than any client needs.
   var isFlooded: Bool {
     idleMessages > Self.idleMessagesMax || handshakeBytes > Self.handshakeBytesMax
   }
 
   /// Why the session must end, whatever OpenSSL returns; nil if it may go on.
-  var refusal: TLSFailure.Reason? {
+  var failureReason: TLSFailure.Reason? {
     if isFlooded { return .messageFlood }
     if hasOverflowed { return .sendQueueFull }
-    return hasRefusedHello ? .clientHelloTooLarge : nil
+    return hasRejectedHello ? .clientHelloTooLarge : nil
   }
 
-  /// The result of a read.
   enum Received {
     case bytes(Int)
     /// There are no bytes now, or the budget is used up.
@@ -149,13 +145,12 @@ package final class TLSWire {
 
   private func isHandshakeTooLong(_ bytes: Int) -> Bool {
     handshakeBytes += bytes
-    if handshakeBytes > Self.helloBytesMax, !hasAnsweredHello { hasRefusedHello = true }
-    return hasRefusedHello || isFlooded
+    if handshakeBytes > Self.helloBytesMax, !hasSentServerHello { hasRejectedHello = true }
+    return hasRejectedHello || isFlooded
   }
 
-  /// Records that a list in the ClientHello is too long.
-  func refuseHello() {
-    hasRefusedHello = true
+  func rejectHello() {
+    hasRejectedHello = true
   }
 
   /// Appends `bytes` to the send buffer; returns false if there is no room for them.
@@ -167,9 +162,9 @@ package final class TLSWire {
   }
 }
 
-// MARK: - As OpenSSL sees it
+// MARK: - OpenSSL callbacks
 
-extension TLSWire {
+extension SocketBIO {
   /// Gives `ssl` an OpenSSL BIO that calls this object and retains it. Returns false if out of
   /// memory.
   func attach(to ssl: OpaquePointer) -> Bool {
@@ -183,17 +178,18 @@ extension TLSWire {
     return true
   }
 
-  /// Passes the wire of a BIO that `attach` created to `body`; returns nil if the BIO has none.
+  /// Passes the object behind an OpenSSL BIO that `attach` created to `body`; returns nil if the
+  /// BIO has none.
   @inline(__always)
-  static func withWire<Result>(
-    _ bio: OpaquePointer?, _ body: (TLSWire) -> Result
+  static func with<Result>(
+    _ bio: OpaquePointer?, _ body: (SocketBIO) -> Result
   ) -> Result? {
     guard let data = unsafe BIO_get_data(bio) else { return nil }
     // `attach` stored the pointer with a reference that only `destroy` releases.
-    return unsafe Unmanaged<TLSWire>.fromOpaque(data)._withUnsafeGuaranteedRef(body)
+    return unsafe Unmanaged<SocketBIO>.fromOpaque(data)._withUnsafeGuaranteedRef(body)
   }
 
-  /// Limits the messages without data that the client may send after the handshake: key
+  /// Limits the messages without application data that the client may send after the handshake: key
   /// updates, attempts to renegotiate, and alerts. One message above the limit ends the session,
   /// even while OpenSSL is in one of its read loops. Call it once, when the handshake is complete.
   ///
@@ -203,28 +199,28 @@ extension TLSWire {
     // The callback is a C function that captures nothing, and exists as long as the program.
     unsafe SSL_set_info_callback(ssl) { ssl, event, _ in
       // OpenSSL reports one of these events for each step of a handshake message (a key update is
-      // one), and for each alert. If it refuses a renegotiation, it reports the alert that it
+      // one), and for each alert. If it rejects a renegotiation, it reports the alert that it
       // sends.
       guard event & (SSL_CB_LOOP | SSL_CB_ALERT) != 0, let ssl = unsafe ssl else { return }
-      let mayGoOn = unsafe TLSWire.withWire(SSL_get_rbio(ssl)) { $0.countIdleMessage() }
-      if mayGoOn != true { unsafe TLSWire.stopReading(ssl) }
+      let mayContinue = unsafe SocketBIO.with(SSL_get_rbio(ssl)) { $0.countIdleMessage() }
+      if mayContinue != true { unsafe SocketBIO.stopReading(ssl) }
     }
   }
 
   /// Ends a session while OpenSSL is in one of its read loops: OpenSSL drops what it has already
   /// read, and the loop ends at the next record.
   static func stopReading(_ ssl: OpaquePointer) {
+    // Called from a callback of `ssl`, so the session is valid.
     unsafe SSL_set_shutdown(ssl, SSL_get_shutdown(ssl) | SSL_RECEIVED_SHUTDOWN)
   }
 
-  /// The functions of the BIO, created once for the whole process; nil if OpenSSL had no memory
-  /// left.
+  /// The functions of the BIO, created once for the whole process; nil if out of memory.
   ///
   /// It is written here only. Afterwards OpenSSL only reads it, from any thread.
   nonisolated(unsafe) private static let method: OpaquePointer? = {
     let type = BIO_get_new_index() | BIO_TYPE_SOURCE_SINK
     // The callbacks are C functions that capture nothing, and the method is never freed.
-    guard let method = unsafe BIO_meth_new(type, "wire") else { return nil }
+    guard let method = unsafe BIO_meth_new(type, "socket") else { return nil }
     unsafe BIO_meth_set_read_ex(method, read)
     unsafe BIO_meth_set_write_ex(method, append)
     unsafe BIO_meth_set_ctrl(method, control)
@@ -240,8 +236,8 @@ extension TLSWire {
         unsafe BIO_clear_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
         guard let bytes = unsafe bytes else { return 0 }
         // OpenSSL passes `room` writable bytes.
-        let received = unsafe withWire(bio) { wire in
-          unsafe wire.receive(into: UnsafeMutableRawPointer(bytes), room: room)
+        let received = unsafe with(bio) { this in
+          unsafe this.receive(into: UnsafeMutableRawPointer(bytes), room: room)
         }
         switch received {
         case .bytes(let received):
@@ -264,8 +260,8 @@ extension TLSWire {
         // OpenSSL passes `count` readable bytes.
         let start = unsafe UnsafeRawPointer(bytes).assumingMemoryBound(to: UInt8.self)
         let source = unsafe UnsafeBufferPointer(start: start, count: count)
-        let isTaken = unsafe withWire(bio) { wire in
-          wire.send(unsafe Span(_unsafeElements: source))
+        let isTaken = unsafe with(bio) { this in
+          this.send(unsafe Span(_unsafeElements: source))
         }
         guard isTaken == true else { return 0 }
         unsafe written?.pointee = count
@@ -273,13 +269,14 @@ extension TLSWire {
       }
 
   /// Supports two commands. Flushing succeeds at once, because this BIO has no buffer of its own.
-  /// The other one tells whether the peer has closed its side.
+  /// The other one reports whether the peer has closed its side.
   private static let control:
     @convention(c) (OpaquePointer?, Int32, Int, UnsafeMutableRawPointer?) -> Int =
       { bio, command, _, _ in
         switch command {
         case BIO_CTRL_FLUSH: 1
-        case BIO_CTRL_EOF: unsafe withWire(bio) { $0.isAtEnd } == true ? 1 : 0
+        // OpenSSL passes a BIO of this method.
+        case BIO_CTRL_EOF: unsafe with(bio) { $0.isAtEnd } == true ? 1 : 0
         default: 0
         }
       }
@@ -287,7 +284,7 @@ extension TLSWire {
   private static let destroy: @convention(c) (OpaquePointer?) -> Int32 = { bio in
     // Releases the reference that `attach` took. OpenSSL destroys a BIO only once.
     guard let data = unsafe BIO_get_data(bio) else { return 1 }
-    unsafe Unmanaged<TLSWire>.fromOpaque(data).takeRetainedValue().ssl = nil
+    unsafe Unmanaged<SocketBIO>.fromOpaque(data).takeRetainedValue().ssl = nil
     unsafe BIO_set_data(bio, nil)
     return 1
   }

@@ -36,7 +36,6 @@ package struct TLSFailure: Error, Equatable, Sendable {
     case internalError = "internal_error"
   }
 
-  /// The reason, for code that depends on it.
   package let reason: Reason
   /// What the text needs besides the reason: an OpenSSL error, an `errno`, a version, or the result
   /// of a verification.
@@ -62,17 +61,17 @@ package struct TLSFailure: Error, Equatable, Sendable {
     case .noSharedSignature: "client accepts no signature algorithm of our certificate"
     case .noApplicationProtocol: "client does not offer http/1.1 (ALPN)"
     case .unknownCA: "client does not trust our CA (unknown ca)"
-    case .certificateExpired: "client says our certificate has expired"
-    case .certificateRefused: "client refuses our certificate (\(errorText))"
+    case .certificateExpired: "client reports that our certificate has expired"
+    case .certificateRefused: "client rejected our certificate (\(errorText))"
     case .clientAlert: "client ended the session with an alert (\(errorText))"
     case .clientCertificateMissing: "client sent no certificate"
     case .clientCertificateUntrusted, .clientCertificateExpired, .clientCertificateRevoked,
       .clientCertificateRefused:
-      "client certificate refused (\(verificationText))"
-    case .badRecord: "a record is damaged or forged (\(errorText))"
-    case .protocolViolation: "client broke the protocol (\(errorText))"
+      "client certificate rejected (\(verificationText))"
+    case .badRecord: "bad TLS record (\(errorText))"
+    case .protocolViolation: "TLS protocol violation (\(errorText))"
     case .clientHelloTooLarge: "ClientHello, or a list in it, is too long"
-    case .messageFlood: "client sent too many messages without data"
+    case .messageFlood: "client sent too many messages without application data"
     case .sendQueueFull: "client does not read, and the send buffer is full"
     case .connectionReset: "client reset the connection"
     case .systemError: SystemError.text(of: Int32(truncatingIfNeeded: detail))
@@ -82,7 +81,6 @@ package struct TLSFailure: Error, Equatable, Sendable {
 }
 
 extension TLSFailure: CustomStringConvertible {
-  /// The label and the message.
   package var description: String { "\(label): \(message)" }
 }
 
@@ -153,7 +151,7 @@ extension TLSFailure {
     }
   }
 
-  /// The alerts with which a client refuses the server's certificate (RFC 8446 §6.2).
+  /// The alerts with which a client rejects the server's certificate (RFC 8446 §6.2).
   private static func reason(ofAlert alert: Int32) -> Reason {
     switch alert {
     case SSL_AD_UNKNOWN_CA: .unknownCA
@@ -179,7 +177,7 @@ extension TLSFailure {
   }
 }
 
-// MARK: - Words
+// MARK: - Descriptions
 
 extension TLSFailure {
   private var versionName: String {

@@ -6,11 +6,11 @@ package import Sys
 ///     init ─► handshake ─► read / write ─► closeNotify ─► (deinit)
 ///                └──────────┴──► failed: its alert, if any, is in the send buffer
 ///
-/// A session reads from the socket of its wire and writes to the wire's send buffer. It never waits
+/// A session reads from the socket of its bio and writes to the bio's send buffer. It never waits
 /// and never sends. After every call, whatever the result, the caller sends what is in the buffer:
-/// a read can answer a key update, and a failure leaves its alert there. The caller does not read
-/// again while something is unsent, or a client could fill the buffer up to its bound. The caller
-/// must poll the descriptor level-triggered, because a read may leave bytes in the kernel.
+/// a read can respond to a key update, and a failure leaves its alert there. The caller does not
+/// read again while something is unsent, or a client could fill the buffer up to its bound. The
+/// caller must poll the descriptor level-triggered, because a read may leave bytes in the kernel.
 ///
 /// A call out of order is a bug of the caller. It ends the session, not the process.
 @safe
@@ -21,7 +21,7 @@ package struct TLSSession: ~Copyable {
 
   // Owned by this value: created in `init` and freed in `deinit`, so every use of it is safe.
   private let ssl: OpaquePointer
-  private let wire: TLSWire
+  private let bio: SocketBIO
   private var phase = Phase.handshaking
   private var hasSentCloseNotify = false
   /// Retained for OpenSSL's callbacks, which hold no references.
@@ -32,20 +32,20 @@ package struct TLSSession: ~Copyable {
   /// Creates a session that waits for its ClientHello.
   ///
   /// - Parameters:
-  ///   - wire: what the session reads from and writes to; its socket must outlive the session.
+  ///   - bio: what the session reads from and writes to; its socket must outlive the session.
   ///   - now: the current time.
-  /// - Throws: `.library` if there is no memory left.
-  package init(context: TLSContext, wire: TLSWire, now: MonotonicTime) throws(TLSError) {
+  /// - Throws: `.library` if out of memory.
+  package init(context: TLSContext, bio: SocketBIO, now: MonotonicTime) throws(TLSError) {
     ERR_clear_error()
     guard let ssl = unsafe context.makeSession() else { throw .fromErrorQueue() }
     let verifier = context.clients.flatMap { unsafe ClientVerifier($0, for: ssl, now: now) }
-    guard verifier != nil || context.clients == nil, unsafe wire.attach(to: ssl) else {
+    guard verifier != nil || context.clients == nil, unsafe bio.attach(to: ssl) else {
       unsafe SSL_free(ssl)
       throw .fromErrorQueue()
     }
     unsafe SSL_set_accept_state(ssl)
     unsafe self.ssl = ssl
-    self.wire = wire
+    self.bio = bio
     self.context = context
     self.verifier = verifier
   }
@@ -74,7 +74,7 @@ extension TLSSession {
     if let waiting { return waiting }
     phase = .open
     unsafe SSL_set_msg_callback(ssl, nil)
-    wire.endHandshake()
+    bio.endHandshake()
     // From 3.2 on, OpenSSL does not read ahead in a handshake. A request that came with the
     // client's last message is then still in the kernel.
     return .done(hasMore: hasPendingBytes || OpenSSL_version_num() >= 0x3020_0000)
@@ -84,7 +84,7 @@ extension TLSSession {
   /// and at most the free capacity of `output`, which must not be 0.
   package mutating func read(into output: inout OutputSpan<UInt8>) -> TLSProgress {
     guard phase == .open, !output.isFull else {
-      return outOfOrder("a session was read out of order, or without room")
+      return outOfOrder("a session was read out of order, or into a full buffer")
     }
     var bytesRead = 0
     // The buffer is the whole span, and its first `count` bytes are initialized. OpenSSL writes to
@@ -152,16 +152,16 @@ extension TLSSession {
   @inline(never)
   private mutating func explain(_ result: Int32) -> TLSProgress {
     let error = unsafe SSL_get_error(ssl, result)
-    if let reason = wire.refusal { return fail(TLSFailure(reason)) }
+    if let reason = bio.failureReason { return fail(TLSFailure(reason)) }
     switch error {
     case SSL_ERROR_WANT_READ:
-      return wire.isBudgetSpent ? .budgetSpent : .wantsRead
+      return bio.isBudgetSpent ? .budgetSpent : .wantsRead
     case SSL_ERROR_ZERO_RETURN:
       return .closed
-    case SSL_ERROR_SYSCALL where wire.systemError == 0:
+    case SSL_ERROR_SYSCALL where bio.systemError == 0:
       return .closed
     case SSL_ERROR_SYSCALL:
-      return fail(TLSFailure(systemError: wire.systemError))
+      return fail(TLSFailure(systemError: bio.systemError))
     default:
       return fail(unsafe TLSFailure(OpenSSLError.takeFirst(), of: ssl))
     }
@@ -174,12 +174,12 @@ extension TLSSession {
   }
 
   private mutating func outOfOrder(_ rule: StaticString) -> TLSProgress {
-    wire.output.faults.report(rule)
+    bio.output.faults.report(rule)
     return fail(TLSFailure(.internalError))
   }
 }
 
-// MARK: - Questions
+// MARK: - Properties
 
 extension TLSSession {
   /// The negotiated version; before the end of the handshake, the highest one that the server
@@ -191,7 +191,7 @@ extension TLSSession {
   /// True if the handshake resumed an earlier session with a ticket.
   package var isResumed: Bool { unsafe SSL_session_reused(ssl) == 1 }
 
-  /// The group of the finished handshake's key exchange; nil where TLS 1.2 has none: in a resumed
+  /// The group of the finished handshake's key exchange; nil if TLS 1.2 has none: in a resumed
   /// session, and with RSA's key exchange.
   package var group: TLSGroup? {
     if isResumed, protocolVersion == .tls12 { return nil }
@@ -200,8 +200,8 @@ extension TLSSession {
   }
 
   /// True if the client would still be accepted, or has sent no certificate. Verifies the
-  /// certificate again if authorities or revocation lists were replaced since the last time, or if
-  /// that was more than a minute before `now`.
+  /// certificate again if authorities or CRLs were replaced since the last time, or if that was
+  /// more than a minute before `now`.
   package func isClientTrusted(at now: MonotonicTime) -> Bool {
     unsafe verifier?.isTrusted(ssl, at: now) ?? true
   }
@@ -225,7 +225,7 @@ package enum TLSProgress: Equatable, Sendable {
   case done(hasMore: Bool)
   /// The session can continue only when the descriptor is readable.
   case wantsRead
-  /// The session has used the byte budget of this turn. Other connections come first.
+  /// The session has used the byte budget of this time slice. Other connections come first.
   case budgetSpent
   /// The peer has sent close_notify or closed the connection.
   case closed

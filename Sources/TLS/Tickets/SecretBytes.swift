@@ -27,7 +27,6 @@ struct SecretBytes: ~Copyable {
     count += 1
   }
 
-  /// Passes the bytes to `body`.
   func withBytes<Result: ~Copyable, Failure: Error>(
     _ body: (Span<UInt8>) throws(Failure) -> Result
   ) throws(Failure) -> Result {

@@ -6,7 +6,7 @@ import COpenSSL
 /// bytes, or both have 32. The memory is wiped when the last reference is released, because the key
 /// decrypts every session that was resumed with its tickets.
 ///
-/// `@unchecked` is right because only `init` writes to the storage.
+/// `@unchecked` is safe because only `init` writes to the storage.
 @safe
 final class TicketKey: @unchecked Sendable {
   static let nameBytes = 16
@@ -22,8 +22,6 @@ final class TicketKey: @unchecked Sendable {
   // `deinit`.
   private let bytes: UnsafeMutableBufferPointer<UInt8>
 
-  /// Copies a key.
-  ///
   /// - Parameter source: 48 or 80 bytes; the result is nil for any other number.
   init?(_ source: Span<UInt8>) {
     guard source.count == 48 || source.count == 80 else { return nil }
@@ -51,7 +49,6 @@ final class TicketKey: @unchecked Sendable {
     return key
   }
 
-  /// True if both keys are the same.
   func equals(_ other: TicketKey) -> Bool {
     // Both buffers have the number of bytes that is compared.
     unsafe bytes.count == other.bytes.count
@@ -76,10 +73,10 @@ final class TicketKey: @unchecked Sendable {
 
   /// Prepares OpenSSL's contexts to encrypt or decrypt one ticket.
   ///
-  /// - Parameter vector: the initialisation vector, 16 bytes.
+  /// - Parameter iv: the initialisation vector, 16 bytes.
   /// - Returns: false if OpenSSL fails.
   func prepare(
-    cipher: OpaquePointer?, mac: OpaquePointer?, vector: UnsafePointer<UInt8>, encrypts: Bool
+    cipher: OpaquePointer?, mac: OpaquePointer?, iv: UnsafePointer<UInt8>, encrypts: Bool
   ) -> Bool {
     // Both keys are in the storage: after the name, each takes half of the rest.
     guard let base = unsafe bytes.baseAddress else { return false }
@@ -87,6 +84,6 @@ final class TicketKey: @unchecked Sendable {
     let key = unsafe base + Self.nameBytes
     let algorithm = unsafe keyBytes == 16 ? Self.aes128 : Self.aes256
     return unsafe copenssl_prepare_ticket(
-      cipher, mac, algorithm, key, key + keyBytes, keyBytes, vector, encrypts ? 1 : 0) == 1
+      cipher, mac, algorithm, key, key + keyBytes, keyBytes, iv, encrypts ? 1 : 0) == 1
   }
 }

@@ -7,13 +7,11 @@ struct TicketKeyFile {
   let encrypting: TicketKey
   /// The last three keys of the file, the newest one first.
   let decrypting: [TicketKey]
-  /// When the file was last written, in seconds since 1970-01-01T00:00:00Z.
+  /// When the file was last written, in Unix time.
   let modified: Int64
   /// A warning if every user of the machine can read or change the file; otherwise nil.
-  let secrecyFinding: TLSFinding?
+  let permissionWarning: TLSWarning?
 
-  /// Reads the file.
-  ///
   /// - Throws: `.ticketKeys` if a line is not a key, or if there are fewer than three; otherwise
   ///   why the file cannot be read.
   init(path: String) throws(TLSError) {
@@ -27,7 +25,7 @@ struct TicketKeyFile {
     encrypting = keys[keys.count - 2]
     decrypting = keys.suffix(3).reversed()
     modified = file.contents.modified
-    secrecyFinding = file.secrecyFinding
+    permissionWarning = file.permissionWarning
   }
 
   private static func keys(in text: Span<UInt8>, path: String) throws(TLSError) -> [TicketKey] {

@@ -15,14 +15,14 @@ package final class TicketKeyRing: Sendable {
   package static let rotationInterval = Duration.seconds(12 * 3600)
   /// How long a client may keep a ticket, in seconds: twice the rotation interval.
   static let ticketSeconds = 24 * 3600
-  /// The most random keys in a ring: a key ends with the third rotation after its own.
+  /// The maximum number of random keys in a ring: a key ends with the third rotation after its own.
   static let countMax = 3
 
   private struct Keys {
     var encrypting: TicketKey
     /// The keys in the order in which they are tried.
     var decrypting: [TicketKey]
-    /// When random keys were last rotated, in seconds since 1970-01-01T00:00:00Z.
+    /// When random keys were last rotated, in Unix time.
     var rotated: Int64
     var areFromFile = false
   }
@@ -31,7 +31,7 @@ package final class TicketKeyRing: Sendable {
 
   /// Creates a ring with one random key.
   ///
-  /// - Parameter now: in seconds since 1970-01-01T00:00:00Z.
+  /// - Parameter now: Unix time.
   /// - Throws: `.library` if OpenSSL has no random bytes.
   package init(at now: Int64 = WallClock.now()) throws(TLSError) {
     let key = try TicketKey.random()
@@ -59,8 +59,8 @@ package final class TicketKeyRing: Sendable {
 
   /// Encrypts with a new random key from now on.
   ///
-  /// - Parameter now: in seconds since 1970-01-01T00:00:00Z.
-  /// - Returns: false if the keys come from a file; these stay in force.
+  /// - Parameter now: Unix time.
+  /// - Returns: false if the keys come from a file; these stay in effect.
   /// - Throws: `.library` if OpenSSL has no random bytes.
   @discardableResult
   package func rotate(at now: Int64 = WallClock.now()) throws(TLSError) -> Bool {
@@ -102,7 +102,7 @@ package final class TicketKeyRing: Sendable {
   }
 }
 
-// MARK: - As OpenSSL sees it
+// MARK: - OpenSSL callbacks
 
 extension TicketKeyRing {
   /// Makes `context` encrypt and decrypt its tickets with the keys of this ring.
@@ -121,24 +121,24 @@ extension TicketKeyRing {
     @convention(c) (
       OpaquePointer?, UnsafeMutablePointer<UInt8>?, UnsafeMutablePointer<UInt8>?, OpaquePointer?,
       OpaquePointer?, Int32
-    ) -> Int32 = { ssl, name, vector, cipher, mac, encrypts in
-      // OpenSSL passes pointers to a name and a vector of 16 bytes each. They are writable when a
+    ) -> Int32 = { ssl, name, iv, cipher, mac, encrypts in
+      // OpenSSL passes pointers to a name and an IV of 16 bytes each. They are writable when a
       // ticket is encrypted, and readable when it is decrypted.
-      guard let ssl = unsafe ssl, let name = unsafe name, let vector = unsafe vector,
+      guard let ssl = unsafe ssl, let name = unsafe name, let iv = unsafe iv,
         let data = unsafe SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), 0)
       else { return -1 }
       // `install` stored the pointer, and says why it is valid.
       let ring = unsafe Unmanaged<TicketKeyRing>.fromOpaque(data).takeUnretainedValue()
       if encrypts == 1 {
         let key = ring.encrypting
-        guard unsafe RAND_bytes(vector, 16) == 1,
-          unsafe key.prepare(cipher: cipher, mac: mac, vector: vector, encrypts: true)
+        guard unsafe RAND_bytes(iv, 16) == 1,
+          unsafe key.prepare(cipher: cipher, mac: mac, iv: iv, encrypts: true)
         else { return -1 }
         unsafe key.copyName(to: name)
         return 1
       }
       guard let (key, isOld) = unsafe ring.decrypting(name) else { return 0 }
-      guard unsafe key.prepare(cipher: cipher, mac: mac, vector: vector, encrypts: false) else {
+      guard unsafe key.prepare(cipher: cipher, mac: mac, iv: iv, encrypts: false) else {
         return -1
       }
       // In TLS 1.3 a client uses a ticket only once, so that its connections cannot be linked to

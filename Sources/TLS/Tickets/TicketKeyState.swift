@@ -8,7 +8,8 @@ import Sys
 /// name, version │ rotated: 8 bytes, big-endian │ 1 to 3 keys, the newest first │ SHA-256 of it all
 /// ```
 ///
-/// The keys need no dates. One key is made in each interval, so its position gives its age. The digest detects corruption, not tampering.
+/// The keys need no dates. One key is made in each interval, so its position gives its age. The
+/// digest detects corruption, not tampering.
 package struct TicketKeyState: Sendable {
   private static let name = Array("vault-redirector ticket keys ".utf8)
   private static let version = UInt8(ascii: "1")
@@ -18,10 +19,9 @@ package struct TicketKeyState: Sendable {
 
   /// The newest key first; at least one.
   let keys: [TicketKey]
-  /// When the newest key was due, in seconds since 1970-01-01T00:00:00Z.
+  /// When the newest key was due, in Unix time.
   package let rotated: Int64
 
-  /// Stores the keys.
   init(keys: [TicketKey], rotated: Int64) {
     self.keys = keys
     self.rotated = rotated
@@ -29,12 +29,12 @@ package struct TicketKeyState: Sendable {
 
   /// Reads a file that `write` has made; nil if there is none.
   ///
-  /// - Parameter now: in seconds since 1970-01-01T00:00:00Z.
+  /// - Parameter now: Unix time.
   /// - Throws: why no key of the file may be used.
   package init?(path: String, at now: Int64) throws(TLSError) {
     guard let file = try Self.replaceableFile(at: path) else { return nil }
     if file.mode & 0o077 != 0 {
-      throw .ticketKeys(path: path, reason: "other users could read or change its keys")
+      throw .ticketKeys(path: path, reason: "is accessible to other users: use chmod 0600")
     }
     guard let state = file.withBytes({ TicketKeyState($0) }) else {
       throw .ticketKeys(path: path, reason: "is damaged, or of another version")
@@ -45,16 +45,17 @@ package struct TicketKeyState: Sendable {
     }
     if state.rotationsDue(at: now) >= TicketKeyRing.countMax {
       let date = WallClock.text(state.rotated)
-      throw .ticketKeys(path: path, reason: "its keys have expired, the newest is of \(date)")
+      throw .ticketKeys(path: path, reason: "its keys have expired, the newest dates from \(date)")
     }
     self = state
   }
 
   /// What would keep a process of this user from using or writing the file; nil if nothing would.
-  /// It writes nothing. Another user's file is not judged, because the service may run as that one.
-  package static func finding(path: String, at now: Int64) -> TLSError? {
+  /// It writes nothing. Another user's file is not checked, because the service may run as that
+  /// one.
+  package static func check(path: String, at now: Int64) -> TLSError? {
     var status = stat()
-    // lstat(2) fills `status` where it returns 0.
+    // lstat(2) fills `status` if it returns 0.
     if unsafe lstat(path, &status) == 0, status.st_uid != geteuid() { return nil }
     do {
       _ = try TicketKeyState(path: path, at: now)
@@ -114,14 +115,14 @@ extension TicketKeyState {
       switch error {
       case .unreadable(_, ENOENT): return nil
       case .unreadable(_, ELOOP):
-        throw .ticketKeys(path: path, reason: "is a symbolic link: name the file itself")
+        throw .ticketKeys(path: path, reason: "is a symbolic link: give the path of its target")
       default: throw error
       }
     }
     if !file.isOwn {
       throw .ticketKeys(path: path, reason: "belongs to another user: remove it")
     }
-    // An empty file has the name as far as it goes, like any other that was cut off.
+    // An empty file has the name as far as it goes, like any other that was truncated.
     let isNamed = file.withBytes { bytes in
       zip(bytes.indices, name).allSatisfy { bytes[$0] == $1 }
     }

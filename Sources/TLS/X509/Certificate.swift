@@ -22,7 +22,7 @@ final class Certificate: @unchecked Sendable {
   convenience init?(der: [UInt8]) {
     // OpenSSL reads only within the buffer, and keeps no pointer into it.
     let parsed = unsafe der.withUnsafeBufferPointer { bytes in
-      var start = unsafe bytes.baseAddress
+      var start = bytes.baseAddress
       return unsafe d2i_X509(nil, &start, bytes.count)
     }
     guard let parsed = unsafe parsed else { return nil }
@@ -74,7 +74,7 @@ final class Certificate: @unchecked Sendable {
   var hasRelativeDistributionPoint: Bool {
     // A new stack of DIST_POINT, which is freed here with its elements.
     let found = unsafe X509_get_ext_d2i(pointer, NID_crl_distribution_points, nil, nil)
-    guard let points = unsafe OpaquePointer(found) else { return false }
+    guard let points = OpaquePointer(found) else { return false }
     defer { unsafe CRL_DIST_POINTS_free(points) }
     // Type 1 is nameRelativeToCRLIssuer.
     return unsafe elements(of: points).contains {

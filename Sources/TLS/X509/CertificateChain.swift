@@ -16,7 +16,6 @@ struct CertificateChain: Sendable {
     }
   }
 
-  /// The facts about each certificate, in the order of the file.
   var facts: [CertificateFacts] { certificates.map(\.facts) }
 
   /// The subjects' names (RFC 2253), by the SHA-256 of their public keys. A successor can have the
@@ -31,8 +30,9 @@ struct CertificateChain: Sendable {
     return Dictionary(zip(keys, facts.map(\.subject))) { first, _ in first }
   }
 
-  /// Whom the leaf stands for, in no order: its DNS names but `localhost`, or else all its
-  /// alternative names, or else its subject. Servers of one service often differ in addresses only.
+  /// The names that identify the service, in no order: its DNS names but `localhost`, or else all
+  /// its alternative names, or else its subject. Servers of one service often differ in addresses
+  /// only.
   var serviceNames: [String] {
     let index = unsafe X509_get_ext_by_NID(leaf.pointer, NID_subject_alt_name, -1)
     guard let names = unsafe X509_get_ext(leaf.pointer, index) else { return [leaf.facts.subject] }
@@ -42,26 +42,25 @@ struct CertificateChain: Sendable {
     return hosts.isEmpty ? all : hosts
   }
 
-  /// Checks the chain as clients do at `now`, in seconds since 1970-01-01T00:00:00Z, and returns
-  /// warnings.
-  func findings(path: String, at now: Int64) -> [TLSFinding] {
+  /// Checks the chain as clients do at `now`, in Unix time, and returns warnings.
+  func warnings(path: String, at now: Int64) -> [TLSWarning] {
     let facts = self.facts
-    var findings = brokenLink(facts, path: path).map { [$0] } ?? []
+    var warnings = brokenLink(facts, path: path).map { [$0] } ?? []
     for one in facts {
       if one.notAfter < now {
-        findings.append(.expired(path: path, subject: one.subject, notAfter: one.notAfter))
+        warnings.append(.expired(path: path, subject: one.subject, notAfter: one.notAfter))
       }
       if one.notBefore > now {
-        findings.append(.notYetValid(path: path, subject: one.subject, notBefore: one.notBefore))
+        warnings.append(.notYetValid(path: path, subject: one.subject, notBefore: one.notBefore))
       }
     }
     if unsafe X509_get_ext_by_NID(leaf.pointer, NID_subject_alt_name, -1) < 0 {
-      findings.append(.noSubjectAlternativeName(path: path))
+      warnings.append(.noSubjectAlternativeName(path: path))
     }
     if unsafe X509_check_purpose(leaf.pointer, X509_PURPOSE_SSL_SERVER, 0) != 1 {
-      findings.append(.notForServers(path: path))
+      warnings.append(.notForServers(path: path))
     }
-    return findings
+    return warnings
   }
 
   /// A warning about the first certificate that should be followed by its issuer but is not.
@@ -69,7 +68,7 @@ struct CertificateChain: Sendable {
   /// A root needs no issuer. The last of several certificates needs none either: its issuer is a
   /// root that clients have. A leaf alone does need its issuer, because few CAs work without an
   /// intermediate.
-  private func brokenLink(_ facts: [CertificateFacts], path: String) -> TLSFinding? {
+  private func brokenLink(_ facts: [CertificateFacts], path: String) -> TLSWarning? {
     for index in facts.indices where index == 0 || index + 1 < facts.count {
       let certificate = unsafe certificates[index].pointer
       func isIssuer(_ other: Int) -> Bool {

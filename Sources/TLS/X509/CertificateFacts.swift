@@ -5,15 +5,14 @@ import Glibc
 package struct CertificateFacts: Hashable, Sendable {
   /// The subject's name in RFC 2253 form, in UTF-8 and escaped: `CN=vault.example.com,O=Example`.
   package let subject: String
-  /// The issuer's name in the same form.
   package let issuer: String
   /// The last common name of the subject; nil if it has none.
   package let commonName: String?
   /// The serial number in capital hexadecimal digits, as `openssl x509 -serial` prints it.
   package let serial: String
-  /// The first second of validity, since 1970-01-01T00:00:00Z.
+  /// The first second of validity, in Unix time.
   package let notBefore: Int64
-  /// The last second of validity, since 1970-01-01T00:00:00Z.
+  /// The last second of validity, in Unix time.
   package let notAfter: Int64
   /// `ECDSA P-256`, `RSA 2048`, or OpenSSL's name of the type.
   package let key: String
@@ -84,7 +83,7 @@ package struct CertificateFacts: Hashable, Sendable {
     return String(decoding: text, as: UTF8.self)
   }
 
-  /// Converts a time to seconds since 1970-01-01T00:00:00Z; 0 if it is malformed.
+  /// Converts a time to Unix time; 0 if it is malformed.
   static func seconds(_ time: UnsafePointer<ASN1_TIME>?) -> Int64 {
     var parts = unsafe tm()
     // The result 1 means that the time is well formed and `parts` is set, in UTC.

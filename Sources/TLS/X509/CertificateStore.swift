@@ -5,20 +5,21 @@ import COpenSSL
 /// `@unchecked` is safe because nothing is added after `init`, and OpenSSL locks what it caches.
 @safe
 final class CertificateStore: @unchecked Sendable {
+  // Owned by this object: created in `init`, freed in `deinit`.
   fileprivate let pointer: OpaquePointer
   /// Retained because OpenSSL calls back into them.
   private let lists: [RevocationList]
 
   /// - Parameter flags: `X509_V_FLAG_…`.
   init(
-    trusting anchors: [Certificate], lists: [RevocationList] = [], flags: Int32,
-    callback: X509_STORE_CTX_verify_cb? = nil
+    trusting anchors: [Certificate], lists: [RevocationList] = [], flags: Int32
   ) throws(TLSError) {
     guard let store = unsafe X509_STORE_new() else { throw .fromErrorQueue() }
     unsafe pointer = store
     self.lists = lists
     // The store is valid until `deinit`, and takes its own reference to each certificate and CRL.
-    unsafe X509_STORE_set_verify_cb(store, callback)
+    // The callback only acts on the CRL check, if `flags` enables that.
+    unsafe X509_STORE_set_verify_cb(store, RevocationPolicy.verifyCallback)
     guard anchors.allSatisfy({ unsafe X509_STORE_add_cert(store, $0.pointer) == 1 }),
       lists.allSatisfy({ unsafe X509_STORE_add_crl(store, $0.pointer) == 1 }),
       unsafe X509_STORE_set_flags(store, UInt(flags)) == 1

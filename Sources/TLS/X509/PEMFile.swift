@@ -6,14 +6,12 @@ import Sys
 struct PEMFile {
   /// The default limit, far more than any certificate chain needs.
   static let bytesMax = 1 << 20
-  /// The limit for revocation lists: room for more than a million revoked certificates.
+  /// The limit for CRLs: room for more than a million revoked certificates.
   static let revocationListBytesMax = 64 << 20
 
   let path: String
   let contents: FileContents
 
-  /// Reads the whole file.
-  ///
   /// - Parameter bytesMax: the maximum size of the file in bytes.
   /// - Throws: `.unreadable`, `.notRegular`, `.tooLarge`, or `.empty` for a file of white space
   ///   only.
@@ -49,7 +47,7 @@ struct PEMFile {
     // The reader is a valid memory BIO, and each certificate is a new object. Memory is wiped
     // because the file may also contain the key, which OpenSSL decodes on its way.
     let found = try unsafe blocks("CERTIFICATE", named: "certificate") { reader in
-      unsafe WipedMemory.during { unsafe PEM_read_bio_X509(reader, nil, refuse, nil) }
+      unsafe WipedMemory.during { unsafe PEM_read_bio_X509(reader, nil, noPassword, nil) }
         .map { unsafe Certificate(owning: $0) }
     }
     return CertificateChain(certificates: found)
@@ -62,14 +60,14 @@ struct PEMFile {
     // As in `certificates`.
     let found = try unsafe blocks("CERTIFICATE", named: "certificate", skipsComments: true) {
       reader in
-      unsafe WipedMemory.during { unsafe PEM_read_bio_X509_AUX(reader, nil, refuse, nil) }
+      unsafe WipedMemory.during { unsafe PEM_read_bio_X509_AUX(reader, nil, noPassword, nil) }
         .map { unsafe Certificate(owning: $0) }
     }
     return CertificateChain(certificates: found)
   }
 
-  /// All revocation lists, in the order of the file. The signature of each is checked with the keys
-  /// of `authorities`.
+  /// All CRLs, in the order of the file. The signature of each is checked with the keys of
+  /// `authorities`.
   func revocationLists(of authorities: CertificateChain) throws(TLSError) -> [RevocationList] {
     try RevocationList.decoding.withLock { _ throws(TLSError) in
       try decodeRevocationLists(of: authorities)
@@ -81,7 +79,7 @@ struct PEMFile {
   ) throws(TLSError) -> [RevocationList] {
     // The reader is a valid memory BIO, and each CRL is a new object.
     var found = try unsafe blocks("X509 CRL", named: "revocation list") { reader in
-      unsafe PEM_read_bio_X509_CRL(reader, nil, refuse, nil).map { unsafe CRL(owning: $0) }
+      unsafe PEM_read_bio_X509_CRL(reader, nil, noPassword, nil).map { unsafe CRL(owning: $0) }
     }
     if found.count > RevocationList.countMax {
       throw .unusable(path: path, reason: "contains more than \(RevocationList.countMax) CRLs")
@@ -102,6 +100,7 @@ struct PEMFile {
     _ read: (OpaquePointer) -> Block?
   ) throws(TLSError) -> [Block] {
     var found: [Block] = []
+    // The reader is valid during the closure, and `read` does not keep it.
     let end = unsafe withReader { reader in
       while let block = unsafe read(reader) { found.append(block) }
       return OpenSSLError.takeLast()
@@ -121,7 +120,9 @@ struct PEMFile {
   func privateKey(for chain: CertificateChain) throws(TLSError) -> PrivateKey {
     // The chain owns its leaf. The key is a new object that `PrivateKey` takes over.
     let key = unsafe withReader { reader in
-      unsafe WipedMemory.during { unsafe copenssl_read_key_for(chain.leaf.pointer, reader, refuse) }
+      unsafe WipedMemory.during {
+        unsafe copenssl_read_key_for(chain.leaf.pointer, reader, noPassword)
+      }
     }
     if let key = unsafe key { return unsafe PrivateKey(owning: key) }
     return try privateKey()
@@ -134,11 +135,11 @@ struct PEMFile {
     var isEncrypted = false
     var error: OpenSSLError?
     let key: PrivateKey? = unsafe withReader { reader in
-      // `refuse` writes to the flag only during the call. The key is a new object that `PrivateKey`
-      // takes over.
+      // `noPassword` writes to the flag only during the call. The key is a new object that
+      // `PrivateKey` takes over.
       let key = unsafe withUnsafeMutablePointer(to: &isEncrypted) { flag in
         unsafe WipedMemory.during {
-          unsafe PEM_read_bio_PrivateKey(reader, nil, refuse, flag)
+          unsafe PEM_read_bio_PrivateKey(reader, nil, noPassword, flag)
         }
       }
       error = OpenSSLError.takeLast()
@@ -154,8 +155,8 @@ struct PEMFile {
 
   /// A warning if every user of the machine can read or change the file, which contains a secret;
   /// otherwise nil.
-  var secrecyFinding: TLSFinding? {
-    contents.mode & 0o006 == 0 ? nil : .secretOpenToAll(path: path, mode: contents.mode)
+  var permissionWarning: TLSWarning? {
+    contents.mode & 0o006 == 0 ? nil : .worldAccessibleSecret(path: path, mode: contents.mode)
   }
 
   /// How often the file has `text`, wherever it is in a line.
@@ -180,6 +181,7 @@ struct PEMFile {
   private func read<Result>(
     _ buffer: UnsafeRawBufferPointer, _ body: (OpaquePointer) -> Result
   ) -> Result {
+    // The BIO only reads `buffer`, and is freed before this function returns.
     guard let reader = unsafe BIO_new_mem_buf(buffer.baseAddress, Int32(buffer.count)) else {
       preconditionFailure("OpenSSL has no memory to read a file with")
     }
@@ -190,7 +192,7 @@ struct PEMFile {
 
 /// Replaces OpenSSL's default callback, which asks for a password on the terminal. This one gives
 /// no password, and sets `flag` to record that the key needs one.
-private func refuse(
+private func noPassword(
   _ buffer: UnsafeMutablePointer<CChar>?, _ capacity: Int32, _ isWriting: Int32,
   _ flag: UnsafeMutableRawPointer?
 ) -> Int32 {

@@ -2,7 +2,7 @@ import COpenSSL
 
 /// A private key. OpenSSL wipes it when the last reference is released.
 ///
-/// `@unchecked` is right because nothing changes a key after it is parsed but OpenSSL's caches in
+/// `@unchecked` is safe because nothing changes a key after it is parsed but OpenSSL's caches in
 /// it, which OpenSSL locks. OpenSSL counts its references atomically.
 @safe
 final class PrivateKey: @unchecked Sendable {

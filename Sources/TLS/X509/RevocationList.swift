@@ -21,17 +21,17 @@ final class CRL {
 /// OpenSSL itself hashes the whole list in every handshake that uses it, before it knows whether
 /// the client's certificate is genuine, and sorts the list in the first one. With a list of 20 MiB,
 /// this takes many milliseconds of a worker's time. This type therefore verifies and sorts a list
-/// once, when it is loaded. After that, checking the signature means comparing keys, and finding a
+/// once, when it is loaded. After that, checking the signature means comparing keys, and warning a
 /// serial number is a binary search.
 ///
-/// `@unchecked` is right because the list does not change after `init`, except that OpenSSL sorts
-/// an unverified one at its first use, under the list's lock. OpenSSL counts its references
+/// `@unchecked` is safe because the list does not change after `init`, except that OpenSSL sorts an
+/// unverified one at its first use, under the list's lock. OpenSSL counts its references
 /// atomically.
 @safe
 final class RevocationList: @unchecked Sendable {
   /// The maximum size in bytes of a list that no CA of the client CA file has signed. OpenSSL
   /// verifies such a list in each handshake. A longer one is not used, and the clients of its
-  /// issuer are refused.
+  /// issuer are rejected.
   static let unverifiedBytesMax = 1 << 20
   /// The maximum number of lists in one file: OpenSSL sorts all its lists again for each one that
   /// is added.
@@ -50,16 +50,16 @@ final class RevocationList: @unchecked Sendable {
   private let signers: [OpaquePointer]
   /// The issuer's name in RFC 2253 form.
   let issuer: String
-  /// When the list was issued, in seconds since 1970-01-01T00:00:00Z.
+  /// When the list was issued, in Unix time.
   let lastUpdate: Int64
   /// The list has more than `unverifiedBytesMax` bytes.
-  let isLong: Bool
+  let isLarge: Bool
 
   /// - Parameters:
   ///   - authorities: the CAs that may have signed the list.
   ///   - path: the file that contains the list.
   /// - Throws: `.unusable` for a delta list, which changes another list, and for an indirect one;
-  ///   `.library` if OpenSSL has no memory left.
+  ///   `.library` if out of memory.
   init(_ parsed: consuming CRL, _ authorities: CertificateChain, path: String) throws(TLSError) {
     self.authorities = authorities
     // The list and the authorities own all pointers below, which are valid as long as these exist.
@@ -67,22 +67,22 @@ final class RevocationList: @unchecked Sendable {
     let name = unsafe X509_CRL_get_issuer(list)
     issuer = unsafe CertificateFacts.text(of: name)
     lastUpdate = unsafe CertificateFacts.seconds(X509_CRL_get0_lastUpdate(list))
-    let namesakes = authorities.certificates.filter { authority in
+    let sameName = authorities.certificates.filter { authority in
       unsafe X509_NAME_cmp(X509_get_subject_name(authority.pointer), name) == 0
     }
-    let signers = unsafe namesakes.compactMap { unsafe $0.publicKey }.filter { key in
+    let signers = unsafe sameName.compactMap { unsafe $0.publicKey }.filter { key in
       unsafe X509_CRL_verify(list, key) == 1
     }
     ERR_clear_error()
     unsafe self.signers = signers
-    isLong = unsafe i2d_X509_CRL(list, nil) > Self.unverifiedBytesMax
+    isLarge = unsafe i2d_X509_CRL(list, nil) > Self.unverifiedBytesMax
     let isDelta = unsafe Self.isDelta(list)
     if unsafe isDelta || Self.isIndirect(list) {
       let kind = isDelta ? "a delta" : "an indirect list"
       throw .unusable(
         path: path, reason: "the list of `\(issuer)` is \(kind); only complete lists are supported")
     }
-    if unsafe signers.isEmpty, !isLong {
+    if unsafe signers.isEmpty, !isLarge {
       crl = parsed
       return
     }
@@ -118,8 +118,8 @@ final class RevocationList: @unchecked Sendable {
     }
   }
 
-  /// Whether the CRL has an entry for `certificate`. Only the issuer's name and the serial number count
-  /// (RFC 5280 §5.3), because a CA with a new key also lists what its old key has signed.
+  /// Whether the CRL has an entry for `certificate`. Only the issuer's name and the serial number
+  /// count (RFC 5280 §5.3), because a CA with a new key also lists what its old key has signed.
   func contains(_ certificate: Certificate) -> Bool {
     // Both objects own their pointers. The CRL owns the entry that it finds.
     var entry: OpaquePointer?
@@ -184,13 +184,13 @@ final class RevocationList: @unchecked Sendable {
       nextUpdate: CertificateFacts.seconds(end))
   }
 
-  /// A warning if the list is too long to be used, so that the clients of its issuer are refused.
-  func flaw(path: String) -> TLSFinding? {
-    unsafe isLong && signers.isEmpty
+  /// A warning if the list is too long to be used, so that the clients of its issuer are rejected.
+  func warning(path: String) -> TLSWarning? {
+    unsafe isLarge && signers.isEmpty
       ? .revocationListUnverified(path: path, issuer: issuer) : nil
   }
 
-  // MARK: - As OpenSSL sees it
+  // MARK: - OpenSSL callbacks
 
   /// The functions that OpenSSL calls for an indexed list; nil if it had no memory left to create
   /// them.
@@ -199,8 +199,8 @@ final class RevocationList: @unchecked Sendable {
   nonisolated(unsafe) private static let method: OpaquePointer? =
     unsafe X509_CRL_METHOD_new(nil, nil, find, isSigned)
 
-  /// Returns a sorted copy of `list` that uses `method`, and releases `list`. Returns nil if there
-  /// is no memory left.
+  /// Returns a sorted copy of `list` that uses `method`, and releases `list`. Returns nil if out of
+  /// memory.
   private static func indexed(_ list: consuming CRL) -> CRL? {
     var bytes: UnsafeMutablePointer<UInt8>?
     // OpenSSL allocates the encoded bytes, and this function frees them. The copy has no pointer
@@ -211,7 +211,7 @@ final class RevocationList: @unchecked Sendable {
     guard count > 0, let method = unsafe method else { return nil }
     var start = unsafe UnsafePointer(bytes)
     // The caller has locked `decoding`. A list that another library decodes meanwhile has no object
-    // of this type, so `isSigned` answers no for it.
+    // of this type, so `isSigned` returns 0 for it.
     unsafe X509_CRL_set_default_method(method)
     defer { X509_CRL_set_default_method(nil) }
     guard let copy = unsafe d2i_X509_CRL(nil, &start, Int(count)) else { return nil }
@@ -233,7 +233,7 @@ final class RevocationList: @unchecked Sendable {
   /// Finds a serial number by binary search. Returns 1 and sets `entry` if it is on the list;
   /// otherwise returns 0.
   ///
-  /// Every entry is a revocation by the list's own issuer: `init` refuses all other lists.
+  /// Every entry is a revocation by the list's own issuer: `init` rejects all other lists.
   private static let find:
     @convention(c) (
       OpaquePointer?, UnsafeMutablePointer<OpaquePointer?>?, UnsafePointer<ASN1_INTEGER>?,

@@ -66,11 +66,11 @@ TABLE = [
     (78, "-c {weak} -k {weak_key}", "--cert-path", "weak", "is too weak"),
     (78, "-c {chain} -k {key} -c {second} -k {second_key}", "--key-path", "second_key",
      "has a key of the same type"),
-    (78, "--client-ca {second_key}", "--client-ca", "second_key", "holds no PEM certificate"),
+    (78, "--client-ca {second_key}", "--client-ca", "second_key", "contains no PEM certificate"),
     (78, "--client-ca {empty}", "--client-ca", "empty", "is empty"),
     (78, "--client-ca {names}", "--client-ca", "names", "its CA names take 67"),
     (78, "--client-ca {ca} --client-crl {ca}", "--client-ca, --client-crl", "ca",
-     "holds no PEM revocation list"),
+     "contains no PEM revocation list"),
     (78, "--ticket-key-file {second_key}", "--ticket-key-file", "second_key",
      "line 1: not base64"),
 ]

@@ -130,7 +130,7 @@ def test_what_cannot_be_taken_judges_nobody(asking, authorities, files, join_as)
             assert metrics("tls_reload_consecutive_failures") == count
         assert staying.request("GET", "/v1/second").status == 307
         # The counts are ahead of the log.
-        reason = f"{files[1]}: holds no PEM revocation list"
+        reason = f"{files[1]}: contains no PEM revocation list"
         wait_until("a line for each", lambda: 2 == len(
             [line for line in run.lines if "event=tls_reload_failed" in line and reason in line]))
         # The certificates were loaded all the same.

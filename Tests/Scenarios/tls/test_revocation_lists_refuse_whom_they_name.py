@@ -297,7 +297,7 @@ def test_a_list_for_a_part_of_the_clients_is_no_warning(is_served, root, tmp_pat
 def test_what_refuses_all_clients_of_a_ca_is_a_warning(is_served, root, team, tmp_path, flaw):
     run, ask = is_served([flawed(root, team, flaw)], [team.revocation_list()])
     assert not ask(team.issue("member", extensions=CLIENT))
-    line = run.wait_for_line("clients that `CN=Team`")
+    line = run.wait_for_line("certificates issued by `CN=Team`")
     assert FLAWS[flaw] in line and f"{tmp_path}/ca.pem: " in line and "level=warning" in line
 
 
@@ -309,7 +309,7 @@ def test_the_warning_names_the_certificate_whose_clients_are_refused(
     run, ask = is_served([root.certificate, team.certificate], [new.revocation_list()])
     assert ask(new.issue("member", extensions=CLIENT), new.certificate)
     assert not ask(team.issue("member", extensions=CLIENT))
-    run.wait_for_line(f"clients that `CN=Team` (serial {team.pair.serial}) has certified itself")
+    run.wait_for_line(f"certificates issued by `CN=Team` (serial {team.pair.serial}) are rejected")
 
 
 def test_a_sound_ca_of_each_key_is_no_warning(is_served, root, tmp_path):
