@@ -231,7 +231,7 @@ final class Publisher {
   private var states: String {
     if status.state == .expired { return status.lastError ?? "" }
     if status.nodes.isEmpty { return Self.noInstance }
-    let shown = status.nodes.prefix(5).map { "\($0.name) is \($0.state)" }
+    let shown = status.nodes.prefix(5).map { "\($0.name) is \($0.state.rawValue)" }
     let rest = status.nodes.count - shown.count
     return shown.joined(separator: ", ") + (rest > 0 ? ", and \(rest) more" : "")
   }
@@ -247,12 +247,12 @@ extension NodeReport {
   /// shown with its own state.
   fileprivate static func list(_ selection: Selection, _ catalogue: Catalogue?) -> [NodeReport] {
     let all = Dictionary(selection.known.map { ($0.node.target, $0) }) { first, _ in first }
-    func report(_ name: String, _ target: RedirectTarget?, _ role: String) -> NodeReport {
+    func report(_ name: String, _ target: RedirectTarget?, _ role: NodeState) -> NodeReport {
       let known = target.flatMap { all[$0] }
       let isAsked = known.map { $0.opinion != .notAsked } ?? false
       return NodeReport(
         name: name, address: target?.authority ?? "",
-        state: isAsked ? known?.state.name ?? role : role,
+        state: isAsked ? known?.state.reported ?? role : role,
         reason: known.flatMap(selection.refusal)?.text)
     }
     let registered = (catalogue?.nodes ?? []).map { node in
@@ -265,7 +265,7 @@ extension NodeReport {
     let targets = Set((catalogue?.nodes ?? []).compactMap(\.target))
     return registered
       + selection.known.filter { !targets.contains($0.node.target) }.map {
-        report($0.node.name, $0.node.target, "unknown")
+        report($0.node.name, $0.node.target, .unknown)
       }
   }
 }

@@ -57,7 +57,7 @@ package struct Listener: Sendable {
   /// The phase in which connections begin.
   var firstPhase: ConnectionPhase {
     if !proxyProtocol.isOff { return .readingProxyHeader }
-    return isTLS ? .handshaking(.due) : .readingHead(.due)
+    return isTLS ? .handshaking : .readingHead(.due)
   }
 
   /// Whether a connection from `peer` must be refused, because it would need a PROXY header that

@@ -9,11 +9,11 @@ package struct RequestHead: Equatable, Sendable {
   package var target: RequestTarget
   /// The version that the client speaks.
   package var version: HTTPVersion
-  /// True if the client wants the connection to stay open after the answer (RFC 9112 §9.3).
+  /// True if the client wants the connection to stay open after the response (RFC 9112 §9.3).
   package var keepsAlive: Bool
   /// How the end of the body is found.
   package var framing: BodyFraming
-  /// True if the client has sent `Expect: 100-continue` and waits for an answer before it sends the
+  /// True if the client has sent `Expect: 100-continue` and waits for a response before it sends the
   /// body (RFC 9110 §10.1.1).
   package var expectsContinue: Bool
   /// True for a WebSocket handshake (RFC 6455 §4.1).
@@ -93,7 +93,7 @@ extension RequestTarget {
   }
 }
 
-/// The request methods that metrics and answers distinguish (RFC 9110 §9, RFC 5789). Every other
+/// The request methods that metrics and responses distinguish (RFC 9110 §9, RFC 5789). Every other
 /// method is `other`, and reaches the responder like the rest.
 package enum Method: UInt8, Sendable, CaseIterable {
   case get, head, post, put, patch, delete, options, trace, connect, other

@@ -17,7 +17,7 @@ package struct RequestParser: Sendable {
     fields = FieldSection(fieldsMax: limits.fieldsMax)
   }
 
-  /// The method of the unfinished head, as soon as it has been read, even after an error: an answer
+  /// The method of the unfinished head, as soon as it has been read, even after an error: a response
   /// to HEAD has no body.
   package var method: Method? { requestLine.method }
 
@@ -89,7 +89,7 @@ package enum ParseResult: Equatable, Sendable {
   case incomplete
   /// The head is complete and valid. Its body, or the next head, begins after `headBytes` bytes.
   case complete(RequestHead)
-  /// The head is invalid, whatever follows. Send an answer and close the connection.
+  /// The head is invalid, whatever follows. Send a response and close the connection.
   case failed(RequestError)
 }
 
@@ -115,7 +115,7 @@ package struct MessageLimits: Equatable, Sendable {
 }
 
 /// Why a request is refused before it reaches a responder. The server can no longer rely on where
-/// the next request begins, so it closes the connection after each of these answers.
+/// the next request begins, so it closes the connection after each of these responses.
 ///
 /// The raw value is the stable label in metrics, in snake_case.
 package enum RequestError: String, Error, Sendable, CaseIterable {
@@ -159,7 +159,7 @@ package enum RequestError: String, Error, Sendable, CaseIterable {
   case invalidChunkEnd = "invalid_chunk_end"
   case trailerTooLong = "trailer_too_long"
 
-  /// The status code of the answer (RFC 9110 §15).
+  /// The status code of the response (RFC 9110 §15).
   package var status: Int {
     switch self {
     case .methodNotAllowed: 405

@@ -1,9 +1,9 @@
-/// Creates the answer to a request. A responder only decides: it does no I/O and never waits.
+/// Creates the response to a request. A responder only decides: it does no I/O and never waits.
 ///
 /// Each worker owns one instance and calls it only on its own thread, so a responder may keep
 /// prepared bytes in its properties.
 package protocol Responder: AnyObject {
-  /// Answers one request.
+  /// Responds to one request.
   ///
   /// - Parameters:
   ///   - head: the parsed request.
@@ -14,7 +14,7 @@ package protocol Responder: AnyObject {
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome
 
-  /// Answers a request that the frontend refuses, and tells the client why.
+  /// Responds to a request that the frontend refuses, and tells the client why.
   ///
   /// - Parameters:
   ///   - message: printable ASCII without `"` and `\`.
@@ -23,11 +23,11 @@ package protocol Responder: AnyObject {
     status: Int, message: StaticString, context: ResponseContext,
     into output: inout OutputSpan<UInt8>)
 
-  /// Whether this is the target of health checks. In a storm, the frontend prefers clients that
-  /// have asked for it before.
+  /// Whether this is the target of health checks. Under overload, the front end prefers clients
+  /// that have fetched it.
   func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool
 
-  /// The maximum size of an answer in bytes, without the request's target.
+  /// The maximum size of a response in bytes, without the request's target.
   var responseBytesMax: Int { get }
 }
 
@@ -41,45 +41,45 @@ extension Responder {
 
 /// What the frontend tells a responder besides the request itself.
 package struct ResponseContext: Sendable {
-  /// True if the connection stays open after this answer. If false, the answer must contain
+  /// True if the connection stays open after this response. If false, the response must contain
   /// `Connection: close`.
   package var keepsAlive: Bool
   /// The HTTP version of the client.
   package var version: HTTPVersion
-  /// True if the request was HEAD. The answer then describes a body but does not contain it (RFC
+  /// True if the request was HEAD. The response then describes a body but does not contain it (RFC
   /// 9110 §9.3.2).
   package var isHead: Bool
-  /// The time of the answer, for the `Date` field.
+  /// The time of the response, for the `Date` field.
   package var date: HTTPDate
   /// True if the responder may return `.hold`. The frontend then asks it again when something
   /// changes or the hold time is over.
   package var mayHold: Bool
   /// True if new connections should go to other servers, because the process stops soon.
-  package var isLeaving: Bool
+  package var isDraining: Bool
 
   /// Creates a context; the properties describe the values.
   package init(
     keepsAlive: Bool, version: HTTPVersion = .http11, isHead: Bool = false, date: HTTPDate,
-    mayHold: Bool = false, isLeaving: Bool = false
+    mayHold: Bool = false, isDraining: Bool = false
   ) {
     self.keepsAlive = keepsAlive
     self.version = version
     self.isHead = isHead
     self.date = date
     self.mayHold = mayHold
-    self.isLeaving = isLeaving
+    self.isDraining = isDraining
   }
 }
 
 /// What a responder did with a request.
 package enum ResponderOutcome: Equatable, Sendable {
-  /// The responder has appended a complete answer with this status. `locationHost` is the host in
+  /// The responder has appended a complete response with this status. `locationHost` is the host in
   /// its `Location`, for the access log; empty if it has none. `unsentBytes` is the size of a body
   /// that was created and then left out, because the request was HEAD.
-  case answered(status: Int, locationHost: String = "", unsentBytes: Int = 0)
+  case responded(status: Int, locationHost: String = "", unsentBytes: Int = 0)
   /// The responder has appended an error for a valid request that it will not serve. Operators
   /// should learn of it: the frontend reports `reason` together with the client's address.
   case rejected(status: Int, reason: String)
-  /// The responder has appended nothing, because the answer is not known yet. The request waits.
+  /// The responder has appended nothing, because the response is not known yet. The request waits.
   case hold
 }

@@ -40,7 +40,7 @@ extension UInt8 {
   }
 
   @inline(__always)
-  var lowercased: UInt8 { self &- UInt8(ascii: "A") < 26 ? self | 0x20 : self }
+  package var lowercased: UInt8 { self &- UInt8(ascii: "A") < 26 ? self | 0x20 : self }
 }
 
 /// Tests eight bytes at once. A result has the highest bit of each byte set that passes the test.

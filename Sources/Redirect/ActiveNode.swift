@@ -14,7 +14,7 @@ package struct ActiveNode: Hashable, Sendable {
   }
 }
 
-/// Where clients are sent. Scheme, host and port are valid, and can be written into an answer as
+/// Where clients are sent. Scheme, host and port are valid, and can be written into a response as
 /// they are.
 package struct RedirectTarget: Hashable, Sendable {
   /// `http` or `https`.
@@ -68,21 +68,21 @@ package struct RedirectTarget: Hashable, Sendable {
 
 /// The state of discovery, for health, metrics and the log. Requests do not depend on it.
 package struct DiscoveryStatus: Equatable, Sendable {
-  /// The servers that discovery asks.
+  /// The servers that discovery queries.
   package enum Source: String, Sendable {
     case consul, probe
   }
 
   /// The result of the last attempts.
   package enum State: String, Sendable {
-    /// No answer yet.
+    /// No response yet.
     case starting
-    /// The last attempt was answered.
+    /// The last attempt succeeded.
     case current
-    /// The last attempt failed, or its answer was incomplete or old, or discovery itself hangs.
+    /// The last attempt failed, or its response was incomplete or old, or discovery itself hangs.
     /// What was known before stays in use.
     case silent
-    /// No answer for longer than the stale limit. What was known before is not used any more.
+    /// No response for longer than the stale limit. What was known before is not used any more.
     case expired
   }
 
@@ -90,14 +90,14 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var source: Source
   /// The result of the last attempts.
   package var state: State
-  /// When the source last answered.
+  /// When the source last responded.
   package var lastSuccess: Moment?
   /// When the source, or the published node itself, last confirmed the published state.
   package var lastKnown: Moment?
-  /// Why the last attempt failed, or what was unusual about the last answer: printable ASCII of at
+  /// Why the last attempt failed, or what was unusual about the last response: printable ASCII of at
   /// most `errorBytesMax` bytes, without tokens and query strings.
   package var lastError: String?
-  /// Consul's index in the last answer, if it had one.
+  /// Consul's index in the last response, if it had one.
   package var index: UInt64?
   /// The state of each node, in a fixed order.
   package var nodes: [NodeReport] = []
@@ -119,17 +119,34 @@ package struct NodeReport: Equatable, Sendable {
   package let name: String
   /// `host:port`, or empty if the node has no usable address.
   package let address: String
-  /// `active`, `standby`, `sealed`, … or why the state is not known.
-  package let state: String
+  package let state: NodeState
   /// Why clients are not sent there. Nil for the node that they are sent to, and for one that could
   /// be chosen as well.
   package let reason: String?
 
   /// Each parameter sets the property of its name.
-  package init(name: String, address: String, state: String, reason: String? = nil) {
+  package init(name: String, address: String, state: NodeState, reason: String? = nil) {
     self.name = name
     self.address = address
     self.state = state
     self.reason = reason
   }
+}
+
+/// What a node says of itself, or else what Consul says of it. The raw value appears in JSON, metrics
+/// and the log.
+package enum NodeState: String, Sendable {
+  case active, standby, sealed, uninitialized, removed
+  case performanceStandby = "performance-standby"
+  case disasterRecoverySecondary = "dr-secondary"
+  case standbyWithoutActive = "standby-without-active"
+  /// A check in Consul is critical.
+  case critical
+  /// Its response is not Vault's.
+  case unexpected
+  /// It refuses connections.
+  case refusing
+  /// Its certificate cannot be verified.
+  case untrusted
+  case unreachable, unknown
 }

@@ -63,7 +63,7 @@ package final class ActiveNodeCell: Sendable {
     }
   }
 
-  /// Speaks for discovery while its thread hangs and cannot do so itself. It does nothing if that
+  /// Overrides the status while its thread hangs and cannot do so itself. It does nothing if that
   /// is shown already.
   ///
   /// - Parameters:

@@ -9,21 +9,21 @@ package struct Readiness: Sendable {
   /// No node is active, and `RedirectSettings.healthGrace` is not over. An election is not an
   /// outage: a load balancer that drops all redirectors during one would make it last longer.
   package let isInGrace: Bool
-  /// The published state was not confirmed within `RedirectSettings.healthStale`: nobody answers,
+  /// The published state was not confirmed within `RedirectSettings.healthStale`: nobody responds,
   /// or not the active node. A redirector without contact to its source may send clients to a node
   /// that has died. Redirects go on, because some load balancers use all redirectors if none is
   /// healthy (AWS's documentation, "fail open").
   package let isStale: Bool
   /// The process stops or drains.
-  package let isLeaving: Bool
+  package let isDraining: Bool
 
-  /// Judges the published state by the settings for health.
+  /// Evaluates the published state by the settings for health.
   package init(
-    _ snapshot: ActiveNodeSnapshot, settings: RedirectSettings, now: Moment, isLeaving: Bool
+    _ snapshot: ActiveNodeSnapshot, settings: RedirectSettings, now: Moment, isDraining: Bool
   ) {
     self.snapshot = snapshot
     self.now = now
-    self.isLeaving = isLeaving
+    self.isDraining = isDraining
     if snapshot.node == nil, snapshot.previous != nil, let since = snapshot.since {
       isInGrace = now.monotonic - since.monotonic < settings.healthGrace
     } else {
@@ -31,7 +31,7 @@ package struct Readiness: Sendable {
     }
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
-      // Answers may be rare, which is no fault as long as the last one has confirmed the node. One
+      // Responses may be rare, which is no fault as long as the last one has confirmed the node. One
       // that has taken it away is about the state that is known now.
       let isUnconfirmed =
         snapshot.node != nil && (status.lastSuccess.map { $0.monotonic > last } ?? false)
@@ -43,20 +43,20 @@ package struct Readiness: Sendable {
     }
   }
 
-  /// Whether the source says that no node is active. Without an answer, one may well be. So may a
-  /// node that is not allowed, or whose own answer is missing.
+  /// Whether the source says that no node is active. Without a response, one may well be. So may a
+  /// node that is not allowed, or whose own response is missing.
   package var knowsNone: Bool {
-    let doubtful = ["active", "untrusted", "unreachable", "unexpected", "unknown"]
+    let doubtful: [NodeState] = [.active, .untrusted, .unreachable, .unexpected, .unknown]
     return snapshot.node == nil && snapshot.status.state == .current
       && !snapshot.status.nodes.contains { doubtful.contains($0.state) }
   }
 
   /// Whether health is 200, and not 503.
-  package var isReady: Bool { (snapshot.node != nil || isInGrace) && !isStale && !isLeaving }
+  package var isReady: Bool { (snapshot.node != nil || isInGrace) && !isStale && !isDraining }
 
   /// The state in a few words, such as `no Vault node is active`.
   package var text: String {
-    if isLeaving { return "this redirector drains or stops" }
+    if isDraining { return "this redirector is draining or stopping" }
     if isStale { return "nothing has confirmed for too long which Vault node is active" }
     if snapshot.node != nil { return "a Vault node is active" }
     if isInGrace { return "a Vault node was active a moment ago" }

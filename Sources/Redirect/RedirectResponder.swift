@@ -1,10 +1,9 @@
 package import HTTP1
 package import Sys
 
-/// Answers every request with 307 to the active node, from the published state alone.
+/// Responds to every request with a 307 to the active node, from the published state alone.
 ///
-/// A request costs one atomic load, a few comparisons and six copies: everything that depends on
-/// the node is rendered when the node changes. Each worker has its own instance.
+/// Each worker has its own instance.
 package final class RedirectResponder: Responder {
   private let cell: ActiveNodeCell
   private let latest: Latest<ActiveNode?>
@@ -12,18 +11,8 @@ package final class RedirectResponder: Responder {
   private let time: TimeSource
   private let server: [UInt8]
 
-  // The following properties depend on `node`.
-  private var node: ActiveNode?
-  /// Whether `node` is set. Reading `node` itself for each request would cost a reference count.
-  private var hasNode = false
-  private var host = ""
-  /// The bytes between the value of `Date` and the request's target in `Location`.
-  private let redirectHead = RenderedText()
-  /// The same with the scheme `ws` or `wss`: WebSocket libraries follow no other.
-  private let webSocketHead = RenderedText()
-  /// Matches the `Host` of a request that was redirected back to us.
-  private let loopHost = HostMatch()
-  private var hasReportedLoop = false
+  /// Nil while no node is active.
+  private var target: RenderedTarget?
 
   /// - Parameter time: the clock for the health document.
   package init(cell: ActiveNodeCell, settings: RedirectSettings, time: TimeSource) {
@@ -35,7 +24,7 @@ package final class RedirectResponder: Responder {
     adoptNode()
   }
 
-  /// Answers health, or redirects: 307; 421 for an `UnsafeRedirect`; 508 for a loop; 503, or a hold,
+  /// Serves health, or redirects: 307; 421 for an `UnsafeRedirect`; 508 for a loop; 503, or a hold,
   /// while no node is active.
   package func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
@@ -43,33 +32,30 @@ package final class RedirectResponder: Responder {
   ) -> ResponderOutcome {
     if latest.refresh() { adoptNode() }
     if isHealthPath(head.target, in: bytes) {
-      return answer(health(head.method, context), context, &output)
+      return write(health(head.method, context), context, &output)
     }
     if let hazard = UnsafeRedirect(head, bytes), !settings.allowsUnsafeRedirects {
-      _ = answer(.error(421, hazard.message), context, &output)
+      _ = write(.error(421, hazard.message), context, &output)
       return .rejected(status: 421, reason: hazard.rawValue)
     }
-    guard hasNode else {
-      return context.mayHold ? .hold : answer(Self.noActiveNode, context, &output)
+    guard let target else {
+      return context.mayHold ? .hold : write(Self.noActiveNode, context, &output)
     }
-    if let host = head.host, loopHost.matches(bytes.extracting(host)) {
-      reportLoop()
-      return answer(Self.loop, context, &output)
+    if let host = head.host, target.matches(bytes.extracting(host)) {
+      if !exchange(&target.hasReportedLoop, with: true) { settings.reportLoop(target.node) }
+      return write(Self.loop, context, &output)
     }
     output.append("HTTP/1.1 307 Temporary Redirect\r\nDate: ")
     output.append(context.date)
-    if head.isWebSocket {
-      webSocketHead.withBytes { output.append(contentsOf: $0) }
-    } else {
-      redirectHead.withBytes { output.append(contentsOf: $0) }
-    }
+    let fields = head.isWebSocket ? target.webSocketHead : target.head
+    output.append(contentsOf: fields.span)
     output.append(head.target, in: bytes)
     output.append("\r\n")
     output.appendEndOfHead(context)
-    return .answered(status: 307, locationHost: host)
+    return .responded(status: 307, locationHost: target.node.target.host)
   }
 
-  /// Answers a refused request in the form of Vault's errors.
+  /// Responds to a refused request in the form of Vault's errors.
   package func refuse(
     status: Int, message: StaticString, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
@@ -77,33 +63,22 @@ package final class RedirectResponder: Responder {
     // All methods that Vault understands are redirected, with LIST and OpenBao's SCAN.
     let allowed: StaticString =
       "Allow: GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, LIST, SCAN\r\n"
-    let error = Answer.error(status, message, fields: status == 405 ? allowed : "")
-    _ = answer(error, context, &output)
+    let error = Response.error(status, message, fields: status == 405 ? allowed : "")
+    _ = write(error, context, &output)
   }
 
-  /// Renders everything that depends on the node.
   private func adoptNode() {
-    node = latest.value
-    hasNode = node != nil
-    host = node?.target.host ?? ""
-    loopHost.adopt(node?.target)
-    hasReportedLoop = false
-    guard let target = node?.target else { return }
-    let fields =
-      "\r\nServer: vault-redirector/\(settings.version)\r\nCache-Control: no-store\r\n"
-      + "Content-Length: 0\r\nLocation: "
-    redirectHead.render(fields + target.origin)
-    webSocketHead.render(fields + (target.scheme == .https ? "wss://" : "ws://") + target.authority)
+    target = latest.value.map { RenderedTarget($0, version: settings.version) }
   }
 
-  /// Whether a request asks for the health of this program, which is answered whether or not a node
+  /// Whether a request asks for the health of this program, which is served whether or not a node
   /// is active.
   @inline(__always)
   package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool {
     bytes.matches(target.path, "/vault-redirector-health")
   }
 
-  private func health(_ method: Method, _ context: ResponseContext) -> Answer {
+  private func health(_ method: Method, _ context: ResponseContext) -> Response {
     guard method == .get || method == .head else { return Self.methodNotAllowed }
     return .health(readiness(context), settings: settings)
   }
@@ -111,27 +86,21 @@ package final class RedirectResponder: Responder {
   /// Whether health is 200 now, and why.
   package func readiness(_ context: ResponseContext) -> Readiness {
     Readiness(
-      cell.load(), settings: settings, now: time.now(), isLeaving: context.isLeaving)
+      cell.load(), settings: settings, now: time.now(), isDraining: context.isDraining)
   }
 
-  private func reportLoop() {
-    guard !hasReportedLoop, let node else { return }
-    hasReportedLoop = true
-    settings.reportLoop(node)
-  }
-
-  private func answer(
-    _ answer: Answer, _ context: ResponseContext, _ output: inout OutputSpan<UInt8>
+  private func write(
+    _ response: Response, _ context: ResponseContext, _ output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome {
     let server = self.server
-    return output.append(answer, server: server.span, context: context)
+    return output.append(response, server: server.span, context: context)
   }
 
-  private static let noActiveNode = Answer.error(
+  private static let noActiveNode = Response.error(
     503, "no active Vault node is known", fields: "Retry-After: 1\r\n")
-  private static let methodNotAllowed = Answer.error(
+  private static let methodNotAllowed = Response.error(
     405, "use GET or HEAD to read the health of vault-redirector", fields: "Allow: GET, HEAD\r\n")
-  private static let loop = Answer.error(
+  private static let loop = Response.error(
     508, "this address is also the active Vault node's: a redirect would be an endless loop")
 }
 
@@ -173,7 +142,7 @@ package struct RedirectSettings: Sendable {
   }
 }
 
-extension Answer {
+extension Response {
   /// An error in the same form as Vault's, which its clients can read: `{"errors":["…"]}`.
   ///
   /// - Parameters:
@@ -181,77 +150,40 @@ extension Answer {
   ///   - fields: additional header fields, each with its CRLF.
   package static func error(
     _ status: Int, _ message: StaticString, fields: StaticString = ""
-  ) -> Answer {
-    Answer(status: status, fields: fields, body: Array("{\"errors\":[\"\(message)\"]}\n".utf8))
+  ) -> Response {
+    Response(status: status, fields: fields, body: Array("{\"errors\":[\"\(message)\"]}\n".utf8))
   }
 }
 
-/// A short text that is written rarely and read often.
-///
-/// It allocates its memory, so that the bytes are read in place. With an inline array in a class,
-/// the compiler copies the whole array to read one byte.
-@safe
-final class RenderedText {
-  static let bytesMax = 768
+/// The parts of a redirect that depend only on the target, rendered once for each publication.
+private final class RenderedTarget {
+  let node: ActiveNode
+  /// The bytes between the value of `Date` and the request's target in `Location`.
+  let head: [UInt8]
+  /// The same with the scheme `ws` or `wss`: WebSocket libraries follow no other.
+  let webSocketHead: [UInt8]
+  /// `host:port` in lower case.
+  private let authority: [UInt8]
+  /// The length of `authority` as a client writes it, which omits the scheme's default port.
+  private let shortCount: Int
+  var hasReportedLoop = false
 
-  // Used by this object alone: allocated here, freed in `deinit`. The first `count` bytes are
-  // initialized.
-  private let storage = UnsafeMutablePointer<UInt8>.allocate(capacity: bytesMax)
-  private(set) var count = 0
-
-  deinit {
-    unsafe storage.deallocate()
+  init(_ node: ActiveNode, version: String) {
+    self.node = node
+    let (target, isHTTPS) = (node.target, node.target.scheme == .https)
+    let fields =
+      "\r\nServer: vault-redirector/\(version)\r\nCache-Control: no-store\r\n"
+      + "Content-Length: 0\r\nLocation: "
+    head = Array((fields + target.origin).utf8)
+    webSocketHead = Array((fields + (isHTTPS ? "wss://" : "ws://") + target.authority).utf8)
+    authority = Array(target.authority.lowercased().utf8)
+    let isDefaultPort = target.port == (isHTTPS ? 443 : 80)
+    shortCount = authority.count - (isDefaultPort ? ":\(target.port)".utf8.count : 0)
   }
 
-  /// Replaces the text; at most `bytesMax` bytes of UTF-8.
-  func render(_ text: String) {
-    precondition(text.utf8.count <= Self.bytesMax, "a rendered text outgrew its room")
-    count = 0
-    for byte in text.utf8 {
-      // The precondition keeps `count` below `bytesMax`.
-      unsafe (storage + count).initialize(to: byte)
-      count += 1
-    }
-  }
-
-  @inline(__always)
-  func withBytes<Result>(_ body: (Span<UInt8>) -> Result) -> Result {
-    // The bytes do not change while `body` reads them: only one thread has this object, and `body`
-    // cannot reach it.
-    let bytes = unsafe UnsafeBufferPointer(start: storage, count: count)
-    return body(unsafe Span(_unsafeElements: bytes))
-  }
-}
-
-/// Tells whether a request's `Host` is the redirect target itself (RFC 9110 §7.2). If so, a
-/// redirect would lead back here.
-final class HostMatch {
-  /// `host:port` in lower case; empty if nothing matches.
-  private let authority = RenderedText()
-  /// The length of `authority` without the port, which URLs leave out if it is the scheme's
-  /// default.
-  private var shortCount = 0
-
-  /// Nil matches nothing.
-  func adopt(_ target: RedirectTarget?) {
-    authority.render(target?.authority.lowercased() ?? "")
-    shortCount = authority.count
-    guard let target, target.port == (target.scheme == .https ? 443 : 80) else { return }
-    shortCount -= ":\(target.port)".utf8.count
-  }
-
-  @inline(__always)
+  /// Whether a request's `Host` is the target itself, so that a redirect would lead back here.
   func matches(_ host: Span<UInt8>) -> Bool {
-    guard host.count == authority.count || host.count == shortCount, !host.isEmpty else {
-      return false
-    }
-    return authority.withBytes { authority in
-      for index in host.indices {
-        let byte = host[index]
-        let isUpper = byte >= UInt8(ascii: "A") && byte <= UInt8(ascii: "Z")
-        if authority[index] != (isUpper ? byte | 0x20 : byte) { return false }
-      }
-      return true
-    }
+    (host.count == authority.count || host.count == shortCount)
+      && host.indices.allSatisfy { host[$0].lowercased == authority[$0] }
   }
 }

@@ -24,7 +24,7 @@ extension StatusReport {
     json.member("problems_left_out", Int64(problems.leftOut))
     json.member("live", isAlive)
     json.member("ready", readiness.isReady)
-    json.member("draining", readiness.isLeaving)
+    json.member("draining", readiness.isDraining)
     writeNodes(to: &json)
     writeExpiring(to: &json)
     writeTraffic(to: &json)
@@ -46,7 +46,7 @@ extension StatusReport {
     json.list("nodes", nodes.shown) { json, node in
       json.member("name", node.name)
       json.member("address", node.address)
-      json.member("state", node.state)
+      json.member("state", node.state.rawValue)
       json.member("active", isActive(node))
       json.member("reason", node.reason)
     }

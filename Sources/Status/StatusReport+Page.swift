@@ -95,7 +95,7 @@ extension StatusReport {
       let address: HTML = isNamed ? "" : "<code>\(node.address)</code>"
       return """
         <li class="\(role)"><span class="name"><bdi>\(name)</bdi>\(address)\(reason)</span>
-        <span class="role">\(node.state)</span></li>
+        <span class="role">\(node.state.rawValue)</span></li>
 
         """
     }

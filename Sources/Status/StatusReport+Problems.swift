@@ -53,7 +53,7 @@ extension StatusReport {
       let text = "Log lines are being dropped: check the log reader and its disk space"
       found.append(Problem(severity: .warning, text: text))
     }
-    if readiness.isLeaving {
+    if readiness.isDraining {
       let text = "Draining or shutting down: health checks fail"
       found.append(Problem(severity: .warning, text: text))
     }
@@ -98,7 +98,7 @@ extension StatusReport {
 
   private var nodeProblems: [Problem] {
     let nodes = snapshot.status.nodes
-    let active = Set(nodes.filter { $0.state == "active" && $0.reason == nil }.map(\.address))
+    let active = Set(nodes.filter { $0.state == .active && $0.reason == nil }.map(\.address))
     let several = Problem(
       severity: .warning, text: "\(active.count) nodes are active; redirecting to one of them")
     return (active.count > 1 ? [several] : []) + unwellProblems(nodes.filter { !$0.isWell })
@@ -167,18 +167,18 @@ extension StatusReport {
 extension NodeReport {
   /// Whether the node serves, or could take over. A node that was not yet probed counts as healthy.
   var isWell: Bool {
-    ["active", "standby", "performance-standby", "dr-secondary", "unknown"].contains(state)
+    [.active, .standby, .performanceStandby, .disasterRecoverySecondary, .unknown].contains(state)
   }
 
   /// What is wrong with an unhealthy node, worded to follow its name.
   fileprivate var ailment: String {
     switch state {
-    case "refusing": "refuses connections"
-    case "unreachable": "is unreachable"
-    case "untrusted": "fails TLS verification"
-    case "unexpected": "returns an unexpected response"
-    case "critical": "has a critical check in Consul"
-    default: "is \(state)"
+    case .refusing: "refuses connections"
+    case .unreachable: "is unreachable"
+    case .untrusted: "fails TLS verification"
+    case .unexpected: "returns an unexpected response"
+    case .critical: "has a critical check in Consul"
+    default: "is \(state.rawValue)"
     }
   }
 }

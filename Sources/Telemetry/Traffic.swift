@@ -14,7 +14,7 @@ package struct Traffic: Equatable, Sendable {
   package var loops: UInt64 = 0
   /// Completed TLS handshakes since the start.
   package var handshakes: UInt64 = 0
-  /// Connections that a storm has kept from finishing their TLS handshake, since the start.
+  /// Connections that overload has kept from finishing their TLS handshake, since the start.
   package var shed: UInt64 = 0
   /// Lines of the log that were lost since the start.
   package var lostLines: UInt64 = 0

@@ -25,7 +25,7 @@ struct Configuration {
   let workers: Int
   let limits: FrontendLimits
   /// The number of connections that `limits` allows, and what it was calculated from.
-  let connections: ConnectionLimit
+  let connections: ConnectionBudget
   /// How long the process still accepts clients after it was told to stop.
   let drainDelay: Duration
   let accessLog: AccessLogMode
@@ -65,14 +65,14 @@ struct Configuration {
     workers = listening.workers ?? usableProcessors()
     let operations = places.count { $0.name != .public }
     var limits = FrontendLimits(options)
-    limits.alwaysGivesTickets = (options.tls.ticketKeyState ?? options.tls.ticketKeyFile) != nil
-    if operations == 0 { limits.reservedConnections = 0 }
-    connections = try ConnectionLimit(
+    if operations == 0 { limits.capacity.reservedConnections = 0 }
+    connections = try ConnectionBudget(
       options, limits: limits, workers: workers, listeners: places.count, operations: operations,
       discovery: discovery.descriptorsMax)
-    limits.connectionsMax = connections.connections
-    // Requests that wait must leave places for health checks, and for clients who get 503 at once.
-    limits.heldMax = min(limits.heldMax, max(1, connections.connections / 2))
+    limits.capacity.connections = connections.connections
+    // Held requests must leave slots for health checks, and for clients who get 503 at once.
+    limits.capacity.heldRequests = min(
+      limits.capacity.heldRequests, max(1, connections.connections / 2))
     self.limits = limits
     drainDelay = options.limits.drainDelay
     accessLog = AccessLogMode(listening)
@@ -89,7 +89,7 @@ struct Configuration {
     }
     return discovery.findings + [
       "--max-connections: \(connections.connections) connections can take "
-        + "more than half of the memory; \(fitting) fit, at \(limits.connectionBytesMax) bytes each"
+        + "more memory than there is; \(fitting) fit, at \(connections.bytesEach) bytes each"
     ]
   }
 }

@@ -15,7 +15,7 @@ struct LimitOptions: ParsableArguments {
     help: ArgumentHelp(
       "Maximum connections at once; a new one replaces one that is idle or slow. "
         + "(default: as many as RLIMIT_NOFILE "
-        + "allows, and as half of the memory has room for)", valueName: "number"))
+        + "allows, and as fit into memory)", valueName: "number"))
   var maxConnections: Int?
 
   @Option(
@@ -26,10 +26,10 @@ struct LimitOptions: ParsableArguments {
   @Option(
     help: "Maximum connections at once from one IPv4 address or IPv6 /64; 0: no limit.",
     in: 0...10_000_000)
-  var maxConnectionsPerIp = defaults.connectionsPerAddressMax
+  var maxConnectionsPerIp = defaults.capacity.connectionsPerClient
 
   @Option(help: "Requests after which a connection is closed; 0: no limit.", in: 0...Int.max)
-  var maxRequestsPerConnection = defaults.requestsPerConnectionMax
+  var maxRequestsPerConnection = defaults.capacity.requestsPerConnection
 
   @Option(help: "Maximum length of a request line, in bytes.", in: 64...65_536, valueName: "bytes")
   var maxRequestLine = defaults.message.requestLineBytesMax
@@ -45,47 +45,47 @@ struct LimitOptions: ParsableArguments {
   @Option(
     help: "Maximum length of a request's body, in bytes; a longer one closes the connection.",
     in: 0...UInt64.max, valueName: "bytes")
-  var maxBody = defaults.discardBytesMax
+  var maxBody = defaults.bodyBytesMax
 
   @Option(help: "Seconds for a request's body to arrive.")
-  var bodyTimeout = Duration(defaults.discardTimeout)
+  var bodyTimeout = Duration(defaults.timeouts.body)
 
   @Option(help: "Seconds for a request's head to arrive whole.")
-  var headTimeout = Duration(defaults.headTimeout)
+  var headTimeout = Duration(defaults.timeouts.head)
 
   @Option(help: "Seconds for a TLS handshake; it may wait six times as long for its turn.")
-  var handshakeTimeout = Duration(defaults.handshakeTimeout)
+  var handshakeTimeout = Duration(defaults.timeouts.handshake)
 
   @Option(
     help: "Seconds that TLS handshakes may wait; above that, the newest are begun first.",
     from: 0.001)
-  var handshakeDelayTarget = defaults.handshakeDelayTarget
+  var handshakeDelayTarget = defaults.timeouts.handshakeDelayTarget
 
   @Option(
     help: "Maximum TLS handshakes at once from one IPv4 address or IPv6 /64; 0: no limit.",
     in: 0...10_000_000)
-  var maxHandshakesPerIp = defaults.handshakesPerAddressMax
+  var maxHandshakesPerIp = defaults.capacity.handshakesPerClient
 
   @Option(help: "Seconds for a PROXY protocol header to arrive.")
-  var proxyHeaderTimeout = Duration(defaults.proxyHeaderTimeout)
+  var proxyHeaderTimeout = Duration(defaults.timeouts.proxyHeader)
 
   @Option(
     help:
       "Seconds that a connection may be idle: more than an AWS ELB's 60, less than an NLB's 350.")
-  var keepAliveTimeout = Duration(defaults.keepAliveTimeout)
+  var keepAliveTimeout = Duration(defaults.timeouts.keepAlive)
 
   @Option(help: "Seconds for a client to take its answer.")
-  var writeTimeout = Duration(defaults.writeTimeout)
+  var writeTimeout = Duration(defaults.timeouts.write)
 
   @Option(help: "Seconds for a client to close the connection after its last answer.")
-  var lingerTimeout = Duration(defaults.lingerTimeout)
+  var lingerTimeout = Duration(defaults.timeouts.linger)
 
   @Option(
     help:
       "Maximum seconds over which idle connections are closed when the process is stopped; at most "
       + "half of --shutdown-timeout.",
     orZero: true)
-  var closeSpread = Duration(defaults.closeSpread)
+  var closeSpread = Duration(defaults.timeouts.closeSpread)
 
   @Option(
     help: """
@@ -95,11 +95,11 @@ struct LimitOptions: ParsableArguments {
   var drainDelay = Duration.zero
 
   @Option(help: "Seconds for open requests to finish when the process is stopped.")
-  var shutdownTimeout = Duration(defaults.drainTimeout)
+  var shutdownTimeout = Duration(defaults.timeouts.shutdown)
 }
 
 extension FrontendLimits {
-  /// Reads all limits except the number of connections, which `ConnectionLimit` calculates from
+  /// Reads all limits except the number of connections, which `ConnectionBudget` calculates from
   /// them.
   init(_ options: Options) {
     self.init()
@@ -107,27 +107,27 @@ extension FrontendLimits {
     message.requestLineBytesMax = given.maxRequestLine
     message.headBytesMax = given.maxHead
     message.fieldsMax = given.maxFields
-    discardBytesMax = given.maxBody
-    connectionsPerAddressMax = given.maxConnectionsPerIp
-    requestsPerConnectionMax = given.maxRequestsPerConnection
-    discardTimeout = Timeout(given.bodyTimeout)
-    headTimeout = Timeout(given.headTimeout)
-    handshakeTimeout = Timeout(given.handshakeTimeout)
-    handshakeDelayTarget = given.handshakeDelayTarget
-    handshakesPerAddressMax = given.maxHandshakesPerIp
-    proxyHeaderTimeout = Timeout(given.proxyHeaderTimeout)
-    keepAliveTimeout = Timeout(given.keepAliveTimeout)
-    writeTimeout = Timeout(given.writeTimeout)
-    lingerTimeout = Timeout(given.lingerTimeout)
-    drainTimeout = Timeout(given.shutdownTimeout)
-    closeSpread = min(Timeout(given.closeSpread), Timeout(given.shutdownTimeout / 2))
-    holdTimeout = Timeout(options.discovery.hold)
-    heldMax = options.discovery.holdMax
-    if let backlog = given.backlog { self.backlog = Int32(backlog) }
+    bodyBytesMax = given.maxBody
+    capacity.connectionsPerClient = given.maxConnectionsPerIp
+    capacity.requestsPerConnection = given.maxRequestsPerConnection
+    timeouts.body = Timeout(given.bodyTimeout)
+    timeouts.head = Timeout(given.headTimeout)
+    timeouts.handshake = Timeout(given.handshakeTimeout)
+    timeouts.handshakeDelayTarget = given.handshakeDelayTarget
+    capacity.handshakesPerClient = given.maxHandshakesPerIp
+    timeouts.proxyHeader = Timeout(given.proxyHeaderTimeout)
+    timeouts.keepAlive = Timeout(given.keepAliveTimeout)
+    timeouts.write = Timeout(given.writeTimeout)
+    timeouts.linger = Timeout(given.lingerTimeout)
+    timeouts.shutdown = Timeout(given.shutdownTimeout)
+    timeouts.closeSpread = min(Timeout(given.closeSpread), Timeout(given.shutdownTimeout / 2))
+    timeouts.hold = Timeout(options.discovery.hold)
+    capacity.heldRequests = options.discovery.holdMax
+    if let backlog = given.backlog { capacity.backlog = Int32(backlog) }
   }
 }
 
-extension ConnectionLimit {
+extension ConnectionBudget {
   /// Descriptors for the standard streams, signals, file watches, files that are reloaded, and
   /// those that the C library opens.
   private static let descriptorsReserved = 16
@@ -152,7 +152,7 @@ extension ConnectionLimit {
     // Each event loop has a poller and a wakeup, with one descriptor each.
     let needed =
       Self.descriptorsReserved + discovery + listeners + 2 * loops
-      + operations * limits.reservedConnections
+      + operations * limits.capacity.reservedConnections
     let allowed = FileDescriptor.countMax
     guard allowed > needed else {
       throw StartupError(
@@ -169,6 +169,7 @@ extension ConnectionLimit {
     }
     self.init(
       descriptors: allowed - needed, memory: .current(threads: loops + Self.threadsBeside),
-      bytesEach: limits.connectionBytesMax, asked: asked)
+      bytesEach: limits.connectionBytesMax(hasClientCertificates: options.tls.clientCa != nil),
+      requested: asked)
   }
 }

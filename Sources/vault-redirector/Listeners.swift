@@ -28,7 +28,7 @@ extension Configuration {
       shownCertificates: shownCertificates, unsafeRedirects: unsafeRedirects,
       setup: StatusReport.Setup(
         version: Version.number, started: TimeSource.system.now(),
-        connectionsMax: limits.connectionsMax, heldMax: limits.heldMax))
+        connectionsMax: limits.capacity.connections, heldMax: limits.capacity.heldRequests))
     var listeners: [Listener] = []
     for place in places {
       let socket = try bind(place)
@@ -85,9 +85,9 @@ extension Configuration {
       switch place.source {
       case .manager(let socket):
         return try ListeningSocket(
-          socket, backlog: limits.backlog, buffers: limits.socketBuffers)
+          socket, backlog: limits.capacity.backlog, buffers: limits.buffers.socket)
       case .file(let file):
-        return try ListeningSocket(binding: file, backlog: limits.backlog)
+        return try ListeningSocket(binding: file, backlog: limits.capacity.backlog)
       case .address(isDualStack: false):
         return try bind(place.address)
       case .address(isDualStack: true):
@@ -114,7 +114,7 @@ extension Configuration {
     _ address: SocketAddress, isDualStack: Bool = false
   ) throws(SystemError) -> ListeningSocket {
     try ListeningSocket(
-      binding: address, dualStack: isDualStack, backlog: limits.backlog,
-      buffers: limits.socketBuffers)
+      binding: address, dualStack: isDualStack, backlog: limits.capacity.backlog,
+      buffers: limits.buffers.socket)
   }
 }

@@ -16,7 +16,9 @@ struct ListeningOptions: ParsableArguments {
       "IP address to listen on; repeatable. (default: all, IPv4 and IPv6)", valueName: "address"))
   var bind: [String] = []
 
-  @Option(help: "Threads that serve connections. (default: one for each CPU)", in: 1...256)
+  @Option(
+    help: "Threads that serve connections. (default: one for each CPU, within the CPU quota)",
+    in: 1...256)
   var workers: Int?
 
   @Flag(help: "Let a TLS port redirect to http, where everybody on the way can read tokens.")

@@ -5,7 +5,7 @@ import Sys
 import TLS
 import Telemetry
 
-/// Answers requests on the listeners for operators and health checks: `/vault-redirector-health` as
+/// Serves the listeners for operators and health checks: `/vault-redirector-health` as
 /// on the public port, and for operators alone a page, the same facts as JSON, probes, metrics,
 /// `POST /drain` and `POST /undrain`. Everything else is 404.
 final class OperationsResponder: Responder {
@@ -33,7 +33,7 @@ final class OperationsResponder: Responder {
   /// - Parameters:
   ///   - sources: nil for a listener that strangers may reach.
   ///   - address: what it is bound to. A drain can be begun only where no other machine can do it.
-  ///   - health: answers requests for the health path, and no others.
+  ///   - health: serves requests for the health path, and no others.
   init(_ sources: Sources?, at address: SocketAddress, health: RedirectResponder) {
     self.sources = sources
     self.address = address
@@ -55,16 +55,16 @@ final class OperationsResponder: Responder {
     if health.isHealthPath(head.target, in: bytes) {
       return health.respond(to: head, bytes: bytes, context: context, into: &output)
     }
-    let answer =
-      sources.map { self.answer(head, bytes, from: $0, context) }
+    let response =
+      sources.map { self.response(head, bytes, from: $0, context) }
       ?? .error(404, "only /vault-redirector-health is served here")
     let server = self.server
-    return output.append(answer, server: server.span, context: context)
+    return output.append(response, server: server.span, context: context)
   }
 
-  private func answer(
+  private func response(
     _ head: RequestHead, _ bytes: Span<UInt8>, from sources: Sources, _ context: ResponseContext
-  ) -> Answer {
+  ) -> Response {
     let (method, fields) = (head.method, Fields(head, bytes))
     if isMisled(fields) {
       return .error(421, "ask for localhost or an IP address: any other name may be a web page's")
@@ -87,7 +87,7 @@ final class OperationsResponder: Responder {
       return metrics(sources.metrics.render(as: format), format)
     case "/livez":
       let isAlive = sources.pulse.load().isAlive(at: readiness.now.monotonic)
-      return probe(isAlive, isAlive ? "workers and discovery run" : "a thread hangs")
+      return probe(isAlive, isAlive ? "workers and discovery run" : "a thread is stuck")
     case "/readyz":
       return probe(readiness.isReady, readiness.text)
     default:
@@ -96,16 +96,16 @@ final class OperationsResponder: Responder {
         expiring: (sources.contexts?.load().expiring ?? []) + sources.shownCertificates.expiring,
         unsafeRedirects: sources.unsafeRedirects.tallies)
       if path == "/status" {
-        return Answer(status: 200, body: report.json(bytesMax: bodyBytesMax))
+        return Response(status: 200, body: report.json(bytesMax: bodyBytesMax))
       }
-      return Answer(
+      return Response(
         status: 200, contentType: "text/html; charset=utf-8", fields: StatusReport.pageFields,
         body: report.page(bytesMax: bodyBytesMax))
     }
   }
 
   /// Whether a web page may have sent its visitor's browser here, by a name of its own that it has
-  /// pointed to a loopback address (DNS rebinding). The browser would let it read the answer.
+  /// pointed to a loopback address (DNS rebinding). The browser would let it read the response.
   private func isMisled(_ fields: Fields) -> Bool {
     guard address.isLoopback, address.family != .unix else { return false }
     return fields.values(of: "host").contains { value in
@@ -117,7 +117,7 @@ final class OperationsResponder: Responder {
     }
   }
 
-  private func drain(_ path: String, _ method: Method, _ fields: Fields) -> Answer {
+  private func drain(_ path: String, _ method: Method, _ fields: Fields) -> Response {
     guard method == .post else {
       return .error(405, "only POST is allowed", fields: "Allow: POST\r\n")
     }
@@ -133,21 +133,21 @@ final class OperationsResponder: Responder {
     }
     sources?.wantsDrain.publish(path == "/drain")
     SignalReader.send(SignalReader.drainRequest)
-    return Answer(status: 200, body: Array("{}\n".utf8))
+    return Response(status: 200, body: Array("{}\n".utf8))
   }
 
-  /// An answer for programs that look only at the status, with a line for people.
-  private func probe(_ isGood: Bool, _ text: String) -> Answer {
-    Answer(
+  /// A response for programs that look only at the status, with a line for people.
+  private func probe(_ isGood: Bool, _ text: String) -> Response {
+    Response(
       status: isGood ? 200 : 503, contentType: "text/plain; charset=utf-8",
       fields: isGood ? "" : "Retry-After: 1\r\n", body: Array("\(text)\n".utf8))
   }
 
-  private func metrics(_ text: [UInt8], _ format: MetricsFormat) -> Answer {
+  private func metrics(_ text: [UInt8], _ format: MetricsFormat) -> Response {
     guard text.count <= bodyBytesMax else {
-      return .error(500, "there are more metrics than fit into an answer")
+      return .error(500, "there are more metrics than fit into a response")
     }
-    return Answer(status: 200, contentType: format.contentType, body: text)
+    return Response(status: 200, contentType: format.contentType, body: text)
   }
 
   func refuse(
@@ -155,7 +155,7 @@ final class OperationsResponder: Responder {
     into output: inout OutputSpan<UInt8>
   ) {
     let server = self.server
-    let error = Answer.error(status, message, fields: status == 405 ? Self.allow : "")
+    let error = Response.error(status, message, fields: status == 405 ? Self.allow : "")
     output.append(error, server: server.span, context: context)
   }
 

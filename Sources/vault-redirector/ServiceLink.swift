@@ -107,7 +107,7 @@ final class ServiceLink {
 extension Readiness {
   /// One line for an operator.
   fileprivate var line: String {
-    let (status, drain) = (snapshot.status, isLeaving ? "draining: " : "")
+    let (status, drain) = (snapshot.status, isDraining ? "draining: " : "")
     let time = snapshot.since.map { " since \(WallClock.text($0.epochSeconds))" } ?? ""
     guard let node = snapshot.node else {
       return "\(drain)no active node\(knowsNone ? "" : " is known")\(time)"

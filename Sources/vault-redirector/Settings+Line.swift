@@ -14,7 +14,7 @@ extension Settings {
       message: "starting with these settings; all others have their defaults", bytesMax: 65_536)
     line.append("version", Version.number)
     line.append("workers", "\(configuration.workers)")
-    line.append("connections", "\(configuration.limits.connectionsMax)")
+    line.append("connections", "\(configuration.limits.capacity.connections)")
     var texts: (commandLine: [String], environment: [String], files: [String]) = ([], [], [])
     var lastFile = ""
     for setting in inForce {

@@ -144,7 +144,7 @@ final class Supervisor {
     if let failure = pool.startFailure {
       throw StartupError(exitCode: .osError, message: "workers: \(failure)")
     }
-    let cut = pool.cutConnections
+    let cut = pool.forceClosedConnections
     if cut > 0 {
       log.warning(
         .requestsDropped, "stopped before all requests were finished",
@@ -159,9 +159,9 @@ final class Supervisor {
     log.info(
       .connectionLimit, "connection limit set",
       metadata: [
-        "connections": "\(configuration.limits.connectionsMax)",
+        "connections": "\(configuration.limits.capacity.connections)",
         "from": "\(configuration.connections.source)",
-        "bytes_each": "\(configuration.limits.connectionBytesMax)",
+        "bytes_each": "\(configuration.connections.bytesEach)",
       ])
     for finding in configuration.findings { log.warning(.configWarning, "\(finding)") }
   }
@@ -218,7 +218,7 @@ final class Supervisor {
   private var readiness: Readiness {
     Readiness(
       cell.load(), settings: configuration.redirectSettings(log: log), now: cell.time.now(),
-      isLeaving: leavingSince != nil)
+      isDraining: leavingSince != nil)
   }
 
   private func answer(_ signal: Int32) {
@@ -241,7 +241,7 @@ final class Supervisor {
       if leavingSince == nil { setLeaving(true) }
       pulse.update { $0.isStopping = true }
       log.info(.stopping, "stopping: finishing in-flight requests")
-      let drainTime = Duration.nanoseconds(configuration.limits.drainTimeout.nanoseconds)
+      let drainTime = Duration.nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds)
       service?.stopping(within: configuration.drainDelay + drainTime + Self.endTimeMax)
       endStages()
     }
@@ -261,9 +261,9 @@ final class Supervisor {
     }
   }
 
-  private func setLeaving(_ isLeaving: Bool) {
-    leavingSince = isLeaving ? .now() : nil
-    pool.setLeaving(isLeaving)
+  private func setLeaving(_ isDraining: Bool) {
+    leavingSince = isDraining ? .now() : nil
+    pool.setDraining(isDraining)
   }
 
   /// When the workers begin to drain; nil until a signal has stopped the process, and after that
@@ -283,11 +283,11 @@ final class Supervisor {
   private func endStages() {
     let now = MonotonicTime.now()
     if let end = leavingEnd, now >= end {
-      pool.drain()
-      drainEnd = now + configuration.limits.drainTimeout
+      pool.stop()
+      drainEnd = now + configuration.limits.timeouts.shutdown
     } else if let end = drainEnd, now >= end, !isCutting {
       log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
-      pool.stop()
+      pool.forceClose()
       isCutting = true
       // Workers that do not hang have until then to answer their held requests.
       nextCheck = now + .seconds(1)
@@ -321,7 +321,6 @@ final class Supervisor {
   private func exitWithoutWorkers(_ event: Event, _ reason: Log.Message, code: Int32) -> Never {
     log.warning(event, reason)
     logWriter.stop(within: .milliseconds(50))
-    pool.removeFilters()
     exit(code)
   }
 

@@ -154,7 +154,7 @@ struct CatalogueTests {
         entry("c", checks: Self.check("other", "passing")),
       ], rules)
     #expect(selection.chosen?.name == "b")
-    #expect(selection.nodes.map(\.role) == ["standby", "active", "standby"])
+    #expect(selection.nodes.map(\.role.rawValue) == ["standby", "active", "standby"])
     #expect(selection.nodes[0].registration == .inactive("check up is warning"))
     #expect(selection.nodes[2].registration == .inactive("it has no check up"))
   }

@@ -46,7 +46,7 @@ struct ConfirmationTests {
       let now = fixture.clock.now
       isStale =
         isStale
-        || Readiness(fixture.cell.load(), settings: settings, now: now, isLeaving: false).isStale
+        || Readiness(fixture.cell.load(), settings: settings, now: now, isDraining: false).isStale
       let isLate = now.monotonic - start > .seconds(10)
       for (question, _) in open.filter({ $0.end <= now.monotonic }) {
         var answer = consulAnswer(entry("a"), index: mode == .rarePolls ? nil : "7")

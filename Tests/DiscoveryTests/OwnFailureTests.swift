@@ -45,7 +45,7 @@ struct OwnFailureTests {
       fixture.probe(1, other)
       fixture.clock.advance(by: .seconds(1))
       #expect(fixture.node == "https://a:8200")
-      #expect(fixture.status.nodes.first?.state == "unreachable")
+      #expect(fixture.status.nodes.first?.state == .unreachable)
     }
     #expect(fixture.logged.lines(containing: "unreachable: no route").count == 1)
   }

@@ -32,7 +32,7 @@ struct BodyDiscardTests {
   /// Discards a body of `count` chunks with `size` bytes each. Returns the last result.
   private func discard(chunks count: Int, of size: Int, max: UInt64) -> BodyDiscard.Result? {
     var limits = FrontendLimits()
-    limits.discardBytesMax = max
+    limits.bodyBytesMax = max
     var body = BodyDiscard(.chunked, limits: limits)
     let chunk = Array("\(String(size, radix: 16))\r\n".utf8) + [UInt8](repeating: 0x61, count: size)
     let piece = chunk + Array("\r\n".utf8)

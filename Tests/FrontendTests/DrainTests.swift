@@ -14,15 +14,16 @@ struct DrainTests {
     handshakeCost: Duration, timeout: Duration = .seconds(20)
   ) throws -> (WorkerFixture, [Client]) {
     let fixture = try WorkerFixture(
-      time: clock.source, change: { ($0.acceptBudget, $0.drainTimeout) = (1, Timeout(timeout)) }
+      time: clock.source,
+      change: { ($0.budget.accepts, $0.timeouts.shutdown) = (1, Timeout(timeout)) }
     ) { MisbehavingResponder() }
     let clients = try (0..<10).map { _ in try Client(fixture) }
     for client in clients { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
     #expect(fixture.worker.connections.count(.idle) == 10)
-    for _ in 0..<200 { fixture.worker.handshakes.note(cost: handshakeCost) }
-    fixture.worker.state.stage = .draining
-    fixture.worker.control.wakeup.signal()
-    try fixture.worker.turn(waiting: 60_000)
+    for _ in 0..<200 { fixture.worker.context.drain.noteFullHandshake(cost: handshakeCost) }
+    fixture.state.stage = .stopping
+    fixture.control.wakeup.signal()
+    try fixture.worker.iterate(waiting: 60_000)
     return (fixture, clients)
   }
 
@@ -30,10 +31,10 @@ struct DrainTests {
   @Test func theNextAnswerClosesEvenIfTheWorkerWasNotWoken() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let client = try Client(fixture)
-    for isLeaving in [false, true] {
-      fixture.worker.state.setLeaving(isLeaving)
+    for isDraining in [false, true] {
+      fixture.state.setDraining(isDraining)
       #expect(try client.ask().hasPrefix("HTTP/1.1 200"))
-      #expect(fixture.worker.connections.count(.idle) == (isLeaving ? 0 : 1))
+      #expect(fixture.worker.connections.count(.idle) == (isDraining ? 0 : 1))
     }
   }
 
@@ -43,8 +44,8 @@ struct DrainTests {
     let worker = fixture.worker
     let clients = try (0..<10).map { _ in try Client(fixture) }
     for client in clients { _ = try client.ask() }
-    worker.handshakes.note(cost: .milliseconds(20))
-    worker.state.setLeaving(true)
+    worker.context.drain.noteFullHandshake(cost: .milliseconds(20))
+    fixture.state.setDraining(true)
     for client in clients { _ = try client.ask() }
     #expect(worker.connections.count(.idle) == 7)
     clock.advance(.milliseconds(81))
@@ -56,10 +57,10 @@ struct DrainTests {
   @Test func theyCloseOverTheTimeThatTheirClientsNeed() throws {
     let (fixture, clients) = try drain(handshakeCost: .milliseconds(100))
     let worker = fixture.worker
-    #expect(worker.isDraining && worker.connections.count(.idle) == 9)
+    #expect(worker.context.drain.isStopping && worker.connections.count(.idle) == 9)
     // A deadline may fire a little late.
     clock.advance(.milliseconds(500))
-    try worker.turn(waiting: 0)
+    try worker.iterate(waiting: 0)
     #expect(worker.connections.count(.idle) == 7)
     // Who has come back stays until the end, and who asks keeps its time.
     let new = try Client(fixture)
@@ -71,14 +72,14 @@ struct DrainTests {
     #expect(worker.connections.count(.idle) == 7)
     for left in [5, 3] {
       clock.advance(.milliseconds(400))
-      try worker.turn(waiting: 0)
+      try worker.iterate(waiting: 0)
       #expect(worker.connections.count(.idle) == left)
     }
 
     // At the end, nobody whose connection the kernel has accepted is turned away.
     clock.advance(.milliseconds(900))
     let late = try (0..<3).map { _ in try Client(fixture) }
-    try worker.turn(waiting: 60_000)
+    try worker.iterate(waiting: 60_000)
     #expect(worker.connections.count(.idle) == 1 && worker.acceptor.isStopped)
     for client in late + [new] { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
     #expect(worker.connections.count(.idle) == 0)
@@ -89,14 +90,14 @@ struct DrainTests {
   func whoHasComeBackIsClosedOnlyWhenItCannotAgain(others: Int, asksAgain: Bool) throws {
     let (fixture, _) = try drain(handshakeCost: .milliseconds(100))
     let worker = fixture.worker
-    let end = worker.departure.end + .milliseconds(others)
-    if others > 0 { worker.state.spreadEnd.withLock { $0 = end } }
+    let end = worker.context.drain.scheduleEnd + .milliseconds(others)
+    if others > 0 { fixture.state.extendSchedules(to: end) }
     let new = try Client(fixture)
     #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
-    clock.advance(end - worker.now - .milliseconds(1))
+    clock.advance(end - worker.context.now - .milliseconds(1))
     #expect(try new.ask().hasPrefix("HTTP/1.1 200") && worker.connections.count(.idle) == 1)
     clock.advance(asksAgain ? .milliseconds(1) : .milliseconds(1200))
-    if asksAgain { _ = try new.ask() } else { try worker.turn(waiting: 0) }
+    if asksAgain { _ = try new.ask() } else { try worker.iterate(waiting: 0) }
     #expect(worker.connections.count(.idle) == 0)
   }
 
@@ -105,7 +106,7 @@ struct DrainTests {
     let new = try Client(fixture)
     #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
     clock.advance(.milliseconds(1700))
-    try fixture.worker.turn(waiting: 0)
+    try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.connections.count(.idle) == 0)
     withExtendedLifetime(new) {}
   }
@@ -117,7 +118,7 @@ struct DrainTests {
     let client = try Greeter(fixture)
     client.leave()
     while !client.connection.transport.hasPeerFinished { sched_yield() }
-    client.connection.cut(on: fixture.worker)
+    fixture.worker.with(client.connection) { $0.forceClose() }
     #expect(client.end == .drained)
   }
 
@@ -125,47 +126,47 @@ struct DrainTests {
   @Test func aRequestThatALateWorkerHasNotSeenIsAnswered() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let (worker, client) = (fixture.worker, try Greeter(fixture))
-    worker.state.stage = .stopping
-    worker.control.wakeup.signal()
+    fixture.state.stage = .forceClosing
+    fixture.control.wakeup.signal()
     try client.send(Array("GET /ok HTTP/1.1\r\nHost: a\r\n\r\n".utf8))
     while !client.connection.transport.hasUnreadBytes { sched_yield() }
-    try worker.turn(waiting: 60_000)
-    #expect(client.connection.requests == 1 && worker.isFinished)
+    try worker.iterate(waiting: 60_000)
+    #expect(client.connection.exchange.requests == 1 && worker.isFinished)
   }
 
   @Test func whenTheTimeIsOverThePortClosesThoughAnotherWorkerHangs() throws {
     let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
     let worker = fixture.worker
-    worker.state.stage = .stopping
-    worker.control.wakeup.signal()
-    try worker.turn(waiting: 60_000)
+    fixture.state.stage = .forceClosing
+    fixture.control.wakeup.signal()
+    try worker.iterate(waiting: 60_000)
     // A socket that no longer listens is readable.
-    #expect(worker.listeners[0].socket.isReadable && worker.state.unaccepted == 0)
+    #expect(fixture.listener.isReadable && fixture.group.shutdown.unaccepted == 0)
   }
 
   /// - Parameter isInTime: a place comes free before the drain is over.
   @Test(arguments: [true, false]) func whoWaitsForRoomIsServedOrCounted(isInTime: Bool) throws {
-    let fixture = try WorkerFixture(time: clock.source, change: { $0.connectionsMax = 1 }) {
+    let fixture = try WorkerFixture(time: clock.source, change: { $0.capacity.connections = 1 }) {
       MisbehavingResponder()
     }
     let worker = fixture.worker
     let slow = try Greeter(fixture)
     try slow.send(Array("G".utf8))
     let waiting = try Client(fixture)
-    while worker.admission.fullSince == nil { try worker.turn(waiting: 60_000) }
-    for stage in [FrontendState.Stage.draining] + (isInTime ? [] : [.stopping]) {
+    while !worker.context.capacity.isSaturated { try worker.iterate(waiting: 60_000) }
+    for stage in [FrontendState.Stage.stopping] + (isInTime ? [] : [.forceClosing]) {
       #expect(!worker.acceptor.isStopped)
-      worker.state.stage = stage
-      worker.control.wakeup.signal()
-      try worker.turn(waiting: 60_000)
+      fixture.state.stage = stage
+      fixture.control.wakeup.signal()
+      try worker.iterate(waiting: 60_000)
     }
     if isInTime {
       slow.leave(withReset: true)
       #expect(try waiting.ask().hasPrefix("HTTP/1.1 200"))
       clock.advance(.milliseconds(100))
-      try worker.turn(waiting: 0)
+      try worker.iterate(waiting: 0)
     }
-    #expect(worker.acceptor.isStopped && worker.state.unaccepted == (isInTime ? 0 : 1))
+    #expect(worker.acceptor.isStopped && fixture.group.shutdown.unaccepted == (isInTime ? 0 : 1))
   }
 
   @Test func noRequestIsClosedForRoomWhenNobodyIsAcceptedAnyMore() throws {
@@ -173,27 +174,26 @@ struct DrainTests {
     let worker = fixture.worker
     let slow = try Greeter(fixture)
     try slow.send(Array("G".utf8))
-    worker.state.stage = .draining
-    worker.control.wakeup.signal()
-    try worker.turn(waiting: 60_000)
+    fixture.state.stage = .stopping
+    fixture.control.wakeup.signal()
+    try worker.iterate(waiting: 60_000)
     clock.advance(.seconds(2))
-    worker.admission.askForRoom(now: worker.now)
-    try worker.turn(waiting: 60_000)
+    worker.context.capacity.beginSaturation()
+    try worker.iterate(waiting: 60_000)
     #expect(worker.acceptor.isStopped && slow.end == nil)
   }
 
   @Test(arguments: [true, false]) func onlyTheLastWorkerClosesThePort(isLast: Bool) throws {
     let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
     let worker = fixture.worker
-    if isLast { worker.state.endAccepting() }
-    worker.acceptor.stop(at: worker.now, worker)
+    if isLast { fixture.group.shutdown.workerIsReady(backlog: 0) }
+    worker.acceptor.stop(into: worker)
     // A socket that no longer listens is readable.
-    #expect(worker.acceptor.isStopped == isLast && worker.listeners[0].socket.isReadable == isLast)
+    #expect(worker.acceptor.isStopped == isLast && fixture.listener.isReadable == isLast)
     if isLast { return }
-    worker.state.endAccepting()
     // The other worker has closed it, and this one does not wait for its next look.
-    #expect(worker.state.closePort(unaccepted: 0))
-    try worker.turn(waiting: 0)
+    #expect(fixture.group.shutdown.close(backlog: 0))
+    try worker.iterate(waiting: 0)
     #expect(worker.acceptor.isStopped)
   }
 
@@ -201,7 +201,7 @@ struct DrainTests {
     let (fixture, _) = try drain(handshakeCost: .microseconds(100))
     #expect(fixture.worker.connections.count == 0 && !fixture.worker.isFinished)
     clock.advance(.milliseconds(7))
-    try fixture.worker.turn(waiting: 0)
+    try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.isFinished)
   }
 }

@@ -8,7 +8,7 @@ struct FrontendMetricsTests {
   @Test(arguments: [(307, "307"), (503, "503"), (299, "other")])
   func anAnswerIsCountedUnderItsCodeAndMethod(status: Int, code: String) throws {
     let counts = FrontendCounts()
-    counts.countAnswer(status: status, method: .list)
+    counts.countResponse(status: status, method: .list)
     let writer = try LogWriter(descriptor: 2, style: .plain)
     let families = [counts, FrontendCounts()].families(listeners: [.public], log: writer)
     let requests = try #require(families.first { $0.name == "http_requests_total" })

@@ -19,10 +19,10 @@ final class Greeter {
     let worker = fixture.worker
     let count = worker.connections.count
     let socket = try fixture.connect(from: address ?? 0x7F01_0000 + UInt32(count))
-    number = socket.number
+    number = socket.rawValue
     self.socket = consume socket
-    while worker.connections.count == count { try worker.turn(waiting: 60_000) }
-    connection = try #require(worker.connections.all.max { $0.id < $1.id })
+    while worker.connections.count == count { try worker.iterate(waiting: 60_000) }
+    connection = try #require(worker.connections.all.max { $0.peer.id < $1.peer.id })
   }
 
   /// Sends bytes, and waits until the worker's kernel has them.
@@ -32,13 +32,13 @@ final class Greeter {
     while !connection.transport.hasUnreadBytes { sched_yield() }
   }
 
-  /// Sends the first message of a TLS 1.2 handshake, with a ticket if it offers a session.
+  /// Sends the first message of a TLS 1.2 handshake.
   ///
   /// - Parameter afterEach: called after each part.
   func greet(
-    offersSession: Bool = false, inParts parts: Int = 1, _ afterEach: () throws -> Void = {}
+    inParts parts: Int = 1, _ afterEach: () throws -> Void = {}
   ) throws {
-    var rest = Self.hello(offersSession: offersSession)[...]
+    var rest = Self.hello[...]
     for left in (1...parts).reversed() {
       let part = rest.prefix(rest.count / left)
       rest = rest.dropFirst(part.count)
@@ -50,18 +50,17 @@ final class Greeter {
   /// Connects, greets and closes, without a turn of the worker.
   static func greetAndLeave(_ fixture: WorkerFixture, from address: UInt32) throws {
     let socket = try fixture.connect(from: address)
-    let bytes = hello(offersSession: false)
+    let bytes = hello
     // The array is readable during the call.
-    let sent = unsafe Glibc.send(socket.number, bytes, bytes.count, 0)
+    let sent = unsafe Glibc.send(socket.rawValue, bytes, bytes.count, 0)
     try #require(sent == bytes.count)
   }
 
-  static func hello(offersSession: Bool) -> [UInt8] {
+  static var hello: [UInt8] {
     // Groups: P-256. Point formats: uncompressed. Signatures: ECDSA with P-256 and SHA-256.
-    var extensions: [UInt8] = [
+    let extensions: [UInt8] = [
       0, 10, 0, 4, 0, 2, 0, 23, 0, 11, 0, 2, 1, 0, 0, 13, 0, 4, 0, 2, 4, 3,
     ]
-    if offersSession { extensions += [0, 35, 0, 16] + [UInt8](repeating: 1, count: 16) }
     // No session ID; ECDHE-ECDSA-AES128-GCM-SHA256; no compression.
     var body: [UInt8] = [3, 3] + [UInt8](repeating: 7, count: 32) + [0, 0, 2, 0xC0, 0x2B, 1, 0]
     body += [0, UInt8(extensions.count)] + extensions
@@ -79,7 +78,7 @@ final class Greeter {
   }
 
   /// The worker has answered the first message.
-  var isBegun: Bool { if case .handshaking(.begun) = connection.phase { true } else { false } }
+  var isBegun: Bool { connection.transport.hasSentServerHello }
 
   /// Why the worker has closed the connection; nil while it is open.
   var end: CloseReason? {

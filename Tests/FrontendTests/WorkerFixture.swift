@@ -14,7 +14,11 @@ final class WorkerFixture {
 
   let worker: Worker
   let writer: LogWriter
-  private let listener: ListeningSocket
+  let listener: ListeningSocket
+  let group: WorkerGroup
+  let state = FrontendState()
+  let responder: any Responder
+  var control: WorkerControl { group.controls[0] }
 
   /// - Parameters:
   ///   - faults: must not trap if the test checks what happens after a fault.
@@ -30,29 +34,28 @@ final class WorkerFixture {
       binding: SocketAddress(ipv4: Self.address, port: 0), dualStack: false, backlog: 64)
     var limits = FrontendLimits()
     change(&limits)
+    // The worker runs on the thread of the test.
+    nonisolated(unsafe) let responder = makeResponder()
+    self.responder = unsafe responder
     let configuration = FrontendConfiguration(
       listeners: [
         Listener(
           name: .public, socket: listener, security: security, proxyProtocol: proxyProtocol,
-          makeResponder: makeResponder)
+          makeResponder: { unsafe responder })
       ],
-      workers: 1, limits: limits, accessLog: .off,
+      workers: workers, limits: limits, accessLog: .off,
       log: .lines(writer, level: .error), logWriter: writer)
-    let control = try WorkerControl()
-    worker = try Worker(
-      configuration, state: FrontendState(workers: workers),
-      admission: Admission(limits, wakeups: [control.wakeup]), control: control, time: time,
-      faults: faults)
-    try worker.start()
+    group = try WorkerGroup(configuration)
+    worker = try Worker(group, control: group.controls[0], state: state, time: time, faults: faults)
   }
 
   /// Connects a client, from any address of the loopback interface.
   func connect(from source: UInt32 = 0x7F00_0001) throws -> FileDescriptor {
     let client = FileDescriptor(owning: socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0))
     // The pointers are valid during the calls.
-    let isBound = unsafe withAddress(source, port: 0) { unsafe bind(client.number, $0, $1) }
+    let isBound = unsafe withAddress(source, port: 0) { unsafe bind(client.rawValue, $0, $1) }
     let isConnected = unsafe withAddress(Self.address, port: listener.address.port) {
-      unsafe Glibc.connect(client.number, $0, $1)
+      unsafe Glibc.connect(client.rawValue, $0, $1)
     }
     try #require(isBound == 0 && isConnected == 0)
     return client
@@ -77,12 +80,12 @@ final class WorkerFixture {
   func ask(_ client: borrowing FileDescriptor, _ path: String) throws -> String {
     let request = Array("GET \(path) HTTP/1.1\r\nHost: a\r\n\r\n".utf8)
     // The array is readable during the call.
-    try #require(unsafe send(client.number, request, request.count, 0) == request.count)
+    try #require(unsafe send(client.rawValue, request, request.count, 0) == request.count)
     var answer = [UInt8](repeating: 0, count: 65_536)
     while true {
-      try worker.turn(waiting: 0)
+      try worker.iterate(waiting: 0)
       // recv(2) writes at most as many bytes as the array has.
-      let count = unsafe recv(client.number, &answer, answer.count, Int32(MSG_DONTWAIT))
+      let count = unsafe recv(client.rawValue, &answer, answer.count, Int32(MSG_DONTWAIT))
       if count >= 0 { return String(decoding: answer[..<count], as: UTF8.self) }
       if errno == ECONNRESET { return "" }
       try #require(errno == EAGAIN)
@@ -90,10 +93,10 @@ final class WorkerFixture {
   }
 
   func closed(_ reason: CloseReason) -> UInt64 {
-    worker.control.counts.closed[reason]
+    worker.context.counts.closed[reason]
   }
 
-  var internalErrors: UInt64 { worker.control.counts.events[.internalError] }
+  var internalErrors: UInt64 { worker.context.counts.events[.internalError] }
 }
 
 /// Answers `/ok` correctly, and breaks the rules for responders with every other request.
@@ -107,17 +110,17 @@ final class MisbehavingResponder: Responder {
     let path = bytes.extracting(head.target.range)
     if path.count == 3 {
       output.append("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-      return .answered(status: 200)
+      return .responded(status: 200)
     }
     if path.count == 5 { return .hold }
     while !output.isFull { output.append(UInt8(ascii: "x")) }
-    return .answered(status: 200)
+    return .responded(status: 200)
   }
 
   func refuse(
     status: Int, message: StaticString, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
   ) {
-    output.append(Answer(status: status, body: []), server: Span(), context: context)
+    output.append(Response(status: status, body: []), server: Span(), context: context)
   }
 }

@@ -20,7 +20,7 @@ struct WorkerPoolTests {
     #expect(pool.startFailure == nil)
     try pool.start()
     let poller = try Poller()
-    try poller.add(pool.finished.number, .read, token: 1)
+    try poller.add(pool.finished.fileDescriptor, .read, token: 1)
     #expect(try poller.wait(milliseconds: 60_000) == 1)
     pool.join()
     #expect(pool.startFailure?.code == EEXIST)
@@ -39,7 +39,7 @@ struct WorkerPoolTests {
         log: .silent, logWriter: LogWriter(descriptor: 2, style: .plain)))
     try pool.start()
     let families = pool.metrics()
-    pool.drain()
+    pool.stop()
     pool.join()
     let busy = try #require(families.first { $0.name == "event_loop_busy_ratio" }).samples
     #expect(busy.map { $0.labels[0].value } == ["worker-0", "worker-1"])
@@ -48,27 +48,22 @@ struct WorkerPoolTests {
 
   @Test func operatorsAndHealthChecksHaveTheirOwnWorkerAndPlaces() throws {
     var limits = FrontendLimits()
-    limits.connectionsMax = 5
-    limits.reservedConnections = 3
-    limits.connectionsPerAddressMax = 1
+    limits.capacity.connections = 5
+    limits.capacity.reservedConnections = 3
+    limits.capacity.connectionsPerClient = 1
     let writer = try LogWriter(descriptor: 2, style: .plain)
     let all = FrontendConfiguration(
       listeners: try [.health, .public, .admin].map(listener), workers: 4, limits: limits,
       accessLog: .off, log: .lines(writer, level: .critical), logWriter: writer)
     let clients = try #require(all.part(.public))
     #expect(clients.listeners.map(\.name) == [.public])
-    #expect(clients.workers == 4 && clients.limits.connectionsMax == 5)
+    #expect(clients.workers == 4 && clients.limits.capacity.connections == 5)
     #expect(clients.part(.health) == nil)
-    #expect(clients.limits.hasHealthListener)
-    #expect(clients.part(.public)?.limits.hasHealthListener == false)
 
     let apart = try #require(all.part(.health))
     #expect(apart.listeners.map(\.name) == [.health] && apart.workers == 1)
-    let admission = Admission(apart.limits, wakeups: [])
-    for _ in 0..<3 { #expect(admission.takePlace()) }
-    #expect(!admission.takePlace())
-    let address = SocketAddress(ipv4: 1, port: 1)
-    #expect(admission.connections.take(address) && admission.connections.take(address))
+    #expect(apart.limits.capacity.connections == 3)
+    #expect(apart.limits.capacity.connectionsPerClient == 0)
   }
 }
 

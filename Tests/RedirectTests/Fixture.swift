@@ -60,7 +60,7 @@ final class Fixture {
     var version = HTTPVersion.http11
     var keepsAlive = true
     var mayHold = false
-    var isLeaving = false
+    var isDraining = false
     var host = "redirector.example.com"
     /// Further field lines, each with its CRLF.
     var fields = ""
@@ -78,7 +78,7 @@ final class Fixture {
     let context = ResponseContext(
       keepsAlive: asked.keepsAlive, version: asked.version, isHead: asked.method == .head,
       date: HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT"), mayHold: asked.mayHold,
-      isLeaving: asked.isLeaving)
+      isDraining: asked.isDraining)
     var outcome = ResponderOutcome.hold
     let output = [UInt8](capacity: responder.responseBytesMax + end) { span in
       outcome = responder.respond(to: head, bytes: bytes.span, context: context, into: &span)
@@ -91,7 +91,7 @@ extension ResponderOutcome {
   /// The status of the answer; nil while the request is held.
   var status: Int? {
     switch self {
-    case .answered(let status, _, _), .rejected(let status, _): status
+    case .responded(let status, _, _), .rejected(let status, _): status
     case .hold: nil
     }
   }

@@ -12,11 +12,11 @@ struct HealthTests {
     fixture.cell.publish(try node("vault-a"))
     var status = DiscoveryStatus(source: .consul, state: .current)
     status.lastSuccess = fixture.clock.source.now()
-    status.nodes = [NodeReport(name: "vault-a", address: "vault-a:8200", state: "active")]
+    status.nodes = [NodeReport(name: "vault-a", address: "vault-a:8200", state: .active)]
     fixture.cell.report(status)
     fixture.clock.advance(by: .seconds(7))
     let answer = fixture.ask(.init(target: path))
-    #expect(answer.outcome == .answered(status: 200))
+    #expect(answer.outcome == .responded(status: 200))
     let body = try #require(answer.text.split(separator: "\r\n\r\n").last)
     #expect(
       body == """
@@ -34,7 +34,7 @@ struct HealthTests {
   func unhealthy() {
     let fixture = Fixture(source: .probe)
     let answer = fixture.ask(.init(target: path + "?verbose=1"))
-    #expect(answer.outcome == .answered(status: 503))
+    #expect(answer.outcome == .responded(status: 503))
     for part in [
       #""healthy":false"#, #""consul_host_port":null"#, #""active_vault":null"#,
       #""last_consul_poll":null"#, #""since":null"#, #""state":"starting","age_seconds":null"#,
@@ -47,8 +47,8 @@ struct HealthTests {
   func stopping() throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("vault-a"))
-    let answer = fixture.ask(.init(target: path, isLeaving: true))
-    #expect(answer.outcome == .answered(status: 503))
+    let answer = fixture.ask(.init(target: path, isDraining: true))
+    #expect(answer.outcome == .responded(status: 503))
     #expect(answer.text.contains(#""healthy":false"#) && answer.text.contains(#""stopping":true"#))
   }
 
@@ -59,7 +59,7 @@ struct HealthTests {
     #expect(head.outcome.status == 503)
     #expect(head.text.hasSuffix("\r\n\r\n"))
     let post = fixture.ask(.init(method: .post, target: path, mayHold: true))
-    #expect(post.outcome == .answered(status: 405))
+    #expect(post.outcome == .responded(status: 405))
     #expect(post.text.contains("\r\nAllow: GET, HEAD\r\n"))
   }
 
@@ -79,16 +79,16 @@ struct HealthTests {
     let fixture = Fixture(grace: .seconds(15))
     let asked = Fixture.Asked(target: path)
     fixture.cell.publish(nil)
-    #expect(fixture.ask(asked).outcome == .answered(status: 503))
+    #expect(fixture.ask(asked).outcome == .responded(status: 503))
     fixture.cell.publish(try node("a"))
     fixture.cell.publish(nil)
     fixture.clock.advance(by: .seconds(14))
     let inGrace = fixture.ask(asked)
-    #expect(inGrace.outcome == .answered(status: 200))
+    #expect(inGrace.outcome == .responded(status: 200))
     #expect(inGrace.text.contains(#""active_vault":null"#))
     #expect(inGrace.text.contains(#""in_grace":true"#))
     fixture.clock.advance(by: .seconds(1))
-    #expect(fixture.ask(asked).outcome == .answered(status: 503))
+    #expect(fixture.ask(asked).outcome == .responded(status: 503))
   }
 
   @Test("Hostile names are escaped, and nodes that do not fit into the answer are left out")
@@ -97,11 +97,11 @@ struct HealthTests {
     let hostile = String(repeating: "\u{1}\"\\", count: 400)
     var status = DiscoveryStatus(source: .consul, state: .silent, lastError: hostile)
     status.nodes = (0..<200).map { _ in
-      NodeReport(name: hostile, address: "a:1", state: "standby")
+      NodeReport(name: hostile, address: "a:1", state: .standby)
     }
     fixture.cell.report(status)
     let answer = fixture.ask(.init(target: path))
-    #expect(answer.outcome == .answered(status: 503))
+    #expect(answer.outcome == .responded(status: 503))
     #expect(answer.text.utf8.count < fixture.responder.responseBytesMax)
     #expect(answer.text.contains(#"\u0001\"\\"#))
     #expect(answer.text.contains(#""nodes_left_out":"#))
@@ -126,15 +126,15 @@ struct HealthTests {
       status.lastSuccess = fixture.clock.source.now()
       fixture.cell.report(status)
     }
-    #expect(fixture.ask(asked).outcome == .answered(status: 200))
+    #expect(fixture.ask(asked).outcome == .responded(status: 200))
     fixture.clock.advance(by: .seconds(1))
     let answer = fixture.ask(asked)
-    #expect(answer.outcome == .answered(status: expected))
+    #expect(answer.outcome == .responded(status: expected))
     #expect(answer.text.contains(#""stale":true"#) == (expected == 503))
     #expect(fixture.ask(.init(target: "/v1/x")).outcome.status == 307)
     status.lastKnown = fixture.clock.source.now()
     fixture.cell.report(status)
-    #expect(fixture.ask(asked).outcome == .answered(status: 200))
+    #expect(fixture.ask(asked).outcome == .responded(status: 200))
   }
 
   @Test("An answer that takes the active node away begins the grace period, however old that was")
@@ -146,9 +146,9 @@ struct HealthTests {
     fixture.clock.advance(by: .seconds(8))
     status.lastSuccess = fixture.clock.source.now()
     fixture.cell.report(status)
-    #expect(fixture.ask(.init(target: path)).outcome == .answered(status: 503))
+    #expect(fixture.ask(.init(target: path)).outcome == .responded(status: 503))
     fixture.cell.publish(nil)
-    #expect(fixture.ask(.init(target: path)).outcome == .answered(status: 200))
+    #expect(fixture.ask(.init(target: path)).outcome == .responded(status: 200))
   }
 
   @Test("Health says for each node why it is not chosen")
@@ -156,7 +156,7 @@ struct HealthTests {
     let fixture = Fixture()
     var status = DiscoveryStatus(source: .consul, state: .current)
     status.nodes = [
-      NodeReport(name: "a", address: "a:1", state: "unreachable", reason: "it \"hangs\"")
+      NodeReport(name: "a", address: "a:1", state: .unreachable, reason: "it \"hangs\"")
     ]
     fixture.cell.report(status)
     #expect(

@@ -10,7 +10,7 @@ struct RedirectResponderTests {
     let fixture = Fixture()
     fixture.cell.publish(try node("vault-a.example.com"))
     let answer = fixture.ask(.init(method: .put, target: "/v1/x?a=b%2Fc//d;e+f"))
-    #expect(answer.outcome == .answered(status: 307, locationHost: "vault-a.example.com"))
+    #expect(answer.outcome == .responded(status: 307, locationHost: "vault-a.example.com"))
     #expect(
       answer.text == """
         HTTP/1.1 307 Temporary Redirect\r
@@ -57,7 +57,7 @@ struct RedirectResponderTests {
     let fixture = Fixture()
     let body = #"{"errors":["no active Vault node is known"]}"# + "\n"
     let answer = fixture.ask()
-    #expect(answer.outcome == .answered(status: 503))
+    #expect(answer.outcome == .responded(status: 503))
     #expect(answer.text.hasPrefix("HTTP/1.1 503 Service Unavailable\r\nDate: "))
     #expect(answer.text.contains("\r\nRetry-After: 1\r\n"))
     #expect(answer.text.contains("\r\nCache-Control: no-store\r\n"))
@@ -87,7 +87,7 @@ struct RedirectResponderTests {
       #expect(fixture.ask().text.contains("Location: https://\(host):8200/"))
     }
     fixture.cell.publish(nil)
-    #expect(fixture.ask().outcome == .answered(status: 503))
+    #expect(fixture.ask().outcome == .responded(status: 503))
   }
 
   @Test(

@@ -17,8 +17,8 @@ final class EchoResponder: Responder {
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome {
     let body = Self.body(head.target.range.map { bytes[$0] })
-    output.append(HTTP1.Answer(status: 200, body: body), server: Span(), context: context)
-    return .answered(status: 200)
+    output.append(Response(status: 200, body: body), server: Span(), context: context)
+    return .responded(status: 200)
   }
 
   func refuse(

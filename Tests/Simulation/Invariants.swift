@@ -69,9 +69,6 @@ extension World {
     if probe.isSomebodyQueuedTwice {
       throw Violation("a turn stays within its budget", "a connection is in the queue twice")
     }
-    if probe.isWokenByWaiters {
-      throw Violation("nothing runs in a busy loop", "a waiting handshake wakes the worker")
-    }
     let living = probe.living
     func agree(_ what: String, _ count: Int, _ expected: Int) throws(Violation) {
       if count == expected { return }

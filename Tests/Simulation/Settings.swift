@@ -40,30 +40,30 @@ struct Settings: Equatable {
   var firstNode: UInt8? { choose(6, 0, [0, nil]) }
   var logsAccess: Bool { choose(6, 1, [false, false, true]) }
   var healthGraceSeconds: Int64 { choose(6, 4, [0, 5]) }
-  var turnHandshakesMax: Int { choose(6, 5, [16, 16, 2, 1]) }
-  var handshakesMax: Int { choose(6, 6, [2048, 2048, 2]) }
+  /// The loop runs one handshake step, and resumes four connections, in each iteration.
+  var hasShortIterations: Bool { choose(6, 5, [false, false, true, true]) }
   var hasLongChain: Bool { choose(7, 0, [false, true]) }
   var requiresClientCertificates: Bool { choose(7, 1, [false, true]) }
 
   var limits: FrontendLimits {
     var limits = FrontendLimits()
-    limits.connectionsMax = connectionsMax
-    limits.connectionsPerAddressMax = connectionsPerAddressMax
-    limits.requestsPerConnectionMax = requestsPerConnectionMax
-    limits.heldMax = heldMax
-    limits.holdTimeout = Timeout(seconds: holdSeconds)
-    limits.discardBytesMax = discardBytesMax
-    limits.acceptBudget = acceptBudget
-    limits.gatherBytesMax = gatherBytesMax
-    limits.turnBytesMax = turnBytesMax
-    limits.turnReadsMax = turnReadsMax
-    limits.turnHandshakesMax = turnHandshakesMax
-    if turnHandshakesMax < 16 { (limits.turnContinuationTime, limits.turnQueuedMax) = (.zero, 4) }
-    limits.handshakesMax = handshakesMax
-    limits.turnRequestsMax = turnRequestsMax
-    limits.unsentBytesMax = unsentBytesMax
-    limits.handshakesPerAddressMax = handshakesPerAddressMax
-    limits.backlog = 4096
+    limits.capacity.connections = connectionsMax
+    limits.capacity.connectionsPerClient = connectionsPerAddressMax
+    limits.capacity.requestsPerConnection = requestsPerConnectionMax
+    limits.capacity.heldRequests = heldMax
+    limits.timeouts.hold = Timeout(seconds: holdSeconds)
+    limits.bodyBytesMax = discardBytesMax
+    limits.budget.accepts = acceptBudget
+    limits.buffers.batchBytes = gatherBytesMax
+    limits.budget.sliceBytes = turnBytesMax
+    limits.budget.sliceReads = turnReadsMax
+    if hasShortIterations {
+      (limits.budget.handshakeTime, limits.budget.resumedConnections) = (.zero, 4)
+    }
+    limits.budget.sliceRequests = turnRequestsMax
+    limits.buffers.unsentBytesMax = unsentBytesMax
+    limits.capacity.handshakesPerClient = handshakesPerAddressMax
+    limits.capacity.backlog = 4096
     if hasShortHeads {
       limits.message.requestLineBytesMax = 200
       limits.message.headBytesMax = 500
@@ -80,8 +80,8 @@ extension Settings: CustomStringConvertible {
       + "\(discardBytesMax), short heads \(hasShortHeads), accept \(acceptBudget), SO_SNDBUF "
       + "\(sendBytes.map { "\($0)" } ?? "-"), SO_RCVBUF \(receiveBytes.map { "\($0)" } ?? "-"), "
       + "gather \(gatherBytesMax), turns of \(turnBytesMax) bytes, \(turnReadsMax) reads and "
-      + "\(turnRequestsMax) requests, \(turnHandshakesMax) handshakes a turn, "
-      + "\(handshakesMax) unfinished, unsent \(unsentBytesMax), "
+      + "\(turnRequestsMax) requests, short iterations \(hasShortIterations), "
+      + "unsent \(unsentBytesMax), "
       + "of a client \(handshakesPerAddressMax), "
       + "node \(firstNode.map { "\($0)" } ?? "none"), grace \(healthGraceSeconds) s, long chain "
       + "\(hasLongChain), certificates \(requiresClientCertificates ? "required" : "optional")"

@@ -10,65 +10,64 @@ final class WorkerProbe {
   private let worker: Worker
   private let state: FrontendState
   private let control: WorkerControl
-  private let admission: Admission
+  private let capacity: ConnectionLimits
+  private let listeners: [Listener]
   private var lastID: UInt64 = 0
 
   init(_ configuration: FrontendConfiguration, _ clock: HandClock) throws {
-    control = try WorkerControl()
-    state = FrontendState(workers: 1)
-    admission = Admission(configuration.limits, wakeups: [control.wakeup])
-    worker = try Worker(
-      configuration, state: state, admission: admission, control: control,
-      time: clock.source)
-    try worker.start()
+    listeners = configuration.listeners
+    let group = try WorkerGroup(configuration)
+    (control, capacity, state) = (group.controls[0], group.capacity, FrontendState())
+    worker = try Worker(group, control: control, state: state, time: clock.source)
   }
 
   /// Sets the buffer sizes that accepted sockets inherit from the listener.
   static func setBuffers(of listener: Listener, _ settings: Settings) {
-    let number = listener.socket.number
+    let number = listener.socket.fileDescriptor
     if let bytes = settings.sendBytes { Socket.set(number, SOL_SOCKET, SO_SNDBUF, bytes) }
     if let bytes = settings.receiveBytes { Socket.set(number, SOL_SOCKET, SO_RCVBUF, bytes) }
   }
 
   /// Runs one turn of the loop without waiting for events.
-  func turn() throws { try worker.turn(waiting: 0) }
+  func turn() throws { try worker.iterate(waiting: 0) }
 
   var wakeup: Wakeup { control.wakeup }
   /// How many held requests the worker will try again in the next turns.
-  var stillToBeAsked: Int { worker.waiting.count }
+  var stillToBeAsked: Int { worker.retries.count }
   /// To be called after each publication.
   var announce: @Sendable () -> Void { { [control] in control.announce() } }
   var isFinished: Bool { worker.isFinished }
-  var isDraining: Bool { worker.isDraining }
+  var isDraining: Bool { worker.context.drain.isStopping }
   func drain() {
-    state.stage = .draining
-    control.wakeup.signal()
-  }
-  func stop() {
     state.stage = .stopping
     control.wakeup.signal()
   }
-  func askForRoom() { admission.askForRoom(now: worker.now) }
+  func stop() {
+    state.stage = .forceClosing
+    control.wakeup.signal()
+  }
+  func askForRoom() { capacity.beginSaturation() }
 
   // MARK: Budgets
 
   /// The most bytes that a turn may read from one connection: its budget, the read that exceeds it,
   /// and a PROXY header.
   var turnBytesMax: Int {
-    worker.limits.turnBytesMax + BufferPool.blockBytes + ProxyHeaderParser.headerBytesMax
+    worker.context.limits.budget.sliceBytes + BufferPool.blockBytes
+      + ProxyHeaderParser.headerBytesMax
   }
   /// The most requests of one connection that a turn may answer: its budget, and one that was held
   /// before.
-  var turnRequestsMax: Int { worker.limits.turnRequestsMax + 1 }
+  var turnRequestsMax: Int { worker.context.limits.budget.sliceRequests + 1 }
 
   // MARK: Counts
 
   var living: Int { worker.connections.count }
   var held: Int { worker.connections.heldCount }
-  var placesTaken: Int { admission.placesTaken }
-  var holdsTaken: Int { admission.holdsTaken }
-  var connectionsCounted: Int { admission.connections.total }
-  var handshakesCounted: Int { admission.handshakes.total }
+  var placesTaken: Int { capacity.slots.inUse }
+  var holdsTaken: Int { capacity.holds.inUse }
+  var connectionsCounted: Int { capacity.connectionsPerClient.inUse }
+  var handshakesCounted: Int { capacity.handshakesPerClient.inUse }
   var deadlines: Int { worker.deadlines.count }
 
   var countedActive: Int { Int(control.counts.levels[.connections]) }
@@ -76,8 +75,8 @@ final class WorkerProbe {
   var countedAccepted: Int { sum(control.counts.accepted) }
   var countedClosed: Int { sum(control.counts.closed) }
   var countedRequests: Int {
-    sum(control.counts.redirects) + sum(control.counts.otherAnswers)
-      + control.counts.answers.values.reduce(0) { $0 + sum($1) }
+    sum(control.counts.redirects) + sum(control.counts.otherResponses)
+      + control.counts.responses.values.reduce(0) { $0 + sum($1) }
   }
   var countedFaults: Int { Int(control.counts.events[.internalError]) }
 
@@ -87,8 +86,10 @@ final class WorkerProbe {
 
   /// Why the pool of empty buffers is not clean between turns; nil if it is.
   var bufferFault: String? {
-    if !worker.buffers.isClean { return "a block in the pool has bytes in it" }
-    if worker.buffers.blocksLent != 0 { return "\(worker.buffers.blocksLent) blocks are lent" }
+    if !worker.context.buffers.isClean { return "a block in the pool has bytes in it" }
+    if worker.context.buffers.blocksLent != 0 {
+      return "\(worker.context.buffers.blocksLent) blocks are lent"
+    }
     return nil
   }
 
@@ -96,9 +97,9 @@ final class WorkerProbe {
   var survivor: String {
     guard let connection = worker.connections.all.first else { return "-" }
     return
-      "connection \(connection.id) in \(connection.phase), since \(worker.now - connection.since), "
-      + "unsent \(connection.transport.unsentBytes), received \(connection.receive.count), queued "
-      + "\(connection.isQueued), answered \(connection.requests)"
+      "connection \(connection.peer.id) in \(connection.phase), since \(worker.context.now - connection.since), "
+      + "unsent \(connection.transport.unsentBytes), received \(connection.exchange.input.count), queued "
+      + "\(connection.isInRunQueue), answered \(connection.exchange.requests)"
   }
 
   /// The next turn would not wait, because an event or a queued connection is ready.
@@ -112,30 +113,24 @@ final class WorkerProbe {
   /// holds a request, it reads nothing from that client.
   var hasBytesToRead: Bool {
     worker.connections.all.contains {
-      if case .holding = $0.phase { false } else { Socket.unread($0.transport.number) > 0 }
+      if case .holding = $0.phase { false } else { Socket.unread($0.transport.fileDescriptor) > 0 }
     }
   }
 
-  /// Bytes wake the worker for a connection whose handshake waits for its turn. Looks only at the
-  /// newest ones, because the others have been looked at before.
-  var isWokenByWaiters: Bool {
-    worker.connections.count(.waiting) > 0
-      && (0..<SlotLists.List.ranks).contains { rank in
-        let newest = worker.connections.first(.init(.waiting, rank: rank), youngest: true)
-        return newest?.interest.contains(.read) ?? false
-      }
-  }
-
   /// A connection is in the queue twice.
-  var isSomebodyQueuedTwice: Bool { Set(worker.queue).count != worker.queue.count }
+  var isSomebodyQueuedTwice: Bool { Set(worker.runQueue).count != worker.runQueue.count }
 
   // MARK: Connections
 
   /// Returns the connections that were accepted since the last call.
   func newConnections() -> [ServerSide] {
-    let new = worker.connections.all.filter { $0.id > lastID }
-    for connection in new { lastID = max(lastID, connection.id) }
-    return new.map { ServerSide($0, in: worker.connections) }
+    let new = worker.connections.all.filter { $0.peer.id > lastID }
+    for connection in new { lastID = max(lastID, connection.peer.id) }
+    return new.map { ServerSide($0, in: worker.connections, listenerIndex: index(of: $0)) }
+  }
+
+  private func index(of connection: Connection) -> Int {
+    listeners.firstIndex { $0.socket === connection.opening.endpoint.listener.socket } ?? 0
   }
 
   /// Compares every connection with the worker's counters and lists. Returns the first difference;
@@ -143,23 +138,29 @@ final class WorkerProbe {
   func disagreement() -> String? {
     let connections = worker.connections.all
     if connections.count != living { return "\(connections.count) connections, counted \(living)" }
-    let counted = connections.count { $0.isCounted }
-    if worker.limits.connectionsPerAddressMax > 0, counted != connectionsCounted {
+    let counted = connections.count { $0.opening.isConnectionCounted }
+    if worker.context.limits.capacity.connectionsPerClient > 0, counted != connectionsCounted {
       return "\(counted) of clients, counted \(connectionsCounted)"
     }
-    let handshakes = connections.count { $0.isHandshakeCounted }
-    if worker.limits.handshakesPerAddressMax > 0, handshakes != handshakesCounted {
+    let handshakes = connections.count { $0.opening.isHandshakeCounted }
+    if worker.context.limits.capacity.handshakesPerClient > 0, handshakes != handshakesCounted {
       return "\(handshakes) handshakes of clients, counted \(handshakesCounted)"
     }
     if let crowded = crowdedClient(connections) { return crowded }
     for connection in connections {
-      if let fault = fault(connection) { return "connection \(connection.id) \(fault)" }
+      if let fault = fault(connection) { return "connection \(connection.peer.id) \(fault)" }
     }
-    let queued = worker.queue.count { worker.connections.find(token: $0) != nil }
-    if queued != connections.count(where: \.isQueued) {
+    let queued = worker.runQueue.count { worker.connections.find(token: $0) != nil }
+    if queued != connections.count(where: \.isInRunQueue) {
       return "the queue does not match the connections marked as queued"
     }
-    for list in SlotLists.List.all {
+    let queuedHandshakes = connections.filter { $0.phase == .handshakeQueued }
+    if queuedHandshakes.count != worker.handshakes.count
+      || !queuedHandshakes.allSatisfy({ worker.handshakes.contains($0.slot) })
+    {
+      return "the handshake queue does not match the connections in that phase"
+    }
+    for list in ConnectionTable.List.allCases {
       if let disagreement = disagreement(of: list, connections) { return disagreement }
     }
     return nil
@@ -168,10 +169,10 @@ final class WorkerProbe {
   /// Finds a client with more connections than allowed. An IPv4 address is one client, and so is an
   /// IPv6 network of 64 bits.
   private func crowdedClient(_ connections: [Connection]) -> String? {
-    let most = worker.limits.connectionsPerAddressMax
+    let most = worker.context.limits.capacity.connectionsPerClient
     guard most > 0 else { return nil }
-    let clients = connections.filter { $0.isCounted }.map { connection in
-      (connection.client.family, connection.client.high)
+    let clients = connections.filter { $0.opening.isConnectionCounted }.map { connection in
+      (connection.peer.client.family, connection.peer.client.high)
     }
     for client in clients where clients.count(where: { $0 == client }) > most {
       return "a client has \(clients.count { $0 == client }) connections, at most \(most)"
@@ -182,9 +183,13 @@ final class WorkerProbe {
   /// The connection that has been idle for longest; nil where one is not idle, and has been without
   /// progress for even longer.
   var longestIdle: LongestIdle? {
-    let all = SlotLists.List.unfinished + [.idle]
-    let oldest = all.compactMap { worker.connections.first($0) }.min { $0.since < $1.since }
-    return oldest?.list == .idle ? oldest.map { LongestIdle($0) } : nil
+    let oldest = [ConnectionTable.List.idle, .handshaking, .active].compactMap { listed($0).first }
+      .min { $0.lastProgress < $1.lastProgress }
+    return oldest?.phase == .readingHead(.idle) ? oldest.map { LongestIdle($0) } : nil
+  }
+
+  private func listed(_ list: ConnectionTable.List) -> [Connection] {
+    worker.connections.tokens(list).compactMap(worker.connections.find(token:))
   }
 
   private func fault(_ connection: Connection) -> String? {
@@ -200,16 +205,17 @@ final class WorkerProbe {
   }
 
   /// Checks that a list has exactly the connections of its phase, the oldest first.
-  private func disagreement(of list: SlotLists.List, _ all: [Connection]) -> String? {
-    let listed = worker.connections.all(list)
-    let count = all.count { $0.phase.list($0.demand, $0.standing) == list }
+  private func disagreement(of list: ConnectionTable.List, _ all: [Connection]) -> String? {
+    let listed = listed(list)
+    let count = all.count { ConnectionTable.list(of: $0) == list }
     if listed.count != count { return "\(count) are \(list), and \(listed.count) are in the list" }
-    if listed.contains(where: { $0.phase.list($0.demand, $0.standing) != list }) {
+    if listed.contains(where: { ConnectionTable.list(of: $0) != list }) {
       return "a connection in the list \(list) is not \(list)"
     }
     guard list == .idle || list == .held else { return nil }
-    for (older, younger) in zip(listed, listed.dropFirst()) where older.since > younger.since {
-      return "\(younger.id) is \(list) for longer than \(older.id), but comes after it"
+    for (older, younger) in zip(listed, listed.dropFirst())
+    where older.lastProgress > younger.lastProgress {
+      return "\(younger.peer.id) is \(list) for longer than \(older.peer.id), but comes after it"
     }
     return nil
   }
@@ -225,14 +231,14 @@ struct LongestIdle {
   fileprivate init(_ connection: Connection) {
     self.connection = connection
     since = connection.since
-    requests = connection.requests
-    address = connection.peer.description
+    requests = connection.exchange.requests
+    address = connection.peer.address.description
   }
 
   /// The connection is still idle and has had no request since.
   var isUntouched: Bool {
     guard let connection, case .readingHead(.idle) = connection.phase else { return false }
-    return connection.since == since && connection.requests == requests
+    return connection.since == since && connection.exchange.requests == requests
   }
 }
 
@@ -243,13 +249,12 @@ struct ServerSide {
   let listenerIndex: Int
   private let token: UInt64
   private weak var table: ConnectionTable?
-  /// After it was parked, this is another object.
   private var connection: Connection? { table?.find(token: token) }
 
-  fileprivate init(_ connection: Connection, in table: ConnectionTable) {
-    id = connection.id
-    peer = connection.peer.description
-    listenerIndex = connection.listenerIndex
+  fileprivate init(_ connection: Connection, in table: ConnectionTable, listenerIndex: Int) {
+    id = connection.peer.id
+    peer = connection.peer.address.description
+    self.listenerIndex = listenerIndex
     (token, self.table) = (connection.token, table)
   }
 
@@ -272,9 +277,9 @@ struct ServerSide {
   }
 
   /// The server's socket; nil if it is closed.
-  var descriptor: Int32? { isLiving ? connection?.transport.number : nil }
+  var descriptor: Int32? { isLiving ? connection?.transport.fileDescriptor : nil }
   /// How many bytes the server has read from the socket; nil if it is closed.
   var bytesTaken: Int? { descriptor.map(Socket.taken) }
-  var requests: Int { connection?.requests ?? 0 }
+  var requests: Int { connection?.exchange.requests ?? 0 }
   var phase: String { connection.map { "\($0.phase)" } ?? "gone" }
 }

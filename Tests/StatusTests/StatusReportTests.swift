@@ -17,7 +17,7 @@ struct StatusReportTests {
   ///   - confirmed: how long ago the active node was confirmed, with `silence`.
   private func report(
     after seconds: Int64 = 60, active: String? = "vault-a", grace: Duration = .seconds(15),
-    nodes: [NodeReport] = [], expiring: [Expiring] = [], isLeaving: Bool = false,
+    nodes: [NodeReport] = [], expiring: [Expiring] = [], isDraining: Bool = false,
     hasFailedReload: Bool = false, flaws: [TLSWarning] = [], loops: UInt64 = 0,
     lostLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0
   ) throws -> StatusReport {
@@ -48,7 +48,7 @@ struct StatusReportTests {
       at: now.monotonic)
     return StatusReport(
       StatusReport.Setup(version: "1.2.3", started: start, connectionsMax: 1000, heldMax: 100),
-      Readiness(cell.load(), settings: settings, now: now, isLeaving: isLeaving), pulse,
+      Readiness(cell.load(), settings: settings, now: now, isDraining: isDraining), pulse,
       expiring: expiring)
   }
 
@@ -68,7 +68,7 @@ struct StatusReportTests {
 
   @Test("An active node without problems is healthy")
   func fine() throws {
-    let report = try report(nodes: [NodeReport(name: "a", address: "vault-a:8200", state: "active")]
+    let report = try report(nodes: [NodeReport(name: "a", address: "vault-a:8200", state: .active)]
     )
     #expect(report.problems.isEmpty && report.severity == .fine)
     #expect(text(report.page(bytesMax: 1 << 17)).contains("Healthy"))
@@ -95,7 +95,9 @@ struct StatusReportTests {
     "Nor does anybody while a node that is not used may be active",
     arguments: [("active", false), ("untrusted", false), ("unreachable", false), ("sealed", true)])
   func unusable(state: String, knowsNone: Bool) throws {
-    let node = NodeReport(name: "a", address: "a:8200", state: state, reason: "not used")
+    let node = NodeReport(
+      name: "a", address: "a:8200", state: try #require(NodeState(rawValue: state)),
+      reason: "not used")
     #expect(try report(active: nil, nodes: [node]).readiness.knowsNone == knowsNone)
   }
 
@@ -163,8 +165,10 @@ struct StatusReportTests {
       ("vault-b:8200", "standby", nil, false), ("vault-a:8200", "active", nil, false),
     ] as [(String, String, String?, Bool)])
   func several(address: String, state: String, reason: String?, isProblem: Bool) throws {
-    let a = NodeReport(name: "vault-a", address: "vault-a:8200", state: "active")
-    let b = NodeReport(name: "vault-b", address: address, state: state, reason: reason)
+    let a = NodeReport(name: "vault-a", address: "vault-a:8200", state: .active)
+    let b = NodeReport(
+      name: "vault-b", address: address, state: try #require(NodeState(rawValue: state)),
+      reason: reason)
     let report = try report(nodes: [b, a])
     #expect(report.problems.map(\.severity) == (isProblem ? [.warning] : []))
     #expect(report.nodes.shown == [a, b])
@@ -173,7 +177,7 @@ struct StatusReportTests {
 
   @Test("The worst comes first, and decides")
   func order() throws {
-    let sealed = NodeReport(name: "b", address: "b:8200", state: "sealed")
+    let sealed = NodeReport(name: "b", address: "b:8200", state: .sealed)
     let report = try report(after: 86_400, nodes: [sealed], expiring: [list(days: 1)])
     #expect(report.problems.map(\.severity) == [.alarm, .warning])
     #expect(report.problems.last?.text == "b is sealed")
@@ -181,7 +185,7 @@ struct StatusReportTests {
 
   @Test("Also in a drain, somebody has to know")
   func leaving() throws {
-    #expect(try report(isLeaving: true).severity == .warning)
+    #expect(try report(isDraining: true).severity == .warning)
   }
 
   @Test("A thread that hangs is an alarm")
@@ -199,7 +203,7 @@ struct StatusReportTests {
     let hostile = #"</style><script>alert("1")</script><b title='&"#
     let page = text(
       try report(
-        active: hostile, nodes: [NodeReport(name: hostile, address: hostile, state: hostile)],
+        active: hostile, nodes: [NodeReport(name: hostile, address: hostile, state: .unknown)],
         expiring: [list(days: 1, issuer: hostile)]
       ).page(bytesMax: 1 << 17))
     #expect(!page.contains("<script") && !page.contains("<b title"))
@@ -212,8 +216,8 @@ struct StatusReportTests {
   @Test("Long lists are cut so far that the answer fits, and say so; the active node stays")
   func sizes() throws {
     let name = String(repeating: "\"", count: 256)
-    var nodes = (0..<1000).map { NodeReport(name: name, address: "\($0)", state: "standby") }
-    nodes.append(NodeReport(name: "last", address: "vault-a:8200", state: "active"))
+    var nodes = (0..<1000).map { NodeReport(name: name, address: "\($0)", state: .standby) }
+    nodes.append(NodeReport(name: "last", address: "vault-a:8200", state: .active))
     let lists = (0..<300).map { list(days: 1, issuer: "\($0)" + name) }
     let report = try report(active: "last", nodes: nodes, expiring: lists)
     for bytes in [report.page(bytesMax: 40_000), report.json(bytesMax: 40_000)] {

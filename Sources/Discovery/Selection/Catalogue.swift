@@ -9,8 +9,8 @@ struct RegisteredNode: Equatable, Sendable {
   let target: RedirectTarget?
   /// The service's address, or else the node's.
   let address: String
-  /// `active`, `standby`, `performance-standby`, `sealed`, `critical` or `unknown`.
-  let role: String
+  /// By Consul's tags and checks.
+  let role: NodeState
   let modifyIndex: UInt64
   fileprivate(set) var checks: [ServiceEntry.Check]
   let registration: Registration
@@ -152,14 +152,14 @@ extension SelectionRules {
     }
   }
 
-  private func role(of entry: ServiceEntry) -> String {
+  private func role(of entry: ServiceEntry) -> NodeState {
     if entry.checks.contains(where: { $0.status == "critical" }) {
       let isSealed = entry.checks.contains { $0.output.contains("Vault Sealed") }
-      return isSealed ? "sealed" : "critical"
+      return isSealed ? .sealed : .critical
     }
-    if missingMark(of: entry) == nil { return "active" }
-    if case .check = mode { return "standby" }
-    return ["performance-standby", "standby"].first { entry.tags.contains($0) } ?? "unknown"
+    if missingMark(of: entry) == nil { return .active }
+    if case .check = mode { return .standby }
+    return [.performanceStandby, .standby].first { entry.tags.contains($0.rawValue) } ?? .unknown
   }
 }
 

@@ -128,7 +128,7 @@ extension NodeTable.Row {
     name = node.name
     address = node.target?.authority ?? "-"
     let isAsked = known.map { $0.opinion != .notAsked } ?? false
-    role = isAsked ? "\(node.role), says \(known?.state.name ?? "")" : node.role
+    role = isAsked ? "\(node.role.rawValue), says \(known?.state.name ?? "")" : node.role.rawValue
     let failing = node.checks.filter { $0.status != "passing" }
     checks =
       failing.isEmpty

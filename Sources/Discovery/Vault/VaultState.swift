@@ -1,3 +1,5 @@
+import Redirect
+
 /// A node's own state, read from its answer to `/v1/sys/health` (API documentation of Vault and
 /// OpenBao).
 enum VaultState: Equatable, Sendable {
@@ -96,21 +98,23 @@ enum VaultState: Equatable, Sendable {
   }
 
   /// For health, metrics and the log.
-  var name: String {
+  var name: String { reported.rawValue }
+
+  var reported: NodeState {
     switch self {
-    case .active: "active"
-    case .standby: "standby"
-    case .disasterRecoverySecondary: "dr-secondary"
-    case .performanceStandby: "performance-standby"
-    case .strayedStandby: "standby-without-active"
-    case .uninitialized: "uninitialized"
-    case .sealed: "sealed"
-    case .removed: "removed"
-    case .unexpected: "unexpected"
-    case .refusing: "refusing"
-    case .untrusted: "untrusted"
-    case .unreachable, .unasked: "unreachable"
-    case .unknown: "unknown"
+    case .active: .active
+    case .standby: .standby
+    case .disasterRecoverySecondary: .disasterRecoverySecondary
+    case .performanceStandby: .performanceStandby
+    case .strayedStandby: .standbyWithoutActive
+    case .uninitialized: .uninitialized
+    case .sealed: .sealed
+    case .removed: .removed
+    case .unexpected: .unexpected
+    case .refusing: .refusing
+    case .untrusted: .untrusted
+    case .unreachable, .unasked: .unreachable
+    case .unknown: .unknown
     }
   }
 

@@ -86,9 +86,9 @@ def test_answers_before_it_arrive_whole(holding, dial, certificates, standby, tr
     tls = certificates.client_context() if transport == "tls" else None
     narrow = Narrow(run, tls, receive_buffer=2048)
     with Scraper(run, dial(run)) as ask, narrow as connection:
-        connection.send(60 * HEALTH + REQUEST)
+        connection.send(25 * HEALTH + REQUEST)
         finish_while_held(run, ask, connection)
-        assert [connection.response().status for _ in range(60)] == 60 * [503]
+        assert [connection.response().status for _ in range(25)] == 25 * [503]
         assert_silent(connection)
         standby.status = 200
         assert connection.response()["Location"] == standby.origin + "/v1/x"

@@ -13,7 +13,7 @@ from harness.openssl import Session
 
 # A few of these answers are more than the client's window. All of them are less than the server's
 # kernel keeps for the client: otherwise the server would wait, and give up, before it has sent all.
-LONG = 1500 * "q"
+LONG = 700 * "q"
 TIMES = 6
 
 

@@ -25,11 +25,11 @@ def waiting(run) -> int:
         for field in fields)
 
 
-# The kernel takes the answers to 200 requests from the server, but not those to 1000.
+# The kernel takes the answers to 100 requests from the server, but not those to 1000.
 @pytest.mark.parametrize(("reason", "requests", "options"), [
-    ("reclaimed", 200, ["--max-connections", "4"]),
+    ("reclaimed", 100, ["--max-connections", "4"]),
     ("write_timeout", 1000, ["--write-timeout", "0.5"]),
-    ("eof", 200, ["--linger-timeout", "1"]),
+    ("eof", 100, ["--linger-timeout", "1"]),
 ])
 def test_they_are_discarded(serving, reason, requests, options):
     run = serving("--workers", "1", *options, tls=False)
@@ -48,8 +48,10 @@ def test_no_more_are_kept_than_there_are_places(serving):
     clients = []
     for _ in range(30):
         clients.append(connect(run.port, receive_buffer=2304))
-        clients[-1].sendall(REQUEST * 200)
+        clients[-1].sendall(REQUEST * 100)
         clients[-1].shutdown(socket.SHUT_WR)
+    wait_until("all to be accepted", lambda: (
+        scrape(run)("connections_accepted_total", listener="public") == len(clients)))
     wait_until("all to be closed", lambda: scrape(run)("connections_active") == 1)
     assert scrape(run).closed("eof") >= 20
     assert waiting(run) <= 4

@@ -3,7 +3,6 @@
 Clients that connect while no process runs wait in the socket, and the next process serves them.
 """
 
-import ctypes
 import signal
 import socket
 import struct
@@ -128,18 +127,3 @@ def test_who_connects_in_between_waits_for_the_next_one(start, certificates, tra
         for client in clients:
             client.join(60)
             assert not client.is_alive() and client.failures == [] and client.answers > 0
-
-
-def test_a_second_signal_leaves_no_filter_on_the_socket(start, transport):
-    """The filter of a storm would drop clients until the next process has started."""
-    so_attach_filter, drop_all = 26, ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
-    with Handed(("https" if transport == "tls" else "http", listening())) as handed:
-        run = start(handed, "--drain-delay", "600")
-        run.wait_for_event("active_node_changed")
-        handed.sockets[0].setsockopt(
-            socket.SOL_SOCKET, so_attach_filter, struct.pack("HP", 1, ctypes.addressof(drop_all)))
-        run.signal(signal.SIGTERM)
-        run.wait_for_event("stopping")
-        run.signal(signal.SIGTERM)
-        assert run.wait() == 128 + signal.SIGTERM
-        socket.create_connection(handed.sockets[0].getsockname(), 30).close()

@@ -172,7 +172,7 @@ def test_lines_go_on_once_it_is_read(deaf, format):
         text += piece
     # The first line and the last one may be cut.
     lines = text.decode().splitlines()[1:-1]
-    lost = [line for line in lines if "event=log_lines_dropped" in line]
+    lost = [line for line in lines if "log_lines_dropped" in line]
     if format == "json":
         counts = [json.loads(line)["lines"] for line in lost]
         assert all(json.loads(line)["ts"] for line in lines)

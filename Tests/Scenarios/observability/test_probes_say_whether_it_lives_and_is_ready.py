@@ -25,7 +25,7 @@ def test_in_a_drain(serving):
     run = serving()
     assert ask(run, "/drain", "POST").status == 200
     wait_until("the drain", lambda: ask(run, "/readyz").status == 503)
-    assert ask(run, "/readyz").body == b"this redirector drains or stops\n"
+    assert ask(run, "/readyz").body == b"this redirector is draining or stopping\n"
     assert ask(run, "/livez").status == 200
     shown = status(run)
     assert (shown["draining"], shown["ready"], shown["severity"]) == (True, False, "warning")
@@ -41,7 +41,7 @@ def test_a_worker_that_hangs_is_not_live(serving, tmp_path):
         client.send(b"\x16\x03\x01")
         hold.wait()
         wait_until("503", lambda: ask(run, "/livez").status == 503)
-        assert ask(run, "/livez").body == b"a thread hangs\n"
+        assert ask(run, "/livez").body == b"a thread is stuck\n"
         assert status(run)["severity"] == "alarm"
         hold.end()
         wait_until("200", lambda: ask(run, "/livez").status == 200)

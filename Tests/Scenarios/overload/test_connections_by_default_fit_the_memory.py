@@ -1,4 +1,4 @@
-"""Without --max-connections, as many connections are allowed as fit in half of the memory.
+"""Without --max-connections, as many connections are allowed as fit into memory.
 
 The memory is what RLIMIT_DATA, RLIMIT_AS or a control group leaves. Each connection counts with the
 most that it can take. A --max-connections that does not fit causes a warning.
@@ -29,12 +29,12 @@ def limit_of(run) -> tuple[int, str, int]:
 
 
 def fits(connections: int, each: int, size: int) -> bool:
-    """Whether the connections take half of the memory that a limit of the process leaves.
+    """Whether the connections take seven eighths of the memory that a limit of the process leaves.
 
     What is left is the limit without the stacks of six threads and without what is mapped at the
     start.
     """
-    return size - 256 * MIB < 2 * connections * each < size - 6 * STACK
+    return size - 256 * MIB < connections * each * 8 / 7 < size - 6 * STACK
 
 
 @pytest.mark.parametrize(("option", "name"), [("--data", "RLIMIT_DATA"), ("--as", "RLIMIT_AS")])
@@ -80,7 +80,7 @@ def test_the_limit_is_in_force(redirector):
         *NODE, "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--head-timeout", "600",
         "--workers", "1", prefix=("prlimit", f"--data={size}:{size}"), listeners=2)
     connections, _, each = limit_of(run)
-    assert connections <= max(64, size // 2 // each)
+    assert connections <= max(64, (size - 64 * MIB) // each)
     busy = [Connection(run.port, seconds=60) for _ in range(connections + 10)]
     for connection in busy:
         connection.send(HALF)
@@ -103,7 +103,7 @@ def test_what_each_may_take_counts(redirector, more):
     grown = {
         (): 0, ("--max-head", "262144"): 262144 - 32768,
         ("--max-request-line", "32768"): 16384}[more]
-    assert each == (368 << 10) + grown and fits(connections, each, size)
+    assert each == (208 << 10) + grown and fits(connections, each, size)
 
 
 @pytest.fixture
@@ -126,7 +126,7 @@ def in_a_group(tmp_path):
 
 
 @pytest.mark.parametrize(("text", "connections"), [
-    (f"{1024 * MIB}\n", 1024 * MIB // 2 // (368 << 10)),
+    (f"{1024 * MIB}\n", 896 * MIB // (208 << 10)),
     ("4096\n", 64),  # Too little for any connection: the minimum applies.
     ("0\n", 64),
 ])
@@ -159,14 +159,14 @@ def test_a_control_group_that_limits_nothing(redirector, in_a_group, text):
     assert "cgroup" not in limit_of(run)[1]
 
 
-WARNING = "--max-connections: 100 connections can take more than half of the memory"
+WARNING = "--max-connections: 100 connections can take more memory than there is"
 
 
 def test_more_than_fit_are_a_warning(redirector, binary):
     prefix = ("prlimit", f"--data={64 * MIB}:{64 * MIB}")
     run = redirector(*NODE, "--max-connections", "100", prefix=prefix)
     line = run.wait_for_line(WARNING)
-    assert "level=warning" in line and f" fit, at {368 << 10} bytes each" in line
+    assert "level=warning" in line and f" fit, at {208 << 10} bytes each" in line
     assert limit_of(run)[:2] == (100, "--max-connections")
     done = subprocess.run(
         [*prefix, binary, *NODE, "--max-connections", "100", "--check-config"], capture_output=True,
@@ -176,13 +176,13 @@ def test_more_than_fit_are_a_warning(redirector, binary):
 
 def test_so_is_a_memory_that_is_too_small_for_the_fewest(redirector):
     run = redirector(*NODE, "--workers", "2", prefix=("prlimit", f"--data={64 * MIB}"))
-    assert limit_of(run)[0] == 64 and run.wait_for_line("64 connections can take more than half")
+    assert limit_of(run)[0] == 64 and run.wait_for_line("64 connections can take more memory")
 
 
 def test_as_many_as_fit_are_none(redirector):
     run = redirector(
         *NODE, "--max-connections", "64", "--workers", "1",
-        prefix=("prlimit", f"--stack={STACK}:{STACK}", f"--data={128 * MIB}"))
+        prefix=("prlimit", f"--stack={STACK}:{STACK}", f"--data={160 * MIB}"))
     assert limit_of(run)[:2] == (64, "--max-connections")
     assert run.stop() == 0
     assert not any("max-connections: " in line for line in run.lines)

@@ -3,6 +3,8 @@
 Nothing spins, and the redirector recovers by itself.
 """
 
+import datetime
+import errno
 import resource
 import subprocess
 import time
@@ -12,6 +14,7 @@ import pytest
 from harness.http import Connection
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
+from harness.preload import preload
 
 HALF = b"GET / HTTP/1.1\r\nHost: x\r\n"
 
@@ -61,8 +64,6 @@ def scarce(run):
 
 def test_a_limit_that_falls_while_it_runs(serving, dial, vault):
     run = serving("--head-timeout", "60", tls=False)
-    kept = dial(run, seconds=60)
-    kept.send(HALF)
     idle = [dial(run, seconds=60) for _ in range(4)]
     for connection in idle:
         assert connection.request("GET", "/").status == 307
@@ -73,21 +74,48 @@ def test_a_limit_that_falls_while_it_runs(serving, dial, vault):
     new = [dial(run, seconds=60) for _ in range(3)]
     for connection in new:
         assert connection.request("GET", "/").status == 307
-    # When none is idle any more, new ones wait.
-    for connection in new:
-        connection.send(HALF)
-    late = [dial(run, seconds=60) for _ in range(5)]
     run.wait_for_event("accept_failed", seconds=60)
-    kept.send(b"\r\n")
-    assert kept.response().status == 307
+    assert [connection.read_to_end() for connection in idle[:3]] == 3 * [b""]
 
     resource.prlimit(run.pid, resource.RLIMIT_NOFILE, (soft, hard))
-    for connection in late:
-        assert connection.request("GET", "/").status == 307
+    late = dial(run, seconds=60)
+    assert late.request("GET", "/").status == 307
     assert scrape(run)("accept_errors_total") > 0
-    for connection in (kept, *idle, *new, *late):
+    for connection in (*idle, *new, late):
         connection.socket.close()
     wait_for_count(run, "connections_active", 1)
+
+
+FAILING_ACCEPT = r"""
+#define _GNU_SOURCE
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int accept4(int listener, void *address, void *length, int flags) {
+    if (access(getenv("FAILS"), F_OK) != 0) return syscall(SYS_accept4, listener, address, length, flags);
+    errno = atoi(getenv("ERRNO"));
+    return -1;
+}
+"""
+
+
+@pytest.mark.parametrize("code", [errno.ENFILE, errno.ENOMEM])
+def test_a_shortage_of_the_whole_host_evicts_nobody(serving, dial, tmp_path, clock, code):
+    environment = {**clock.environment, "FAILS": str(tmp_path / "fails"), "ERRNO": str(code)}
+    (tmp_path / "accept").mkdir()
+    environment["LD_PRELOAD"] += ":" + preload(tmp_path / "accept", FAILING_ACCEPT)["LD_PRELOAD"]
+    run = serving("--workers", "1", tls=False, environment=environment)
+    with dial(run) as idle:
+        assert idle.request("GET", "/").status == 307
+        clock.move(datetime.timedelta(seconds=2), datetime.timedelta(seconds=2))
+        (tmp_path / "fails").touch()
+        with dial(run) as new:
+            run.wait_for_event("accept_failed")
+            (tmp_path / "fails").unlink()
+            assert new.request("GET", "/").status == 307
+        assert idle.request("GET", "/").status == 307
 
 
 WORDS = ("--bind", "127.0.0.1", "--workers", "4", "--vault-addr", "https://127.0.0.1:1")

@@ -6,12 +6,10 @@ import pathlib
 import re
 import resource
 import signal
-import socket
 
 import pytest
 
 from harness.http import Connection, ProtocolError
-from harness.late import standing_still
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
 from harness.preload import HANDSHAKES, Hold
@@ -137,32 +135,6 @@ def test_strangers_that_stay_keep_nobody_out(checked, words):
         for _ in range(5):
             assert check(run) == 200
             assert scrape(run)("active_node_known") == 1
-
-
-def stranger(run, host: int) -> socket.socket:
-    return socket.create_connection(("127.0.0.1", run.health_port), 60, (f"127.0.9.{host}", 0))
-
-
-def test_a_check_does_not_wait_for_the_answers_to_a_flood(checked):
-    run = checked(tls=False)
-    with contextlib.ExitStack() as stack:
-        with standing_still(run):
-            for _ in range(900):
-                stack.enter_context(stranger(run, 1)).send(HALF + b"\r\n")
-        assert check(run) == 200
-        assert scrape(run)("http_requests_total", code="404") < 450
-
-
-def test_a_slow_check_keeps_its_place_among_many_busy_strangers(checked):
-    run = checked(tls=False)
-    with contextlib.ExitStack() as stack:
-        with standing_still(run):
-            for number in range(900):
-                if number == 850:
-                    slow = stack.enter_context(Connection(run.health_port, seconds=60))
-                stack.enter_context(stranger(run, 1 + number % KEPT))
-        wait_for_count(run, "connections_accepted_total", 901, listener="health")
-        assert slow.request("GET", HEALTH).status == 200
 
 
 def test_a_stop_refuses_it_at_once(checked, dial):

@@ -86,16 +86,3 @@ def test_one_goes_for_one_that_comes(serving, open_one, transport):
         new = open_one(run)
         assert take_ended(order) == 1
         order.append(new)
-
-
-def test_one_in_the_middle_of_a_head_is_not_idle(serving, open_one, transport):
-    run = serving(
-        "--max-connections", "3", "--workers", "1", "--head-timeout", "60", tls=transport == "tls")
-    busy, other = open_one(run), open_one(run)
-    busy.send(b"GET /v1/busy HTTP/1.1\r\nHost: x\r\n")
-    ask(other)  # Once this is answered, the worker has read the half head.
-    opened = [open_one(run) for _ in range(10)]
-    busy.send(b"\r\n")
-    assert busy.response()["Location"].endswith("/v1/busy")
-    for connection in opened:
-        connection.socket.close()

@@ -190,7 +190,7 @@ def counts_its_memory(scenario: Scenario):
     said = re.search(
         r"at (\d+) KiB for each connection, gives the default limit of ([\d,]+) connections", UNIT)
     each, number = int(said[1]), int(said[2].replace(",", ""))
-    assert number == scenario.sandbox.memory_max // 2 // (each << 10)
+    assert number == scenario.sandbox.memory_max * 7 // 8 // (each << 10)
     assert f"bytes_each={each << 10} " in line
     machine = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     has_group = re.search("^0::", pathlib.Path("/proc/self/cgroup").read_text(), re.MULTILINE)

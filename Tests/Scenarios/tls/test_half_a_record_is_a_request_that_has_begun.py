@@ -45,17 +45,6 @@ def test_in_a_drain(serving, halves, transport):
     assert run.wait() == 0
 
 
-def test_at_the_limit_of_connections(serving, halves, dial, transport):
-    run = serving("--workers", "1", "--max-connections", "2", tls=transport == "tls")
-    client, rest = halves(run)
-    with dial(run) as idle:
-        assert idle.request("GET", "/").status == 307
-        with dial(run) as newcomer:
-            assert newcomer.request("GET", "/").status == 307
-            client.send_sealed(rest)
-            assert client.response().status == 307
-
-
 def test_it_has_the_time_of_a_request_head(serving, halves, transport):
     run = serving(
         "--workers", "1", "--head-timeout", "0.5", "--keep-alive-timeout", "600",

@@ -216,6 +216,12 @@ def _help(binary: str) -> str:
     return subprocess.run([binary, "--help"], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
+# As under the systemd unit, and in the pod.
+WITHOUT_CAPABILITIES = (
+    ["setpriv", "--bounding-set=-all", "--inh-caps=-all", "--pdeathsig", "keep"]
+    if os.geteuid() == 0 else [])
+
+
 class Ours(Server):
     name = "ours"
 
@@ -231,7 +237,7 @@ class Ours(Server):
         if setting.consul:
             source = ["--https", "--ip", setting.consul]
         run = [
-            self.binary, "--bind", "127.0.0.1", "--workers", setting.workers,
+            *WITHOUT_CAPABILITIES, self.binary, "--bind", "127.0.0.1", "--workers", setting.workers,
             # By default the first answers wait for the node. Here they show when the program can
             # answer.
             "--keep-alive-timeout", 300, "--hold", 0]

@@ -15,7 +15,7 @@ from scenarios import Bench
 HELLOS = 20000  # a second
 WATCHED = 40  # connections a second that storm.c makes on the TLS port beside a storm
 HONEST_PATIENCE = 5  # seconds, in storm.c
-UNIT_PLACES = 5698  # what the memory of the systemd unit gives
+UNIT_PLACES = 17644  # what the memory of the systemd unit gives
 
 
 @dataclasses.dataclass(frozen=True)

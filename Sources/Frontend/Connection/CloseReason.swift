@@ -1,0 +1,59 @@
+import TLS
+
+/// Why a connection ended. Each has exactly one reason. The raw value is the label in metrics.
+package enum CloseReason: String, Sendable, CaseIterable {
+  /// The client sent no request, as in a load balancer's TCP health check.
+  case noData = "no_data"
+  /// The client closed the connection after its responses, or in the middle of a request.
+  case endOfStream = "eof"
+  /// Closed after a response: the client asked for that, sent `Expect: 100-continue`, or reached
+  /// the limit of requests.
+  case responded = "answered"
+  case keepAliveTimeout = "keepalive"
+  /// It was idle or stalled, and a new connection needed its slot.
+  case evicted = "reclaimed"
+  /// Closed in an orderly way during a drain or a stop.
+  case drained = "shutdown"
+  /// Force-closed with a request in flight.
+  case shutdownTimeout = "shutdown_timeout"
+  case proxyHeaderTimeout = "proxy_header_timeout"
+  /// The PROXY header was missing or malformed, or came from an address that may not send one.
+  case proxyHeader = "proxy_header"
+  case handshakeTimeout = "handshake_timeout"
+  /// The client disconnected while overload kept its handshake waiting.
+  case abandonedHandshake = "abandoned_handshake"
+  /// Its handshake was evicted, or was queued for too long.
+  case overload
+  case handshakeFailed = "handshake_failed"
+  /// The client's certificate was accepted in the handshake, and is not any more.
+  case clientCertificate = "client_certificate"
+  /// After the handshake, the client sent an invalid TLS record or an alert.
+  case tlsError = "tls_error"
+  /// The client sent more key updates, renegotiation attempts or alerts than any client needs.
+  case tlsFlood = "tls_flood"
+  case headTimeout = "head_timeout"
+  /// The request was malformed, too large, or not supported.
+  case badRequest = "bad_request"
+  case bodyTooLarge = "body_too_large"
+  case bodyTimeout = "body_timeout"
+  case writeTimeout = "write_timeout"
+  /// The connection broke while its request was held.
+  case abandonedHold = "abandoned_hold"
+  /// The socket failed: ECONNRESET, ETIMEDOUT and the like.
+  case reset
+  /// The client already has its limit of connections, or of unfinished handshakes.
+  case addressLimit = "address_limit"
+  /// Too many bytes waited to be sent, because the client did not read them.
+  case overflow
+  /// A bug of this program; the log names it.
+  case internalError = "internal_error"
+
+  init(_ failure: TLSFailure) {
+    switch failure.reason {
+    case .connectionReset: self = .reset
+    case .messageFlood: self = .tlsFlood
+    case .sendQueueFull: self = .overflow
+    default: self = .tlsError
+    }
+  }
+}

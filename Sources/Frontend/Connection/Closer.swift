@@ -1,0 +1,102 @@
+import Sys
+import TLS
+
+/// The ways in which a connection ends, so that the client gets its last response.
+///
+/// If a socket is closed with unread input, or input arrives afterwards, the kernel sends a reset
+/// and discards what it has not delivered (RFC 9112 §9.6).
+struct Closer {
+  private let transport: Transport
+  private let context: ConnectionContext
+
+  init(_ transport: Transport, _ context: ConnectionContext) {
+    self.transport = transport
+    self.context = context
+  }
+
+  /// Ends a connection without a request in flight. It lingers while responses are in the kernel.
+  func gracefully(_ reason: CloseReason) -> Step {
+    transport.hasSentEverything ? immediately(reason) : .linger(reason)
+  }
+
+  /// Sends close_notify if the kernel takes it, and does not wait for the client's.
+  func immediately(_ reason: CloseReason) -> Step {
+    // Checked before close_notify, which may have to wait although the client took every response.
+    if reason == .evicted, !transport.isKernelQueueEmpty { transport.limitOrphan(to: .zero) }
+    transport.queueCloseNotify()
+    _ = transport.send()
+    return .close(reason)
+  }
+
+  /// The client has asked to close the connection, and has sent its whole request.
+  func afterLastResponse(_ reason: CloseReason) -> Step {
+    transport.shutdownWriting()
+    return transport.isKernelQueueEmpty
+      ? .close(reason) : .enter(.lingering(reason, isFINSent: true))
+  }
+
+  /// Ends the connection after a failed read. A TLS alert may still have to be sent.
+  func afterFailure(_ reason: CloseReason, _ failure: TLSFailure?, of peer: Peer) -> Step {
+    if let failure { context.log.tlsFailed(failure, peer) }
+    return reason == .tlsError && transport.unsentBytes > 0 ? .linger(reason) : .close(reason)
+  }
+
+  func beginLingering() {
+    transport.end()
+    transport.becomeReadable()
+  }
+
+  /// Sends FIN, and then discards input until the client closes too.
+  func linger(_ reason: CloseReason, isFINSent: Bool) -> Step {
+    guard isFINSent else {
+      transport.shutdownWriting()
+      return .enter(.lingering(reason, isFINSent: true))
+    }
+    while true {
+      switch transport.discard() {
+      case .bytes: continue
+      case .wouldBlock: return .wait
+      case .budgetSpent: return .yield
+      case .endOfStream, .failed: return .close(reason)
+      }
+    }
+  }
+
+  /// Bounds what the kernel keeps for the socket after it is closed.
+  func prepareClose(_ reason: CloseReason, isBodyFinished: Bool) {
+    transport.discardUnsent()
+    // The response was held back for the rest of the request, which will not be read any more.
+    if !isBodyFinished { transport.uncork() }
+    if transport.isOrphanLimited || transport.isKernelQueueEmpty { return }
+    let isLate = reason == .writeTimeout || reason == .overflow
+    let mayStay = !isLate && context.orphans.admit(now: context.now)
+    transport.limitOrphan(to: mayStay ? context.limits.timeouts.orphan : .zero)
+  }
+}
+
+/// Limits the closed sockets on which the kernel still sends responses. No other limit counts their
+/// memory.
+struct OrphanLimit {
+  private let countMax: Int
+  private let timeout: Timeout
+  /// When the kernel gives up on each: a ring, in that order.
+  private var ends: [MonotonicTime] = []
+  private var oldest = 0
+
+  init(_ countMax: Int, for timeout: Timeout) {
+    self.countMax = countMax
+    self.timeout = timeout
+  }
+
+  /// Whether there is room for one more, which is then counted.
+  mutating func admit(now: MonotonicTime) -> Bool {
+    if ends.count < countMax {
+      ends.append(now + timeout)
+      return true
+    }
+    guard ends[oldest] <= now else { return false }
+    ends[oldest] = now + timeout
+    oldest = (oldest + 1) % countMax
+    return true
+  }
+}

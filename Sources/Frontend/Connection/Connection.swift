@@ -1,0 +1,332 @@
+import Sys
+
+/// One client connection, from `accept` to its `CloseReason`. It owns the phase and its deadline,
+/// and runs the stage that belongs to the phase. It is confined to its worker's thread.
+///
+/// ```
+/// phase               stage           waits for   default deadline        then
+/// readingProxyHeader  HandshakeStage  input       3 s from accept         close
+/// handshaking         HandshakeStage  input       10 s, less time queued  close
+/// handshakeQueued     HandshakeStage  its turn    60 s                    close
+/// readingHead due     HTTPExchange    input       10 s                    close_notify
+///             begun   HTTPExchange    input       10 s                    408
+///             idle    HTTPExchange    input       75 s                    close_notify
+/// holding             HTTPExchange    a node      --hold                  503
+/// writingResponse     Closer          the socket  10 s                    close
+/// discardingBody      HTTPExchange    input       5 s                     linger
+/// lingering           Closer          input       10 s                    close
+/// ```
+///
+/// Any step can leave bytes to send. While some remain, the connection reads nothing, and the
+/// phase's deadline keeps running.
+final class Connection {
+  /// A phase gets this much more, once, if the worker was too late to handle all its input.
+  private static let extraTime: Duration = .seconds(1)
+
+  let slot: Int
+  let peer: Peer
+  let transport: Transport
+  private let context: ConnectionContext
+  private(set) var opening: HandshakeStage
+  private(set) var exchange: HTTPExchange
+
+  private(set) var phase: ConnectionPhase
+  /// When the phase's clock started.
+  private(set) var since: MonotonicTime
+  /// When the client last did something that brought it nearer to a response.
+  private(set) var lastProgress: MonotonicTime
+  /// The time slice ended before the work did.
+  private(set) var hasMoreWork = false
+  private var hasExtraTime = false
+  /// When the client last took a part of a response that did not fit into the socket.
+  private var lastPartialSend = MonotonicTime.zero
+
+  // The worker's bookkeeping.
+  var isInRunQueue = false
+  var registeredInterest: Interest?
+
+  init(
+    _ transport: Transport, slot: Int, peer: Peer, _ endpoint: Endpoint,
+    _ context: ConnectionContext
+  ) {
+    self.transport = transport
+    self.slot = slot
+    self.peer = peer
+    self.context = context
+    opening = HandshakeStage(transport, peer, endpoint, context)
+    exchange = HTTPExchange(transport, peer, endpoint, context)
+    phase = endpoint.listener.firstPhase
+    (since, lastProgress) = (context.now, context.now)
+  }
+
+  var token: UInt64 { peer.token }
+  private var closer: Closer { Closer(transport, context) }
+
+  // MARK: What the worker reads
+
+  /// The events to wait for; nil once it is closed.
+  var interest: Interest? {
+    if phase.isClosed { return nil }
+    if phase == .handshakeQueued, opening.hasPeerFinished { return [] }
+    let interest = phase.interest
+    return transport.unsentBytes > 0 ? interest.subtracting(.read).union(.write) : interest
+  }
+
+  /// A stop shortens it only for held requests, and for connections that have nothing to lose.
+  var deadline: MonotonicTime {
+    let usual = since + phase.timeout(context.limits.timeouts)
+    let drain = context.drain
+    guard drain.isStopping else { return usual }
+    if phase.isHolding { return min(usual, drain.holdsEnd) }
+    if phase == .readingHead(.idle), case let time = drain.closeTime(of: token), time > since {
+      return min(usual, time)
+    }
+    return isInFlight ? usual : min(usual, since + context.limits.timeouts.shutdownFirstByte)
+  }
+
+  /// Input has arrived that would be progress, and the worker has not read it yet.
+  var hasPendingInput: Bool {
+    switch phase {
+    // What follows the last response is only discarded, and could come without end.
+    case .lingering: false
+    case .handshaking, .readingHead:
+      isInRunQueue || transport.unsentBytes == 0 && transport.checkReadable()
+    default: isInRunQueue
+    }
+  }
+
+  /// Whether the client could lose something if the connection were closed now.
+  private var isInFlight: Bool {
+    switch phase {
+    case .readingProxyHeader, .handshaking: transport.hasReceived
+    case .readingHead(.due), .readingHead(.idle), .closed: false
+    case .handshakeQueued, .readingHead(.begun), .holding, .writingResponse, .discardingBody: true
+    // Nobody knows where a refused request ends.
+    case .lingering(.badRequest, _), .lingering(.clientCertificate, _): true
+    // Many clients read the response only after they have sent the whole body.
+    case .lingering: !exchange.isBodyFinished || !transport.hasSentEverything
+    }
+  }
+
+  // MARK: What the worker calls
+
+  func start() { run(opening.start()) }
+
+  func handle(_ event: PollEvent) {
+    if event.isBroken { return run(breakOff()) }
+    if event.isReadable { transport.becomeReadable() }
+    if event.isHangup { peerFinished() }
+    // Both directions are closed. A held connection reads nothing that would show this.
+    if event.isShutDown, phase.isHolding { close(.abandonedHold) }
+    if !isInRunQueue { advance() }
+  }
+
+  /// Gives the connection a time slice.
+  func advance() {
+    beginSlice()
+    run(.proceed)
+  }
+
+  /// Continues a queued handshake.
+  ///
+  /// - Returns: whether this was the expensive step of a full handshake.
+  func runHandshakeStep() -> Bool {
+    let wasStarted = transport.hasSentServerHello
+    let waited = opening.timeInQueue
+    // Time in the queue is not the client's fault.
+    (since, lastProgress) = (since + waited, lastProgress + waited)
+    enter(.handshaking)
+    beginSlice()
+    var step = opening.handshake { exchange.refusePlainHTTP() }
+    let hasStarted = !wasStarted && transport.hasSentServerHello
+    let isFull = hasStarted && !transport.isResumed
+    if hasStarted { lastProgress = context.now }
+    // A request that came with the last handshake message is answered along with the tickets.
+    if step.phase == .readingHead(.due), transport.isReadable {
+      enter(.readingHead(.due))
+      step = takeStep()
+    }
+    run(step)
+    return isFull
+  }
+
+  /// Asks the responder again, after a publication or, without `mayHold`, to end the wait.
+  func retryHeldRequest(mayHold: Bool) {
+    guard phase.isHolding else { return }
+    beginSlice()
+    run(exchange.retryHeld(since: since, mayHold: mayHold))
+  }
+
+  /// Handles the deadline. Input that arrived in time is read first: the worker may be late.
+  func expire() {
+    if !isInRunQueue, transport.unsentBytes > 0 || hasUnreadInput {
+      advance()
+      if deadline > context.now || phase == .handshakeQueued { return }
+    }
+    if phase.isClosed || takeExtraTime() { return }
+    let isStopping = context.drain.isStopping
+    let step: Step =
+      switch phase {
+      case .readingProxyHeader: .close(.proxyHeaderTimeout)
+      case .handshaking: .close(.handshakeTimeout)
+      case .handshakeQueued: .close(.overload)
+      case .readingHead(.begun): exchange.refuseLateHead()
+      case .readingHead(.due): closer.gracefully(isStopping ? .drained : .headTimeout)
+      case .readingHead(.idle): closer.gracefully(isStopping ? .drained : .keepAliveTimeout)
+      case .holding: exchange.retryHeld(since: since, mayHold: false)
+      case .writingResponse: .close(.writeTimeout)
+      case .discardingBody: .linger(.bodyTimeout)
+      case .lingering(let reason, _), .closed(let reason): .close(reason)
+      }
+    // It may have had its time slice already, so it continues in the next iteration.
+    run(Step(phase: step.phase, action: .yield))
+  }
+
+  /// Reads what has arrived, and closes the connection if it is idle and first in the schedule.
+  func beginStop() {
+    _ = transport.checkReadable()
+    if !isInRunQueue { advance() }
+    let tick = Duration.milliseconds(DeadlineQueue.tickMilliseconds)
+    guard phase == .readingHead(.idle), context.drain.closeTime(of: token) - context.now <= tick
+    else { return }
+    run(Step(phase: closer.gracefully(.drained).phase, action: .yield))
+  }
+
+  /// Closes the connection, because the shutdown timeout is over.
+  func forceClose() {
+    retryHeldRequest(mayHold: false)
+    // A late worker has not seen the last requests. They are served, or count as dropped.
+    if !isInFlight, transport.hasUnreadBytes, transport.checkReadable() { advance() }
+    let reason: CloseReason = if case .lingering(let first, _) = phase { first } else { .drained }
+    close(isInFlight ? .shutdownTimeout : reason)
+  }
+
+  /// Closes the connection, because a new one needs its slot.
+  func evict() {
+    switch phase {
+    case .handshaking, .handshakeQueued:
+      close(transport.hasReceived || transport.hasUnreadBytes ? .overload : .evicted)
+    // The first reason would hide that the client may lose responses.
+    case .lingering(let reason, _): close(transport.hasSentEverything ? reason : .evicted)
+    default: run(closer.immediately(.evicted))
+    }
+  }
+
+  func close(_ reason: CloseReason) { run(.close(reason)) }
+
+  // MARK: Steps
+
+  private func beginSlice() {
+    transport.beginSlice(context.limits.budget)
+    exchange.beginSlice()
+  }
+
+  /// Applies a step, sends what it has written, and goes on until the connection has to wait.
+  private func run(_ first: Step) {
+    var step = first
+    while !phase.isClosed {
+      if let next = step.phase { enter(next) }
+      if phase.isClosed { break }
+      let unsent = transport.unsentBytes
+      // With `withEnd` the kernel holds the bytes back for the FIN, so that must follow at once.
+      switch transport.send(withEnd: step.action == .proceed && phase.endsOnceSent) {
+      case .sent where step.action == .proceed:
+        step = takeStep()
+      case .sent:
+        return endSlice(hasMoreWork: step.action == .yield)
+      case .blocked:
+        if transport.unsentBytes < unsent { lastPartialSend = context.now }
+        return endSlice(hasMoreWork: false)
+      case .broken:
+        step = breakOff()
+      }
+    }
+    reportFault()
+  }
+
+  private func takeStep() -> Step {
+    switch phase {
+    case .readingProxyHeader: return opening.readProxyHeader()
+    case .handshaking: return opening.joinQueue()
+    case .readingHead(let progress): return exchange.serve(progress)
+    case .handshakeQueued, .holding, .closed: return .wait
+    case .writingResponse(then: .readHead): return .enter(.readingHead(.begun))
+    case .writingResponse(then: .discardBody(let end)): return .enter(.discardingBody(then: end))
+    case .writingResponse(then: .close(let reason)): return closer.afterLastResponse(reason)
+    case .writingResponse(then: .linger(let reason)): return .linger(reason)
+    case .discardingBody(let end): return exchange.discardBody(then: end, progress: &lastProgress)
+    case .lingering(let reason, let isFINSent): return closer.linger(reason, isFINSent: isFINSent)
+    }
+  }
+
+  /// Returns borrowed blocks to the pool.
+  private func endSlice(hasMoreWork: Bool) {
+    if reportFault() { return close(.internalError) }
+    self.hasMoreWork = hasMoreWork
+    exchange.endSlice()
+    transport.endSlice()
+  }
+
+  @discardableResult
+  private func reportFault() -> Bool {
+    guard let fault = context.buffers.faults.take() else { return false }
+    context.counts.events.add(.internalError)
+    context.log.internalError(fault, peer)
+    return true
+  }
+
+  /// The only place where the phase changes.
+  private func enter(_ next: ConnectionPhase) {
+    if phase.isHolding, !next.isHolding { exchange.endHold(since: since) }
+    if next.isLingering, !phase.isLingering {
+      exchange.dropInput()
+      closer.beginLingering()
+    }
+    if case .closed(let reason) = next { release(reason) }
+    if !phase.sharesClock(with: next) {
+      (since, lastProgress, hasExtraTime) = (context.now, context.now, false)
+    } else if next == .readingHead(.idle), phase != next {
+      lastProgress = context.now
+    }
+    phase = next
+  }
+
+  /// Gives back all that the connection holds, and counts its end. This cannot fail.
+  private func release(_ reason: CloseReason) {
+    opening.release(wasQueued: phase == .handshakeQueued && reason != .noData)
+    exchange.dropInput()
+    closer.prepareClose(reason, isBodyFinished: exchange.isBodyFinished)
+    context.counts.closed.add(reason)
+    context.log.closed(peer, reason, requests: exchange.requests)
+  }
+
+  // MARK: Ends
+
+  private var hasUnreadInput: Bool { phase.interest.contains(.read) && transport.checkReadable() }
+
+  private func takeExtraTime() -> Bool {
+    let isBusy = phase.isWriting ? lastPartialSend == context.now : isInRunQueue || hasUnreadInput
+    guard isBusy, !hasExtraTime else { return false }
+    since = since + (context.now + Self.extraTime - deadline)
+    hasExtraTime = true
+    return true
+  }
+
+  /// The client has shut down its sending side. A held request keeps waiting for its response.
+  private func peerFinished() {
+    opening.hasPeerFinished = true
+    if phase.isHolding { enter(.holding(isHalfClosed: true)) }
+    if phase == .handshakeQueued, !transport.hasSentServerHello { run(opening.abandon()) }
+  }
+
+  /// The socket has failed in both directions.
+  private func breakOff() -> Step {
+    switch phase {
+    case .readingProxyHeader, .handshaking, .handshakeQueued: .close(opening.reasonWhenBroken())
+    case .readingHead(.due): .close(.noData)
+    case .holding: .close(.abandonedHold)
+    case .lingering(let reason, _), .closed(let reason): .close(reason)
+    case .readingHead, .writingResponse, .discardingBody: .close(.reset)
+    }
+  }
+}

@@ -1,0 +1,295 @@
+import HTTP1
+import Sys
+
+/// The requests and responses of one connection: its input buffer, parser, body and hold.
+struct HTTPExchange {
+  /// So much of a body counts as progress. Otherwise a few slow clients could keep every slot.
+  private static let bodyProgressBytes = 16 << 10
+
+  private let transport: Transport
+  private let peer: Peer
+  private let endpoint: Endpoint
+  private let context: ConnectionContext
+
+  let input: ByteBuffer
+  private var parser: RequestParser
+  private var body = BodyDiscard.none
+  private var bodyBytesSinceProgress = 0
+  /// How many requests got a response.
+  private(set) var requests = 0
+  private var requestsLeftInSlice = 0
+
+  init(_ transport: Transport, _ peer: Peer, _ endpoint: Endpoint, _ context: ConnectionContext) {
+    self.transport = transport
+    self.peer = peer
+    self.endpoint = endpoint
+    self.context = context
+    let limits = context.limits.message
+    input = ByteBuffer(pool: context.buffers, bytesMax: limits.headBytesMax + BufferPool.blockBytes)
+    parser = RequestParser(limits: limits)
+  }
+
+  var isBodyFinished: Bool { body.isFinished }
+  private var closer: Closer { Closer(transport, context) }
+
+  mutating func beginSlice() { requestsLeftInSlice = context.limits.budget.sliceRequests }
+  func endSlice() { input.returnBlock(spare: Transport.readBytesMin) }
+  func dropInput() { input.removeAll() }
+
+  // MARK: Requests
+
+  /// Responds to every complete request in the buffer, and reads more when there is none.
+  mutating func serve(_ progress: ConnectionPhase.HeadProgress) -> Step {
+    let batched = ConnectionPhase.writingResponse(then: .readHead)
+    var hasBatch = false
+    while true {
+      if !input.isEmpty {
+        if requestsLeftInSlice == 0 {
+          return .enter(hasBatch ? batched : .readingHead(.begun), then: .yield)
+        }
+        switch input.withBytes({ parser.parse($0) }) {
+        case .complete(let head):
+          let step = respond(to: head, heldSince: nil, mayHold: true, followsBatch: hasBatch)
+          guard step.phase == batched, transport.unsentBytes < context.limits.buffers.batchBytes
+          else { return step }
+          hasBatch = true
+          continue
+        case .failed(let error):
+          context.counts.badRequests.add(error)
+          return refuse(parser.method, error.status, error.message, reason: .badRequest)
+        case .incomplete:
+          break
+        }
+      }
+      if hasBatch { return .enter(batched) }
+      switch transport.read(into: input) {
+      case .bytes: continue
+      case .wouldBlock: return .enter(.readingHead(progressAfterRead(progress)), then: .wait)
+      case .budgetSpent: return .enter(.readingHead(.begun), then: .yield)
+      case .endOfStream:
+        return closer.gracefully(input.isEmpty && requests == 0 ? .noData : .endOfStream)
+      case .failed(let reason, let failure): return closer.afterFailure(reason, failure, of: peer)
+      }
+    }
+  }
+
+  /// A connection is idle only once a read has found no further request. Otherwise it could be
+  /// evicted while that request waits in the kernel.
+  private func progressAfterRead(
+    _ before: ConnectionPhase.HeadProgress
+  ) -> ConnectionPhase.HeadProgress {
+    if transport.isInRecord { return .begun }
+    if requests == 0 { return input.isEmpty ? before : .begun }
+    return !input.isEmpty && parser.hasBegun ? .begun : .idle
+  }
+
+  /// Writes the response into the send buffer, or holds the request.
+  ///
+  /// - Parameter followsBatch: responses to earlier requests are still in the send buffer.
+  private mutating func respond(
+    to head: RequestHead, heldSince: MonotonicTime?, mayHold: Bool, followsBatch: Bool
+  ) -> Step {
+    guard transport.isClientTrusted(at: context.now) else {
+      return refuse(
+        head.method, 403, "the client certificate is no longer accepted",
+        reason: .clientCertificate, since: heldSince)
+    }
+    let holds = context.capacity.holds
+    let canHold =
+      context.now < context.drain.holdsEnd && context.limits.timeouts.hold > .zero
+      && (heldSince != nil || holds.inUse < holds.limit)
+    let settings = ResponseContext(
+      keepsAlive: mayKeepAlive(head), version: head.version, isHead: head.method == .head,
+      date: context.date, mayHold: mayHold && canHold, isDraining: context.drain.isDraining)
+    let responder = endpoint.responder
+    let before = transport.unsentBytes
+    let outcome = input.withBytes { bytes in
+      transport.write(atLeast: responder.responseBytesMax + head.target.encodedCount) { output in
+        responder.respond(to: head, bytes: bytes, context: settings, into: &output)
+      }
+    }
+    var bytes = transport.unsentBytes - before
+    switch outcome {
+    case nil:
+      return .close(.overflow)
+    case .hold where !settings.mayHold:
+      context.buffers.faults.report("a responder holds a request that it must respond to")
+      return .close(.internalError)
+    case .hold where heldSince != nil:
+      return .wait
+    case .hold where holds.tryAcquire():
+      context.counts.events.add(.hold)
+      return .enter(.holding(isHalfClosed: false))
+    case .hold:
+      return respond(to: head, heldSince: nil, mayHold: false, followsBatch: followsBatch)
+    case .rejected(let status, let reason):
+      endpoint.listener.reportRejection(reason, peer.client)
+      record(head, status: status, locationHost: "", since: heldSince)
+    case .responded(let status, let locationHost, let unsentBytes):
+      bytes += unsentBytes
+      record(head, status: status, locationHost: locationHost, since: heldSince)
+    }
+    let cost = 1 + bytes / context.limits.budget.responseBytesPerRequest
+    requestsLeftInSlice = max(0, requestsLeftInSlice - cost)
+    consume(head)
+    let next = afterResponse(to: head, keepsAlive: settings.keepsAlive)
+    // Many clients give up a connection that responds before they have sent the whole request. Only
+    // this response may be held back for that: those before it belong to complete requests.
+    if case .discardBody = next, !followsBatch { transport.cork() }
+    return .enter(.writingResponse(then: next))
+  }
+
+  private mutating func record(
+    _ head: RequestHead, status: Int, locationHost: String, since start: MonotonicTime?
+  ) {
+    requests += 1
+    input.withBytes { bytes in
+      context.countResponse(status: status, method: MethodLabel(head, bytes))
+      if locationHost.isEmpty, endpoint.responder.isHealthPath(head.target, in: bytes) {
+        context.capacity.rates.noteHealthCheck(by: peer.client, now: context.now)
+      }
+      guard context.accessLog.isEnabled else { return }
+      context.accessLog.write(
+        head, bytes, status: status, locationHost: locationHost, since: start ?? context.now, peer,
+        transport)
+    }
+  }
+
+  private func mayKeepAlive(_ head: RequestHead) -> Bool {
+    // After a final response to `Expect: 100-continue`, the server cannot tell whether a body or
+    // the next request follows (RFC 9110 §10.1.1).
+    guard head.keepsAlive, !head.expectsContinue, !isBodyTooLarge(head) else { return false }
+    let requestsMax = context.limits.capacity.requestsPerConnection
+    if requestsMax > 0, requests + 1 >= requestsMax { return false }
+    guard context.drain.isDraining, !hasMore(after: head) else { return true }
+    return !context.drain.closesAfterResponse(
+      peer.token, isCongested: context.isCongested, now: context.now)
+  }
+
+  /// Whether the client has pipelined something after this whole request, which a drain still
+  /// serves. A request after an unfinished body is not served, and its client knows that it may
+  /// send it again (RFC 9112 §9.3.2).
+  private func hasMore(after head: RequestHead) -> Bool {
+    var body = BodyDiscard(head.framing, limits: context.limits)
+    let rest = input.count - head.headBytes
+    let discarded = input.withBytes { body.discard($0.extracting(last: rest)) }
+    guard case .finished(let used) = discarded else { return false }
+    return rest > used || transport.checkReadable()
+  }
+
+  private func afterResponse(
+    to head: RequestHead, keepsAlive: Bool
+  ) -> ConnectionPhase.AfterResponse {
+    if keepsAlive { return body.isFinished ? .readHead : .discardBody(then: nil) }
+    let isTooLarge = isBodyTooLarge(head)
+    let reason: CloseReason =
+      isTooLarge ? .bodyTooLarge : context.drain.isDraining ? .drained : .responded
+    // Many clients read the response only after they have sent the whole body.
+    if !body.isFinished, !isTooLarge, !head.expectsContinue { return .discardBody(then: reason) }
+    transport.queueCloseNotify()
+    // Only a client that has asked to close the connection knows that it must send nothing more.
+    let isDone = !head.keepsAlive && body.isFinished && input.isEmpty && !transport.isReadable
+    return isDone ? .close(reason) : .linger(reason)
+  }
+
+  // MARK: Bodies
+
+  private func isBodyTooLarge(_ head: RequestHead) -> Bool {
+    if case .length(let bytes) = head.framing { bytes > context.limits.bodyBytesMax } else { false }
+  }
+
+  /// Removes the head from the buffer, and what has arrived of its body.
+  private mutating func consume(_ head: RequestHead) {
+    input.consume(head.headBytes)
+    if case .none = head.framing { return }
+    body = BodyDiscard(head.framing, limits: context.limits)
+    if input.isEmpty { return }
+    switch input.withBytes({ body.discard($0) }) {
+    case .needsMore(let used), .finished(let used): input.consume(used)
+    // It stays in the buffer: `discardBody` finds the error again after the response is sent.
+    case .tooLarge, .malformed: break
+    }
+  }
+
+  /// - Parameter reason: why the connection closes after the body; nil if a request may follow.
+  mutating func discardBody(then reason: CloseReason?, progress: inout MonotonicTime) -> Step {
+    while true {
+      if !input.isEmpty {
+        switch input.withBytes({ body.discard($0) }) {
+        case .needsMore(let used):
+          input.consume(used)
+          bodyBytesSinceProgress += used
+          if bodyBytesSinceProgress >= Self.bodyProgressBytes {
+            (bodyBytesSinceProgress, progress) = (0, context.now)
+          }
+        case .finished(let used):
+          input.consume(used)
+          transport.uncork()
+          return reason.map(Step.linger) ?? .enter(.readingHead(.begun))
+        case .tooLarge:
+          return .linger(.bodyTooLarge)
+        case .malformed(let error):
+          context.counts.badRequests.add(error)
+          // The request has had its response, and cannot get another one.
+          return .linger(.badRequest)
+        }
+      }
+      switch transport.read(into: input) {
+      case .bytes: continue
+      case .wouldBlock: return .wait
+      case .budgetSpent: return .yield
+      case .endOfStream: return closer.gracefully(.endOfStream)
+      case .failed(let reason, let failure): return closer.afterFailure(reason, failure, of: peer)
+      }
+    }
+  }
+
+  // MARK: Holds
+
+  /// A held request stays in the buffer, and is parsed again.
+  mutating func retryHeld(since: MonotonicTime, mayHold: Bool) -> Step {
+    guard case .complete(let head) = input.withBytes({ parser.parse($0) }) else {
+      context.buffers.faults.report("a held request is incomplete")
+      return .close(.internalError)
+    }
+    // No event reports input during a hold, and closing with unread input would send a reset.
+    _ = transport.checkReadable()
+    return respond(to: head, heldSince: since, mayHold: mayHold, followsBatch: false)
+  }
+
+  func endHold(since: MonotonicTime) {
+    context.capacity.holds.release()
+    context.counts.holdDurations.add(context.now - since)
+  }
+
+  // MARK: Refusals
+
+  func refuseLateHead() -> Step {
+    refuse(parser.method, 408, "the request head did not arrive in time", reason: .headTimeout)
+  }
+
+  func refusePlainHTTP() -> Step {
+    refuse(
+      nil, 400, "a plain HTTP request was sent to an HTTPS port: use https://",
+      reason: .handshakeFailed)
+  }
+
+  /// Writes an error response, after which the connection closes for `reason`.
+  private func refuse(
+    _ method: Method?, _ status: Int, _ message: StaticString, reason: CloseReason,
+    since start: MonotonicTime? = nil
+  ) -> Step {
+    context.countResponse(status: status, method: MethodLabel(method ?? .other))
+    if context.accessLog.isEnabled {
+      context.accessLog.writeRefusal(status: status, since: start ?? context.now, peer, transport)
+    }
+    let settings = ResponseContext(keepsAlive: false, isHead: method == .head, date: context.date)
+    let responder = endpoint.responder
+    let written: Void? = transport.write(atLeast: responder.responseBytesMax) { output in
+      responder.refuse(status: status, message: message, context: settings, into: &output)
+    }
+    guard written != nil else { return .close(.overflow) }
+    transport.queueCloseNotify()
+    return .enter(.writingResponse(then: .linger(reason)))
+  }
+}

@@ -1,0 +1,195 @@
+import ProxyProtocol
+import Sys
+import TLS
+
+/// A connection before its first request: the PROXY header, the limits for each client, and the TLS
+/// handshake.
+struct HandshakeStage {
+  private let transport: Transport
+  private let peer: Peer
+  let endpoint: Endpoint
+  private let context: ConnectionContext
+
+  /// The client has shut down its sending side.
+  var hasPeerFinished = false
+  /// Whether `ConnectionLimits` counts the connection, and its unfinished handshake, for the client.
+  private(set) var isConnectionCounted = false
+  private(set) var isHandshakeCounted = false
+  /// The time of `accept`, or of the PROXY header.
+  private var started: MonotonicTime
+  private var queuedSince: MonotonicTime?
+
+  init(_ transport: Transport, _ peer: Peer, _ endpoint: Endpoint, _ context: ConnectionContext) {
+    self.transport = transport
+    self.peer = peer
+    self.endpoint = endpoint
+    self.context = context
+    started = context.now
+  }
+
+  mutating func start() -> Step {
+    if endpoint.listener.proxyProtocol.isOff { return admit() ? .wait : .close(.addressLimit) }
+    // Only the header names the client, so it is admitted after that.
+    guard endpoint.listener.refusesHeader(from: peer.address) else { return .wait }
+    context.counts.events.add(.refusedProxySource)
+    context.log.proxySourceRefused(peer, now: context.now)
+    return .close(.proxyHeader)
+  }
+
+  private mutating func admit() -> Bool {
+    started = context.now
+    peer.clientClass = context.capacity.rates.classify(peer.client, now: context.now)
+    isConnectionCounted = context.capacity.connectionsPerClient.tryAcquire(peer.client)
+    return isConnectionCounted
+  }
+
+  /// Gives back the client's counts, because the connection is closed.
+  mutating func release(wasQueued: Bool) {
+    if wasQueued, !transport.hasSentServerHello { context.counts.handshakeWaits.add(timeInQueue) }
+    if isConnectionCounted { context.capacity.connectionsPerClient.release(peer.client) }
+    isConnectionCounted = false
+    endHandshake()
+  }
+
+  // MARK: PROXY header
+
+  /// Reads exactly the header, and no byte after it.
+  mutating func readProxyHeader() -> Step {
+    guard let parser = endpoint.listener.proxyProtocol.parser else {
+      context.buffers.faults.report("a PROXY header is read where none is expected")
+      return .wait
+    }
+    switch transport.readProxyHeader(parser) {
+    case (.endOfStream, nil): return .close(.noData)
+    case (.failed, nil): return .close(.reset)
+    case (_, nil): return .wait
+    case (_, .incomplete?): return hasPeerFinished ? .close(.endOfStream) : .wait
+    case (_, .complete(let header, _)?):
+      context.counts.proxyHeaders.add(ProxyHeaderKind(header))
+      peer.proxiedClient = header.source
+      peer.vpcEndpointID = header.vpcEndpointID
+      guard admit() else { return .close(.addressLimit) }
+      return .enter(endpoint.listener.isTLS ? .handshaking : .readingHead(.due))
+    case (_, .failed(let error)?):
+      context.counts.proxyErrors.add(error)
+      context.log.proxyHeaderRefused(error, peer, now: context.now)
+      return .close(.proxyHeader)
+    }
+  }
+
+  // MARK: TLS
+
+  /// Every step of a handshake is queued: verifying a client's certificate can cost as much as
+  /// responding to its ClientHello.
+  mutating func joinQueue() -> Step {
+    guard transport.isReadable else { return .wait }
+    if !isHandshakeCounted {
+      isHandshakeCounted = context.capacity.handshakesPerClient.tryAcquire(peer.client)
+      if !isHandshakeCounted { return .close(.addressLimit) }
+    }
+    queuedSince = context.now
+    return .enter(.handshakeQueued, then: .wait)
+  }
+
+  /// Zero unless the handshake is queued.
+  var timeInQueue: Duration { queuedSince.map { context.now - $0 } ?? .zero }
+
+  /// Continues the handshake with the bytes that have arrived.
+  ///
+  /// - Parameter refusePlainHTTP: responds to a client that does not speak TLS.
+  mutating func handshake(refusePlainHTTP: () -> Step) -> Step {
+    let isHello = !transport.hasSentServerHello
+    // No event has reported a client that left while it was in the kernel's backlog.
+    if isHello, context.isOverloaded, transport.hasPeerFinished { return abandon() }
+    if !transport.hasSession, !beginSession() { return .close(.handshakeFailed) }
+    let progress = transport.handshake()
+    if isHello, transport.hasSentServerHello { context.counts.handshakeWaits.add(timeInQueue) }
+    queuedSince = nil
+    switch progress {
+    case .done:
+      countSuccess()
+      return .enter(.readingHead(.due))
+    case .wantsRead: return .wait
+    case .budgetSpent: return .proceed
+    case .closed: return .close(reasonForSilence)
+    case .failed(let failure):
+      countFailure(failure)
+      switch failure.reason {
+      case .connectionReset: return .close(.reset)
+      case .httpRequest:
+        transport.fallBackToPlain()
+        return refusePlainHTTP()
+      // An alert tells the client why.
+      default:
+        return transport.unsentBytes > 0 ? .linger(.handshakeFailed) : .close(.handshakeFailed)
+      }
+    }
+  }
+
+  /// The client has disconnected before its ClientHello was read.
+  func abandon() -> Step {
+    // A TCP health check connects and closes without one.
+    guard transport.hasUnreadBytes else { return .close(reasonForSilence) }
+    return .close(wasKeptWaiting ? .abandonedHandshake : .endOfStream)
+  }
+
+  /// The close reason after a socket error.
+  mutating func reasonWhenBroken() -> CloseReason {
+    guard transport.hasSentServerHello else {
+      if transport.hasUnreadBytes, wasKeptWaiting { return .abandonedHandshake }
+      return transport.hasReceived || transport.hasUnreadBytes ? .reset : .noData
+    }
+    // A client that rejects our certificate sends an alert, and then resets the connection because
+    // it has not read all our messages. The alert can still be read, unless there is no time for it.
+    if context.isCongested { return .reset }
+    transport.becomeReadable()
+    switch transport.handshake() {
+    case .failed(let failure):
+      countFailure(failure)
+      return failure.reason == .connectionReset ? .reset : .handshakeFailed
+    case .done:
+      countSuccess()
+      return .reset
+    case .budgetSpent: return .reset
+    case .wantsRead, .closed: return .noData
+    }
+  }
+
+  /// Whether overload may be why the client has left. Scanners leave at once.
+  private var wasKeptWaiting: Bool {
+    context.isOverloaded || timeInQueue > context.limits.timeouts.handshakeDelayTarget
+  }
+
+  private var reasonForSilence: CloseReason { transport.hasReceived ? .endOfStream : .noData }
+
+  private func beginSession() -> Bool {
+    // No worker keeps a copy: a replaced private key would stay in memory until the next handshake.
+    guard case .tls(let contexts) = endpoint.listener.security else { return false }
+    do {
+      try transport.beginSession(contexts.load(), now: context.now)
+      return true
+    } catch {
+      context.log.connectionFailed("cannot create a TLS session; the connection was closed", error)
+      return false
+    }
+  }
+
+  private mutating func countSuccess() {
+    endHandshake()
+    guard let version = transport.tlsVersion else { return }
+    context.counts.handshakes.add(HandshakeKind(version, isResumed: transport.isResumed))
+    if let group = transport.group { context.counts.keyExchanges.add(group) }
+    context.counts.handshakeDurations.add(context.now - started)
+  }
+
+  private mutating func countFailure(_ failure: TLSFailure) {
+    endHandshake()
+    context.counts.handshakeFailures.add(failure.reason)
+    context.log.tlsFailed(failure, peer)
+  }
+
+  private mutating func endHandshake() {
+    if isHandshakeCounted { context.capacity.handshakesPerClient.release(peer.client) }
+    isHandshakeCounted = false
+  }
+}

@@ -1,0 +1,62 @@
+import Sys
+import TLS
+
+/// The result of a read, with or without TLS.
+enum ReadResult {
+  case bytes
+  /// There is nothing to read. The poller reports when there is.
+  case wouldBlock
+  /// The time slice is used up.
+  case budgetSpent
+  case endOfStream
+  case failed(CloseReason, TLSFailure?)
+}
+
+/// The result of sending the buffered bytes.
+enum SendResult {
+  /// The kernel has taken all bytes.
+  case sent
+  /// The kernel takes no more bytes now.
+  case blocked
+  /// The connection is broken.
+  case broken
+}
+
+/// How much a connection may still read in its time slice, in bytes and in calls.
+struct ReadBudget {
+  private(set) var bytesLeft: Int32 = 0
+  private var readsLeft: Int32 = 0
+
+  /// Starts a time slice.
+  @inline(__always)
+  mutating func begin(_ limits: FrontendLimits.LoopBudget) {
+    bytesLeft = Int32(truncatingIfNeeded: limits.sliceBytes)
+    readsLeft = Int32(truncatingIfNeeded: limits.sliceReads)
+  }
+
+  /// Counts a read that is about to begin; false where it must wait for the next time slice.
+  @inline(__always)
+  mutating func takeRead() -> Bool {
+    guard readsLeft > 0, bytesLeft > 0 else { return false }
+    readsLeft -= 1
+    return true
+  }
+
+  /// Counts the bytes of a read from the bare socket.
+  @inline(__always)
+  mutating func count(_ result: TransferResult) -> ReadResult {
+    switch result {
+    case .bytes(let count):
+      bytesLeft -= Int32(truncatingIfNeeded: count)
+      return .bytes
+    case .wouldBlock: return .wouldBlock
+    case .endOfStream: return .endOfStream
+    case .failed: return .failed(.reset, nil)
+    }
+  }
+
+  /// Lowers the budget to what a TLS session has left of it.
+  mutating func limit(to bytes: Int) {
+    bytesLeft = min(bytesLeft, Int32(truncatingIfNeeded: bytes))
+  }
+}

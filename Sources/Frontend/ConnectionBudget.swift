@@ -1,0 +1,54 @@
+package import Sys
+
+/// How many connections the process has file descriptors and memory for.
+package struct ConnectionBudget: Equatable, Sendable {
+  /// A host without memory for this many has none for the program either.
+  private static let connectionsMin = 64
+  /// For the program itself, a large response of Consul's, and what malloc keeps.
+  private static let reservedBytesMin: UInt64 = 64 << 20
+
+  package let connections: Int
+  /// What set the limit: `--max-connections`, `RLIMIT_NOFILE`, or the `source` of the memory limit.
+  package let source: String
+  /// The most memory that one connection can take.
+  package let bytesEach: Int
+  /// How many such connections fit into memory; nil if its size is unknown.
+  package let byMemory: Int?
+  private let memoryBytes: UInt64?
+
+  /// Takes `requested`, or else the lower of the limits that descriptors and memory set. An eighth
+  /// of the memory, and at least 64 MiB, is not for connections.
+  ///
+  /// - Parameters:
+  ///   - descriptors: how many the process has left for connections; at least 1.
+  ///   - requested: `--max-connections`, at most `descriptors`.
+  package init(descriptors: Int, memory: MemoryLimit?, bytesEach: Int, requested: Int?) {
+    let byMemory = memory.map { memory in
+      let reserved = min(memory.bytes, max(Self.reservedBytesMin, memory.bytes / 8))
+      return Int(clamping: (memory.bytes - reserved) / UInt64(bytesEach))
+    }
+    self.bytesEach = bytesEach
+    self.byMemory = byMemory
+    memoryBytes = memory?.bytes
+    if let requested {
+      (connections, source) = (requested, "--max-connections")
+    } else if let memory, let byMemory, max(Self.connectionsMin, byMemory) < descriptors {
+      (connections, source) = (max(Self.connectionsMin, byMemory), memory.source)
+    } else {
+      (connections, source) = (descriptors, "RLIMIT_NOFILE")
+    }
+  }
+
+  /// How many arenas malloc may have; nil for one for each thread.
+  ///
+  /// Each arena keeps its own peak until it is trimmed, and any worker may have had every slot. In
+  /// a small container on a large host, these peaks together would exceed the limit.
+  package func arenasMax(workers: Int) -> Int? {
+    guard workers > 3, let memoryBytes else { return nil }
+    let arenas = max(2, Int(memoryBytes >> 28))
+    return arenas < workers ? arenas : nil
+  }
+
+  /// The connections would not fit into memory if each took the most it can.
+  package var exceedsMemory: Bool { byMemory.map { connections > $0 } ?? false }
+}

@@ -1,0 +1,93 @@
+import Sys
+
+/// Decides when a worker closes each connection during a drain and a stop.
+///
+/// Clients reconnect at once, and come back here until their load balancer has noticed. If every
+/// response closed its connection, every request would cost a TLS handshake. So connections are
+/// closed at a pace at which their handshakes take half of the worker's time.
+final class DrainController {
+  /// A response closes its connection this much before its scheduled time. That is safer than
+  /// closing it while it is idle, which can cross a request (RFC 9112 §9.5).
+  private static let lead: Duration = .seconds(1)
+  /// How far closes may run ahead of their pace, so that a few connections close at once.
+  private static let burst: Duration = .milliseconds(100)
+  /// What a new connection costs besides the response to its ClientHello.
+  private static let connectionCost: Duration = .microseconds(250)
+  /// Assumed until a full handshake has been measured: that of an RSA-4096 key.
+  private static let worstHandshakeCost: Duration = .milliseconds(5)
+
+  private let state: FrontendState
+  private let timeouts: FrontendLimits.Timeouts
+  private let hasTLS: Bool
+  /// A moving average.
+  private var handshakeCost: Duration?
+  /// During a drain: the time up to which closes have used up their pace.
+  private var pacedUntil = MonotonicTime.zero
+  /// During a stop: when each connection that was open at its start is closed, by token.
+  private var schedule: [UInt64: MonotonicTime] = [:]
+  /// The end of the schedule. The worker accepts connections until then.
+  private(set) var scheduleEnd = MonotonicTime.zero
+  /// No request is held beyond this time, so that its client can still send the rest of its body.
+  private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
+  /// Whether this worker has begun to stop.
+  private(set) var isStopping = false
+  private var isForceClosing = false
+
+  init(state: FrontendState, timeouts: FrontendLimits.Timeouts, hasTLS: Bool) {
+    self.state = state
+    self.timeouts = timeouts
+    self.hasTLS = hasTLS
+  }
+
+  /// Health checks fail, and responses may close their connections. This holds for all workers
+  /// from the same moment, and throughout a stop.
+  var isDraining: Bool { state.stage != .running }
+
+  func noteFullHandshake(cost: Duration) {
+    handshakeCost = handshakeCost.map { $0 + (cost - $0) / 8 } ?? cost
+  }
+
+  /// The time between two closes.
+  private var pace: Duration {
+    hasTLS || handshakeCost != nil
+      ? ((handshakeCost ?? Self.worstHandshakeCost) + Self.connectionCost) * 2 : .zero
+  }
+
+  /// Spreads the idle connections over the schedule. The others get its end.
+  func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime) {
+    isStopping = true
+    let whole = timeouts.shutdown.nanoseconds
+    holdsEnd = now + .nanoseconds(max(whole / 2, whole - timeouts.body.nanoseconds))
+    let length = min(.nanoseconds(timeouts.closeSpread.nanoseconds), pace * idle.count)
+    scheduleEnd = now + length
+    for token in all { schedule[token] = scheduleEnd }
+    for (index, token) in idle.enumerated() { schedule[token] = now + length / idle.count * index }
+    // After a short schedule, connections that arrive meanwhile do not prolong the stop.
+    if length > Self.burst { state.extendSchedules(to: scheduleEnd) }
+  }
+
+  /// The shutdown timeout is over.
+  func beginForceClose(now: MonotonicTime) {
+    (isStopping, isForceClosing, holdsEnd) = (true, true, now)
+  }
+
+  /// During a stop: when a connection is closed. One that has arrived since stays until no worker
+  /// accepts any more, or its client would come back for yet another handshake.
+  func closeTime(of token: UInt64) -> MonotonicTime {
+    schedule[token] ?? max(scheduleEnd, state.schedulesEnd + lead)
+  }
+
+  /// While `isDraining`: whether the response that is being written closes its connection.
+  ///
+  /// - Parameter isCongested: handshakes are queueing, so a reconnect would only add to them.
+  func closesAfterResponse(_ token: UInt64, isCongested: Bool, now: MonotonicTime) -> Bool {
+    if isForceClosing { return true }
+    if isStopping { return closeTime(of: token) - now <= lead }
+    guard !isCongested, pacedUntil - now <= Self.burst else { return false }
+    pacedUntil = max(pacedUntil, now) + pace
+    return true
+  }
+
+  /// The schedule may take half of the shutdown timeout, and closing needs some time too.
+  private var lead: Duration { min(Self.lead, .nanoseconds(timeouts.shutdown.nanoseconds / 4)) }
+}

@@ -1,0 +1,117 @@
+package import HTTP1
+package import Sys
+
+/// Every limit of the front end, with its default. The flags take their defaults from here.
+package struct FrontendLimits: Sendable {
+  package var message = MessageLimits()
+  /// The longest request body that is read and discarded. A longer one closes the connection.
+  package var bodyBytesMax: UInt64 = 1 << 20
+  package var timeouts = Timeouts()
+  package var capacity = Capacity()
+  package var budget = LoopBudget()
+  package var buffers = BufferLimits()
+
+  package init() {}
+
+  /// How long each phase of a connection may take. A client that sends slowly does not extend it.
+  package struct Timeouts: Sendable {
+    /// From `accept`. The PROXY specification asks for at least 3 s.
+    package var proxyHeader = Timeout(seconds: 3)
+    /// From `accept` or the PROXY header, not counting time in the handshake queue.
+    package var handshake = Timeout(seconds: 10)
+    /// From the same start, while the handshake is queued. Vault's clients wait 60 s.
+    package var handshakeQueue: Timeout { Timeout(.nanoseconds(6 * handshake.nanoseconds)) }
+    /// How long a handshake may be queued before the queue counts as congested.
+    package var handshakeDelayTarget: Duration = .milliseconds(50)
+    package var head = Timeout(seconds: 10)
+    /// From the response to the last byte of the request's body.
+    package var body = Timeout(seconds: 5)
+    /// Longer than an AWS ELB's 60 s, shorter than an NLB's 350 s.
+    package var keepAlive = Timeout(seconds: 75)
+    /// Until the kernel has taken the whole response.
+    package var write = Timeout(seconds: 10)
+    /// How long input is discarded after the last response. Closing with unread input sends a
+    /// reset, which can destroy that response.
+    package var linger = Timeout(seconds: 10)
+    /// How long the kernel keeps sending on a closed socket.
+    package var orphan: Timeout { Timeout(.nanoseconds(6 * linger.nanoseconds)) }
+    /// How long a request waits for an active node. Zero: it gets 503 at once.
+    package var hold = Timeout.zero
+    /// How long a stop waits for in-flight requests.
+    package var shutdown = Timeout(seconds: 20)
+    /// The longest time over which a stop closes idle connections. Their clients reconnect at once.
+    package var closeSpread = Timeout(seconds: 5)
+    /// How long a stop waits for the first byte on a new connection.
+    package var shutdownFirstByte = Timeout(seconds: 1)
+    /// How long a connection must have been idle or stalled before it can be evicted. A healthy
+    /// client on the other side of the world needs less for each step.
+    package var evictionGrace: Duration = .seconds(1)
+  }
+
+  /// Limits that all workers of a listener share. A client is an IPv4 address or an IPv6 /64.
+  package struct Capacity: Sendable {
+    package var connections = 1024
+    /// The connections of the admin listener, and those of the health listener.
+    package var reservedConnections = 16
+    /// 0: no limit.
+    package var connectionsPerClient = 0
+    /// Unfinished TLS handshakes; 0: no limit.
+    package var handshakesPerClient = 0
+    /// 0: no limit.
+    package var requestsPerConnection = 0
+    package var heldRequests = 1024
+    /// The kernel caps this at net.core.somaxconn.
+    package var backlog = Int32.max
+  }
+
+  /// The most work in one loop iteration, so that no client delays the others for long.
+  package struct LoopBudget: Sendable {
+    /// For each listener. Far more than the handshakes of an iteration, so that a backlog builds up
+    /// in the handshake queue, which can be reordered, and not in the kernel's, which cannot.
+    package var accepts = 64
+    /// Time for TLS handshakes. The one that exceeds it is finished: 5 ms with an RSA-4096 key.
+    package var handshakeTime: Duration = .milliseconds(2)
+    /// Connections that continue because they had used up their time slice.
+    package var resumedConnections = 16
+    /// Held requests that are retried after a publication.
+    package var heldRequests = 128
+
+    /// A connection's time slice ends after this many bytes, reads or requests.
+    package var sliceBytes = 128 << 10
+    package var sliceReads = 16
+    package var sliceRequests = 64
+    /// A response counts as one more request for each time that it has this many bytes.
+    package var responseBytesPerRequest = 512
+  }
+
+  /// The buffers of one connection.
+  package struct BufferLimits: Sendable {
+    /// Responses to pipelined requests are sent once they fill a TLS record.
+    package var batchBytes = 16 << 10
+    /// A batch, the largest response after it, and what TLS adds.
+    package var unsentBytesMax = 512 << 10
+    /// By default the kernel would keep megabytes for a client that does not read.
+    package var socket = SocketBuffers(sendBytes: 32 << 10, receiveBytes: 64 << 10)
+  }
+}
+
+extension FrontendLimits {
+  /// A TLS session with one partial record, the connection's objects, and the kernel's socket.
+  private static let sessionBytes = 32 << 10
+  /// A session with the largest ClientHello (48 KiB), which OpenSSL holds twice while it grows.
+  private static let handshakeBytes = 96 << 10
+  /// A client's chain (16 KiB) as received and as parsed.
+  private static let clientCertificateBytes = 32 << 10
+  /// What one read may add to an incomplete request head.
+  private static let readBytes = 16 << 10
+
+  /// The most memory that one connection can take in this process and in the kernel. It is either
+  /// in its handshake, or has an almost complete request head and unread responses.
+  package func connectionBytesMax(hasClientCertificates: Bool) -> Int {
+    let handshake = Self.handshakeBytes + (hasClientCertificates ? Self.clientCertificateBytes : 0)
+    let request = message.headBytesMax + Self.readBytes
+    let responses = buffers.batchBytes + message.requestLineBytesMax
+    return max(handshake, Self.sessionBytes + request + responses)
+      + buffers.socket.sendBytes + buffers.socket.receiveBytes
+  }
+}

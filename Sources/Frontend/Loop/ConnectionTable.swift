@@ -1,0 +1,104 @@
+import Sys
+
+/// The connections of one worker, by slot and by state.
+final class ConnectionTable {
+  /// Each list is ordered by last progress. A queued handshake is in the `HandshakeQueue` instead.
+  enum List: Int, CaseIterable {
+    case idle
+    /// The server has started the TLS handshake, and the client must continue it.
+    case handshaking
+    /// Any other connection that waits for its client.
+    case active
+    case held
+    /// Held, and the client has shut down its sending side. Most of these have left.
+    case heldHalfClosed
+  }
+
+  private struct Slot {
+    var connection: Connection?
+    /// Part of the token, so that an event for a closed connection does not find its successor.
+    var generation: UInt32 = 0
+  }
+
+  /// How many connections with pending input the search for a stalled one skips in each list.
+  private static let searchLength = 16
+
+  private var slots: [Slot] = []
+  private var freeSlots: [Int] = []
+  private var lists = SlotLists<List>()
+  private(set) var count = 0
+
+  /// Adds the connection that `make` creates for a free slot and its poller token.
+  func insert(_ make: (_ slot: Int, _ token: UInt64) -> Connection) -> Connection {
+    let slot = freeSlots.popLast() ?? slots.count
+    if slot == slots.count { slots.append(Slot()) }
+    let connection = make(slot, UInt64(slots[slot].generation) << 32 | UInt64(slot))
+    slots[slot].connection = connection
+    count += 1
+    return connection
+  }
+
+  /// - Returns: false if it was removed before.
+  func remove(_ connection: Connection) -> Bool {
+    let slot = connection.slot
+    guard slots[slot].connection === connection else { return false }
+    lists.remove(slot)
+    // The highest bit of a token marks a listener.
+    slots[slot] = Slot(generation: (slots[slot].generation &+ 1) & 0x7FFF_FFFF)
+    freeSlots.append(slot)
+    count -= 1
+    return true
+  }
+
+  /// Nil if the connection is closed.
+  @inline(__always)
+  func find(token: UInt64) -> Connection? {
+    let slot = Int(token & 0xFFFF_FFFF)
+    guard slot < slots.count, slots[slot].generation == UInt32(token >> 32) else { return nil }
+    return slots[slot].connection
+  }
+
+  func find(slot: Int) -> Connection? { slots[slot].connection }
+
+  var all: [Connection] { slots.compactMap(\.connection) }
+
+  /// The tokens of a list, the oldest first.
+  func tokens(_ list: List) -> [UInt64] { lists.slots(list).compactMap { find(slot: $0)?.token } }
+
+  func count(_ list: List) -> Int { lists.count(list) }
+  var heldCount: Int { count(.held) + count(.heldHalfClosed) }
+
+  /// Moves a connection to the list and position that its state calls for.
+  ///
+  /// - Parameter stalledBefore: a connection whose last progress is older goes to the front, so
+  ///   that a ClientHello sent byte by byte cannot hide behind newer connections.
+  func update(_ connection: Connection, stalledBefore: MonotonicTime) {
+    let (slot, time) = (connection.slot, connection.lastProgress)
+    guard let list = Self.list(of: connection) else { return lists.remove(slot) }
+    if lists.list(of: slot) == list, lists.time(of: slot) == time { return }
+    if time < stalledBefore {
+      lists.prepend(slot, to: list, time: time)
+    } else {
+      lists.append(slot, to: list, time: time)
+    }
+  }
+
+  static func list(of connection: Connection) -> List? {
+    switch connection.phase {
+    case .handshakeQueued, .closed: nil
+    case .handshaking: connection.transport.hasSession ? .handshaking : .active
+    case .readingHead(.idle): .idle
+    case .holding(let isHalfClosed): isHalfClosed ? .heldHalfClosed : .held
+    case .readingProxyHeader, .readingHead, .writingResponse, .discardingBody, .lingering: .active
+    }
+  }
+
+  /// The connection that has waited longest for its client. One with pending input is not stalled:
+  /// the worker is late.
+  var longestStalled: Connection? {
+    [List.idle, .handshaking, .active].compactMap { list in
+      lists.slots(list).prefix(Self.searchLength).compactMap(find(slot:))
+        .first { !$0.hasPendingInput }
+    }.min { $0.lastProgress < $1.lastProgress }
+  }
+}

@@ -1,0 +1,291 @@
+import HTTP1
+import Sys
+
+/// An event loop on its own thread: it polls, dispatches events to connections, and runs timers.
+///
+/// A connection changes only its own state. After each call into one, `settle` brings the table,
+/// the queues, the deadline and the poller in line with that state.
+final class Worker: ConnectionSink {
+  private static let wakeupToken = UInt64.max
+
+  let context: ConnectionContext
+  let connections = ConnectionTable()
+  let deadlines: DeadlineQueue
+  let poller: Poller
+  let acceptor: Acceptor
+  private(set) var handshakes: HandshakeQueue
+  /// Tokens of connections that have used up their time slice, and continue in this order.
+  private(set) var runQueue: [UInt64] = []
+  /// Tokens of connections whose held request is retried, because something was published.
+  private(set) var retries: ArraySlice<UInt64> = []
+
+  private let endpoints: [Endpoint]
+  private let state: FrontendState
+  private let control: WorkerControl
+  private let time: TimeSource
+  private var overloadLog: OverloadLog
+  private var expired: [Int] = []
+
+  /// - Throws: the error of epoll if a listener cannot be polled.
+  init(
+    _ group: WorkerGroup, control: WorkerControl, state: FrontendState, time: TimeSource = .system,
+    faults: Faults = Faults()
+  ) throws(SystemError) {
+    let configuration = group.configuration
+    self.state = state
+    self.control = control
+    self.time = time
+    context = ConnectionContext(
+      configuration, capacity: group.capacity, counts: control.counts, state: state,
+      faults: faults, now: time.now())
+    endpoints = configuration.listeners.map { Endpoint($0) }
+    deadlines = DeadlineQueue(now: context.now)
+    handshakes = HandshakeQueue(delayTarget: configuration.limits.timeouts.handshakeDelayTarget)
+    overloadLog = OverloadLog(configuration.log)
+    poller = try Poller()
+    try poller.add(control.wakeup.fileDescriptor, .read, token: Self.wakeupToken)
+    acceptor = try Acceptor(
+      configuration.listeners, poller: poller, shutdown: group.shutdown, context: context)
+  }
+
+  // MARK: The loop
+
+  /// Runs the loop until the worker has stopped and its last connection is closed.
+  func run() {
+    do {
+      while !isFinished { try iterate(waiting: waitMilliseconds) }
+    } catch {
+      // epoll_wait fails only because of a bug: a wrong descriptor or a wrong pointer.
+      preconditionFailure("a worker cannot wait for events: \(error)")
+    }
+    overloadLog.finish(shed: context.counts.shedHandshakes)
+  }
+
+  var isFinished: Bool { acceptor.isStopped && connections.count == 0 }
+
+  /// There is work that no event will report.
+  var hasWork: Bool { !runQueue.isEmpty || !retries.isEmpty || handshakes.count > 0 }
+
+  /// One loop iteration. Established connections come first, and TLS handshakes last.
+  func iterate(waiting milliseconds: Int32) throws(SystemError) {
+    let count = try poller.wait(milliseconds: milliseconds)
+    context.beginIteration(at: time.now())
+    // Taken before the events, so that no connection gets two time slices.
+    let resumed = takeFromRunQueue()
+    for index in 0..<count { dispatch(poller.event(index)) }
+    for token in resumed {
+      with(token) {
+        $0.isInRunQueue = false
+        $0.advance()
+      }
+    }
+    retryHeldRequests()
+    expireDeadlines()
+    acceptor.runTimers(into: self)
+    runHandshakes()
+    publishCounts()
+  }
+
+  private var waitMilliseconds: Int32 {
+    if hasWork { return 0 }
+    let sleep = deadlines.sleepMilliseconds(now: context.now)
+    guard let timer = acceptor.nextTimer.map({ ($0 - context.now).pollMilliseconds }) else {
+      return sleep
+    }
+    return sleep < 0 ? timer : min(sleep, timer)
+  }
+
+  private func dispatch(_ event: PollEvent) {
+    if event.token == Self.wakeupToken {
+      wake()
+    } else if let index = Acceptor.listenerIndex(of: event.token) {
+      acceptor.accept(from: index, into: self)
+    } else {
+      with(event.token) { $0.handle(event) }
+      if event.isHangup { limitHalfClosedHolds(event.token) }
+    }
+  }
+
+  private func wake() {
+    control.wakeup.clear()
+    control.beat()
+    if control.takePublication() {
+      retries = (connections.tokens(.held) + connections.tokens(.heldHalfClosed))[...]
+    }
+    acceptor.relieveSaturation(into: self)
+    switch state.stage {
+    case .running, .draining: break
+    case .stopping: beginStop()
+    case .forceClosing: forceClose()
+    }
+  }
+
+  /// Closed connections do not count: more of those could join in one iteration than leave.
+  private func takeFromRunQueue() -> [UInt64] {
+    var (taken, passed) = ([UInt64](), 0)
+    for token in runQueue where taken.count < context.limits.budget.resumedConnections {
+      if connections.find(token: token) != nil { taken.append(token) }
+      passed += 1
+    }
+    runQueue.removeFirst(passed)
+    return taken
+  }
+
+  private func retryHeldRequests() {
+    for _ in 0..<min(retries.count, context.limits.budget.heldRequests) {
+      with(retries.removeFirst()) { $0.retryHeldRequest(mayHold: true) }
+    }
+  }
+
+  /// A client that has only shut down its sending side can still read a response. But most such
+  /// clients have left, so they get at most a quarter of the holds.
+  private func limitHalfClosedHolds(_ token: UInt64) {
+    let capacity = context.capacity
+    guard connections.count(.heldHalfClosed) > capacity.share(of: capacity.holds.limit / 4) else {
+      return
+    }
+    with(token) { $0.retryHeldRequest(mayHold: false) }
+  }
+
+  private func expireDeadlines() {
+    deadlines.expire(now: context.now, into: &expired)
+    for slot in expired { with(connections.find(slot: slot)) { $0.expire() } }
+    expired.removeAll(keepingCapacity: true)
+  }
+
+  private func runHandshakes() {
+    guard handshakes.count > 0 else { return }
+    var start = time.monotonic()
+    let end = start + context.limits.budget.handshakeTime
+    for _ in 0..<handshakes.count {
+      guard let slot = handshakes.pop(now: context.now) else { break }
+      context.isCongested = context.isCongested || handshakes.isCongested
+      var isFull = false
+      with(connections.find(slot: slot)) { isFull = $0.runHandshakeStep() }
+      let finish = time.monotonic()
+      if isFull { context.drain.noteFullHandshake(cost: finish - start) }
+      if finish >= end { break }
+      start = finish
+    }
+  }
+
+  private func publishCounts() {
+    let counts = context.counts
+    // All responses of an iteration share its duration, so that no request has to read the clock.
+    let length = time.monotonic().nanoseconds - context.now.nanoseconds
+    counts.iterationDurations.add(nanoseconds: length)
+    counts.requestDurations.add(nanoseconds: length, times: context.responsesInIteration)
+    counts.levels.set(.connections, to: connections.count)
+    counts.levels.set(.idleConnections, to: connections.count(.idle))
+    counts.levels.set(.heldRequests, to: connections.heldCount)
+    counts.levels.set(.handshakes, to: handshakes.count + connections.count(.handshaking))
+    overloadLog.update(
+      isCongested: context.isCongested, shed: counts.shedHandshakes, now: context.now)
+    context.isCongested = handshakes.isCongested
+  }
+
+  // MARK: Connections
+
+  func open(_ socket: consuming StreamSocket, from address: SocketAddress, listener: Int) {
+    let transport = Transport(
+      socket: socket, pool: context.buffers, unsentBytesMax: context.limits.buffers.unsentBytesMax)
+    let connection = connections.insert { slot, token in
+      let peer = Peer(id: state.nextConnectionID(), token: token, address: address)
+      return Connection(transport, slot: slot, peer: peer, endpoints[listener], context)
+    }
+    context.counts.accepted.add(endpoints[listener].listener.name)
+    context.counts.levels.set(.connections, to: connections.count)
+    with(connection) { $0.start() }
+  }
+
+  func evict() -> Bool {
+    let queued = handshakes.leastPromising.flatMap(connections.find(slot:))
+    let stalled = connections.longestStalled
+    let decision = EvictionPolicy(grace: context.limits.timeouts.evictionGrace).decide(
+      congestedFor: queued == nil ? nil : handshakes.congestedSince.map { context.now - $0 },
+      stalledFor: stalled.map { context.now - $0.lastProgress })
+    switch decision {
+    case .queuedHandshake: with(queued) { $0.evict() }
+    case .stalledConnection: with(stalled) { $0.evict() }
+    case .wait: return false
+    }
+    return true
+  }
+
+  @inline(__always)
+  private func with(_ token: UInt64, _ body: (Connection) -> Void) {
+    with(connections.find(token: token), body)
+  }
+
+  /// Every call into a connection goes through here.
+  @inline(__always)
+  func with(_ connection: Connection?, _ body: (Connection) -> Void) {
+    guard let connection else { return }
+    body(connection)
+    settle(connection)
+  }
+
+  private func settle(_ connection: Connection) {
+    let wasQueued = handshakes.contains(connection.slot)
+    let joinsQueue = connection.phase == .handshakeQueued && !wasQueued
+    // Most handshakes leave the queue in the same iteration, so a new entry keeps its interest.
+    if !joinsQueue { register(connection) }
+    if wasQueued, connection.phase != .handshakeQueued { handshakes.remove(connection.slot) }
+    if case .closed = connection.phase { return remove(connection) }
+    if joinsQueue {
+      handshakes.push(
+        connection.slot, connection.peer.clientClass,
+        isStarted: connection.transport.hasSentServerHello, now: context.now)
+    }
+    if connection.hasMoreWork, !connection.isInRunQueue {
+      connection.isInRunQueue = true
+      runQueue.append(connection.token)
+    }
+    connections.update(
+      connection, stalledBefore: context.now - context.limits.timeouts.evictionGrace)
+    deadlines.set(connection.slot, at: connection.deadline)
+  }
+
+  private func register(_ connection: Connection) {
+    // The run queue brings a connection back without an event.
+    guard let wanted = connection.interest, wanted != connection.registeredInterest,
+      !connection.hasMoreWork
+    else { return }
+    do {
+      if connection.registeredInterest == nil {
+        try poller.add(connection.transport.fileDescriptor, wanted, token: connection.token)
+      } else {
+        try poller.modify(connection.transport.fileDescriptor, wanted, token: connection.token)
+      }
+      connection.registeredInterest = wanted
+    } catch {
+      context.log.connectionFailed("cannot register a connection with epoll; closed it", error)
+      connection.close(.reset)
+    }
+  }
+
+  /// The socket closes with the last reference to the connection, which also ends its polling.
+  private func remove(_ connection: Connection) {
+    guard connections.remove(connection) else { return }
+    deadlines.clear(connection.slot)
+    context.capacity.slots.release()
+    acceptor.connectionClosed()
+  }
+
+  // MARK: Stopping
+
+  private func beginStop() {
+    if context.drain.isStopping { return }
+    // A socket closes with the last reference to its connection, so this list holds none.
+    let all = connections.all.map(\.token)
+    context.drain.beginStop(idle: connections.tokens(.idle), all: all, now: context.now)
+    for token in all { with(token) { $0.beginStop() } }
+    acceptor.stop(at: context.drain.scheduleEnd)
+  }
+
+  private func forceClose() {
+    context.drain.beginForceClose(now: context.now)
+    acceptor.stop(isForced: true, into: self)
+    for connection in connections.all { with(connection) { $0.forceClose() } }
+  }
+}

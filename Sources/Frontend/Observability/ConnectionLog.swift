@@ -1,0 +1,82 @@
+import Glibc
+import ProxyProtocol
+import Sys
+import TLS
+import Telemetry
+
+/// What a worker logs about connections, apart from the access log. Warnings that peers can cause
+/// at will are rate-limited, and each bug of this program is logged once.
+final class ConnectionLog {
+  private let log: Log
+  /// Asking `log` for its level would copy its handler, for each connection.
+  private let isDebug: Bool
+  private var proxyLimiter = LogLimiter()
+  private var listenerLimiter = LogLimiter()
+  private(set) var reportedFaults: Set<String> = []
+
+  init(_ log: Log) {
+    self.log = log
+    isDebug = log.logLevel <= .debug
+  }
+
+  func proxyHeaderRefused(_ error: ProxyHeaderError, _ peer: Peer, now: MonotonicTime) {
+    guard let suppressed = proxyLimiter.permit(now) else { return }
+    log.warning(
+      .proxyHeaderRefused, "PROXY header refused",
+      metadata: [
+        "reason": "\(error.message)", "peer": "\(peer.address)", "suppressed": "\(suppressed)",
+      ])
+  }
+
+  func proxySourceRefused(_ peer: Peer, now: MonotonicTime) {
+    guard let suppressed = proxyLimiter.permit(now) else { return }
+    log.warning(
+      .proxySourceRefused, "connection refused: its address is not in --proxy-protocol-from",
+      metadata: ["peer": "\(peer.address)", "suppressed": "\(suppressed)"])
+  }
+
+  func acceptFailed(_ error: SystemError, now: MonotonicTime) {
+    guard let suppressed = listenerLimiter.permit(now) else { return }
+    log.warning(
+      .acceptFailed,
+      error.code == EMFILE
+        ? "cannot accept connections; raise LimitNOFILE or lower --max-connections"
+        : "cannot accept connections; retrying",
+      metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
+  }
+
+  func listenerFailed(_ error: SystemError, now: MonotonicTime) {
+    guard let suppressed = listenerLimiter.permit(now) else { return }
+    log.error(
+      .listenerFailed, "cannot poll a listening socket; retrying",
+      metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
+  }
+
+  func connectionFailed(_ message: Log.Message, _ error: some Error) {
+    log.error(.connectionFailed, message, metadata: ["reason": "\(error)"])
+  }
+
+  func tlsFailed(_ failure: TLSFailure, _ peer: Peer) {
+    guard isDebug else { return }
+    log.debug(
+      .tlsFailed, "TLS failed",
+      metadata: ["reason": "\(failure.message)", "client": "\(peer.client)", "conn": "\(peer.id)"])
+  }
+
+  func internalError(_ fault: StaticString, _ peer: Peer) {
+    guard reportedFaults.insert("\(fault)").inserted else { return }
+    log.error(
+      .internalError, "internal error: a connection was closed; please report this",
+      metadata: ["fault": "\(fault)", "client": "\(peer.client)", "conn": "\(peer.id)"])
+  }
+
+  func closed(_ peer: Peer, _ reason: CloseReason, requests: Int) {
+    guard isDebug else { return }
+    log.debug(
+      .connectionClosed, "connection closed",
+      metadata: [
+        "reason": "\(reason.rawValue)", "client": "\(peer.client)", "conn": "\(peer.id)",
+        "requests": "\(requests)",
+      ])
+  }
+}

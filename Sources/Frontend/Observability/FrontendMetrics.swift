@@ -1,0 +1,183 @@
+import HTTP1
+import ProxyProtocol
+import TLS
+import Telemetry
+
+extension Counters where Label: CaseIterable {
+  var total: UInt64 { Label.allCases.reduce(0) { $0 + self[$1] } }
+}
+
+extension [FrontendCounts] {
+  /// The sums for the status page.
+  var traffic: Traffic {
+    var traffic = Traffic()
+    for counts in self {
+      traffic.connections += Int(counts.levels[.connections])
+      traffic.heldRequests += Int(counts.levels[.heldRequests])
+      traffic.redirects += counts.redirects.total
+      traffic.requests += counts.responses.values.reduce(
+        counts.redirects.total + counts.otherResponses.total
+      ) { $0 + $1.total }
+      traffic.loops += counts.responses[508]?.total ?? 0
+      traffic.handshakes += counts.handshakes.total
+      traffic.shed += counts.shedHandshakes
+    }
+    return traffic
+  }
+
+  /// The open connections of a listener's workers, by state.
+  func openConnections(of listener: Listener.Name) -> [MetricSample] {
+    // The workers go on meanwhile, and yet the parts must add up to the whole.
+    var rest = map(\.levels).sum(.connections)
+    let states: [(String, FrontendCounts.Level?)] = [
+      ("handshake", .handshakes), ("idle", .idleConnections), ("held", .heldRequests),
+      ("active", nil),
+    ]
+    return states.map { state, level in
+      let count = level.map { Swift.min(rest, map(\.levels).sum($0)) } ?? rest
+      rest -= count
+      return MetricSample(count, [("listener", listener.rawValue), ("state", state)])
+    }
+  }
+
+  /// All metric families, summed over the workers.
+  ///
+  /// - Parameter listeners: the names that are in use.
+  func families(listeners: Set<Listener.Name>, log: LogWriter) -> [MetricFamily] {
+    connectionFamilies(listeners) + requestFamilies + handshakeFamilies + [
+      MetricFamily(
+        "proxy_protocol_headers_total", .counter,
+        help: "PROXY headers, by version, command and result.",
+        map(\.proxyHeaders).samples(\.labels)
+          + map(\.proxyErrors).samples {
+            [("version", ""), ("command", ""), ("result", $0.rawValue)]
+          }),
+      MetricFamily(
+        "event_loop_lag_seconds",
+        help: "Duration of event loop iterations; new events wait that long.",
+        map(\.iterationDurations)),
+      MetricFamily(
+        "internal_errors_total", .counter,
+        help: "Connections closed because of a bug in this program; the log names each bug.",
+        [sample(.internalError)]),
+      MetricFamily(
+        "log_messages_dropped_total", .counter,
+        help: "Log lines dropped because standard error did not take them.",
+        [MetricSample(Double(log.droppedLines))]),
+    ]
+  }
+
+  private func sample(
+    _ event: FrontendCounts.Event, _ labels: [(name: String, value: String)] = []
+  ) -> MetricSample {
+    MetricSample(map(\.events).sum(event), labels)
+  }
+
+  private func sample(_ level: FrontendCounts.Level) -> MetricSample {
+    MetricSample(map(\.levels).sum(level))
+  }
+
+  private func connectionFamilies(_ listeners: Set<Listener.Name>) -> [MetricFamily] {
+    let closed = map(\.closed)
+    return [
+      MetricFamily(
+        "connections_accepted_total", .counter, help: "Connections accepted.",
+        Listener.Name.allCases.filter(listeners.contains).map { name in
+          MetricSample(map(\.accepted).sum(name), [("listener", name.rawValue)])
+        }),
+      MetricFamily(
+        "connections_rejected_total", .counter,
+        help: "Connections refused, by reason; for the limit, how often none could be accepted.",
+        [
+          sample(.limitReached, [("reason", "limit")]),
+          sample(.refusedProxySource, [("reason", "proxy_source")]),
+          MetricSample(closed.sum(.addressLimit), [("reason", "address_limit")]),
+        ]),
+      MetricFamily(
+        "connections_closed_total", .counter, help: "Connections closed, by reason.",
+        closed.samples { [("reason", $0.rawValue)] }),
+      MetricFamily(
+        "accept_pauses_total", .counter,
+        help: "Times that a worker paused accepting, at the connection limit or after an error.",
+        [sample(.acceptPause)]),
+      MetricFamily(
+        "accept_errors_total", .counter,
+        help: "Times that accept(2) failed, as when file descriptors or memory ran out.",
+        [sample(.acceptError)]),
+    ]
+  }
+
+  private var requestFamilies: [MetricFamily] {
+    [
+      MetricFamily(
+        "http_requests_total", .counter, help: "Responses, by status code and method.",
+        responseSamples),
+      MetricFamily(
+        "http_bad_requests_total", .counter,
+        help: "Requests refused: malformed, too large or not supported.",
+        map(\.badRequests).samples { [("reason", $0.rawValue)] }),
+      MetricFamily(
+        "http_requests_held", .gauge, help: "Requests that are waiting for an active node.",
+        [sample(.heldRequests)]),
+      MetricFamily(
+        "http_requests_held_total", .counter,
+        help: "Requests that had to wait for an active node.", [sample(.hold)]),
+      MetricFamily(
+        "http_hold_duration_seconds", help: "How long requests waited for an active node.",
+        map(\.holdDurations)),
+      MetricFamily(
+        "http_request_duration_seconds",
+        help: "For each response, the duration of the event loop iteration that wrote it.",
+        map(\.requestDurations)),
+    ]
+  }
+
+  /// Samples above 0, and in any case GETs that alerts look at: a rate needs a 0 before the first.
+  private var responseSamples: [MetricSample] {
+    let statuses = (first?.responses.keys.sorted() ?? []).map { status in
+      ("\(status)", compactMap { $0.responses[status] })
+    }
+    let all = [("307", map(\.redirects))] + statuses + [("other", map(\.otherResponses))]
+    return all.flatMap { code, counts in
+      counts.samples { [("code", code), ("method", $0.token)] }.filter { sample in
+        sample.value > 0
+          || (code == "307" || code == "508") && sample.labels.last?.value == MethodLabel.get.token
+      }
+    }
+  }
+
+  private var handshakeFamilies: [MetricFamily] {
+    [
+      MetricFamily(
+        "tls_handshakes_total", .counter, help: "TLS handshakes completed.",
+        map(\.handshakes).samples(\.labels)),
+      MetricFamily(
+        "tls_key_exchanges_total", .counter,
+        help: "Key exchanges of completed TLS handshakes, by group.",
+        map(\.keyExchanges).samples { [("group", $0.rawValue)] }),
+      MetricFamily(
+        "tls_handshakes_in_progress", .gauge,
+        help: "TLS handshakes that are queued, or wait for the client.",
+        [sample(.handshakes)]),
+      MetricFamily(
+        "tls_handshake_wait_seconds",
+        help: "Time that a ClientHello spent in the handshake queue.",
+        map(\.handshakeWaits)),
+      MetricFamily(
+        "tls_handshake_duration_seconds",
+        help: "From accepting a connection, or its PROXY header, to the end of its TLS handshake.",
+        map(\.handshakeDurations)),
+      MetricFamily(
+        "tls_handshakes_shed_total", .counter,
+        help: "TLS handshakes lost to overload: evicted, timed out in the queue, or abandoned.",
+        [
+          MetricSample(map(\.closed).sum(.overload), [("reason", "overload")]),
+          MetricSample(
+            map(\.closed).sum(.abandonedHandshake), [("reason", "client_left")]),
+        ]),
+      MetricFamily(
+        "tls_handshake_failures_total", .counter, help: "TLS handshakes that failed, by reason.",
+        map(\.handshakeFailures).samples { [("reason", $0.rawValue)] }),
+    ]
+  }
+}

@@ -1,0 +1,70 @@
+import Sys
+import Synchronization
+
+/// What per-client limits apply to: an IPv4 address, or the /64 of an IPv6 address, because one
+/// host commonly has a whole /64 (RFC 6177).
+struct ClientKey: Hashable {
+  private let bits: UInt64
+  private let family: SocketAddress.Family
+
+  init(_ address: SocketAddress) {
+    bits = address.high
+    family = address.family
+  }
+}
+
+/// A client's priority in the `HandshakeQueue`.
+enum ClientClass {
+  /// A light client that has recently fetched the health path. If a load balancer's checks fail, it
+  /// sends all clients to the remaining servers.
+  case healthChecker
+  case light, heavy
+}
+
+/// Classifies clients by their connection rate, with a leaky bucket for each (GCRA). All workers
+/// share it: each would see only its share of a heavy client.
+///
+/// Clients are hashed into a fixed table, so that memory does not depend on their number. `Hasher`
+/// is seeded for each process, so nobody can aim at another client's bucket.
+final class ClientRate: Sendable {
+  /// A light client opens at most two connections a second, after a burst of four.
+  private static let interval: Duration = .milliseconds(500)
+  private static let burst: Duration = .seconds(2)
+  /// However many connections a client has opened, it is light again after this much silence.
+  private static let debtMax: Duration = .seconds(4)
+  /// Twice the longest interval between two checks of an AWS load balancer.
+  private static let healthCheckMemory: Duration = .seconds(600)
+
+  private struct Bucket {
+    /// When the bucket will have leaked empty.
+    var emptyAt = MonotonicTime.zero
+    var isHealthCheckerUntil = MonotonicTime.zero
+  }
+
+  private let buckets: Mutex<[Bucket]>
+
+  /// - Parameter buckets: with the default, 1 % of light clients share one with 300 heavy ones.
+  init(buckets: Int = 1 << 15) {
+    self.buckets = Mutex(Array(repeating: Bucket(), count: buckets))
+  }
+
+  /// Counts a new connection of this client.
+  func classify(_ client: SocketAddress, now: MonotonicTime) -> ClientClass {
+    withBucket(of: client) { bucket in
+      bucket.emptyAt = min(max(bucket.emptyAt, now) + Self.interval, now + Self.debtMax)
+      if bucket.emptyAt - now > Self.burst { return .heavy }
+      return now < bucket.isHealthCheckerUntil ? .healthChecker : .light
+    }
+  }
+
+  func noteHealthCheck(by client: SocketAddress, now: MonotonicTime) {
+    withBucket(of: client) { $0.isHealthCheckerUntil = now + Self.healthCheckMemory }
+  }
+
+  private func withBucket<Result: Sendable>(
+    of client: SocketAddress, _ body: (inout Bucket) -> Result
+  ) -> Result {
+    let hash = ClientKey(client).hashValue.magnitude
+    return buckets.withLock { body(&$0[Int(hash % UInt($0.count))]) }
+  }
+}

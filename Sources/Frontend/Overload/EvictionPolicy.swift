@@ -1,0 +1,29 @@
+import Sys
+
+/// Decides which connection is closed for a new one at the connection limit.
+struct EvictionPolicy {
+  /// Until then, congestion may be a burst whose clients can all be served. Go's clients give a TLS
+  /// handshake ten seconds, so older ones are lost anyway.
+  static let congestionMax: Duration = .seconds(10)
+
+  enum Decision {
+    /// Shed `HandshakeQueue.leastPromising`.
+    case queuedHandshake
+    /// Close the connection that has been idle or stalled for longest.
+    case stalledConnection
+    /// Evict nobody: new connections wait in the kernel's backlog until a slot is free.
+    case wait
+  }
+
+  let grace: Duration
+
+  /// - Parameters:
+  ///   - congestedFor: nil if the handshake queue is not congested, or has nothing to shed.
+  ///   - stalledFor: the longest time that a connection has made no progress; nil if every
+  ///     connection is queued, held or has input.
+  func decide(congestedFor: Duration?, stalledFor: Duration?) -> Decision {
+    if let congestedFor, congestedFor >= Self.congestionMax { return .queuedHandshake }
+    if let stalledFor, stalledFor >= grace { return .stalledConnection }
+    return .wait
+  }
+}

@@ -1,0 +1,77 @@
+import Sys
+
+/// The TLS handshakes of one worker that have input and wait for CPU time, by connection slot.
+///
+/// A handshake costs up to 5 ms and a request 0.01 ms, so handshakes wait here, unread, while
+/// established connections are served. The connection limit bounds the queue.
+///
+/// The order is adaptive LIFO (Maurer, "Fail at Scale", ACM Queue 2015): first in, first out until
+/// a ClientHello has waited for the delay target, then newest first until the queue is empty. Under
+/// overload, FIFO would serve only clients that have already timed out. Nothing is dropped, so a
+/// burst that can be served is served whole.
+struct HandshakeQueue {
+  /// Light clients get six turns for each one of a heavy client. Heavy ones must not starve: one
+  /// address may be a NAT gateway or a load balancer.
+  static let lightTurnsPerHeavy = 6
+
+  /// In the order in which they are served within a class. A handshake that the server has already
+  /// invested in comes before any ClientHello.
+  private enum Lane: Int, CaseIterable {
+    case lightStarted, healthChecker, light, heavyStarted, heavy
+  }
+
+  private let delayTarget: Duration
+  private var lanes = SlotLists<Lane>()
+  private var turn = 0
+  /// Since when the order is LIFO; nil while it is FIFO.
+  private(set) var congestedSince: MonotonicTime?
+
+  init(delayTarget: Duration) {
+    self.delayTarget = delayTarget
+  }
+
+  var count: Int { lanes.total }
+  var isCongested: Bool { congestedSince != nil }
+
+  func contains(_ slot: Int) -> Bool { lanes.list(of: slot) != nil }
+
+  /// - Parameter isStarted: the server has responded to the ClientHello, and this is a later step.
+  mutating func push(_ slot: Int, _ client: ClientClass, isStarted: Bool, now: MonotonicTime) {
+    let lane: Lane =
+      switch (client, isStarted) {
+      case (.healthChecker, false): .healthChecker
+      case (.light, false): .light
+      case (.heavy, false): .heavy
+      case (.healthChecker, true), (.light, true): .lightStarted
+      case (.heavy, true): .heavyStarted
+      }
+    lanes.append(slot, to: lane, time: now)
+  }
+
+  mutating func remove(_ slot: Int) {
+    lanes.remove(slot)
+    if count == 0 { congestedSince = nil }
+  }
+
+  /// Removes and returns the handshake that runs next.
+  mutating func pop(now: MonotonicTime) -> Int? {
+    if !isCongested, [.healthChecker, .light, .heavy].contains(where: { isLate($0, now) }) {
+      congestedSince = now
+    }
+    turn = (turn + 1) % (Self.lightTurnsPerHeavy + 1)
+    let light = lanes.oldest(.lightStarted) ?? next(in: .healthChecker) ?? next(in: .light)
+    let heavy = lanes.oldest(.heavyStarted) ?? next(in: .heavy)
+    guard let slot = turn == 0 ? heavy ?? light : light ?? heavy else { return nil }
+    remove(slot)
+    return slot
+  }
+
+  /// The ClientHello that is least likely to be served: the oldest, of a heavy client if possible.
+  var leastPromising: Int? { lanes.oldest(.heavy) ?? lanes.oldest(.light) }
+
+  private func next(in lane: Lane) -> Int? { isCongested ? lanes.newest(lane) : lanes.oldest(lane) }
+
+  private func isLate(_ lane: Lane, _ now: MonotonicTime) -> Bool {
+    lanes.oldest(lane).map { now - lanes.time(of: $0) > delayTarget } ?? false
+  }
+}

@@ -1,0 +1,74 @@
+import HTTP1
+import Sys
+
+extension Response {
+  /// The response to `GET /vault-redirector-health`: a JSON object with the keys of vault-redirector
+  /// 0.2.0, and how old the information is.
+  ///
+  /// The status is 200 if the active node is known, or was lost for less than
+  /// `RedirectSettings.healthGrace`, and this state was confirmed within `healthStale`. Otherwise,
+  /// and while the process stops or drains, it is 503.
+  static func health(_ readiness: Readiness, settings: RedirectSettings) -> Response {
+    let snapshot = readiness.snapshot
+    let status = snapshot.status
+    let age = status.lastSuccess.map {
+      (readiness.now.monotonic - $0.monotonic).components.seconds
+    }
+    let isConsul = status.source == .consul
+
+    var json = JSONText()
+    json.open("{")
+    json.member("healthy", readiness.isReady)
+    json.member("application", "vault-redirector")
+    json.member("version", settings.version)
+    json.member("source", settings.sourceURL)
+    json.member("consul_host_port", settings.consulHostPort.map { clipped($0) })
+    json.member("active_vault", snapshot.node?.target.authority)
+    json.member(
+      "last_consul_poll",
+      isConsul ? status.lastSuccess.map { WallClock.text($0.epochSeconds) } : nil)
+    json.member("since", snapshot.since.map { WallClock.text($0.epochSeconds) })
+    if readiness.isInGrace { json.member("in_grace", true) }
+    if readiness.isStale { json.member("stale", true) }
+    if readiness.isDraining { json.member("stopping", true) }
+    json.open("{", key: "discovery")
+    json.member("source", status.source.rawValue)
+    json.member("state", status.state.rawValue)
+    json.member("age_seconds", age)
+    json.member("last_error", status.lastError.map { clipped($0) })
+    Self.append(status.nodes, to: &json)
+    json.close("}")
+    json.close("}")
+    return Response(
+      status: readiness.isReady ? 200 : 503,
+      fields: readiness.isReady ? "" : "Retry-After: 1\r\n", body: json.bytes)
+  }
+
+  /// The most bytes of the body, so that it fits into `responseBytesMax` with its head.
+  private static let healthBytesMax = 7 * 1024
+
+  private static func append(_ nodes: [NodeReport], to json: inout JSONText) {
+    // For two closing braces, a bracket, and the number of nodes left out.
+    let room = healthBytesMax - 64
+    json.open("[", key: "nodes")
+    var written = 0
+    for node in nodes {
+      var next = json
+      next.open("{")
+      next.member("name", clipped(node.name))
+      next.member("address", clipped(node.address))
+      next.member("state", node.state.rawValue)
+      if let reason = node.reason { next.member("reason", clipped(reason)) }
+      next.close("}")
+      if next.bytes.count > room { break }
+      json = next
+      written += 1
+    }
+    json.close("]")
+    if written < nodes.count { json.member("nodes_left_out", Int64(nodes.count - written)) }
+  }
+}
+
+/// The beginning of a text from outside, short enough for six such texts in one document, even
+/// escaped.
+private func clipped(_ text: String) -> String { text.clipped(to: DiscoveryStatus.errorBytesMax) }

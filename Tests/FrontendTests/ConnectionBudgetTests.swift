@@ -1,0 +1,84 @@
+import Sys
+import Testing
+
+@testable import Frontend
+
+struct ConnectionBudgetTests {
+  private func limit(
+    _ descriptors: Int, _ bytes: UInt64?, each: Int = 1 << 20, asked: Int? = nil
+  ) -> ConnectionBudget {
+    ConnectionBudget(
+      descriptors: descriptors, memory: bytes.map { MemoryLimit(bytes: $0, source: "memory") },
+      bytesEach: each, requested: asked)
+  }
+
+  @Test func theLesserOfBoth() {
+    let byMemory = limit(1000, 1 << 30)
+    #expect(byMemory.connections == 896 && byMemory.source == "memory")
+    let byDescriptors = limit(500, 1 << 30)
+    #expect(byDescriptors.connections == 500 && byDescriptors.source == "RLIMIT_NOFILE")
+    #expect(!byMemory.exceedsMemory && !byDescriptors.exceedsMemory)
+  }
+
+  @Test(arguments: [UInt64(0), 1, 4096, 1 << 20, 128 << 20])
+  func tinyMemoryLeavesRoomForSome(bytes: UInt64) {
+    #expect(limit(1000, bytes).connections == 64)
+    #expect(limit(3, bytes).connections == 3)
+  }
+
+  @Test(arguments: [UInt64.max, 1 << 62, 9_223_372_036_854_771_712])
+  func hugeMemoryLeavesItToDescriptors(bytes: UInt64) {
+    #expect(limit(Int.max, bytes, each: 1).connections > 1 << 60)
+    #expect(limit(65_000, bytes).connections == 65_000)
+  }
+
+  @Test func aMinimumThatDoesNotFitIsJudgedToo() {
+    #expect(limit(1000, 127 << 20).exceedsMemory && !limit(1000, 128 << 20).exceedsMemory)
+  }
+
+  @Test(arguments: [(3, 128, nil), (4, 128, 2), (16, 1024, 4), (16, 4096, nil)])
+  func manyWorkersShareArenasIfMemoryIsSmall(workers: Int, mebibytes: UInt64, arenas: Int?) {
+    #expect(limit(1000, mebibytes << 20).arenasMax(workers: workers) == arenas)
+  }
+
+  @Test func unknownMemoryLeavesItToDescriptors() {
+    #expect(limit(77, nil).connections == 77)
+    #expect(limit(77, nil).byMemory == nil)
+    #expect(!limit(77, nil, asked: 70).exceedsMemory)
+  }
+
+  @Test func whatIsAskedForCountsAndIsJudged() {
+    let much = limit(10_000, 1 << 30, asked: 897)
+    #expect(much.connections == 897 && much.source == "--max-connections")
+    #expect(much.exceedsMemory && much.byMemory == 896)
+    #expect(!limit(10_000, 1 << 30, asked: 896).exceedsMemory)
+  }
+
+  @Test(arguments: [false, true]) func halfAGibibyteGivesTwoThousand(hasClientCertificates: Bool) {
+    let each = FrontendLimits().connectionBytesMax(hasClientCertificates: hasClientCertificates)
+    #expect(limit(65_000, 512 << 20, each: each).connections >= 2000)
+  }
+
+  @Test func theWorstCaseFollowsFromTheLimits() {
+    var limits = FrontendLimits()
+    #expect(limits.connectionBytesMax(hasClientCertificates: false) == 208 << 10)
+    #expect(limits.connectionBytesMax(hasClientCertificates: true) == 224 << 10)
+    limits.message.headBytesMax += 100
+    #expect(limits.connectionBytesMax(hasClientCertificates: false) == (208 << 10) + 100)
+    limits.message.headBytesMax = 128
+    // The handshake's share stays the same.
+    #expect(limits.connectionBytesMax(hasClientCertificates: false) == (96 + 32 + 64) << 10)
+  }
+}
+
+struct MemoryTrimTests {
+  @Test(arguments: [(745, 40, false), (744, 40, true), (1000, 49, false), (1000, 50, true)])
+  func isDueAfterAQuarterHaveClosedOrGrowthByAQuarter(
+    connections: Int, mebibytes: UInt64, isDue: Bool
+  ) {
+    var trim = MemoryTrim()
+    trim.didTrim(connections: 1000, residentBytes: 40 << 20)
+    let result = trim.isDue(connections: connections, residentBytes: mebibytes << 20)
+    #expect(result == isDue)
+  }
+}

@@ -1,0 +1,110 @@
+import Glibc
+import Sys
+import Testing
+
+@testable import Frontend
+
+struct EvictionPolicyTests {
+  @Test(arguments: [
+    (nil, nil, EvictionPolicy.Decision.wait), (nil, 999, .wait), (9999, 999, .wait),
+    (nil, 1000, .stalledConnection), (9999, 1000, .stalledConnection),
+    (10_000, nil, .queuedHandshake), (10_000, 60_000, .queuedHandshake),
+  ])
+  func decides(congested: Int?, stalled: Int?, expected: EvictionPolicy.Decision) {
+    let decision = EvictionPolicy(grace: .seconds(1)).decide(
+      congestedFor: congested.map { .milliseconds($0) },
+      stalledFor: stalled.map { .milliseconds($0) })
+    #expect(decision == expected)
+  }
+}
+
+/// A worker at its connection limit, and under other pressure.
+struct EvictionTests {
+  private let clock = HandClock()
+
+  private func fixture(isTLS: Bool = false) throws -> WorkerFixture {
+    try WorkerFixture(
+      time: clock.source, security: isTLS ? Listener.Security.tls.get() : .plain,
+      change: { ($0.capacity.connections, $0.budget.handshakeTime) = (3, .zero) }
+    ) { MisbehavingResponder() }
+  }
+
+  /// Three clients that have connected 100 ms after each other.
+  private func fill(_ fixture: WorkerFixture) throws -> [Greeter] {
+    try (0..<3).map { _ in
+      clock.advance(.milliseconds(100))
+      return try Greeter(fixture)
+    }
+  }
+
+  @Test func aNewConnectionWaitsForTheGraceAndThenEvictsTheOldest() throws {
+    let fixture = try fixture()
+    let clients = try fill(fixture)
+    let new = try fixture.connect()
+    while !fixture.group.capacity.isSaturated { try fixture.worker.iterate(waiting: 60_000) }
+    #expect(clients.allSatisfy { $0.end == nil })
+    clock.advance(.seconds(1))
+    #expect(try fixture.ask(new, "/ok").hasPrefix("HTTP/1.1 200"))
+    #expect(clients.map(\.end) == [.evicted, nil, nil] && !fixture.group.capacity.isSaturated)
+  }
+
+  @Test func aConnectionWithUnreadInputIsNotStalled() throws {
+    let fixture = try fixture()
+    let clients = try fill(fixture)
+    clock.advance(.seconds(2))
+    try fixture.worker.iterate(waiting: 0)
+    try clients[0].send(Array("G".utf8))
+    #expect(fixture.worker.evict() && clients.map(\.end) == [nil, .evicted, nil])
+  }
+
+  @Test(arguments: [true, false]) func sendingByteByByteIsNoProgress(isTLS: Bool) throws {
+    let fixture = try fixture(isTLS: isTLS)
+    let clients = try fill(fixture)
+    for byte in (isTLS ? Greeter.hello : Array("GET /".utf8)).prefix(4) {
+      clock.advance(.milliseconds(500))
+      try clients[0].send([byte])
+      try fixture.worker.iterate(waiting: 60_000)
+    }
+    #expect(fixture.worker.evict() && clients.map { $0.end != nil } == [true, false, false])
+  }
+
+  @Test func queuedHandshakesAreShedOnlyAfterTenSecondsOfCongestion() throws {
+    let fixture = try WorkerFixture(
+      time: clock.source, security: Listener.Security.tls.get(),
+      change: { ($0.budget.handshakeTime, $0.timeouts.evictionGrace) = (.zero, .seconds(60)) }
+    ) { MisbehavingResponder() }
+    let clients = try (0..<6).map { _ in try Greeter(fixture) }
+    for client in clients { try client.greet() }
+    // One handshake runs in each iteration.
+    for pause in [0, 51, 9999] {
+      clock.advance(.milliseconds(pause))
+      try fixture.worker.iterate(waiting: 0)
+    }
+    #expect(clients.map(\.isBegun) == [true, false, false, false, true, true])
+    #expect(!fixture.worker.evict())
+    clock.advance(.milliseconds(1))
+    try fixture.worker.iterate(waiting: 0)
+    #expect(fixture.worker.evict() && clients[1].end == .overload)
+  }
+
+  @Test func aClientThatHasLeftCostsNoHandshake() throws {
+    let fixture = try fixture(isTLS: true)
+    let clients = try fill(fixture)
+    for client in clients { try client.greet() }
+    try fixture.worker.iterate(waiting: 60_000)
+    clock.advance(.milliseconds(51))
+    clients[2].leave()
+    while !clients[2].connection.transport.hasPeerFinished { sched_yield() }
+    try fixture.worker.iterate(waiting: 0)
+    #expect(clients[2].end == .abandonedHandshake && !clients[2].isBegun)
+  }
+
+  @Test func aListenerThatWasShutDownMakesNothingSpin() throws {
+    let fixture = try fixture()
+    let client = try Greeter(fixture)
+    clock.advance(.seconds(2))
+    try #require(shutdown(fixture.listener.fileDescriptor, Int32(SHUT_RDWR)) == 0)
+    try fixture.worker.iterate(waiting: 60_000)
+    #expect(try fixture.worker.poller.wait(milliseconds: 0) == 0 && client.end == nil)
+  }
+}
