@@ -105,6 +105,9 @@ struct EvictionTests {
     clock.advance(.seconds(2))
     try #require(shutdown(fixture.listener.fileDescriptor, Int32(SHUT_RDWR)) == 0)
     try fixture.worker.iterate(waiting: 60_000)
-    #expect(try fixture.worker.poller.wait(milliseconds: 0) == 0 && client.end == nil)
+    // A pause wakes every worker once.
+    try fixture.worker.iterate(waiting: 0)
+    #expect(try fixture.worker.poller.wait(milliseconds: 0) == 0)
+    #expect(client.end == nil)
   }
 }
