@@ -48,6 +48,17 @@ struct FileContentsTests {
     #expect(contents.count == count && contents.mode == 0o640)
   }
 
+  @Test(
+    arguments: [
+      Array("a\né😀\n".utf8), Array("\u{FEFF}a\r\n\u{FEFF}é😀\r".utf8),
+      "\u{FEFF}a\r\né😀\n".utf16.flatMap { [UInt8($0 & 255), UInt8($0 >> 8)] },
+      "a\ré😀\r\n".utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 255)] },
+    ] as [[UInt8]])
+  func textIsDecoded(bytes: [UInt8]) throws {
+    let folder = try Folder()
+    #expect(try FileContents(path: folder.file("file", bytes), bytesMax: 100).text == "a\né😀\n")
+  }
+
   @Test func aLargerOneIsRefused() throws {
     let folder = try Folder()
     let path = try folder.file("file", [UInt8](repeating: 1, count: 101))

@@ -13,6 +13,7 @@ extension FileContents {
   package func withText<Result, Failure: Error>(
     _ body: (Span<UInt8>) throws(Failure) -> Result
   ) throws(Failure) -> Result {
+    if isPlainText { return try withBytes(body) }
     // Two bytes of UTF-16 become at most three of UTF-8, and so does an odd last byte.
     let storage = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: count + count / 2 + 3)
     var length = 0
@@ -36,6 +37,17 @@ extension FileContents {
     // The span covers initialized bytes only, and does not outlive the storage.
     let text = unsafe UnsafeBufferPointer(rebasing: storage[..<length])
     return try body(unsafe Span(_unsafeElements: text))
+  }
+
+  /// True if there is nothing to decode, which spares a CRL of 64 MiB the copy.
+  private var isPlainText: Bool {
+    withBytes { bytes in
+      // memchr(3) reads within the span. Its result is only compared with null.
+      unsafe bytes.withUnsafeBytes { buffer in
+        guard let start = buffer.baseAddress else { return true }
+        return [0, 0x0D, 0xEF, 0xFF].allSatisfy { unsafe memchr(start, $0, buffer.count) == nil }
+      }
+    }
   }
 
   private func forEachUTF8Byte(_ emit: (UInt8) -> Void) {
