@@ -159,6 +159,14 @@ struct CatalogueTests {
     #expect(selection.nodes[2].registration == .inactive("it has no check up"))
   }
 
+  @Test("The default check of 0.2.0 leaves the decision to the tag, unless a node has it")
+  func oldDefaultCheck() throws {
+    let rules = SelectionRules(mode: .check(id: "service:vault"))
+    #expect(try select([entry("a", tags: "[]"), entry("b")], rules).chosen?.name == "b")
+    let checked = entry("a", tags: "[]", checks: Self.check("service:vault", "passing"))
+    #expect(try select([checked, entry("b")], rules).chosen?.name == "a")
+  }
+
   @Test("Without a name, all checks of the service must pass, and no node check may be critical")
   func allChecks() throws {
     let rules = SelectionRules(mode: .check(id: nil))

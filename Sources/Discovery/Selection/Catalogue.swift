@@ -96,7 +96,15 @@ extension SelectionRules {
   /// The rules for one answer, in which the tag or the check takes the place of `auto`: whichever
   /// decides is the same for all of its instances.
   fileprivate func settled(for entries: [ServiceEntry]) -> SelectionRules {
-    guard case .auto(let id) = mode else { return self }
+    var rules = self
+    // Version 0.2.0 had this default for --checkid, but went by the tag.
+    let oldDefault = "service:vault"
+    if mode == .check(id: oldDefault),
+      !entries.contains(where: { $0.checks.contains { $0.id == oldDefault } })
+    {
+      rules.mode = .tag
+    }
+    guard case .auto(let id) = mode else { return rules }
     let vaultTags = Self.vaultTags.union([activeTag])
     // Vault's own check passes on standbys, too. If only its tags are missing, deciding by check
     // could choose a standby.
@@ -104,7 +112,6 @@ extension SelectionRules {
       !vaultTags.isDisjoint(with: entry.tags)
         || entry.checks.contains { $0.id.hasSuffix(Self.vaultCheckSuffix) }
     }
-    var rules = self
     rules.mode = isByTag ? .tag : .check(id: id)
     return rules
   }

@@ -152,7 +152,7 @@ def test_the_same_flags_give_the_same_redirect(start, options, origin):
 def test_the_check_decides_only_now(start):
     start(OLD, "-C mine").follow("vault-a:8200")
     start(NEW, "-C mine").follow("vault-b:8200")
-    assert start(NEW, "-C service:vault --print-target").process.returncode == 69
+    start(NEW, "-C service:vault").follow("vault-a:8200")
 
 
 def test_only_the_old_one_waits_for_its_poll_and_logs_requests(start, consul):
