@@ -100,8 +100,8 @@ static inline void ccurl_allow_quick_exit(CURL *handle) {
 #endif
 }
 
-/// Has the CA file read for each handshake. Since version 7.87 libcurl would keep an old one for a
-/// day.
+/// Has the system's CAs read for each handshake. Since version 7.87 libcurl would keep old ones for
+/// a day.
 static inline void ccurl_reread_authorities(CURL *handle) {
 #if LIBCURL_VERSION_NUM >= 0x075700
   curl_easy_setopt(handle, CURLOPT_CA_CACHE_TIMEOUT, 0L);

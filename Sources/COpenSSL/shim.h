@@ -113,19 +113,58 @@ static inline int copenssl_prepare_ticket(EVP_CIPHER_CTX *cipher, EVP_MAC_CTX *m
          EVP_CipherInit_ex(cipher, algorithm, NULL, key, iv, encrypt);
 }
 
-/// Reads the first private key of a PEM file, if it has the same type as the key of `certificate`;
-/// returns null otherwise. The caller owns the key.
-static inline EVP_PKEY *copenssl_read_key_for(X509 *certificate, BIO *file, pem_password_cb *ask) {
-  EVP_PKEY *public = X509_get0_pubkey(certificate);
-  unsigned char *bytes;
-  long count;
-  if (!public || !PEM_bytes_read_bio(&bytes, &count, NULL, PEM_STRING_EVP_PKEY, file, ask, NULL)) {
-    return NULL;
+/// Decodes base64 that may have white space anywhere; returns the number of bytes, or -1.
+static inline int copenssl_decode_base64(unsigned char *out, const unsigned char *in, int count) {
+  EVP_ENCODE_CTX *context = EVP_ENCODE_CTX_new();
+  int most = 0, rest = 0;
+  if (!context) return -1;
+  EVP_DecodeInit(context);
+  int is_valid = EVP_DecodeUpdate(context, out, &most, in, count) >= 0 &&
+                 EVP_DecodeFinal(context, out + most, &rest) == 1;
+  EVP_ENCODE_CTX_free(context);
+  return is_valid ? most + rest : -1;
+}
+
+/// Decodes a certificate, with the trust settings after it if it `is_trusted`; returns null on
+/// failure. The caller owns the certificate.
+static inline X509 *copenssl_decode_certificate(const unsigned char *der, long count,
+                                                int is_trusted) {
+  return is_trusted ? d2i_X509_AUX(NULL, &der, count) : d2i_X509(NULL, &der, count);
+}
+
+/// Replaces OpenSSL's default callback, which asks for a password on the terminal.
+static inline int copenssl_no_password(char *buffer, int size, int is_writing, void *unused) {
+  return -1;
+}
+
+/// Decodes a private key, first as the type of `like` unless that is null; returns null on failure.
+/// The caller owns the key.
+static inline EVP_PKEY *copenssl_decode_key(const unsigned char *der, long count, const char *label,
+                                            const EVP_PKEY *like) {
+  const unsigned char *next = der;
+  EVP_PKEY *key = like ? d2i_PrivateKey(EVP_PKEY_get_base_id(like), NULL, &next, count) : NULL;
+  next = der;
+  if (key || (key = d2i_AutoPrivateKey(NULL, &next, count))) return key;
+  // Providers for a TPM or PKCS#11 recognize their keys by the PEM label.
+  BIO *pem = BIO_new(BIO_s_mem());
+  if (pem && PEM_write_bio(pem, label, "", der, count) > 0) {
+    key = PEM_read_bio_PrivateKey(pem, NULL, copenssl_no_password, NULL);
   }
-  const unsigned char *next = bytes;
-  EVP_PKEY *key = d2i_PrivateKey(EVP_PKEY_get_base_id(public), NULL, &next, count);
-  OPENSSL_clear_free(bytes, (size_t)count);
+  BIO_free(pem);
   return key;
+}
+
+/// Returns 1 if an EC key spells out its curve instead of naming it (RFC 5480 §2.1.1).
+static inline int copenssl_has_explicit_curve(const EVP_PKEY *key) {
+  int is_explicit = 0;
+  EVP_PKEY_get_int_param(key, OSSL_PKEY_PARAM_EC_DECODED_FROM_EXPLICIT_PARAMS, &is_explicit);
+  return is_explicit == 1;
+}
+
+/// Sets the store that verifies peers and completes our own chain; returns 1 on success.
+static inline int copenssl_set_store(SSL_CTX *context, X509_STORE *store) {
+  return SSL_CTX_set1_verify_cert_store(context, store) &&
+         SSL_CTX_set1_chain_cert_store(context, store);
 }
 
 /// Writes a name in the form of RFC 2253, but in UTF-8. Control characters and separators are

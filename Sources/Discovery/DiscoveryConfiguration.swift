@@ -253,6 +253,14 @@ package enum DiscoveryError: Error, Equatable, Sendable {
   /// error is about, or both.
   case credentials(options: String, TLSError)
 
+  /// The options or variables that the error is about.
+  var options: [String] {
+    switch self {
+    case .invalid(let option, _), .unreadable(let option, _, _), .unfit(let option, _, _): [option]
+    case .credentials(let options, _): options.split(separator: ",").map(trimmed)
+    }
+  }
+
   /// One sentence for the operator: it names the option or the file, and says what is wrong.
   package var message: String {
     switch self {

@@ -9,10 +9,29 @@ package struct Environment: Sendable {
     self.variables = variables
   }
 
-  /// The variable's value; nil if it is not set or empty.
+  /// The variable's value without surrounding white space; nil if it is not set or empty.
   package subscript(_ name: String) -> String? {
-    guard let value = variables[name], !value.isEmpty else { return nil }
-    return value
+    let value = trimmed((variables[name] ?? "")[...])
+    return value.isEmpty ? nil : value
+  }
+
+  /// Whether the variable is set, even to nothing.
+  func has(_ name: String) -> Bool { variables[name] != nil }
+
+  /// A warning for each of these variables that has quotes or a comment left in it. Such a value
+  /// is still used as it is, because a password or a path may have them.
+  func warnings(about names: [String]) -> [String] {
+    names.compactMap { name in self[name].flatMap(leftoverSyntax).map { "\(name): \($0)" } }
+  }
+
+  /// `error`, or its likely cause if it is about a variable with quotes or a comment left in it.
+  func explained(_ error: DiscoveryError) -> DiscoveryError {
+    for name in error.options {
+      if let cause = self[name].flatMap(leftoverSyntax) {
+        return .invalid(option: name, reason: cause)
+      }
+    }
+    return error
   }
 
   /// The name of a file; nil if the variable is not set or empty.
@@ -43,17 +62,26 @@ package struct Environment: Sendable {
   }
 }
 
-/// Reads a small file that an option names, whole.
+/// Names the shell syntax in a value, which `docker --env-file` and Kubernetes pass on literally;
+/// nil if there is none. The text never quotes the value.
+func leftoverSyntax(in value: String) -> String? {
+  let bytes = value.utf8
+  if bytes.contains(UInt8(ascii: "\n")) { return nil }
+  if let first = value.first, "\"'“‘".contains(first) {
+    return "the value is in quotes: remove them"
+  }
+  let hasComment = zip(bytes, bytes.dropFirst()).contains { $0 <= 0x20 && $1 == UInt8(ascii: "#") }
+  return hasComment ? "the value ends in a `# comment`: move that to a line of its own" : nil
+}
+
+/// Reads a small text file that an option names, whole.
 ///
 /// - Throws: `.unreadable` with the system's error text, or `.unfit` for a file of more than 1 MiB,
 ///   which is also systemd's limit for credentials.
 func readFile(_ path: String, option: String) throws(DiscoveryError) -> String {
   let bytesMax = 1 << 20
   do {
-    let contents = try FileContents(path: path, bytesMax: bytesMax)
-    return contents.withBytes { bytes in
-      String(decoding: bytes.indices.map { bytes[$0] }, as: UTF8.self)
-    }
+    return try FileContents(path: path, bytesMax: bytesMax).text
   } catch {
     switch error {
     case .unreadable(let code):

@@ -73,8 +73,9 @@ package func refusePasswords(
   // The path of a Unix socket may have any character.
   guard addresses.contains(where: { $0.contains("@") && !$0.lowercased().hasPrefix("unix:") })
   else { return }
+  let hint = option.hasPrefix("CONSUL_") ? ", and put those into CONSUL_HTTP_AUTH" : ""
   throw .invalid(
-    option: option, reason: "an address has an @; write it without a user and a password")
+    option: option, reason: "an address has an @; write it without a user and a password" + hint)
 }
 
 /// `text` with everything but unreserved characters percent-encoded (RFC 3986 §2.3).

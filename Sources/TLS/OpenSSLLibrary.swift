@@ -110,20 +110,8 @@ struct OpenSSLError: Equatable {
     return code == 0 ? nil : OpenSSLError(code: code)
   }
 
-  /// Returns the latest error and empties the queue; nil if the queue was empty. For PEM files, the
-  /// latest error distinguishes the end of the file from damage.
-  static func takeLast() -> OpenSSLError? {
-    let code = ERR_peek_last_error()
-    ERR_clear_error()
-    return code == 0 ? nil : OpenSSLError(code: code)
-  }
-
   var library: Int32 { ERR_GET_LIB(code) }
   var reason: Int32 { ERR_GET_REASON(code) }
-
-  func isReason(_ reason: Int32, of library: Int32) -> Bool {
-    self.library == library && self.reason == reason
-  }
 
   /// True if out of memory or has a bug; neither a peer nor a file can cause this.
   var isFatal: Bool { Int(reason) & (ERR_RFLAG_FATAL) != 0 }

@@ -105,6 +105,72 @@ struct ConfigurationTests {
     #expect(error.message.hasPrefix("\(name): "))
   }
 
+  @Test("Variables are trimmed, and a token file is decoded")
+  func trimming() throws {
+    let access = try ConsulAccess(
+      address: nil,
+      environment: Environment([
+        "CONSUL_HTTP_ADDR": "a:1, b:2,\r", "CONSUL_HTTP_TOKEN": "secret==\r\n",
+        "CONSUL_HTTP_SSL": "true ", "CONSUL_NAMESPACE": " team\n", "CONSUL_CACERT": "\r",
+      ]))
+    #expect(access.description == "a:1,b:2" && access.endpoints[0].usesTLS)
+    #expect(access.token == .text("secret==") && access.namespace == "team")
+    #expect(access.findings == [])
+    try withTemporaryFile("\u{FEFF}secret\r\n") { path in
+      let token = try ConsulAccess.readToken(path)
+      #expect(token == "secret")
+    }
+  }
+
+  /// The error, or else the warnings.
+  private func message(_ variables: [String: String]) -> String {
+    do {
+      let environment = Environment(variables)
+      return try
+        (ConsulAccess(address: nil, environment: environment).findings
+        + OutboundSecurity.vault(environment: environment, authorityFile: nil).findings).joined()
+    } catch {
+      return error.message
+    }
+  }
+
+  @Test(
+    "A message names the variable and the cause, and no secret",
+    arguments: [
+      ("CONSUL_HTTP_ADDR", "\"a:1\"", "in quotes"), ("CONSUL_HTTP_SSL", "1 # TLS", "# comment"),
+      ("CONSUL_HTTP_TOKEN", "'hunter2'", "in quotes"), ("CONSUL_NAMESPACE", "a # b", "# comment"),
+      ("CONSUL_HTTP_AUTH", "\"me:hunter2\"", "in quotes"), ("BAO_CACERT", "'/ca.pem'", "in quotes"),
+      ("VAULT_SKIP_VERIFY", "\"true\"", "in quotes"), ("CONSUL_HTTP_ADDR", "a:1/v1", "path /v1"),
+      ("CONSUL_HTTP_ADDR", "http://a:1/ui/dc1/services", "path /ui"),
+      ("CONSUL_HTTP_ADDR", "http://me:hunter2@a:1", "CONSUL_HTTP_AUTH"),
+      ("VAULT_CACERT_BYTES", "hunter2", "contains no PEM certificate"),
+    ])
+  func causes(name: String, value: String, cause: String) {
+    let message = message([name: value])
+    #expect(message.hasPrefix("\(name): ") && message.contains(cause), "\(message)")
+    #expect(!message.contains("hunter2"))
+  }
+
+  @Test(
+    "A token file with more than the token is named as what it is",
+    arguments: [
+      ("\"hunter2\"\n", "in quotes"), ("{\n\"SecretID\": \"hunter2\"\n}", "JSON"),
+      ("export CONSUL_HTTP_TOKEN=hunter2", "NAME=value"), ("a\nhunter2", "several lines"),
+    ])
+  func tokenFiles(text: String, cause: String) throws {
+    try withTemporaryFile(text) { path in
+      let message = message(["CONSUL_HTTP_TOKEN_FILE": path])
+      #expect(message.contains(cause) && !message.contains("hunter2"), "\(message)")
+    }
+  }
+
+  @Test("An empty BAO_SKIP_VERIFY hides VAULT_SKIP_VERIFY")
+  func emptySkipVerify() throws {
+    let environment = Environment(["BAO_SKIP_VERIFY": "", "VAULT_SKIP_VERIFY": "1"])
+    let security = try OutboundSecurity.vault(environment: environment, authorityFile: nil)
+    #expect(security.verifies && security.findings.count == 1)
+  }
+
   @Test("A file that cannot be read gets another error than one with the wrong content")
   func files() throws {
     try withTemporaryFile("") { path in

@@ -262,7 +262,7 @@ struct LiveTests {
   func ownFailure() throws {
     let node = try StandIn([.hang])
     var broken = OutboundSecurity()
-    broken.authorityFile = "/no/such/file"
+    broken.authorities = .file("/no/such/file")
     let request = OutboundRequest(
       usesTLS: true, host: "127.0.0.1", port: node.port, path: "/", timeout: .seconds(60),
       connectTimeout: .seconds(60), bodyBytesMax: 100, security: broken)

@@ -241,12 +241,18 @@ import Testing
   @Test func `names a client CA file that is not valid`() throws {
     var wrong = verification()
     wrong.authoritiesPath = fixtures.ecdsaKey
-    #expect(throws: TLSError.notPEM(path: fixtures.ecdsaKey, expected: "certificate")) {
+    #expect(
+      throws: TLSError.notPEM(
+        path: fixtures.ecdsaKey, expected: "certificate", found: "a private key")
+    ) {
       _ = try fixtures.context(clients: wrong)
     }
     wrong = verification()
     wrong.revocationListsPath = fixtures.root
-    #expect(throws: TLSError.notPEM(path: fixtures.root, expected: "revocation list")) {
+    #expect(
+      throws: TLSError.notPEM(
+        path: fixtures.root, expected: "revocation list", found: "a certificate")
+    ) {
       _ = try fixtures.context(clients: wrong)
     }
   }

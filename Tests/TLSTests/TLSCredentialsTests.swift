@@ -68,7 +68,9 @@ import Testing
     let key = fixtures.ecdsaKey
     #expect(error(certificate: empty) == .empty(path: empty))
     #expect(error(certificate: garbage) == .notPEM(path: garbage, expected: "certificate"))
-    #expect(error(certificate: key) == .notPEM(path: key, expected: "certificate"))
+    #expect(
+      error(certificate: key) == .notPEM(path: key, expected: "certificate", found: "a private key")
+    )
     #expect(error(certificate: large) == .tooLarge(path: large, bytesMax: 1 << 20))
     for path in [cutOff, changed] {
       guard case .damaged(path, let reason)? = error(certificate: path) else {
@@ -84,7 +86,9 @@ import Testing
     let empty = try Scratch.write("", "empty.key")
     let cutOff = try Scratch.write(String(text.dropLast(100)), "cut.key")
     #expect(error(key: empty) == .empty(path: empty))
-    #expect(error(key: fixtures.root) == .notPEM(path: fixtures.root, expected: "private key"))
+    #expect(
+      error(key: fixtures.root)
+        == .notPEM(path: fixtures.root, expected: "private key", found: "a certificate"))
     guard case .damaged(cutOff, _)? = error(key: cutOff) else {
       Issue.record("\(String(describing: error(key: cutOff)))")
       return
@@ -101,16 +105,15 @@ import Testing
   }
 
   @Test func `refuses the key of another certificate`() throws {
-    let (chain, leaf) = (fixtures.ecdsaChain, fixtures.ecdsaLeaf)
+    let chain = fixtures.ecdsaChain
     let mismatch = TLSError.keyMismatch(certificatePath: chain, keyPath: fixtures.rsaKey)
     #expect(error(key: fixtures.rsaKey) == mismatch)
     #expect(!mismatch.isFileUnreadable)
     #expect(mismatch.description.contains(fixtures.rsaKey))
     let other = fixtures.clientAuthority.pair.key
     #expect(error(key: other) == .keyMismatch(certificatePath: chain, keyPath: other))
-    let reversed = try Scratch.join(fixtures.intermediate, leaf)
-    let notFirst = TLSError.leafNotFirst(certificatePath: reversed, keyPath: fixtures.ecdsaKey)
-    #expect(error(certificate: reversed) == notFirst)
+    let issuers = fixtures.intermediateAuthority.pair.key
+    #expect(error(key: issuers) == .keyMismatch(certificatePath: chain, keyPath: issuers))
   }
 
   @Test func `refuses a weak key`() throws {

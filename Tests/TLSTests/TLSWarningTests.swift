@@ -36,9 +36,21 @@ import Testing
     #expect(list.stage(at: (days - left) * 86_400) == stage)
   }
 
-  @Test func `finds a chain out of order`() throws {
+  @Test func `names a mistyped cipher in a list`() throws {
+    var policy = TLSPolicy.intermediate
+    policy.ciphers = "ECDHE+AESGCM:ECDHE-RSA-AES128-GCM-SHA265:!RC4:@STRENGTH"
+    policy.cipherSuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA348"
+    #expect(
+      try fixtures.context(policy: policy).warnings(at: now) == [
+        .unknownCipher(option: "--tls-ciphers", name: "ECDHE-RSA-AES128-GCM-SHA265"),
+        .unknownCipher(option: "--tls-ciphersuites", name: "TLS_AES_256_GCM_SHA348"),
+      ])
+  }
+
+  @Test func `finds a certificate that does not belong in the chain`() throws {
     let chain = try Scratch.join(
-      try Scratch.join(fixtures.ecdsaLeaf, fixtures.root), fixtures.intermediate)
+      try Scratch.join(fixtures.ecdsaLeaf, fixtures.clientAuthority.pair.certificate),
+      fixtures.intermediate)
     let expected = TLSWarning.chainOutOfOrder(path: chain, subject: "CN=localhost,O=Example")
     #expect(try warnings(chain, fixtures.ecdsaKey) == [expected])
   }

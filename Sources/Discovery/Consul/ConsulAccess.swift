@@ -43,27 +43,38 @@ package struct ConsulAccess: Hashable, Sendable {
     address: String?, datacenter: String? = nil, namespace: String? = nil, partition: String? = nil,
     environment: Environment
   ) throws(DiscoveryError) {
+    do {
+      try self.init(address: address, environment)
+    } catch {
+      throw environment.explained(error)
+    }
+    self.datacenter = datacenter
+    self.namespace = namespace ?? environment["CONSUL_NAMESPACE"]
+    self.partition = partition ?? environment["CONSUL_PARTITION"]
+    findings += environment.warnings(about: [
+      "CONSUL_HTTP_AUTH", "CONSUL_NAMESPACE", "CONSUL_PARTITION",
+    ])
+  }
+
+  private init(address: String?, _ environment: Environment) throws(DiscoveryError) {
     let option = address == nil ? "CONSUL_HTTP_ADDR" : "CONSUL_HOST_PORT"
     let text = address ?? environment["CONSUL_HTTP_ADDR"] ?? "127.0.0.1:8500"
     let forcesTLS = try environment.flag("CONSUL_HTTP_SSL") ?? false
     var endpoints: [ConsulEndpoint] = []
-    let addresses = text.split(separator: ",", omittingEmptySubsequences: false).map(trimmed)
+    let addresses = text.split(separator: ",").map(trimmed).filter { !$0.isEmpty }
     try refusePasswords(in: addresses, option: option)
-    for address in addresses {
+    for address in addresses.isEmpty ? [text] : addresses {
       endpoints.append(try ConsulEndpoint(address, forcesTLS: forcesTLS, option: option))
     }
     self.init(endpoints: endpoints)
     try setCredentials(environment)
-    self.datacenter = datacenter
-    self.namespace = namespace ?? environment["CONSUL_NAMESPACE"]
-    self.partition = partition ?? environment["CONSUL_PARTITION"]
     security = try OutboundSecurity(
       environment, variable: { "CONSUL_" + $0 }, authorityFile: nil,
       verification: (
         "CONSUL_HTTP_SSL_VERIFY", isOn: try environment.flag("CONSUL_HTTP_SSL_VERIFY") ?? true
       ),
       usesTLS: endpoints.contains { $0.usesTLS })
-    findings = security.findings
+    findings += security.findings + endpoints.compactMap(\.pathMistake).map { "\(option): \($0)" }
     let isPlain = !endpoints.contains { $0.usesTLS || $0.unixSocket != nil }
     if isPlain, let safer = environment["CONSUL_HTTP_ADDR"],
       safer.hasPrefix("https://") || safer.hasPrefix("unix://")
@@ -75,12 +86,16 @@ package struct ConsulAccess: Hashable, Sendable {
 
   private mutating func setCredentials(_ environment: Environment) throws(DiscoveryError) {
     if let path = try environment.path("CONSUL_HTTP_TOKEN_FILE") {
-      _ = try Self.readToken(path)
+      if let mistake = Self.mistake(inToken: try Self.readToken(path)) {
+        findings.append("CONSUL_HTTP_TOKEN_FILE: \(path): \(mistake)")
+      }
       token = .file(path: path)
     } else if let text = environment["CONSUL_HTTP_TOKEN"] {
-      guard isFieldValue(text) else {
-        throw .invalid(
-          option: "CONSUL_HTTP_TOKEN", reason: "the token has bytes that HTTP fields cannot have")
+      if let mistake = Self.mistake(inToken: text) {
+        guard isFieldValue(text) else {
+          throw .invalid(option: "CONSUL_HTTP_TOKEN", reason: mistake)
+        }
+        findings.append("CONSUL_HTTP_TOKEN: \(mistake)")
       }
       token = .text(text)
     }
@@ -102,11 +117,25 @@ package struct ConsulAccess: Hashable, Sendable {
     guard !token.isEmpty else {
       throw .unfit(option: option, path: path, reason: "the file is empty; put the token into it")
     }
-    guard isFieldValue(token) else {
-      throw .unfit(
-        option: option, path: path, reason: "the token has bytes that HTTP fields cannot have")
+    if !isFieldValue(token), let mistake = mistake(inToken: token) {
+      throw .unfit(option: option, path: path, reason: mistake)
     }
     return token
+  }
+
+  /// What is wrong with a token, without quoting it; nil if nothing is. One that can be sent is
+  /// used all the same, because Consul without ACLs accepts any.
+  static func mistake(inToken token: String) -> String? {
+    if token.hasPrefix("{") { return "the token is JSON: extract it with `jq -r .SecretID`" }
+    let parts = token.split(separator: "=")
+    if parts.count > 1, parts[0].allSatisfy({ $0.isLetter || "_ ".contains($0) }) {
+      return "the token has the form NAME=value: keep only the value"
+    }
+    if let syntax = leftoverSyntax(in: token) { return syntax }
+    if token.utf8.contains(UInt8(ascii: "\n")) {
+      return "the token has several lines: keep only the secret ID"
+    }
+    return isFieldValue(token) ? nil : "the token has bytes that HTTP fields cannot have"
   }
 
   /// The agents' addresses, for logs and health.
@@ -191,6 +220,15 @@ package struct ConsulEndpoint: Hashable, Sendable {
       throw invalid("\(quotedAddress(text)) has no port; write host:port")
     }
     return (host, port, String(prefix))
+  }
+
+  /// Names a path that was probably copied from an API call or a browser; nil for any other. It is
+  /// used all the same, because a proxy may serve Consul there.
+  var pathMistake: String? {
+    let segments = pathPrefix.split(separator: "/")
+    return (["v1", "ui"] as [Substring]).first { $0 == segments.first || $0 == segments.last }.map {
+      "the address has the path /\($0), and /v1/… is appended to it: remove the path"
+    }
   }
 
   /// `host:port` or `unix:///path`, for logs and health.

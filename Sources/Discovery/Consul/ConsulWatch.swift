@@ -138,7 +138,9 @@ struct ConsulWatch {
         // The token file has a new token: try it at once.
         backoff.succeed()
       }
-      if answer.status == 403, let tokenError { reason = safe("\(tokenError); \(reason.text)") }
+      if answer.status == 403, let cause = tokenError ?? token.flatMap(ConsulAccess.mistake) {
+        reason = safe("\(cause); \(reason.text)")
+      }
     case .success(let answer):
       if let coding = answer.fields["content-encoding"], coding.lowercased() != "identity" {
         reason = safe("the answer has Content-Encoding \(coding), which was not requested")
@@ -149,6 +151,9 @@ struct ConsulWatch {
       } catch {
         reason = safe(error.reason)
       }
+    }
+    if case .success = result, let cause = agent.pathMistake {
+      reason = safe("\(cause); \(reason.text)")
     }
     return fail(reason, isRefused: isRefused, retryAfter: retryAfter, now: now, random: random)
   }

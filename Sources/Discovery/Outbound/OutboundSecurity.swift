@@ -1,13 +1,10 @@
-import Glibc
 import Sys
-import TLS
+package import TLS
 
 /// TLS of an outgoing connection: how to check the server, and which certificate to present.
 package struct OutboundSecurity: Hashable, Sendable {
-  /// The PEM file with trusted CAs. Without it and `authorityDirectory` the system's are trusted.
-  package var authorityFile: String?
-  /// The directory with trusted CAs; nil if there is `authorityFile`, which takes precedence.
-  package var authorityDirectory: String?
+  /// The trusted CAs; nil for the system's.
+  package var authorities: ServerAuthorities?
   /// The PEM file with our certificate; set together with `keyFile`.
   package var certificateFile: String?
   /// The PEM file with the certificate's private key.
@@ -35,10 +32,21 @@ extension OutboundSecurity {
     func name(_ rest: String) -> String {
       environment["BAO_" + rest] != nil ? "BAO_" + rest : "VAULT_" + rest
     }
-    let skips = try environment.flag(name("SKIP_VERIFY")) ?? false
-    return try OutboundSecurity(
-      environment, variable: name, authorityFile: authorityFile.map { ("--vault-cacert", $0) },
-      verification: (name("SKIP_VERIFY"), isOn: !skips))
+    // As for `bao`, an empty variable hides Vault's. The others fall back to Vault's even then: an
+    // empty BAO_CACERT must not widen the trust to the system's CAs.
+    let skip = environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY"
+    do {
+      var security = try OutboundSecurity(
+        environment, variable: name, authorityFile: authorityFile.map { ("--vault-cacert", $0) },
+        authorityText: name("CACERT_BYTES"),
+        verification: (skip, isOn: try environment.flag(skip) != true))
+      if environment[skip] == nil, (try? environment.flag("VAULT_SKIP_VERIFY")) == true {
+        security.findings.append("VAULT_SKIP_VERIFY: has no effect beside the empty \(skip)")
+      }
+      return security
+    } catch {
+      throw environment.explained(error)
+    }
   }
 
   /// Reads the variables, and checks the files that they name. libcurl would report errors only
@@ -48,12 +56,13 @@ extension OutboundSecurity {
   ///   - variable: returns a variable's name for its end, which is the same for all programs:
   ///     `CACERT`, `CAPATH`, `CLIENT_CERT`, `CLIENT_KEY` or `TLS_SERVER_NAME`.
   ///   - authorityFile: an option that takes precedence over the variable.
+  ///   - authorityText: the variable with CAs in PEM, which comes between `CACERT` and `CAPATH`.
   ///   - verification: off accepts any certificate. The variable is the one that tells.
   ///   - usesTLS: false if no address uses TLS: an encrypted key is then worth only a warning.
   /// - Throws: an error that names the variable or the option.
   init(
     _ environment: Environment, variable: (String) -> String,
-    authorityFile option: (name: String, path: String)?,
+    authorityFile option: (name: String, path: String)?, authorityText: String? = nil,
     verification: (variable: String, isOn: Bool), usesTLS: Bool = true
   ) throws(DiscoveryError) {
     self.init()
@@ -64,24 +73,24 @@ extension OutboundSecurity {
         reason: "has no effect with \(verification.variable): unset one of them")
     }
     let (file, directory) = (variable("CACERT"), variable("CAPATH"))
-    let named = try environment.path(file).map { (name: file, path: $0) }
-    if let (name, path) = option ?? named {
+    var source: (name: String, authorities: ServerAuthorities)?
+    if let option {
+      source = (option.name, .file(option.path))
+    } else if let path = try environment.path(file) {
+      source = (file, .file(path))
+    } else if let authorityText, let text = environment[authorityText] {
+      source = (authorityText, .pem(text))
+    } else if let path = try environment.path(directory) {
+      source = (directory, .tree(path))
+    }
+    if let (name, authorities) = source {
       do {
-        findings = try checkAuthorities(in: path, at: WallClock.now()).map { "\(name): \($0)" }
+        findings = try authorities.check(at: WallClock.now()).map { "\(name): \($0)" }
       } catch {
         throw .credentials(options: name, error)
       }
-      authorityFile = path
+      self.authorities = authorities
       if !verifies { findings = ["\(name): has no effect with \(verification.variable)"] }
-    } else if let path = try environment.path(directory) {
-      if try !Self.hasHashes(path, option: directory), verifies {
-        findings = [
-          "\(directory): \(path): no CA is found by its hash there: "
-            + "run `openssl rehash` with it, or "
-            + "name a file with \(file)"
-        ]
-      }
-      authorityDirectory = path
     }
     if let name = environment[variable("TLS_SERVER_NAME")] {
       guard let (host, _) = hostAndPort(name) else {
@@ -117,9 +126,9 @@ extension OutboundSecurity {
         let failure = DiscoveryError.credentials(
           options: named.map(\.0).joined(separator: ", "), error)
         switch error {
-        // Somebody may be replacing the files one after the other. libcurl reads both again each
-        // time it connects.
-        case .keyMismatch, .leafNotFirst: findings.append(failure.message)
+        // Somebody may be replacing the files one after the other. Both are read again for each
+        // connection.
+        case .keyMismatch: findings.append(failure.message)
         case .encryptedKey where !usesTLS: findings.append(failure.message)
         default: throw failure
         }
@@ -127,27 +136,5 @@ extension OutboundSecurity {
       certificateFile = certificatePath
       keyFile = keyPath
     }
-  }
-
-  /// Whether OpenSSL can find a certificate in the directory: it looks only for names such as
-  /// `1a2b3c4d.0`, which `openssl rehash` makes.
-  private static func hasHashes(_ path: String, option: String) throws(DiscoveryError) -> Bool {
-    guard let directory = unsafe opendir(path) else {
-      throw .unreadable(option: option, path: path, reason: SystemError.text(of: errno))
-    }
-    defer { unsafe closedir(directory) }
-    while let entry = unsafe readdir(directory) {
-      // The name ends with NUL within the entry, which is valid until the next call.
-      let name = unsafe withUnsafePointer(to: &entry.pointee.d_name) { pointer in
-        unsafe String(cString: UnsafeRawPointer(pointer).assumingMemoryBound(to: CChar.self))
-      }
-      let parts = name.split(separator: ".", omittingEmptySubsequences: false)
-      if parts.count == 2, parts[0].count == 8, parts[0].allSatisfy(\.isHexDigit),
-        Int(parts[1]) != nil
-      {
-        return true
-      }
-    }
-    return false
   }
 }

@@ -30,19 +30,23 @@ final class Transfer {
   private let watchesConnection: Bool
   private var fieldBytes = 0
   private var overflowed: String?
+  private let security: OutboundSecurity
+  /// Why the CAs or the client certificate could not be used for the connection.
+  private var fileError: TLSError?
 
   init(_ request: OutboundRequest, for question: Question) {
     self.question = question
     bodyBytesMax = request.bodyBytesMax
     pinned = request.pinned.map { ($0, request.host) }
     watchesConnection = request.watchesConnection
+    security = request.security
     guard let handle = unsafe curl_easy_init() else { fatalError("libcurl is out of memory") }
     unsafe self.handle = handle
     unsafe errorText = .allocate(capacity: Int(CURL_ERROR_SIZE))
     unsafe errorText.initialize(repeating: 0, count: Int(CURL_ERROR_SIZE))
     setBasics(request)
     setFields(request)
-    setSecurity(request.security)
+    setSecurity()
     setCallbacks()
   }
 
@@ -118,36 +122,41 @@ final class Transfer {
     return unsafe list
   }
 
-  private func setSecurity(_ security: OutboundSecurity) {
+  private func setSecurity() {
     set(CURLOPT_SSL_VERIFYPEER, security.verifies ? 1 : 0)
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
-    set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2))
+    // libcurl reuses a connection if its own TLS options match, and does not know the CAs and the
+    // certificate that `prepare` sets. Two spellings of the same maximum version keep a connection
+    // that was verified as Consul from being used for a node at that address, and vice versa.
+    let newest = question == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
+    set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // A resumed session shows no certificate: one that has expired, or whose CA is no longer
     // trusted, would go unnoticed. Newer versions of libcurl share sessions among all transfers.
     set(CURLOPT_SSL_SESSIONID_CACHE, 0)
-    if security.authorityFile != nil || security.authorityDirectory != nil {
-      // Both are set, because libcurl would use the system's CAs for the missing one, and trust
-      // them as well.
-      set(CURLOPT_CAINFO, security.authorityFile.map(regular))
-      set(CURLOPT_CAPATH, security.authorityDirectory)
+    if security.authorities != nil {
+      // This only saves loading the system's CAs. `prepare` decides what is trusted.
+      set(CURLOPT_CAINFO, nil)
+      set(CURLOPT_CAPATH, nil)
     }
-    if let file = security.certificateFile { set(CURLOPT_SSLCERT, regular(file)) }
-    if let file = security.keyFile { set(CURLOPT_SSLKEY, regular(file)) }
-    // An encrypted key is refused at the start, but the file may be replaced by one. Without a
-    // password here, OpenSSL would ask for it on the terminal or at standard input, and wait.
-    set(CURLOPT_KEYPASSWD, "")
-    // libcurl uses the same OpenSSL as this program, and passes its `SSL_CTX`.
-    unsafe check(
-      ccurl_set_tls_callback(handle) { _, context, _ in
-        unsafe limitServerMessages(of: context)
-        return CURLE_OK
-      })
   }
 
-  /// libcurl would wait for ever to open a FIFO. With a slash behind its name, that fails at once,
-  /// and the error names the file.
-  private func regular(_ path: String) -> String {
-    FileContents.isSpecial(path) ? path + "/" : path
+  /// Sets up the `SSL_CTX` of a new connection, with the files as they are now. Unlike libcurl's
+  /// blob options, this reads nothing for a request on an open connection, and leaves no copy of
+  /// the key in memory that is not wiped.
+  private func prepare(_ tls: UnsafeMutableRawPointer) -> CURLcode {
+    // libcurl uses the same OpenSSL as this program, and keeps the context valid during the call.
+    unsafe limitServerMessages(of: tls)
+    do {
+      if security.verifies { try unsafe security.authorities?.install(in: tls) }
+      if let certificate = security.certificateFile, let key = security.keyFile {
+        try unsafe TLSConfiguration.CredentialPaths(certificate: certificate, key: key).install(
+          in: tls)
+      }
+      return CURLE_OK
+    } catch {
+      fileError = error
+      return CURLE_SSL_CERTPROBLEM
+    }
   }
 
   private func setCallbacks() {
@@ -157,6 +166,12 @@ final class Transfer {
     unsafe check(ccurl_set_pointer(handle, CURLOPT_ERRORBUFFER, errorText))
     unsafe check(ccurl_set_pointer(handle, CURLOPT_WRITEDATA, context.toOpaque()))
     unsafe check(ccurl_set_pointer(handle, CURLOPT_HEADERDATA, context.toOpaque()))
+    unsafe check(ccurl_set_pointer(handle, CURLOPT_SSL_CTX_DATA, context.toOpaque()))
+    unsafe check(
+      ccurl_set_tls_callback(handle) { _, tls, context in
+        guard let context = unsafe context else { return CURLE_SSL_CERTPROBLEM }
+        return unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue().prepare(tls)
+      })
     unsafe check(
       ccurl_set_data_callback(handle, CURLOPT_WRITEFUNCTION) { bytes, one, count, context in
         guard let context = unsafe context else { return 0 }
@@ -220,6 +235,7 @@ final class Transfer {
 
   private func failure(_ code: CURLcode) -> OutboundFailure {
     if let overflowed { return OutboundFailure(kind: .tooLarge, reason: overflowed) }
+    if let fileError { return OutboundFailure(kind: .local, reason: sanitized("\(fileError)")) }
     var error = 0
     unsafe check(ccurl_get_long(handle, CURLINFO_OS_ERRNO, &error))
     let kind: OutboundFailure.Kind =

@@ -7,13 +7,17 @@ final class ClientTrust: Sendable {
   let authorities: CertificateChain
   private let revocation: RevocationPolicy
   private let store: CertificateStore
+  /// Warnings about the parts of both files that are not used.
+  private let skipped: [TLSWarning]
   private var lists: [RevocationList] { revocation.lists }
 
   init(
-    _ verification: ClientVerification, _ authorities: CertificateChain, _ lists: [RevocationList]
+    _ verification: ClientVerification, _ authorities: CertificateChain, _ lists: [RevocationList],
+    skipped: [TLSWarning]
   ) throws(TLSError) {
     self.verification = verification
     self.authorities = authorities
+    self.skipped = skipped
     revocation = try RevocationPolicy(lists, authorities: authorities.certificates)
     let crlFlags =
       verification.revocationListsPath == nil
@@ -64,7 +68,7 @@ final class ClientTrust: Sendable {
   func warnings(at now: Int64) -> [TLSWarning] {
     let path = verification.revocationListsPath ?? ""
     return expiring.compactMap { $0.warning(at: now) } + lists.compactMap { $0.warning(path: path) }
-      + unusableAuthorities(at: now)
+      + unusableAuthorities(at: now) + skipped
   }
 
   /// One warning for each CA whose clients would all be rejected. An expiry has its own warning.

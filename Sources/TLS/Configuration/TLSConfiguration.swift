@@ -93,10 +93,10 @@ package struct ClientVerification: Equatable, Sendable {
   private static let namesBytesMax = 65_000
 
   package var mode: Mode
-  /// A file with the CA certificates in PEM form. Each one is trusted by itself, even if it is not
+  /// A file with the CA certificates. Each one is trusted by itself, even if it is not
   /// a root, and its name is sent to clients as a hint.
   package var authoritiesPath: String
-  /// A file with CRLs in PEM form; nil for no revocation check. It must contain a list of each CA
+  /// A file with CRLs; nil for no revocation check. It must contain a list of each CA
   /// that signs client certificates.
   package var revocationListsPath: String?
   /// The maximum number of intermediate certificates between the client's certificate and a trusted
@@ -114,19 +114,28 @@ package struct ClientVerification: Equatable, Sendable {
 
   /// - Throws: `.unusable` if their names are too long for a handshake; otherwise why the file
   ///   cannot be read.
-  func readAuthorities() throws(TLSError) -> CertificateChain {
-    let authorities = try PEMFile(path: authoritiesPath).certificates()
+  func readAuthorities() throws(TLSError) -> (content: CertificateChain, skipped: [TLSWarning]) {
+    let file = try PEMFile(path: authoritiesPath)
+    let authorities = try file.certificates()
     let (bytes, bytesMax) = (authorities.namesBytes, Self.namesBytesMax)
-    if bytes <= bytesMax { return authorities }
+    if bytes <= bytesMax {
+      let hasLists = authoritiesPath == revocationListsPath
+      return (
+        authorities, file.skipped(reading: [.certificate] + (hasLists ? [.revocationList] : []))
+      )
+    }
     throw .unusable(
       path: authoritiesPath,
       reason: "its CA names take \(bytes) bytes; a handshake has room for \(bytesMax)")
   }
 
   /// Reads the CRLs; empty if no file is configured.
-  func readRevocationLists(of authorities: CertificateChain) throws(TLSError) -> [RevocationList] {
-    guard let path = revocationListsPath else { return [] }
-    return try PEMFile(path: path, bytesMax: PEMFile.revocationListBytesMax)
-      .revocationLists(of: authorities)
+  func readRevocationLists(
+    of authorities: CertificateChain
+  ) throws(TLSError) -> (content: [RevocationList], skipped: [TLSWarning]) {
+    guard let path = revocationListsPath else { return ([], []) }
+    let file = try PEMFile(path: path, bytesMax: PEMFile.revocationListBytesMax)
+    let skipped = path == authoritiesPath ? [] : file.skipped(reading: [.revocationList])
+    return (try file.revocationLists(of: authorities), skipped)
   }
 }

@@ -106,7 +106,7 @@ extension TLSContext {
 
   /// Warnings about files and options that can be used nevertheless, at `now`, in Unix time.
   package func warnings(at now: Int64) -> [TLSWarning] {
-    var warnings = credentials.flatMap { $0.warnings(at: now) }
+    var warnings = credentials.flatMap { $0.warnings(at: now) } + policy.unknownCiphers
     let weak = policy.minimumVersion == .tls13 ? [] : cipherNames { !$0.isInMozillasPolicy }
     if !weak.isEmpty { warnings.append(.weakCiphers(names: weak)) }
     if policy.minimumVersion == .tls12, !hasCipherForKeys { warnings.append(.noCipherForKeys) }

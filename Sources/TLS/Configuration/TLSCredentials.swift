@@ -11,28 +11,30 @@ final class TLSCredentials: Sendable {
   let chain: CertificateChain
   private let key: PrivateKey
   private let permissionWarning: TLSWarning?
+  /// Warnings about the parts of both files that are not used.
+  let skipped: [TLSWarning]
 
-  /// Reads a PEM chain, leaf first, and a PEM key. Both may be in one file.
+  /// Reads a chain, in any order, and a key. Both may be in one file.
   ///
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
   init(certificatePath: String, keyPath: String) throws(TLSError) {
     let keyFile = try PEMFile(path: keyPath)
     self.certificatePath = certificatePath
     self.keyPath = keyPath
-    chain = try PEMFile(path: certificatePath).certificates()
-    key = try keyFile.privateKey(for: chain)
-    permissionWarning = keyFile.permissionWarning
+    let isOneFile = certificatePath == keyPath
+    let file = isOneFile ? keyFile : try PEMFile(path: certificatePath)
+    let certificates = try file.certificates()
+    key = try keyFile.privateKey(for: certificates.leaf)
+    guard let chain = certificates.ordered(for: key) else {
+      throw .keyMismatch(certificatePath: certificatePath, keyPath: keyPath)
+    }
+    self.chain = chain
     facts = chain.leaf.facts
-    // All pointers are valid as long as this object exists.
-    let owner = chain.certificates.firstIndex { [key] certificate in
-      unsafe X509_check_private_key(certificate.pointer, key.pointer) == 1
-    }
-    ERR_clear_error()
-    switch owner {
-    case 0: break
-    case nil: throw .keyMismatch(certificatePath: certificatePath, keyPath: keyPath)
-    default: throw .leafNotFirst(certificatePath: certificatePath, keyPath: keyPath)
-    }
+    permissionWarning = keyFile.permissionWarning
+    skipped =
+      isOneFile
+      ? file.skipped(reading: [.certificate, .privateKey])
+      : file.skipped(reading: [.certificate]) + keyFile.skipped(reading: [.privateKey])
   }
 
   /// OpenSSL's number of the key type.
@@ -47,7 +49,8 @@ final class TLSCredentials: Sendable {
 
   /// Warnings about files that can be served nevertheless.
   func warnings(at now: Int64) -> [TLSWarning] {
-    chain.warnings(path: certificatePath, at: now) + (permissionWarning.map { [$0] } ?? [])
+    skipped + chain.warnings(path: certificatePath, at: now)
+      + (permissionWarning.map { [$0] } ?? [])
   }
 
   /// Why the first certificate is not valid at `now`; nil if it is.
@@ -59,8 +62,7 @@ final class TLSCredentials: Sendable {
     return .notYetValid(path: certificatePath, subject: facts.subject, notBefore: facts.notBefore)
   }
 
-  /// Sets the certificate, chain and key that `context` uses for this type of key. The chain is
-  /// sent in the order of the file.
+  /// Sets the certificate, chain and key that `context` uses for this type of key.
   func install(in context: OpaquePointer) throws(TLSError) {
     guard let stack = CertificateStack(Array(chain.certificates.dropFirst())) else {
       throw .fromErrorQueue()
@@ -68,7 +70,10 @@ final class TLSCredentials: Sendable {
     ERR_clear_error()
     // The context takes its own references.
     let leaf = unsafe chain.leaf.pointer
-    if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, stack.pointer, 1) == 1 { return }
+    // Without a chain, a client's context completes one from its CAs.
+    let issuers = unsafe chain.certificates.count > 1 ? stack.pointer : nil
+    defer { withExtendedLifetime(stack) {} }
+    if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, issuers, 1) == 1 { return }
     throw tlsError(OpenSSLError.takeFirst())
   }
 

@@ -12,17 +12,15 @@ package enum TLSError: Error, Equatable, Sendable {
   case empty(path: String)
   /// The file has more than `bytesMax` bytes, far more than any valid file of its kind.
   case tooLarge(path: String, bytesMax: Int)
-  /// The file has no PEM block of the `expected` kind.
-  case notPEM(path: String, expected: String)
+  /// The file has no PEM block of the `expected` kind. `found` describes what it has instead.
+  case notPEM(path: String, expected: String, found: String? = nil)
   /// The file has a PEM block of the expected kind, but it cannot be decoded: it is truncated or
   /// corrupt.
   case damaged(path: String, reason: String)
   /// The key is encrypted. A daemon cannot ask anybody for its password.
   case encryptedKey(path: String)
-  /// The key does not belong to the first certificate of the file.
+  /// The key does not belong to the leaf certificate.
   case keyMismatch(certificatePath: String, keyPath: String)
-  /// The key belongs to a later certificate of the file: the leaf must come first.
-  case leafNotFirst(certificatePath: String, keyPath: String)
   /// Two pairs have keys of the same type, but a context can serve only one key of each type.
   case sameKeyType(firstPath: String, secondPath: String, key: String)
   /// The file has no session ticket keys that can be used, or too few.
@@ -61,8 +59,9 @@ package enum TLSError: Error, Equatable, Sendable {
     switch self {
     case .unreadable(let path, _), .notRegular(let path, _), .empty(let path),
       .beingWritten(let path),
-      .tooLarge(let path, _), .notPEM(let path, _), .damaged(let path, _), .encryptedKey(let path),
-      .keyMismatch(_, let path), .leafNotFirst(let path, _), .sameKeyType(_, let path, _),
+      .tooLarge(let path, _), .notPEM(let path, _, _), .damaged(let path, _),
+      .encryptedKey(let path),
+      .keyMismatch(_, let path), .sameKeyType(_, let path, _),
       .ticketKeys(let path, _), .tooWeak(let path, _), .unusable(let path, _):
       path
     case .notValidNow, .policy, .weakPolicy, .library: nil
@@ -81,14 +80,13 @@ extension TLSError: CustomStringConvertible {
     case .empty(let path): "\(path): is empty"
     case .tooLarge(let path, let bytesMax):
       "\(path): is too large: the limit is \(bytesMax) bytes"
-    case .notPEM(let path, let expected): "\(path): contains no PEM \(expected)"
+    case .notPEM(let path, let expected, let found):
+      "\(path): contains no PEM \(expected)" + (found.map { ", but \($0)" } ?? "")
     case .damaged(let path, let reason): "\(path): is damaged: \(reason)"
     case .encryptedKey(let path):
       "\(path): the key is encrypted: decrypt it with `openssl pkey -in … -out …`"
     case .keyMismatch(let certificate, let key):
       "\(key): is not the key of the first certificate in \(certificate)"
-    case .leafNotFirst(let certificate, let key):
-      "\(certificate): the chain is out of order: the certificate of \(key) must come first"
     case .sameKeyType(let first, let second, let key):
       "\(second): has a key of the same type as \(first) (\(key)): use one pair for each type"
     case .ticketKeys(let path, let reason): "\(redactedPath(path)): \(reason)"

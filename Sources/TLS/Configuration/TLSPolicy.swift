@@ -49,6 +49,28 @@ package struct TLSPolicy: Equatable, Sendable {
     [minimumVersion.label, ciphers, cipherSuites, groups ?? ""].joined(separator: " ")
   }
 
+  /// A warning for each name in the operator's lists that selects nothing. OpenSSL rejects a list
+  /// only if none of its names does. Exclusions may name what this OpenSSL no longer has.
+  var unknownCiphers: [TLSWarning] {
+    if ciphers == Self.intermediate.ciphers, cipherSuites == Self.intermediate.cipherSuites {
+      return []
+    }
+    // The context is used only here, and OpenSSL copies the names.
+    guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { return [] }
+    defer { unsafe SSL_CTX_free(context) }
+    defer { ERR_clear_error() }
+    let names = ciphers.split { ":, ;".contains($0) }.filter {
+      $0.first.map("!-+@".contains) == false
+    }
+    let old = names.filter { unsafe SSL_CTX_set_cipher_list(context, String($0)) != 1 }
+    let new = cipherSuites.split(separator: ":").filter { name in
+      unsafe SSL_CTX_set_ciphersuites(context, String(name)) != 1
+        || !Cipher.all(in: context).contains(where: \.isTLS13)
+    }
+    return old.map { .unknownCipher(option: "--tls-ciphers", name: String($0)) }
+      + new.map { .unknownCipher(option: "--tls-ciphersuites", name: String($0)) }
+  }
+
   /// Applies this policy to `context`, and changes no other setting.
   ///
   /// - Returns: the key exchange groups in effect, in OpenSSL's notation.

@@ -2,6 +2,16 @@ import Sys
 
 /// A warning about files or options that can be used nevertheless.
 package enum TLSWarning: Hashable, Sendable {
+  /// A part of a file is not used. `what` describes it.
+  case skipped(path: String, line: Int, what: String)
+  /// A file in a directory of CAs is not used, because of this error.
+  case skippedFile(String)
+  /// A directory of CAs has none.
+  case noAuthorities(path: String)
+  /// An EC key has explicit curve parameters, which RFC 5480 §2.1.1 forbids. Clients reject it.
+  case explicitCurve(path: String, subject: String)
+  /// A name in a list selects no cipher. OpenSSL ignores it.
+  case unknownCipher(option: String, name: String)
   /// A certificate is in the wrong place: clients expect each certificate to be followed by its
   /// issuer.
   case chainOutOfOrder(path: String, subject: String)
@@ -55,6 +65,14 @@ extension TLSWarning: CustomStringConvertible {
   /// Begins with the file or the option.
   package var description: String {
     switch self {
+    case .skipped(let path, let line, let what): "\(path): line \(line): skipped \(what)"
+    case .skippedFile(let error): "skipped \(error)"
+    case .noAuthorities(let path): "\(path): contains no CA certificate: no server is trusted"
+    case .explicitCurve(let path, let subject):
+      "\(path): `\(subject)` has explicit curve parameters: clients reject it; "
+        + "issue it for a key with a named curve"
+    case .unknownCipher(let option, let name):
+      "\(option): `\(name)` is ignored: \(openSSLVersionText()) has no such cipher"
     case .chainOutOfOrder(let path, let subject):
       "\(path): the chain is out of order: the issuer of `\(subject)` must follow it"
     case .missingIssuer(let path, let subject, let issuer):

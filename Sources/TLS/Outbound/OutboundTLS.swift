@@ -57,18 +57,6 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   }
 }
 
-/// Checks a file of CAs by which this program verifies servers.
-///
-/// - Parameter now: Unix time.
-/// - Returns: a warning for each CA if all of them have expired. Old ones beside a valid one do no
-///   harm.
-/// - Throws: why the file cannot be read or used.
-package func checkAuthorities(in path: String, at now: Int64) throws(TLSError) -> [TLSWarning] {
-  let authorities = try PEMFile(path: path).authorities().facts
-  guard authorities.allSatisfy({ $0.notAfter < now }) else { return [] }
-  return authorities.map { .expired(path: path, subject: $0.subject, notAfter: $0.notAfter) }
-}
-
 /// Removes the ciphers of TLS 1.2 for which the server chooses a Diffie-Hellman group: one of ten
 /// thousand bits takes a second. All others stay as they are configured.
 private func disableFiniteFieldDH(in context: OpaquePointer) {
@@ -77,27 +65,4 @@ private func disableFiniteFieldDH(in context: OpaquePointer) {
   let kept = names.filter { name in !["DHE-", "ADH-", "TLS_"].contains { name.hasPrefix($0) } }
   // Without any, OpenSSL keeps its list.
   unsafe SSL_CTX_set_cipher_list(context, kept.joined(separator: ":"))
-}
-
-extension Expiring {
-  /// The validity of the outbound client certificates.
-  ///
-  /// - Parameter path: the PEM file that contains them.
-  /// - Throws: why the file cannot be read or used.
-  package static func outbound(in path: String) throws(TLSError) -> [Expiring] {
-    try PEMFile(path: path).certificates().facts.map { .certificate(.outbound, path: path, $0) }
-  }
-}
-
-extension TLSConfiguration.CredentialPaths {
-  /// Checks the files of an outbound client certificate.
-  ///
-  /// - Parameter now: Unix time.
-  /// - Returns: a warning for each certificate that has expired.
-  /// - Throws: why a file cannot be read or used, or that the key does not belong to the first
-  ///   certificate.
-  package func checkForClient(at now: Int64) throws(TLSError) -> [TLSWarning] {
-    try TLSCredentials(certificatePath: certificate, keyPath: key).expiring
-      .compactMap { $0.warning(at: now) }
-  }
 }

@@ -4,8 +4,10 @@
 struct CredentialFiles {
   /// One entry for each pair of the configuration, in its order.
   var credentials: [TLSCredentials] = []
-  private(set) var authorities: CertificateChain?
-  private(set) var lists: [RevocationList] = []
+  private var authorityFile: (content: CertificateChain, skipped: [TLSWarning])?
+  private var listFile: (content: [RevocationList], skipped: [TLSWarning]) = ([], [])
+  var authorities: CertificateChain? { authorityFile?.content }
+  var lists: [RevocationList] { listFile.content }
   private(set) var ticketKeys: TicketKeyFile?
   /// The number of files, or of pairs, that were read again.
   private(set) var readCount = 0
@@ -37,15 +39,15 @@ struct CredentialFiles {
         })
     }
     if let clients = configuration.clients {
-      let authorities = try take(or: old?.authorities, &errors) { () throws(TLSError) in
+      let authorities = try take(or: old?.authorityFile, &errors) { () throws(TLSError) in
         try check(clients.authoritiesPath)
         return try clients.readAuthorities()
       }
-      lists = try take(or: old?.lists, &errors) { () throws(TLSError) in
+      listFile = try take(or: old?.listFile, &errors) { () throws(TLSError) in
         try check(clients.revocationListsPath)
-        return try clients.readRevocationLists(of: authorities)
+        return try clients.readRevocationLists(of: authorities.content)
       }
-      self.authorities = authorities
+      authorityFile = authorities
     }
     if let path = configuration.ticketKeyPath {
       ticketKeys = try take(or: old?.ticketKeys, &errors) { () throws(TLSError) in
@@ -72,8 +74,9 @@ struct CredentialFiles {
   /// The verification of client certificates with these files; nil if clients are not asked for a
   /// certificate.
   func trust(_ configuration: TLSConfiguration) throws(TLSError) -> ClientTrust? {
-    guard let clients = configuration.clients, let authorities else { return nil }
-    return try ClientTrust(clients, authorities, lists)
+    guard let clients = configuration.clients, let authorityFile else { return nil }
+    return try ClientTrust(
+      clients, authorityFile.content, lists, skipped: authorityFile.skipped + listFile.skipped)
   }
 
   /// Warnings for the client CAs of `old` whose keys were removed, and for its CRLs that were

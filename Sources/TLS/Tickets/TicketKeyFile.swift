@@ -1,4 +1,5 @@
 import COpenSSL
+import Sys
 
 /// Session ticket keys that several servers share, in HAProxy's format: one key on each line, 48 or
 /// 80 bytes in base64, the newest one last.
@@ -15,17 +16,18 @@ struct TicketKeyFile {
   /// - Throws: `.ticketKeys` if a line is not a key, or if there are fewer than three; otherwise
   ///   why the file cannot be read.
   init(path: String) throws(TLSError) {
-    let file = try PEMFile(path: path)
-    let keys = try file.contents.withBytes { bytes throws(TLSError) in
-      try Self.keys(in: bytes, path: path)
+    let file = try PEMFile.contents(path: path)
+    let keys = try file.withText { text throws(TLSError) in
+      if text.isBlank { throw .empty(path: path) }
+      return try Self.keys(in: text, path: path)
     }
     if keys.count < 3 {
       throw .ticketKeys(path: path, reason: "holds \(keys.count) keys, and 3 are needed")
     }
     encrypting = keys[keys.count - 2]
     decrypting = keys.suffix(3).reversed()
-    modified = file.contents.modified
-    permissionWarning = file.permissionWarning
+    modified = file.modified
+    permissionWarning = file.permissionWarning(path: path)
   }
 
   private static func keys(in text: Span<UInt8>, path: String) throws(TLSError) -> [TicketKey] {
@@ -55,7 +57,9 @@ struct TicketKeyFile {
     }
     guard let key = bytes.withBytes({ TicketKey($0) }) else {
       let reason = "line \(number): \(bytes.count) bytes, and a key has 48 or 80"
-      throw .ticketKeys(path: path, reason: reason)
+      // `openssl rand -base64 80` breaks its output after 48 bytes.
+      let hint = "; if the key is wrapped, write it on one line: `openssl rand 80 | base64 -w 108`"
+      throw .ticketKeys(path: path, reason: reason + (bytes.count == 32 ? hint : ""))
     }
     return key
   }

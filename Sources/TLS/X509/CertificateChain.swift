@@ -42,6 +42,28 @@ struct CertificateChain: Sendable {
     return hosts.isEmpty ? all : hosts
   }
 
+  /// This chain with the certificate of `key` first; nil if no leaf has this key. If the others
+  /// form one path from there, each is followed by its issuer. Otherwise they keep their order.
+  func ordered(for key: PrivateKey) -> CertificateChain? {
+    defer { ERR_clear_error() }
+    var rest = certificates
+    let owner = rest.firstIndex { unsafe X509_check_private_key($0.pointer, key.pointer) == 1 }
+    guard let owner else { return nil }
+    let leaf = rest.remove(at: owner)
+    // The key of a CA in the chain was given by mistake.
+    if owner > 0, rest.contains(where: leaf.hasSigned) { return nil }
+    let unsorted = CertificateChain(certificates: [leaf] + rest)
+    var path = [leaf]
+    while let last = path.last, !rest.isEmpty {
+      let issuer = rest.firstIndex {
+        unsafe X509_check_issued($0.pointer, last.pointer) == X509_V_OK
+      }
+      guard let issuer else { return unsorted }
+      path.append(rest.remove(at: issuer))
+    }
+    return CertificateChain(certificates: path)
+  }
+
   /// Checks the chain as clients do at `now`, in Unix time, and returns warnings.
   func warnings(path: String, at now: Int64) -> [TLSWarning] {
     let facts = self.facts
@@ -52,6 +74,11 @@ struct CertificateChain: Sendable {
       }
       if one.notBefore > now {
         warnings.append(.notYetValid(path: path, subject: one.subject, notBefore: one.notBefore))
+      }
+    }
+    for (certificate, one) in zip(certificates, facts) {
+      if let key = unsafe certificate.publicKey, unsafe copenssl_has_explicit_curve(key) == 1 {
+        warnings.append(.explicitCurve(path: path, subject: one.subject))
       }
     }
     if unsafe X509_get_ext_by_NID(leaf.pointer, NID_subject_alt_name, -1) < 0 {

@@ -29,6 +29,13 @@ final class CertificateStore: @unchecked Sendable {
   deinit {
     unsafe X509_STORE_free(pointer)
   }
+
+  /// Makes `context` verify its peers with this store, which must have no CRLs.
+  func install(in context: OpaquePointer) throws(TLSError) {
+    precondition(lists.isEmpty, "the context would outlive the CRLs")
+    // The context takes its own references.
+    if unsafe copenssl_set_store(context, pointer) != 1 { throw .fromErrorQueue() }
+  }
 }
 
 /// Why a certificate was rejected.

@@ -1,27 +1,53 @@
 import COpenSSL
 import Sys
 
-/// The bytes of a PEM file. They are read once, so that all checks are about the same content, and
-/// wiped when nothing uses them any more.
+/// A file of certificates, keys or CRLs, in PEM or DER. It is read once, so that all checks are
+/// about the same content, and wiped when nothing uses it any more.
 struct PEMFile {
   /// The default limit, far more than any certificate chain needs.
   static let bytesMax = 1 << 20
   /// The limit for CRLs: room for more than a million revoked certificates.
   static let revocationListBytesMax = 64 << 20
+  /// The maximum number of warnings about skipped parts of one file.
+  private static let warningsMax = 8
+
+  enum Kind: String, CaseIterable {
+    case certificate
+    case privateKey = "private key"
+    case revocationList = "revocation list"
+  }
 
   let path: String
-  let contents: FileContents
+  let items: [PEMItem]
+  /// Applies only if the file has a secret.
+  private(set) var permissionWarning: TLSWarning?
 
   /// - Parameter bytesMax: the maximum size of the file in bytes.
-  /// - Throws: `.unreadable`, `.notRegular`, `.tooLarge`, or `.empty` for a file of white space
-  ///   only.
+  /// - Throws: `.unreadable`, `.notRegular`, `.tooLarge`, `.unusable`, or `.empty` for a file of
+  ///   white space only.
   init(path: String, bytesMax: Int = Self.bytesMax) throws(TLSError) {
-    self.path = path
-    contents = try Self.contents(path: path, bytesMax: bytesMax)
-    let isBlank = contents.withBytes { bytes in
-      bytes.indices.allSatisfy { bytes[$0] <= UInt8(ascii: " ") }
+    startOpenSSL()
+    let contents = try Self.contents(path: path, bytesMax: bytesMax)
+    var scanner = PEMScanner()
+    if contents.withBytes({ $0.beginsWithDER }) {
+      contents.withBytes { scanner.scan(binary: $0) }
+    } else {
+      try contents.withText { text throws(TLSError) in
+        if text.isBlank { throw .empty(path: path) }
+        scanner.scan(text: text)
+      }
     }
-    if isBlank { throw .empty(path: path) }
+    try self.init(path: path, scanner)
+    permissionWarning = contents.permissionWarning(path: path)
+  }
+
+  /// - Parameter path: the name that messages show.
+  init(path: String, _ scanner: PEMScanner) throws(TLSError) {
+    if scanner.items.count > PEMScanner.itemsMax {
+      throw .unusable(path: path, reason: "contains more than \(PEMScanner.itemsMax) PEM blocks")
+    }
+    self.path = path
+    items = scanner.items
   }
 
   /// Reads a file that may have any format.
@@ -42,26 +68,16 @@ struct PEMFile {
     }
   }
 
-  /// All certificates, in the order of the file.
-  func certificates() throws(TLSError) -> CertificateChain {
-    // The reader is a valid memory BIO, and each certificate is a new object. Memory is wiped
-    // because the file may also contain the key, which OpenSSL decodes on its way.
-    let found = try unsafe blocks("CERTIFICATE", named: "certificate") { reader in
-      unsafe WipedMemory.during { unsafe PEM_read_bio_X509(reader, nil, noPassword, nil) }
-        .map { unsafe Certificate(owning: $0) }
-    }
-    return CertificateChain(certificates: found)
-  }
-
-  /// All certificates of a file of CAs by which servers are verified, as OpenSSL reads it for
-  /// libcurl: also trusted certificates (`openssl x509 -trustout`), and without those that are
-  /// commented out.
-  func authorities() throws(TLSError) -> CertificateChain {
-    // As in `certificates`.
-    let found = try unsafe blocks("CERTIFICATE", named: "certificate", skipsComments: true) {
-      reader in
-      unsafe WipedMemory.during { unsafe PEM_read_bio_X509_AUX(reader, nil, noPassword, nil) }
-        .map { unsafe Certificate(owning: $0) }
+  /// All certificates, in the order of the file. A `TRUSTED CERTIFICATE` keeps its trust settings.
+  ///
+  /// - Parameter skipsMisplaced: text before a BEGIN line is a warning instead of an error.
+  func certificates(skipsMisplaced: Bool = false) throws(TLSError) -> CertificateChain {
+    var found: [Certificate] = []
+    for item in try items(of: .certificate, skipsMisplaced: skipsMisplaced) {
+      let isTrusted: Int32 = item.label == "TRUSTED CERTIFICATE" ? 1 : 0
+      // OpenSSL reads within the bytes, and returns a new object.
+      let new = try unsafe decode(item) { unsafe copenssl_decode_certificate($0, $1, isTrusted) }
+      found.append(unsafe Certificate(owning: new))
     }
     return CertificateChain(certificates: found)
   }
@@ -69,134 +85,123 @@ struct PEMFile {
   /// All CRLs, in the order of the file. The signature of each is checked with the keys of
   /// `authorities`.
   func revocationLists(of authorities: CertificateChain) throws(TLSError) -> [RevocationList] {
-    try RevocationList.decoding.withLock { _ throws(TLSError) in
-      try decodeRevocationLists(of: authorities)
-    }
-  }
-
-  private func decodeRevocationLists(
-    of authorities: CertificateChain
-  ) throws(TLSError) -> [RevocationList] {
-    // The reader is a valid memory BIO, and each CRL is a new object.
-    var found = try unsafe blocks("X509 CRL", named: "revocation list") { reader in
-      unsafe PEM_read_bio_X509_CRL(reader, nil, noPassword, nil).map { unsafe CRL(owning: $0) }
-    }
+    let found = try items(of: .revocationList, skipsMisplaced: false)
     if found.count > RevocationList.countMax {
       throw .unusable(path: path, reason: "contains more than \(RevocationList.countMax) CRLs")
     }
-    var lists: [RevocationList] = []
-    // Moved out one by one, so that a large CRL is freed before its indexed copy is parsed.
-    while !found.isEmpty {
-      lists.append(try RevocationList(found.removeFirst(), authorities, path: path))
-    }
-    return lists
-  }
-
-  /// Calls `read` until the end of the file, and returns the objects it has found, at least one.
-  /// OpenSSL skips a block whose `label` does not begin its line; such a file is damaged, unless it
-  /// `skipsComments` and has another block.
-  private func blocks<Block>(
-    _ label: String, named name: String, skipsComments: Bool = false,
-    _ read: (OpaquePointer) -> Block?
-  ) throws(TLSError) -> [Block] {
-    var found: [Block] = []
-    // The reader is valid during the closure, and `read` does not keep it.
-    let end = unsafe withReader { reader in
-      while let block = unsafe read(reader) { found.append(block) }
-      return OpenSSLError.takeLast()
-    }
-    let isAtEnd = end?.isReason(PEM_R_NO_START_LINE, of: ERR_LIB_PEM) == true
-    let mayLack = skipsComments && !found.isEmpty
-    if !isAtEnd || !mayLack && count(of: "-----BEGIN \(label)-----") > found.count {
-      let reason = isAtEnd ? "a PEM \(name) is not at the beginning of its line" : end?.text
-      throw .damaged(path: path, reason: reason ?? "unknown")
-    }
-    if found.isEmpty { throw .notPEM(path: path, expected: name) }
-    return found
-  }
-
-  /// Like `privateKey()`, but first tries the type of the leaf's key. Without a type, OpenSSL 3.0
-  /// compares all its decoders with all types, which takes longer than a handshake.
-  func privateKey(for chain: CertificateChain) throws(TLSError) -> PrivateKey {
-    // The chain owns its leaf. The key is a new object that `PrivateKey` takes over.
-    let key = unsafe withReader { reader in
-      unsafe WipedMemory.during {
-        unsafe copenssl_read_key_for(chain.leaf.pointer, reader, noPassword)
+    return try RevocationList.decoding.withLock { _ throws(TLSError) in
+      var lists: [RevocationList] = []
+      for item in found {
+        // OpenSSL reads within the bytes, and returns a new object.
+        let new = try unsafe decode(item) { start, count in
+          var next = unsafe start
+          return unsafe d2i_X509_CRL(nil, &next, count)
+        }
+        lists.append(try RevocationList(unsafe CRL(owning: new), authorities, path: path))
       }
+      return lists
     }
-    if let key = unsafe key { return unsafe PrivateKey(owning: key) }
-    return try privateKey()
   }
 
   /// The first private key of the file.
   ///
+  /// - Parameter leaf: its type of key is tried first. Without a type, OpenSSL 3.0 compares all its
+  ///   decoders with all types, which takes longer than a handshake.
   /// - Throws: `.encryptedKey`, `.notPEM` or `.damaged`.
-  func privateKey() throws(TLSError) -> PrivateKey {
-    var isEncrypted = false
-    var error: OpenSSLError?
-    let key: PrivateKey? = unsafe withReader { reader in
-      // `noPassword` writes to the flag only during the call. The key is a new object that
-      // `PrivateKey` takes over.
-      let key = unsafe withUnsafeMutablePointer(to: &isEncrypted) { flag in
-        unsafe WipedMemory.during {
-          unsafe PEM_read_bio_PrivateKey(reader, nil, noPassword, flag)
-        }
-      }
-      error = OpenSSLError.takeLast()
-      return unsafe key.map { unsafe PrivateKey(owning: $0) }
-    }
-    if let key { return key }
-    // For the traditional format OpenSSL asks for no password: `startOpenSSL` has left out the
-    // names of its ciphers.
-    if isEncrypted || count(of: "Proc-Type: 4,ENCRYPTED") > 0 { throw .encryptedKey(path: path) }
-    if count(of: "PRIVATE KEY-----") == 0 { throw .notPEM(path: path, expected: "private key") }
-    throw .damaged(path: path, reason: error?.text ?? "unknown")
-  }
-
-  /// A warning if every user of the machine can read or change the file, which contains a secret;
-  /// otherwise nil.
-  var permissionWarning: TLSWarning? {
-    contents.mode & 0o006 == 0 ? nil : .worldAccessibleSecret(path: path, mode: contents.mode)
-  }
-
-  /// How often the file has `text`, wherever it is in a line.
-  private func count(of text: String) -> Int {
-    let text = Array(text.utf8)
-    return contents.withBytes { bytes in
-      bytes.indices.count { start in
-        text.indices.allSatisfy { start + $0 < bytes.count && bytes[start + $0] == text[$0] }
+  func privateKey(for leaf: Certificate? = nil) throws(TLSError) -> PrivateKey {
+    let item = try items(of: .privateKey, skipsMisplaced: true)[0]
+    if item.label == "ENCRYPTED PRIVATE KEY" { throw .encryptedKey(path: path) }
+    // OpenSSL reads within the bytes, and returns a new object. The leaf owns its key.
+    let new = try unsafe decode(item) { start, count in
+      unsafe WipedMemory.during {
+        unsafe copenssl_decode_key(start, count, item.label, leaf?.publicKey)
       }
     }
+    return unsafe PrivateKey(owning: new)
   }
 
-  private func withReader<Result>(_ body: (OpaquePointer) -> Result) -> Result {
-    startOpenSSL()
-    ERR_clear_error()
-    // The BIO reads the bytes of the file, and is freed before they are.
-    return contents.withBytes { bytes in
-      unsafe bytes.withUnsafeBytes { buffer in unsafe read(buffer, body) }
+  /// A warning for each part of the file that is not read as one of `kinds`.
+  func skipped(reading kinds: [Kind]) -> [TLSWarning] {
+    var unread = Set(kinds)
+    let skipped = items.filter { item in
+      // `openssl ecparam -genkey` writes the curve before the key, which names it again.
+      if item.label == "EC PARAMETERS" { return false }
+      guard let kind = item.kind, !item.isMisplaced else { return true }
+      return kind == .privateKey ? unread.remove(kind) == nil : !unread.contains(kind)
+    }
+    return skipped.prefix(Self.warningsMax).map {
+      .skipped(path: path, line: $0.line, what: $0.what)
     }
   }
 
-  private func read<Result>(
-    _ buffer: UnsafeRawBufferPointer, _ body: (OpaquePointer) -> Result
-  ) -> Result {
-    // The BIO only reads `buffer`, and is freed before this function returns.
-    guard let reader = unsafe BIO_new_mem_buf(buffer.baseAddress, Int32(buffer.count)) else {
-      preconditionFailure("OpenSSL has no memory to read a file with")
+  /// At least one item.
+  private func items(of kind: Kind, skipsMisplaced: Bool) throws(TLSError) -> [PEMItem] {
+    let all = items.filter { $0.kind == kind }
+    let placed = all.filter { !$0.isMisplaced }
+    if all.isEmpty { throw .notPEM(path: path, expected: kind.rawValue, found: items.first?.what) }
+    return skipsMisplaced && !placed.isEmpty ? placed : all
+  }
+
+  /// The object that `parse` creates from the item's bytes.
+  private func decode(
+    _ item: PEMItem, _ parse: (UnsafePointer<UInt8>?, Int) -> OpaquePointer?
+  ) throws(TLSError) -> OpaquePointer {
+    let reason: String
+    switch item.content {
+    case .der(let der):
+      ERR_clear_error()
+      defer { ERR_clear_error() }
+      // The caller takes over the object.
+      if let object = unsafe der.decode(parse) { return unsafe object }
+      reason = "invalid \(item.label): \(OpenSSLError.takeFirst()?.text ?? "unknown")"
+    case .encrypted: throw .encryptedKey(path: path)
+    case .damaged(let damage): reason = damage
+    case .misplaced, .stray: reason = item.what
     }
-    defer { unsafe BIO_free(reader) }
-    return unsafe body(reader)
+    throw .damaged(path: path, reason: "line \(item.line): \(reason)")
   }
 }
 
-/// Replaces OpenSSL's default callback, which asks for a password on the terminal. This one gives
-/// no password, and sets `flag` to record that the key needs one.
-private func noPassword(
-  _ buffer: UnsafeMutablePointer<CChar>?, _ capacity: Int32, _ isWriting: Int32,
-  _ flag: UnsafeMutableRawPointer?
-) -> Int32 {
-  // `privateKey` passes a pointer to its own Bool; `certificates` and `revocationLists` pass nil.
-  unsafe flag?.assumingMemoryBound(to: Bool.self).pointee = true
-  return -1
+extension PEMItem {
+  /// Nil for what this program never reads.
+  var kind: PEMFile.Kind? {
+    switch label {
+    case "CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE": .certificate
+    case "X509 CRL": .revocationList
+    case "OPENSSH PRIVATE KEY": nil
+    case "PKCS#11 PROVIDER URI": .privateKey
+    default: label.hasSuffix("PRIVATE KEY") ? .privateKey : nil
+    }
+  }
+
+  fileprivate var isMisplaced: Bool { if case .misplaced = content { true } else { false } }
+
+  /// What the item is, and how to convert it if that helps.
+  fileprivate var what: String {
+    if case .stray(let what) = content { return what }
+    if isMisplaced {
+      return "a block with text before its BEGIN line: from JSON or a table, extract the field "
+        + "with `jq -r` or `vault … -field=`"
+    }
+    if let kind { return "a \(kind.rawValue)" }
+    return switch label {
+    case "PKCS12": "PKCS#12: convert it with `openssl pkcs12 -in … -nodes`"
+    case "PKCS7", "CMS": "PKCS#7: convert it with `openssl pkcs7 -print_certs [-inform DER]`"
+    case "CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST":
+      "a certificate signing request (CSR): use the certificate that the CA issues for it"
+    default: "a block of type \(label)"
+    }
+  }
+}
+
+extension FileContents {
+  /// A warning if every user of the machine can read or change the file, which contains a secret;
+  /// otherwise nil.
+  func permissionWarning(path: String) -> TLSWarning? {
+    mode & 0o006 == 0 ? nil : .worldAccessibleSecret(path: path, mode: mode)
+  }
+}
+
+extension Span<UInt8> {
+  var isBlank: Bool { indices.allSatisfy { self[$0] <= UInt8(ascii: " ") } }
 }

@@ -62,3 +62,15 @@ def test_a_file_of_authorities_replaces_their_directory(watch, consul, certifica
     watching = watch(address=f"https://{consul.address}", environment=environment)
     watching.run.wait_for_event("discovery_failed")
     assert watching.origin() is None
+
+
+def test_its_connection_is_not_reused_for_a_node(watch, consul, certificates, tmp_path):
+    """Without an index to block on, the connection is idle when the node is probed."""
+    host, port = consul.address.rsplit(":", 1)
+    consul.set([entry("vault-a", address=host, port=int(port))], X_Consul_Index=None)
+    watching = watch(
+        "-I", "--verify-target", address=f"https://{consul.address}", environment={
+            "CONSUL_CACERT": str(certificates.ca),
+            "VAULT_CACERT": str(Authority(tmp_path / "other").certificate)})
+    assert "certificate" in watching.run.wait_for_event("node_unusable")
+    assert {request.path for request in consul.requests} == {"/v1/health/service/vault"}

@@ -31,7 +31,6 @@ def files(tmp_path_factory):
     (directory / "large.pem").write_bytes(b"x" * (2 << 20))
     return {
         "chain": join(directory / "chain.pem", good.certificate, root.certificate), "key": good.key,
-        "reversed": join(directory / "reversed.pem", root.certificate, good.certificate),
         "half": halves[0], "half_key": halves[1], "empty": directory / "empty.pem",
         "large": directory / "large.pem", "second": second.certificate,
         "second_key": second.key, "weak": weak.certificate, "weak_key": weak.key,
@@ -61,7 +60,6 @@ TABLE = [
     (78, "-c {half} -k {key}", "--cert-path", "half", "is damaged"),
     (78, "-c {chain} -k {half_key}", "--key-path", "half_key", "is damaged"),
     (78, "-c {large} -k {key}", "--cert-path", "large", "is too large: the limit is 1048576 bytes"),
-    (78, "-c {reversed} -k {key}", "--cert-path", "reversed", "must come first"),
     (78, "-c {chain} -k {second_key}", "--key-path", "second_key", "is not the key of the first"),
     (78, "-c {weak} -k {weak_key}", "--cert-path", "weak", "is too weak"),
     (78, "-c {chain} -k {key} -c {second} -k {second_key}", "--key-path", "second_key",

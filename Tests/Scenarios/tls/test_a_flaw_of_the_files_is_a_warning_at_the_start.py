@@ -23,7 +23,7 @@ def pki(tmp_path_factory):
 # The options of the leaf, the parts after it in the file, the mode of the key, and the words
 # logged.
 FLAWS = {
-    "order": ({}, ("root", "between"), 0o600, "the chain is out of order"),
+    "order": ({}, ("other", "between"), 0o600, "the chain is out of order"),
     "intermediate": (
         {}, (), 0o600,
         "the issuer of `CN=localhost` is missing: add the certificate of `CN=Between`"),
@@ -44,7 +44,8 @@ FLAWS = {
 def test_a_flaw(serving, pki, tmp_path, flaw):
     options, parts, mode, words = FLAWS[flaw]
     root, between = pki
-    files = {"root": root.certificate, "between": between.certificate}
+    files = {"between": between.certificate}
+    files["other"] = Authority(tmp_path / "other", "Other").certificate
     pair = between.issue(**options)
     chain = join(tmp_path / "chain.pem", pair.certificate, *(files[part] for part in parts))
     pair.key.chmod(mode)

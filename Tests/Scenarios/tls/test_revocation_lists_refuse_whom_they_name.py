@@ -322,20 +322,20 @@ def test_a_sound_ca_of_each_key_is_no_warning(is_served, root, tmp_path):
     assert not [line for line in run.lines if f"{tmp_path}" in line]
 
 
-@pytest.mark.parametrize("indented", ["ca", "crl"])
-def test_a_block_that_does_not_begin_its_line(
-    redirector, certificates, root, team, tmp_path, indented
+@pytest.mark.parametrize("prefixed", ["ca", "crl"])
+def test_a_block_with_text_before_it(
+    redirector, certificates, root, team, tmp_path, prefixed
 ):
     """OpenSSL would leave it out, and with it what the list revokes."""
     files = {"ca": [root.certificate, team.certificate],
              "crl": [team.revocation_list(), root.revocation_list()]}
     for name, parts in files.items():
         first, second = (part.read_text() for part in parts)
-        if name == indented:
-            second = "".join(f"  {line}\n" for line in second.splitlines())
+        if name == prefixed:
+            second = f"{name}: {second}"
         (tmp_path / name).write_text(first + second)
     run = redirector(
         "--vault-addr", "https://127.0.0.1:1", "-c", certificates.chain, "-k", certificates.key,
         "--client-ca", tmp_path / "ca", "--client-crl", tmp_path / "crl", listeners=0)
     assert run.process.wait(60) == 78
-    run.wait_for_line(f"{tmp_path / indented}: is damaged: a PEM ")
+    run.wait_for_line(f"{tmp_path / prefixed}: is damaged: line ")

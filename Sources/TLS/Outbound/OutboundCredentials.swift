@@ -1,0 +1,101 @@
+import COpenSSL
+import Sys
+
+/// The CAs by which this program verifies Consul or Vault. Files are read again for each
+/// connection, so that a rotated CA takes effect without a reload.
+package enum ServerAuthorities: Hashable, Sendable {
+  case file(String)
+  /// All files in and below a directory, whatever their names, as the Vault CLI reads
+  /// `VAULT_CAPATH`; or one file.
+  case tree(String)
+  case pem(String)
+
+  /// The maximum number of directory entries in a tree.
+  private static let entriesMax = 4096
+
+  /// - Parameter now: Unix time.
+  /// - Returns: warnings about what is skipped, and about each CA if all of them have expired. Old
+  ///   ones beside a valid one do no harm.
+  /// - Throws: why the CAs cannot be read or used.
+  package func check(at now: Int64) throws(TLSError) -> [TLSWarning] {
+    let (certificates, warnings) = try read()
+    let facts = certificates.map(\.facts)
+    if facts.isEmpty { return warnings + [.noAuthorities(path: name)] }
+    guard facts.allSatisfy({ $0.notAfter < now }) else { return warnings }
+    return warnings + facts.map { .expired(path: name, subject: $0.subject, notAfter: $0.notAfter) }
+  }
+
+  /// Makes `context`, an `SSL_CTX` for clients, trust these CAs and no others.
+  ///
+  /// They go into a store of their own. libcurl fills the context's default store, before or after
+  /// this call, and some versions add the system's CAs to it whatever their options say.
+  package func install(in context: UnsafeMutableRawPointer) throws(TLSError) {
+    // As with libcurl's own store, an intermediate CA is a trust anchor too.
+    let store = try CertificateStore(trusting: read().0, flags: X509_V_FLAG_PARTIAL_CHAIN)
+    // The caller's context is valid.
+    try unsafe store.install(in: OpaquePointer(context))
+  }
+
+  private var name: String {
+    switch self {
+    case .file(let path), .tree(let path): path
+    case .pem: "the value"
+    }
+  }
+
+  private func read() throws(TLSError) -> ([Certificate], [TLSWarning]) {
+    var (certificates, warnings) = ([Certificate](), [TLSWarning]())
+    func add(_ file: PEMFile) throws(TLSError) {
+      certificates += try file.certificates(skipsMisplaced: true).certificates
+      warnings += file.skipped(reading: [.certificate])
+    }
+    switch self {
+    case .pem(let text):
+      var scanner = PEMScanner()
+      let bytes = Array(text.utf8)
+      scanner.scan(text: bytes.span)
+      try add(PEMFile(path: name, scanner))
+    case .tree(let root) where FileContents.isSpecial(root):
+      let paths: [String]
+      do {
+        paths = try files(below: root, entriesMax: Self.entriesMax)
+      } catch {
+        throw .unreadable(path: root, errno: error.code)
+      }
+      for path in paths {
+        do { try add(PEMFile(path: path)) } catch { warnings.append(.skippedFile("\(error)")) }
+      }
+    case .file(let path), .tree(let path): try add(PEMFile(path: path))
+    }
+    return (certificates, warnings)
+  }
+}
+
+extension TLSConfiguration.CredentialPaths {
+  /// Checks the files of an outbound client certificate.
+  ///
+  /// - Parameter now: Unix time.
+  /// - Returns: warnings about what is skipped, and about each certificate that has expired.
+  /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
+  package func checkForClient(at now: Int64) throws(TLSError) -> [TLSWarning] {
+    let credentials = try TLSCredentials(certificatePath: certificate, keyPath: key)
+    return credentials.skipped + credentials.expiring.compactMap { $0.warning(at: now) }
+  }
+
+  /// Reads the files, and makes `context`, an `SSL_CTX` for clients, present this certificate.
+  package func install(in context: UnsafeMutableRawPointer) throws(TLSError) {
+    // The caller's context is valid.
+    try unsafe TLSCredentials(certificatePath: certificate, keyPath: key)
+      .install(in: OpaquePointer(context))
+  }
+}
+
+extension Expiring {
+  /// The validity of the outbound client certificates.
+  ///
+  /// - Parameter path: the file that contains them.
+  /// - Throws: why the file cannot be read or used.
+  package static func outbound(in path: String) throws(TLSError) -> [Expiring] {
+    try PEMFile(path: path).certificates().facts.map { .certificate(.outbound, path: path, $0) }
+  }
+}

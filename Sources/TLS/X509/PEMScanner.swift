@@ -1,0 +1,257 @@
+import COpenSSL
+import Glibc
+
+/// One part of a file: a PEM block, a DER object, or data that is neither.
+struct PEMItem {
+  enum Content {
+    case der(DERBytes)
+    /// A block with RFC 1421's header for encryption.
+    case encrypted
+    /// A block that cannot be decoded, and why.
+    case damaged(String)
+    /// A block with text before its BEGIN line, which may be meant to disable it.
+    case misplaced
+    /// Data outside any block, and what it seems to be.
+    case stray(String)
+  }
+
+  /// The PEM label, also for a DER object; empty for stray data.
+  let label: String
+  let line: Int
+  let content: Content
+}
+
+/// The bytes of an object that may be a key.
+final class DERBytes {
+  private let bytes: SecretBytes
+
+  init(_ bytes: consuming SecretBytes) { self.bytes = bytes }
+
+  var hasTrailingData: Bool {
+    bytes.withBytes { ($0.element(at: 0)?.upperBound ?? $0.count) < $0.count }
+  }
+
+  /// Calls `body` with the start and the number of the bytes, which it must not keep.
+  func decode<Result>(_ body: (UnsafePointer<UInt8>?, Int) -> Result) -> Result {
+    // The buffer is valid during the call.
+    bytes.withBytes { unsafe $0.withUnsafeBufferPointer { unsafe body($0.baseAddress, $0.count) } }
+  }
+}
+
+/// Splits a file into items, and drops only comments and explanatory text (RFC 7468 §5.2).
+///
+/// OpenSSL's own reader needs each boundary on a line of its own, and silently skips a block whose
+/// boundary is not. This one takes white space anywhere (RFC 7468 §3, "lax"), and the brackets and
+/// quotes in which `vault read -field` and `jq` print lists.
+struct PEMScanner {
+  /// Scanning stops above this number of items, which no valid file reaches.
+  static let itemsMax = 16_384
+  /// A word of this length is data: a full line of base64 (RFC 7468 §2).
+  private static let dataBytesMin = 64
+
+  /// What the current line has before the current position, since the last block.
+  private enum Prefix { case blank, hash, comment, text }
+
+  private(set) var items: [PEMItem] = []
+  private var line = 1
+  private var prefix = Prefix.blank
+  /// Data up to the next boundary is commented out, or already reported.
+  private var isAccountedFor = false
+
+  /// Scans DER objects, and any text after them.
+  mutating func scan(binary bytes: Span<UInt8>) {
+    var rest = bytes
+    while rest.beginsWithDER, items.count <= Self.itemsMax, let object = rest.element(at: 0) {
+      var copy = SecretBytes(capacity: object.upperBound)
+      for index in 0..<object.upperBound { copy.append(rest[index]) }
+      items.append(
+        PEMItem(label: rest.label(ofDER: object), line: 1, content: .der(DERBytes(copy))))
+      rest = rest.extracting(droppingFirst: object.upperBound)
+    }
+    scan(text: rest)
+  }
+
+  mutating func scan(text: Span<UInt8>) {
+    var (index, wordStart) = (0, 0)
+    while index < text.count, items.count <= Self.itemsMax {
+      let byte = text[index]
+      if byte == UInt8(ascii: "-"), let end = boundary(in: text, at: index) {
+        (index, wordStart) = (end, end)
+        continue
+      }
+      index += 1
+      switch Unicode.Scalar(byte) {
+      case "\n": (line, prefix) = (line + 1, .blank)
+      case " ", "\t"..."\r", "[", "\"", "'", ",": break
+      case "#" where prefix != .text: prefix = prefix == .comment ? .comment : .hash
+      case "\0"..<" ": stray("binary data: truncated DER, or another format appended to PEM")
+      case "A"..."Z", "a"..."z", "0"..."9", "+", "/", "\u{80}"...:
+        noteText()
+        if index - wordStart == Self.dataBytesMin {
+          stray(
+            text.has("LS0tLS1CRUdJT", at: wordStart)
+              ? "PEM in base64: decode it with `base64 -d`" : "data without a BEGIN line")
+        }
+        continue
+      default: noteText()
+      }
+      wordStart = index
+    }
+  }
+
+  private mutating func noteText() {
+    prefix = prefix == .blank || prefix == .text ? .text : .comment
+  }
+
+  private mutating func stray(_ what: String) {
+    if isAccountedFor || prefix == .hash || prefix == .comment { return }
+    items.append(PEMItem(label: "", line: line, content: .stray(what)))
+    isAccountedFor = true
+  }
+
+  /// Takes the boundary at `index`, with its block if it begins one.
+  ///
+  /// - Returns: where to continue; nil if there is no boundary.
+  private mutating func boundary(in text: Span<UInt8>, at index: Int) -> Int? {
+    if text.has("-----END", at: index) {
+      stray("an END line without a BEGIN line")
+      isAccountedFor = false
+      noteText()
+      return index + "-----END".utf8.count
+    }
+    guard text.has("-----BEGIN", at: index) else { return nil }
+    guard let label = text.label(at: index + "-----BEGIN ".utf8.count) else {
+      stray("an incomplete BEGIN line")
+      return nil
+    }
+    let start = index + "-----BEGIN \(label)-----".utf8.count
+    func item(_ content: PEMItem.Content) -> PEMItem {
+      PEMItem(label: label, line: line, content: content)
+    }
+    let endLine = "-----END \(label)-----"
+    if prefix == .blank, let end = text.find("-----", from: start), text.has(endLine, at: end) {
+      let body = text.extracting(start..<end)
+      let content = Self.content(of: body)
+      items.append(item(content))
+      isAccountedFor = false
+      if case .der(let der) = content, der.hasTrailingData,
+        ["CERTIFICATE", "X509 CRL"].contains(label)
+      {
+        stray("data after the first object of the block")
+      }
+      var next = 0
+      while let newline = body.find("\n", from: next) { (line, next) = (line + 1, newline + 1) }
+      isAccountedFor = false
+      return end + endLine.utf8.count
+    }
+    if prefix != .hash {
+      items.append(item(prefix == .blank ? .damaged("no END line") : .misplaced))
+    }
+    isAccountedFor = true
+    noteText()
+    return start
+  }
+
+  private static func content(of body: Span<UInt8>) -> PEMItem.Content {
+    if body.find("Proc-Type: 4,ENCRYPTED") != nil { return .encrypted }
+    if body.find("\\n") != nil {
+      return .damaged("`\\n` in place of line breaks: convert it with `jq -r` or `printf %b`")
+    }
+    var der = SecretBytes(capacity: body.count + 3)
+    // OpenSSL reads within the span, and writes at most 3 bytes for each 4 that it reads. Its
+    // context holds a line of the text.
+    let count = unsafe der.fill { target in
+      unsafe body.withUnsafeBufferPointer { source in
+        WipedMemory.during {
+          unsafe Int(copenssl_decode_base64(target, source.baseAddress, Int32(source.count)))
+        }
+      }
+    }
+    // OpenSSL stops at a dash without an error.
+    return count > 0 && body.find("-") == nil ? .der(DERBytes(der)) : .damaged("invalid base64")
+  }
+}
+
+extension Span<UInt8> {
+  /// Whether this is a SEQUENCE that no text begins like: its length has the long form, or it
+  /// begins with an INTEGER, as short keys do.
+  var beginsWithDER: Bool {
+    count > 2 && self[0] == 0x30 && ((0x80...0x84).contains(self[1]) || self[2] == 0x02)
+  }
+
+  /// The content of the ASN.1 element at `index` (X.690 §8.1); nil if it is truncated. An
+  /// indefinite length, which PKCS#12 files may have, reaches to the end.
+  fileprivate func element(at index: Int) -> Range<Int>? {
+    guard index + 2 <= count else { return nil }
+    let first = Int(self[index + 1])
+    let start = index + 2 + Swift.max(0, first - 0x80)
+    guard first <= 0x84, start <= count else { return nil }
+    var length = first < 0x80 ? first : first == 0x80 ? count - start : 0
+    for digit in index + 2..<start { length = length << 8 | Int(self[digit]) }
+    return start + length <= count ? start..<start + length : nil
+  }
+
+  /// The tags of the first elements in `content`.
+  private func tags(in content: Range<Int>) -> [UInt8] {
+    var (tags, index) = ([UInt8](), content.lowerBound)
+    while index < content.upperBound, tags.count < 5, let child = element(at: index) {
+      tags.append(self[index])
+      index = child.upperBound
+    }
+    return tags
+  }
+
+  /// The PEM label for a DER object, by its structure.
+  fileprivate func label(ofDER content: Range<Int>) -> String {
+    let (integer, oid, sequence, times): (UInt8, UInt8, UInt8, [UInt8]) = (2, 6, 0x30, [23, 24])
+    let outer = tags(in: content)
+    guard let first = element(at: content.lowerBound) else { return "DER" }
+    if outer.first == oid { return "PKCS7" }
+    if outer.first == integer {
+      return first.count == 1 && self[first.lowerBound] == 3 ? "PKCS12" : "PRIVATE KEY"
+    }
+    let inner = tags(in: first)
+    if inner.first == oid { return outer.last == 4 ? "ENCRYPTED PRIVATE KEY" : "PUBLIC KEY" }
+    if inner.contains(where: times.contains) { return "X509 CRL" }
+    return inner == [integer, sequence, sequence, 0xA0] ? "CERTIFICATE REQUEST" : "CERTIFICATE"
+  }
+
+  /// The label from `start` to the five dashes. It is short and printable, for use in messages.
+  fileprivate func label(at start: Int) -> String? {
+    var label = ""
+    for index in start..<start + 40 where index < count {
+      if has("-----", at: index) { return label.isEmpty ? nil : label }
+      guard (0x20...0x5A).contains(self[index]) else { return nil }
+      label.unicodeScalars.append(Unicode.Scalar(self[index]))
+    }
+    return nil
+  }
+
+  fileprivate func has(_ text: String, at start: Int) -> Bool {
+    var index = start
+    for byte in text.utf8 {
+      guard index < count, self[index] == byte else { return false }
+      index += 1
+    }
+    return true
+  }
+
+  /// The first index of `text`, which must not be empty. With memchr(3), because a CRL can have
+  /// 64 MiB.
+  fileprivate func find(_ text: String, from start: Int = 0) -> Int? {
+    var index = start
+    while index < count {
+      // memchr reads within the span, and returns null or a pointer into it.
+      let found: Int? = unsafe withUnsafeBytes { bytes in
+        guard let base = bytes.baseAddress,
+          let hit = unsafe memchr(base + index, Int32(text.utf8.first ?? 0), bytes.count - index)
+        else { return nil }
+        return unsafe UnsafeRawPointer(hit) - base
+      }
+      guard let found else { return nil }
+      if has(text, at: found) { return found }
+      index = found + 1
+    }
+    return nil
+  }
+}
