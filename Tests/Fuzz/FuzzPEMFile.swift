@@ -1,0 +1,35 @@
+@testable import TLS
+
+@c(LLVMFuzzerTestOneInput)
+func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
+  // libFuzzer owns `count` bytes at `data` during this call.
+  let bytes = unsafe Array(UnsafeBufferPointer(start: data, count: count))
+  guard let file = read(bytes) else { return 0 }
+  let warnings = file.skipped(reading: [])
+  check(
+    !warnings.isEmpty || file.items.allSatisfy { $0.label == "EC PARAMETERS" },
+    "what is not read is reported")
+  check(
+    warnings.allSatisfy { $0.description.utf8.allSatisfy { $0 >= 0x20 } },
+    "a warning has no control characters")
+  _ = try? file.privateKey()
+  if let chain = try? file.certificates() {
+    check(
+      chain.certificates.count == file.items.count { $0.kind == .certificate },
+      "no certificate is dropped")
+    _ = try? file.revocationLists(of: chain)
+  }
+  if !bytes.span.beginsWithDER {
+    check(
+      read(Array("\n  ".utf8) + bytes)?.items.map(\.label) == file.items.map(\.label),
+      "leading white space changes nothing")
+  }
+  return 0
+}
+
+private func read(_ bytes: [UInt8]) -> PEMFile? {
+  startOpenSSL()
+  var scanner = PEMScanner()
+  scanner.scan(binary: bytes.span)
+  return try? PEMFile(path: "input", scanner)
+}
