@@ -48,13 +48,22 @@ let package = Package(
       swiftSettings: safety),
 
     // Layer 4
-    .executableTarget(
-      name: "vault-redirector",
+    .target(
+      name: "Configuration",
       dependencies: [
-        "Frontend", "Discovery", "Status", "TLS", "ProxyProtocol", "Redirect", "Sys", "HTTP1",
-        "Telemetry",
+        "Frontend", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys", "Telemetry",
         .product(name: "ArgumentParser", package: "swift-argument-parser"),
       ],
+      swiftSettings: safety),
+    .target(
+      name: "Daemon",
+      dependencies: [
+        "Configuration", "Frontend", "Discovery", "Status", "TLS", "Redirect", "Sys", "HTTP1",
+        "Telemetry",
+      ],
+      swiftSettings: safety),
+    .executableTarget(
+      name: "vault-redirector", dependencies: ["Configuration", "Daemon", "Sys"],
       swiftSettings: safety),
 
     // What tests of two modules share.
@@ -78,6 +87,14 @@ let package = Package(
       exclude: ["Fixtures"], swiftSettings: safety),
     .testTarget(
       name: "StatusTests", dependencies: ["Status", "Redirect", "TLS", "Telemetry", "Sys"],
+      swiftSettings: safety),
+    .testTarget(
+      name: "ConfigurationTests",
+      dependencies: ["Configuration", "Discovery", "Frontend", "Sys", "TLS", "Telemetry"],
+      swiftSettings: safety),
+    .testTarget(
+      name: "DaemonTests",
+      dependencies: ["Daemon", "HTTP1", "Redirect", "Status", "Sys", "Telemetry"],
       swiftSettings: safety),
   ],
   swiftLanguageModes: [.v6]

@@ -61,7 +61,7 @@ def refusal(binary, certificates, option: str, value: str, **environment: str) -
         [binary, "--check-config", *words, option, value, CONSUL], capture_output=True, text=True,
         timeout=60, env=environment)
     assert (done.returncode, done.stderr) == (78, "")
-    [line] = done.stdout.splitlines()
+    [line, _] = done.stdout.splitlines()
     assert line.startswith(f"error: {option}: ")
     return line
 

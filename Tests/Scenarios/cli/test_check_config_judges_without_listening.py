@@ -26,13 +26,15 @@ INTERMEDIATE = [
 
 @pytest.fixture(scope="module")
 def check(binary):
-    """Runs it, and returns the exit code and the printed lines."""
+    """Runs it, and returns the exit code and the printed lines without the verdict."""
 
     def run(*arguments):
         done = subprocess.run(
             [binary, "--check-config", *map(str, arguments)], stdin=subprocess.DEVNULL,
             capture_output=True, text=True, timeout=60, env={"VAULT_REDIRECTOR_PORT": "1"})
-        return done.returncode, (done.stdout + done.stderr).splitlines()
+        *lines, verdict = (done.stdout + done.stderr).splitlines()
+        assert verdict.startswith(f"configuration is {'invalid' if done.returncode else 'valid'}")
+        return done.returncode, lines
 
     return run
 
@@ -59,7 +61,7 @@ def test_both_types_of_key_and_the_policy_are_shown(check, certificates):
     assert lines[4].startswith("a modern client gets: X25519")
     assert lines[5].startswith("certificate: ECDSA P-256, CN=localhost, serial ")
     assert lines[6].startswith("certificate: RSA 2048, CN=localhost, serial ")
-    assert lines[7:] == ["client certificates: not asked for"]
+    assert lines[7:9] == ["client certificates: not asked for", f"discovery: Consul at {CONSUL}"]
 
 
 def test_modern_is_tls_1_3_alone(check, certificates):
@@ -194,7 +196,7 @@ def test_a_socket_that_was_left_stays(check, tmp_path):
 def test_a_port_in_use_may_be_the_running_process_s(check):
     with socket.create_server(("127.0.0.1", 0)) as server:
         place = "127.0.0.1:%d" % server.getsockname()[1]
-        assert check("--admin", place, CONSUL) == (0, ["TLS: none, the port speaks plain HTTP"])
+        assert check("--admin", place, CONSUL) == check(CONSUL)
 
 
 def test_the_path_of_a_unix_socket_is_judged(check, tmp_path):
@@ -210,7 +212,7 @@ def test_the_path_of_a_unix_socket_is_judged(check, tmp_path):
     code, [line] = check("--admin", f"unix:{file}", CONSUL)
     assert code == 78 and line.startswith(f"error: --admin: cannot listen on {file}: ")
     # The service's directory is made at its start.
-    code, [line, _] = check("--admin", f"unix:{tmp_path}/none/x", CONSUL)
+    code, [line, *_] = check("--admin", f"unix:{tmp_path}/none/x", CONSUL)
     assert code == 0 and line.startswith("warning: --admin: cannot listen on ")
 
 
@@ -286,22 +288,23 @@ def on_a_terminal(binary, *arguments) -> tuple[int, list[str]]:
                 text += piece
         except OSError:  # EIO: the process has ended.
             pass
-    return process.wait(60), text.decode().splitlines()
+    return process.wait(60), text.decode().splitlines()[:-1]
 
 
 def test_only_a_terminal_waits_for_consul(binary, check):
-    plain = "TLS: none, the port speaks plain HTTP"
     with StandInConsul() as consul:
         address = f"127.0.0.1:{consul.port}"
         consul.set([entry("vault-a")])
-        assert check(address) == (0, [plain]) and consul.requests == []
-        assert on_a_terminal(binary, address) == (0, [plain]) and consul.requests != []
+        code, plain = check(address)
+        assert code == 0 and consul.requests == []
+        assert on_a_terminal(binary, address) == (0, plain) and consul.requests != []
         consul.hang()
-        code, [warning, last] = on_a_terminal(binary, address)
-        assert (code, last) == (0, plain) and warning.startswith("warning: no active node: ")
-    code, [warning, last] = on_a_terminal(binary, address)
-    assert (code, last) == (0, plain) and warning.startswith("warning: no active node: ")
+        code, [warning, *rest] = on_a_terminal(binary, address)
+        assert (code, rest) == (0, plain) and warning.startswith("warning: no active node: ")
+    code, [warning, *rest] = on_a_terminal(binary, address)
+    assert (code, rest) == (0, plain) and warning.startswith("warning: no active node: ")
 
 
 def test_plain_http_is_said(check):
-    assert check(CONSUL) == (0, ["TLS: none, the port speaks plain HTTP"])
+    code, lines = check(CONSUL)
+    assert (code, lines[0]) == (0, "TLS: none, the port speaks plain HTTP")

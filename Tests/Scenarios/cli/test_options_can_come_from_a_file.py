@@ -18,11 +18,11 @@ def check(binary, tmp_path):
     """Runs --check-config with a file of this text; returns the exit code and the lines."""
     path = tmp_path / "options"
 
-    def run(text: str, *more: str, before: tuple[str, ...] = (), environment=None):
-        path.write_text(text)
+    def run(text: str, *more: str, encoding: str = "utf-8"):
+        path.write_bytes(text.encode(encoding))
         done = subprocess.run(
-            [binary, "--check-config", *before, f"@{path}", *more], stdin=subprocess.DEVNULL,
-            capture_output=True, text=True, timeout=60, env=environment or {})
+            [binary, "--check-config", f"@{path}", *more], stdin=subprocess.DEVNULL,
+            capture_output=True, text=True, timeout=60, env={})
         assert done.stderr == ""
         return done.returncode, done.stdout.replace(str(path), "FILE").splitlines()
 
@@ -40,53 +40,19 @@ def test_a_run_has_them(redirector, tmp_path, certificates):
     assert "--require-tag='a # b' --require-tag=\\\"it's\\\" 127.0.0.1:8500" in start
 
 
-@pytest.mark.parametrize(("text", "error"), [
-    ("\n--port http", "FILE:2: The value 'http' is invalid for '--port <number>'"),
-    ("-S\n-Phttp", "FILE:2: The value 'http' is invalid for '-P <number>'"),
-    ("--prot 1", "FILE:1: Unknown option '--prot'"),
-    ("# a\n--bind 127.0.0.1\n--bind here\n--bind ::1", "FILE:3: --bind: `here` is not"),
-    ("--service\n127.0.0.1:1", "FILE:1: --service: its value is missing"),
-    ("-S -I", "FILE:1: -S: more follows; write one option on a line"),
-    ("--service a b", "FILE:1: --service: more follows"),
-    ("--service 'a", "FILE:1: a quote has no end"),
-    ("\n@other", "FILE:2: a file of options cannot name another one"),
-    ("--", "FILE:1: -- is for the command line alone"),
-    ("--hold 1\n--hold 2", "FILE:2: --hold: is given twice"),
-    ("--service ''", "FILE:1: --service: an empty value"),
-    ("-S\n--tls-min 1.3", "FILE:2: --tls-min: has no effect without --cert-path"),
-    ("127.0.0.1:1\n127.0.0.1:2", "FILE:2: CONSUL_HOST_PORT: is given twice"),
-    ("-S\nCONSUL_HTTP_TOKEN=secret", "FILE:2: CONSUL_HTTP_TOKEN: is a variable"),
-    ("secret", "FILE:1: neither an option nor Consul's address"),
-    ("secret=", "FILE:1: neither an option nor Consul's address"),
-    ("token: secret", "FILE:1: neither an option nor Consul's address"),
-    ("token=secret:1", "FILE:1: neither an option nor Consul's address"),
-    ("--token secret", "FILE:1: Unknown option '--token'"),
-    ("--poll 0", "FILE:1: The value '0' is invalid for '--poll-interval"),
-    ("-S\n-k /missing/a\n--cert-path /missing/b", "FILE:2: --key-path: /missing/a: cannot be read"),
-])
-def test_an_error_names_its_line(check, text, error):
-    code, lines = check(text, CONSUL)
+def test_an_unreadable_file_is_reported_with_the_line_that_names_it(check):
+    code, lines = check("-S\n-k /missing/a\n--cert-path /missing/b", CONSUL)
     assert code == 78
-    assert lines[0].startswith(f"error: {error}"), lines
-    assert "secret" not in lines[0]
+    assert lines[0].startswith("error: FILE:2: --key-path: /missing/a: cannot be read")
 
 
-def test_an_error_beside_the_file_does_not_name_it(check):
-    code, [line] = check("--bind 127.0.0.1", "--bind", "there", CONSUL)
-    assert code == 78 and line.startswith("error: --bind: `there` is not")
-
-
-def test_the_rules_of_the_command_line_apply(check):
-    assert check("--hold 1", "--hold", "2", CONSUL) == (
-        78, ["error: FILE:1: --hold: is given twice, and takes one value"])
-    # The last one counts for the options of 0.2.0, and all of them win over the environment.
-    environment = {"VAULT_REDIRECTOR_WORKERS": "0", "VAULT_REDIRECTOR_PORT": "x"}
-    assert check("-P 1\n--workers 1", "-P", "0", CONSUL, environment=environment)[0] == 0
-    # A byte order mark is no text.
-    assert check("\ufeff--hold 1", CONSUL)[0] == 0
-    # A value that begins with @ is no file.
-    code, [line] = check("-S", "--tls-ciphers", "@missing", CONSUL)
-    assert code == 78 and "--tls-ciphers" in line and "has no effect" in line
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_encodings_and_line_ends_change_nothing(check, encoding, end):
+    text = f"--service openbao\n# a comment\n-S\n{CONSUL}\n"
+    clean = check(text)
+    assert clean[0] == 0 and "service: openbao" in clean[1]
+    assert check(text.replace("\n", end), encoding=encoding) == clean
 
 
 def make(path, kind):
@@ -109,7 +75,7 @@ def test_what_is_no_file_of_options_is_an_error_at_once(binary, tmp_path, kind):
             [binary, *check, f"@{path}", CONSUL], stdin=subprocess.DEVNULL, capture_output=True,
             text=True, timeout=60)
         assert done.returncode == (78 if check else 66)
-        [line] = (done.stdout + done.stderr).splitlines()
+        [line] = done.stdout.splitlines()[:-1] + done.stderr.splitlines()
         assert f"{path}: " in line and kind in line
 
 

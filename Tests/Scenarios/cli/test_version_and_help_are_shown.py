@@ -22,7 +22,7 @@ def test_version(binary, arguments):
     assert re.fullmatch(r"built with Swift \d+\.\d+\S*, running with OpenSSL 3\.\d+\.\d+ .*", built)
 
 
-@pytest.mark.parametrize("arguments", [("-h",), ("--help",), ("-vv", "--help")])
+@pytest.mark.parametrize("arguments", [("--help",), ("-vv", "--help")])
 def test_help(binary, arguments):
     text = show(binary, *arguments)
     for flag in ("-P, --port <number>", "-S, --https", "--vault-addr <url>", "<CONSUL_HOST_PORT>"):

@@ -2,7 +2,6 @@
 
 import os
 import pty
-import re
 import select
 import signal
 import socket
@@ -13,66 +12,13 @@ import pytest
 CONSUL = "127.0.0.1:8500"
 SECRET = "hvs.SECRET"
 
+# Tests/ConfigurationTests has the table of invalid options.
 USAGE = [
     ([], "CONSUL_HOST_PORT"),
-    ([CONSUL, "more"], "more"),
     (["ftp://127.0.0.1"], "CONSUL_HOST_PORT"),
-    (["--https", "true"], "CONSUL_HOST_PORT"),
     (["--nope", CONSUL], "--nope"),
-    ([CONSUL, "--port"], "--port"),
     ([CONSUL, "--port", "http"], "--port"),
-    ([CONSUL, "--port", "65536"], "--port"),
-    ([CONSUL, "-P", "-1"], "-P"),
-    ([CONSUL, "-vPx"], "-P"),
-    ([CONSUL, "--poll-interval", "0"], "--poll-interval"),
-    ([CONSUL, "--po", "7"], "--po"),
-    ([CONSUL, "--poll-interval", "soon"], "--poll-interval"),
-    ([CONSUL, "--bind", "localhost"], "--bind"),
-    ([CONSUL, "--workers", "0"], "--workers"),
-    ([CONSUL, "--cert-path", "x"], "--cert-path"),
-    ([CONSUL, "--key-path", "x"], "--key-path"),
-    ([CONSUL, "--service", ""], "--service"),
-    ([CONSUL, "--target", "name"], "--target"),
-    ([CONSUL, "--target", "ip", "--ip"], "--target"),
-    ([CONSUL, "--proxy-protocol", "v3"], "--proxy-protocol"),
-    ([CONSUL, "--proxy-protocol", "v1"], "--proxy-protocol-from"),
-    ([CONSUL, "--proxy-protocol-from", "10.0.0.0/8"], "--proxy-protocol-from"),
-    ([CONSUL, "--proxy-protocol", "v1", "--proxy-protocol-from", "10/8"], "--proxy-protocol-from"),
-    ([CONSUL, "--admin", "9090"], "--admin"),
-    ([CONSUL, "--admin", "0.0.0.0:0"], "--admin"),
-    ([CONSUL, "--admin", "[::]:0"], "--admin"),
-    ([CONSUL, "-P", "9", "--admin", "127.0.0.1:9"], "--admin"),
-    ([CONSUL, "-P", "9", "--bind", "127.0.0.1", "--admin", "127.0.0.1:9"], "--admin"),
-    ([CONSUL, "--health-listen", "8081"], "--health-listen"),
-    ([CONSUL, "--health-listen", "localhost:8081"], "--health-listen"),
-    ([CONSUL, "-P", "9", "--health-listen", "0.0.0.0:9"], "--health-listen"),
-    ([CONSUL, "--admin", "127.0.0.1:9", "--health-listen", "0.0.0.0:9"], "--health-listen"),
-    ([CONSUL, "-P", "9", "--bind", "127.0.0.1", "--bind", "127.0.0.1"], "--bind"),
-    ([CONSUL, "-P", "9", "--bind", "0.0.0.0", "--bind", "127.0.0.1"], "--bind"),
-    ([CONSUL, "--access-log", "loud"], "--access-log"),
-    ([CONSUL, "--log-path", "query"], "--log-path"),
-    ([CONSUL, "--log-format", "xml"], "--log-format"),
-    ([CONSUL, "--backlog", "0"], "--backlog"),
-    ([CONSUL, "--backlog", "-1"], "--backlog"),
-    ([CONSUL, "--backlog", "x"], "--backlog"),
-    ([CONSUL, "--max-connections", "0"], "--max-connections"),
-    ([CONSUL, "--max-connections", "99999999"], "--max-connections"),
-    ([CONSUL, "--max-connections-per-ip", "-1"], "--max-connections-per-ip"),
-    ([CONSUL, "--max-requests-per-connection", "-1"], "--max-requests-per-connection"),
-    ([CONSUL, "--max-request-line", "1"], "--max-request-line"),
-    ([CONSUL, "--max-head", "1"], "--max-head"),
-    ([CONSUL, "--max-fields", "0"], "--max-fields"),
-    ([CONSUL, "--max-body", "-1"], "--max-body"),
-    ([CONSUL, "--body-timeout", "0"], "--body-timeout"),
-    ([CONSUL, "--head-timeout", "nan"], "--head-timeout"),
-    ([CONSUL, "--handshake-timeout", "inf"], "--handshake-timeout"),
-    ([CONSUL, "--proxy-header-timeout", "-3"], "--proxy-header-timeout"),
-    ([CONSUL, "--keep-alive-timeout", "1e9"], "--keep-alive-timeout"),
-    ([CONSUL, "--write-timeout", ""], "--write-timeout"),
-    ([CONSUL, "--linger-timeout", "0.01"], "--linger-timeout"),
-    ([CONSUL, "--shutdown-timeout", "x"], "--shutdown-timeout"),
-    ([CONSUL, "--stale-limit", "1"], "--stale-limit"),
-    (["--vault-addr", "https://127.0.0.1:8200", CONSUL], "--vault-addr"),
+    ([CONSUL, "--client-ca", "{chain}"], "--client-ca"),
     (["--vault-addr", "127.0.0.1:8200"], "--vault-addr"),
     (["--vault-addr", f"https://user:{SECRET}@127.0.0.1:8200"], "--vault-addr"),
     ([f"https://user:{SECRET}@127.0.0.1:8500"], "CONSUL_HOST_PORT"),
@@ -81,15 +27,6 @@ USAGE = [
     ([f"http://user:a?{SECRET}@127.0.0.1:8500/?b=@{SECRET}"], "CONSUL_HOST_PORT"),
     (["--vault-addr", f"https://127.0.0.1:8200?token={SECRET}"], "--vault-addr"),
     (["-S", "--vault-addr", "http://127.0.0.1:1"], "--https"),
-    (["--vault-addr", "http://127.0.0.1:1", "--vault-cacert", "{chain}"], "--vault-cacert"),
-    ([CONSUL, "-S", "--target-template", "http://{{node}}"], "--https"),
-    ([CONSUL, "--active-tag", "a", "--select", "check"], "--active-tag"),
-    ([CONSUL, "--active-tag", "é"], "--active-tag"),
-    ([CONSUL, "--require-tag", "é"], "--require-tag"),
-    ([CONSUL, "--checkid", "é"], "--checkid"),
-    ([CONSUL, "--active-tag", "a", "-C", "vault"], "--active-tag"),
-    ([CONSUL, "--probe-interval", "0"], "--probe-interval"),
-    ([CONSUL, "--probe-timeout", "-1"], "--probe-timeout"),
 ]
 
 UNREADABLE = [
@@ -167,23 +104,6 @@ def test_wrong_use(binary, words, taken, code, arguments, flag):
     assert done.stdout == ""
     [line] = done.stderr.splitlines()
     check(line, flag)
-
-
-@pytest.mark.parametrize(("flag", "words"), [
-    ("--proxy-protocol", ["off", "v1", "v2", "any"]), ("--access-log", ["on", "off"]),
-    ("--log-path", ["off", "path"]), ("--log-format", ["logfmt", "json"]),
-    ("--tls-policy", ["intermediate", "modern"]),
-    ("--tls-min", ["1.2", "1.3"]), ("--cert-watch", ["on", "off"]),
-    ("--client-verify", ["optional", "required"]), ("--select", ["auto", "tag", "check"]),
-    ("--target", ["node", "ip", "service", "wan", "lan"]),
-])
-def test_the_words_that_an_option_takes_are_listed(binary, flag, words):
-    done = subprocess.run(
-        [binary, flag, "nonsense", CONSUL], capture_output=True, text=True, timeout=60, env={})
-    assert done.returncode == 64
-    [line] = done.stderr.splitlines()
-    check(line, flag)
-    assert re.findall(r"'([\w.]+)'", line.partition(". ")[2]) == words
 
 
 def test_an_encrypted_key_is_refused_on_a_terminal_without_a_prompt(binary, words, certificates):

@@ -29,17 +29,11 @@ def test_a_table_that_is_missing_is_noticed(command):
         options.with_tables(options.PAGE.read_text().replace("### Listeners", "###"), command)
 
 
-def test_a_flag_without_a_topic_is_noticed():
-    with pytest.raises(SystemExit, match="--novel needs a topic"):
-        options.topic_of(options.Option("", ["--novel"], "", "", [], ""))
-
-
 def test_the_manual_page_has_every_option(binary, command):
     shown = subprocess.run([binary, "--help"], capture_output=True, text=True, check=True).stdout
     flags = re.findall(r"^  (?:-\w, )?(--[a-z-]+)", shown, re.MULTILINE)
     page = options.manual(command).replace("\\-", "-")
-    assert re.findall(r"(?m)^(?:\\fB-\w\\fR, )?\\fB(--[a-z-]+)\\fR", page) == [
-        "--help", *flags[:-1]]
+    assert re.findall(r"(?m)^(?:\\fB-\w\\fR, )?\\fB(--[a-z-]+)\\fR", page) == flags
     # A line that begins with a dot is an instruction to the formatter.
     assert set(re.findall(r"(?m)^[.'][A-Z]*", page)) <= {".TH", ".SH", ".SS", ".TP", ".B"}
 

@@ -134,7 +134,7 @@ def test_there_and_back_again(launch, free_port, binary, consul, certificates):
 
 def test_every_old_flag_and_every_flag_of_the_page_exists(start):
     flags = lambda text: set(re.findall(r"(?<![\w|-])--?[a-zA-Z][a-z-]*", text))
-    old, new = (start(which, "-h").log.read_text() for which in BOTH)
+    old, new = (start(which, "--help").log.read_text() for which in BOTH)
     assert flags(old) <= flags(new)
     assert flags(re.sub(r"(?s)```.*?```", "", handbook.text("migration"))) <= flags(new)
 

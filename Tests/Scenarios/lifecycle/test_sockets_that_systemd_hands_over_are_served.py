@@ -98,7 +98,6 @@ WRONG = {
     "http with certificates": (
         ("http", listening), ["-S", "-c", "{chain}", "-k", "{key}"], "FileDescriptorName=https"),
     "an address for all": (("admin", lambda: listening("0.0.0.0")), [], "--admin-allow-remote"),
-    "a port beside it": (("http", listening), ["--port", "1"], "--port"),
     "an address beside it": (("http", listening), ["--bind", "127.0.0.1"], "--bind"),
     "another one for operators": (("admin", listening), ["--admin", "127.0.0.1:0"], "--admin"),
     "another one for checks": (
@@ -118,6 +117,15 @@ def test_what_does_not_fit(binary, certificates, tmp_path, what):
     [line] = done.stderr.splitlines()
     assert line.startswith("vault-redirector: ") and len(line) < 300
     assert said in line and f"`{name}`" in line
+
+
+def test_a_port_beside_it_is_a_warning(binary):
+    with Handed(("http", listening())) as handed:
+        done = subprocess.run(
+            [*handed.prefix, binary, "--check-config", "--port", "1", CONSUL], capture_output=True,
+            text=True, timeout=60, pass_fds=handed.descriptors)
+    assert done.returncode == 0
+    assert done.stdout.startswith("warning: --port: has no effect with systemd's socket `http`")
 
 
 @pytest.mark.parametrize("count", [2, 2**31 - 1])

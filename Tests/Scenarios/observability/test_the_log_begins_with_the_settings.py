@@ -2,9 +2,12 @@
 it."""
 
 import shlex
+import socket
 import subprocess
 
 import pytest
+
+from harness.redirector import event_of
 
 SECRET = "hvs.SECRET"
 
@@ -49,6 +52,24 @@ def test_all_places_are_told_apart(first_line, tmp_path):
     ("-SP 0 --checki=a=b", "--https --port=0 --checkid=a=b")])
 def test_command_lines_of_0_2_0_are_understood(first_line, words, meant):
     assert first_line(*words.split(), "127.0.0.1:1")["command_line"] == f"{meant} 127.0.0.1:1"
+
+
+def test_the_default_log_says_when_it_listens_and_when_it_stops(binary):
+    # The listening socket never responds, so discovery has nothing to report.
+    with socket.create_server(("127.0.0.1", 0)) as consul, subprocess.Popen(
+        [binary, "-P0", f"127.0.0.1:{consul.getsockname()[1]}"], stderr=subprocess.PIPE, text=True,
+        env={},
+    ) as process:
+        lines = [process.stderr.readline() for _ in range(2)]
+        process.terminate()
+        lines += process.stderr.readlines()
+    assert list(map(event_of, lines)) == ["starting", "listening", "stopped"]
+    assert all("level=info" in line for line in lines)
+
+
+def test_an_option_without_effect_is_a_warning(redirector):
+    line = redirector("--tls-min", "1.3", "127.0.0.1:1").wait_for_event("config_warning")
+    assert "level=warning" in line and "--tls-min: has no effect without --cert-path" in line
 
 
 def test_secrets_are_masked(first_line):

@@ -94,7 +94,7 @@ def test_an_unfit_file(binary, files, code, given, option, file, words, checks):
         [str(word) for word in command], stdin=subprocess.DEVNULL, capture_output=True, text=True,
         timeout=60, env={"VAULT_REDIRECTOR_PORT": "0"})
     assert done.returncode == (78 if checks else code)
-    [line] = (done.stdout + done.stderr).splitlines()
+    [line] = done.stdout.splitlines()[:-1] + done.stderr.splitlines()
     start = "error" if checks else "vault-redirector"
     named = f"{start}: {option}: {files[file]}: "
     assert line.startswith(named)

@@ -1,0 +1,69 @@
+import ArgumentParser
+import Sys
+
+/// What the process was started to do.
+package enum Command {
+  /// Print this text and exit.
+  case show(String, ExitCode = .success)
+  case printTarget(DaemonConfiguration, asJSON: Bool)
+  case serve(DaemonConfiguration)
+
+  package init(arguments: [String], environment: [String: String]) throws(StartupError) {
+    let flags = arguments.prefix { $0 != "--" }
+    let builtIn = ["--generate-completion-script", "--experimental-dump-help", "--help-hidden"]
+    if let start = flags.firstIndex(where: { word in builtIn.contains { word.hasPrefix($0) } }) {
+      self = .show(try Self.runBuiltIn(Array(flags[start...].prefix(2))))
+      return
+    }
+    var settings = Settings(arguments: arguments, environment: environment)
+    // Help and the version win over any error.
+    if settings["--help"] != nil {
+      let isShort = !flags.contains { $0.hasPrefix("--he") && "--help".hasPrefix($0) }
+      self = .show(isShort ? Options.summary : Options.helpMessage())
+    } else if settings["--version"] != nil {
+      self = .show(Version.text)
+    } else if let error = settings.environmentError {
+      throw error
+    } else if settings["--check-config"] != nil {
+      let check = ConfigurationCheck(settings)
+      self = .show(check.lines.joined(separator: "\n"), check.exitCode)
+    } else {
+      if let error = settings.errors.first { throw error }
+      do {
+        let options = try Options(&settings)
+        let configuration = try DaemonConfiguration(options, settings: settings)
+        self =
+          options.commands.printTarget
+          ? .printTarget(configuration, asJSON: options.commands.json) : .serve(configuration)
+      } catch {
+        throw settings.locate(error)
+      }
+    }
+  }
+
+  /// ArgumentParser returns the output of its own flags as an error.
+  private static func runBuiltIn(_ words: [String]) throws(StartupError) -> String {
+    do {
+      _ = try Options.parse(words[0] == "--generate-completion-script" ? words : [words[0]])
+    } catch {
+      if Options.exitCode(for: error) == .success { return Options.fullMessage(for: error) }
+    }
+    throw .usage("--generate-completion-script", "expected bash, zsh or fish")
+  }
+}
+
+extension Options {
+  /// Parses settings that have no errors, and adds a warning for each one that has no effect.
+  init(_ settings: inout Settings) throws(StartupError) {
+    do {
+      self = try Self.parse(settings.arguments)
+    } catch {
+      // Its message is not shown, since it quotes values.
+      throw StartupError(exitCode: .usage, message: "internal error: valid options were rejected")
+    }
+    let sockets = ActivatedSocket.all(environment: settings.environment)
+    for requirement in Requirement.all(self, sockets: sockets) where !requirement.isMet {
+      try requirement.report(in: &settings)
+    }
+  }
+}

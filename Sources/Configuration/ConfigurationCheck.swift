@@ -1,0 +1,113 @@
+import Discovery
+import Glibc
+import Sys
+import TLS
+import Telemetry
+
+/// `--check-config`: validates options, files and addresses without listening.
+struct ConfigurationCheck {
+  private static let discoveryTimeout = Duration.seconds(3)
+
+  private var settings: Settings
+  private var errors: [String]
+  private var warnings: [String] = []
+  private var summary = ["TLS: none, the port speaks plain HTTP"]
+
+  init(_ settings: Settings) {
+    self.settings = settings
+    errors = settings.errors.map(\.description)
+    guard errors.isEmpty else { return }
+    do {
+      check(try Options(&self.settings))
+    } catch {
+      add(error)
+    }
+  }
+
+  /// Errors, warnings, the settings in effect if there is no error, and a verdict.
+  var lines: [String] {
+    func counted(_ lines: [String], _ noun: String) -> String {
+      "\(lines.count) \(noun)\(lines.count == 1 ? "" : "s")"
+    }
+    let problems = errors.map { "error: \($0)" } + warnings.map { "warning: \($0)" }
+    guard errors.isEmpty else {
+      return problems + ["configuration is invalid: \(counted(errors, "error"))"]
+    }
+    let remark = warnings.isEmpty ? "" : ", with \(counted(warnings, "warning"))"
+    return problems + summary + ["configuration is valid\(remark)"]
+  }
+
+  var exitCode: ExitCode { errors.isEmpty ? .success : .configuration }
+
+  private mutating func check(_ options: Options) {
+    var configuration: DaemonConfiguration?
+    do {
+      configuration = try DaemonConfiguration(options, settings: settings)
+    } catch {
+      add(error)
+      // The first error may hide one in discovery.
+      let environment = Environment(settings.environment)
+      do { _ = try DiscoveryConfiguration(options, environment: environment) } catch { add(error) }
+    }
+    warnings = configuration?.warnings ?? []
+    do {
+      if let tls = try options.tls.configuration() { check(tls) }
+    } catch {
+      add(error)
+    }
+    guard let configuration else { return }
+    for endpoint in configuration.endpoints { check(endpoint) }
+    summary += configuration.discovery.summary(options)
+    // Only a person waits for the network. `ExecStartPre=` must not.
+    guard errors.isEmpty, isatty(STDOUT_FILENO) == 1 else { return }
+    let table = NodeTable.ask(
+      configuration.discovery, log: .silent, timeLimit: Self.discoveryTimeout)
+    if table.target == nil {
+      warnings.append("no active node: \(table.reason ?? ""); see --print-target")
+    }
+  }
+
+  private mutating func check(_ tls: TLSConfiguration) {
+    do {
+      let context = try tls.load(tickets: TicketKeyRing())
+      warnings += context.warnings(at: WallClock.now()).map { "\($0)" }
+      summary = context.describe()
+    } catch {
+      for error in [error] + tls.fileErrors { add(StartupError(tls: error, in: tls)) }
+    }
+    if let path = tls.ticketStatePath,
+      let warning = TicketKeyState.check(path: path, at: WallClock.now())
+    {
+      warnings.append("--ticket-key-state: \(warning)")
+    }
+  }
+
+  /// Whether this host has the address, and this user may listen on it.
+  private mutating func check(_ endpoint: Endpoint) {
+    do {
+      switch endpoint.source {
+      case .activated: break
+      case .unix(let path): try path.check()
+      case .address: try endpoint.address.checkBindable()
+      // Every host has IPv4.
+      case .dualStack: try SocketAddress(ipv4: 0, port: endpoint.address.port).checkBindable()
+      }
+    } catch {
+      let failure = endpoint.cannotListen(error)
+      switch (error.code, endpoint.source) {
+      // The service may run as another user, and systemd creates its directory at startup.
+      case (EACCES, .unix), (ENOENT, .unix): warnings.append(failure.message)
+      // The port may belong to the process that is to be replaced.
+      case (EADDRINUSE, .address), (EADDRINUSE, .dualStack): break
+      case (EACCES, _):
+        warnings.append(failure.message + ": a service needs CAP_NET_BIND_SERVICE for this port")
+      default: add(failure)
+      }
+    }
+  }
+
+  private mutating func add(_ error: StartupError) {
+    let line = settings.locate(error).description
+    if !errors.contains(line) { errors.append(line) }
+  }
+}

@@ -1,0 +1,92 @@
+package import Discovery
+package import Frontend
+import Sys
+package import TLS
+package import Telemetry
+
+/// The validated configuration. Loading the TLS files and binding the listeners can still fail.
+package struct DaemonConfiguration {
+  package let settings: Settings
+  /// The public ones first.
+  package let endpoints: [Endpoint]
+  /// Nil if the public listeners serve plain HTTP.
+  package let tls: TLSConfiguration?
+  /// Whether changed TLS files are reloaded without a signal.
+  package let watchesCredentials: Bool
+  package let proxyProtocol: ProxyPolicy
+  package let allowsUnsafeRedirects: Bool
+  package let discovery: DiscoveryConfiguration
+  /// How long the health check passes without an active node.
+  package let healthGrace: Duration
+  /// How long it passes while Consul and Vault are unreachable; zero: as long as a node is in use.
+  package let healthStale: Duration
+  /// Consul's address as configured, which the health check shows; nil if Consul is not used.
+  package let consulHostPort: String?
+  package let workers: Int
+  package let limits: FrontendLimits
+  /// The number of connections that `limits` allows, and what it was derived from.
+  package let connections: ConnectionBudget
+  /// How long the process keeps accepting clients after SIGTERM.
+  package let drainDelay: Duration
+  package let accessLog: AccessLogMode
+  package let logLevel: Log.Level
+  package let logFormat: LogLine.Format
+  package let isLogDisabled: Bool
+
+  init(_ options: Options, settings: Settings) throws(StartupError) {
+    self.settings = settings
+    let environment = Environment(settings.environment)
+    endpoints = try Endpoint.all(options, environment: settings.environment)
+    tls = try options.tls.configuration()
+    watchesCredentials = options.tls.certWatch.value
+    proxyProtocol = try options.listeners.proxyPolicy()
+    allowsUnsafeRedirects = options.redirect.allowUnsafeRedirects
+    discovery = try DiscoveryConfiguration(options, environment: environment)
+    healthGrace = options.failover.healthGrace.value
+    healthStale = options.failover.healthStale.value
+    consulHostPort =
+      options.probes.vaultAddr.isEmpty
+      ? options.consul.consulHostPort ?? environment["CONSUL_HTTP_ADDR"] : nil
+    if tls != nil, !discovery.redirectsToHTTPS, !options.redirect.allowDowngrade {
+      throw StartupError(
+        exitCode: .configuration,
+        message: "--cert-path: a TLS listener that redirects to http would send tokens in clear; "
+          + "add --https (or https:// in --vault-addr), or --allow-downgrade to accept this",
+        flags: ["--cert-path"])
+    }
+    workers = options.listeners.workers?.value ?? usableProcessors()
+    var limits = FrontendLimits()
+    options.limits.apply(to: &limits)
+    options.timeouts.apply(to: &limits.timeouts)
+    options.shutdown.apply(to: &limits.timeouts)
+    limits.timeouts.hold = options.failover.hold.timeout
+    let reserved = endpoints.count { $0.name != .public }
+    if reserved == 0 { limits.capacity.reservedConnections = 0 }
+    connections = try ConnectionBudget(
+      options, limits: limits, workers: workers, listeners: endpoints.count,
+      reservedListeners: reserved, discovery: discovery.descriptorsMax)
+    limits.capacity.connections = connections.connections
+    // Held requests must leave slots for health checks, and for clients that get 503 at once.
+    limits.capacity.heldRequests = min(
+      options.failover.holdMax.value, max(1, connections.connections / 2))
+    self.limits = limits
+    drainDelay = options.shutdown.drainDelay.value
+    accessLog = options.logging.accessLogMode
+    logLevel = options.logging.level
+    logFormat = options.logging.logFormat.value
+    isLogDisabled = options.logging.logDisable
+  }
+
+  package var environment: [String: String] { settings.environment }
+
+  /// Warnings about options, limits, and TLS towards Consul and Vault.
+  package var warnings: [String] {
+    var warnings = settings.warnings + discovery.findings
+    if connections.exceedsMemory, let fitting = connections.byMemory {
+      warnings.append(
+        "--max-connections: \(connections.connections) connections can take "
+          + "more memory than there is; \(fitting) fit, at \(connections.bytesEach) bytes each")
+    }
+    return warnings
+  }
+}

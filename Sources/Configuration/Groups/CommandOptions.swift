@@ -1,0 +1,25 @@
+import ArgumentParser
+
+/// What to do instead of serving.
+struct CommandOptions: ParsableArguments {
+  @Flag(
+    help: """
+      Validate options, files and addresses, print the TLS and discovery settings, and exit with \
+      0, or 78 on an error.
+      """)
+  var checkConfig = false
+
+  @Flag(
+    help:
+      "Run discovery once, print the nodes and the target, and exit with 0, or 69 if it has none."
+  )
+  var printTarget = false
+
+  @Flag(help: "Print the result of --print-target as JSON.")
+  var json = false
+
+  @Flag(
+    name: [.customShort("V"), .long],
+    help: "Show the versions of this program, of Swift and of OpenSSL, and exit.")
+  var version = false
+}

@@ -1,0 +1,32 @@
+import ArgumentParser
+
+struct FailoverOptions: ParsableArguments {
+  @Option("How long a request waits for an active node before it gets 503; 0: not at all.")
+  var hold = Delay(seconds: 10)
+
+  @Option("Maximum requests that wait for an active node; at most half of --max-connections.")
+  var holdMax = Count<1, 1_000_000>(value: 1024)
+
+  @Option(
+    "How long the last active node is used while Consul and Vault are unreachable, at least 2s; "
+      + "0: no limit.")
+  var staleLimit = Delay(seconds: 300)
+
+  @Option(
+    "How long /vault-redirector-health stays 200 while Consul and Vault are unreachable; 0: as "
+      + "long as clients are redirected.")
+  var healthStale = Delay(seconds: 30)
+
+  @Option("How long /vault-redirector-health stays 200 without an active node.")
+  var healthGrace = Delay(seconds: 15)
+
+  @Option(
+    "How long a node is still used after it was deregistered from Consul; with --verify-target, "
+      + "until a registered node reports itself active.")
+  var vanishGrace = Delay(seconds: 5)
+
+  /// A blocking query lasts half the limit, and a shorter limit would expire between two of them.
+  var effectiveStaleLimit: Duration {
+    staleLimit.value == .zero ? .zero : max(staleLimit.value, .seconds(2))
+  }
+}

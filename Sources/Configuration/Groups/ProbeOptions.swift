@@ -1,0 +1,62 @@
+import ArgumentParser
+import Discovery
+import Redirect
+
+struct ProbeOptions: ParsableArguments {
+  @Flag(
+    help: """
+      Probe each node that Consul lists, over verified TLS, and redirect only to one that reports \
+      itself active.
+      """)
+  var verifyTarget = false
+
+  @Option(
+    "Probe these Vault nodes instead of querying Consul; a list. A name with several addresses, "
+      + "such as a headless service, is one node per address.", valueName: "url")
+  var vaultAddr: [String] = []
+
+  @Option("File with the CAs of the Vault nodes. (default: VAULT_CACERT, else the system's)")
+  var vaultCacert: InputFile?
+
+  @Option(
+    "Interval between probes of a standby. The active node is probed every 100ms, and all nodes "
+      + "every 50ms to 250ms while none is active.")
+  var probeInterval = TimeLimit(seconds: 1)
+
+  @Option("Timeout of a probe.")
+  var probeTimeout = TimeLimit(seconds: 2)
+
+  func settings(_ environment: Environment) throws(DiscoveryError) -> ProbeSettings {
+    let security = try OutboundSecurity.vault(
+      environment: environment, authorityFile: vaultCacert?.path)
+    // `security` has the name without its port, and an IPv6 address without its brackets.
+    let variables = ["BAO_TLS_SERVER_NAME", "VAULT_TLS_SERVER_NAME"]
+    if let variable = variables.first(where: { environment[$0] != nil }),
+      let name = environment[variable], name.contains(":"), !name.hasSuffix("]")
+    {
+      throw .invalid(option: variable, reason: "has a port, which no certificate names; remove it")
+    }
+    return ProbeSettings(
+      security: security, interval: probeInterval.value, timeout: probeTimeout.value)
+  }
+
+  func source(
+    redirect: RedirectOptions, environment: Environment
+  ) throws(StartupError) -> ProbeSource {
+    try StartupError.catching { () throws(DiscoveryError) in
+      try refusePasswords(in: vaultAddr, option: "--vault-addr")
+    }
+    let addresses = try vaultAddr.map { url throws(StartupError) in
+      try StartupError.catching(value: url) { () throws(DiscoveryError) in try VaultAddress(url) }
+    }
+    // Vault's variables are all about TLS, and may be set for other programs.
+    let usesTLS = addresses.contains { $0.target.scheme == .https }
+    return try StartupError.catching { () throws(DiscoveryError) in
+      let template = try redirect.template()
+      let settings = try settings(usesTLS ? environment : Environment([:]))
+      return try ProbeSource(
+        addresses: addresses, template: template, security: settings.security,
+        interval: settings.interval, timeout: settings.timeout)
+    }
+  }
+}

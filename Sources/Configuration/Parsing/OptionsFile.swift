@@ -1,0 +1,67 @@
+import Sys
+
+/// The syntax of `@FILE`: one option per line, as on the command line. Quotes keep white space
+/// together and `#` begins a comment, as in a shell. No other character is special.
+enum OptionsFile {
+  private static let bytesMax = 1 << 18
+
+  static func read(_ path: String) throws(StartupError) -> String {
+    do {
+      return try FileContents(path: path, bytesMax: bytesMax).text
+    } catch {
+      let reason =
+        switch error {
+        case .unreadable(let code): "cannot be read: \(SystemError.text(of: code))"
+        case .notRegular(let kind): "is \(kind) and not a regular file"
+        case .tooLarge: "is too large: the limit is \(bytesMax) bytes"
+        }
+      throw StartupError(exitCode: .noInput, message: "\(redactedPath(path)): \(reason)")
+    }
+  }
+
+  /// Errors do not quote the line: the wrong file may have been named, and hold secrets.
+  static func tokens(in line: Substring) throws(StartupError) -> [Token] {
+    func invalid(_ reason: String) -> StartupError { .init(exitCode: .usage, message: reason) }
+    guard var words = split(line)?[...] else { throw invalid("unterminated quote") }
+    guard let first = words.first else { return [] }
+    if first.hasPrefix("@") { throw invalid("an options file cannot include another one") }
+    if first == "--" { throw invalid("-- is valid only on the command line") }
+    let name = first.prefix { $0 != "=" }
+    if !Token.isOption(first), words.count > 1 || !name.contains(":") {
+      let isVariable =
+        name != first && name.contains("_")
+        && name.allSatisfy { $0 == "_" || $0.isNumber || $0.isUppercase }
+      if isVariable { throw invalid("\(name): is a variable; set it in the environment") }
+      throw invalid("expected an option, or Consul's address such as 127.0.0.1:8500")
+    }
+    let tokens = try Token.take(from: &words)
+    if let last = tokens.last, !words.isEmpty {
+      throw .usage(last.flag.name, "more text follows; write one option per line, and quote spaces")
+    }
+    return tokens
+  }
+
+  /// The words of a line without its comment; nil if a quote is not closed.
+  private static func split(_ line: Substring) -> [String]? {
+    var words: [String] = []
+    var word: String?
+    var quote: Character?
+    for character in line {
+      if let open = quote {
+        if character == open { quote = nil } else { word?.append(character) }
+      } else if character == "\"" || character == "'" {
+        quote = character
+        word = word ?? ""
+      } else if character.isWhitespace {
+        if let word { words.append(word) }
+        word = nil
+      } else if character == "#", word == nil {
+        break
+      } else {
+        word = (word ?? "") + String(character)
+      }
+    }
+    if let word { words.append(word) }
+    return quote == nil ? words : nil
+  }
+}

@@ -1,0 +1,163 @@
+import Glibc
+
+/// The environment, `@FILE`s and the command line, merged into settings that know their origin.
+package struct Settings {
+  /// The only I/O of the merge.
+  struct Files {
+    var read: (String) throws(StartupError) -> String = OptionsFile.read
+    // access(2) only reads the C string, which lives for the call.
+    var exists: (String) -> Bool = { unsafe access($0, F_OK) == 0 }
+  }
+
+  /// The settings in effect, those from the environment first.
+  private(set) var all: [Setting] = []
+  private(set) var errors: [StartupError] = []
+  /// An unknown or empty variable, or an invalid boolean one. It is a usage error even with
+  /// `--check-config`.
+  private(set) var environmentError: StartupError?
+  package private(set) var warnings: [String] = []
+  let environment: [String: String]
+  private let files: Files
+
+  init(arguments: [String], environment: [String: String], files: Files = Files()) {
+    self.environment = environment
+    self.files = files
+    var words = arguments[...]
+    while let word = words.first {
+      if word == "--" {
+        let rest = words.dropFirst().map { Token(flag: .consulAddress, value: $0) }
+        add(from: .commandLine) { rest }
+        break
+      } else if word.hasPrefix("@") {
+        addFile(String(words.removeFirst().dropFirst()))
+      } else {
+        add(from: .commandLine) { () throws(StartupError) in try Token.take(from: &words) }
+      }
+    }
+    addVariables()
+    for setting in all {
+      guard let value = setting.value else { continue }
+      if let hint = Setting.shellSyntax(in: value) { warn(setting, hint) }
+      if setting.flag == "--require-tag", value.contains(",") {
+        warn(setting, "the comma is part of the tag; repeat the flag to require several tags")
+      }
+    }
+  }
+
+  /// The last setting of a flag, unless that turns it off.
+  subscript(flag: String) -> Setting? { all.last { $0.flag == flag && !$0.isOff } }
+
+  /// The settings in the one spelling that ArgumentParser gets.
+  var arguments: [String] {
+    let address = FlagSpec.consulAddress.name
+    let options = all.filter { !$0.isOff && $0.flag != address }
+    return options.map { $0.flag + ($0.value.map { "=" + $0 } ?? "") }
+      + (self[address]?.value.map { ["--", $0] } ?? [])
+  }
+
+  /// Adds the origin to an error that was found after the merge.
+  package func locate(_ error: StartupError) -> StartupError {
+    let named = error.flags.flatMap { flag in all.filter { $0.flag == flag } }
+    let exact = named.first { error.value != nil && $0.value == error.value }
+    guard let setting = exact ?? named.first,
+      exact != nil || named.allSatisfy({ $0.flag != setting.flag || $0.origin == setting.origin })
+    else { return error }
+    var error = error.at(setting.origin)
+    if let hint = setting.value.flatMap(Setting.shellSyntax) { error.message += "; \(hint)" }
+    return error
+  }
+
+  mutating func warn(_ setting: Setting, _ reason: String) {
+    let warning = "\(setting.origin.prefix)\(setting.flag): \(reason)"
+    if !warnings.contains(warning) { warnings.append(warning) }
+  }
+
+  private mutating func add(from origin: Origin, _ tokens: () throws(StartupError) -> [Token]) {
+    do {
+      for token in try tokens() {
+        let settings = try Setting.parse(
+          token, from: origin, credentialsDirectory: environment["CREDENTIALS_DIRECTORY"],
+          isFile: files.exists)
+        try replace(token.flag, with: settings[0])
+        all += settings
+      }
+    } catch {
+      errors.append(error.at(origin))
+    }
+  }
+
+  /// Removes the earlier setting of a flag that takes one value: the last one wins.
+  private mutating func replace(_ flag: FlagSpec, with new: Setting) throws(StartupError) {
+    switch flag.kind {
+    case .list, .counter: return
+    case .boolean, .single: break
+    }
+    guard let index = all.firstIndex(where: { $0.flag == flag.name }) else { return }
+    if flag.name == FlagSpec.consulAddress.name {
+      let shown = new.origin == .commandLine ? " " + quotedForMessage(new.value ?? "") : ""
+      throw .usage(flag.name, "unexpected second argument\(shown); separate addresses by commas")
+    }
+    let old = all.remove(at: index)
+    if old.value != new.value { warn(old, "is given more than once; the last value wins") }
+  }
+
+  private mutating func addFile(_ path: String) {
+    do {
+      let text = try files.read(path)
+      let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+      for (number, line) in zip(1..., lines) {
+        add(from: .file(path, line: number)) { () throws(StartupError) in
+          try OptionsFile.tokens(in: line)
+        }
+        // This may be the wrong file altogether, and every line an error.
+        if errors.count >= 10 { break }
+      }
+    } catch {
+      errors.append(error)
+    }
+  }
+
+  /// Adds the variables of the flags that are not given otherwise.
+  private mutating func addVariables() {
+    let variables = environment.filter { name, value in
+      name.hasPrefix(FlagSpec.variablePrefix) && !isKubernetesServiceLink(name, value)
+    }
+    if variables.isEmpty { return }
+    let flags = FlagSpec.all.values.compactMap { flag in flag.variable.map { ($0, flag) } }
+    let given = all
+    all = []
+    for (name, value) in variables.sorted(by: <) {
+      // Both are errors: whoever set the variable believes that it protects something.
+      guard let (_, flag) = flags.first(where: { $0.0 == name }) else {
+        let hint = suggestion(for: name.uppercased(), among: flags.map(\.0))
+        environmentError = .usage(name, "unknown variable; \(hint)")
+        continue
+      }
+      if given.contains(where: { $0.flag == flag.name }) { continue }
+      let count = errors.count
+      add(from: .variable(name)) { [Token(flag: flag, value: value)] }
+      if errors.count > count, flag.valueType == nil || listItems(value).isEmpty {
+        environmentError = errors.last
+      }
+    }
+    all += given
+  }
+}
+
+/// Kubernetes sets such variables for a Service whose name begins with vault-redirector:
+/// `…_SERVICE_HOST`, `…_SERVICE_PORT_HTTPS`, `…_PORT=tcp://10.0.0.1:8080`, `…_PORT_443_TCP_ADDR`.
+private func isKubernetesServiceLink(_ name: String, _ value: String) -> Bool {
+  let protocols: [Substring] = ["TCP", "UDP", "SCTP"]
+  let words = name.split(separator: "_", omittingEmptySubsequences: false)
+  return words.indices.contains { index in
+    let rest = Array(words[(index + 1)...])
+    switch (words[index], rest.count) {
+    case ("SERVICE", 1...): return rest == ["HOST"] || rest[0] == "PORT"
+    case ("PORT", 0): return protocols.contains { value.hasPrefix($0.lowercased() + "://") }
+    case ("PORT", 2...3):
+      return UInt16(rest[0]) != nil && protocols.contains(rest[1])
+        && (rest.count == 2 || ["PROTO", "PORT", "ADDR"].contains(rest[2]))
+    default: return false
+    }
+  }
+}

@@ -1,0 +1,76 @@
+/// A flag with its value as written. This is the syntax of Python's argparse, which 0.2.0 used and
+/// ArgumentParser does not fully accept: `-SP8443`, `--poll 7`.
+struct Token {
+  let flag: FlagSpec
+  var value: String?
+
+  /// Removes one option with its value, or Consul's address, from the front of `words`. A cluster
+  /// of letters gives several tokens.
+  static func take(from words: inout ArraySlice<String>) throws(StartupError) -> [Token] {
+    guard let word = words.popFirst() else { return [] }
+    guard isOption(word) else { return [Token(flag: .consulAddress, value: word)] }
+    var tokens: [Token]
+    do {
+      tokens = word.hasPrefix("--") ? [try long(word)] : try short(word)
+    } catch {
+      // What follows an unknown option may be its value, and a secret.
+      if let next = words.first, !isOption(next) { words.removeFirst() }
+      throw error
+    }
+    if let last = tokens.last, last.value == nil, let next = words.first, last.takes(next) {
+      tokens[tokens.count - 1].value = words.removeFirst()
+    }
+    return tokens
+  }
+
+  /// False for `-1` and `-----BEGIN`, so that their errors name the flag before them.
+  static func isOption(_ word: String) -> Bool {
+    word.hasPrefix("-") && word.dropFirst(word.hasPrefix("--") ? 2 : 1).first?.isLetter != false
+  }
+
+  private func takes(_ next: String) -> Bool {
+    if Self.isOption(next) { return false }
+    // A boolean may stand alone, and Consul's address always has a colon.
+    return switch flag.kind {
+    case .counter: false
+    case .boolean: Boolean(argument: next) != nil
+    case .single(is Boolean.Type): !next.contains(":") && !next.hasPrefix("@")
+    case .single, .list: true
+    }
+  }
+
+  private static func long(_ word: String) throws(StartupError) -> Token {
+    let name = String(word.prefix { $0 != "=" })
+    let matches = FlagSpec.letters.values.filter { $0.hasPrefix(name) }
+    // `--check` may be meant as `--check-config`, and must not start a server.
+    let isAbbreviation = matches.count == 1 && !"--check-config".hasPrefix(name)
+    guard let flag = FlagSpec.all[name] ?? (isAbbreviation ? FlagSpec.all[matches[0]] : nil) else {
+      let shown = String(name.prefix { !$0.isWhitespace })
+      throw .usage(shown, "unknown option; \(suggestion(for: name, among: FlagSpec.all.keys))")
+    }
+    return Token(flag: flag, value: name == word ? nil : String(word.dropFirst(name.count + 1)))
+  }
+
+  private static func short(_ word: String) throws(StartupError) -> [Token] {
+    // Go's style, as in `vault`. Otherwise `-cert-path=x` would be `-c ert-path=x`.
+    let name = String(word.prefix { $0 != "=" })
+    if FlagSpec.all["-" + name] != nil {
+      throw .usage(name, "a long option needs two dashes: write -\(name)")
+    }
+    var tokens: [Token] = []
+    var rest = word.dropFirst()
+    repeat {
+      let letter = rest.popFirst() ?? "-"
+      guard let flag = FlagSpec.letters[letter].flatMap({ FlagSpec.all[$0] }) else {
+        throw .usage("-\(letter)", "unknown option; a long option needs two dashes")
+      }
+      if rest.first == "=" || (flag.valueType != nil && !rest.isEmpty) {
+        return tokens + [
+          Token(flag: flag, value: String(rest.dropFirst(rest.first == "=" ? 1 : 0)))
+        ]
+      }
+      tokens.append(Token(flag: flag))
+    } while !rest.isEmpty
+    return tokens
+  }
+}

@@ -1,0 +1,91 @@
+import Sys
+import TLS
+
+/// A condition without which some options have no effect. Setting one of them anyway is a warning,
+/// or an error if the operator would be relying on a protection that is not there.
+struct Requirement {
+  let isMet: Bool
+  /// Completes "has no effect …".
+  let otherwise: String
+  var warns: [String] = []
+  var refuses: [String] = []
+
+  func report(in settings: inout Settings) throws(StartupError) {
+    let reason = "has no effect \(otherwise)"
+    if let flag = refuses.first(where: { settings[$0] != nil }) { throw .usage(flag, reason) }
+    for setting in warns.compactMap({ settings[$0] }) { settings.warn(setting, reason) }
+  }
+
+  /// - Parameter sockets: from socket activation. They take the place of options.
+  static func all(_ options: Options, sockets: [ActivatedSocket]) -> [Requirement] {
+    let (tls, nodes) = (options.tls, options.probes.vaultAddr)
+    let isPlain = { (url: String) in url.lowercased().hasPrefix("http:") }
+    let targets = options.redirect.targetTemplate.map { [$0] } ?? nodes
+    let needsCertificate = tls.clientVerify.value == .required
+    let general = [
+      Requirement(
+        isMet: nodes.isEmpty, otherwise: "with --vault-addr",
+        warns: [
+          "--ip", "--poll-interval", "--checkid", "--service", "--active-tag", "--select",
+          "--target", "--datacenter", "--namespace", "--partition", "--vanish-grace",
+        ], refuses: ["--require-tag", "--verify-target"]),
+      Requirement(
+        isMet: !nodes.isEmpty || options.probes.verifyTarget,
+        otherwise: "without --vault-addr or --verify-target",
+        warns: ["--vault-cacert", "--probe-interval", "--probe-timeout"]),
+      Requirement(
+        isMet: nodes.isEmpty || !nodes.allSatisfy(isPlain),
+        otherwise: "with http:// in each --vault-addr", refuses: ["--vault-cacert"]),
+      Requirement(
+        isMet: !targets.contains(where: isPlain),
+        otherwise: "with http:// in --target-template or --vault-addr", refuses: ["--https"]),
+      Requirement(
+        isMet: options.consul.selector != .check,
+        otherwise: "with --select check, or --checkid alone", warns: ["--active-tag"]),
+      Requirement(
+        isMet: options.commands.printTarget, otherwise: "without --print-target", warns: ["--json"]),
+      Requirement(
+        isMet: !tls.certPath.isEmpty, otherwise: "without --cert-path",
+        warns: [
+          "--tls-policy", "--tls-min", "--tls-ciphers", "--tls-ciphersuites", "--tls-groups",
+          "--cert-watch", "--ticket-key-file", "--ticket-key-state",
+        ], refuses: ["--client-ca"]),
+      Requirement(
+        isMet: tls.ticketKeyFile == nil, otherwise: "with --ticket-key-file",
+        warns: ["--ticket-key-state"]),
+      // A security level in the list, as in `@SECLEVEL=3`, applies to TLS 1.3 as well.
+      Requirement(
+        isMet: tls.policy.minimumVersion == .tls12 || tls.policy.ciphers.contains("@"),
+        otherwise: "with --tls-policy modern or --tls-min 1.3", warns: ["--tls-ciphers"]),
+      Requirement(
+        isMet: tls.clientCa != nil, otherwise: "without --client-ca",
+        warns: ["--client-depth", "--client-verify"],
+        refuses: ["--client-crl"] + (needsCertificate ? ["--client-verify"] : [])),
+      Requirement(
+        isMet: options.listeners.proxyProtocol.value != .off, otherwise: "without --proxy-protocol",
+        warns: ["--proxy-header-timeout"], refuses: ["--proxy-protocol-from"]),
+      Requirement(
+        isMet: options.logging.accessLog.value, otherwise: "without --access-log",
+        warns: ["--log-path"]),
+      Requirement(
+        isMet: options.limits.maxRequestLine.value <= options.limits.maxHead.value,
+        otherwise: "above --max-head", warns: ["--max-request-line"]),
+      Requirement(
+        isMet: options.failover.effectiveStaleLimit == options.failover.staleLimit.value,
+        otherwise: "below 2s, which is used instead", warns: ["--stale-limit"]),
+    ]
+    // An address restricts who can connect, and a port does not.
+    let addresses = [
+      "https": "--bind", "http": "--bind", "admin": "--admin", "health": "--health-listen",
+    ]
+    return general
+      + sockets.compactMap { socket in
+        addresses[socket.name].map { flag in
+          Requirement(
+            isMet: false,
+            otherwise: "with systemd's socket `\(socket.name)`: set ListenStream= in its unit",
+            warns: flag == "--bind" ? ["--port"] : [], refuses: [flag])
+        }
+      }
+  }
+}

@@ -1,0 +1,92 @@
+import Discovery
+package import TLS
+
+/// Why the program does not start: one line for the operator, and an exit code.
+package struct StartupError: Error, Equatable, CustomStringConvertible {
+  package let exitCode: ExitCode
+  /// Never contains a token, a password or a key.
+  var message: String
+  /// The options that the error is about, by their long names.
+  let flags: [String]
+  /// Which value of a list it is about. For finding the origin only: it may be a secret.
+  let value: String?
+  var origin: Origin?
+
+  package init(exitCode: ExitCode, message: String, flags: [String] = [], value: String? = nil) {
+    self.exitCode = exitCode
+    self.message = message
+    self.flags = flags
+    self.value = value
+  }
+
+  static func usage(_ flag: String, _ reason: String, value: String? = nil) -> StartupError {
+    StartupError(exitCode: .usage, message: "\(flag): \(reason)", flags: [flag], value: value)
+  }
+
+  func at(_ origin: Origin) -> StartupError {
+    var error = self
+    error.origin = origin
+    return error
+  }
+
+  package var description: String { (origin?.prefix ?? "") + message }
+}
+
+extension StartupError {
+  package init(tls error: TLSError, in tls: TLSConfiguration) {
+    let path = error.path
+    let files: [(flag: String, paths: [String?])] = [
+      ("--cert-path", tls.credentials.map(\.certificate)),
+      ("--key-path", tls.credentials.map(\.key)),
+      ("--client-ca", [tls.clients?.authoritiesPath]),
+      ("--client-crl", [tls.clients?.revocationListsPath]),
+      ("--ticket-key-file", [tls.ticketKeyPath]),
+    ]
+    // Several flags can name one file, such as a certificate with its key.
+    var flags = files.filter { path != nil && $0.paths.contains(path) }.map(\.flag)
+    let prefix = flags.isEmpty ? "" : flags.joined(separator: ", ") + ": "
+    switch error {
+    case .policy(let flag, _), .weakPolicy(let flag, _): flags = [flag]
+    default: break
+    }
+    self.init(
+      exitCode: error.isFileUnreadable ? .noInput : .configuration, message: "\(prefix)\(error)",
+      flags: flags, value: path)
+  }
+
+  init(discovery error: DiscoveryError, value: String? = nil) {
+    let (exitCode, flag): (ExitCode, String) =
+      switch error {
+      case .invalid(let flag, _): (.usage, flag)
+      case .unreadable(let flag, _, _): (.noInput, flag)
+      case .unfit(let flag, _, _): (.configuration, flag)
+      case .credentials(let flag, let error):
+        (error.isFileUnreadable ? .noInput : .configuration, flag)
+      }
+    self.init(exitCode: exitCode, message: error.message, flags: [flag], value: value)
+  }
+
+  /// Runs `body`, and converts its error. `value` is the item of a list that it reads.
+  static func catching<Result>(
+    value: String? = nil, _ body: () throws(DiscoveryError) -> Result
+  ) throws(StartupError) -> Result {
+    do { return try body() } catch { throw StartupError(discovery: error, value: value) }
+  }
+}
+
+/// The exit codes of the process, as in sysexits.h.
+package enum ExitCode: Int32, Sendable {
+  case success = 0
+  /// Requests were still in flight after `--shutdown-timeout`.
+  case requestsDropped = 1
+  /// An option is unknown, has an invalid value, or conflicts with another one.
+  case usage = 64
+  /// A file that an option names cannot be read.
+  case noInput = 66
+  /// `--print-target` found no active node.
+  case unavailable = 69
+  /// A system call failed: binding an address, starting a thread, or writing the output.
+  case osError = 71
+  /// A file can be read but not used, or options do not fit together.
+  case configuration = 78
+}

@@ -1,0 +1,73 @@
+import Discovery
+import Sys
+package import Telemetry
+
+extension DaemonConfiguration {
+  /// The first line of the log: every setting in effect, by origin. Secrets are `***`; an address
+  /// with a password or a query has been rejected before.
+  package var startupLine: LogLine {
+    // Long lists must not be truncated. No other thread writes to the log yet.
+    var line = LogLine(
+      logFormat, level: .info, .starting,
+      message: "starting with these settings; all others have their defaults", bytesMax: 65_536)
+    line.append("version", Version.number)
+    line.append("workers", "\(workers)")
+    line.append("connections", "\(limits.capacity.connections)")
+    var texts: (commandLine: [String], environment: [String], files: [String]) = ([], [], [])
+    var lastFile = ""
+    for setting in settings.all {
+      let value = setting.isOff ? "false" : setting.value.map(quoted)
+      let flag = setting.flag == FlagSpec.consulAddress.name ? nil : setting.flag
+      let text = [flag, value].compactMap(\.self).joined(separator: "=")
+      switch setting.origin {
+      case .commandLine: texts.commandLine.append(text)
+      case .variable: texts.environment.append(text)
+      case .file(let path, _):
+        texts.files += path == lastFile ? [text] : ["@" + path, text]
+        lastFile = path
+      }
+    }
+    func append(_ key: String, _ words: [String]) {
+      if !words.isEmpty { line.append(key, words.joined(separator: " ")) }
+    }
+    append("command_line", texts.commandLine)
+    append("environment", texts.environment + clientVariables)
+    append("files", texts.files)
+    return line
+  }
+
+  /// The variables of the Consul and Vault CLIs that are in effect, with their values.
+  private var clientVariables: [String] {
+    let environment = Environment(settings.environment)
+    func first(_ names: String...) -> String? { names.first { environment[$0] != nil } }
+    func unless(_ flag: String, _ name: String?) -> String? { settings[flag] == nil ? name : nil }
+    func vault(_ end: String) -> String? { first("BAO_" + end, "VAULT_" + end) }
+    let shared = ["CLIENT_CERT", "CLIENT_KEY", "TLS_SERVER_NAME"]
+    var names: [String?] = []
+    if settings["--vault-addr"] == nil {
+      names += (shared + ["HTTP_AUTH", "HTTP_SSL", "HTTP_SSL_VERIFY"]).map { "CONSUL_" + $0 }
+      names += [
+        first("CONSUL_CACERT", "CONSUL_CAPATH"),
+        first("CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN"),
+        unless(FlagSpec.consulAddress.name, "CONSUL_HTTP_ADDR"),
+        unless("--namespace", "CONSUL_NAMESPACE"), unless("--partition", "CONSUL_PARTITION"),
+      ]
+    }
+    if settings["--vault-addr"] != nil || settings["--verify-target"] != nil {
+      names += (shared + ["SKIP_VERIFY"]).map(vault)
+      names.append(unless("--vault-cacert", vault("CACERT") ?? vault("CAPATH")))
+    }
+    return names.compactMap(\.self).sorted().compactMap { name in
+      let isSecret = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"].contains(name)
+      return environment[name].map { "\(name)=\(isSecret ? "***" : quoted($0))" }
+    }
+  }
+}
+
+/// Quotes a value with spaces, and masks one that may be a misplaced key.
+private func quoted(_ value: String) -> String {
+  if looksLikeKey(value) { return "***" }
+  guard value.contains(where: { $0.isWhitespace || $0 == "\"" || $0 == "'" }) else { return value }
+  let quote = value.contains("'") ? "\"" : "'"
+  return quote + value + quote
+}

@@ -1,0 +1,54 @@
+import Sys
+
+/// An IP address, or `localhost` for 127.0.0.1. No name is resolved.
+struct IPAddress: OptionValue {
+  static let valueName = "address"
+  static let expected = "an IPv4 or IPv6 address, or localhost"
+  private let address: SocketAddress
+
+  init?(argument: String) {
+    let host = argument.lowercased() == "localhost" ? "127.0.0.1" : argument
+    guard let address = SocketAddress(numeric: host, port: 0) else { return nil }
+    self.address = address
+  }
+
+  func with(port: UInt16) -> SocketAddress {
+    var result = address
+    result.port = port
+    return result
+  }
+}
+
+enum ListenAddress: OptionValue {
+  case one(SocketAddress)
+  /// `:port`, as in Go: every IPv4 and IPv6 address.
+  case all(port: UInt16)
+  case unix(UnixAddress)
+
+  static let valueName = "address:port"
+  static let expected = "an address and port such as 127.0.0.1:9090 or :9090, or unix:/PATH"
+
+  init?(argument: String) {
+    if argument.hasPrefix("unix:") {
+      guard let path = UnixAddress(argument.dropFirst("unix:".count)) else { return nil }
+      self = .unix(path)
+      return
+    }
+    guard let colon = argument.lastIndex(of: ":"), let port = UInt16(argument[colon...].dropFirst())
+    else { return nil }
+    let host = IPAddress(argument: String(argument[..<colon]))
+    guard host != nil || colon == argument.startIndex else { return nil }
+    self = host.map { .one($0.with(port: port)) } ?? .all(port: port)
+  }
+}
+
+struct Network: OptionValue {
+  static let valueName = "cidr"
+  static let expected = "an IP address or a CIDR block"
+  let value: AddressBlock
+
+  init?(argument: String) {
+    guard let value = AddressBlock(argument) else { return nil }
+    self.value = value
+  }
+}

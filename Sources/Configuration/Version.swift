@@ -1,0 +1,25 @@
+import TLS
+
+/// The version of this program, for `--version`, the `Server` field and the health check.
+package enum Version {
+  package static let number = "1.0.0"
+  package static let sourceURL = "https://github.com/manheim/vault-redirector"
+
+  /// The text that `--version` prints.
+  static var text: String {
+    """
+    vault-redirector \(number)
+    source: \(sourceURL)
+    built with Swift \(swift), running with \(openSSLVersionText())
+    """
+  }
+
+  /// The version of the compiler, as exactly as a Swift program can know it.
+  package static var swift: String {
+    #if compiler(>=6.4)
+      "6.4 or newer"
+    #else
+      "6.3"
+    #endif
+  }
+}

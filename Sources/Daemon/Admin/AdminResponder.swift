@@ -1,0 +1,163 @@
+import Configuration
+import HTTP1
+import Redirect
+import Status
+import Sys
+import TLS
+import Telemetry
+
+/// Serves the admin and health listeners. Both have `/vault-redirector-health`. Only the admin
+/// listener has the status page and its JSON, probes, metrics, `POST /drain` and `POST /undrain`.
+final class AdminResponder: Responder {
+  /// What the admin listener reports.
+  struct Sources {
+    let metrics: MetricsRegistry
+    let pulse: Published<Pulse>
+    /// Written here, for the main thread.
+    let wantsDrain: Published<Bool>
+    /// The TLS contexts for clients; nil where they use plain HTTP.
+    let contexts: Published<TLSContext>?
+    let outboundCertificates: OutboundCertificates
+    let unsafeRedirects: UnsafeRedirectReporter
+    let setup: StatusReport.Setup
+  }
+
+  private let sources: Sources?
+  /// What the listener is bound to.
+  private let address: SocketAddress
+  private let health: RedirectResponder
+  private let server = Array("vault-redirector/\(Version.number)".utf8)
+
+  /// Creates a responder for one listener.
+  ///
+  /// - Parameters:
+  ///   - sources: nil for the health listener, which may be public.
+  ///   - address: what it is bound to. Only a loopback listener accepts drain requests.
+  ///   - health: serves requests for the health path, and no others.
+  init(_ sources: Sources?, at address: SocketAddress, health: RedirectResponder) {
+    self.sources = sources
+    self.address = address
+    self.health = health
+    // Three times the size of about 400 samples with about 100 bytes each.
+    responseBytesMax = sources == nil ? health.responseBytesMax : 128 << 10
+  }
+
+  let responseBytesMax: Int
+
+  /// The most bytes of a body, with room for the head and its fields.
+  private var bodyBytesMax: Int { responseBytesMax - 1024 }
+
+  func respond(
+    to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
+    into output: inout OutputSpan<UInt8>
+  ) -> ResponderOutcome {
+    // The same document as on the public port.
+    if health.isHealthPath(head.target, in: bytes) {
+      return health.respond(to: head, bytes: bytes, context: context, into: &output)
+    }
+    let response =
+      sources.map { self.response(head, bytes, from: $0, context) }
+      ?? .error(404, "only /vault-redirector-health is served here")
+    let server = self.server
+    return output.append(response, server: server.span, context: context)
+  }
+
+  private func response(
+    _ head: RequestHead, _ bytes: Span<UInt8>, from sources: Sources, _ context: ResponseContext
+  ) -> Response {
+    let (method, fields) = (head.method, RequestFields(head, bytes))
+    if isDNSRebinding(fields) {
+      return .error(421, "ask for localhost or an IP address: any other name may be a web page's")
+    }
+    let path = RequestFields.text(bytes, head.target.range.lowerBound..<head.target.pathEnd)
+    switch path {
+    case "/drain", "/undrain":
+      return drain(path, method, fields)
+    case "/", "/status", "/livez", "/readyz", "/metrics":
+      guard method == .get || method == .head else {
+        return .error(405, "only GET and HEAD are allowed", fields: Self.allow)
+      }
+    default:
+      return .error(404, "nothing is served here; the page at / has links to what there is")
+    }
+    let readiness = health.readiness(context)
+    switch path {
+    case "/metrics":
+      let format = MetricsFormat(accept: fields.values(of: "accept").joined(separator: ","))
+      return metrics(sources.metrics.render(as: format), format)
+    case "/livez":
+      let isAlive = sources.pulse.load().isAlive(at: readiness.now.monotonic)
+      return probe(isAlive, isAlive ? "workers and discovery run" : "a thread is stuck")
+    case "/readyz":
+      return probe(readiness.isReady, readiness.text)
+    default:
+      let report = StatusReport(
+        sources.setup, readiness, sources.pulse.load(),
+        expiring: (sources.contexts?.load().expiring ?? []) + sources.outboundCertificates.expiring,
+        unsafeRedirects: sources.unsafeRedirects.tallies)
+      if path == "/status" {
+        return Response(status: 200, body: report.json(bytesMax: bodyBytesMax))
+      }
+      return Response(
+        status: 200, contentType: "text/html; charset=utf-8", fields: StatusReport.pageFields,
+        body: report.page(bytesMax: bodyBytesMax))
+    }
+  }
+
+  /// Whether a web page may have sent its visitor's browser here, by a name of its own that it has
+  /// pointed to a loopback address (DNS rebinding). The browser would let it read the response.
+  private func isDNSRebinding(_ fields: RequestFields) -> Bool {
+    guard address.isLoopback, address.family != .unix else { return false }
+    return fields.values(of: "host").contains { value in
+      let host = value.lowercased()
+      // An IPv6 address has colons, and ends with a bracket.
+      let name = host.firstIndex(of: "]").map { host[...$0] } ?? host.prefix { $0 != ":" }
+      // No browser sends an empty name.
+      return !name.isEmpty && name != "localhost" && SocketAddress(numeric: name, port: 0) == nil
+    }
+  }
+
+  private func drain(_ path: String, _ method: Method, _ fields: RequestFields) -> Response {
+    guard method == .post else {
+      return .error(405, "only POST is allowed", fields: "Allow: POST\r\n")
+    }
+    guard address.isLoopback else {
+      return .error(403, "--admin must be a loopback address for this")
+    }
+    // A browser sends this field for a page, which can be anybody's (Fetch, §3.2).
+    guard fields.values(of: "origin").isEmpty else {
+      return .error(403, "web pages may not do this")
+    }
+    guard path == "/drain" || sources?.pulse.load().isStopping != true else {
+      return .error(409, "the process stops: this drain cannot be ended any more")
+    }
+    sources?.wantsDrain.publish(path == "/drain")
+    SignalReader.send(SignalReader.drainRequest)
+    return Response(status: 200, body: Array("{}\n".utf8))
+  }
+
+  /// A response for programs that look only at the status, with a line for people.
+  private func probe(_ isGood: Bool, _ text: String) -> Response {
+    Response(
+      status: isGood ? 200 : 503, contentType: "text/plain; charset=utf-8",
+      fields: isGood ? "" : "Retry-After: 1\r\n", body: Array("\(text)\n".utf8))
+  }
+
+  private func metrics(_ text: [UInt8], _ format: MetricsFormat) -> Response {
+    guard text.count <= bodyBytesMax else {
+      return .error(500, "there are more metrics than fit into a response")
+    }
+    return Response(status: 200, contentType: format.contentType, body: text)
+  }
+
+  func refuse(
+    status: Int, message: StaticString, context: ResponseContext,
+    into output: inout OutputSpan<UInt8>
+  ) {
+    let server = self.server
+    let error = Response.error(status, message, fields: status == 405 ? Self.allow : "")
+    output.append(error, server: server.span, context: context)
+  }
+
+  private static let allow: StaticString = "Allow: GET, HEAD\r\n"
+}

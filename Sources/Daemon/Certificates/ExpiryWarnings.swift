@@ -1,0 +1,47 @@
+import Sys
+import TLS
+import Telemetry
+
+/// Warns before certificates and CRLs expire, and when they have.
+struct ExpiryWarnings {
+  /// The stages at the last check.
+  private var warnedStages: [Expiring: ExpiryStage] = [:]
+
+  /// Logs one line when a third of a lifetime is left, one when a sixth is left, and one at the
+  /// end. If the clock was ahead and is set back, the warnings come again at their time.
+  mutating func warn(of expiring: [Expiring], in log: Log) {
+    let now = WallClock.now()
+    var stages: [Expiring: ExpiryStage] = [:]
+    for one in Set(expiring) {
+      let stage = one.stage(at: now)
+      stages[one] = stage
+      if stage > warnedStages[one] ?? .farOff { log.warning(one, stage) }
+    }
+    warnedStages = stages
+  }
+}
+
+extension Log {
+  /// Warns that something expires soon or has expired.
+  fileprivate func warning(_ one: Expiring, _ stage: ExpiryStage) {
+    let isOver = stage == .ended
+    let end = "\(WallClock.text(one.end))"
+    switch one {
+    case .certificate(let role, let path, let facts):
+      warning(
+        isOver ? .certificateExpired : .certificateExpiring,
+        isOver ? "certificate has expired" : "certificate expires soon",
+        metadata: [
+          "role": "\(role.rawValue)", "subject": "\(facts.subject)", "serial": "\(facts.serial)",
+          "expires": "\(end)", "file": "\(path)",
+        ])
+    case .revocationList(let path, let issuer, _, _):
+      warning(
+        isOver ? .crlExpired : .crlExpiring,
+        isOver
+          ? "revocation list has expired: without another one, its issuer's clients are refused"
+          : "revocation list expires soon",
+        metadata: ["issuer": "\(issuer)", "expires": "\(end)", "file": "\(path)"])
+    }
+  }
+}

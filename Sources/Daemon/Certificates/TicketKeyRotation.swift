@@ -1,0 +1,100 @@
+import Sys
+import TLS
+import Telemetry
+
+/// Replaces the keys of session tickets every 12 hours. With `--ticket-key-state` they are also in
+/// a file, from which the next process takes them.
+///
+/// Nothing that is wrong with the file stops the start or a rotation: clients only make full
+/// handshakes after a restart. One line is logged, and the file is tried again every minute.
+struct TicketKeyRotation {
+  private static let retryTime: Duration = .seconds(60)
+
+  /// The keys, which stay in one ring as long as the process runs.
+  let ring: TicketKeyRing
+  private let path: String?
+  private let log: Log
+  private let logWriter: LogWriter
+  private var nextRotation: MonotonicTime
+  /// When to write the file; nil if it has the keys of the ring, or if there is to be none.
+  private var nextWrite: MonotonicTime?
+  /// Why the keys that were in the file are not used; nil when it was logged.
+  private var unused: TLSError?
+  /// Why the file could not be written at the last attempt, if that was logged.
+  private var unwritten: TLSError?
+
+  /// Takes the keys of the file at `path`, or makes the first one.
+  ///
+  /// - Throws: `.library` if OpenSSL has no random bytes.
+  init(path: String?, log: Log, logWriter: LogWriter) throws(TLSError) {
+    self.path = path
+    self.log = log
+    self.logWriter = logWriter
+    let now = WallClock.now()
+    var state: TicketKeyState?
+    do {
+      state = try path.flatMap { path throws(TLSError) in try TicketKeyState(path: path, at: now) }
+    } catch {
+      unused = error
+    }
+    if let state {
+      ring = try TicketKeyRing(state, at: now)
+      log.info(
+        .ticketKeysRestored, "the ticket keys from before the restart are in use",
+        metadata: ["newest_key": "\(WallClock.text(state.rotated))"])
+    } else {
+      ring = try TicketKeyRing(at: now)
+    }
+    let age = Duration.seconds(now - ring.state.rotated)
+    nextRotation = .now() + (TicketKeyRing.rotationInterval - age)
+    nextWrite = path.map { _ in .now() }
+  }
+
+  /// The time at which `tick` must be called again.
+  var nextDeadline: MonotonicTime { min(nextRotation, nextWrite ?? nextRotation) }
+
+  /// Does what is due at `now`. Returns true if tickets are encrypted with a new key.
+  mutating func tick(_ now: MonotonicTime) -> Bool {
+    let isRotated = now >= nextRotation && rotate(now)
+    if let path, let nextWrite, now >= nextWrite { write(to: path, now) }
+    return isRotated
+  }
+
+  private mutating func rotate(_ now: MonotonicTime) -> Bool {
+    nextRotation = now + TicketKeyRing.rotationInterval
+    do {
+      guard try ring.rotate() else { return false }
+      nextWrite = path.map { _ in now }
+      return true
+    } catch {
+      log.error(
+        .ticketRotationFailed, "ticket keys not rotated; keeping the old ones",
+        metadata: ["reason": "\(error)"])
+      return false
+    }
+  }
+
+  private mutating func write(to path: String, _ now: MonotonicTime) {
+    do {
+      try ring.state.write(to: path)
+      if let unused {
+        log.warning(
+          .ticketStateFailed,
+          "--ticket-key-state: \(unused): new keys replace it, and clients make full handshakes")
+      }
+      (nextWrite, unwritten) = (nil, nil)
+    } catch {
+      nextWrite = now + Self.retryTime
+      if error != unwritten {
+        log.warning(
+          .ticketStateFailed,
+          """
+          --ticket-key-state: \(error): fix this, or clients make full handshakes after a restart
+          """)
+      }
+      // While the log is off, nobody sees the line, so it comes again.
+      unwritten = logWriter.isEnabled ? error : nil
+    }
+    unused = nil
+  }
+}

@@ -1,0 +1,20 @@
+package import Configuration
+import Discovery
+import Sys
+import Telemetry
+
+/// `--print-target`: runs discovery once, for at most 15 seconds, and prints the nodes, the
+/// selected one and the reason.
+package func printTarget(
+  _ configuration: DaemonConfiguration, asJSON: Bool
+) throws(StartupError) -> ExitCode {
+  for warning in configuration.settings.warnings { Console.warning("warning: \(warning)") }
+  var discovery = configuration.discovery
+  // Nothing is bound here, but a daemon with these options would not redirect to itself.
+  discovery.targets.listeners = configuration.endpoints.map(\.address)
+  // Many nodes need many descriptors. If this fails, the table names the nodes that were not probed.
+  try? FileDescriptor.raiseLimit()
+  let table = NodeTable.ask(discovery, log: .silent)
+  try Console.print(asJSON ? table.json : table.text)
+  return table.target == nil ? .unavailable : .success
+}

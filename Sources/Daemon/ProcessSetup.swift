@@ -1,0 +1,31 @@
+package import Configuration
+import Glibc
+import Sys
+import TLS
+
+/// Sets up signals, standard streams and OpenSSL. Call it first, before any secret is read.
+package func prepareProcess() throws(StartupError) {
+  // SIGTERM and SIGINT end the process whenever the supervisor is not reading them. The kernel has
+  // no such default action for PID 1 in a container.
+  for number in [SIGTERM, SIGINT] { signal(number, exitOnSignal) }
+  openStandardStreams()
+  // No other signal may end the process during startup.
+  SignalReader.block([
+    SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain, SignalReader.drainRequest,
+  ])
+  do {
+    try forbidDumps()
+  } catch {
+    Console.warning(
+      "\(error): other processes of this user can read the memory of this one; "
+        + "allow prctl(2) in the sandbox")
+  }
+  // Otherwise libcurl would initialise OpenSSL, with an exit handler.
+  guard isOpenSSLStarted else {
+    throw StartupError(
+      exitCode: .configuration, message: "OpenSSL cannot start: check its openssl.cnf")
+  }
+}
+
+/// Async-signal-safe; see signal-safety(7).
+private func exitOnSignal(_ number: Int32) { _exit(128 + number) }

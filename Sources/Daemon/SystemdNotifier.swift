@@ -1,0 +1,122 @@
+import Redirect
+import Sys
+import Telemetry
+
+/// Sends sd_notify(3) messages: readiness, reloads, shutdown, watchdog pings, and the active node
+/// for `systemctl status`.
+///
+/// Only the main thread uses it.
+final class SystemdNotifier {
+  /// How often the number of connections is refreshed.
+  private static let statusPeriod = Duration.seconds(30)
+
+  private let manager: ServiceManager
+  private let log: Log
+  private var hasFailed = false
+  /// State changes that could not be sent yet. Without them, systemd could kill a process that is
+  /// serving clients.
+  private var pending: [[String]] = []
+  private var isStopping = false
+  /// The last status, without the number of connections.
+  private var lastStatus = ""
+  private var nextStatus = MonotonicTime.zero
+  /// When the next watchdog ping is due; nil without a watchdog.
+  private(set) var nextWatchdog: MonotonicTime?
+
+  /// - Returns: nil if there is no `NOTIFY_SOCKET`, or it is unusable, which is logged.
+  init?(environment: [String: String], log: Log) {
+    do {
+      guard let manager = try ServiceManager(environment: environment) else { return nil }
+      self.manager = manager
+      self.log = log
+      nextWatchdog = manager.watchdogTimeout.map { _ in .now() }
+    } catch {
+      log.warning(
+        .sdNotifyFailed, "cannot notify systemd: check NOTIFY_SOCKET",
+        metadata: ["reason": "\(error)"])
+      return nil
+    }
+  }
+
+  /// The listeners are bound, and all files are loaded, or a reload has ended. Clients are served,
+  /// whether Vault is known or not.
+  func ready() { notifyState("READY=1") }
+
+  /// A reload begins. `ready` ends it.
+  func reloading() {
+    // systemd matches this to its own signal by the time.
+    notifyState("RELOADING=1", "MONOTONIC_USEC=\(MonotonicTime.now().nanoseconds / 1000)")
+  }
+
+  /// The process ends within `limit`, which may be longer than the manager would wait.
+  func stopping(within limit: Duration) {
+    notifyState("STOPPING=1", "EXTEND_TIMEOUT_USEC=\(limit.wholeNanoseconds / 1000)")
+    isStopping = true
+  }
+
+  /// Sends what is due. Call it at least once a second, and at `nextWatchdog`.
+  ///
+  /// - Parameter isAlive: whether every worker's event loop is running.
+  func tick(_ readiness: Readiness, connections: Int, isAlive: Bool) {
+    let now = MonotonicTime.now()
+    flush()
+    let line = readiness.statusLine
+    if line != lastStatus || now >= nextStatus {
+      if send(["STATUS=\(line); \(connections) connections"]) {
+        lastStatus = line
+        nextStatus = now + Self.statusPeriod
+      }
+    }
+    if let timeout = manager.watchdogTimeout, let next = nextWatchdog, now >= next {
+      let isSent = isAlive && send(["WATCHDOG=1"])
+      // After a missed ping, retry well before the timeout.
+      nextWatchdog = now + (isSent ? timeout / 2 : min(.seconds(1), timeout / 8))
+    }
+  }
+
+  /// Sends a state change, now or at a later tick. It replaces a pending one of the same kind. None
+  /// follows `STOPPING=1`.
+  private func notifyState(_ assignments: String...) {
+    if isStopping { return }
+    pending.removeAll { $0.first == assignments.first }
+    pending.append(assignments)
+    flush()
+  }
+
+  private func flush() {
+    while let next = pending.first, send(next) { pending.removeFirst() }
+  }
+
+  /// - Returns: whether it was sent.
+  private func send(_ assignments: [String]) -> Bool {
+    do {
+      try manager.notify(assignments)
+      hasFailed = false
+      return true
+    } catch {
+      if !hasFailed {
+        log.warning(
+          .sdNotifyFailed, "sd_notify failed; retrying", metadata: ["reason": "\(error)"])
+      }
+      hasFailed = true
+      return false
+    }
+  }
+}
+
+extension Readiness {
+  /// The line for `systemctl status`.
+  var statusLine: String {
+    let (status, drain) = (snapshot.status, isDraining ? "draining: " : "")
+    let time = snapshot.since.map { " since \(WallClock.text($0.epochSeconds))" } ?? ""
+    guard let node = snapshot.node else {
+      return "\(drain)no active node\(knowsNone ? "" : " is known")\(time)"
+        + (status.lastError.map { ": \($0)" } ?? "")
+    }
+    let source = status.source == .consul ? "Consul" : "Vault"
+    return "\(drain)redirecting to \(node.target.origin) (\(node.name))\(time)"
+      + ", according to \(source)"
+      + (status.state == .silent ? ", which does not answer now: \(status.lastError ?? "")" : "")
+      + (isStale ? "; not confirmed for too long, so health checks fail" : "")
+  }
+}

@@ -1,0 +1,49 @@
+@testable import Configuration
+
+let consul = "127.0.0.1:8500"
+
+/// Splits a command line at spaces. `␣` stands for a space within a word.
+func words(_ line: String) -> [String] {
+  line.split(separator: " ").map { String($0.map { $0 == "␣" ? " " : $0 }) }
+}
+
+/// Merges settings without touching the file system.
+func merge(
+  _ line: String, _ environment: [String: String] = [:], files: [String: String] = [:]
+) -> Settings {
+  Settings(
+    arguments: words(line), environment: environment,
+    files: Settings.Files(read: { files[$0] ?? "" }, exists: { files[$0] != nil }))
+}
+
+/// The configuration that a server would start with.
+func configure(
+  _ line: String, _ environment: [String: String] = [:], files: [String: String] = [:]
+) throws(StartupError) -> DaemonConfiguration {
+  var settings = merge(line, environment, files: files)
+  if let error = settings.environmentError ?? settings.errors.first { throw error }
+  do {
+    let options = try Options(&settings)
+    return try DaemonConfiguration(options, settings: settings)
+  } catch {
+    throw settings.locate(error)
+  }
+}
+
+func failure(
+  _ line: String, _ environment: [String: String] = [:], files: [String: String] = [:]
+) -> StartupError? {
+  do {
+    _ = try configure(line, environment, files: files)
+    return nil
+  } catch {
+    return error
+  }
+}
+
+/// What a command line prints, if it does not serve.
+func output(_ line: String, _ environment: [String: String] = [:]) throws -> [String] {
+  guard case .show(let text, _) = try Command(arguments: words(line), environment: environment)
+  else { return [] }
+  return text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+}

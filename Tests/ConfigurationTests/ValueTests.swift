@@ -1,0 +1,58 @@
+import Sys
+import TLS
+import Testing
+
+@testable import Configuration
+
+struct ValueTests {
+  @Test(arguments: [
+    ("30", 30_000), ("0.25", 250), ("1e1", 10_000), ("30s", 30_000), ("500ms", 500), ("0", 0),
+    ("1m30s", 90_000), ("1.5H", 5_400_000), ("1m 30 s", 90_000), ("0s", 0), ("1ns", 1),
+    ("24h", 86_400_000),
+  ])
+  func durations(text: String, milliseconds: Int) {
+    #expect(Delay(argument: text)?.value == .milliseconds(milliseconds))
+  }
+
+  @Test(arguments: ["", "s", "-1", "-1s", "nan", "inf", "25h", "1m30", "1x", "1,5s", "1..5s"])
+  func invalidDurations(text: String) { #expect(Delay(argument: text) == nil) }
+
+  @Test(arguments: [
+    ("4096", 4096), ("20k", 20_480), ("20kB", 20_000), ("1MiB", 1 << 20), ("1.5 m", 3 << 19),
+    ("1G", 1 << 30), ("18446744073709551615", Int.max),
+  ])
+  func sizes(text: String, bytes: Int) { #expect(ByteSize<0, 0>(argument: text)?.value == bytes) }
+
+  @Test(arguments: ["", "k", "-1", "1.5", "1t", "63", "65k", "99999999999999999999g"])
+  func invalidSizes(text: String) { #expect(ByteSize<64, 65536>(argument: text) == nil) }
+
+  @Test(arguments: ["1.3", "tls13", "TLSv1.3", "TLS1_3", "TLS 1.3"])
+  func tlsVersions(text: String) { #expect(ProtocolVersion(argument: text)?.value == .tls13) }
+
+  @Test(arguments: [
+    ("--admin localhost:9090", "127.0.0.1:9090"), ("--admin [::1]:9090", "[::1]:9090"),
+    ("--health-listen :8081", "[::]:8081"), ("--bind LocalHost", "127.0.0.1:8080"),
+  ])
+  func listenAddresses(line: String, address: String) throws {
+    #expect(try configure("\(line) \(consul)").endpoints.last?.address.description == address)
+  }
+
+  @Test func valuesReachTheConfiguration() throws {
+    let configuration = try configure(
+      "--hold 1m30s --max-head 20k --log-format JSON --access-log --cert-watch=no \(consul)")
+    #expect(configuration.limits.timeouts.hold == Timeout(seconds: 90))
+    #expect(configuration.limits.message.headBytesMax == 20_480)
+    #expect(configuration.logFormat == .json)
+    #expect(configuration.accessLog == .withPath)
+    #expect(!configuration.watchesCredentials)
+  }
+
+  @Test func cipherListsTakeCommas() {
+    #expect(OpenSSLList(argument: "X25519, P-256,")?.value == "X25519:P-256")
+  }
+
+  @Test func aCertificateWithoutAKeyIsItsOwnKeyFile() throws {
+    let pairs = try configure("-S -c a.pem,b.pem \(consul)").tls?.credentials
+    #expect(pairs?.map(\.key) == ["a.pem", "b.pem"])
+  }
+}

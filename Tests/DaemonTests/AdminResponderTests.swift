@@ -1,0 +1,65 @@
+import HTTP1
+import Redirect
+import Status
+import Sys
+import Telemetry
+import Testing
+
+@testable import Daemon
+
+struct AdminResponderTests {
+  /// The status of the response to one request, while no node is active.
+  private func status(
+    _ request: String, fields: String = "Host: localhost", on host: String = "127.0.0.1",
+    isAdmin: Bool = true
+  ) throws -> Int? {
+    let metrics = MetricsRegistry()
+    let sources = AdminResponder.Sources(
+      metrics: metrics, pulse: Published(Pulse(since: .now())), wantsDrain: Published(false),
+      contexts: nil,
+      outboundCertificates: OutboundCertificates(
+        [], log: .silent, logWriter: try LogWriter(descriptor: 2, style: .plain, format: .logfmt),
+        metrics: metrics),
+      unsafeRedirects: UnsafeRedirectReporter(log: .silent, metrics: metrics),
+      setup: .init(version: "1", started: TimeSource.system.now(), connectionsMax: 8, heldMax: 4))
+    let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: .system)
+    let responder = AdminResponder(
+      isAdmin ? sources : nil, at: try #require(SocketAddress(numeric: host, port: 1)),
+      health: RedirectResponder(cell: cell, settings: redirectSettings, time: .system))
+    let bytes = Array("\(request) HTTP/1.1\r\n\(fields)\r\n\r\n".utf8)
+    var parser = RequestParser()
+    guard case .complete(let head) = parser.parse(bytes.span) else { return nil }
+    let context = ResponseContext(
+      keepsAlive: true, version: .http11, isHead: false,
+      date: HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT"), mayHold: false, isDraining: false)
+    var outcome = ResponderOutcome.hold
+    _ = [UInt8](capacity: responder.responseBytesMax) { output in
+      outcome = responder.respond(to: head, bytes: bytes.span, context: context, into: &output)
+    }
+    return if case .responded(let status, _, _) = outcome { status } else { nil }
+  }
+
+  @Test(arguments: [
+    ("GET /", 200), ("GET /status", 200), ("GET /metrics?a", 200), ("GET /livez", 200),
+    ("GET /readyz", 503), ("GET /vault-redirector-health", 503), ("POST /metrics", 405),
+    ("GET /drain", 405), ("GET /v1/sys/health", 404),
+  ])
+  func routes(request: String, expected: Int) throws {
+    #expect(try status(request) == expected)
+  }
+
+  @Test(arguments: ["GET /", "GET /metrics", "POST /drain"])
+  func theHealthListenerHasNoAdminRoutes(request: String) throws {
+    #expect(try status(request, isAdmin: false) == 404)
+  }
+
+  @Test(arguments: [("example.com", 421), ("LOCALHOST:1", 200), ("[::1]:1", 200)])
+  func aLoopbackListenerRejectsDNSRebinding(host: String, expected: Int) throws {
+    #expect(try status("GET /livez", fields: "Host: \(host)") == expected)
+  }
+
+  @Test func aDrainNeedsLoopbackAndNoBrowser() throws {
+    #expect(try status("POST /drain", on: "0.0.0.0") == 403)
+    #expect(try status("POST /drain", fields: "Host: localhost\r\nOrigin: null") == 403)
+  }
+}
