@@ -13,21 +13,6 @@ import typing
 
 PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/configuration.md"
 
-# The page's headings, each with a pattern for the long names of its flags. The first match wins.
-TOPICS = {
-    "Commands": r"help|version|check-config|print-target|json",
-    "Listeners": r"port|bind|workers|proxy-protocol.*|admin.*|health-listen",
-    "TLS": r"(cert|key|tls|ticket|client)-.*",
-    "Consul": r"service|.*-tag|select|checkid|datacenter|namespace|partition|poll-interval",
-    "Probes": r"verify-target|(vault|probe)-.*",
-    "Redirect target": r"https|ip|target.*|allow-.*",
-    "Failover": r"hold.*|.*stale.*|.*-grace",
-    "Shutdown": r"drain-delay|close-spread|shutdown-timeout",
-    "Limits": r"max-.*|backlog",
-    "Timeouts": r".*-timeout|handshake-delay-target",
-    "Logging": r"verbose|access-log|log-.*",
-}
-
 # The parts of a text that need backticks: flags, variables, paths, URLs and placeholders.
 CODE = re.compile(
     r"--[a-z][a-z-]+|\b[A-Z]+_[A-Z]+\b|(?<!\S)/[a-z-]{3,}|\w+://[^\s;,]+|\{\w+\}|[*?](?= )")
@@ -52,18 +37,16 @@ def command(binary: str) -> dict:
 
 
 def options_of(command: dict) -> list[Option]:
-    """All options, `--help` first, each in the group in which `--help` shows it."""
-    arguments = command["arguments"]
-    first = arguments[0]["sectionTitle"]
-    found = []
-    for argument in sorted(arguments, key=lambda argument: "sectionTitle" in argument):
+    """All options, by the topics of `--help`. `--help` itself has none, and joins the last one."""
+    found: list[Option] = []
+    for argument in command["arguments"]:
         dashes = {"short": "-", "long": "--"}
         names = [dashes[name["kind"]] + name["name"] for name in argument.get("names", [])]
         # A default that is no value, such as `all`, is at the end of the text.
         meaning, default = re.fullmatch(
             r"(.*?)\.?(?: \(default: (.*)\))?", argument["abstract"]).groups()
         found.append(Option(
-            argument.get("sectionTitle", first), sorted(names, key=len),
+            argument.get("sectionTitle") or found[-1].group, sorted(names, key=len),
             "" if argument["kind"] == "flag" else argument["valueName"], meaning,
             argument.get("allValues", []), argument.get("defaultValue") or default or ""))
     return found
@@ -73,20 +56,13 @@ def marked(text: str) -> str:
     return CODE.sub(r"`\g<0>`", text)
 
 
-def topic_of(option: Option) -> str:
-    for topic, pattern in TOPICS.items():
-        if re.fullmatch(f"--({pattern})", option.names[-1]):
-            return topic
-    raise SystemExit(f"{option.names[-1]} needs a topic in TOPICS")
-
-
 def with_tables(page: str, command: dict) -> str:
     """The page, with a row for each flag in the table under its topic's heading."""
     flags = [option for option in options_of(command) if option.names]
-    for topic in TOPICS:
+    for topic in dict.fromkeys(option.group for option in flags):
         rows = ["| Flag | Meaning | Default |", "|---|---|---|"]
         for option in flags:
-            if topic_of(option) != topic:
+            if option.group != topic:
                 continue
             meaning = marked(option.meaning)
             if option.words:
