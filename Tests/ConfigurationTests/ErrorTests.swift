@@ -8,6 +8,7 @@ struct ErrorTests {
     ("--prot 1", "--prot", "did you mean --port?"), ("--po 7", "--po", "unknown option"),
     ("--check", "--check", "unknown option"), ("-xh", "-x", "unknown option"),
     ("-cert-path=x", "-cert-path", "two dashes"), ("-hold 5", "-hold", "two dashes"),
+    ("-ca-cert=x", "-ca-cert", "unknown option"),
     ("more", "CONSUL_HOST_PORT", "'more'"), ("--port", "--port", "needs a value"),
     ("--port -S", "--port", "needs a value"), ("--checkid=", "--checkid", "empty"),
     ("--bind ,", "--bind", "empty"), ("-vPx", "--port", "from 0 to 65535, got 'x'"),

@@ -8,6 +8,7 @@ struct MergeTests {
     ("-SP0", "--https --port=0"), ("-SP=0", "--https --port=0"), ("-vv", "--verbose --verbose"),
     ("--poll 7", "--poll-interval=7"), ("--checki=a=b", "--checkid=a=b"),
     ("-cchain.pem", "--cert-path=chain.pem"),
+    ("-C -", "--checkid=-"), ("--require-tag ,", "--require-tag=,"),
     // Booleans.
     ("--https true", "--https"), ("--https=ON", "--https"), ("--https=false", ""),
     ("-S --https no", ""), ("-S a:1", "--https -- a:1"), ("--access-log", "--access-log=on"),

@@ -36,7 +36,12 @@ struct Setting: Equatable {
     // A file's name may contain commas and spaces.
     let isLiteral = type is InputFile.Type && isFile(written)
     let text = isLiteral ? written : trimmed(written)
-    if listItems(text).isEmpty { throw .usage(flag, "the value is empty; set it, or leave it out") }
+    // So may a tag, except in a variable, which has no other way to hold several.
+    let keepsCommas =
+      if case .variable = origin { isLiteral } else { isLiteral || type is Tag.Type }
+    if text.isEmpty || (!keepsCommas && listItems(text).isEmpty) {
+      throw .usage(flag, "the value is empty; set it, or leave it out")
+    }
     if hasPEMBlock(text) || text.utf8.contains(where: { $0 < 0x20 && $0 != 0x09 }) {
       throw .usage(flag, "got PEM data or several lines; for a key or certificate, pass its path")
     }
@@ -55,12 +60,7 @@ struct Setting: Equatable {
       let setting = Setting(flag: flag, isOff: count == 0, origin: origin)
       return Array(repeating: setting, count: max(1, count))
     }
-    var items = [text]
-    switch (token.flag.kind, origin) {
-    case (.list, .variable): items = listItems(text)
-    case (.list, _) where !isLiteral && !(type is Tag.Type): items = listItems(text)
-    default: break
-    }
+    let items = if case .list = token.flag.kind, !keepsCommas { listItems(text) } else { [text] }
     return try items.map { item throws(StartupError) in
       guard type.init(argument: item) != nil else { throw invalid(item, type.expected) }
       let isCredential = type is InputFile.Type && item.hasPrefix("cred:")

@@ -25,7 +25,8 @@ struct Token {
 
   /// False for `-1` and `-----BEGIN`, so that their errors name the flag before them.
   static func isOption(_ word: String) -> Bool {
-    word.hasPrefix("-") && word.dropFirst(word.hasPrefix("--") ? 2 : 1).first?.isLetter != false
+    guard word.hasPrefix("-"), word != "-" else { return false }
+    return word.dropFirst(word.hasPrefix("--") ? 2 : 1).first?.isLetter != false
   }
 
   private func takes(_ next: String) -> Bool {
@@ -56,6 +57,11 @@ struct Token {
     let name = String(word.prefix { $0 != "=" })
     if FlagSpec.all["-" + name] != nil {
       throw .usage(name, "a long option needs two dashes: write -\(name)")
+    }
+    if name != word, name.dropFirst().contains("-"),
+      name.allSatisfy({ $0.isLowercase || $0 == "-" })
+    {
+      throw .usage(name, "unknown option; a long option needs two dashes")
     }
     var tokens: [Token] = []
     var rest = word.dropFirst()
