@@ -35,6 +35,12 @@ package struct StartupError: Error, Equatable, CustomStringConvertible {
 extension StartupError {
   package init(tls error: TLSError, in tls: TLSConfiguration) {
     let path = error.path
+    if case .notPEM(_, let expected, _) = error, expected.hasSuffix("key"),
+      tls.credentials.contains(where: { $0.isKeyImplied && $0.key == path })
+    {
+      self = .usage("--cert-path", "needs --key-path as well: \(error)")
+      return
+    }
     let files: [(flag: String, paths: [String?])] = [
       ("--cert-path", tls.credentials.map(\.certificate)),
       ("--key-path", tls.credentials.map(\.key)),

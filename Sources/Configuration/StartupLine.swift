@@ -54,12 +54,15 @@ extension DaemonConfiguration {
       ]
     }
     if settings["--vault-addr"] != nil || settings["--verify-target"] != nil {
-      names += (shared + ["SKIP_VERIFY"]).map(vault)
-      names.append(unless("--vault-cacert", vault("CACERT") ?? vault("CAPATH")))
+      names += shared.map(vault)
+      names.append(environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY")
+      names.append(
+        unless("--vault-cacert", vault("CACERT") ?? vault("CACERT_BYTES") ?? vault("CAPATH")))
     }
     return names.compactMap(\.self).sorted().compactMap { name in
-      let isSecret = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"].contains(name)
-      return environment[name].map { "\(name)=\(isSecret ? "***" : quoted($0))" }
+      let isHidden =
+        ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"].contains(name) || name.hasSuffix("_BYTES")
+      return environment[name].map { "\(name)=\(isHidden ? "***" : quoted($0))" }
     }
   }
 }

@@ -16,7 +16,7 @@ package struct Environment: Sendable {
   }
 
   /// Whether the variable is set, even to nothing.
-  func has(_ name: String) -> Bool { variables[name] != nil }
+  package func has(_ name: String) -> Bool { variables[name] != nil }
 
   /// A warning for each of these variables that has quotes or a comment left in it. Such a value
   /// is still used as it is, because a password or a path may have them.

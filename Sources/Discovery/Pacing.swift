@@ -106,6 +106,14 @@ final class PacedLog {
     newestChange = isWritten ? nil : (event, message, metadata)
   }
 
+  /// Logs the first active node. That is no warning, but it is written at every level.
+  func firstNode(_ event: Event, _ message: Log.Message, metadata: Log.Metadata) {
+    var log = log
+    log.logLevel = .info
+    log.info(event, message, metadata: metadata)
+    newestChange = nil
+  }
+
   /// Writes the change that was left out last, if there is room for it now.
   func catchUp() {
     guard let newestChange else { return }

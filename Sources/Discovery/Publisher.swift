@@ -18,6 +18,7 @@ final class Publisher {
   private var lastCatalogue: Catalogue?
   private var lastForbidden: [String] = []
   private var hasSeenSeveral = false
+  private var hasFoundNode = false
   /// A result has been published: a node, or that none is active.
   private(set) var hasPublished = false
 
@@ -224,7 +225,9 @@ final class Publisher {
       "node": "\(node?.name ?? "none")",
     ]
     if node == nil { metadata["reason"] = "\(states)" }
-    log.change(.activeNodeChanged, "active vault node changed", metadata: metadata)
+    let write = hasFoundNode ? log.change : log.firstNode
+    write(.activeNodeChanged, "active vault node changed", metadata)
+    hasFoundNode = true
   }
 
   /// Why no node is active: the state of each, or of the first few.

@@ -9,7 +9,7 @@ package struct Log: Sendable {
   /// The metadata key under which a handler finds the event.
   package static let eventKey = "event"
 
-  private let logger: Logger
+  private var logger: Logger
 
   package init(handler: some LogHandler) {
     logger = Logger(label: "vault-redirector") { _ in handler }
@@ -24,7 +24,10 @@ package struct Log: Sendable {
   package static var silent: Log { Log(handler: SwiftLogNoOpLogHandler()) }
 
   /// The lowest level that is logged.
-  package var logLevel: Level { logger.logLevel }
+  package var logLevel: Level {
+    get { logger.logLevel }
+    set { logger.logLevel = newValue }
+  }
 
   package func log(
     _ level: Level, _ event: Event, _ message: Message, metadata: @autoclosure () -> Metadata = [:]

@@ -67,7 +67,7 @@ struct TLSOptions: ParsableArguments {
 
   /// Nil without a certificate.
   func configuration() throws(StartupError) -> TLSConfiguration? {
-    let keys = keyPath.isEmpty ? certPath : keyPath
+    let keys = keyPath.isEmpty ? certPath.map { _ in nil } : keyPath.map(Optional.some)
     if certPath.count < keys.count { throw .usage("--key-path", "needs --cert-path as well") }
     if certPath.count > keys.count { throw .usage("--cert-path", "needs --key-path as well") }
     if certPath.isEmpty { return nil }
@@ -77,7 +77,7 @@ struct TLSOptions: ParsableArguments {
         revocationListsPath: clientCrl?.path, depth: clientDepth.value)
     }
     return TLSConfiguration(
-      credentials: zip(certPath, keys).map { .init(certificate: $0.path, key: $1.path) },
+      credentials: zip(certPath, keys).map { .init(certificate: $0.path, key: $1?.path) },
       policy: policy, clients: clients, ticketKeyPath: ticketKeyFile?.path,
       ticketStatePath: ticketKeyFile == nil ? ticketKeyState?.path : nil)
   }

@@ -4,10 +4,13 @@ package struct TLSConfiguration: Equatable, Sendable {
   package struct CredentialPaths: Equatable, Sendable {
     package var certificate: String
     package var key: String
+    package let isKeyImplied: Bool
 
-    package init(certificate: String, key: String) {
+    /// - Parameter key: nil if the certificate's file is expected to contain it.
+    package init(certificate: String, key: String?) {
       self.certificate = certificate
-      self.key = key
+      self.key = key ?? certificate
+      isKeyImplied = key == nil
     }
   }
 

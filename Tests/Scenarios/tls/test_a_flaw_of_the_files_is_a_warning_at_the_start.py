@@ -70,4 +70,4 @@ def test_files_without_a_flaw_are_no_warning(serving, pki, tmp_path):
     assert leaf(run, client_context(root.certificate)) == leaf_of(chain)
     run.stop()
     warnings = [line for line in run.lines if "level=warning" in line]
-    assert [line for line in warnings if "event=active_node_changed" not in line] == []
+    assert warnings == []
