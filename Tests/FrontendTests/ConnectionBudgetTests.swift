@@ -72,7 +72,7 @@ struct ConnectionBudgetTests {
 }
 
 struct MemoryTrimTests {
-  @Test(arguments: [(745, 40, false), (744, 40, true), (1000, 49, false), (1000, 50, true)])
+  @Test(arguments: [(751, 40, false), (750, 40, true), (1000, 49, false), (1000, 50, true)])
   func isDueAfterAQuarterHaveClosedOrGrowthByAQuarter(
     connections: Int, mebibytes: UInt64, isDue: Bool
   ) {
@@ -80,5 +80,12 @@ struct MemoryTrimTests {
     trim.didTrim(connections: 1000, residentBytes: 40 << 20)
     let result = trim.isDue(connections: connections, residentBytes: mebibytes << 20)
     #expect(result == isDue)
+  }
+
+  @Test func isDueAfterABurstThatWasTrimmedHalfWay() {
+    var trim = MemoryTrim()
+    trim.didTrim(connections: 650, residentBytes: 40 << 20)
+    let isDue = trim.isDue(connections: 450, residentBytes: 47 << 20)
+    #expect(isDue)
   }
 }

@@ -1,9 +1,10 @@
-/// Decides when to return memory that malloc would keep to the system: after a quarter of the connections
-/// have closed, and whenever the process has grown by a quarter. Each worker's arena keeps its own
-/// peak, and each worker may have had every connection slot.
+/// Decides when to return memory that malloc would keep to the system: after a quarter of the
+/// connections have closed, and whenever the process has grown by a quarter. Each worker's arena
+/// keeps its own peak, and each worker may have had every connection slot.
 struct MemoryTrim {
-  /// Below these, there is too little to return.
-  private static let connectionsMin = 256
+  /// Below these, there is too little to return. The handshakes of `connectionsMin` must take less
+  /// than `growthMin`, or a burst that was sampled half-way would satisfy neither rule.
+  private static let connectionsMin = 64
   private static let growthMin: UInt64 = 8 << 20
 
   private var peakConnections = 0
