@@ -81,7 +81,7 @@ package struct DaemonConfiguration {
 
   /// Warnings about options, limits, and TLS towards Consul and Vault.
   package var warnings: [String] {
-    var warnings = settings.warnings + discovery.findings
+    var warnings = settings.warnings + discovery.warnings
     if connections.exceedsMemory, let fitting = connections.byMemory {
       warnings.append(
         "--max-connections: \(connections.connections) connections can take "

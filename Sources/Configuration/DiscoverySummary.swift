@@ -31,7 +31,7 @@ extension DiscoveryConfiguration {
   }
 }
 
-extension ConsulSource {
+extension ConsulSettings {
   fileprivate var summary: [String] {
     let agents = access.endpoints.map { $0.description + ($0.usesTLS ? " (TLS)" : "") }
     let token =

@@ -27,7 +27,7 @@ package func serve(_ configuration: DaemonConfiguration) throws(StartupError) ->
 /// main thread     Supervisor: signals, drain
 /// credentials     CredentialThread ── publishes ──► TLSContext ── loaded by ──► workers
 /// discovery       DiscoveryThread ── publishes ──► ActiveNodeCell ── wakes ──► workers
-/// lookup          NameLookups ── results ──► DiscoveryThread
+/// lookup          Resolver ── results ──► DiscoveryThread
 /// worker-0…n      Worker: connections, RedirectResponder ── loads from ──► ActiveNodeCell
 /// admin, health   Worker: AdminResponder, for --admin and --health-listen
 /// log             LogWriter

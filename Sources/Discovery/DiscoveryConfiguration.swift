@@ -6,8 +6,8 @@ package import TLS
 package struct DiscoveryConfiguration: Sendable {
   /// The servers that discovery asks.
   package enum Source: Sendable {
-    case consul(ConsulSource)
-    case vault(ProbeSource)
+    case consul(ConsulSettings)
+    case vault(StaticSettings)
   }
 
   /// Consul, or the Vault nodes themselves.
@@ -48,7 +48,7 @@ package struct DiscoveryConfiguration: Sendable {
       let nodes =
         source.addresses.count - names + (names == 0 ? 0 : max(names, Self.reckonedNodes))
       return Self.ownDescriptors + Self.descriptorsOfANode * nodes
-        + Self.descriptorsOfALookup * min(names, NameLookups.threadsMax)
+        + Self.descriptorsOfALookup * min(names, Resolver.threadsMax)
     }
   }
 
@@ -68,16 +68,16 @@ package struct DiscoveryConfiguration: Sendable {
   private static let reckonedNodes = 16
 
   /// Warnings about TLS towards Consul and the nodes.
-  package var findings: [String] {
-    var findings = probeSettings?.security.findings ?? []
-    guard case .consul(let source) = source else { return findings }
-    findings += source.access.findings
+  package var warnings: [String] {
+    var warnings = probeSettings?.security.warnings ?? []
+    guard case .consul(let source) = source else { return warnings }
+    warnings += source.access.warnings
     if source.verification?.security.serverName != nil, targets.allowed == nil {
-      findings.append(
+      warnings.append(
         "--verify-target: with VAULT_TLS_SERVER_NAME, any host passes that relays the probe "
           + "to a node; add --allow-target")
     }
-    return findings
+    return warnings
   }
 
   /// The files with the certificates that are shown to Consul and to the nodes.
@@ -118,7 +118,7 @@ package struct ProbeSettings: Sendable {
 }
 
 /// A service in Consul, watched with blocking queries.
-package struct ConsulSource: Sendable {
+package struct ConsulSettings: Sendable {
   /// How to reach Consul.
   package var access: ConsulAccess
   /// The service's name in Consul, 1 to 253 bytes.
@@ -162,7 +162,7 @@ package struct ConsulSource: Sendable {
   }
 
   /// A copy that waits for half the stale limit at most, so that one lost query does not use it up.
-  func bounded(by staleLimit: Duration) -> ConsulSource {
+  func bounded(by staleLimit: Duration) -> ConsulSettings {
     guard staleLimit > .zero else { return self }
     var copy = self
     copy.wait = min(wait, staleLimit / 2)
@@ -172,7 +172,7 @@ package struct ConsulSource: Sendable {
 }
 
 /// Vault nodes that are asked for their own health, without Consul.
-package struct ProbeSource: Sendable {
+package struct StaticSettings: Sendable {
   /// At least one, and none twice.
   package var addresses: [VaultAddress]
   /// The URL that clients are sent to; nil: the address or name at which the node is asked.

@@ -4,7 +4,7 @@ import Sys
 // The nodes that are asked themselves: where they are, and what they answer.
 extension DiscoveryMachine {
   /// The names to look up now, each once. The caller passes each answer to `take`.
-  func lookupsDue(now: Moment) -> [NameQuestion] {
+  func lookupsDue(now: Moment) -> [DNSQuery] {
     let nodes = names?.due(now: now.monotonic) ?? []
     let hosts = targetHosts.due(now: now.monotonic)
     let new = (nodes + hosts.filter { !nodes.contains($0) }).filter { !lookupsOut.contains($0) }
@@ -17,7 +17,7 @@ extension DiscoveryMachine {
   /// virtual address or a Kubernetes service, because an old connection stays with the old node.
   private var connectionAgeMax: Duration { publisher.published == nil ? .seconds(1) : .seconds(60) }
 
-  func request(_ question: ProbeQuestion, _ settings: ProbeSettings) -> OutboundRequest {
+  func request(_ question: Probe, _ settings: ProbeSettings) -> OutboundRequest {
     let endpoint = question.endpoint
     let path = if case .health = question { "/v1/sys/health" } else { "/v1/sys/leader" }
     return OutboundRequest(
@@ -32,13 +32,13 @@ extension DiscoveryMachine {
         ("X-Vault-Request", "true"),
       ],
       timeout: settings.timeout, connectTimeout: settings.timeout,
-      bodyBytesMax: VaultState.bodyBytesMax, security: settings.security,
+      bodyBytesMax: HealthState.bodyBytesMax, security: settings.security,
       connectionAgeMax: connectionAgeMax, watchesConnection: path == "/v1/sys/health")
   }
 
   /// Takes the answers to lookups. It decides once for all of them, because each decision looks at
   /// the whole catalogue.
-  func take(_ answers: [NameLookups.Finished], now: Moment) {
+  func take(_ answers: [Resolver.Finished], now: Moment) {
     guard !answers.isEmpty else { return }
     for (question, answer) in answers {
       lookupsOut.remove(question)
@@ -88,7 +88,7 @@ extension DiscoveryMachine {
         ?? places.firstIndex { $0.isSame(as: place) }
       var current = index.map { places.remove(at: $0) } ?? names?.renewed(place) ?? place
       current.hasLeft = index == nil && names != nil
-      // First in the list, since only the first `VaultNodes.nodesMax` are asked.
+      // First in the list, since only the first `Prober.nodesMax` are asked.
       places.insert(current, at: 0)
       incumbent = (place, current)
     }
@@ -98,7 +98,7 @@ extension DiscoveryMachine {
           return place
         }
         var barred = place
-        barred.refusal = place.refusal ?? Refusal(.forbidden, reason)
+        barred.refusal = place.refusal ?? Rejection(.forbidden, reason)
         return consul == nil ? barred : nil
       })
     guard let incumbent else { return }
@@ -113,13 +113,13 @@ extension DiscoveryMachine {
   }
 
   func takeHealth(
-    _ result: Result<OutboundAnswer, OutboundFailure>, at endpoint: NodeEndpoint,
+    _ result: Result<OutboundResponse, OutboundFailure>, at endpoint: NodeEndpoint,
     asked: MonotonicTime, now: Moment
   ) {
-    let state: VaultState =
+    let state: HealthState =
       switch result {
       case .success(let answer): readHealth(answer)
-      case .failure(let failure): VaultState(failure)
+      case .failure(let failure): HealthState(failure)
       }
     guard let old = nodes?.node(at: endpoint) else { return }
     // Only the names are compared: the text of a failure may have another number in it each time.
@@ -142,13 +142,13 @@ extension DiscoveryMachine {
 
   /// Reads an answer to `/v1/sys/health`. It remembers the last result, because the active node is
   /// asked ten times a second and mostly repeats its answer.
-  func readHealth(_ answer: OutboundAnswer) -> VaultState {
+  func readHealth(_ answer: OutboundResponse) -> HealthState {
     if let lastHealth, lastHealth.answer.status == answer.status,
       lastHealth.answer.body == answer.body
     {
       return lastHealth.state
     }
-    let state = VaultState(answer)
+    let state = HealthState(answer)
     lastHealth = (answer, state)
     return state
   }

@@ -31,7 +31,7 @@ extension DiscoveryMachine {
 
   private func registration(of node: ActiveNode) -> Registration {
     if let reason = configuration.targets.refusal(of: node.target) {
-      return .barred(Refusal(.forbidden, reason))
+      return .barred(Rejection(.forbidden, reason))
     }
     if let refusal = nodes?.place(at: node.target)?.refusal { return .barred(refusal) }
     guard consul != nil else { return .unasked }

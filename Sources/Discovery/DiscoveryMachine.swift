@@ -18,14 +18,14 @@ final class DiscoveryMachine {
   /// one has expired.
   private(set) var catalogue: Catalogue?
   /// The nodes behind each `--vault-addr`; nil if Consul is asked.
-  var names: VaultNames?
+  var names: NameTable?
   /// Target names whose addresses could be this redirector's own.
   var targetHosts = TargetHosts()
-  var lookupsOut: Set<NameQuestion> = []
+  var lookupsOut: Set<DNSQuery> = []
   /// The nodes that are asked themselves; nil if none are.
-  var nodes: VaultNodes?
+  var nodes: Prober?
   /// The last answer to `/v1/sys/health`, and what it says.
-  var lastHealth: (answer: OutboundAnswer, state: VaultState)?
+  var lastHealth: (answer: OutboundResponse, state: HealthState)?
   /// The nodes of the catalogue that may be asked; empty without Consul.
   private(set) var listed: [NodePlace] = []
   /// A node that is asked has another address in Consul now, so open connections lead to the old
@@ -33,7 +33,7 @@ final class DiscoveryMachine {
   private(set) var hasMovedNodes = false
   var vanishing = Vanishing.no
   /// When each open question was asked.
-  private var askedAt: [Question: Moment] = [:]
+  private var askedAt: [Query: Moment] = [:]
   private var consulFailures = 0
   /// The end of a connection is ignored before this time.
   private var nextEnd = MonotonicTime.zero
@@ -59,11 +59,11 @@ final class DiscoveryMachine {
     case .consul(let consulSource):
       consul = ConsulWatch(
         consulSource.bounded(by: configuration.staleLimit), configuration.version)
-      nodes = consulSource.verification.map { VaultNodes(interval: $0.interval) }
+      nodes = consulSource.verification.map { Prober(interval: $0.interval) }
       source = .consul
     case .vault(let probeSource):
-      names = VaultNames(probeSource)
-      nodes = VaultNodes(
+      names = NameTable(probeSource)
+      nodes = Prober(
         interval: probeSource.settings.interval, named: probeSource.addresses.count)
       source = .probe
     }
@@ -95,13 +95,13 @@ final class DiscoveryMachine {
   }
 
   /// The questions to ask now. The caller passes the result of each to `take`.
-  func due(now: Moment) -> [(question: Question, request: OutboundRequest)] {
+  func due(now: Moment) -> [(question: Query, request: OutboundRequest)] {
     if let expiry, expiry <= now.monotonic { expire() }
     if let graceEnd, graceEnd <= now.monotonic {
       vanishing = .forGood
       decide(now: now)
     }
-    var result: [(question: Question, request: OutboundRequest)] = []
+    var result: [(question: Query, request: OutboundRequest)] = []
     if let request = consul?.request(now: now.monotonic) { result.append((.consul, request)) }
     // The old host of a node that has moved would answer over its open connection, and seem to be
     // the node. The reload closes it.
@@ -120,7 +120,7 @@ final class DiscoveryMachine {
 
   /// Takes the answer to a question, or its failure.
   func take(
-    _ result: Result<OutboundAnswer, OutboundFailure>, to question: Question, now: Moment
+    _ result: Result<OutboundResponse, OutboundFailure>, to question: Query, now: Moment
   ) {
     let asked = (askedAt.removeValue(forKey: question) ?? now).monotonic
     metrics.count(
@@ -129,7 +129,7 @@ final class DiscoveryMachine {
     case .consul: takeConsul(result, now: now)
     case .probe(.health(let endpoint)): takeHealth(result, at: endpoint, asked: asked, now: now)
     case .probe(.activeTime(let endpoint)):
-      let answer: OutboundAnswer? = if case .success(let answer) = result { answer } else { nil }
+      let answer: OutboundResponse? = if case .success(let answer) = result { answer } else { nil }
       nodes?.take(activeTime: answer.flatMap(LeaderAnswer.activeTime), at: endpoint)
     }
     decide(now: now)
@@ -142,7 +142,7 @@ final class DiscoveryMachine {
 
   /// Asks all nodes at once, since the idle connection over which this question was asked has
   /// ended: the node may have failed.
-  func connectionEnded(_ question: Question, now: Moment) {
+  func connectionEnded(_ question: Query, now: Moment) {
     guard case .probe = question, now.monotonic >= nextEnd else { return }
     // Once a second at most: a server that closes or writes to idle connections must not cause a
     // probe each time.
@@ -150,7 +150,7 @@ final class DiscoveryMachine {
     nodes?.hurry(now: now.monotonic)
   }
 
-  private func takeConsul(_ result: Result<OutboundAnswer, OutboundFailure>, now: Moment) {
+  private func takeConsul(_ result: Result<OutboundResponse, OutboundFailure>, now: Moment) {
     guard case .consul(let source) = configuration.source,
       let finding = consul?.take(result, now: now.monotonic, random: random())
     else { return }
@@ -269,13 +269,13 @@ final class DiscoveryMachine {
 }
 
 /// A question, and the server it goes to.
-enum Question: Hashable, Sendable {
+enum Query: Hashable, Sendable {
   case consul
-  case probe(ProbeQuestion)
+  case probe(Probe)
 }
 
 /// A question to one node.
-enum ProbeQuestion: Hashable, Sendable {
+enum Probe: Hashable, Sendable {
   case health(NodeEndpoint)
   case activeTime(NodeEndpoint)
 

@@ -19,7 +19,7 @@ final class DiscoveryMetrics: Sendable {
     var candidates = 0
     var refusedTargets: UInt64 = 0
     /// Node rejections, counted when a node's rejection reason changes.
-    var refusals: [Refusal.Reason: UInt64] = [:]
+    var refusals: [Rejection.Reason: UInt64] = [:]
     var knowsLeader: Bool?
     var lastContact: Duration?
     /// The last status of each probed node; 0 for no answer.
@@ -33,7 +33,7 @@ final class DiscoveryMetrics: Sendable {
   }
 
   func count(
-    _ result: Result<OutboundAnswer, OutboundFailure>, of source: DiscoveryStatus.Source,
+    _ result: Result<OutboundResponse, OutboundFailure>, of source: DiscoveryStatus.Source,
     took duration: Duration
   ) {
     let name =
@@ -51,7 +51,7 @@ final class DiscoveryMetrics: Sendable {
     }
   }
 
-  func count(_ answer: NameAnswer) {
+  func count(_ answer: DNSResult) {
     let isAnswer = if case .success = answer { true } else { false }
     update { $0.lookups[isAnswer, default: 0] += 1 }
   }
@@ -101,7 +101,7 @@ final class DiscoveryMetrics: Sendable {
       MetricFamily(
         "discovery_refusals_total", .counter,
         help: "Node rejections, counted when a node's rejection reason changes.",
-        Refusal.Reason.allCases.map {
+        Rejection.Reason.allCases.map {
           MetricSample(Double(values.refusals[$0] ?? 0), [("reason", $0.rawValue)])
         }),
     ]

@@ -23,7 +23,7 @@ package final class DiscoveryThread: @unchecked Sendable {
   private let time: TimeSource
   private let findHosts: @Sendable () -> LocalHosts
   private let loop: TransferLoop
-  private let lookups: NameLookups
+  private let lookups: Resolver
   private let metrics = DiscoveryMetrics()
   private var hasWarnedOfHosts = false
   private var isFailing = false
@@ -46,7 +46,7 @@ package final class DiscoveryThread: @unchecked Sendable {
     self.time = time
     self.findHosts = findHosts
     loop = TransferLoop()
-    lookups = NameLookups(waking: loop.waker)
+    lookups = Resolver(waking: loop.waker)
   }
 
   /// Starts the thread; call it once.

@@ -13,7 +13,7 @@ final class Publisher {
   private(set) var status: DiscoveryStatus
   /// The source's last error, or what was unusual about its last answer.
   private var sourceNote: String?
-  private var refusals: [RedirectTarget: Refusal] = [:]
+  private var refusals: [RedirectTarget: Rejection] = [:]
   private var lastSelection: Selection?
   private var lastCatalogue: Catalogue?
   private var lastForbidden: [String] = []
@@ -135,7 +135,7 @@ final class Publisher {
   /// Counts each node that is refused for a new reason. Warns if the node's own answer was needed,
   /// and was missing or not usable.
   private func refused(_ selection: Selection) {
-    var new: [RedirectTarget: Refusal] = [:]
+    var new: [RedirectTarget: Rejection] = [:]
     for known in selection.known {
       guard let refusal = selection.refusal(of: known) else { continue }
       new[known.node.target] = refusal
@@ -153,7 +153,7 @@ final class Publisher {
     refusals = new
   }
 
-  private func warn(_ known: Selection.Known, _ refusal: Refusal) {
+  private func warn(_ known: Selection.Known, _ refusal: Rejection) {
     log.warning(
       .nodeUnusable, "a vault node cannot be used",
       metadata: ["node": "\(known.node.name)", "reason": "\(refusal.text)"])
@@ -173,14 +173,14 @@ final class Publisher {
     cell.report(status)
   }
 
-  func nodeChanged(_ name: String, from old: VaultState, to new: VaultState) {
+  func nodeChanged(_ name: String, from old: HealthState, to new: HealthState) {
     log.info(
       .nodeStateChanged, "vault node changed state",
       metadata: ["node": "\(name)", "from": "\(old.name)", "to": "\(new.text)"])
   }
 
   /// Logs the result of looking up a `--vault-addr`.
-  func lookedUp(_ host: String, _ change: VaultNames.Change) {
+  func lookedUp(_ host: String, _ change: NameTable.Change) {
     if let failure = change.failure {
       log.warning(
         .dnsFailed, "cannot resolve a vault node's name; keeping its known addresses",

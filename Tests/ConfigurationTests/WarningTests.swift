@@ -52,7 +52,7 @@ struct WarningTests {
     let configuration = try configure("-p \(text) \(consul)")
     let source =
       if case .consul(let source) = configuration.discovery.source { source } else {
-        ConsulSource?.none
+        ConsulSettings?.none
       }
     #expect(source?.pollInterval == .milliseconds(10))
   }

@@ -70,7 +70,7 @@ struct CatalogueTests {
     if !isChosen {
       let text = "check \(id) is critical"
       let expected: Registration =
-        id.contains("maintenance") ? .barred(Refusal(.maintenance, text)) : .critical(text)
+        id.contains("maintenance") ? .barred(Rejection(.maintenance, text)) : .critical(text)
       #expect(selection.nodes[0].registration == expected)
     }
   }
@@ -218,7 +218,7 @@ struct CatalogueTests {
         entry("b", tags: #"["active","primary","eu"]"#),
       ], rules)
     #expect(selection.chosen?.name == "b")
-    #expect(selection.nodes[0].registration == .barred(Refusal(.requiredTag, "it has no tag eu")))
+    #expect(selection.nodes[0].registration == .barred(Rejection(.requiredTag, "it has no tag eu")))
     #expect(selection.askable.map(\.node.name) == ["b"])
   }
 
@@ -249,7 +249,7 @@ struct CatalogueTests {
       let names = (0..<600).map { "vault-\(round)-\($0)" }
       let checks = #"[{"CheckID":"a","Status":"passing"}]"#
       let entries = names.map { entry($0, checks: checks) }.joined(separator: ",")
-      var answer = consulAnswer(entries, index: "\(7 + round)")
+      var answer = consulResponse(entries, index: "\(7 + round)")
       answer.fields["x-consul-results-filtered-by-acls"] = "true"
       try fixture.consul(answer)
     }

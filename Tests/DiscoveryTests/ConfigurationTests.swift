@@ -22,7 +22,7 @@ struct ConfigurationTests {
   func endpoints(text: String, forcesTLS: Bool, url: String) throws {
     let environment = Environment(["CONSUL_HTTP_SSL": forcesTLS ? "1" : "0"])
     let access = try ConsulAccess(address: text, environment: environment)
-    var watch = ConsulWatch(try ConsulSource(access: access, rules: SelectionRules()), "1")
+    var watch = ConsulWatch(try ConsulSettings(access: access, rules: SelectionRules()), "1")
     let first = watch.request(now: .zero)
     let request = try #require(first)
     #expect(request.url == url + "/v1/health/service/vault?stale")
@@ -115,7 +115,7 @@ struct ConfigurationTests {
       ]))
     #expect(access.description == "a:1,b:2" && access.endpoints[0].usesTLS)
     #expect(access.token == .text("secret==") && access.namespace == "team")
-    #expect(access.findings == [])
+    #expect(access.warnings == [])
     try withTemporaryFile("\u{FEFF}secret\r\n") { path in
       let token = try ConsulAccess.readToken(path)
       #expect(token == "secret")
@@ -127,8 +127,8 @@ struct ConfigurationTests {
     do {
       let environment = Environment(variables)
       return try
-        (ConsulAccess(address: nil, environment: environment).findings
-        + OutboundSecurity.vault(environment: environment, authorityFile: nil).findings).joined()
+        (ConsulAccess(address: nil, environment: environment).warnings
+        + OutboundSecurity.vault(environment: environment, authorityFile: nil).warnings).joined()
     } catch {
       return error.message
     }
@@ -168,7 +168,7 @@ struct ConfigurationTests {
   func emptySkipVerify() throws {
     let environment = Environment(["BAO_SKIP_VERIFY": "", "VAULT_SKIP_VERIFY": "1"])
     let security = try OutboundSecurity.vault(environment: environment, authorityFile: nil)
-    #expect(security.verifies && security.findings.count == 1)
+    #expect(security.verifies && security.warnings.count == 1)
   }
 
   @Test("A file that cannot be read gets another error than one with the wrong content")
@@ -233,15 +233,15 @@ struct ConfigurationTests {
   @Test("A source without nodes, with a node twice, or without a service name is an error")
   func sources() throws {
     #expect(throws: DiscoveryError.self) {
-      try ProbeSource(addresses: [], security: OutboundSecurity())
+      try StaticSettings(addresses: [], security: OutboundSecurity())
     }
     let address = try VaultAddress("https://a")
     #expect(throws: DiscoveryError.self) {
-      try ProbeSource(addresses: [address, address], security: OutboundSecurity())
+      try StaticSettings(addresses: [address, address], security: OutboundSecurity())
     }
     let access = try ConsulAccess(address: "a:1", environment: Environment([:]))
     #expect(throws: DiscoveryError.self) {
-      try ConsulSource(access: access, service: "", rules: SelectionRules())
+      try ConsulSettings(access: access, service: "", rules: SelectionRules())
     }
   }
 }

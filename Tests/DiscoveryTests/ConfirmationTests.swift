@@ -17,7 +17,7 @@ struct ConfirmationTests {
     case .verifiedTarget: return try .consul(rules: SelectionRules(scheme: .https), verifies: true)
     case .nodesThemselves: return try .probes(["a", "b"])
     case .rareProbes:
-      let source = try ProbeSource(
+      let source = try StaticSettings(
         addresses: ["a", "b"].map { try VaultAddress("https://\($0):8200") },
         security: OutboundSecurity(), interval: .seconds(3600))
       return MachineFixture(DiscoveryConfiguration(source: .vault(source), version: "1.2.3"))
@@ -33,7 +33,7 @@ struct ConfirmationTests {
     let settings = RedirectSettings(
       version: "1", sourceURL: "", consulHostPort: nil, healthStale: .seconds(30))
     let start = fixture.clock.now.monotonic
-    var open: [(question: Question, end: MonotonicTime)] = []
+    var open: [(question: Query, end: MonotonicTime)] = []
     var isStale = false
     while fixture.clock.now.monotonic - start < .seconds(300) {
       for (question, request) in fixture.due() {
@@ -49,9 +49,9 @@ struct ConfirmationTests {
         || Readiness(fixture.cell.load(), settings: settings, now: now, isDraining: false).isStale
       let isLate = now.monotonic - start > .seconds(10)
       for (question, _) in open.filter({ $0.end <= now.monotonic }) {
-        var answer = consulAnswer(entry("a"), index: mode == .rarePolls ? nil : "7")
+        var answer = consulResponse(entry("a"), index: mode == .rarePolls ? nil : "7")
         if case .probe(let probe) = question {
-          answer = vaultAnswer(probe.endpoint.target.host == "b" ? 429 : isLate ? status : 200)
+          answer = vaultResponse(probe.endpoint.target.host == "b" ? 429 : isLate ? status : 200)
         }
         fixture.machine.take(.success(answer), to: question, now: now)
       }

@@ -26,7 +26,7 @@ final class LiveFixture {
     _ addresses: [String], environment: [String: String] = [:], wait: Duration = .seconds(60)
   ) throws -> LiveFixture {
     let address = addresses.joined(separator: ",")
-    let source = try ConsulSource(
+    let source = try ConsulSettings(
       access: try ConsulAccess(address: address, environment: Environment(environment)),
       rules: SelectionRules(), pollInterval: .milliseconds(1), wait: wait)
     return LiveFixture(DiscoveryConfiguration(source: .consul(source), version: "1.2.3"))

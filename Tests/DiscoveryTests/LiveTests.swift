@@ -100,7 +100,7 @@ struct LiveTests {
   }
 
   private func held(by gate: Gate, at server: StandIn) throws -> LiveFixture {
-    let source = try ConsulSource(
+    let source = try ConsulSettings(
       access: try ConsulAccess(address: server.authority, environment: Environment([:])),
       rules: SelectionRules())
     return LiveFixture(
@@ -172,7 +172,7 @@ struct LiveTests {
   @Test("This machine's names are read again every minute")
   func hosts() async throws {
     let server = try StandIn([], last: Self.first)
-    let source = try ConsulSource(
+    let source = try ConsulSettings(
       access: try ConsulAccess(address: server.authority, environment: Environment([:])),
       rules: SelectionRules(), pollInterval: .milliseconds(1))
     let listener = try #require(SocketAddress(numeric: "0.0.0.0", port: 8200))
@@ -199,7 +199,7 @@ struct LiveTests {
     let active = try StandIn([.vault(200)])
     let addresses = try [hung.authority, resetting.authority, "127.0.0.1:1", active.authority]
       .map { try VaultAddress("http://\($0)") }
-    let source = try ProbeSource(
+    let source = try StaticSettings(
       addresses: addresses, security: OutboundSecurity(), interval: .seconds(60),
       timeout: .seconds(50))
     let fixture = LiveFixture(DiscoveryConfiguration(source: .vault(source), version: "1.2.3"))
@@ -213,7 +213,7 @@ struct LiveTests {
   func keepAlive() async throws {
     // One is active: as long as none is, connections are replaced after a second.
     let nodes = try (0..<8).map { try StandIn([], last: .vault($0 == 7 ? 200 : 429)) }
-    let source = try ProbeSource(
+    let source = try StaticSettings(
       addresses: try nodes.map { try VaultAddress("http://\($0.authority)") },
       security: OutboundSecurity(), interval: .milliseconds(20),
       timeout: .seconds(50))
@@ -275,7 +275,7 @@ struct LiveTests {
 
   private func ask(
     _ loop: TransferLoop, _ request: OutboundRequest
-  ) -> Result<OutboundAnswer, OutboundFailure>? {
+  ) -> Result<OutboundResponse, OutboundFailure>? {
     loop.start(request, for: .consul)
     for _ in 0..<1000 {
       if let first = loop.turn(timeout: .seconds(60)).finished.first { return first.result }
@@ -301,7 +301,7 @@ struct LiveTests {
     request.watchesConnection = true
     _ = try #require(ask(loop, request)).get()
     node.closeConnections()
-    var ended: [Question] = []
+    var ended: [Query] = []
     for _ in 0..<1000 where ended.isEmpty {
       let events = loop.turn(timeout: .seconds(60))
       #expect(events.finished.isEmpty)
@@ -339,7 +339,7 @@ struct LiveTests {
   @Test("Connections to nodes have a maximum age, those to Consul have none")
   func ages() throws {
     let verified = try MachineFixture.consul(rules: SelectionRules(scheme: .https), verifies: true)
-    try verified.consul(consulAnswer(entry("a")))
+    try verified.consul(consulResponse(entry("a")))
     for (question, request) in verified.due() {
       #expect((request.connectionAgeMax == nil) == (question == .consul))
     }
@@ -348,7 +348,7 @@ struct LiveTests {
   @Test("After a reload, nodes are asked over new connections")
   func reloadForgets() async throws {
     let node = try StandIn([], last: .vault(200))
-    let source = try ProbeSource(
+    let source = try StaticSettings(
       addresses: [try VaultAddress("http://\(node.authority)")], security: OutboundSecurity(),
       interval: .milliseconds(20), timeout: .seconds(50))
     // The real addresses of this machine would be new, which causes a reload. The next reload would

@@ -82,7 +82,7 @@ final class MachineFixture {
     verifies: Bool = false
   ) throws -> MachineFixture {
     let access = try ConsulAccess(address: address, environment: Environment(environment))
-    let source = try ConsulSource(
+    let source = try ConsulSettings(
       access: access, rules: rules, pollInterval: pollInterval,
       verification: verifies ? ProbeSettings(security: OutboundSecurity()) : nil)
     return MachineFixture(
@@ -94,7 +94,7 @@ final class MachineFixture {
     -> MachineFixture
   {
     let addresses = try hosts.map { try VaultAddress("https://\($0):8200") }
-    let source = try ProbeSource(addresses: addresses, security: OutboundSecurity())
+    let source = try StaticSettings(addresses: addresses, security: OutboundSecurity())
     let fixture = MachineFixture(
       DiscoveryConfiguration(source: .vault(source), staleLimit: staleLimit, version: "1.2.3"))
     fixture.targets = addresses.map(\.target)
@@ -115,7 +115,7 @@ final class MachineFixture {
       lookups += 1
       let number = targets.firstIndex { $0.host == question.host } ?? 0
       let list = (names[question.host] ?? ["192.0.2.\(number + 1)"]).compactMap {
-        SocketAddress(numeric: $0, port: 0).map { FoundAddress(address: $0, name: nil) }
+        SocketAddress(numeric: $0, port: 0).map { ResolvedAddress(address: $0, name: nil) }
       }
       let failure = question.failure("Name or service not known")
       machine.take([(question, list.isEmpty ? failure : .success(list))], now: clock.now)
@@ -126,7 +126,7 @@ final class MachineFixture {
   var lookups = 0
 
   /// Returns the questions that are due now.
-  func due() -> [(question: Question, request: OutboundRequest)] {
+  func due() -> [(question: Query, request: OutboundRequest)] {
     lookUp()
     let asked = machine.due(now: clock.now)
     for (question, request) in asked {
@@ -136,7 +136,7 @@ final class MachineFixture {
   }
 
   /// The open probes.
-  private var probesOut: [Question] = []
+  private var probesOut: [Query] = []
 
   /// The open query to Consul.
   private var query: OutboundRequest?
@@ -159,7 +159,7 @@ final class MachineFixture {
 
   /// Waits for the next query to Consul and answers it.
   @discardableResult
-  func consul(_ answer: OutboundAnswer) throws -> OutboundRequest {
+  func consul(_ answer: OutboundResponse) throws -> OutboundRequest {
     let request = try nextQuery()
     machine.take(.success(answer), to: .consul, now: clock.now)
     return request
@@ -181,15 +181,15 @@ final class MachineFixture {
     probesOut = []
     for question in questions {
       guard case .probe(.health(let endpoint)) = question else { continue }
-      let result: Result<OutboundAnswer, OutboundFailure> =
-        states[endpoint.target.host].map { .success(vaultAnswer($0)) }
+      let result: Result<OutboundResponse, OutboundFailure> =
+        states[endpoint.target.host].map { .success(vaultResponse($0)) }
         ?? .failure(OutboundFailure(kind: .unreachable, reason: "refused"))
       machine.take(result, to: question, now: clock.now)
     }
   }
 
   /// The health question to the node with this index, at its current address.
-  func health(of index: Int) -> Question { .probe(.health(endpoint(of: index))) }
+  func health(of index: Int) -> Query { .probe(.health(endpoint(of: index))) }
 
   func endpoint(of index: Int) -> NodeEndpoint {
     if case .known(let endpoint)? = machine.nodes?.place(at: targets[index])?.endpoint {
@@ -199,8 +199,8 @@ final class MachineFixture {
   }
 
   func probe(_ index: Int, _ status: Int?) {
-    let result: Result<OutboundAnswer, OutboundFailure> =
-      status.map { .success(vaultAnswer($0)) }
+    let result: Result<OutboundResponse, OutboundFailure> =
+      status.map { .success(vaultResponse($0)) }
       ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
     let question = health(of: index)
     probesOut.removeAll { $0 == question }
@@ -209,8 +209,8 @@ final class MachineFixture {
 }
 
 /// Vault's answer to a health question with this status.
-func vaultAnswer(_ status: Int) -> OutboundAnswer {
-  var answer = OutboundAnswer(status: status)
+func vaultResponse(_ status: Int) -> OutboundResponse {
+  var answer = OutboundResponse(status: status)
   let isStandby = [429, 472, 473, 474].contains(status)
   answer.body = Array(
     """
@@ -221,8 +221,8 @@ func vaultAnswer(_ status: Int) -> OutboundAnswer {
 }
 
 /// Consul's answer with these entries.
-func consulAnswer(_ entries: String, index: String? = "7") -> OutboundAnswer {
-  var answer = OutboundAnswer(status: 200)
+func consulResponse(_ entries: String, index: String? = "7") -> OutboundResponse {
+  var answer = OutboundResponse(status: 200)
   answer.body = Array("[\(entries)]".utf8)
   answer.fields["x-consul-index"] = index
   return answer

@@ -9,12 +9,12 @@ struct NamesTests {
 
   /// One name and its lookups.
   private struct Fixture {
-    var names: VaultNames
+    var names: NameTable
     var now = MonotonicTime.seconds(100)
 
     init(_ text: String = "https://\(name):8200", template: String? = nil) throws {
-      names = VaultNames(
-        try ProbeSource(
+      names = NameTable(
+        try StaticSettings(
           addresses: [try VaultAddress(text)],
           template: try template.map { try TargetTemplate($0) },
           security: OutboundSecurity()))
@@ -23,11 +23,11 @@ struct NamesTests {
     /// Waits until a lookup is due and answers it with these addresses and their names. An empty
     /// list is a failure.
     @discardableResult
-    mutating func find(_ list: [(String, String?)]) throws -> VaultNames.Change {
+    mutating func find(_ list: [(String, String?)]) throws -> NameTable.Change {
       now = max(now, try #require(names.nextAt))
       let question = try #require(names.due(now: now).first)
       let found = try list.map { host, name in
-        FoundAddress(address: try #require(SocketAddress(numeric: host, port: 0)), name: name)
+        ResolvedAddress(address: try #require(SocketAddress(numeric: host, port: 0)), name: name)
       }
       let failure = OutboundFailure(kind: .unresolved, reason: "no answer")
       return names.take(
@@ -35,7 +35,7 @@ struct NamesTests {
     }
 
     @discardableResult
-    mutating func find(_ hosts: String...) throws -> VaultNames.Change {
+    mutating func find(_ hosts: String...) throws -> NameTable.Change {
       try find(hosts.map { ($0, nil) })
     }
 
@@ -53,10 +53,13 @@ struct NamesTests {
   func takenOver() throws {
     var fixture = try Fixture()
     let addresses = try ["a", "b"].map { try VaultAddress("https://\($0):8200") }
-    fixture.names = VaultNames(try ProbeSource(addresses: addresses, security: OutboundSecurity()))
+    fixture.names = NameTable(
+      try StaticSettings(addresses: addresses, security: OutboundSecurity()))
     func say(_ host: String, _ address: UInt32?) {
-      let question = NameQuestion(host: host, wantsNames: false)
-      let found = address.map { FoundAddress(address: SocketAddress(ipv4: $0, port: 0), name: nil) }
+      let question = DNSQuery(host: host, wantsNames: false)
+      let found = address.map {
+        ResolvedAddress(address: SocketAddress(ipv4: $0, port: 0), name: nil)
+      }
       let answer = found.map { .success([$0]) } ?? question.failure("no such name")
       fixture.now = fixture.now + .seconds(1)
       _ = fixture.names.take(answer, to: question, now: fixture.now, random: 0.5)
@@ -120,7 +123,7 @@ struct NamesTests {
     let start = fixture.now
     try fixture.find("10.0.0.3", "10.0.0.4")
     #expect(Set(fixture.targets) == ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"])
-    while fixture.now < start + VaultNames.memory { try fixture.find("10.0.0.3", "10.0.0.4") }
+    while fixture.now < start + NameTable.memory { try fixture.find("10.0.0.3", "10.0.0.4") }
     #expect(Set(fixture.targets) == ["10.0.0.3", "10.0.0.4"])
   }
 
@@ -135,7 +138,7 @@ struct NamesTests {
     // From now on, only this address comes back.
     try fixture.find("10.0.0.2")
     let start = fixture.now
-    while fixture.now < start + VaultNames.memory { try fixture.find("10.0.0.2") }
+    while fixture.now < start + NameTable.memory { try fixture.find("10.0.0.2") }
     #expect(fixture.targets == [Self.name])
     #expect(fixture.addresses == [["10.0.0.2"]])
   }
@@ -143,13 +146,13 @@ struct NamesTests {
   @Test("Known addresses stay while lookups fail, and each change is reported once")
   func failure() throws {
     var fixture = try Fixture()
-    #expect(try fixture.find() == VaultNames.Change(failure: "no answer"))
+    #expect(try fixture.find() == NameTable.Change(failure: "no answer"))
     #expect(fixture.names.places.map(\.endpoint) == [.missing(.unreachable("no answer"))])
     #expect(fixture.names.isComplete)
-    #expect(try fixture.find() == VaultNames.Change())
-    let found = VaultNames.Change(addresses: ["10.0.0.1"], isBack: true)
+    #expect(try fixture.find() == NameTable.Change())
+    let found = NameTable.Change(addresses: ["10.0.0.1"], isBack: true)
     #expect(try fixture.find("10.0.0.1") == found)
-    #expect(try fixture.find("10.0.0.1") == VaultNames.Change())
+    #expect(try fixture.find("10.0.0.1") == NameTable.Change())
     for _ in 0..<20 { try fixture.find() }
     #expect(fixture.addresses == [["10.0.0.1"]])
   }
@@ -241,7 +244,7 @@ struct NamesTests {
     fixture.lookUp()
     #expect(fixture.node == nil)
     // An answer from the old address does not count for the new one.
-    fixture.machine.take(.success(vaultAnswer(200)), to: old, now: fixture.clock.now)
+    fixture.machine.take(.success(vaultResponse(200)), to: old, now: fixture.clock.now)
     #expect(fixture.node == nil)
     fixture.probe(0, 200)
     #expect(fixture.cell.load().node?.target.host == "vault")
@@ -296,9 +299,9 @@ struct NamesTests {
   func many() throws {
     var fixture = try Fixture()
     try fixture.find((0..<300).map { ("10.0.\($0 / 250).\($0 % 250)", nil) })
-    var nodes = VaultNodes(interval: .seconds(1))
+    var nodes = Prober(interval: .seconds(1))
     nodes.replace(fixture.names.places)
-    #expect(nodes.nodes.count == VaultNodes.nodesMax)
+    #expect(nodes.nodes.count == Prober.nodesMax)
   }
 
   @Test(

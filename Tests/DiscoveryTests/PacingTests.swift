@@ -50,7 +50,7 @@ struct PacingTests {
   func busyServer() throws {
     let fixture = try MachineFixture.consul()
     let before = fixture.clock.now.monotonic
-    for _ in 0..<76 { try fixture.consul(consulAnswer(entry("a"))) }
+    for _ in 0..<76 { try fixture.consul(consulResponse(entry("a"))) }
     #expect(fixture.clock.now.monotonic - before == .seconds(60))
   }
 
@@ -61,7 +61,7 @@ struct PacingTests {
     let fixture = try MachineFixture.consul(pollInterval: .milliseconds(2500))
     let before = fixture.clock.now.monotonic
     for _ in 0..<3 {
-      let request = try fixture.consul(consulAnswer(entry("a"), index: index))
+      let request = try fixture.consul(consulResponse(entry("a"), index: index))
       #expect(request.url.hasSuffix("?stale"))
       #expect(request.timeout == .seconds(8))
     }
@@ -71,7 +71,7 @@ struct PacingTests {
   @Test("A hanging agent is noticed within 20 s, at the cost of one request every 10 s")
   func timeout() throws {
     let fixture = try MachineFixture.consul()
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     let query = try fixture.nextQuery()
     #expect(query.url.hasSuffix("&wait=10000ms"))
     #expect(query.timeout == .milliseconds(18_625))
@@ -82,7 +82,7 @@ struct PacingTests {
     arguments: [(OutboundFailure.Kind.refused, 2), (.timedOut, 15)])
   func refusing(kind: OutboundFailure.Kind, seconds: Int) throws {
     let access = try ConsulAccess(address: "10.0.0.1:8500", environment: Environment([:]))
-    var watch = ConsulWatch(try ConsulSource(access: access, rules: SelectionRules()), "1")
+    var watch = ConsulWatch(try ConsulSettings(access: access, rules: SelectionRules()), "1")
     var now = MonotonicTime.zero
     for _ in 0..<20 {
       _ = watch.request(now: now)
@@ -104,7 +104,7 @@ struct PacingTests {
   func firstAgent() throws {
     let fixture = try MachineFixture.consul(address: "one:1,two:2")
     try fixture.consulFails()
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     var tried: [Duration] = []
     let start = fixture.clock.now.monotonic
     while fixture.clock.now.monotonic - start < .seconds(185) {
@@ -118,7 +118,7 @@ struct PacingTests {
       } else {
         fixture.clock.advance(by: query.url.contains("index=") ? .seconds(10) : .zero)
         fixture.machine.take(
-          .success(consulAnswer(entry("a"))), to: .consul, now: fixture.clock.now)
+          .success(consulResponse(entry("a"))), to: .consul, now: fixture.clock.now)
       }
       #expect(fixture.status.state == .current)
     }
@@ -127,9 +127,10 @@ struct PacingTests {
     // The first agent answers again, and is used from now on.
     while try fixture.nextQuery().host != "one" {
       fixture.clock.advance(by: .seconds(10))
-      fixture.machine.take(.success(consulAnswer(entry("a"))), to: .consul, now: fixture.clock.now)
+      fixture.machine.take(
+        .success(consulResponse(entry("a"))), to: .consul, now: fixture.clock.now)
     }
-    fixture.machine.take(.success(consulAnswer(entry("b"))), to: .consul, now: fixture.clock.now)
+    fixture.machine.take(.success(consulResponse(entry("b"))), to: .consul, now: fixture.clock.now)
     #expect(fixture.node == "b")
     #expect(try fixture.nextQuery().host == "one")
   }
@@ -137,7 +138,7 @@ struct PacingTests {
   @Test("Failures back off, and the agents are tried in turn")
   func agents() throws {
     let fixture = try MachineFixture.consul(address: "one:1,two:2")
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     let urls = try (0..<4).map { _ in try fixture.consulFails().url }
     #expect(urls[0].hasPrefix("http://one:1/"))
     #expect(urls[1] == "http://two:2/v1/health/service/vault?stale")
@@ -147,7 +148,7 @@ struct PacingTests {
     #expect(fixture.node == "a")
     #expect(fixture.logged.lines(containing: "discovery_failed").count == 4)
     #expect(fixture.logged.lines(containing: "warning discovery_failed").count == 1)
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     #expect(fixture.logged.lines(containing: "discovery_recovered").count == 1)
   }
 
@@ -172,16 +173,16 @@ struct PacingTests {
       "a": (time: "2026-11-21T22:49:37Z", latency: Duration.milliseconds(600)),
       "b": (time: "2026-11-21T22:49:38Z", latency: .milliseconds(900)),
     ]
-    var late: [(at: MonotonicTime, question: Question, answer: OutboundAnswer)] = []
+    var late: [(at: MonotonicTime, question: Query, answer: OutboundResponse)] = []
     let end = fixture.clock.now.monotonic + .milliseconds(1500)
     while fixture.clock.now.monotonic < end {
       for (question, request) in fixture.due() {
         if case .probe(.activeTime) = question, let date = dates[request.host] {
-          var answer = OutboundAnswer(status: 200)
+          var answer = OutboundResponse(status: 200)
           answer.body = Array(#"{"is_self":true,"active_time":"\#(date.time)"}"#.utf8)
           late.append((fixture.clock.now.monotonic + date.latency, question, answer))
         } else {
-          fixture.machine.take(.success(vaultAnswer(200)), to: question, now: fixture.clock.now)
+          fixture.machine.take(.success(vaultResponse(200)), to: question, now: fixture.clock.now)
         }
       }
       fixture.clock.advance(by: .milliseconds(5))

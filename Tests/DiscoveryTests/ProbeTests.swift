@@ -18,11 +18,11 @@ struct ProbeTests {
       (301, "unexpected", "unclear"), (0, "unexpected", "unclear"),
     ])
   func states(status: Int, name: String, word: String) {
-    let state = VaultState(vaultAnswer(status))
+    let state = HealthState(vaultResponse(status))
     #expect(state.name == name)
-    #expect("\(NodeWord(state, after: .unheard))".hasPrefix("\(word)("))
+    #expect("\(ProbeResult(state, after: .unheard))".hasPrefix("\(word)("))
     // Without Vault's body, the same status may come from any program.
-    #expect(VaultState(OutboundAnswer(status: status)) == .unexpected(status))
+    #expect(HealthState(OutboundResponse(status: status)) == .unexpected(status))
   }
 
   @Test(
@@ -41,22 +41,22 @@ struct ProbeTests {
       (501, #"{"initialized":true,"sealed":false,"standby":true}"#), (530, "<html>"),
     ])
   func lies(status: Int, body: String) {
-    var answer = OutboundAnswer(status: status)
+    var answer = OutboundResponse(status: status)
     answer.body = Array(body.utf8)
-    #expect(VaultState(answer) == .unexpected(status))
+    #expect(HealthState(answer) == .unexpected(status))
     answer.body = Array(String(repeating: #"{"a":"#, count: 10_000).utf8)
-    #expect(VaultState(answer) == .unexpected(status))
+    #expect(HealthState(answer) == .unexpected(status))
   }
 
   @Test("An answer counts as known only if its status and its whole body are the same")
   func readAgain() throws {
     let machine = try MachineFixture.probes(["a"]).machine
-    let answers = [200, 429, 429, 503, 501, 200, 200].map(vaultAnswer)
+    let answers = [200, 429, 429, 503, 501, 200, 200].map(vaultResponse)
     #expect(answers.map { machine.readHealth($0).status } == [200, 429, 429, 503, 501, 200, 200])
-    var other = vaultAnswer(200)
+    var other = vaultResponse(200)
     other.status = 429
     #expect(machine.readHealth(other) == .unexpected(429))
-    #expect(machine.readHealth(vaultAnswer(200)) == .active)
+    #expect(machine.readHealth(vaultResponse(200)) == .active)
   }
 
   @Test(
@@ -205,7 +205,8 @@ struct ProbeTests {
           last = fixture.clock.now.monotonic
         }
         fixture.machine.take(
-          .success(vaultAnswer(states[request.host] ?? 429)), to: question, now: fixture.clock.now)
+          .success(vaultResponse(states[request.host] ?? 429)), to: question, now: fixture.clock.now
+        )
       }
       let next = try #require(fixture.machine.nextAt)
       fixture.clock.advance(by: max(.milliseconds(1), next - fixture.clock.now.monotonic))
@@ -245,12 +246,12 @@ struct ProbeTests {
     arguments: [[429, 503], [200, 429]])
   func wavering(statuses: [Int]) throws {
     let fixture = try MachineFixture.probes(["a", "b", "c"])
-    var count: [Question: Int] = [:]
+    var count: [Query: Int] = [:]
     for _ in 0..<1000 {
       let due = fixture.due()
       for (question, _) in due {
         count[question, default: 0] += 1
-        let answer = vaultAnswer(statuses[count[question, default: 0] % 2])
+        let answer = vaultResponse(statuses[count[question, default: 0] % 2])
         fixture.machine.take(.success(answer), to: question, now: fixture.clock.now)
       }
       // Until the next question, the thread must sleep.
@@ -267,13 +268,13 @@ struct ProbeTests {
   @Test("If nodes change all the time, one change a second is logged, and the log says so")
   func flood() throws {
     let fixture = try MachineFixture.probes(["a", "b", "c"])
-    var count: [Question: Int] = [:]
+    var count: [Query: Int] = [:]
     func change(for time: Duration) {
       let end = fixture.clock.now.monotonic + time
       while fixture.clock.now.monotonic < end {
         for (question, _) in fixture.due() {
           count[question, default: 0] += 1
-          let answer = vaultAnswer([200, 429][count[question, default: 0] % 2])
+          let answer = vaultResponse([200, 429][count[question, default: 0] % 2])
           fixture.machine.take(.success(answer), to: question, now: fixture.clock.now)
         }
         fixture.clock.advance(by: .milliseconds(25))
@@ -344,7 +345,7 @@ struct ProbeTests {
         .probe(.activeTime(fixture.endpoint(of: 1))),
       ])
     for (index, time) in [timeOfA, timeOfB].enumerated() {
-      var answer = OutboundAnswer(status: 200)
+      var answer = OutboundResponse(status: 200)
       let member = time.map { #","active_time":"\#($0)""# } ?? ""
       answer.body = Array(#"{"ha_enabled":true,"is_self":true\#(member)}"#.utf8)
       fixture.machine.take(
@@ -366,7 +367,7 @@ struct ProbeTests {
       let end = fixture.clock.now.monotonic + time
       while fixture.clock.now.monotonic < end {
         for (question, request) in fixture.due() {
-          var answer = vaultAnswer(200)
+          var answer = vaultResponse(200)
           if case .probe(.activeTime) = question {
             let time = times[request.host] ?? ""
             answer.body = Array(#"{"is_self":true,"active_time":"\#(time)"}"#.utf8)
@@ -391,7 +392,7 @@ struct ProbeTests {
       (200, #"{"is_self":true}"#), (200, #"{"is_self":"true","active_time":1}"#),
     ])
   func leader(status: Int, body: String) {
-    var answer = OutboundAnswer(status: status)
+    var answer = OutboundResponse(status: status)
     answer.body = Array(body.utf8)
     #expect(LeaderAnswer.activeTime(answer) == nil)
   }

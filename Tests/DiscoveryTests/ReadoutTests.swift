@@ -8,13 +8,13 @@ struct ReadoutTests {
   @Test("Metrics after a change, a failure and a split")
   func metrics() throws {
     let fixture = try MachineFixture.consul()
-    try fixture.consul(consulAnswer(entry("a"), index: "41"))
-    var answer = consulAnswer(entry("b") + "," + entry("c", modifyIndex: 9), index: "42")
+    try fixture.consul(consulResponse(entry("a"), index: "41"))
+    var answer = consulResponse(entry("b") + "," + entry("c", modifyIndex: 9), index: "42")
     answer.fields["x-consul-knownleader"] = "true"
     answer.fields["x-consul-lastcontact"] = "250"
     try fixture.consul(answer)
     try fixture.consulFails()
-    try fixture.consul(OutboundAnswer(status: 500))
+    try fixture.consul(OutboundResponse(status: 500))
     let registry = MetricsRegistry()
     registry.register { [metrics = fixture.metrics, cell = fixture.cell] in
       metrics.families(cell.load(), at: cell.time.now())
@@ -89,7 +89,7 @@ struct ReadoutTests {
       NodeTable.ask(try configuration(empty.authority), log: log).reason
         == "the service has no instance that this token may read")
     let sealed = try StandIn([.vault(503)])
-    let source = try ProbeSource(
+    let source = try StaticSettings(
       addresses: [try VaultAddress("http://\(sealed.authority)")], security: OutboundSecurity())
     let probed = NodeTable.ask(
       DiscoveryConfiguration(source: .vault(source), version: "1"), log: log)
@@ -100,6 +100,6 @@ struct ReadoutTests {
   private func configuration(_ address: String) throws -> DiscoveryConfiguration {
     let access = try ConsulAccess(address: address, environment: Environment([:]))
     return DiscoveryConfiguration(
-      source: .consul(try ConsulSource(access: access, rules: SelectionRules())), version: "1")
+      source: .consul(try ConsulSettings(access: access, rules: SelectionRules())), version: "1")
   }
 }

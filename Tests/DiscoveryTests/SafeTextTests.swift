@@ -65,7 +65,7 @@ struct SafeTextTests {
   func refusal() throws {
     let fixture = try MachineFixture.consul(environment: ["CONSUL_HTTP_TOKEN": Self.token])
     for padding in stride(from: 200, to: 300, by: 3) {
-      var answer = OutboundAnswer(status: 403)
+      var answer = OutboundResponse(status: 403)
       answer.body = Array((String(repeating: "y", count: padding) + Self.token).utf8)
       try fixture.consul(answer)
       try fixture.consulFails("cannot use \(Self.token)")

@@ -21,7 +21,7 @@ struct SelectionTests {
   private static let registrations: [String: Registration] = [
     "unasked": .unasked, "active": .active, "inactive": .inactive(""), "critical": .critical(""),
     "vanishing": .vanished(isRecent: true), "vanished": .vanished(isRecent: false),
-    "hidden": .hidden, "barred": .barred(Refusal(.maintenance, "")),
+    "hidden": .hidden, "barred": .barred(Rejection(.maintenance, "")),
   ]
 
   @Test("All combinations of Consul's registration and the node's own answer")

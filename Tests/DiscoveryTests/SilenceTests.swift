@@ -25,7 +25,7 @@ struct SilenceTests {
     "Ten minutes without Consul: redirects continue, and the next answer takes effect at once")
   func tenMinutes() throws {
     let fixture = try MachineFixture.consul(staleLimit: .zero)
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     let answeredAt = fixture.clock.now
     var attempts = 0
     while fixture.clock.now.monotonic - answeredAt.monotonic < .seconds(600) {
@@ -37,7 +37,7 @@ struct SilenceTests {
     }
     // With jitter at 0.5, attempts end up 7.5 s apart: neither a flood nor a long pause.
     #expect((80...100).contains(attempts))
-    try fixture.consul(consulAnswer(entry("b")))
+    try fixture.consul(consulResponse(entry("b")))
     #expect(fixture.node == "b")
     #expect(fixture.status.state == .current)
   }
@@ -45,7 +45,7 @@ struct SilenceTests {
   @Test("The stale limit ends redirects, and the next answer starts them again")
   func limit() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(300))
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     try fixture.consulFails()
     fixture.clock.advance(by: .seconds(299))
     _ = fixture.due()
@@ -55,14 +55,14 @@ struct SilenceTests {
     #expect(fixture.node == nil)
     #expect(fixture.status.state == .expired)
     #expect(fixture.logged.lines(containing: "error discovery_expired").count == 1)
-    fixture.machine.take(.success(consulAnswer(entry("a"))), to: .consul, now: fixture.clock.now)
+    fixture.machine.take(.success(consulResponse(entry("a"))), to: .consul, now: fixture.clock.now)
     #expect(fixture.node == "a")
   }
 
   @Test("Where no client was redirected, the stale limit ends nothing and is not logged")
   func limitWithoutNode() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(300))
-    try fixture.consul(consulAnswer(""))
+    try fixture.consul(consulResponse(""))
     try fixture.consulFails()
     fixture.clock.advance(by: .seconds(300))
     _ = fixture.due()
@@ -73,7 +73,7 @@ struct SilenceTests {
   @Test("A blocking query lasts for half the stale limit at most")
   func wait() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(8))
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     #expect(try fixture.nextQuery().url.hasSuffix("&wait=4000ms"))
   }
 
@@ -86,8 +86,8 @@ struct SilenceTests {
     ])
   func oldAnswer(field: String, value: String) throws {
     let fixture = try MachineFixture.consul()
-    try fixture.consul(consulAnswer(entry("a")))
-    var old = consulAnswer(entry("b"))
+    try fixture.consul(consulResponse(entry("a")))
+    var old = consulResponse(entry("b"))
     old.fields[field] = value
     try fixture.consul(old)
     #expect(fixture.node == "a")
@@ -102,9 +102,9 @@ struct SilenceTests {
   )
   func noLeader() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(60))
-    var old = consulAnswer(entry("a"))
+    var old = consulResponse(entry("a"))
     old.fields["x-consul-knownleader"] = "false"
-    var refusal = OutboundAnswer(status: 500)
+    var refusal = OutboundResponse(status: 500)
     refusal.body = Array("No cluster leader".utf8)
     try fixture.consul(old)
     #expect(fixture.node == nil)
@@ -120,7 +120,7 @@ struct SilenceTests {
     )
     // Failures change nothing, even for longer than the stale limit, while old answers still list
     // the node as active.
-    func hear(_ old: OutboundAnswer, for time: Duration) throws {
+    func hear(_ old: OutboundResponse, for time: Duration) throws {
       let start = fixture.clock.now.monotonic
       while fixture.clock.now.monotonic - start < time {
         try fixture.consul(old)
@@ -131,14 +131,14 @@ struct SilenceTests {
     try hear(old, for: .seconds(120))
     #expect(fixture.logged.lines(containing: "warning consul_response_stale").count == 1)
     // An old answer that names another node does not confirm this one, which then expires.
-    var other = consulAnswer(entry("a", tags: #"["standby"]"#) + "," + entry("b"))
+    var other = consulResponse(entry("a", tags: #"["standby"]"#) + "," + entry("b"))
     other.fields["x-consul-knownleader"] = "false"
     try hear(other, for: .seconds(40))
     fixture.clock.advance(by: .seconds(20))
     _ = fixture.due()
     #expect(fixture.node == nil)
     // There is a leader again.
-    try fixture.consul(consulAnswer(entry("b")))
+    try fixture.consul(consulResponse(entry("b")))
     #expect(fixture.node == "b")
     #expect(fixture.status.state == .current)
   }
@@ -146,8 +146,8 @@ struct SilenceTests {
   @Test("Without a leader, a last good answer without an active node expires, too")
   func noLeaderInElection() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(60))
-    try fixture.consul(consulAnswer(entry("a", tags: #"["standby"]"#)))
-    var old = consulAnswer(entry("a"))
+    try fixture.consul(consulResponse(entry("a", tags: #"["standby"]"#)))
+    var old = consulResponse(entry("a"))
     old.fields["x-consul-knownleader"] = "false"
     for expected in [nil, "a"] {
       fixture.clock.advance(by: .seconds(40))
@@ -160,11 +160,11 @@ struct SilenceTests {
   @Test("A streaming agent does not know its leader, so a plain query follows each blocking one")
   func streaming() throws {
     let fixture = try MachineFixture.consul()
-    var streamed = consulAnswer(entry("a"))
+    var streamed = consulResponse(entry("a"))
     streamed.fields["x-consul-query-backend"] = "streaming"
     streamed.fields["x-consul-knownleader"] = "false"
     streamed.fields["x-consul-lastcontact"] = "99999"
-    try fixture.consul(consulAnswer(entry("a")))
+    try fixture.consul(consulResponse(entry("a")))
     var isPlain: [Bool] = []
     let start = fixture.clock.now.monotonic
     while fixture.clock.now.monotonic - start < .seconds(95) {
@@ -173,13 +173,13 @@ struct SilenceTests {
       fixture.clock.advance(by: query.url.contains("index=") ? .seconds(10) : .milliseconds(1))
       isPlain.append(!query.url.contains("index="))
       fixture.machine.take(
-        .success(query.url.contains("index=") ? streamed : consulAnswer(entry("a"))), to: .consul,
+        .success(query.url.contains("index=") ? streamed : consulResponse(entry("a"))), to: .consul,
         now: fixture.clock.now)
       #expect(fixture.node == "a")
     }
     #expect(isPlain == isPlain.indices.map { $0 % 2 == 1 })
     fixture.metrics.update { #expect($0.knowsLeader == nil) }
-    var old = consulAnswer(entry("a"))
+    var old = consulResponse(entry("a"))
     old.fields["x-consul-knownleader"] = "false"
     fixture.metrics.update { #expect($0.lastContact == nil) }
     try fixture.consul(old)
@@ -190,18 +190,18 @@ struct SilenceTests {
     "While Consul rebuilds its catalogue, an empty list counts only after one wait")
   func rebuilt() throws {
     let fixture = try MachineFixture.consul()
-    try fixture.consul(consulAnswer(entry("a"), index: "900"))
+    try fixture.consul(consulResponse(entry("a"), index: "900"))
     let start = fixture.clock.now.monotonic
-    try fixture.consul(consulAnswer("", index: "5"))
+    try fixture.consul(consulResponse("", index: "5"))
     #expect(fixture.node == "a")
     #expect(fixture.status.lastError == "no node yet: consul is rebuilding its catalogue")
     while fixture.clock.now.monotonic - start < .seconds(9) {
-      try fixture.consul(consulAnswer("", index: "6"))
+      try fixture.consul(consulResponse("", index: "6"))
       fixture.clock.advance(by: .seconds(1))
       #expect(fixture.node == "a")
     }
     fixture.clock.advance(by: .seconds(2))
-    try fixture.consul(consulAnswer("", index: "7"))
+    try fixture.consul(consulResponse("", index: "7"))
     fixture.clock.advance(by: .seconds(5))
     _ = fixture.due()
     #expect(fixture.node == nil)
@@ -210,8 +210,8 @@ struct SilenceTests {
   @Test("An empty list counts at once if Consul's index has not gone back")
   func empty() throws {
     let fixture = try MachineFixture.consul()
-    try fixture.consul(consulAnswer(entry("a"), index: "5"))
-    try fixture.consul(consulAnswer("", index: "6"))
+    try fixture.consul(consulResponse(entry("a"), index: "5"))
+    try fixture.consul(consulResponse("", index: "6"))
     #expect(fixture.status.state == .current)
     fixture.clock.advance(by: .seconds(5))
     _ = fixture.due()
@@ -221,14 +221,14 @@ struct SilenceTests {
   @Test("If an answer hides nodes, it counts only if it names an active one")
   func partlyHidden() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(60))
-    try fixture.consul(consulAnswer(entry("a")))
-    var hidden = consulAnswer(entry("b", tags: #"["standby"]"#))
+    try fixture.consul(consulResponse(entry("a")))
+    var hidden = consulResponse(entry("b", tags: #"["standby"]"#))
     hidden.fields["x-consul-results-filtered-by-acls"] = "true"
     try fixture.consul(hidden)
     #expect(fixture.node == "a")
     #expect(fixture.status.state == .silent)
     #expect(fixture.status.lastError?.hasPrefix("consul hides nodes from this token") == true)
-    var named = consulAnswer(entry("b"))
+    var named = consulResponse(entry("b"))
     named.fields["x-consul-results-filtered-by-acls"] = "true"
     try fixture.consul(named)
     #expect(fixture.node == "b")
@@ -243,7 +243,7 @@ struct SilenceTests {
   @Test("An answer counts if its server had contact with the leader 10 s ago")
   func lastContact() throws {
     let fixture = try MachineFixture.consul()
-    var answer = consulAnswer(entry("a"))
+    var answer = consulResponse(entry("a"))
     answer.fields["x-consul-lastcontact"] = "10000"
     answer.fields["x-consul-knownleader"] = "true"
     try fixture.consul(answer)
@@ -254,9 +254,9 @@ struct SilenceTests {
   func rotation() throws {
     try withTemporaryFile("first\n") { path in
       let fixture = try MachineFixture.consul(environment: ["CONSUL_HTTP_TOKEN_FILE": path])
-      var refused = OutboundAnswer(status: 403)
+      var refused = OutboundResponse(status: 403)
       refused.body = Array("token first is not known".utf8)
-      #expect(token(try fixture.consul(consulAnswer(entry("a")))) == "first")
+      #expect(token(try fixture.consul(consulResponse(entry("a")))) == "first")
       try fixture.consulFails()
       try fixture.consulFails()
       try write("second\n", to: path)
@@ -282,7 +282,7 @@ struct SilenceTests {
     "Consul's Retry-After is obeyed, up to the longest back-off", arguments: [(9, 9), (3600, 15)])
   func retryAfter(asked: Int, seconds: Int) throws {
     let fixture = try MachineFixture.consul()
-    var answer = OutboundAnswer(status: 429)
+    var answer = OutboundResponse(status: 429)
     answer.fields["retry-after"] = "\(asked)"
     try fixture.consul(answer)
     let before = fixture.clock.now.monotonic
@@ -293,7 +293,7 @@ struct SilenceTests {
   @Test("One agent's Retry-After does not delay the others, and is obeyed at its next turn")
   func retryAfterOfOne() throws {
     let fixture = try MachineFixture.consul(address: "first:1,second:1")
-    var answer = OutboundAnswer(status: 503)
+    var answer = OutboundResponse(status: 503)
     answer.fields["retry-after"] = "9"
     #expect(try fixture.consul(answer).host == "first")
     let start = fixture.clock.now.monotonic
@@ -331,7 +331,7 @@ struct SilenceTests {
   func scope() throws {
     let access = try ConsulAccess(
       address: "a:1", datacenter: "dc 1", namespace: "n&s", environment: Environment([:]))
-    let source = try ConsulSource(access: access, service: "va/ült", rules: SelectionRules())
+    let source = try ConsulSettings(access: access, service: "va/ült", rules: SelectionRules())
     var watch = ConsulWatch(source, "1")
     let url = watch.request(now: .zero)?.url
     #expect(url == "http://a:1/v1/health/service/va%2F%C3%BClt?stale&dc=dc%201&ns=n%26s")
@@ -342,7 +342,7 @@ struct SilenceTests {
     let access = try ConsulAccess(
       address: "https://10.0.0.1:8501",
       environment: Environment(["CONSUL_TLS_SERVER_NAME": "server.dc1.consul"]))
-    var watch = ConsulWatch(try ConsulSource(access: access, rules: SelectionRules()), "1")
+    var watch = ConsulWatch(try ConsulSettings(access: access, rules: SelectionRules()), "1")
     let request = watch.request(now: .zero)
     #expect(request?.serverName == "server.dc1.consul")
     #expect(request?.urlByServerName.hasPrefix("https://server.dc1.consul:8501/v1/") == true)

@@ -188,7 +188,7 @@ extension StandIn.Reply {
 
   /// Vault's answer to a health question with this status.
   static func vault(_ status: Int) -> StandIn.Reply {
-    .answer(status, body: vaultAnswer(status).body)
+    .answer(status, body: vaultResponse(status).body)
   }
 
   /// Consul's answer with these entries.

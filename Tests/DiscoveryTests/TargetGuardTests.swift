@@ -114,7 +114,7 @@ struct TargetGuardTests {
     let fixture = try MachineFixture.consul(
       rules: SelectionRules(target: .ip, scheme: .https),
       targets: TargetGuard(listeners: [listener]), verifies: verifies)
-    let answer = consulAnswer(entry("vault-a", nodeAddress: "10.0.0.7"))
+    let answer = consulResponse(entry("vault-a", nodeAddress: "10.0.0.7"))
     try fixture.consul(answer)
     fixture.probes(["10.0.0.7": 200])
     #expect(fixture.node == "vault-a")
@@ -138,7 +138,7 @@ struct TargetGuardTests {
   func next() throws {
     let fixture = try fixture()
     let evil = entry("evil", modifyIndex: 99)
-    for _ in 0..<3 { try fixture.consul(consulAnswer(evil + "," + entry("vault-a"))) }
+    for _ in 0..<3 { try fixture.consul(consulResponse(evil + "," + entry("vault-a"))) }
     #expect(fixture.node == "vault-a")
     #expect(fixture.logged.lines(containing: "target_refused").count == 1)
     #expect(fixture.logged.lines(containing: "evil:8200 is outside --allow-target").count == 1)
@@ -150,10 +150,10 @@ struct TargetGuardTests {
   func last() throws {
     let fixture = try fixture()
     let evil = entry("evil", modifyIndex: 99)
-    try fixture.consul(consulAnswer(entry("vault-a")))
-    try fixture.consul(consulAnswer(evil + "," + entry("vault-a")))
+    try fixture.consul(consulResponse(entry("vault-a")))
+    try fixture.consul(consulResponse(evil + "," + entry("vault-a")))
     #expect(fixture.node == "vault-a")
-    try fixture.consul(consulAnswer(evil + "," + entry("vault-a", tags: #"["standby"]"#)))
+    try fixture.consul(consulResponse(evil + "," + entry("vault-a", tags: #"["standby"]"#)))
     #expect(fixture.node == nil)
     #expect(fixture.status.nodes.map(\.reason).first == "evil:8200 is outside --allow-target")
   }
@@ -164,9 +164,9 @@ struct TargetGuardTests {
   func lastButDead(checks: String?) throws {
     let fixture = try fixture()
     let evil = entry("evil", modifyIndex: 99)
-    try fixture.consul(consulAnswer(entry("vault-a")))
+    try fixture.consul(consulResponse(entry("vault-a")))
     let old = checks.map { "," + entry("vault-a", checks: $0) } ?? ""
-    try fixture.consul(consulAnswer(evil + old))
+    try fixture.consul(consulResponse(evil + old))
     fixture.clock.advance(by: .seconds(5))
     _ = fixture.due()
     #expect(fixture.node == nil)
@@ -175,7 +175,7 @@ struct TargetGuardTests {
   @Test("A probed node that is refused is never published")
   func probed() throws {
     let address = try VaultAddress("https://127.0.0.1:8200")
-    let source = try ProbeSource(addresses: [address], security: OutboundSecurity())
+    let source = try StaticSettings(addresses: [address], security: OutboundSecurity())
     let listener = try #require(SocketAddress(numeric: "::", port: 8200))
     let fixture = MachineFixture(
       DiscoveryConfiguration(

@@ -44,6 +44,6 @@ struct TargetTemplateTests {
     #expect(catalogue.distinct.map(\.target?.host) == ["a.example.com"])
     #expect(
       catalogue.nodes[0].registration
-        == .barred(Refusal(.address, "the target template gives no usable host")))
+        == .barred(Rejection(.address, "the target template gives no usable host")))
   }
 }

@@ -3,13 +3,13 @@ import Redirect
 
 /// A recorded answer of a real Consul: `Fixtures/consul/<folder>/<name>.http`.
 struct Trace {
-  let answer: OutboundAnswer
+  let answer: OutboundResponse
 
   init(_ path: String) throws {
     let file = try readFile("\(Self.folder)/\(path)", option: "fixture")
     let text = String(decoding: file.utf8.filter { $0 != UInt8(ascii: "\r") }, as: UTF8.self)
     let parts = text.split(separator: "\n\n", maxSplits: 1, omittingEmptySubsequences: false)
-    var answer = OutboundAnswer(status: 0)
+    var answer = OutboundResponse(status: 0)
     for line in parts[0].split(separator: "\n") where !line.hasPrefix(">") {
       let words = line.drop { $0 == "<" || $0 == " " }.split(separator: " ")
       if words.first?.hasPrefix("HTTP/") == true {

@@ -7,12 +7,12 @@ import Testing
 struct VanishTests {
   private func fixture() throws -> MachineFixture {
     let fixture = try MachineFixture.consul()
-    try fixture.consul(consulAnswer(entry("a") + "," + entry("b", tags: #"["standby"]"#)))
+    try fixture.consul(consulResponse(entry("a") + "," + entry("b", tags: #"["standby"]"#)))
     #expect(fixture.node == "a")
     return fixture
   }
 
-  private let rest = consulAnswer(entry("b", tags: #"["standby"]"#), index: "8")
+  private let rest = consulResponse(entry("b", tags: #"["standby"]"#), index: "8")
 
   @Test("The node stays for the grace period, then it is given up without a further answer")
   func grace() throws {
@@ -38,7 +38,7 @@ struct VanishTests {
     for _ in 0..<3 {
       try fixture.consul(rest)
       fixture.clock.advance(by: .seconds(4))
-      try fixture.consul(consulAnswer(entry("a"), index: "9"))
+      try fixture.consul(consulResponse(entry("a"), index: "9"))
       #expect(fixture.node == "a")
     }
   }
@@ -46,7 +46,7 @@ struct VanishTests {
   @Test("If another node is active, there is no grace period")
   func another() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("b"), index: "8"))
+    try fixture.consul(consulResponse(entry("b"), index: "8"))
     #expect(fixture.node == "b")
   }
 
@@ -58,7 +58,7 @@ struct VanishTests {
     ])
   func listed(tags: String, checks: String) throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a", tags: tags, checks: checks), index: "8"))
+    try fixture.consul(consulResponse(entry("a", tags: tags, checks: checks), index: "8"))
     #expect(fixture.node == nil)
   }
 
@@ -70,7 +70,7 @@ struct VanishTests {
     fixture.clock.advance(by: .seconds(20))
     _ = fixture.due()
     #expect(fixture.node == "a")
-    try fixture.consul(consulAnswer(entry("a"), index: "9"))
+    try fixture.consul(consulResponse(entry("a"), index: "9"))
     #expect(fixture.node == "a")
   }
 
@@ -83,8 +83,8 @@ struct VanishTests {
     ])
   func listedInPart(tags: String, checks: String) throws {
     let fixture = try fixture()
-    func hiding(_ entries: String) -> OutboundAnswer {
-      var answer = consulAnswer(entries, index: "8")
+    func hiding(_ entries: String) -> OutboundResponse {
+      var answer = consulResponse(entries, index: "8")
       answer.fields["x-consul-results-filtered-by-acls"] = "true"
       return answer
     }
@@ -97,15 +97,15 @@ struct VanishTests {
   @Test("While Consul rebuilds its catalogue, no node counts as missing")
   func madeAgain() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer("", index: "3"))
+    try fixture.consul(consulResponse("", index: "3"))
     fixture.clock.advance(by: .seconds(4))
-    try fixture.consul(consulAnswer(entry("b", tags: #"["standby"]"#), index: "4"))
+    try fixture.consul(consulResponse(entry("b", tags: #"["standby"]"#), index: "4"))
     fixture.clock.advance(by: .seconds(5))
     _ = fixture.due()
     #expect(fixture.node == "a")
     // When the rebuild is over, the list counts as complete, and the grace period begins.
     fixture.clock.advance(by: .seconds(10))
-    try fixture.consul(consulAnswer(entry("b", tags: #"["standby"]"#), index: "5"))
+    try fixture.consul(consulResponse(entry("b", tags: #"["standby"]"#), index: "5"))
     #expect(fixture.node == "a")
     fixture.clock.advance(by: .seconds(5))
     _ = fixture.due()

@@ -15,7 +15,7 @@ struct VerificationTests {
   @Test("A new target is published only after it has answered 200")
   func adoption() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     #expect(fixture.node == nil)
     fixture.probes(["a": 429, "b": 429])
     #expect(fixture.node == nil)
@@ -27,7 +27,8 @@ struct VerificationTests {
   @Test("If Consul lists two active nodes, the one that answers 200 is published")
   func split() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a", modifyIndex: 99) + "," + entry("b", modifyIndex: 1)))
+    try fixture.consul(
+      consulResponse(entry("a", modifyIndex: 99) + "," + entry("b", modifyIndex: 1)))
     fixture.probes(["a": 429, "b": 200])
     #expect(fixture.node == "b")
     #expect(fixture.logged.lines(containing: "multiple_active_nodes").count == 1)
@@ -36,10 +37,10 @@ struct VerificationTests {
   @Test("The published node stays while it answers 200, even if Consul already lists another")
   func lag() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
     fixture.clock.advance(by: .milliseconds(25))
-    try fixture.consul(consulAnswer(standby("a") + "," + entry("b")))
+    try fixture.consul(consulResponse(standby("a") + "," + entry("b")))
     #expect(fixture.node == "a")
     fixture.probes(["a": 429, "b": 429])
     #expect(fixture.node == nil)
@@ -53,7 +54,7 @@ struct VerificationTests {
     arguments: [(429, nil), (503, nil), (nil, "a"), (502, "a")] as [(Int?, String?)])
   func incumbent(status: Int?, expected: String?) throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
     fixture.clock.advance(by: .seconds(2))
     var states = ["b": 429]
@@ -65,13 +66,13 @@ struct VerificationTests {
   @Test("A node that answers 200 is published at once, even if Consul lists it as a standby")
   func tagsLag() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
     fixture.clock.advance(by: .seconds(2))
     fixture.probes(["a": 429, "b": 200])
     #expect(fixture.node == "b")
     // The same applies while Consul lists no active node.
-    try fixture.consul(consulAnswer(standby("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(standby("a") + "," + standby("b")))
     fixture.clock.advance(by: .seconds(2))
     fixture.probes(["a": 200, "b": 429])
     #expect(fixture.node == "a")
@@ -82,10 +83,10 @@ struct VerificationTests {
     arguments: [#"[{"CheckID":"serfHealth","Status":"critical"}]"#, nil] as [String?])
   func agentRestart(checks: String?) throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
     let rest = checks.map { entry("a", checks: $0) + "," } ?? ""
-    try fixture.consul(consulAnswer(rest + standby("b")))
+    try fixture.consul(consulResponse(rest + standby("b")))
     for _ in 0..<100 {
       fixture.clock.advance(by: .seconds(1))
       fixture.probes(["a": 200, "b": 429])
@@ -101,10 +102,10 @@ struct VerificationTests {
     arguments: ["_node_maintenance", "_service_maintenance:vault:a"])
   func maintenance(check: String) throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
     let checks = #"[{"CheckID":"\#(check)","Status":"critical"}]"#
-    try fixture.consul(consulAnswer(entry("a", checks: checks) + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a", checks: checks) + "," + standby("b")))
     #expect(fixture.node == nil)
     #expect(fixture.status.nodes.first?.reason == "check \(check) is critical")
   }
@@ -114,9 +115,9 @@ struct VerificationTests {
     let fixture = try MachineFixture.consul(
       rules: Self.rules, targets: TargetGuard(allowed: [try TargetPattern("vault-*")]),
       verifies: true)
-    try fixture.consul(consulAnswer(entry("vault-a") + "," + standby("evil")))
+    try fixture.consul(consulResponse(entry("vault-a") + "," + standby("evil")))
     fixture.probes(["vault-a": 200])
-    try fixture.consul(consulAnswer(standby("vault-a") + "," + entry("evil")))
+    try fixture.consul(consulResponse(standby("vault-a") + "," + entry("evil")))
     #expect(fixture.node == "vault-a")
     #expect(fixture.due().allSatisfy { $0.request.host != "evil" })
     fixture.clock.advance(by: .seconds(1))
@@ -127,14 +128,14 @@ struct VerificationTests {
   @Test("A node with an invalid certificate is not chosen, and all reports say why")
   func untrusted() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     for _ in 0..<3 {
       for (question, request) in fixture.due() where question != .consul {
         let isA = request.host == "a"
         fixture.machine.take(
           isA
             ? .failure(OutboundFailure(kind: .tls, reason: "self-signed certificate"))
-            : .success(vaultAnswer(429)), to: question, now: fixture.clock.now)
+            : .success(vaultResponse(429)), to: question, now: fixture.clock.now)
       }
       fixture.clock.advance(by: .seconds(2))
     }
@@ -149,7 +150,7 @@ struct VerificationTests {
     let table = NodeTable(fixture.machine)
     #expect(table.rows[0].verdict == "no: \(reason)")
     #expect(table.reason == "no node can be used: \(reason)")
-    try fixture.consul(consulAnswer(""))
+    try fixture.consul(consulResponse(""))
     #expect(fixture.status.lastError == "the service has no instance that this token may read")
   }
 
@@ -158,7 +159,7 @@ struct VerificationTests {
   )
   func silence() throws {
     let fixture = try fixture(staleLimit: .seconds(60))
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
     try fixture.consulFails()
     fixture.clock.advance(by: .seconds(2))
@@ -189,11 +190,11 @@ struct VerificationTests {
     arguments: [nil, "true"])
   func unconfirmed(isPartial: String?) throws {
     let fixture = try fixture(staleLimit: .seconds(60))
-    try fixture.consul(consulAnswer(entry("a") + "," + standby("b")))
+    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
     fixture.clock.advance(by: .seconds(30))
     fixture.probes([:])
-    var answer = consulAnswer(standby("a") + "," + entry("b"))
+    var answer = consulResponse(standby("a") + "," + entry("b"))
     answer.fields["x-consul-results-filtered-by-acls"] = isPartial
     try fixture.consul(answer)
     #expect(fixture.node == "a")
@@ -205,13 +206,13 @@ struct VerificationTests {
   @Test("If Consul gives a target another address, the host there has to answer first")
   func moved() throws {
     let fixture = try fixture()
-    try fixture.consul(consulAnswer(entry("a", address: "10.0.0.1")))
+    try fixture.consul(consulResponse(entry("a", address: "10.0.0.1")))
     fixture.probes(["a": 200])
-    try fixture.consul(consulAnswer(entry("a", address: "10.0.0.1", modifyIndex: 11)))
+    try fixture.consul(consulResponse(entry("a", address: "10.0.0.1", modifyIndex: 11)))
     #expect(fixture.node == "a")
     #expect(!fixture.machine.hasMovedNodes)
     let old = try #require(fixture.machine.nodes?.nodes.first?.place.endpoint)
-    try fixture.consul(consulAnswer(entry("a", address: "10.0.0.2", modifyIndex: 12)))
+    try fixture.consul(consulResponse(entry("a", address: "10.0.0.2", modifyIndex: 12)))
     #expect(fixture.node == nil)
     // The thread now reloads, which closes the connections to the old host.
     #expect(fixture.machine.hasMovedNodes)
@@ -222,7 +223,7 @@ struct VerificationTests {
     #expect(!fixture.machine.hasMovedNodes)
     guard case .known(let endpoint) = old else { return }
     fixture.machine.take(
-      .success(vaultAnswer(200)), to: .probe(.health(endpoint)), now: fixture.clock.now)
+      .success(vaultResponse(200)), to: .probe(.health(endpoint)), now: fixture.clock.now)
     #expect(fixture.node == nil)
     fixture.probes(["a": 200])
     #expect(fixture.node == "a")
@@ -237,7 +238,7 @@ struct VerificationTests {
       (SelectionRules(scheme: .http), OutboundSecurity()), (Self.rules, careless),
     ] {
       let error = try #require(throws: DiscoveryError.self) {
-        try ConsulSource(
+        try ConsulSettings(
           access: access, rules: rules, verification: ProbeSettings(security: security))
       }
       #expect(error.message.hasPrefix("--verify-target: "))

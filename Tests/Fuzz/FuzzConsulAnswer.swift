@@ -6,9 +6,9 @@ import Redirect
 func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
   // libFuzzer owns `count` bytes at `data` during this call.
   let body = unsafe Array(UnsafeBufferPointer(start: data, count: count))
-  _ = LeaderAnswer.activeTime(OutboundAnswer(status: 200, body: body))
+  _ = LeaderAnswer.activeTime(OutboundResponse(status: 200, body: body))
   for status in [200, 429, 472, 501, 503] {
-    let state = VaultState(OutboundAnswer(status: status, body: body))
+    let state = HealthState(OutboundResponse(status: status, body: body))
     check(
       state == .unexpected(status) || state.status == status, "the state keeps the answer's status")
   }

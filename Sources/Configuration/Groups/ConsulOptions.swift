@@ -54,7 +54,7 @@ struct ConsulOptions: ParsableArguments {
 
   func source(
     redirect: RedirectOptions, probes: ProbeOptions, environment: Environment
-  ) throws(DiscoveryError) -> ConsulSource {
+  ) throws(DiscoveryError) -> ConsulSettings {
     guard consulHostPort != nil || environment["CONSUL_HTTP_ADDR"] != nil else {
       throw .invalid(
         option: "CONSUL_HOST_PORT",
@@ -72,7 +72,7 @@ struct ConsulOptions: ParsableArguments {
     let rules = SelectionRules(
       mode: mode, activeTag: activeTag.value, requiredTags: requireTag.map(\.value),
       target: try redirect.rule(), scheme: redirect.https ? .https : .http)
-    return try ConsulSource(
+    return try ConsulSettings(
       access: ConsulAccess(
         address: consulHostPort.map { listItems($0).joined(separator: ",") },
         datacenter: datacenter, namespace: namespace, partition: partition,

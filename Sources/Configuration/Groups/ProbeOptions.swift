@@ -42,7 +42,7 @@ struct ProbeOptions: ParsableArguments {
 
   func source(
     redirect: RedirectOptions, environment: Environment
-  ) throws(StartupError) -> ProbeSource {
+  ) throws(StartupError) -> StaticSettings {
     try StartupError.catching { () throws(DiscoveryError) in
       try refusePasswords(in: vaultAddr, option: "--vault-addr")
     }
@@ -54,7 +54,7 @@ struct ProbeOptions: ParsableArguments {
     return try StartupError.catching { () throws(DiscoveryError) in
       let template = try redirect.template()
       let settings = try settings(usesTLS ? environment : Environment([:]))
-      return try ProbeSource(
+      return try StaticSettings(
         addresses: addresses, template: template, security: settings.security,
         interval: settings.interval, timeout: settings.timeout)
     }

@@ -13,7 +13,7 @@ struct ConsulFreshness: Equatable, Sendable {
   /// the leader, so its statements about it are ignored.
   let isStreamed: Bool
 
-  init(_ answer: OutboundAnswer) {
+  init(_ answer: OutboundResponse) {
     isStreamed = answer.fields["x-consul-query-backend"] == "streaming"
     guard !isStreamed else {
       (knowsLeader, lastContact) = (nil, nil)

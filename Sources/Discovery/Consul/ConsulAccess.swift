@@ -25,7 +25,7 @@ package struct ConsulAccess: Hashable, Sendable {
   /// TLS towards the agents.
   package var security = OutboundSecurity()
   /// Warnings about these settings, found at the start.
-  private(set) var findings: [String] = []
+  private(set) var warnings: [String] = []
 
   /// - Parameter endpoints: at least one.
   package init(endpoints: [ConsulEndpoint]) {
@@ -51,7 +51,7 @@ package struct ConsulAccess: Hashable, Sendable {
     self.datacenter = datacenter
     self.namespace = namespace ?? environment["CONSUL_NAMESPACE"]
     self.partition = partition ?? environment["CONSUL_PARTITION"]
-    findings += environment.warnings(about: [
+    warnings += environment.warnings(about: [
       "CONSUL_HTTP_AUTH", "CONSUL_NAMESPACE", "CONSUL_PARTITION",
     ])
   }
@@ -74,12 +74,12 @@ package struct ConsulAccess: Hashable, Sendable {
         "CONSUL_HTTP_SSL_VERIFY", isOn: try environment.flag("CONSUL_HTTP_SSL_VERIFY") ?? true
       ),
       usesTLS: endpoints.contains { $0.usesTLS })
-    findings += security.findings + endpoints.compactMap(\.pathMistake).map { "\(option): \($0)" }
+    warnings += security.warnings + endpoints.compactMap(\.pathMistake).map { "\(option): \($0)" }
     let isPlain = !endpoints.contains { $0.usesTLS || $0.unixSocket != nil }
     if isPlain, let safer = environment["CONSUL_HTTP_ADDR"],
       safer.hasPrefix("https://") || safer.hasPrefix("unix://")
     {
-      findings.append(
+      warnings.append(
         "CONSUL_HTTP_ADDR: has no effect: the command line's \(description) is asked without TLS")
     }
   }
@@ -87,7 +87,7 @@ package struct ConsulAccess: Hashable, Sendable {
   private mutating func setCredentials(_ environment: Environment) throws(DiscoveryError) {
     if let path = try environment.path("CONSUL_HTTP_TOKEN_FILE") {
       if let mistake = Self.mistake(inToken: try Self.readToken(path)) {
-        findings.append("CONSUL_HTTP_TOKEN_FILE: \(path): \(mistake)")
+        warnings.append("CONSUL_HTTP_TOKEN_FILE: \(path): \(mistake)")
       }
       token = .file(path: path)
     } else if let text = environment["CONSUL_HTTP_TOKEN"] {
@@ -95,7 +95,7 @@ package struct ConsulAccess: Hashable, Sendable {
         guard isFieldValue(text) else {
           throw .invalid(option: "CONSUL_HTTP_TOKEN", reason: mistake)
         }
-        findings.append("CONSUL_HTTP_TOKEN: \(mistake)")
+        warnings.append("CONSUL_HTTP_TOKEN: \(mistake)")
       }
       token = .text(text)
     }

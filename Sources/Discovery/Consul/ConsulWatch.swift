@@ -25,7 +25,7 @@ struct ConsulWatch {
   static let returnInterval = Duration.seconds(60)
   static let returnTimeout = Duration.seconds(2)
 
-  private let source: ConsulSource
+  private let source: ConsulSettings
   private let version: String
   private var query = BlockingQuery()
   private var backoff = Backoff()
@@ -58,7 +58,7 @@ struct ConsulWatch {
   /// How current the server's data was, by the last answer that was not streamed.
   private(set) var freshness: ConsulFreshness?
 
-  init(_ source: ConsulSource, _ version: String) {
+  init(_ source: ConsulSettings, _ version: String) {
     self.source = source
     self.version = version
     secrets = ConsulSecrets(credentials: source.access.credentials)
@@ -85,7 +85,8 @@ struct ConsulWatch {
     var fields = [(name: "User-Agent", value: "vault-redirector/\(version)")]
     if let token { fields.append((name: "X-Consul-Token", value: token)) }
     return OutboundRequest(
-      usesTLS: agent.usesTLS, host: agent.host, port: agent.port, unixSocket: agent.unixSocket,
+      peer: .consul, usesTLS: agent.usesTLS, host: agent.host, port: agent.port,
+      unixSocket: agent.unixSocket,
       path: agent.pathPrefix + path, fields: fields, credentials: source.access.credentials,
       timeout: timeout, connectTimeout: min(timeout, Self.connectTimeout),
       bodyBytesMax: Self.bodyBytesMax, security: source.access.security)
@@ -122,7 +123,7 @@ struct ConsulWatch {
   ///
   /// - Parameter random: a number in 0..<1, for the back-off.
   mutating func take(
-    _ result: Result<OutboundAnswer, OutboundFailure>, now: MonotonicTime, random: Double
+    _ result: Result<OutboundResponse, OutboundFailure>, now: MonotonicTime, random: Double
   ) -> Finding {
     isAsking = false
     var reason: SafeText
@@ -159,7 +160,7 @@ struct ConsulWatch {
   }
 
   private mutating func take(
-    _ answer: OutboundAnswer, _ entries: [ServiceEntry], now: MonotonicTime
+    _ answer: OutboundResponse, _ entries: [ServiceEntry], now: MonotonicTime
   ) -> Finding {
     let freshness = ConsulFreshness(answer)
     if !freshness.isStreamed { self.freshness = freshness }
@@ -178,7 +179,7 @@ struct ConsulWatch {
   }
 
   /// Plans the next query after a usable answer.
-  private mutating func follow(_ answer: OutboundAnswer, isStreamed: Bool, now: MonotonicTime) {
+  private mutating func follow(_ answer: OutboundResponse, isStreamed: Bool, now: MonotonicTime) {
     let isEarlier = query.isAfter(answer.fields["x-consul-index"])
     if isEarlier { rebuiltUntil = now + source.wait }
     let canBlock = query.receive(answer.fields["x-consul-index"])
@@ -193,7 +194,7 @@ struct ConsulWatch {
   }
 
   private mutating func finding(
-    _ entries: [ServiceEntry], _ answer: OutboundAnswer, now: MonotonicTime
+    _ entries: [ServiceEntry], _ answer: OutboundResponse, now: MonotonicTime
   ) -> Finding {
     if answer.fields["x-consul-results-filtered-by-acls"] == "true" {
       // Consul sends this field only if it knows the token.
@@ -260,7 +261,7 @@ struct ConsulWatch {
 
   private func safe(_ text: String) -> SafeText { SafeText(text, hiding: secrets.texts) }
 
-  private func reason(of answer: OutboundAnswer) -> SafeText {
+  private func reason(of answer: OutboundResponse) -> SafeText {
     if (300..<400).contains(answer.status) {
       return safe("status \(answer.status); redirects are not followed, check the address")
     }

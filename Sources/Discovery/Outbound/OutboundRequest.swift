@@ -1,5 +1,8 @@
 /// One GET request, with everything that a transfer needs.
 struct OutboundRequest: Sendable {
+  enum Peer { case consul, vault }
+
+  var peer = Peer.vault
   var usesTLS: Bool
   /// A name, or an address without brackets.
   var host: String
@@ -19,8 +22,8 @@ struct OutboundRequest: Sendable {
   var connectTimeout: Duration
   var bodyBytesMax: Int
   var security: OutboundSecurity
-  /// An older connection is not used again, so that the certificate is verified again. Nil: no
-  /// limit.
+  /// An older connection is not reused. In whole seconds; below one, the request gets a connection
+  /// of its own. Nil: no limit.
   var connectionAgeMax: Duration?
   /// Whether to report when the connection that stays open after the answer ends.
   var watchesConnection = false
@@ -69,9 +72,9 @@ struct OutboundRequest: Sendable {
 }
 
 /// An answer with any status.
-struct OutboundAnswer: Sendable {
+struct OutboundResponse: Sendable {
   var status: Int
-  /// Of Consul's answers only. Names are in lower case; the last value of a name counts.
+  /// Names are in lower case; the last value of a name counts.
   var fields: [String: String] = [:]
   var body: [UInt8] = []
 }
@@ -95,6 +98,8 @@ struct OutboundFailure: Error, Equatable, Sendable {
     case broken
     /// The handshake failed, or the certificate is not trusted.
     case tls
+    /// The server requires a client certificate, or rejects ours.
+    case clientCertificate = "client_certificate"
     /// The answer has more than `bodyBytesMax`.
     case tooLarge = "too_large"
   }

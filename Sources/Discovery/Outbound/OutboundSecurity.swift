@@ -14,7 +14,7 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// False accepts any certificate. It is set only if the operator explicitly asks for that.
   package var verifies = true
   /// Warnings about the files, found at the start.
-  private(set) var findings: [String] = []
+  private(set) var warnings: [String] = []
 
   /// Verifies the server by the system's CAs, and presents no certificate.
   package init() {}
@@ -41,7 +41,7 @@ extension OutboundSecurity {
         authorityText: name("CACERT_BYTES"),
         verification: (skip, isOn: try environment.flag(skip) != true))
       if environment[skip] == nil, (try? environment.flag("VAULT_SKIP_VERIFY")) == true {
-        security.findings.append("VAULT_SKIP_VERIFY: has no effect beside the empty \(skip)")
+        security.warnings.append("VAULT_SKIP_VERIFY: has no effect beside the empty \(skip)")
       }
       return security
     } catch {
@@ -85,12 +85,12 @@ extension OutboundSecurity {
     }
     if let (name, authorities) = source {
       do {
-        findings = try authorities.check(at: WallClock.now()).map { "\(name): \($0)" }
+        warnings = try authorities.check(at: WallClock.now()).map { "\(name): \($0)" }
       } catch {
         throw .credentials(options: name, error)
       }
       self.authorities = authorities
-      if !verifies { findings = ["\(name): has no effect with \(verification.variable)"] }
+      if !verifies { warnings = ["\(name): has no effect with \(verification.variable)"] }
     }
     if let name = environment[variable("TLS_SERVER_NAME")] {
       guard let (host, _) = hostAndPort(name) else {
@@ -119,7 +119,7 @@ extension OutboundSecurity {
     case (.some(let certificatePath), .some(let keyPath)):
       let pair = TLSConfiguration.CredentialPaths(certificate: certificatePath, key: keyPath)
       do {
-        findings += try pair.checkForClient(at: WallClock.now()).map { "\(certificate): \($0)" }
+        warnings += try pair.checkForClient(at: WallClock.now()).map { "\(certificate): \($0)" }
       } catch {
         let named = [(certificate, certificatePath), (key, keyPath)]
           .filter { error.path == nil || error.path == $0.1 }
@@ -128,8 +128,8 @@ extension OutboundSecurity {
         switch error {
         // Somebody may be replacing the files one after the other. Both are read again for each
         // connection.
-        case .keyMismatch: findings.append(failure.message)
-        case .encryptedKey where !usesTLS: findings.append(failure.message)
+        case .keyMismatch: warnings.append(failure.message)
+        case .encryptedKey where !usesTLS: warnings.append(failure.message)
         default: throw failure
         }
       }

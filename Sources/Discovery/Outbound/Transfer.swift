@@ -12,7 +12,7 @@ final class Transfer {
   /// The most bytes of header fields that are read: 64 KiB.
   static let fieldBytesMax = 64 << 10
 
-  let question: Question
+  let question: Query
   let handle: UnsafeMutableRawPointer
   /// Identifies this transfer by its handle.
   var id: UInt { UInt(bitPattern: unsafe handle) }
@@ -23,22 +23,24 @@ final class Transfer {
   /// `CURL_ERROR_SIZE` bytes, as CURLOPT_ERRORBUFFER requires.
   private let errorText: UnsafeMutablePointer<CChar>
 
-  private var answer = OutboundAnswer(status: 0)
+  private var answer = OutboundResponse(status: 0)
   private let bodyBytesMax: Int
   /// The host's name for libcurl, and its real name, which errors show.
   private let pinned: (name: String, host: String)?
   private let watchesConnection: Bool
   private var fieldBytes = 0
   private var overflowed: String?
+  private let peer: OutboundRequest.Peer
   private let security: OutboundSecurity
   /// Why the CAs or the client certificate could not be used for the connection.
   private var fileError: TLSError?
 
-  init(_ request: OutboundRequest, for question: Question) {
+  init(_ request: OutboundRequest, for question: Query) {
     self.question = question
     bodyBytesMax = request.bodyBytesMax
     pinned = request.pinned.map { ($0, request.host) }
     watchesConnection = request.watchesConnection
+    peer = request.peer
     security = request.security
     guard let handle = unsafe curl_easy_init() else { fatalError("libcurl is out of memory") }
     unsafe self.handle = handle
@@ -85,8 +87,13 @@ final class Transfer {
     unsafe check(ccurl_set_user_timeout(handle, 15_000))
     // libcurl remembers addresses for a minute. A node that was replaced has a new one at once.
     if request.addresses.isEmpty { set(CURLOPT_DNS_CACHE_TIMEOUT, 1) }
-    if let age = request.connectionAgeMax {
-      unsafe ccurl_limit_age(handle, max(1, Int(age.components.seconds)))
+    if let seconds = request.connectionAgeMax?.components.seconds {
+      if seconds > 0 {
+        unsafe ccurl_limit_age(handle, Int(seconds))
+      } else {
+        set(CURLOPT_FRESH_CONNECT, 1)
+        set(CURLOPT_FORBID_REUSE, 1)
+      }
     }
     if let credentials = request.credentials {
       set(CURLOPT_HTTPAUTH, Int(CCURL_BASIC))
@@ -128,7 +135,7 @@ final class Transfer {
     // libcurl reuses a connection if its own TLS options match, and does not know the CAs and the
     // certificate that `prepare` sets. Two spellings of the same maximum version keep a connection
     // that was verified as Consul from being used for a node at that address, and vice versa.
-    let newest = question == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
+    let newest = peer == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // A resumed session shows no certificate: one that has expired, or whose CA is no longer
     // trusted, would go unnoticed. Newer versions of libcurl share sessions among all transfers.
@@ -204,9 +211,6 @@ final class Transfer {
       overflowed = "the answer's head is larger than \(Self.fieldBytesMax) bytes"
       return false
     }
-    // Only the status and the body of a node's answer matter, and nodes are asked ten times a
-    // second.
-    guard question == .consul else { return true }
     if line.hasPrefix("HTTP/") { answer.fields.removeAll() }
     // A field's name is ASCII (RFC 9110 §5.1). Hashing any other could take seconds.
     guard let colon = line.utf8.firstIndex(of: UInt8(ascii: ":")),
@@ -217,7 +221,7 @@ final class Transfer {
     return true
   }
 
-  func finish(_ code: CURLcode) -> Result<OutboundAnswer, OutboundFailure> {
+  func finish(_ code: CURLcode) -> Result<OutboundResponse, OutboundFailure> {
     guard code == CURLE_OK else { return .failure(failure(code)) }
     var status = 0
     unsafe check(ccurl_get_long(handle, CURLINFO_RESPONSE_CODE, &status))

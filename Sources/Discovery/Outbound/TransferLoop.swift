@@ -7,10 +7,10 @@ import Synchronization
 /// Confined to that thread, except for `waker`.
 @safe
 final class TransferLoop {
-  typealias Finished = (question: Question, result: Result<OutboundAnswer, OutboundFailure>)
+  typealias Finished = (question: Query, result: Result<OutboundResponse, OutboundFailure>)
 
   /// The most idle connections that are kept.
-  static let connectionsMax = VaultNodes.nodesMax + 1
+  static let connectionsMax = Prober.nodesMax + 1
   /// The longest turn while libcurl cannot wait.
   private static let pauseAfterFailure = Duration.milliseconds(100)
   /// The result of setting up libcurl's global state: once, for the first loop. It is never torn
@@ -23,7 +23,7 @@ final class TransferLoop {
   /// By the address of the transfer's handle.
   private var running: [UInt: Transfer] = [:]
   /// The sockets of idle connections that are watched.
-  private var idle: [Question: Int32] = [:]
+  private var idle: [Query: Int32] = [:]
   /// libcurl could not wait in the last turn.
   private(set) var isFailing = false
 
@@ -50,7 +50,7 @@ final class TransferLoop {
     unsafe curl_multi_cleanup(multi)
   }
 
-  func start(_ request: OutboundRequest, for question: Question) {
+  func start(_ request: OutboundRequest, for question: Query) {
     let transfer = Transfer(request, for: question)
     running[transfer.id] = transfer
     idle[question] = nil
@@ -78,7 +78,7 @@ final class TransferLoop {
   ///
   /// - Returns: the finished transfers, and the questions whose idle connection has ended, each
   ///   once. Only watched connections are reported.
-  func turn(timeout: Duration) -> (finished: [Finished], ended: [Question]) {
+  func turn(timeout: Duration) -> (finished: [Finished], ended: [Query]) {
     perform()
     let finished = takeFinished()
     guard finished.isEmpty else { return (finished: finished, ended: []) }
@@ -91,7 +91,7 @@ final class TransferLoop {
   ///
   /// - Returns: the questions whose idle connection has become readable: it has ended, or is about
   ///   to.
-  private func wait(_ timeout: Duration) -> [Question] {
+  private func wait(_ timeout: Duration) -> [Query] {
     // libcurl may have closed some of these sockets, which are dropped here. If a new socket has
     // the same number, the worst result is one early probe: nothing is read here, and a socket is
     // watched once for each answer.

@@ -126,12 +126,12 @@ extension SelectionRules {
   }
 
   private func registration(of entry: ServiceEntry, unusable: String?) -> Registration {
-    if let unusable { return .barred(Refusal(.address, unusable)) }
+    if let unusable { return .barred(Rejection(.address, unusable)) }
     if let missing = requiredTags.first(where: { !entry.tags.contains($0) }) {
-      return .barred(Refusal(.requiredTag, "it has no tag \(missing)"))
+      return .barred(Rejection(.requiredTag, "it has no tag \(missing)"))
     }
     if let check = entry.checks.first(where: { $0.status == "critical" && $0.isMaintenance }) {
-      return .barred(Refusal(.maintenance, "check \(sanitized(check.id)) is critical"))
+      return .barred(Rejection(.maintenance, "check \(sanitized(check.id)) is critical"))
     }
     // Before the tag, because a node that has died keeps it.
     if let check = entry.checks.first(where: { $0.status == "critical" }) {

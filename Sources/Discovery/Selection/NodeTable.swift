@@ -81,7 +81,7 @@ extension NodeTable {
       Double.random(in: 0..<1)
     }
     let loop = TransferLoop()
-    let lookups = NameLookups(waking: loop.waker)
+    let lookups = Resolver(waking: loop.waker)
     let deadline = time.now().monotonic + timeLimit
     while !machine.hasAskedAll {
       let now = time.now()

@@ -14,7 +14,7 @@ struct Selection: Equatable {
     /// Consul lists it as active, or it reports itself as active, even if it is barred.
     var isClaiming = false
     /// Its last answer; `.unknown` if it is not asked.
-    var state = VaultState.unknown
+    var state = HealthState.unknown
     /// Of its registration; 0 if there is none.
     var modifyIndex: UInt64 = 0
     /// When it became active; nil if it was not asked or does not say.
@@ -99,20 +99,20 @@ struct Selection: Equatable {
 
   /// Why clients are not sent to a node. Nil if it may be chosen or stays, or if nothing is known
   /// yet.
-  func refusal(of known: Known) -> Refusal? {
+  func refusal(of known: Known) -> Rejection? {
     guard standing(of: known) == .refused else { return nil }
     switch (known.registration, known.opinion) {
     case (.barred(let refusal), _): return refusal
     case (_, .denied):
       let text = known.state.isAnswer ? "it says that it is \(known.state.name)" : known.state.text
-      return Refusal(.denied, text)
-    case (_, .unclear): return Refusal(.unexpected, "it answers \(known.state.text)")
+      return Rejection(.denied, text)
+    case (_, .unclear): return Rejection(.unexpected, "it answers \(known.state.text)")
     case (_, .lost), (_, .silent):
-      if case .untrusted = known.state { return Refusal(.tls, known.state.text) }
-      return Refusal(.silent, known.state.text)
-    case (.inactive(let text), _): return Refusal(.registration, text)
-    case (.critical(let text), _): return Refusal(.critical, text)
-    case (.vanished, _), (.hidden, _): return Refusal(.vanished, "it is no longer registered")
+      if case .untrusted = known.state { return Rejection(.tls, known.state.text) }
+      return Rejection(.silent, known.state.text)
+    case (.inactive(let text), _): return Rejection(.registration, text)
+    case (.critical(let text), _): return Rejection(.critical, text)
+    case (.vanished, _), (.hidden, _): return Rejection(.vanished, "it is no longer registered")
     case (.active, _), (.unasked, _): return nil
     }
   }
@@ -200,11 +200,11 @@ enum Registration: Equatable, Sendable {
   /// Unknown: Consul's answer may hide the node, or there is no usable answer.
   case hidden
   /// Clients are never sent there, whatever the node says; with the reason.
-  case barred(Refusal)
+  case barred(Rejection)
 }
 
 /// Why clients are not sent to a node, for health, `--print-target`, the log and metrics.
-struct Refusal: Equatable, Sendable {
+struct Rejection: Equatable, Sendable {
   /// The value of a metric's label.
   enum Reason: String, CaseIterable, Sendable {
     /// The node has no usable address.

@@ -11,7 +11,7 @@ struct TargetHosts {
   /// The pause between two lookups of a name.
   static let interval = LocalHosts.interval
 
-  private var lookups: [String: LookupTime] = [:]
+  private var lookups: [String: LookupSchedule] = [:]
 
   /// Sets the names to look up.
   mutating func replace(_ names: Set<String>) {
@@ -28,10 +28,10 @@ struct TargetHosts {
   }
 
   /// The lookups that are due. The caller reports the answer to each with `take`.
-  mutating func due(now: MonotonicTime) -> [NameQuestion] {
+  mutating func due(now: MonotonicTime) -> [DNSQuery] {
     let names = lookups.filter { $0.value.dueAt.map { $0 <= now } ?? false }.keys.sorted()
     for name in names { lookups[name] = .out(again: false) }
-    return names.map { NameQuestion(host: $0, wantsNames: false) }
+    return names.map { DNSQuery(host: $0, wantsNames: false) }
   }
 
   /// Makes all lookups due now.
@@ -40,7 +40,7 @@ struct TargetHosts {
   }
 
   /// Notes that a lookup was answered.
-  mutating func take(_ question: NameQuestion, now: MonotonicTime) {
+  mutating func take(_ question: DNSQuery, now: MonotonicTime) {
     lookups[question.host]?.settle(now: now, next: now + Self.interval)
   }
 }

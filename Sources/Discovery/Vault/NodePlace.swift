@@ -30,7 +30,7 @@ struct NodePlace: Equatable, Sendable {
   let node: ActiveNode
   let endpoint: Endpoint
   /// Why clients must not be sent to the node; nil if they may.
-  var refusal: Refusal?
+  var refusal: Rejection?
   /// No name in `--vault-addr` leads to this place any more. It is still asked, because clients are
   /// sent there.
   var hasLeft = false
@@ -38,10 +38,10 @@ struct NodePlace: Equatable, Sendable {
   enum Endpoint: Equatable, Sendable {
     case known(NodeEndpoint)
     /// The name has not been looked up yet, or the lookup failed, so there is no address to ask.
-    case missing(VaultState)
+    case missing(HealthState)
   }
 
-  init(_ node: ActiveNode, _ endpoint: Endpoint? = nil, refusal: Refusal? = nil) {
+  init(_ node: ActiveNode, _ endpoint: Endpoint? = nil, refusal: Rejection? = nil) {
     self.node = node
     self.endpoint = endpoint ?? .known(NodeEndpoint(node.target))
     self.refusal = refusal

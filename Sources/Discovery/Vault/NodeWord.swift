@@ -1,7 +1,7 @@
 import Glibc
 
 /// The last answer of a node, and whether it is still reliable.
-enum NodeWord: Equatable, Sendable {
+enum ProbeResult: Equatable, Sendable {
   /// The node has not answered yet.
   case unheard
   case active(ActiveTime)
@@ -9,19 +9,19 @@ enum NodeWord: Equatable, Sendable {
   /// until it is sealed.
   case overdue(ActiveTime)
   /// Vault reports that the node is not active, or the node refuses connections.
-  case inactive(VaultState)
+  case inactive(HealthState)
   /// The answer does not come from Vault.
-  case unclear(VaultState)
+  case unclear(HealthState)
   /// The last probes got no answer, or none that can be trusted. `times` of them count against the
   /// node: the fault was not on our side.
-  case silent(VaultState, times: Int)
+  case silent(HealthState, times: Int)
 
   /// When an active node became active (`active_time` of `/v1/sys/leader`). A node is asked for it
   /// when several report themselves as active. Its last answer stays valid while it is asked again.
   struct ActiveTime: Equatable, Sendable {
-    enum Question { case none, due, out }
+    enum Query { case none, due, out }
 
-    var question = Question.none
+    var question = Query.none
     /// The node has answered.
     var isTold = false
     /// Nil before the answer, and if the answer has no time.
@@ -39,7 +39,7 @@ enum NodeWord: Equatable, Sendable {
   /// The word after an answer; `old` is the one before it.
   ///
   /// - Parameter counts: whether a missing answer counts against the node.
-  init(_ state: VaultState, after old: NodeWord, counts: Bool = true) {
+  init(_ state: HealthState, after old: ProbeResult, counts: Bool = true) {
     switch state {
     case .active:
       self = .active(old.activeTime ?? ActiveTime())
@@ -78,7 +78,7 @@ enum NodeWord: Equatable, Sendable {
     if case .active = self { true } else { false }
   }
 
-  var state: VaultState {
+  var state: HealthState {
     switch self {
     case .unheard: .unknown
     case .active, .overdue: .active

@@ -5,7 +5,7 @@ import Sys
 /// Kubernetes, Consul's DNS) stands for a node at each address. Any other name stands for one node.
 ///
 /// Pure logic: the caller passes in times and does the lookups.
-struct VaultNames {
+struct NameTable {
   /// The pause between two lookups of a name.
   static let interval = Duration.seconds(10)
   /// The shortest pause, while a node fails or none is active.
@@ -18,12 +18,12 @@ struct VaultNames {
   private struct Entry {
     let address: VaultAddress
     /// Nil for an address that needs no lookup.
-    let question: NameQuestion?
-    var lookup = LookupTime.due(.zero)
+    let question: DNSQuery?
+    var lookup = LookupSchedule.due(.zero)
     /// There is no lookup before this time, whatever happens.
     var earliest = MonotonicTime.zero
     /// The addresses of the last answer come first, in its order.
-    var found: [(address: FoundAddress, at: MonotonicTime)] = []
+    var found: [(address: ResolvedAddress, at: MonotonicTime)] = []
     /// When the name last had several addresses of one family; nil if that is longer ago than
     /// `memory`.
     var severalAt: MonotonicTime?
@@ -33,14 +33,14 @@ struct VaultNames {
   private var entries: [Entry]
   private let template: TargetTemplate?
 
-  init(_ source: ProbeSource) {
+  init(_ source: StaticSettings) {
     template = source.template
     let wantsNames = source.template?.usesNode == true
     entries = source.addresses.map { address in
       Entry(
         address: address,
         question: !address.isNumeric || wantsNames
-          ? NameQuestion(host: address.target.host, wantsNames: wantsNames) : nil)
+          ? DNSQuery(host: address.target.host, wantsNames: wantsNames) : nil)
     }
   }
 
@@ -55,8 +55,8 @@ struct VaultNames {
   }
 
   /// The lookups that are due. The caller passes the answer to each to `take`.
-  mutating func due(now: MonotonicTime) -> [NameQuestion] {
-    var questions: [NameQuestion] = []
+  mutating func due(now: MonotonicTime) -> [DNSQuery] {
+    var questions: [DNSQuery] = []
     for index in entries.indices {
       guard let question = entries[index].question, let time = entries[index].lookup.dueAt,
         time <= now
@@ -109,7 +109,7 @@ struct VaultNames {
   ///
   /// - Parameter random: a number in 0..<1, for the jitter.
   mutating func take(
-    _ answer: NameAnswer, to question: NameQuestion, now: MonotonicTime, random: Double
+    _ answer: DNSResult, to question: DNSQuery, now: MonotonicTime, random: Double
   ) -> Change {
     var change = Change()
     for index in entries.indices where entries[index].question == question {
@@ -121,7 +121,7 @@ struct VaultNames {
     return change
   }
 
-  private mutating func take(_ answer: NameAnswer, _ index: Int, now: MonotonicTime) -> Change {
+  private mutating func take(_ answer: DNSResult, _ index: Int, now: MonotonicTime) -> Change {
     var change = Change()
     let old = entries[index].found
     switch answer {
@@ -135,7 +135,7 @@ struct VaultNames {
       let new = list.map { new in
         // If reverse DNS fails once, the address keeps its known name.
         let known = old.first { $0.address.address == new.address }?.address.name
-        return FoundAddress(address: new.address, name: new.name ?? known)
+        return ResolvedAddress(address: new.address, name: new.name ?? known)
       }
       let rest = old.filter { known in
         known.at + Self.memory > now && !new.contains { $0.address == known.address.address }
@@ -160,7 +160,7 @@ struct VaultNames {
   }
 
   /// One address of each family belongs to one node.
-  private static func isSeveral(_ list: [FoundAddress]) -> Bool {
+  private static func isSeveral(_ list: [ResolvedAddress]) -> Bool {
     list.count { $0.address.family == .ipv4 } > 1 || list.count { $0.address.family == .ipv6 } > 1
   }
 
@@ -202,14 +202,14 @@ struct VaultNames {
     guard place.node.target == self.place(whole, endpoint: whole, nil, ip).node.target,
       let target = RedirectTarget(scheme: whole.scheme, host: ip, port: whole.port)
     else { return place }
-    return self.place(target, endpoint: whole, [FoundAddress(address: address, name: nil)], ip)
+    return self.place(target, endpoint: whole, [ResolvedAddress(address: address, name: nil)], ip)
   }
 
   private func places(of entry: Entry) -> [NodePlace] {
     let target = entry.address.target
     guard entry.question != nil else { return [place(target, endpoint: target, nil, target.host)] }
     guard let first = entry.found.first, !isTakenOver(entry) else {
-      let state = entry.failure.map { VaultState.unreachable($0) } ?? .unknown
+      let state = entry.failure.map { HealthState.unreachable($0) } ?? .unknown
       return [NodePlace(ActiveNode(target: target, name: target.origin), .missing(state))]
     }
     guard entry.severalAt != nil else {
@@ -237,14 +237,14 @@ struct VaultNames {
 
   /// The addresses of one family, so that a host with both is asked once: the family that the
   /// resolver prefers (RFC 6724), unless only the other one has several.
-  private func family(_ found: [FoundAddress]) -> [FoundAddress] {
+  private func family(_ found: [ResolvedAddress]) -> [ResolvedAddress] {
     let preferred = found.filter { $0.address.family == found.first?.address.family }
     let others = found.filter { $0.address.family != found.first?.address.family }
     return preferred.count > 1 || others.count < 2 ? preferred : others
   }
 
   private func place(
-    _ target: RedirectTarget, endpoint: RedirectTarget, _ found: [FoundAddress]?, _ ip: String
+    _ target: RedirectTarget, endpoint: RedirectTarget, _ found: [ResolvedAddress]?, _ ip: String
   ) -> NodePlace {
     let addresses = endpoint.isNumeric ? [] : (found ?? []).map(\.address.host)
     let endpoint = NodePlace.Endpoint.known(NodeEndpoint(endpoint, addresses: addresses))
@@ -258,7 +258,7 @@ struct VaultNames {
         name == nil
         ? "its address has no name in reverse DNS, which {node} in --target-template needs"
         : "--target-template gives no usable target for its name"
-      return NodePlace(node, endpoint, refusal: Refusal(.address, reason))
+      return NodePlace(node, endpoint, refusal: Rejection(.address, reason))
     }
     return NodePlace(ActiveNode(target: filled, name: target.origin), endpoint)
   }
@@ -277,7 +277,7 @@ struct VaultNames {
     else { return nil }
     return NodePlace(
       ActiveNode(target: target, name: place.node.name), place.endpoint,
-      refusal: Refusal(
+      refusal: Rejection(
         .address, "\(place.node.target.authority) is already the target of \(first.node.name)"))
   }
 }

@@ -2,7 +2,7 @@ import Redirect
 import Sys
 
 // What the nodes' answers mean together.
-extension VaultNodes {
+extension Prober {
   /// A node is lost after this many silences that count.
   private static let silencesMax = 2
 
@@ -24,7 +24,7 @@ extension VaultNodes {
   }
 
   /// What nodes answer that have answered a question asked since then.
-  func answers(since time: MonotonicTime) -> [VaultState] {
+  func answers(since time: MonotonicTime) -> [HealthState] {
     nodes.filter { $0.answeredAt >= time }.map(\.word.state).filter(\.isAnswer)
   }
 

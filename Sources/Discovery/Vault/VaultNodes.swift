@@ -5,10 +5,10 @@ import Sys
 ///
 /// Pure logic: the caller passes in times and sends the questions. `Selection` decides which node
 /// is active.
-struct VaultNodes {
+struct Prober {
   struct Node {
     fileprivate(set) var place: NodePlace
-    var word = NodeWord.unheard
+    var word = ProbeResult.unheard
     /// When the question was asked that the node answered last.
     fileprivate(set) var answeredAt = MonotonicTime.zero
     /// When the node last began to be silent.
@@ -23,7 +23,7 @@ struct VaultNodes {
       self.place = place
       if case .missing(let state) = place.endpoint {
         asking = .never
-        if state != .unknown { word = NodeWord(state, after: .unheard) }
+        if state != .unknown { word = ProbeResult(state, after: .unheard) }
       }
     }
 
@@ -42,7 +42,7 @@ struct VaultNodes {
       if case .due(let time) = asking { max(time, rest.health) } else { nil }
     }
 
-    /// When to ask for its active time (`NodeWord.ActiveTime`); nil if that is not needed.
+    /// When to ask for its active time (`ProbeResult.ActiveTime`); nil if that is not needed.
     fileprivate var activeTimeDueAt: MonotonicTime? {
       word.activeTime?.question == .due ? rest.activeTime : nil
     }
@@ -50,7 +50,7 @@ struct VaultNodes {
     /// When its answer is late; nil unless it is active and being asked.
     fileprivate var lateAt: MonotonicTime? {
       guard case .out(let time) = asking, word.isActive else { return nil }
-      return time + VaultNodes.lateAfter
+      return time + Prober.lateAfter
     }
   }
 
@@ -126,7 +126,7 @@ struct VaultNodes {
   }
 
   /// The last answer of the node with this target; nil if it is not asked.
-  func word(of target: RedirectTarget) -> NodeWord? {
+  func word(of target: RedirectTarget) -> ProbeResult? {
     place(of: target).map { nodes[$0].word }
   }
 
@@ -154,11 +154,11 @@ struct VaultNodes {
   }
 
   /// The questions that are due. The caller passes the answer to each to `take`.
-  mutating func due(now: MonotonicTime) -> [ProbeQuestion] {
+  mutating func due(now: MonotonicTime) -> [Probe] {
     doubt(now: now)
     // The active node may also have left the list.
     if searchingSince == nil, !hasActive { search(now: now) }
-    var questions: [ProbeQuestion] = []
+    var questions: [Probe] = []
     // Without this pause, two nodes that change their answers each time would be asked as fast as
     // they answer.
     let rest = now + min(shortestPause, Self.activeInterval) / 2
@@ -208,7 +208,7 @@ struct VaultNodes {
   ///   - asked: when the question was asked.
   ///   - random: a number in 0..<1, for the jitter.
   mutating func take(
-    health state: VaultState, at endpoint: NodeEndpoint, asked: MonotonicTime, now: MonotonicTime,
+    health state: HealthState, at endpoint: NodeEndpoint, asked: MonotonicTime, now: MonotonicTime,
     random: Double
   ) {
     // A node may have left the list while it was asked.
@@ -219,7 +219,7 @@ struct VaultNodes {
     // A further silence counts only if another node has answered since the first one: the fault
     // could be on our side.
     let counts = old.silences == 0 || !answers(since: nodes[index].silentSince).isEmpty
-    nodes[index].word = NodeWord(state, after: old, counts: counts)
+    nodes[index].word = ProbeResult(state, after: old, counts: counts)
     // When one node's state changes, others have often changed too.
     if old != .unheard, old.state.name != state.name {
       search(now: now)
@@ -278,7 +278,7 @@ struct VaultNodes {
   /// may have been re-elected between two probes.
   private mutating func dateAgain(_ index: Int, now: MonotonicTime) {
     guard nodes.count(where: { $0.word.isActive }) > 1,
-      nodes[index].word.activeTime?.question == NodeWord.ActiveTime.Question.none,
+      nodes[index].word.activeTime?.question == ProbeResult.ActiveTime.Query.none,
       now >= nodes[index].rest.activeTime + Self.datingInterval
     else { return }
     nodes[index].word.activeTime?.question = .due

@@ -2,7 +2,7 @@ import Redirect
 
 /// A node's own state, read from its answer to `/v1/sys/health` (API documentation of Vault and
 /// OpenBao).
-enum VaultState: Equatable, Sendable {
+enum HealthState: Equatable, Sendable {
   /// The most bytes of an answer that are read: 64 KiB.
   static let bodyBytesMax = 64 << 10
 
@@ -42,8 +42,8 @@ enum VaultState: Equatable, Sendable {
 
   /// Reads the status, if the body is Vault's and agrees with it. The address may belong to a proxy
   /// or to another program by now, whose answer says nothing about Vault, whatever its status.
-  init(_ answer: OutboundAnswer) {
-    let state: VaultState? =
+  init(_ answer: OutboundResponse) {
+    let state: HealthState? =
       switch answer.status {
       case 200: .active
       case 429: .standby
@@ -138,7 +138,7 @@ struct HealthAnswer: Decodable {
   let standby: Bool
 
   /// Nil if the body is anything else.
-  init?(_ answer: OutboundAnswer) {
+  init?(_ answer: OutboundResponse) {
     // A body that cannot be decoded is not Vault's; how it is wrong does not matter.
     guard let health: HealthAnswer = try? decodeJSON(answer.body) else { return nil }
     self = health
@@ -151,7 +151,7 @@ struct LeaderAnswer: Decodable {
   private let active_time: String?
 
   /// When the answering node became active; nil if it is not active, or does not say.
-  static func activeTime(_ answer: OutboundAnswer) -> String? {
+  static func activeTime(_ answer: OutboundResponse) -> String? {
     guard answer.status == 200,
       // A body that cannot be decoded has no time; how it is wrong does not matter.
       let leader: LeaderAnswer = try? decodeJSON(answer.body), leader.is_self == true

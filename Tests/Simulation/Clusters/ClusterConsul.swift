@@ -29,7 +29,7 @@ struct ClusterConsul {
   }
 
   enum Reply {
-    case now(Result<OutboundAnswer, OutboundFailure>, Word?)
+    case now(Result<OutboundResponse, OutboundFailure>, Word?)
     case never
     /// A blocking query: Consul answers when something changes, or at this time in milliseconds.
     case later(Int64)
@@ -75,7 +75,7 @@ struct ClusterConsul {
       if now < end { return .later(end) }
     }
     var seen = nodes.filter { $0.isRegistered && !isRebuilding }
-    var answer = OutboundAnswer(status: 200)
+    var answer = OutboundResponse(status: 200)
     switch hidden {
     case .nothing: break
     case .everything: seen = []

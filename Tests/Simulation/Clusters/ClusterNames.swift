@@ -33,8 +33,8 @@ struct ClusterNames {
 
   /// Returns an answer, and how long it takes.
   mutating func answer(
-    _ question: NameQuestion, _ nodes: [ClusterNode]
-  ) -> (answer: NameAnswer, milliseconds: Int64) {
+    _ question: DNSQuery, _ nodes: [ClusterNode]
+  ) -> (answer: DNSResult, milliseconds: Int64) {
     let failure = question.failure("no answer")
     switch state {
     case .failing: return (failure, 2)
@@ -49,7 +49,7 @@ struct ClusterNames {
     if case .only(let number) = state, !found.isEmpty { found = [found[number % found.count]] }
     let list = found.compactMap { node in
       SocketAddress(numeric: node.address, port: 0).map {
-        FoundAddress(address: $0, name: node.name)
+        ResolvedAddress(address: $0, name: node.name)
       }
     }
     return (list.isEmpty ? failure : .success(list), 2)

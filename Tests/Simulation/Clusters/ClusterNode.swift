@@ -54,7 +54,7 @@ struct ClusterNode {
   }
 
   /// The answer to `/v1/sys/health` or `/v1/sys/leader`; nil if the node does not answer.
-  mutating func answer(_ path: String) -> Result<OutboundAnswer, OutboundFailure>? {
+  mutating func answer(_ path: String) -> Result<OutboundResponse, OutboundFailure>? {
     answers += 1
     let state = if case .wavering = reach { Self.waverings[answers % 3] } else { state }
     return switch reach {
@@ -83,8 +83,8 @@ struct ClusterNode {
       + "\(second < 10 ? "0" : "")\(second)Z"
   }
 
-  static func answer(_ status: Int, _ body: String) -> OutboundAnswer {
-    var answer = OutboundAnswer(status: status)
+  static func answer(_ status: Int, _ body: String) -> OutboundResponse {
+    var answer = OutboundResponse(status: status)
     answer.body = Array(body.utf8)
     return answer
   }

@@ -50,7 +50,7 @@ struct ClusterRecords {
   /// How many milliseconds may pass until a node that can be found is published.
   private static let findTime: Int64 = 500
 
-  mutating func asked(_ question: Question, now: Int64, in world: ClusterWorld) throws {
+  mutating func asked(_ question: Query, now: Int64, in world: ClusterWorld) throws {
     let key: String
     switch question {
     case .consul: key = "consul"
@@ -60,7 +60,7 @@ struct ClusterRecords {
     try asked(key, now: now)
   }
 
-  mutating func lookedUp(_ question: NameQuestion, now: Int64) throws {
+  mutating func lookedUp(_ question: DNSQuery, now: Int64) throws {
     let key = "\(question)"
     let recent = (asked[key] ?? []).filter { now - $0 < 1000 } + [now]
     asked[key] = recent
@@ -72,7 +72,7 @@ struct ClusterRecords {
   }
 
   mutating func found(
-    _ answer: NameAnswer, of question: NameQuestion, now: Int64, in world: ClusterWorld
+    _ answer: DNSResult, of question: DNSQuery, now: Int64, in world: ClusterWorld
   ) {
     // Other lookups only tell whether a target is this redirector itself. They do not find nodes.
     guard case .success(let list) = answer, question.wantsNames == world.settings.usesTemplate
@@ -92,7 +92,7 @@ struct ClusterRecords {
   }
 
   mutating func heard(
-    _ result: Result<OutboundAnswer, OutboundFailure>, of question: Question, askedAt: Int64,
+    _ result: Result<OutboundResponse, OutboundFailure>, of question: Query, askedAt: Int64,
     word: ClusterConsul.Word?, in world: ClusterWorld
   ) throws {
     switch question {
@@ -114,7 +114,7 @@ struct ClusterRecords {
   }
 
   private mutating func heardNode(
-    _ name: String, _ result: Result<OutboundAnswer, OutboundFailure>, askedAt: Int64,
+    _ name: String, _ result: Result<OutboundResponse, OutboundFailure>, askedAt: Int64,
     in world: ClusterWorld
   ) {
     failed.insert(name)
@@ -150,7 +150,7 @@ struct ClusterRecords {
   }
 
   private mutating func heardConsul(
-    _ result: Result<OutboundAnswer, OutboundFailure>, _ word: ClusterConsul.Word?,
+    _ result: Result<OutboundResponse, OutboundFailure>, _ word: ClusterConsul.Word?,
     in world: ClusterWorld
   ) throws {
     guard case .success = result, let word else {

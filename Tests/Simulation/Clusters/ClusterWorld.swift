@@ -18,7 +18,7 @@ final class ClusterWorld {
   var owners: [String: Int] = [:]
   var renumberings = 0
   /// Open lookups: what each returns, and when.
-  private var lookups: [(question: NameQuestion, answer: NameAnswer, at: Int64)] = []
+  private var lookups: [(question: DNSQuery, answer: DNSResult, at: Int64)] = []
   /// Open questions.
   var flights: [Flight] = []
   var records = ClusterRecords()
@@ -28,12 +28,12 @@ final class ClusterWorld {
 
   /// A question on its way to a server, then its answer on the way back.
   struct Flight {
-    let question: Question
+    let question: Query
     let request: OutboundRequest
     var arrivesAt: Int64
     let expiresAt: Int64
     /// Nil until the question has arrived, or if the server does not answer.
-    var result: Result<OutboundAnswer, OutboundFailure>?
+    var result: Result<OutboundResponse, OutboundFailure>?
     var deliversAt: Int64
     var hasArrived = false
     /// What Consul's answer contains; nil for the answers of nodes.
@@ -71,14 +71,14 @@ final class ClusterWorld {
     if settings.mode == .direct {
       let hosts = settings.sharesName ? [ClusterNames.shared] : nodes.map(\.name)
       source = .vault(
-        try ProbeSource(
+        try StaticSettings(
           addresses: try hosts.map { try VaultAddress("https://\($0):8200") },
           template: settings.usesTemplate ? try TargetTemplate("https://{node}:8200") : nil,
           security: OutboundSecurity()))
     } else {
       let agents = (0..<settings.agentCount).map { "10.1.0.\($0 + 1):8500" }.joined(separator: ",")
       source = .consul(
-        try ConsulSource(
+        try ConsulSettings(
           access: try ConsulAccess(address: agents, environment: Environment([:])),
           rules: SelectionRules(
             requiredTags: settings.requiresTag ? ["mine"] : [], scheme: .https),
@@ -179,7 +179,7 @@ final class ClusterWorld {
     }
   }
 
-  private func lookUp(_ question: NameQuestion) throws {
+  private func lookUp(_ question: DNSQuery) throws {
     if lookups.contains(where: { $0.question == question }) {
       throw Violation("a name has one open lookup at most", question.host)
     }
@@ -200,7 +200,7 @@ final class ClusterWorld {
     return true
   }
 
-  private func depart(_ question: Question, _ request: OutboundRequest) throws {
+  private func depart(_ question: Query, _ request: OutboundRequest) throws {
     try records.asked(question, now: now, in: self)
     if case .probe = question, flights.contains(where: { $0.question == question }) {
       throw Violation("a node has one open question at most", "\(question)")
@@ -231,7 +231,7 @@ final class ClusterWorld {
     return machine.localHosts.contains(key) || (goesByName && node.name == "vault-0")
   }
 
-  private func node(of question: Question) -> Int? {
+  private func node(of question: Query) -> Int? {
     guard case .probe(let probe) = question else { return nil }
     // No server is left at an address that a node had before.
     return nodes.firstIndex { key(of: $0) == key(of: probe.endpoint) }
@@ -260,7 +260,7 @@ final class ClusterWorld {
     return true
   }
 
-  private func trace(_ question: Question, _ result: Result<OutboundAnswer, OutboundFailure>) {
+  private func trace(_ question: Query, _ result: Result<OutboundResponse, OutboundFailure>) {
     let told: String =
       switch result {
       case .failure(let failure): failure.reason

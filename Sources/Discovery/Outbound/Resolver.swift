@@ -6,8 +6,8 @@ import Sys
 /// run at once; others queue, since a catalogue may name a thousand.
 ///
 /// No thread is ever joined: when the process exits, open lookups end with it.
-final class NameLookups: Sendable {
-  typealias Finished = (question: NameQuestion, answer: NameAnswer)
+final class Resolver: Sendable {
+  typealias Finished = (question: DNSQuery, answer: DNSResult)
 
   /// The most lookups that run at once.
   static let threadsMax = 16
@@ -16,15 +16,15 @@ final class NameLookups: Sendable {
 
   private struct State {
     /// Empty while fewer than `threadsMax` threads run.
-    var waiting: [NameQuestion] = []
+    var waiting: [DNSQuery] = []
     var threads = 0
     var finished: [Finished] = []
 
     /// Whether to start a thread for the question; if not, it is queued.
-    mutating func admit(_ question: NameQuestion) -> Bool {
-      guard threads < NameLookups.threadsMax else {
+    mutating func admit(_ question: DNSQuery) -> Bool {
+      guard threads < Resolver.threadsMax else {
         waiting.append(question)
-        if waiting.count > NameLookups.waitingMax {
+        if waiting.count > Resolver.waitingMax {
           let oldest = waiting.removeFirst()
           finished.append((oldest, oldest.failure("too many names wait for their lookup")))
         }
@@ -35,7 +35,7 @@ final class NameLookups: Sendable {
     }
 
     /// The next question for a thread that has finished one; nil if the thread has to end.
-    mutating func next() -> NameQuestion? {
+    mutating func next() -> DNSQuery? {
       guard waiting.isEmpty else { return waiting.removeFirst() }
       threads -= 1
       return nil
@@ -44,20 +44,20 @@ final class NameLookups: Sendable {
 
   private let state = Mutex(State())
   private let waker: Waker
-  private let ask: @Sendable (NameQuestion) -> NameAnswer
+  private let ask: @Sendable (DNSQuery) -> DNSResult
 
   /// - Parameters:
   ///   - waker: wakes the loop that calls `takeFinished`.
   ///   - ask: answers one question, and may block.
   init(
-    waking waker: Waker, ask: @escaping @Sendable (NameQuestion) -> NameAnswer = { $0.ask() }
+    waking waker: Waker, ask: @escaping @Sendable (DNSQuery) -> DNSResult = { $0.ask() }
   ) {
     self.waker = waker
     self.ask = ask
   }
 
   /// Starts a lookup. `takeFinished` returns its answer once.
-  func start(_ question: NameQuestion) {
+  func start(_ question: DNSQuery) {
     guard state.withLock({ $0.admit(question) }) else { return }
     do throws(SystemError) {
       let thread = try NamedThread(named: "lookup") { [self] in work(from: question, ask) }
@@ -76,8 +76,8 @@ final class NameLookups: Sendable {
   }
 
   /// Answers this question, and then those in the queue.
-  private func work(from first: NameQuestion, _ ask: (NameQuestion) -> NameAnswer) {
-    var next: NameQuestion? = first
+  private func work(from first: DNSQuery, _ ask: (DNSQuery) -> DNSResult) {
+    var next: DNSQuery? = first
     while let question = next {
       let answer = ask(question)
       next = state.withLock { state in
@@ -90,7 +90,7 @@ final class NameLookups: Sendable {
 }
 
 /// A name to look up.
-struct NameQuestion: Hashable, Sendable {
+struct DNSQuery: Hashable, Sendable {
   /// A name, or an address, which resolves to itself.
   let host: String
   /// Whether to look up the names of the addresses as well.
@@ -98,22 +98,22 @@ struct NameQuestion: Hashable, Sendable {
 }
 
 /// An address of a name.
-struct FoundAddress: Hashable, Sendable {
+struct ResolvedAddress: Hashable, Sendable {
   let address: SocketAddress
   /// The name of the address by reverse DNS. Nil if it has none, or none was asked for.
   let name: String?
 }
 
 /// The addresses of a name, or the resolver's reason why it has none.
-typealias NameAnswer = Result<[FoundAddress], OutboundFailure>
+typealias DNSResult = Result<[ResolvedAddress], OutboundFailure>
 
-extension NameQuestion {
+extension DNSQuery {
   /// Further addresses of a name are ignored.
   static let addressesMax = 64
 
   /// Uses getaddrinfo(3), as other programs on this machine do. It blocks for as long as
   /// resolver(5) says: ten seconds by default if no name server answers, longer with several.
-  func ask() -> NameAnswer {
+  func ask() -> DNSResult {
     // All zeros is the default of each hint (getaddrinfo(3)).
     var hints = unsafe addrinfo()
     unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
@@ -127,7 +127,7 @@ extension NameQuestion {
       return failure(text)
     }
     defer { unsafe freeaddrinfo(list) }
-    var found: [FoundAddress] = []
+    var found: [ResolvedAddress] = []
     var next = unsafe list
     while let info = unsafe next, found.count < Self.addressesMax {
       // `ai_addr` is null or a sockaddr of its family's size (getaddrinfo(3)).
@@ -135,14 +135,14 @@ extension NameQuestion {
         !found.contains(where: { $0.address == address })
       {
         let name = wantsNames ? unsafe Self.name(info) : nil
-        found.append(FoundAddress(address: address, name: name))
+        found.append(ResolvedAddress(address: address, name: name))
       }
       unsafe next = info.pointee.ai_next
     }
     return found.isEmpty ? failure("it has no address") : .success(found)
   }
 
-  func failure(_ reason: String) -> NameAnswer {
+  func failure(_ reason: String) -> DNSResult {
     .failure(OutboundFailure(kind: .unresolved, reason: "\(host): \(reason)"))
   }
 
@@ -158,7 +158,7 @@ extension NameQuestion {
 }
 
 /// When a name is looked up next. Its lookups never overlap.
-enum LookupTime: Equatable, Sendable {
+enum LookupSchedule: Equatable, Sendable {
   case due(MonotonicTime)
   /// A lookup is running; if `again`, the next one follows at once.
   case out(again: Bool)

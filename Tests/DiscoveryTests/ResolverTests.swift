@@ -5,35 +5,35 @@ import Sys
 import Testing
 
 @Suite("The threads that look names up")
-struct NameLookupsTests {
+struct ResolverTests {
   @Test("Only a few names are looked up at the same time, but all in the end")
   func manyNames() throws {
     let gate = try Gate()
     let loop = TransferLoop()
-    let lookups = NameLookups(waking: loop.waker) { question in
+    let lookups = Resolver(waking: loop.waker) { question in
       gate.pass()
       return question.failure("no answer")
     }
-    let hosts = (0...NameLookups.threadsMax + NameLookups.waitingMax).map { "n\($0).example" }
-    for host in hosts { lookups.start(NameQuestion(host: host, wantsNames: false)) }
-    gate.awaitArrivals(NameLookups.threadsMax)
+    let hosts = (0...Resolver.threadsMax + Resolver.waitingMax).map { "n\($0).example" }
+    for host in hosts { lookups.start(DNSQuery(host: host, wantsNames: false)) }
+    gate.awaitArrivals(Resolver.threadsMax)
     // One was too many.
     var answered = lookups.takeFinished().map(\.question.host)
-    #expect(answered == [hosts[NameLookups.threadsMax]])
+    #expect(answered == [hosts[Resolver.threadsMax]])
     gate.open(for: hosts.count)
     while answered.count < hosts.count {
       _ = loop.turn(timeout: .seconds(60))
       answered += lookups.takeFinished().map(\.question.host)
     }
     #expect(answered.sorted() == hosts.sorted())
-    #expect(gate.mostAtOnce == NameLookups.threadsMax)
+    #expect(gate.mostAtOnce == Resolver.threadsMax)
   }
 
   @Test("Lookups by this machine's resolver")
   func live() throws {
-    let found = try NameQuestion(host: "127.0.0.1", wantsNames: false).ask().get()
+    let found = try DNSQuery(host: "127.0.0.1", wantsNames: false).ask().get()
     #expect(found.map(\.address.host) == ["127.0.0.1"])
-    let answer = NameQuestion(host: "no-such-name.invalid", wantsNames: false).ask()
+    let answer = DNSQuery(host: "no-such-name.invalid", wantsNames: false).ask()
     guard case .failure(let failure) = answer else {
       Issue.record("a name that does not exist has an address")
       return
