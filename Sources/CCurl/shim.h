@@ -55,7 +55,7 @@ static inline CURLcode ccurl_get_long(CURL *handle, CURLINFO info, long *value) 
 
 /// Whether the name of the server was looked up, or needed no lookup: 1 or 0.
 static inline int ccurl_knows_address(CURL *handle) {
-  // Newer versions tell no time for a connection that is used again.
+  // Newer versions report no lookup time for a reused connection.
   long sent = 0;
   if (curl_easy_getinfo(handle, CURLINFO_REQUEST_SIZE, &sent) == CURLE_OK && sent > 0) return 1;
   curl_off_t microseconds = 0;
@@ -65,11 +65,11 @@ static inline int ccurl_knows_address(CURL *handle) {
 
 /// The socket of the connection that stays open after a finished transfer; -1 for none.
 static inline int ccurl_kept_socket(CURL *handle) {
-  curl_socket_t number = CURL_SOCKET_BAD;
-  if (curl_easy_getinfo(handle, CURLINFO_ACTIVESOCKET, &number) != CURLE_OK) {
+  curl_socket_t descriptor = CURL_SOCKET_BAD;
+  if (curl_easy_getinfo(handle, CURLINFO_ACTIVESOCKET, &descriptor) != CURLE_OK) {
     return -1;
   }
-  return number == CURL_SOCKET_BAD ? -1 : (int)number;
+  return descriptor == CURL_SOCKET_BAD ? -1 : (int)descriptor;
 }
 
 /// Sets the age after which a connection is not used again. Before libcurl 7.80 none is used twice.

@@ -25,7 +25,7 @@ struct OutboundRequest: Sendable {
   /// An older connection is not reused. In whole seconds; below one, the request gets a connection
   /// of its own. Nil: no limit.
   var connectionAgeMax: Duration?
-  /// Whether to report when the connection that stays open after the answer ends.
+  /// Whether to report when the connection that stays open after the response ends.
   var watchesConnection = false
 
   /// `host:port`, with an IPv6 address in brackets.
@@ -52,7 +52,7 @@ struct OutboundRequest: Sendable {
     guard let first = addresses.first else { return nil }
     if addresses.count == 1 { return bracketed(first) }
     let label = addresses.joined(separator: "_").map { $0 == "." || $0 == ":" ? "-" : $0 }
-    // No name server is asked for `.invalid` (RFC 6761 §6.4): `pinnedAddresses` has the addresses.
+    // No name server is queried for `.invalid` (RFC 6761 §6.4): `pinnedAddresses` has the addresses.
     // There `-` or `+` at the beginning of a name would have another meaning.
     return "at-" + String(label) + ".invalid"
   }
@@ -64,14 +64,14 @@ struct OutboundRequest: Sendable {
     return "+\(pinned):\(port):" + addresses.map(bracketed).joined(separator: ",")
   }
 
-  /// The URL with `serverName` in the place of the host.
+  /// The URL with `serverName` in place of the host.
   var urlByServerName: String {
     guard let serverName else { return url }
     return "https://\(bracketed(serverName)):\(port)\(path)"
   }
 }
 
-/// An answer with any status.
+/// A response with any status.
 struct OutboundResponse: Sendable {
   var status: Int
   /// Names are in lower case; the last value of a name counts.
@@ -79,28 +79,27 @@ struct OutboundResponse: Sendable {
   var body: [UInt8] = []
 }
 
-/// Why there is no complete answer.
+/// Why there is no complete response.
 struct OutboundFailure: Error, Equatable, Sendable {
   enum Kind: String, Sendable {
     /// Nothing listens there.
     case refused
-    /// The connection was reset, or ended without an answer.
+    /// The connection was reset, or ended without a response.
     case reset
     /// No connection could be made.
     case unreachable
     /// The name has no address.
     case unresolved
-    /// This machine cannot ask: it has no memory left, or a file of certificates that it cannot
-    /// use.
+    /// A failure on this host: out of memory, or an unusable certificate file.
     case local
     case timedOut = "timeout"
-    /// The connection ended within the answer, or the answer is not HTTP.
+    /// The connection ended within the response, or the response is not HTTP.
     case broken
-    /// The handshake failed, or the certificate is not trusted.
+    /// The server's certificate is not trusted, or the handshake failed with a protocol error.
     case tls
     /// The server requires a client certificate, or rejects ours.
     case clientCertificate = "client_certificate"
-    /// The answer has more than `bodyBytesMax`.
+    /// The response has more than `bodyBytesMax`.
     case tooLarge = "too_large"
   }
 

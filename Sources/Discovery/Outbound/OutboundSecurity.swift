@@ -11,9 +11,9 @@ package struct OutboundSecurity: Hashable, Sendable {
   package var keyFile: String?
   /// The name to request (SNI) and to verify, if it is not the URL's host.
   package var serverName: String?
-  /// False accepts any certificate. It is set only if the operator explicitly asks for that.
+  /// False accepts any certificate. It is set only if the operator explicitly requests it.
   package var verifies = true
-  /// Warnings about the files, found at the start.
+  /// Warnings about the files, found at startup.
   private(set) var warnings: [String] = []
 
   /// Verifies the server by the system's CAs, and presents no certificate.
@@ -57,7 +57,7 @@ extension OutboundSecurity {
   ///     `CACERT`, `CAPATH`, `CLIENT_CERT`, `CLIENT_KEY` or `TLS_SERVER_NAME`.
   ///   - authorityFile: an option that takes precedence over the variable.
   ///   - authorityText: the variable with CAs in PEM, which comes between `CACERT` and `CAPATH`.
-  ///   - verification: off accepts any certificate. The variable is the one that tells.
+  ///   - verification: off accepts any certificate. `variable` is the one that sets it.
   ///   - usesTLS: false if no address uses TLS: an encrypted key is then worth only a warning.
   /// - Throws: an error that names the variable or the option.
   init(

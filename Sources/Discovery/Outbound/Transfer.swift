@@ -1,5 +1,4 @@
 import CCurl
-import Glibc
 import Sys
 import TLS
 
@@ -12,7 +11,7 @@ final class Transfer {
   /// The most bytes of header fields that are read: 64 KiB.
   static let fieldBytesMax = 64 << 10
 
-  let question: Query
+  private let request: OutboundRequest
   let handle: UnsafeMutableRawPointer
   /// Identifies this transfer by its handle.
   var id: UInt { UInt(bitPattern: unsafe handle) }
@@ -23,31 +22,22 @@ final class Transfer {
   /// `CURL_ERROR_SIZE` bytes, as CURLOPT_ERRORBUFFER requires.
   private let errorText: UnsafeMutablePointer<CChar>
 
-  private var answer = OutboundResponse(status: 0)
-  private let bodyBytesMax: Int
-  /// The host's name for libcurl, and its real name, which errors show.
-  private let pinned: (name: String, host: String)?
-  private let watchesConnection: Bool
+  private var response = OutboundResponse(status: 0)
   private var fieldBytes = 0
   private var overflowed: String?
-  private let peer: OutboundRequest.Peer
-  private let security: OutboundSecurity
+  /// Nil unless this transfer opened a TLS connection.
+  private var handshake: OutboundHandshake?
   /// Why the CAs or the client certificate could not be used for the connection.
   private var fileError: TLSError?
 
-  init(_ request: OutboundRequest, for question: Query) {
-    self.question = question
-    bodyBytesMax = request.bodyBytesMax
-    pinned = request.pinned.map { ($0, request.host) }
-    watchesConnection = request.watchesConnection
-    peer = request.peer
-    security = request.security
+  init(_ request: OutboundRequest) {
+    self.request = request
     guard let handle = unsafe curl_easy_init() else { fatalError("libcurl is out of memory") }
     unsafe self.handle = handle
     unsafe errorText = .allocate(capacity: Int(CURL_ERROR_SIZE))
     unsafe errorText.initialize(repeating: 0, count: Int(CURL_ERROR_SIZE))
-    setBasics(request)
-    setFields(request)
+    setBasics()
+    setFields()
     setSecurity()
     setCallbacks()
   }
@@ -62,7 +52,7 @@ final class Transfer {
     unsafe errorText.deallocate()
   }
 
-  private func setBasics(_ request: OutboundRequest) {
+  private func setBasics() {
     set(CURLOPT_URL, request.urlByServerName)
     if let path = request.unixSocket { set(CURLOPT_UNIX_SOCKET_PATH, path) }
     unsafe check(ccurl_allow_http_only(handle))
@@ -71,14 +61,14 @@ final class Transfer {
     set(CURLOPT_NOSIGNAL, 1)
     set(CURLOPT_FOLLOWLOCATION, 0)
     set(CURLOPT_HTTP_VERSION, Int(CURL_HTTP_VERSION_1_1))
-    // Cluster members are asked directly. A proxy from the environment would see tokens, and could
-    // answer for a dead node.
+    // Cluster members are reached directly. A proxy from the environment would see tokens, and could
+    // respond for a dead node.
     set(CURLOPT_PROXY, "")
     set(CURLOPT_NOPROXY, "*")
     set(CURLOPT_TIMEOUT_MS, max(1, request.timeout.wholeMilliseconds))
     set(CURLOPT_CONNECTTIMEOUT_MS, max(1, request.connectTimeout.wholeMilliseconds))
     set(CURLOPT_MAXFILESIZE, request.bodyBytesMax)
-    // We ask for no compression. libcurl would still decode several layers of it, and while nothing
+    // We request no compression. libcurl would still decode several layers of it, and while nothing
     // comes out of them, neither a timeout nor `bodyBytesMax` ends that.
     set(CURLOPT_HTTP_CONTENT_DECODING, 0)
     set(CURLOPT_TCP_KEEPALIVE, 1)
@@ -101,12 +91,12 @@ final class Transfer {
     }
   }
 
-  private func setFields(_ request: OutboundRequest) {
+  private func setFields() {
     var fields = request.fields
     if request.serverName != nil { fields.append((name: "Host", value: request.authority)) }
-    if let place = request.connectsTo {
+    if let destination = request.connectsTo {
       // The empty fields match any host and port of the URL (CURLOPT_CONNECT_TO(3)).
-      unsafe connectList = appended("::\(place)", to: nil)
+      unsafe connectList = appended("::\(destination)", to: nil)
       unsafe check(ccurl_set_pointer(handle, CURLOPT_CONNECT_TO, connectList))
     }
     if let addresses = request.pinnedAddresses {
@@ -130,12 +120,13 @@ final class Transfer {
   }
 
   private func setSecurity() {
+    let security = request.security
     set(CURLOPT_SSL_VERIFYPEER, security.verifies ? 1 : 0)
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
     // libcurl reuses a connection if its own TLS options match, and does not know the CAs and the
     // certificate that `prepare` sets. Two spellings of the same maximum version keep a connection
     // that was verified as Consul from being used for a node at that address, and vice versa.
-    let newest = peer == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
+    let newest = request.peer == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // A resumed session shows no certificate: one that has expired, or whose CA is no longer
     // trusted, would go unnoticed. Newer versions of libcurl share sessions among all transfers.
@@ -153,6 +144,8 @@ final class Transfer {
   private func prepare(_ tls: UnsafeMutableRawPointer) -> CURLcode {
     // libcurl uses the same OpenSSL as this program, and keeps the context valid during the call.
     unsafe limitServerMessages(of: tls)
+    handshake = unsafe OutboundHandshake(observing: tls)
+    let security = request.security
     do {
       if security.verifies { try unsafe security.authorities?.install(in: tls) }
       if let certificate = security.certificateFile, let key = security.keyFile {
@@ -197,27 +190,27 @@ final class Transfer {
   }
 
   private func appendToBody(_ part: UnsafeRawBufferPointer) -> Bool {
-    guard answer.body.count + part.count <= bodyBytesMax else {
-      overflowed = "the answer is larger than \(bodyBytesMax) bytes"
+    guard response.body.count + part.count <= request.bodyBytesMax else {
+      overflowed = "the response is larger than \(request.bodyBytesMax) bytes"
       return false
     }
-    unsafe answer.body.append(contentsOf: part)
+    unsafe response.body.append(contentsOf: part)
     return true
   }
 
   private func take(fieldLine line: String) -> Bool {
     fieldBytes += line.utf8.count
     guard fieldBytes <= Self.fieldBytesMax else {
-      overflowed = "the answer's head is larger than \(Self.fieldBytesMax) bytes"
+      overflowed = "the response headers are larger than \(Self.fieldBytesMax) bytes"
       return false
     }
-    if line.hasPrefix("HTTP/") { answer.fields.removeAll() }
+    if line.hasPrefix("HTTP/") { response.fields.removeAll() }
     // A field's name is ASCII (RFC 9110 §5.1). Hashing any other could take seconds.
     guard let colon = line.utf8.firstIndex(of: UInt8(ascii: ":")),
       line.utf8[..<colon].allSatisfy({ $0 < 0x80 })
     else { return true }
     let value = line[line.index(after: colon)...]
-    answer.fields[line[..<colon].lowercased()] = trimmed(value)
+    response.fields[line[..<colon].lowercased()] = trimmed(value)
     return true
   }
 
@@ -225,16 +218,16 @@ final class Transfer {
     guard code == CURLE_OK else { return .failure(failure(code)) }
     var status = 0
     unsafe check(ccurl_get_long(handle, CURLINFO_RESPONSE_CODE, &status))
-    answer.status = status
-    return .success(answer)
+    response.status = status
+    return .success(response)
   }
 
   /// The socket of the connection that stays open after this transfer and has to be watched; nil
   /// for none.
   var keptSocket: Int32? {
-    guard watchesConnection else { return nil }
-    let number = unsafe ccurl_kept_socket(handle)
-    return number < 0 ? nil : number
+    guard request.watchesConnection else { return nil }
+    let descriptor = unsafe ccurl_kept_socket(handle)
+    return descriptor < 0 ? nil : descriptor
   }
 
   private func failure(_ code: CURLcode) -> OutboundFailure {
@@ -242,37 +235,17 @@ final class Transfer {
     if let fileError { return OutboundFailure(kind: .local, reason: sanitized("\(fileError)")) }
     var error = 0
     unsafe check(ccurl_get_long(handle, CURLINFO_OS_ERRNO, &error))
-    let kind: OutboundFailure.Kind =
-      switch (code, Int32(truncatingIfNeeded: error)) {
-      // No socket file, or no process behind it: both count as refused.
-      case (CURLE_COULDNT_CONNECT, ECONNREFUSED), (CURLE_COULDNT_CONNECT, ENOENT): .refused
-      case (CURLE_COULDNT_CONNECT, ECONNRESET), (CURLE_RECV_ERROR, ECONNRESET),
-        (CURLE_SEND_ERROR, ECONNRESET), (CURLE_SEND_ERROR, EPIPE),
-        (CURLE_SSL_CONNECT_ERROR, ECONNRESET), (CURLE_GOT_NOTHING, _):
-        .reset
-      // The name servers are silent, and not the server.
-      case (CURLE_OPERATION_TIMEDOUT, _) where unsafe ccurl_knows_address(handle) == 0: .unresolved
-      default: Self.kind(code)
-      }
     // libcurl ends its text with NUL, within the buffer that it was given.
     let detail = unsafe String(cString: errorText)
     var text = detail.isEmpty ? unsafe String(cString: curl_easy_strerror(code)) : detail
-    if let pinned, pinned.name.hasSuffix(".invalid") {
-      text = text.replacing(pinned.name, with: pinned.host)
+    if let pinned = request.pinned, pinned.hasSuffix(".invalid") {
+      text = text.replacing(pinned, with: request.host)
     }
-    return OutboundFailure(kind: kind, reason: sanitized(text))
-  }
-
-  private static func kind(_ code: CURLcode) -> OutboundFailure.Kind {
-    switch code {
-    case CURLE_COULDNT_CONNECT: .unreachable
-    case CURLE_COULDNT_RESOLVE_HOST: .unresolved
-    case CURLE_OPERATION_TIMEDOUT: .timedOut
-    case CURLE_SSL_CONNECT_ERROR, CURLE_PEER_FAILED_VERIFICATION: .tls
-    case CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_OUT_OF_MEMORY: .local
-    case CURLE_FILESIZE_EXCEEDED: .tooLarge
-    default: .broken
-    }
+    return TransferError(
+      code: code, systemError: Int32(truncatingIfNeeded: error), message: text,
+      handshake: handshake?.stage ?? .notStarted,
+      isResolved: unsafe ccurl_knows_address(handle) != 0
+    ).failure(of: request)
   }
 
   private func set(_ option: CURLoption, _ value: Int) {

@@ -7,11 +7,11 @@ import Synchronization
 /// Confined to that thread, except for `waker`.
 @safe
 final class TransferLoop {
-  typealias Finished = (question: Query, result: Result<OutboundResponse, OutboundFailure>)
+  typealias Finished = (query: Query, result: Result<OutboundResponse, OutboundFailure>)
 
   /// The most idle connections that are kept.
   static let connectionsMax = Prober.nodesMax + 1
-  /// The longest turn while libcurl cannot wait.
+  /// The longest pause while libcurl cannot wait.
   private static let pauseAfterFailure = Duration.milliseconds(100)
   /// The result of setting up libcurl's global state: once, for the first loop. It is never torn
   /// down.
@@ -21,10 +21,10 @@ final class TransferLoop {
   /// Any thread can use it to end the current or the next `turn`.
   let waker: Waker
   /// By the address of the transfer's handle.
-  private var running: [UInt: Transfer] = [:]
+  private var running: [UInt: (query: Query, transfer: Transfer)] = [:]
   /// The sockets of idle connections that are watched.
   private var idle: [Query: Int32] = [:]
-  /// libcurl could not wait in the last turn.
+  /// libcurl could not wait in the last iteration.
   private(set) var isFailing = false
 
   /// Calls curl_global_init(3), so create a loop before any other thread can do that.
@@ -50,19 +50,19 @@ final class TransferLoop {
     unsafe curl_multi_cleanup(multi)
   }
 
-  func start(_ request: OutboundRequest, for question: Query) {
-    let transfer = Transfer(request, for: question)
-    running[transfer.id] = transfer
-    idle[question] = nil
+  func start(_ request: OutboundRequest, for query: Query) {
+    let transfer = Transfer(request)
+    running[transfer.id] = (query, transfer)
+    idle[query] = nil
     let code = unsafe curl_multi_add_handle(multi, transfer.handle)
     precondition(code == CURLM_OK, "libcurl refuses a fresh handle")
   }
 
   func cancelAll() {
-    for transfer in running.values { remove(transfer) }
+    for (_, transfer) in running.values { remove(transfer) }
   }
 
-  /// Gives up all questions and closes all idle connections, so that servers show their
+  /// Cancels all queries and closes all idle connections, so that servers present their
   /// certificates again.
   func forgetConnections() {
     cancelAll()
@@ -76,7 +76,7 @@ final class TransferLoop {
 
   /// Runs the transfers, and waits until something happens, `waker` is used, or `timeout` is over.
   ///
-  /// - Returns: the finished transfers, and the questions whose idle connection has ended, each
+  /// - Returns: the finished transfers, and the queries whose idle connection has ended, each
   ///   once. Only watched connections are reported.
   func turn(timeout: Duration) -> (finished: [Finished], ended: [Query]) {
     perform()
@@ -87,14 +87,12 @@ final class TransferLoop {
     return (finished: takeFinished(), ended: ended)
   }
 
-  /// Waits.
-  ///
-  /// - Returns: the questions whose idle connection has become readable: it has ended, or is about
+  /// - Returns: the queries whose idle connection has become readable: it has ended, or is about
   ///   to.
   private func wait(_ timeout: Duration) -> [Query] {
     // libcurl may have closed some of these sockets, which are dropped here. If a new socket has
-    // the same number, the worst result is one early probe: nothing is read here, and a socket is
-    // watched once for each answer.
+    // the same descriptor, the worst result is one early probe: nothing is read here, and a socket is
+    // watched once for each response.
     idle = idle.filter { fcntl($0.value, F_GETFD) >= 0 }
     let watched = Array(idle)
     var sockets = watched.map {
@@ -115,7 +113,7 @@ final class TransferLoop {
       return []
     }
     let ended = zip(watched, sockets).filter { $0.1.revents != 0 }.map(\.0.key)
-    for question in ended { idle[question] = nil }
+    for query in ended { idle[query] = nil }
     return ended
   }
 
@@ -129,11 +127,11 @@ final class TransferLoop {
     var finished: [Finished] = []
     var code = CURLE_OK
     while let handle = unsafe ccurl_finished(multi, &code) {
-      guard let transfer = running[UInt(bitPattern: handle)] else { continue }
+      guard let (query, transfer) = running[UInt(bitPattern: handle)] else { continue }
       let result = transfer.finish(code)
-      if case .success = result { idle[transfer.question] = transfer.keptSocket }
+      if case .success = result { idle[query] = transfer.keptSocket }
       remove(transfer)
-      finished.append((transfer.question, result))
+      finished.append((query, result))
     }
     return finished
   }

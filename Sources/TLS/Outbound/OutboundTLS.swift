@@ -1,9 +1,5 @@
 import COpenSSL
 
-// What discovery needs of OpenSSL when this program is the client. libcurl makes the connections.
-// Discovery imports this module itself, and is not given these functions by the program: so it can
-// make no connection without them.
-
 /// How many handshake messages and records without application data a server may send on one
 /// connection, together. A handshake has thirty at most. After it, servers send a few session
 /// tickets, and a key update once in many gigabytes.
@@ -35,7 +31,11 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   // The callback is a C function that captures nothing, and exists as long as the program.
   unsafe SSL_CTX_set_msg_callback(OpaquePointer(context)) {
     isWritten, version, type, bytes, byteCount, ssl, _ in
-    guard isWritten == 0, let ssl = unsafe ssl, let bytes = unsafe bytes else { return }
+    guard let ssl = unsafe ssl, let bytes = unsafe bytes else { return }
+    // OpenSSL passes `byteCount` readable bytes.
+    let message = unsafe UnsafeRawBufferPointer(start: bytes, count: byteCount)
+    unsafe OutboundHandshake.record(message, type: type, isWritten: isWritten != 0, of: ssl)
+    guard isWritten == 0 else { return }
     switch type {
     case SSL3_RT_HANDSHAKE:
       unsafe CertificateMessage.check(isWritten, version, type, bytes, byteCount, ssl, nil)

@@ -121,6 +121,12 @@ class Cluster:
         for node in self.nodes:
             self._wait_until_up(node)
 
+    def start_unprobed(self):
+        """Starts nodes whose listeners would reject `health`; waits for their logs instead."""
+        for node in self.nodes:
+            self._launch(node)
+            wait_until(f"{node.name} to start", lambda log=node.log: "started!" in log.read_text())
+
     def initialize(self):
         """Initialises the cluster through its first node, with one unseal key."""
         shares = {"secret_shares": 1, "secret_threshold": 1}

@@ -1,0 +1,93 @@
+import CCurl
+import Glibc
+import TLS
+
+/// What libcurl and OpenSSL report about a failed transfer, and its classification.
+struct TransferError {
+  let code: CURLcode
+  let systemError: Int32
+  /// libcurl's message.
+  let message: String
+  /// `.notStarted` without TLS, and on a reused connection.
+  let handshake: OutboundHandshake.Stage
+  /// False if the transfer ended during the DNS lookup.
+  let isResolved: Bool
+
+  // TLS alerts (RFC 8446 §6).
+  private static let certificateExpired: UInt8 = 45
+  private static let internalError: UInt8 = 80
+  private static let noApplicationProtocol: UInt8 = 120
+
+  /// The hint comes before libcurl's message, because the reason may be clipped.
+  func failure(of request: OutboundRequest) -> OutboundFailure {
+    func failure(_ kind: OutboundFailure.Kind, _ hint: String? = nil) -> OutboundFailure {
+      OutboundFailure(kind: kind, reason: sanitized(hint.map { "\($0) (\(message))" } ?? message))
+    }
+    let isVault = request.peer == .vault
+    if isClientCertificateRejected {
+      let prefix = isVault ? "VAULT" : "CONSUL"
+      let variables = "\(prefix)_CLIENT_CERT and \(prefix)_CLIENT_KEY"
+      return failure(
+        .clientCertificate,
+        request.security.certificateFile == nil
+          ? "the server requires a client certificate: set \(variables)"
+          : "the server rejected our client certificate: check \(variables)")
+    }
+    switch handshake {
+    case .notTLS:
+      let variable = isVault ? "" : " and unset CONSUL_HTTP_SSL"
+      return failure(.tls, "the port does not speak TLS: use http://\(variable), or the TLS port")
+    // The cluster listener picks its certificate by ALPN, and has none for HTTP.
+    case .helloRejected(Self.internalError) where isVault,
+      .helloRejected(Self.noApplicationProtocol) where isVault:
+      return failure(.tls, "this may be Vault's cluster port (8201): use the API port (8200)")
+    case .helloRejected: return failure(.tls)
+    default: break
+    }
+    guard isClosed else { return failure(kind) }
+    guard code == CURLE_SSL_CONNECT_ERROR else { return failure(.reset, "closed by the peer") }
+    return failure(
+      .reset,
+      "closed by the peer during the TLS handshake: it is stopping, or accepts only the PROXY "
+        + "protocol or other source addresses")
+  }
+
+  private var isClientCertificateRejected: Bool {
+    switch handshake {
+    // libcurl has this code for a wrong name, which takes precedence, and for one alert.
+    case .certificateRejected(let alert):
+      code != CURLE_PEER_FAILED_VERIFICATION || alert == Self.certificateExpired
+    // The server closes with our request unread, and the resulting reset can overtake its alert.
+    // A node that dies at this very moment looks the same, but refuses the next connection.
+    case .certificateSent: isClosed || code == CURLE_SEND_ERROR || code == CURLE_RECV_ERROR
+    default: false
+    }
+  }
+
+  private var isClosed: Bool {
+    let isReset = systemError == ECONNRESET || systemError == EPIPE
+    return switch code {
+    case CURLE_GOT_NOTHING: true
+    case CURLE_COULDNT_CONNECT, CURLE_RECV_ERROR, CURLE_SEND_ERROR: isReset
+    // Only the message tells an end of file in mid-handshake from a protocol error.
+    case CURLE_SSL_CONNECT_ERROR:
+      isReset || handshake == .helloSent
+        || ["SSL_ERROR_SYSCALL", "unexpected eof"].contains { message.contains($0) }
+    default: false
+    }
+  }
+
+  private var kind: OutboundFailure.Kind {
+    switch code {
+    // ENOENT: the Unix socket does not exist.
+    case CURLE_COULDNT_CONNECT:
+      systemError == ECONNREFUSED || systemError == ENOENT ? .refused : .unreachable
+    case CURLE_COULDNT_RESOLVE_HOST: .unresolved
+    case CURLE_OPERATION_TIMEDOUT: isResolved ? .timedOut : .unresolved
+    case CURLE_SSL_CONNECT_ERROR, CURLE_PEER_FAILED_VERIFICATION: .tls
+    case CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_OUT_OF_MEMORY: .local
+    case CURLE_FILESIZE_EXCEEDED: .tooLarge
+    default: .broken
+    }
+  }
+}

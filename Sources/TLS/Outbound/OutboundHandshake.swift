@@ -1,0 +1,85 @@
+import COpenSSL
+
+/// How far the handshake of one outbound connection got. libcurl's error codes do not tell: the
+/// same rejection is a connect, send or receive error, depending on the TLS version and on timing.
+///
+/// Confined to the connection's thread.
+package final class OutboundHandshake {
+  package enum Stage: Equatable, Sendable {
+    case notStarted
+    /// The server has not responded to the ClientHello.
+    case helloSent
+    /// The server responded with something other than a TLS record.
+    case notTLS
+    /// The server responded with this fatal alert (RFC 8446 §6).
+    case helloRejected(alert: UInt8)
+    /// The server speaks TLS, and no client certificate is pending or rejected.
+    case proceeding
+    /// The server requested a client certificate, and has sent nothing since we replied with ours,
+    /// or with none. The request alone means little: by default Vault sends it and accepts either.
+    case certificateSent
+    /// The server responded to that reply with this fatal alert.
+    case certificateRejected(alert: UInt8)
+  }
+
+  package private(set) var stage = Stage.notStarted
+
+  /// The ex_data slot in which an `SSL_CTX` retains its instance: a pooled connection outlives the
+  /// transfer that opened it.
+  private static let index = unsafe CRYPTO_get_ex_new_index(
+    CRYPTO_EX_INDEX_SSL_CTX, 0, nil, nil, nil
+  ) { _, pointer, _, _, _, _ in
+    // OpenSSL calls this once for each context; the slot is empty or was retained by `init`.
+    guard let pointer = unsafe pointer else { return }
+    unsafe Unmanaged<OutboundHandshake>.fromOpaque(pointer).release()
+  }
+
+  /// Observes `context`, a valid `SSL_CTX` of a single connection, through the message callback of
+  /// `limitServerMessages`.
+  package init(observing context: UnsafeMutableRawPointer) {
+    // The context owns this reference, unless it is out of memory; the stage then never changes.
+    let retained = unsafe Unmanaged.passRetained(self)
+    if unsafe SSL_CTX_set_ex_data(OpaquePointer(context), Self.index, retained.toOpaque()) != 1 {
+      unsafe retained.release()
+    }
+  }
+
+  /// Takes the arguments of a message callback (SSL_set_msg_callback(3)).
+  static func record(
+    _ message: UnsafeRawBufferPointer, type: Int32, isWritten: Bool, of ssl: OpaquePointer
+  ) {
+    // The session and the message are valid during the callback; the context retains the instance.
+    guard let first = unsafe message.first, let last = unsafe message.last,
+      let pointer = unsafe SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), index)
+    else { return }
+    let handshake = unsafe Unmanaged<OutboundHandshake>.fromOpaque(pointer).takeUnretainedValue()
+    if isWritten {
+      handshake.sent(type, first: Int32(first))
+    } else {
+      handshake.received(type, first: Int32(first), last: last)
+    }
+  }
+
+  private func sent(_ type: Int32, first: Int32) {
+    guard type == SSL3_RT_HANDSHAKE else { return }
+    if first == SSL3_MT_CLIENT_HELLO { stage = .helloSent }
+    if first == SSL3_MT_CERTIFICATE { stage = .certificateSent }
+  }
+
+  private func received(_ type: Int32, first: Int32, last: UInt8) {
+    switch (stage, type, first) {
+    case (.helloSent, SSL3_RT_HEADER, _):
+      if !(SSL3_RT_CHANGE_CIPHER_SPEC...SSL3_RT_APPLICATION_DATA).contains(first) {
+        stage = .notTLS
+      }
+    case (.helloSent, SSL3_RT_ALERT, SSL3_AL_FATAL): stage = .helloRejected(alert: last)
+    case (.certificateSent, SSL3_RT_ALERT, SSL3_AL_FATAL): stage = .certificateRejected(alert: last)
+    // Finished, a session ticket, close_notify or data: the server has accepted our reply.
+    case (.helloSent, SSL3_RT_HANDSHAKE, _), (.certificateSent, SSL3_RT_HANDSHAKE, _),
+      (.certificateSent, SSL3_RT_ALERT, _),
+      (.certificateSent, SSL3_RT_INNER_CONTENT_TYPE, SSL3_RT_APPLICATION_DATA):
+      stage = .proceeding
+    default: break
+    }
+  }
+}
