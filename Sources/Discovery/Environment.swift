@@ -41,7 +41,7 @@ package struct Environment: Sendable {
   func path(_ name: String) throws(DiscoveryError) -> String? {
     let value = self[name]
     if value?.utf8.contains(where: { $0 < 0x20 }) == true {
-      throw .invalid(option: name, reason: "must name a file, and has several lines")
+      throw .invalid(option: name, reason: "expected a file path, got several lines")
     }
     return value
   }
@@ -64,14 +64,14 @@ package struct Environment: Sendable {
 
 /// Names the shell syntax in a value, which `docker --env-file` and Kubernetes pass on literally;
 /// nil if there is none. The text never quotes the value.
-func leftoverSyntax(in value: String) -> String? {
+package func leftoverSyntax(in value: String) -> String? {
   let bytes = value.utf8
   if bytes.contains(UInt8(ascii: "\n")) { return nil }
-  if let first = value.first, "\"'“‘".contains(first) {
-    return "the value is in quotes: remove them"
+  if (value.prefix(1) + value.suffix(1)).contains(where: "\"'“”‘’".contains) {
+    return "the quotes are part of the value: remove them"
   }
   let hasComment = zip(bytes, bytes.dropFirst()).contains { $0 <= 0x20 && $1 == UInt8(ascii: "#") }
-  return hasComment ? "the value ends in a `# comment`: move that to a line of its own" : nil
+  return hasComment ? "the # comment is part of the value: move it to its own line" : nil
 }
 
 /// Reads a small text file that an option names, whole.

@@ -10,8 +10,8 @@ enum JSONError: Error {
 }
 
 /// Decodes a body that a server has sent. No other function here may use Foundation's decoder: some
-/// bodies would end the process in it, or keep it busy for minutes. Characters that are not ASCII
-/// become `?`.
+/// bodies would end the process in it, or keep it busy for minutes. In strings, non-ASCII characters
+/// become `?`, except for `isPlainLetter` in a string that is short enough to be a name.
 func decodeJSON<Value: Decodable>(_ body: [UInt8]) throws(JSONError) -> Value {
   let body = try JSONLimits.check(body)
   do {
@@ -28,38 +28,27 @@ enum JSONLimits {
   static let nestingMax = 32
   /// Longer numbers are refused. The longest of Consul's has 20 digits.
   static let numberBytesMax = 64
+  /// Longer strings are reduced to ASCII, which compares and hashes without normalisation.
+  static let nameBytesMax = 256
 
   /// Refuses what Foundation's decoder cannot take: brackets that are nested too deep, and numbers
   /// of hundreds of digits. Bodies in UTF-16 could hide both. They have null bytes, and JSON in
   /// UTF-8 has none (RFC 8259 §7).
   ///
-  /// - Returns: the body with `?` for everything that is not ASCII, escaped or not. Names and tags
-  ///   that matter here are ASCII, and comparing strings with thousands of combining marks would
-  ///   take Swift minutes.
+  /// - Returns: the body with its strings filtered. Comparing strings with thousands of combining
+  ///   marks would take Swift minutes.
   fileprivate static func check(_ body: [UInt8]) throws(JSONError) -> [UInt8] {
-    var body = body
+    guard !body.contains(0) else { throw .invalid }
+    var result: [UInt8] = []
+    result.reserveCapacity(body.count)
     var depth = 0
     // The bytes of the number or word that is being read.
     var length = 0
-    var isInString = false
-    var isEscaped = false
-    for index in body.indices {
-      let byte = body[index]
-      if byte == 0 { throw .invalid }
-      if byte >= 0x80 { body[index] = UInt8(ascii: "?") }
-      if isInString {
-        if isEscaped {
-          isEscaped = false
-          if byte == UInt8(ascii: "u") { hideEscape(at: index + 1, in: &body) }
-        } else if byte == UInt8(ascii: "\\") {
-          isEscaped = true
-        } else if byte == UInt8(ascii: "\"") {
-          isInString = false
-        }
-        continue
-      }
+    var rest = body[...]
+    while let byte = rest.popFirst() {
+      result.append(byte)
       switch byte {
-      case UInt8(ascii: "\""): isInString = true
+      case UInt8(ascii: "\""): try copyString(from: &rest, to: &result)
       case UInt8(ascii: "["), UInt8(ascii: "{"):
         depth += 1
         if depth > nestingMax { throw .nestedTooDeep }
@@ -72,17 +61,44 @@ enum JSONLimits {
       }
       length = 0
     }
-    return body
+    return result
   }
 
-  /// Replaces the four digits of an escape by those of `?` if it is not ASCII.
-  private static func hideEscape(at start: Int, in body: inout [UInt8]) {
-    let end = start + 4
-    // Anything else than four digits is an error for the decoder.
-    guard end <= body.count, body[start..<end].allSatisfy({ $0 >= 0x30 && $0 < 0x7F })
-    else { return }
-    let isASCII =
-      body[start..<start + 2].elementsEqual("00".utf8) && body[start + 2] < UInt8(ascii: "8")
-    if !isASCII { body.replaceSubrange(start..<end, with: "003f".utf8) }
+  /// Moves a string's content and closing quote from `rest` to `result`.
+  private static func copyString(
+    from rest: inout ArraySlice<UInt8>, to result: inout [UInt8]
+  ) throws(JSONError) {
+    var end = rest.startIndex
+    while end < rest.endIndex, rest[end] != UInt8(ascii: "\"") {
+      end += rest[end] == UInt8(ascii: "\\") ? 2 : 1
+    }
+    guard end < rest.endIndex else { throw .invalid }
+    var text = rest[..<end]
+    rest = rest[(end + 1)...]
+    let isName = text.count <= nameBytesMax
+    while true {
+      let plain = text.prefix { $0 < 0x80 && $0 != UInt8(ascii: "\\") }
+      result += plain
+      text = text[plain.endIndex...]
+      guard let first = text.first else { break }
+      // A two-byte escape, unless it is one of the following.
+      var character = text.prefix(2)
+      var codePoint = UInt32(first)
+      if text.starts(with: "\\u".utf8) {
+        character = text.prefix(6)
+        let digits = String(decoding: character.dropFirst(2), as: UTF8.self)
+        guard character.count == 6, let value = UInt32(digits, radix: 16) else { throw .invalid }
+        codePoint = value
+      } else if first >= 0x80 {
+        let continuation = text.dropFirst().prefix(3).prefix { $0 & 0xC0 == 0x80 }
+        character = text.prefix(1 + continuation.count)
+        let scalars = String(validating: character, as: UTF8.self)?.unicodeScalars
+        codePoint = scalars?.first?.value ?? 0xFFFD
+      }
+      let isKept = codePoint < 0x80 || isName && isPlainLetter(codePoint)
+      if isKept { result += character } else { result.append(UInt8(ascii: "?")) }
+      text.removeFirst(character.count)
+    }
+    result.append(UInt8(ascii: "\""))
   }
 }

@@ -1,19 +1,46 @@
 import Redirect
 import Sys
 
-/// `text` for logs and health: printable ASCII on one line, without query strings, cut to
-/// `DiscoveryStatus.errorBytesMax` bytes.
+/// How many bytes of its input `sanitized` reads.
+let sanitizedInputMax = 4096
+
+/// `text` for logs and health: one line without query strings, of at most
+/// `DiscoveryStatus.errorBytesMax` bytes. Control characters become spaces, and whatever else is
+/// neither ASCII nor `isPlainLetter` becomes `?`.
 func sanitized(_ text: String) -> String {
+  let words = text.utf8.prefix(sanitizedInputMax)
+    .split(omittingEmptySubsequences: false) { $0 == 0x20 || $0 == 0x0A }
+    .map { word in
+      // A question mark begins a query only after a path or before a parameter.
+      guard let mark = word.firstIndex(of: UInt8(ascii: "?")),
+        word[..<mark].contains(UInt8(ascii: "/")) || word[mark...].contains(UInt8(ascii: "="))
+      else { return word }
+      return word[..<mark]
+    }
   var result = ""
-  var isQuery = false
-  for scalar in text.unicodeScalars {
-    if result.utf8.count >= DiscoveryStatus.errorBytesMax { break }
-    if scalar == "?" { isQuery = true }
-    if scalar == " " || scalar == "\n" { isQuery = false }
-    if isQuery { continue }
-    result.unicodeScalars.append(scalar.value < 0x20 || scalar.value > 0x7e ? " " : scalar)
+  for scalar in String(decoding: Array(words.joined(separator: [0x20])), as: UTF8.self)
+    .unicodeScalars
+  {
+    let shown: Unicode.Scalar =
+      switch scalar.value {
+      case ..<0x20, 0x7f: " "
+      case let value: value < 0x80 || isPlainLetter(value) ? scalar : "?"
+      }
+    if result.utf8.count + UTF8.width(shown) > DiscoveryStatus.errorBytesMax { break }
+    result.unicodeScalars.append(shown)
   }
   return trimmed(result[...])
+}
+
+/// Whether a code point is a precomposed Latin, Greek, Cyrillic, kana, Han or Hangul letter. None
+/// is invisible, combines with its neighbour, reorders a line, or compares equal to ASCII.
+func isPlainLetter(_ codePoint: UInt32) -> Bool {
+  switch codePoint {
+  case 0xC0...0x24F, 0x1E00...0x1EFF, 0x386...0x3CE, 0x400...0x481, 0x48A...0x52F, 0x3041...0x3096,
+    0x30A1...0x30FF, 0x4E00...0x9FFF, 0xAC00...0xD7A3:
+    true
+  default: false
+  }
 }
 
 /// `text` without ASCII white space at both ends.
@@ -43,7 +70,7 @@ func quotedAddress(_ text: some StringProtocol) -> String {
     } else if let at = text.lastIndex(of: "@") {
       query == nil ? "..." + text[at...] : "..."
     } else if let end = [query, passwordStart(in: text)].compactMap(\.self).min() {
-      text[..<end] + "..."
+      text[..<end].hasSuffix("?") ? String(text[..<end].dropLast()) : text[..<end] + "..."
     } else {
       text
     }

@@ -284,7 +284,7 @@ struct CatalogueTests {
     }
     // Comparing a long run of combining marks takes Swift minutes.
     let marks = #"[{"Node":{"Node":"a\u0301é\ud83d\ude00\u007a\n"},"Service":{}}]"#
-    #expect(try ServiceEntry.list(from: Array(marks.utf8)).map(\.nodeName) == ["a?????z\n"])
+    #expect(try ServiceEntry.list(from: Array(marks.utf8)).map(\.nodeName) == ["a?é??z\n"])
     let brackets = String(repeating: #"[\""#, count: JSONLimits.nestingMax)
     let entry = #"[{"Node":{"Node":"\#(brackets)"},"Service":{}}]"#
     #expect(throws: Never.self) { try ServiceEntry.list(from: Array(entry.utf8)) }

@@ -137,10 +137,10 @@ struct ConfigurationTests {
   @Test(
     "A message names the variable and the cause, and no secret",
     arguments: [
-      ("CONSUL_HTTP_ADDR", "\"a:1\"", "in quotes"), ("CONSUL_HTTP_SSL", "1 # TLS", "# comment"),
-      ("CONSUL_HTTP_TOKEN", "'hunter2'", "in quotes"), ("CONSUL_NAMESPACE", "a # b", "# comment"),
-      ("CONSUL_HTTP_AUTH", "\"me:hunter2\"", "in quotes"), ("BAO_CACERT", "'/ca.pem'", "in quotes"),
-      ("VAULT_SKIP_VERIFY", "\"true\"", "in quotes"), ("CONSUL_HTTP_ADDR", "a:1/v1", "path /v1"),
+      ("CONSUL_HTTP_ADDR", "\"a:1\"", "quotes"), ("CONSUL_HTTP_SSL", "1 # TLS", "# comment"),
+      ("CONSUL_HTTP_TOKEN", "'hunter2'", "quotes"), ("CONSUL_NAMESPACE", "a # b", "# comment"),
+      ("CONSUL_HTTP_AUTH", "\"me:hunter2\"", "quotes"), ("BAO_CACERT", "'/ca.pem'", "quotes"),
+      ("VAULT_SKIP_VERIFY", "\"true\"", "quotes"), ("CONSUL_HTTP_ADDR", "a:1/v1", "path /v1"),
       ("CONSUL_HTTP_ADDR", "http://a:1/ui/dc1/services", "path /ui"),
       ("CONSUL_HTTP_ADDR", "http://me:hunter2@a:1", "CONSUL_HTTP_AUTH"),
       ("VAULT_CACERT_BYTES", "hunter2", "contains no PEM certificate"),
@@ -154,7 +154,7 @@ struct ConfigurationTests {
   @Test(
     "A token file with more than the token is named as what it is",
     arguments: [
-      ("\"hunter2\"\n", "in quotes"), ("{\n\"SecretID\": \"hunter2\"\n}", "JSON"),
+      ("\"hunter2\"\n", "quotes"), ("{\n\"SecretID\": \"hunter2\"\n}", "JSON"),
       ("export CONSUL_HTTP_TOKEN=hunter2", "NAME=value"), ("a\nhunter2", "several lines"),
     ])
   func tokenFiles(text: String, cause: String) throws {

@@ -2,7 +2,7 @@
 import Redirect
 import Testing
 
-@Suite("No part of a secret is shown")
+@Suite("Secrets are masked, and external text is harmless")
 struct SafeTextTests {
   private static let token = "3f2b8c1a-77d0-4e6f-9b15-c0ffee00beef"
 
@@ -17,13 +17,13 @@ struct SafeTextTests {
     #expect(shown("nothing", []) == "nothing")
   }
 
-  @Test("Parts of a token are hidden, wherever it was cut off")
-  func parts() {
+  @Test("Clipping leaves no part of a token")
+  func clipped() {
     let bytes = Array(Self.token)
-    for start in bytes.indices {
-      for end in start..<bytes.count where end - start >= 5 {
-        #expect(shown("a " + String(bytes[start..<end]) + " b") == "a [token] b")
-      }
+    // The query string is dropped, which brings the end of the input into view.
+    for padding in 4050..<4100 {
+      #expect(
+        !shown("/?" + String(repeating: "x", count: padding) + " " + Self.token).contains("3"))
     }
     for padding in 0..<600 {
       let text = shown(String(repeating: "x", count: padding) + Self.token)
@@ -31,6 +31,33 @@ struct SafeTextTests {
         #expect(!text.contains(String(bytes[start..<start + 5])))
       }
     }
+  }
+
+  @Test("Words that share a part with a secret stay, and the longest secret wins")
+  func wholeOnly() {
+    #expect(shown("service vault", ["vault-token"]) == "service vault")
+    #expect(shown("old-and-new", ["old", "old-and-new"]) == "[token]")
+  }
+
+  @Test(
+    "Letters stay; control, combining and bidirectional characters and queries do not",
+    arguments: [
+      ("vault-münchen-1", "vault-münchen-1"), ("東京-1", "東京-1"), ("a\u{202E}b\u{9B}c", "a?b?c"),
+      ("a\u{301}\u{1B}[0m\nb", "a? [0m b"), ("a?b", "a?b"),
+      ("GET /v1/x?s failed", "GET /v1/x failed"),
+      ("host?token=s", "host"),
+      ("x" + String(repeating: "ü", count: 200), "x" + String(repeating: "ü", count: 127)),
+    ])
+  func display(text: String, expected: String) {
+    #expect(sanitized(text) == expected)
+  }
+
+  @Test("JSON keeps letters in names only, and tolerates invalid UTF-8")
+  func json() throws {
+    let long = String(repeating: "x", count: JSONLimits.nameBytesMax)
+    let text = #"["ü\u00fc\\u00fc\"","😀\u0301-1","ü\#(long)","a"#
+    let decoded: [String] = try decodeJSON(Array(text.utf8) + [0xC3, 0x22, 0x5D])
+    #expect(decoded == [#"üü\u00fc""#, "??-1", "?" + long, "a?"])
   }
 
   @Test("Short secrets are hidden only as a whole, and empty ones are ignored")

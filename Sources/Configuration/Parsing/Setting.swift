@@ -1,3 +1,4 @@
+import Discovery
 import Sys
 
 enum Origin: Equatable {
@@ -48,7 +49,7 @@ struct Setting: Equatable {
     func invalid(_ item: String, _ expected: String) -> StartupError {
       // A comma in a password would split it into items that look harmless.
       let shown = quotedForMessage(text.contains("@") ? text : item)
-      let hint = shellSyntax(in: text).map { "; \($0)" } ?? ""
+      let hint = leftoverSyntax(in: text).map { "; \($0)" } ?? ""
       return .usage(flag, "expected \(expected), got \(shown)\(hint)")
     }
     guard let type else {
@@ -67,17 +68,6 @@ struct Setting: Equatable {
       let value = isCredential ? try credential(item, of: flag, in: credentialsDirectory) : item
       return Setting(flag: flag, value: value, origin: origin)
     }
-  }
-
-  /// Describes quotes or a comment that are part of a value, as `docker --env-file` leaves them.
-  static func shellSyntax(in value: String) -> String? {
-    if (value.prefix(1) + value.suffix(1)).contains(where: "\"'".contains) {
-      return "the quotes are part of the value: remove them"
-    }
-    let hasComment = value.split(whereSeparator: \.isWhitespace).dropFirst().contains {
-      $0.hasPrefix("#")
-    }
-    return hasComment ? "the # comment is part of the value: move it to its own line" : nil
   }
 
   /// The path of `cred:NAME`; see `LoadCredential=` in systemd.exec(5).

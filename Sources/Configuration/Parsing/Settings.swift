@@ -1,3 +1,4 @@
+import Discovery
 import Glibc
 
 /// The environment, `@FILE`s and the command line, merged into settings that know their origin.
@@ -37,7 +38,7 @@ package struct Settings {
     addVariables()
     for setting in all {
       guard let value = setting.value else { continue }
-      if let hint = Setting.shellSyntax(in: value) { warn(setting, hint) }
+      if let hint = leftoverSyntax(in: value) { warn(setting, hint) }
       if setting.flag == "--require-tag", value.contains(",") {
         warn(setting, "the comma is part of the tag; repeat the flag to require several tags")
       }
@@ -63,7 +64,7 @@ package struct Settings {
       exact != nil || named.allSatisfy({ $0.flag != setting.flag || $0.origin == setting.origin })
     else { return error }
     var error = error.at(setting.origin)
-    if let hint = setting.value.flatMap(Setting.shellSyntax) { error.message += "; \(hint)" }
+    if let hint = setting.value.flatMap(leftoverSyntax) { error.message += "; \(hint)" }
     return error
   }
 

@@ -6,7 +6,7 @@ package struct ConsulAccess: Hashable, Sendable {
   package enum Token: Hashable, Sendable {
     case none
     case text(String)
-    /// Read at the start, and again when Consul refuses the token or on a reload.
+    /// Read at startup, and again when Consul rejects the token or on a reload.
     case file(path: String)
   }
 
@@ -24,7 +24,7 @@ package struct ConsulAccess: Hashable, Sendable {
   package var partition: String?
   /// TLS towards the agents.
   package var security = OutboundSecurity()
-  /// Warnings about these settings, found at the start.
+  /// Warnings about these settings, found at startup.
   private(set) var warnings: [String] = []
 
   /// - Parameter endpoints: at least one.
@@ -80,7 +80,7 @@ package struct ConsulAccess: Hashable, Sendable {
       safer.hasPrefix("https://") || safer.hasPrefix("unix://")
     {
       warnings.append(
-        "CONSUL_HTTP_ADDR: has no effect: the command line's \(description) is asked without TLS")
+        "CONSUL_HTTP_ADDR: has no effect: the command line's \(description) is queried without TLS")
     }
   }
 
@@ -164,7 +164,7 @@ package struct ConsulEndpoint: Hashable, Sendable {
   /// `unix:///path`.
   ///
   /// - Parameters:
-  ///   - forcesTLS: `CONSUL_HTTP_SSL` asks for TLS, which then also applies to `http://`.
+  ///   - forcesTLS: `CONSUL_HTTP_SSL` forces TLS, which then also applies to `http://`.
   ///   - option: the name that errors show. `CONSUL_HOST_PORT` needs a port or a scheme: any other
   ///     word, such as the `true` of `--https true`, would be a host.
   /// - Throws: `.invalid`, naming `option`.

@@ -90,7 +90,7 @@ def test_a_request_that_came_back_is_a_loop(watch, consul, dial):
 
 def test_an_argument_that_takes_tls_from_consul_is_warned_of(redirector):
     variables = {"CONSUL_HTTP_ADDR": "https://127.0.0.1:2"}
-    redirector("127.0.0.1:1", environment=variables).wait_for_line("is asked without TLS")
+    redirector("127.0.0.1:1", environment=variables).wait_for_line("is queried without TLS")
 
 
 def test_one_name_for_all_targets_is_warned_of(redirector):
