@@ -1,4 +1,5 @@
 import ArgumentParser
+package import Discovery
 import Sys
 
 /// What the process was started to do.
@@ -6,6 +7,7 @@ package enum Command {
   /// Print this text and exit.
   case show(String, ExitCode = .success)
   case printTarget(DaemonConfiguration, asJSON: Bool)
+  case diagnose(DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool)
   case serve(DaemonConfiguration)
 
   package init(arguments: [String], environment: [String: String]) throws(StartupError) {
@@ -32,12 +34,29 @@ package enum Command {
       do {
         let options = try Options(&settings)
         let configuration = try DaemonConfiguration(options, settings: settings)
-        self =
-          options.commands.printTarget
-          ? .printTarget(configuration, asJSON: options.commands.json) : .serve(configuration)
+        let asJSON = options.commands.json
+        if options.commands.diagnose {
+          let security = try Self.vaultSecurity(options, configuration)
+          self = .diagnose(configuration, vaultSecurity: security, asJSON: asJSON)
+        } else if options.commands.printTarget {
+          self = .printTarget(configuration, asJSON: asJSON)
+        } else {
+          self = .serve(configuration)
+        }
       } catch {
         throw settings.locate(error)
       }
+    }
+  }
+
+  /// Vault's TLS settings, which discovery itself reads only if it probes.
+  private static func vaultSecurity(
+    _ options: Options, _ configuration: DaemonConfiguration
+  ) throws(StartupError) -> OutboundSecurity {
+    try StartupError.catching { () throws(DiscoveryError) in
+      try .vault(
+        environment: Environment(configuration.environment),
+        authorityFile: options.probes.vaultCacert?.path)
     }
   }
 

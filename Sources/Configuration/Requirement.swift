@@ -32,7 +32,9 @@ struct Requirement {
       Requirement(
         isMet: !nodes.isEmpty || options.probes.verifyTarget,
         otherwise: "without --vault-addr or --verify-target",
-        warns: ["--vault-cacert", "--probe-interval", "--probe-timeout"]),
+        warns: (options.commands.diagnose ? [] : ["--vault-cacert"]) + [
+          "--probe-interval", "--probe-timeout",
+        ]),
       Requirement(
         isMet: nodes.isEmpty || !nodes.allSatisfy(isPlain),
         otherwise: "with http:// in each --vault-addr", refuses: ["--vault-cacert"]),
@@ -43,7 +45,10 @@ struct Requirement {
         isMet: options.consul.selector != .check,
         otherwise: "with --select check, or --checkid alone", warns: ["--active-tag"]),
       Requirement(
-        isMet: options.commands.printTarget, otherwise: "without --print-target", warns: ["--json"]),
+        isMet: options.commands.printTarget || options.commands.diagnose,
+        otherwise: "without --print-target or --diagnose", warns: ["--json"]),
+      Requirement(
+        isMet: !options.commands.diagnose, otherwise: "with --diagnose", warns: ["--print-target"]),
       Requirement(
         isMet: !tls.certPath.isEmpty, otherwise: "without --cert-path",
         warns: [

@@ -89,7 +89,7 @@ package enum ExitCode: Int32, Sendable {
   case usage = 64
   /// A file that an option names cannot be read.
   case noInput = 66
-  /// `--print-target` found no active node.
+  /// `--print-target` found no active node, or a check of `--diagnose` failed.
   case unavailable = 69
   /// A system call failed: binding an address, starting a thread, or writing the output.
   case osError = 71

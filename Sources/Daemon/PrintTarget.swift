@@ -9,12 +9,16 @@ package func printTarget(
   _ configuration: DaemonConfiguration, asJSON: Bool
 ) throws(StartupError) -> ExitCode {
   for warning in configuration.settings.warnings { Console.warning("warning: \(warning)") }
+  let table = discoverOnce(configuration)
+  try Console.print(asJSON ? table.json : table.text)
+  return table.target == nil ? .unavailable : .success
+}
+
+func discoverOnce(_ configuration: DaemonConfiguration) -> NodeTable {
   var discovery = configuration.discovery
   // Nothing is bound here, but a daemon with these options would not redirect to itself.
   discovery.targets.listeners = configuration.endpoints.map(\.address)
   // Many nodes need many descriptors. If this fails, the table names the nodes that were not probed.
   try? FileDescriptor.raiseLimit()
-  let table = NodeTable.ask(discovery, log: .silent)
-  try Console.print(asJSON ? table.json : table.text)
-  return table.target == nil ? .unavailable : .success
+  return NodeTable.ask(discovery, log: .silent)
 }

@@ -14,6 +14,8 @@ struct Main {
         exit(exitCode.rawValue)
       case .printTarget(let configuration, let asJSON):
         exit(try printTarget(configuration, asJSON: asJSON).rawValue)
+      case .diagnose(let configuration, let security, let asJSON):
+        exit(try diagnose(configuration, vaultSecurity: security, asJSON: asJSON).rawValue)
       case .serve(let configuration):
         exit(try serve(configuration).rawValue)
       }

@@ -15,7 +15,14 @@ struct CommandOptions: ParsableArguments {
   )
   var printTarget = false
 
-  @Flag(help: "Print the result of --print-target as JSON.")
+  @Flag(
+    help: """
+      Check the certificate, Consul, the nodes and the redirect target as a client meets it, print \
+      OK, WARN or FAIL with a remedy for each, and exit with 0, or 69 on a FAIL.
+      """)
+  var diagnose = false
+
+  @Flag(help: "Print the result of --print-target or --diagnose as JSON.")
   var json = false
 
   @Flag(

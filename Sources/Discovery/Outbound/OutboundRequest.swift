@@ -103,7 +103,11 @@ struct OutboundFailure: Error, Equatable, Sendable {
     case tooLarge = "too_large"
   }
 
+  enum TLSFault: Sendable { case notTLS, wrongName, unknownIssuer, invalidCertificate }
+
   let kind: Kind
   /// libcurl's text, the resolver's or ours: printable, without query strings.
   let reason: String
+  /// The cause of a `.tls` failure, if it is one of these.
+  var tlsFault: TLSFault?
 }

@@ -214,6 +214,18 @@ final class Transfer {
     return true
   }
 
+  /// Checks the name in the server's certificate, but not its chain. For diagnosis only.
+  func verifyNameOnly() {
+    set(CURLOPT_SSL_VERIFYPEER, 0)
+    set(CURLOPT_SSL_VERIFYHOST, 2)
+  }
+
+  /// Runs the request on the calling thread, instead of in a loop.
+  func perform() -> Result<OutboundResponse, OutboundFailure> {
+    // No loop has the handle, and this object, which the callbacks use, outlives the call.
+    finish(unsafe curl_easy_perform(handle))
+  }
+
   func finish(_ code: CURLcode) -> Result<OutboundResponse, OutboundFailure> {
     guard code == CURLE_OK else { return .failure(failure(code)) }
     var status = 0

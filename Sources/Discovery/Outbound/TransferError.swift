@@ -21,7 +21,8 @@ struct TransferError {
   /// The hint comes before libcurl's message, because the reason may be clipped.
   func failure(of request: OutboundRequest) -> OutboundFailure {
     func failure(_ kind: OutboundFailure.Kind, _ hint: String? = nil) -> OutboundFailure {
-      OutboundFailure(kind: kind, reason: sanitized(hint.map { "\($0) (\(message))" } ?? message))
+      let reason = sanitized(hint.map { "\($0) (\(message))" } ?? message)
+      return OutboundFailure(kind: kind, reason: reason, tlsFault: kind == .tls ? tlsFault : nil)
     }
     let isVault = request.peer == .vault
     if isClientCertificateRejected {
@@ -62,6 +63,16 @@ struct TransferError {
     case .certificateSent: isClosed || code == CURLE_SEND_ERROR || code == CURLE_RECV_ERROR
     default: false
     }
+  }
+
+  private var tlsFault: OutboundFailure.TLSFault? {
+    if handshake == .notTLS { return .notTLS }
+    guard code == CURLE_PEER_FAILED_VERIFICATION else { return nil }
+    // libcurl has one code for all of these; the messages are its own and OpenSSL's.
+    if ["subject name", "common name"].contains(where: message.contains) { return .wrongName }
+    let isUnknown = ["unable to get", "unable to verify", "self-signed"].contains(
+      where: message.contains)
+    return isUnknown ? .unknownIssuer : .invalidCertificate
   }
 
   private var isClosed: Bool {

@@ -1,4 +1,4 @@
-import Redirect
+package import Redirect
 package import Sys
 package import Telemetry
 
@@ -26,6 +26,8 @@ package struct NodeTable: Equatable, Sendable {
   package let target: String?
   /// Why there is no target; nil if there is one.
   package let reason: String?
+  package let node: ActiveNode?
+  package let status: DiscoveryStatus
 
   /// For a terminal: a table, with the target or the reason on the last line.
   package var text: String {
@@ -107,6 +109,8 @@ extension NodeTable {
     let selection = machine.selection
     let chosen = machine.publisher.published
     target = chosen?.target.origin
+    node = chosen
+    status = machine.publisher.status
     if let catalogue = machine.catalogue {
       rows = catalogue.nodes.map { Row($0, selection, chosen: chosen) }
     } else {

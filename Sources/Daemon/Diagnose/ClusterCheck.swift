@@ -1,0 +1,58 @@
+import Discovery
+import Redirect
+
+/// What discovery found: Consul and its token, the members, and the active node.
+struct ClusterCheck: DiagnosticCheck {
+  let table: NodeTable
+
+  func run() -> [CheckResult] {
+    guard table.status.source == .consul else { return members + [activeNode] }
+    let consul = consul
+    // Without Consul's list, the other checks would only repeat this failure.
+    return consul.status == .fail ? [consul] : [consul] + members + [activeNode]
+  }
+
+  private var consul: CheckResult {
+    guard table.rows.isEmpty else {
+      return .ok("consul", "instances of the service: \(table.rows.count)")
+    }
+    return .fail(
+      "consul", table.reason ?? "no response",
+      remedy: "check Consul's address and --service; CONSUL_HTTP_TOKEN needs service:read and "
+        + "node:read")
+  }
+
+  private var members: [CheckResult] {
+    table.status.nodes.map { node in
+      let message = "\(node.name) is \(node.state.rawValue)"
+      guard let remedy = Self.remedy(for: node.state) else { return .ok("member", message) }
+      let reason = node.reason.flatMap { $0 == node.state.rawValue ? nil : " (\($0))" }
+      return .warn("member", message + (reason ?? ""), remedy: remedy)
+    }
+  }
+
+  private var activeNode: CheckResult {
+    guard let node = table.node else {
+      return .fail(
+        "active_node", table.reason ?? "no node is active",
+        remedy: "fix the members above; --print-target shows why each node is not selected")
+    }
+    let message = "\(node.name), at \(node.target.origin)"
+    guard let warning = table.status.lastError else { return .ok("active_node", message) }
+    return .warn("active_node", "\(message), but: \(warning)", remedy: "see --print-target")
+  }
+
+  /// Nil for a healthy state.
+  private static func remedy(for state: NodeState) -> String? {
+    switch state {
+    case .active, .standby, .performanceStandby: nil
+    case .sealed: "unseal it"
+    case .uninitialized: "join it to the cluster"
+    case .removed, .disasterRecoverySecondary: "remove it from the list of nodes"
+    case .standbyWithoutActive: "check its connection to the other nodes' cluster port"
+    case .critical: "see its failing check in Consul; a sealed node has one"
+    case .untrusted: "check its scheme and port, its certificate's names, and --vault-cacert"
+    default: "check that Vault runs at this address, and that this host can reach it"
+    }
+  }
+}

@@ -1,0 +1,34 @@
+package import Configuration
+package import Discovery
+import Sys
+import Telemetry
+
+/// `--diagnose`: runs discovery once, checks the result as a client would, and prints each check.
+///
+/// - Parameter vaultSecurity: the CAs and the client certificate for connecting to the target.
+package func diagnose(
+  _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool
+) throws(StartupError) -> ExitCode {
+  let table = discoverOnce(configuration)
+  let checks: [any DiagnosticCheck] = [
+    CertificateCheck(tls: configuration.tls, now: WallClock.now()),
+    ClusterCheck(table: table),
+    LocationCheck(
+      target: table.node?.target, security: vaultSecurity,
+      listensOnLoopback: configuration.endpoints.allSatisfy {
+        $0.name != .public || $0.address.isLoopback
+      }),
+  ]
+  let warnings = configuration.warnings.map {
+    CheckResult.warn("configuration", $0, remedy: "correct the setting; see --check-config")
+  }
+  let report = DiagnosticReport(checks: warnings + checks.flatMap { $0.run() })
+  try Console.print(asJSON ? report.json : report.text)
+  return report.status == .fail ? .unavailable : .success
+}
+
+/// One topic of `--diagnose`.
+protocol DiagnosticCheck {
+  /// May block on the network. Empty if the topic does not apply.
+  func run() -> [CheckResult]
+}

@@ -1,0 +1,55 @@
+import FoundationEssentials
+
+/// One line of `--diagnose`. Its properties are the JSON keys.
+struct CheckResult: Encodable {
+  enum Status: String, Encodable {
+    case ok, warn, fail
+  }
+
+  /// A stable name for scripts.
+  let check: String
+  let status: Status
+  let message: String
+  /// Nil only for `.ok`.
+  let remedy: String?
+
+  static func ok(_ check: String, _ message: String) -> CheckResult {
+    CheckResult(check: check, status: .ok, message: message, remedy: nil)
+  }
+
+  static func warn(_ check: String, _ message: String, remedy: String) -> CheckResult {
+    CheckResult(check: check, status: .warn, message: message, remedy: remedy)
+  }
+
+  static func fail(_ check: String, _ message: String, remedy: String) -> CheckResult {
+    CheckResult(check: check, status: .fail, message: message, remedy: remedy)
+  }
+}
+
+/// The output of `--diagnose`.
+struct DiagnosticReport: Encodable {
+  /// The worst status of any check.
+  let status: CheckResult.Status
+  let checks: [CheckResult]
+
+  init(checks: [CheckResult]) {
+    self.checks = checks
+    status = [.fail, .warn].first(where: checks.map(\.status).contains) ?? .ok
+  }
+
+  var text: String {
+    checks.map { result in
+      let status = result.status == .ok ? "OK  " : result.status.rawValue.uppercased()
+      let remedy = result.remedy.map { "      remedy: \($0)\n" } ?? ""
+      return "\(status)  \(result.check): \(result.message)\n" + remedy
+    }.joined()
+  }
+
+  /// One object on one line.
+  var json: String {
+    let encoder = JSONEncoder()
+    encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+    guard let data = try? encoder.encode(self) else { preconditionFailure("strings always encode") }
+    return String(decoding: data, as: UTF8.self) + "\n"
+  }
+}

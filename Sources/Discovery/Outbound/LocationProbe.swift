@@ -1,0 +1,83 @@
+package import Redirect
+package import Sys
+
+/// Visits a redirect target as an ordinary client would: by its own name, and ignoring
+/// `VAULT_TLS_SERVER_NAME` and `VAULT_SKIP_VERIFY`. It sends no token, and blocks.
+package struct LocationProbe {
+  package enum Outcome {
+    /// The status of `/v1/sys/health`; with https, over a verified connection.
+    case response(status: Int)
+    case unreachable(String)
+    /// The port speaks TLS and the target is http, or the reverse.
+    case wrongScheme
+    case wrongName
+    case unknownIssuer(String)
+    case invalidCertificate(String)
+    case clientCertificateRequired(String)
+  }
+
+  package struct LookupError: Error {
+    package let reason: String
+  }
+
+  private static let timeout = Duration.seconds(5)
+
+  private let target: RedirectTarget
+  private var security: OutboundSecurity
+
+  package init(target: RedirectTarget, security: OutboundSecurity) {
+    self.target = target
+    self.security = security
+    self.security.serverName = nil
+    self.security.verifies = true
+  }
+
+  package func resolve() -> Result<[SocketAddress], LookupError> {
+    DNSQuery(host: target.host, wantsNames: false).ask()
+      .map { $0.map(\.address) }.mapError { LookupError(reason: $0.reason) }
+  }
+
+  package func connect(to addresses: [SocketAddress]) -> Outcome {
+    var request = OutboundRequest(
+      usesTLS: target.scheme == .https, host: target.host, port: target.port,
+      addresses: addresses.map(\.host), path: "/v1/sys/health",
+      // Without the second header, a standby of OpenBao may forward the request.
+      fields: [("X-Vault-Request", "true"), ("X-Vault-Inconsistent", "fail")],
+      timeout: Self.timeout, connectTimeout: Self.timeout, bodyBytesMax: 64 << 10,
+      security: security)
+    let outcome = Self.outcome(of: Transfer(request))
+    switch outcome {
+    case .response(status: 200): return outcome
+    case _ where target.scheme == .http:
+      // A TLS server responds to plain HTTP with 400, an alert or a reset, so try TLS.
+      request.usesTLS = true
+      request.security.verifies = false
+      return switch Self.outcome(of: Transfer(request)) {
+      case .response, .clientCertificateRequired: .wrongScheme
+      default: outcome
+      }
+    case .unknownIssuer:
+      // The name is checked after the chain, and clients that do have the CA would fail on it.
+      let transfer = Transfer(request)
+      transfer.verifyNameOnly()
+      if case .wrongName = Self.outcome(of: transfer) { return .wrongName }
+      return outcome
+    default: return outcome
+    }
+  }
+
+  private static func outcome(of transfer: Transfer) -> Outcome {
+    switch transfer.perform() {
+    case .success(let response): .response(status: response.status)
+    case .failure(let failure):
+      switch failure.tlsFault {
+      case .notTLS: .wrongScheme
+      case .wrongName: .wrongName
+      case .unknownIssuer: .unknownIssuer(failure.reason)
+      case .invalidCertificate: .invalidCertificate(failure.reason)
+      case nil where failure.kind == .clientCertificate: .clientCertificateRequired(failure.reason)
+      case nil: .unreachable(failure.reason)
+      }
+    }
+  }
+}

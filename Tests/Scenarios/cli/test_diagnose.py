@@ -1,0 +1,136 @@
+"""--diagnose checks our certificate, discovery, and the Location as an ordinary client meets it."""
+
+import datetime
+import json
+import os
+import subprocess
+import types
+
+import pytest
+
+from harness.authority import Authority
+from harness.consul import entry
+from harness.vault import StandInVault
+
+NAME_ONLY = "basicConstraints = CA:FALSE\nsubjectAltName = DNS:localhost\n"
+EXPIRED = {"start": datetime.timedelta(days=-2), "end": datetime.timedelta(days=-1)}
+
+
+@pytest.fixture
+def run(binary):
+    def start(*words, bind="127.0.0.1", **variables) -> subprocess.CompletedProcess:
+        return subprocess.run(
+            [binary, "--diagnose", "--bind", bind, *map(str, words)],
+            env={**os.environ, **variables}, capture_output=True, text=True, check=False)
+
+    return start
+
+
+@pytest.fixture
+def problems(run):
+    """The checks that are not OK, as `{check: "status: message; remedy"}`."""
+
+    def start(*words, **options) -> dict[str, str]:
+        result = run("--json", *words, **options)
+        report = json.loads(result.stdout)
+        statuses = {check["status"] for check in report["checks"]}
+        assert report["status"] == next(s for s in ("fail", "warn", "ok") if s in statuses)
+        assert result.returncode == (69 if "fail" in statuses else 0)
+        return {
+            check["check"]: "{status}: {message}; {remedy}".format(**check)
+            for check in report["checks"] if check["status"] != "ok"}
+
+    return start
+
+
+def only(found: dict[str, str], check: str, status: str, text: str):
+    assert list(found) == [check], found
+    assert found[check].startswith(status) and text in found[check], found
+
+
+def node_with(pair) -> StandInVault:
+    return StandInVault(types.SimpleNamespace(chain=pair.certificate, key=pair.key))
+
+
+def test_a_healthy_setup(run, consul, certificates):
+    with StandInVault(certificates) as vault:
+        consul.set([entry("localhost", port=vault.port), entry("b", tags=("standby",))])
+        result = run(
+            "-S", "-c", certificates.chain, "-k", certificates.key, "--vault-cacert",
+            certificates.ca, consul.address, CONSUL_HTTP_TOKEN="secret", VAULT_TOKEN="secret")
+    assert (result.returncode, result.stderr) == (0, "")
+    assert [line.split(":")[0].split() for line in result.stdout.splitlines()] == [
+        ["OK", check] for check in (
+            "certificate", "consul", "member", "member", "active_node", "location_address",
+            "location_connection", "location_certificate", "location_health")]
+    assert not {"x-vault-token", "x-consul-token", "authorization"} & vault.fields
+
+
+def test_a_node_name_that_does_not_resolve(problems, consul):
+    # A label has at most 63 bytes, so the lookup fails without querying any name server.
+    name = "a" * 64 + ".invalid"
+    consul.set([entry(name)])
+    only(problems("-S", consul.address), "location_address", "fail", f"cannot resolve {name}")
+
+
+@pytest.mark.parametrize("has_ca", [True, False])
+def test_an_ip_address_that_the_certificate_lacks(problems, consul, tmp_path, has_ca):
+    authority = Authority(tmp_path / "ca")
+    variables = {"VAULT_CACERT": str(authority.certificate)} if has_ca else {}
+    with node_with(authority.issue(extensions=NAME_ONLY)) as vault:
+        consul.set([entry("localhost", port=vault.port)])
+        found = problems(
+            "-IS", consul.address, VAULT_TLS_SERVER_NAME="localhost", VAULT_SKIP_VERIFY="1",
+            **variables)
+    only(found, "location_certificate", "fail", "not valid for 127.0.0.1")
+
+
+def test_https_is_forgotten(run, problems, consul, vault):
+    consul.set([entry("localhost", port=vault.port)])
+    only(problems(consul.address), "location_connection", "fail", "add --https")
+    assert "\nFAIL  location_connection: " in run(consul.address).stdout
+
+
+def test_https_to_a_plain_node(problems, consul):
+    with type(consul)() as plain:
+        consul.set([entry("localhost", port=plain.port)])
+        only(problems("-S", consul.address), "location_connection", "fail", "does not speak TLS")
+
+
+def test_an_unknown_ca_fails_only_if_one_is_configured(problems, consul, vault, tmp_path):
+    consul.set([entry("localhost", port=vault.port)])
+    only(problems("-S", consul.address), "location_certificate", "warn", "--vault-cacert")
+    other = Authority(tmp_path / "ca").certificate
+    found = problems("-S", "--vault-cacert", other, consul.address)
+    only(found, "location_certificate", "fail", "--vault-cacert")
+
+
+def test_expired_certificates(problems, consul, tmp_path):
+    authority = Authority(tmp_path / "ca")
+    pair = authority.issue(extensions=NAME_ONLY, **EXPIRED)
+    with node_with(pair) as vault:
+        consul.set([entry("localhost", port=vault.port)])
+        found = problems(
+            "-S", "-c", pair.certificate, "-k", pair.key, "--vault-cacert", authority.certificate,
+            consul.address)
+    for check in ("certificate", "location_certificate"):
+        assert found[check].startswith("fail") and "expired" in found[check]
+
+
+def test_loopback_for_remote_clients(problems, vault, certificates):
+    words = ["--vault-addr", vault.origin, "--vault-cacert", certificates.ca]
+    assert problems(*words) == {}
+    only(problems(*words, bind="0.0.0.0"), "location_address", "fail", "is loopback")
+
+
+def test_a_rejected_token(problems, consul):
+    consul.status(403, "ACL not found: hunter2")
+    found = problems(consul.address, CONSUL_HTTP_TOKEN="hunter2")
+    only(found, "consul", "fail", "CONSUL_HTTP_TOKEN")
+    assert "hunter2" not in found["consul"]
+
+
+def test_a_sealed_cluster(problems, certificates):
+    with StandInVault(certificates, status=503) as vault:
+        found = problems("--vault-addr", vault.origin, "--vault-cacert", certificates.ca)
+    assert "unseal" in found["member"] and found["active_node"].startswith("fail")
