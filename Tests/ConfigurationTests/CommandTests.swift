@@ -28,7 +28,7 @@ struct CommandTests {
     let line = "--check-config -P0 -SI --datacenter eu --require-tag a --json \(consul)"
     #expect(
       try output(line, ["CONSUL_HTTP_TOKEN": "secret"]) == [
-        "warning: --json: has no effect without --print-target",
+        "warning: --json: has no effect without --print-target or --diagnose",
         "TLS: none, the port speaks plain HTTP", "discovery: Consul at 127.0.0.1:8500",
         "Consul token: from CONSUL_HTTP_TOKEN", "service: vault, datacenter eu",
         "active node: by tag active, or passing checks if Vault registered no tags; requires tag a",

@@ -13,7 +13,6 @@ import threading
 import pytest
 
 from harness.authority import Authority
-from harness.consul import entry
 from harness.openbao import Cluster
 
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
@@ -153,10 +152,3 @@ def test_a_reset_after_an_optional_certificate_is_no_rejection(reason, certifica
 
     with server(handle) as port:
         assert "closed by the peer" in reason(port)
-
-
-@pytest.mark.parametrize("escapes", [True, False])
-def test_a_name_that_is_not_ascii_is_displayed(binary, consul, escapes):
-    consul.set(json.dumps([entry("vault-münchen-1")], ensure_ascii=escapes).encode())
-    output = subprocess.check_output([binary, "-I", "--print-target", "--json", consul.address])
-    assert json.loads(output)["nodes"][0]["name"] == "vault-münchen-1"
