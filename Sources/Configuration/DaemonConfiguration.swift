@@ -45,7 +45,7 @@ package struct DaemonConfiguration {
     healthGrace = options.failover.healthGrace.value
     healthStale = options.failover.healthStale.value
     consulHostPort =
-      options.probes.vaultAddr.isEmpty
+      options.probes.direct == nil
       ? options.consul.consulHostPort ?? environment["CONSUL_HTTP_ADDR"] : nil
     if tls != nil, !discovery.redirectsToHTTPS, !options.redirect.allowDowngrade {
       throw StartupError(

@@ -5,17 +5,26 @@ extension DiscoveryConfiguration {
   init(_ options: Options, environment: Environment) throws(StartupError) {
     let targets = try options.redirect.targetGuard()
     let source: Source
-    if options.probes.vaultAddr.isEmpty {
+    let probes = options.probes
+    if let (option, urls) = probes.direct {
+      guard options.consul.consulHostPort == nil else {
+        throw .usage(option, "cannot be used with CONSUL_HOST_PORT: remove one of them")
+      }
+      guard probes.vaultAddr.isEmpty || probes.vaultSeed.isEmpty else {
+        throw .usage("--vault-seed", "cannot be used with --vault-addr: remove one of them")
+      }
+      let urls = try probes.nodeURLs(
+        urls, option: option, redirect: options.redirect, environment: environment)
+      // The leader's scheme is not known before the start, so the downgrade check comes later.
+      let isTLS = !options.tls.certPath.isEmpty && !options.redirect.allowDowngrade
+      let requiresHTTPS = urls.template == nil && (options.redirect.https || isTLS)
+      source = probes.vaultSeed.isEmpty ? .nodes(urls) : .seeds(urls, requiresHTTPS: requiresHTTPS)
+    } else {
       source = try StartupError.catching { () throws(DiscoveryError) in
         .consul(
           try options.consul.source(
-            redirect: options.redirect, probes: options.probes, environment: environment))
+            redirect: options.redirect, probes: probes, environment: environment))
       }
-    } else if options.consul.consulHostPort != nil {
-      throw .usage("--vault-addr", "cannot be used with CONSUL_HOST_PORT: remove one of them")
-    } else {
-      source = .vault(
-        try options.probes.source(redirect: options.redirect, environment: environment))
     }
     self.init(
       source: source, staleLimit: options.failover.effectiveStaleLimit,
@@ -25,7 +34,9 @@ extension DiscoveryConfiguration {
   var redirectsToHTTPS: Bool {
     switch source {
     case .consul(let consul): consul.rules.sendsToHTTPS
-    case .vault(let nodes):
+    case .seeds(let seeds, let requiresHTTPS):
+      seeds.template.map { $0.scheme == .https } ?? requiresHTTPS
+    case .nodes(let nodes):
       nodes.template.map { $0.scheme == .https }
         ?? nodes.addresses.allSatisfy { $0.target.scheme == .https }
     }

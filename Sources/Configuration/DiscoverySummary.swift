@@ -6,22 +6,26 @@ extension DiscoveryConfiguration {
   /// The settings in effect, for `--check-config`. It shows where a token comes from, not the token.
   func summary(_ options: Options) -> [String] {
     var lines: [String]
-    let probes: ProbeSettings?
     var target = options.redirect.targetTemplate
     switch source {
     case .consul(let consul):
-      (lines, probes) = (consul.summary, consul.verification)
+      lines = consul.summary
       let host = options.redirect.target?.value ?? (options.redirect.ip ? .ip : .node)
       target = target ?? "\(consul.rules.scheme.rawValue), by --target \(host.rawValue)"
-    case .vault(let nodes):
-      let urls = nodes.addresses.map(\.target.origin).joined(separator: ", ")
-      (lines, probes) = (["discovery: probes of \(urls)"], nodes.settings)
+    case .nodes(let nodes):
+      lines = [
+        "discovery: probes of \(nodes.addresses.map(\.target.origin).joined(separator: ", "))"
+      ]
+    case .seeds(let seeds, _):
+      lines = ["discovery: seeds \(seeds.addresses.map(\.target.origin).joined(separator: ", "))"]
+      target = target ?? "the active node's api_addr"
     }
     lines.append("redirect target: \(target ?? "the active node's --vault-addr")")
     if !options.redirect.allowTarget.isEmpty {
       lines.append("allowed targets: \(options.redirect.allowTarget.joined(separator: ", "))")
     }
-    if let probes {
+    if let probes = probeSettings {
+      if let id = probes.clusterID { lines.append("cluster: \(looksLikeKey(id) ? "***" : id)") }
       lines.append(
         "probes: every \(Delay(value: probes.interval).defaultValueDescription), "
           + "timeout \(Delay(value: probes.timeout).defaultValueDescription)"

@@ -31,7 +31,7 @@ struct Options: ParsableCommand {
     Redirects every request to the active node of a Vault or OpenBao cluster.
 
       vault-redirector -S -c chain.pem -k key.pem 127.0.0.1:8500     # with Consul
-      vault-redirector --vault-addr https://a:8200,https://b:8200    # without
+      vault-redirector --vault-seed https://vault-1:8200             # without
 
       -P, --port <number>     Port to listen on (default: 8080)
       --bind <address>        Addresses to listen on (default: all)
@@ -40,6 +40,7 @@ struct Options: ParsableCommand {
       -S, --https             Redirect to https
       -I, --ip                Redirect to the node's IP address, not its name
       --service <name>        Vault's service in Consul (default: vault)
+      --vault-seed <url>      Ask these nodes for the leader instead of Consul
       --vault-addr <url>      Probe these nodes instead of querying Consul
       --vault-cacert <file>   CA certificates of the nodes
       --admin <address:port>  Serve a status page and /metrics

@@ -19,22 +19,23 @@ struct Requirement {
   /// - Parameter sockets: from socket activation. They take the place of options.
   static func all(_ options: Options, sockets: [ActivatedSocket]) -> [Requirement] {
     let (tls, nodes) = (options.tls, options.probes.vaultAddr)
+    let direct = options.probes.direct?.option
     let isPlain = { (url: String) in url.lowercased().hasPrefix("http:") }
     let targets = options.redirect.targetTemplate.map { [$0] } ?? nodes
     let needsCertificate = tls.clientVerify.value == .required
     let general = [
       Requirement(
-        isMet: nodes.isEmpty, otherwise: "with --vault-addr",
+        isMet: direct == nil, otherwise: "with \(direct ?? "")",
         warns: [
           "--ip", "--poll-interval", "--checkid", "--service", "--active-tag", "--select",
           "--target", "--datacenter", "--namespace", "--partition", "--vanish-grace",
         ], refuses: ["--require-tag", "--verify-target"]),
       Requirement(
-        isMet: !nodes.isEmpty || options.probes.verifyTarget,
-        otherwise: "without --vault-addr or --verify-target",
+        isMet: direct != nil || options.probes.verifyTarget,
+        otherwise: "without --vault-addr, --vault-seed or --verify-target",
         warns: (options.commands.diagnose ? [] : ["--vault-cacert"]) + [
           "--probe-interval", "--probe-timeout",
-        ]),
+        ], refuses: ["--cluster-id"]),
       Requirement(
         isMet: nodes.isEmpty || !nodes.allSatisfy(isPlain),
         otherwise: "with http:// in each --vault-addr", refuses: ["--vault-cacert"]),

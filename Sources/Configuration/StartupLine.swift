@@ -44,7 +44,7 @@ extension DaemonConfiguration {
     func vault(_ end: String) -> String? { first("BAO_" + end, "VAULT_" + end) }
     let shared = ["CLIENT_CERT", "CLIENT_KEY", "TLS_SERVER_NAME"]
     var names: [String?] = []
-    if settings["--vault-addr"] == nil {
+    if consulHostPort != nil {
       names += (shared + ["HTTP_AUTH", "HTTP_SSL", "HTTP_SSL_VERIFY"]).map { "CONSUL_" + $0 }
       names += [
         first("CONSUL_CACERT", "CONSUL_CAPATH"),
@@ -53,7 +53,7 @@ extension DaemonConfiguration {
         unless("--namespace", "CONSUL_NAMESPACE"), unless("--partition", "CONSUL_PARTITION"),
       ]
     }
-    if settings["--vault-addr"] != nil || settings["--verify-target"] != nil {
+    if discovery.probeSettings != nil {
       names += shared.map(vault)
       names.append(environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY")
       names.append(

@@ -87,9 +87,7 @@ final class Supervisor {
     log = Log.lines(logWriter, level: configuration.logLevel)
     lifecycleLog = Log.lines(logWriter, level: .info)
     service = SystemdNotifier(environment: environment, log: log)
-    cell = ActiveNodeCell(
-      status: DiscoveryStatus(source: configuration.consulHostPort == nil ? .probe : .consul),
-      time: .system)
+    cell = ActiveNodeCell(status: configuration.discovery.initialStatus, time: .system)
     let metrics = MetricsRegistry()
     registerProcess(in: metrics)
     credentials = try configuration.tls.map { [log, logWriter] (tls) throws(StartupError) in

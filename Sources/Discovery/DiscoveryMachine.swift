@@ -2,286 +2,294 @@ import Redirect
 import Sys
 import Telemetry
 
-/// The logic of discovery without thread and sockets: it says what to ask, takes the answers, and
-/// publishes the result.
+/// Discovery without thread, sockets and clock: it returns requests, takes their results, and
+/// publishes the target. Not thread-safe.
 ///
-/// Not thread-safe: its owner calls it from one thread. The caller passes in the time, so that
-/// tests need not wait.
+/// ```
+/// MemberSource ─► Membership ─► Prober ─► ClusterAffinity ─► Selection ─► Publisher
+/// ```
 final class DiscoveryMachine {
-  var configuration: DiscoveryConfiguration
-  let metrics: DiscoveryMetrics
-  let random: () -> Double
   let publisher: Publisher
-
-  var consul: ConsulWatch?
-  /// Consul's last usable answer. Nil without Consul, before the first answer, and after the last
-  /// one has expired.
-  private(set) var catalogue: Catalogue?
-  /// The nodes behind each `--vault-addr`; nil if Consul is asked.
-  var names: NameTable?
-  /// Target names whose addresses could be this redirector's own.
-  var targetHosts = TargetHosts()
-  var lookupsOut: Set<DNSQuery> = []
-  /// The nodes that are asked themselves; nil if none are.
-  var nodes: Prober?
-  /// The last answer to `/v1/sys/health`, and what it says.
-  var lastHealth: (answer: OutboundResponse, state: HealthState)?
-  /// The nodes of the catalogue that may be asked; empty without Consul.
-  private(set) var listed: [NodePlace] = []
-  /// A node that is asked has another address in Consul now, so open connections lead to the old
-  /// host. `reload` resets this.
-  private(set) var hasMovedNodes = false
-  var vanishing = Vanishing.no
-  /// When each open question was asked.
-  private var askedAt: [Query: Moment] = [:]
-  private var consulFailures = 0
-  /// The end of a connection is ignored before this time.
-  private var nextEnd = MonotonicTime.zero
-
-  /// Whether the published node is missing from Consul's complete answers.
-  enum Vanishing: Equatable {
-    case no
-    case since(MonotonicTime)
-    /// For longer than `--vanish-grace`.
-    case forGood
-  }
+  private(set) var membership: Membership
+  /// Nil if probes are off.
+  private(set) var prober: Prober?
+  private(set) var selection = Selection(nodes: [], published: nil)
+  private var source: any MemberSource
+  private var affinity: ClusterAffinity
+  private var targets: TargetGuard
+  private var targetHosts = TargetHosts()
+  private let probes: ProbeSettings?
+  private let staleLimit: Duration
+  private let context: SourceContext
+  /// When each open request was sent.
+  private var sentAt: [Query: MonotonicTime] = [:]
+  private var openLookups: Set<DNSQuery> = []
+  /// A server that closes idle connections must not cause a probe each time.
+  private var connectionEnds = TokenBucket(capacity: 1, refill: .seconds(1))
 
   /// - Parameter random: returns numbers in 0..<1, for jitter.
   init(
     _ configuration: DiscoveryConfiguration, cell: ActiveNodeCell, log: Log,
-    metrics: DiscoveryMetrics, random: @escaping () -> Double
+    metrics: DiscoveryMetrics, random: @escaping () -> Double = { .random(in: 0..<1) }
   ) {
-    self.configuration = configuration
-    self.metrics = metrics
-    self.random = random
-    let source: DiscoveryStatus.Source
-    switch configuration.source {
-    case .consul(let consulSource):
-      consul = ConsulWatch(
-        consulSource.bounded(by: configuration.staleLimit), configuration.version)
-      nodes = consulSource.verification.map { Prober(interval: $0.interval) }
-      source = .consul
-    case .vault(let probeSource):
-      names = NameTable(probeSource)
-      nodes = Prober(
-        interval: probeSource.settings.interval, named: probeSource.addresses.count)
-      source = .probe
-    }
-    publisher = Publisher(source: source, cell: cell, log: log, metrics: metrics)
-    listNodes()
+    context = SourceContext(
+      log: DiscoveryLog(log, time: cell.time), metrics: metrics,
+      userAgent: "vault-redirector/\(configuration.version)", random: random)
+    source = configuration.makeSource(context)
+    probes = configuration.probeSettings
+    staleLimit = configuration.staleLimit
+    targets = configuration.targets
+    membership = Membership(
+      isRegistry: source.isRegistry, isProbed: probes != nil, grace: configuration.vanishGrace)
+    let configured = source.initialList?.members.count ?? 0
+    prober = probes.map { Prober(interval: $0.interval, configured: configured) }
+    affinity = ClusterAffinity(pinned: probes?.clusterID)
+    publisher = Publisher(configuration.initialStatus, cell: cell, context)
+    apply(source.initialList.map { .members($0) }, now: cell.time.now())
   }
 
-  /// This machine's names and addresses, by which a redirect to ourselves is recognised. A change
-  /// applies to the published node at once.
-  var localHosts: Set<String> {
-    get { configuration.targets.localHosts }
-    set {
-      guard newValue != localHosts else { return }
-      configuration.targets.localHosts = newValue
-      listNodes()
-      decide()
-    }
+  /// This machine's names and addresses, by which a redirect to ourselves is recognized.
+  var localHosts: Set<String> { targets.localHosts }
+
+  func setLocalHosts(_ hosts: Set<String>, now: Moment) {
+    guard hosts != localHosts else { return }
+    targets.localHosts = hosts
+    updateProbes(now: now)
+    decide(now: now)
   }
 
-  /// When to call `due` again if no answer comes before.
+  /// Everything has responded or failed once, so that one round cannot find out more.
+  var isComplete: Bool {
+    source.isComplete && prober?.isComplete != false && targetHosts.isComplete
+  }
+
+  // MARK: Requests
+
+  /// When to call `due` and `lookupsDue` again if no result comes before.
   var nextAt: MonotonicTime? {
-    var times: [MonotonicTime] = []
-    if let consul, !consul.isAsking { times.append(consul.nextAt) }
-    if !hasMovedNodes, let next = nodes?.nextAt { times.append(next) }
-    times += [names?.nextAt, targetHosts.nextAt].compactMap(\.self)
-    if let expiry { times.append(expiry) }
-    if let graceEnd { times.append(graceEnd) }
-    return times.min()
+    [source.nextAt, prober?.nextAt, targetHosts.nextAt, expiry, graceEnd].compactMap(\.self).min()
   }
 
-  /// The questions to ask now. The caller passes the result of each to `take`.
-  func due(now: Moment) -> [(question: Query, request: OutboundRequest)] {
-    if let expiry, expiry <= now.monotonic { expire() }
+  /// The requests to send now. The caller passes each result to `take`.
+  func due(now: Moment) -> [(query: Query, request: OutboundRequest)] {
+    if let expiry, expiry <= now.monotonic {
+      membership.expire()
+      prober?.markAllOverdue()
+      publisher.expire()
+    }
     if let graceEnd, graceEnd <= now.monotonic {
-      vanishing = .forGood
+      membership.endGrace()
       decide(now: now)
     }
-    var result: [(question: Query, request: OutboundRequest)] = []
-    if let request = consul?.request(now: now.monotonic) { result.append((.consul, request)) }
-    // The old host of a node that has moved would answer over its open connection, and seem to be
-    // the node. The reload closes it.
-    if let settings = configuration.probeSettings, !hasMovedNodes {
-      // A node can leave the list while it is being asked, and come back: it then gets the answer
-      // that is on its way.
-      for question in nodes?.due(now: now.monotonic) ?? []
-      where askedAt[.probe(question)] == nil {
-        result.append((.probe(question), request(question, settings)))
-      }
+    var due = source.requests(now: now.monotonic).map { (query: Query.source($0), request: $1) }
+    // A node can leave the list and return while a probe is open. It then gets that probe's result.
+    for probe in prober?.due(now: now.monotonic) ?? [] where sentAt[.probe(probe)] == nil {
+      let usual = publisher.published == nil ? Probe.searchConnectionAgeMax : Probe.connectionAgeMax
+      let moved = prober?.node(at: probe.endpoint)?.connectionAgeMax(now: now.monotonic)
+      let request = probes?.request(
+        probe, userAgent: context.userAgent, connectionAgeMax: min(usual, moved ?? usual))
+      if let request { due.append((.probe(probe), request)) }
     }
-    for (question, _) in result { askedAt[question] = now }
-    publisher.catchUp()
-    return result
+    for (query, _) in due { sentAt[query] = now.monotonic }
+    context.log.catchUp()
+    return due
   }
 
-  /// Takes the answer to a question, or its failure.
-  func take(
-    _ result: Result<OutboundResponse, OutboundFailure>, to question: Query, now: Moment
-  ) {
-    let asked = (askedAt.removeValue(forKey: question) ?? now).monotonic
-    metrics.count(
-      result, of: question == .consul ? .consul : .probe, took: now.monotonic - asked)
-    switch question {
-    case .consul: takeConsul(result, now: now)
-    case .probe(.health(let endpoint)): takeHealth(result, at: endpoint, asked: asked, now: now)
-    case .probe(.activeTime(let endpoint)):
-      let answer: OutboundResponse? = if case .success(let answer) = result { answer } else { nil }
-      nodes?.take(activeTime: answer.flatMap(LeaderAnswer.activeTime), at: endpoint)
+  /// The names to resolve now. The caller passes the results to `take`.
+  func lookupsDue(now: Moment) -> [DNSQuery] {
+    (source.lookups(now: now.monotonic) + targetHosts.due(now: now.monotonic))
+      .filter { openLookups.insert($0).inserted }
+  }
+
+  /// Probes all nodes at once if the idle connection to one has ended: it may have failed.
+  func connectionEnded(_ query: Query, now: Moment) {
+    guard case .probe = query, connectionEnds.take(now: now.monotonic) == nil else { return }
+    prober?.hurry(now: now.monotonic)
+  }
+
+  /// Rereads the token, and makes all requests and lookups due. The caller has cancelled the open
+  /// requests.
+  func reload(now: Moment) {
+    sentAt = [:]
+    prober?.restart(now: now.monotonic)
+    targetHosts.resolveAgain(now: now.monotonic)
+    source.reload(now: now.monotonic)
+  }
+
+  /// When the known state becomes too old to use. The time also runs while the source seems to
+  /// respond, since a hanging query is noticed late.
+  private var expiry: MonotonicTime? {
+    let status = publisher.status
+    guard staleLimit > .zero, let last = status.lastKnown,
+      publisher.published != nil || status.state == .silent
+    else { return nil }
+    return last.monotonic + staleLimit
+  }
+
+  private var graceEnd: MonotonicTime? {
+    publisher.status.state == .current ? membership.graceEnd : nil
+  }
+
+  // MARK: Results
+
+  func take(_ result: OutboundResult, of query: Query, now: Moment) {
+    let sent = sentAt.removeValue(forKey: query) ?? now.monotonic
+    let peer =
+      if case .source = query { publisher.status.source } else { DiscoveryStatus.Source.probe }
+    context.metrics.count(result, of: peer, took: now.monotonic - sent)
+    switch query {
+    case .source(let id): apply(source.take(result, id: id, now: now.monotonic), now: now)
+    case .probe(.health(let endpoint)):
+      take(HealthReport(result), at: endpoint, sent: sent, now: now)
+    case .probe(.leader(let endpoint)):
+      prober?.take(activeSince: LeaderReport(result)?.activeSince, at: endpoint)
     }
     decide(now: now)
-    if case .probe(.health(let endpoint)) = question, let node = nodes?.node(at: endpoint),
-      node.node.target == publisher.published?.target, node.word.isActive
+    if case .probe(.health(let endpoint)) = query, let node = prober?.node(at: endpoint),
+      node.member.target == publisher.published?.target, node.result.isActive
     {
-      publisher.heard(at: now)
+      publisher.confirm(at: now)
     }
   }
 
-  /// Asks all nodes at once, since the idle connection over which this question was asked has
-  /// ended: the node may have failed.
-  func connectionEnded(_ question: Query, now: Moment) {
-    guard case .probe = question, now.monotonic >= nextEnd else { return }
-    // Once a second at most: a server that closes or writes to idle connections must not cause a
-    // probe each time.
-    nextEnd = now.monotonic + .seconds(1)
-    nodes?.hurry(now: now.monotonic)
+  /// Takes several lookups at once, because each decision looks at all members.
+  func take(_ lookups: [Resolver.Finished], now: Moment) {
+    guard !lookups.isEmpty else { return }
+    var update: SourceUpdate?
+    for (query, result) in lookups {
+      openLookups.remove(query)
+      context.metrics.count(result)
+      if case .success(let list) = result { targets.found[query.host] = list.map(\.address) }
+      targetHosts.take(query, now: now.monotonic)
+      update = source.take(result, of: query, now: now.monotonic) ?? update
+    }
+    if update == nil { updateProbes(now: now) } else { apply(update, now: now) }
+    reportSilence()
+    decide(now: now)
   }
 
-  private func takeConsul(_ result: Result<OutboundResponse, OutboundFailure>, now: Moment) {
-    guard case .consul(let source) = configuration.source,
-      let finding = consul?.take(result, now: now.monotonic, random: random())
-    else { return }
-    metrics.update { [consul] in
-      $0.knowsLeader = consul?.freshness?.knowsLeader
-      $0.lastContact = consul?.freshness?.lastContact
+  private func take(
+    _ report: HealthReport, at endpoint: NodeEndpoint, sent: MonotonicTime, now: Moment
+  ) {
+    guard let old = prober?.node(at: endpoint) else { return }
+    publisher.probed(old, report.state, now: now.monotonic)
+    prober?.take(report, at: endpoint, sent: sent, now: now.monotonic, random: context.random())
+    let current = publisher.published.flatMap { prober?.node(at: $0.target)?.member.knownEndpoint }
+    let outcome = ProbeOutcome(endpoint: endpoint, report: report, current: current)
+    apply(source.observe(outcome, now: now.monotonic), now: now)
+    if !source.isRegistry, report.state.isReported {
+      // Another node's response does not confirm the target.
+      publisher.succeed(at: now, membership.list?.warning, confirms: publisher.published == nil)
     }
-    switch finding {
-    case .repeating:
-      publisher.debug(.consulResponseStale, "consul's response is stale; querying its leader")
-    case .failure(let reason):
-      consulFailures += 1
-      publisher.fellSilent(reason)
-    case .instances(let entries, let completeness, let note):
-      takeCatalogue(
-        Catalogue(entries, rules: source.rules, completeness: completeness), note: note, now: now)
-    }
+    reportSilence()
   }
 
-  private func takeCatalogue(_ new: Catalogue, note: String?, now: Moment) {
-    // If nodes are asked themselves, one that Consul lists as a standby can be the published one.
-    let mayConfirm = nodes == nil || confirms(new) ?? true
-    switch new.completeness {
-    case .complete:
-      catalogue = new
-      publisher.answered(at: now, note: note, confirms: mayConfirm)
-    case .partial:
-      // A partial answer proves only that its nodes exist, so older ones stay. They go if it has
-      // the active node and nodes are not asked themselves: no other node is active then.
-      let isEnough = nodes == nil && new.namesActive
-      catalogue = isEnough ? new : catalogue.map { new.completed(by: $0) } ?? new
-      if new.namesActive {
-        publisher.answered(at: now, note: note, confirms: mayConfirm)
-      } else {
-        publisher.fellSilent(
-          note ?? "consul is rebuilding its catalogue",
-          logging: (.consulResponsePartial, "consul's response is incomplete"))
-      }
-    case .outdated:
-      publisher.fellSilent(
-        note ?? "consul's answer is old",
-        logging: (.consulResponseStale, "consul's responses are stale"))
-      // That no node is active may be old, too.
-      let isAllWeKnow = catalogue == nil || catalogue?.completeness == .outdated
-      if confirms(new) ?? isAllWeKnow { publisher.heard(at: now) }
-      // An outdated answer is used only if there is no better one.
-      guard catalogue == nil || (catalogue?.completeness == .outdated && publisher.published == nil)
-      else { return }
-      catalogue = new
-    }
-    // Nodes that a partial answer leaves out may still exist.
-    let old = new.completeness == .complete ? [] : listed
-    let all = new.askable + old.filter { new.registration(of: $0.node.target) == nil }
-    listed = Array(all.prefix(ServiceEntry.instancesMax))
-    let moved = (nodes?.nodes ?? []).contains { old in
-      listed.contains { $0.node.target == old.node.target && !$0.isSame(as: old.place) }
-    }
-    hasMovedNodes = hasMovedNodes || moved
-    listNodes()
-    nodes?.hurry(now: now.monotonic)
+  /// Without a registry, discovery has failed when no node responds.
+  private func reportSilence() {
+    guard !source.isRegistry, let prober, prober.isComplete, !prober.hasResponse else { return }
+    publisher.fail(prober.failures)
   }
 
-  /// Whether Consul lists the published node as active; nil if no node is published.
-  private func confirms(_ catalogue: Catalogue) -> Bool? {
-    publisher.published.map { catalogue.registration(of: $0.target) == .active }
-  }
-
-  func decide(now: Moment? = nil) {
-    noteVanishing(now: now)
-    let selection = selection
-    let decision = selection.decision
-    publisher.seen(selection, catalogue, index: consul?.index)
-    if case .publish(let node) = decision, node != publisher.published || !publisher.hasPublished {
-      publisher.publish(node)
-      vanishing = .no
-      listNodes()
+  private func apply(_ update: SourceUpdate?, now: Moment) {
+    switch update {
+    case nil: break
+    case .failure(let reason): publisher.fail(reason)
+    case .members(let list):
+      if source.isRegistry { reportFreshness(of: list, now: now) }
+      guard membership.take(list, hasTarget: publisher.published != nil) else { return }
+      updateProbes(now: now)
+      if source.isRegistry { prober?.hurry(now: now.monotonic) }
     }
   }
 
-  /// Starts and ends the grace period of a published node that Consul no longer lists.
-  private func noteVanishing(now: Moment?) {
-    guard let published = publisher.published, let catalogue,
-      catalogue.completeness == .complete, catalogue.registration(of: published.target) == nil
-    else {
-      vanishing = .no
-      return
+  private func reportFreshness(of list: MemberList, now: Moment) {
+    let listsTarget = publisher.published.map { node in
+      list.members.contains { $0.target == node.target && $0.claim == .active }
     }
-    if vanishing == .no, let now { vanishing = .since(now.monotonic) }
-  }
-
-  private func expire() {
-    catalogue = nil
-    nodes?.doubtAll()
-    publisher.expired()
-  }
-
-  /// Every source has answered or failed once, so that asking once cannot find out more.
-  var hasAskedAll: Bool {
-    if case .consul(let source) = configuration.source, catalogue == nil {
-      return consulFailures >= source.access.endpoints.count
+    switch list.completeness {
+    case .partial where !list.hasActive:
+      publisher.fail(list.warning ?? "the registry is being rebuilt", as: .partial)
+    case .complete, .partial:
+      // With probes, the target can be a node that the registry lists as a standby.
+      publisher.succeed(at: now, list.warning, confirms: prober == nil || listsTarget ?? true)
+    case .stale:
+      publisher.fail(list.warning ?? "the response is stale", as: .stale)
+      // That no node is active may be stale, too.
+      let isAllWeKnow = membership.list.map { $0.completeness == .stale } ?? true
+      if listsTarget ?? isAllWeKnow { publisher.confirm(at: now) }
     }
-    return names?.isComplete != false && nodes?.isComplete != false && targetHosts.isComplete
   }
 
-  /// Reads the token again, and asks all servers and looks up all names at once. It gives up all
-  /// open questions: their answers must not be passed to `take` any more.
-  func reload(now: Moment) {
-    askedAt = [:]
-    hasMovedNodes = false
-    nodes?.askAgain(now: now.monotonic)
-    names?.lookUpAgain(now: now.monotonic)
-    targetHosts.lookUpAgain(now: now.monotonic)
-    consul?.reload(now: now.monotonic)
-    if let error = consul?.tokenError { publisher.keptToken(error) }
+  // MARK: Selection
+
+  /// Gives the prober the members that may be probed, and the current target even if it is no longer
+  /// listed.
+  private func updateProbes(now: Moment) {
+    defer { watchHosts() }
+    guard let old = prober else { return }
+    var members = membership.probeable
+    var current: (old: Member, new: Member)?
+    if let node = publisher.published {
+      let before = old.node(at: node.target)?.member ?? Member(node)
+      let index =
+        members.firstIndex { $0.target == node.target }
+        ?? members.firstIndex { $0.isSame(as: before) }
+      var member = index.map { members.remove(at: $0) } ?? source.renewed(before)
+      member.isListed = index != nil || source.isRegistry
+      // First, since only the first members are probed.
+      members.insert(member, at: 0)
+      current = (before, targets.applied(to: member))
+    }
+    members = members.map(targets.applied).filter { $0.isConfigured || $0.claim.exclusion == nil }
+    prober?.replace(members, now: now.monotonic)
+    guard let current else { return }
+    if !current.new.isSame(as: current.old) {
+      // The target leads to another address now, and the node there has not responded yet.
+      publisher.publish(nil)
+    } else if current.new.node != current.old.node {
+      // The same node, but clients reach it by another name now.
+      publisher.publish(current.new.claim.exclusion == nil ? current.new.node : nil)
+    }
+  }
+
+  /// Has the names resolved that could be this redirector's own.
+  private func watchHosts() {
+    let members = (membership.list?.members ?? []) + (prober?.nodes.map(\.member) ?? [])
+    let urls = members.map(\.target) + members.compactMap(\.knownEndpoint?.peer)
+    let hosts = Set(urls.filter(targets.wantsAddresses).map(\.host))
+    targetHosts.replace(hosts)
+    targets.found = targets.found.filter { hosts.contains($0.key) }
+  }
+
+  private func decide(now: Moment) {
+    membership.track(publisher.published?.target, now: now.monotonic)
+    var nodes = Selection.Node.all(membership, prober, targets, published: publisher.published)
+    if let probed = prober {
+      prober?.foreign = affinity.apply(
+        to: &nodes, probed, published: publisher.published, expectsMore: !source.isComplete,
+        now: now.monotonic)
+    }
+    selection = Selection(
+      nodes: nodes, published: publisher.published,
+      isIncomplete: membership.isUnknown || !source.isComplete || prober?.isComplete == false)
+    publisher.show(selection, membership.list, affinity)
+    guard case .publish(let node) = selection.decision else { return }
+    if let probed = node.flatMap({ prober?.node(at: $0.target) }),
+      let old = affinity.follow(probed.clusterID)
+    {
+      publisher.clusterChanged(from: old, to: probed)
+    }
+    let isNew = node != publisher.published
+    publisher.publish(node)
+    guard isNew else { return }
+    membership.track(nil, now: now.monotonic)
+    updateProbes(now: now)
   }
 }
 
-/// A question, and the server it goes to.
+/// Identifies an open request.
 enum Query: Hashable, Sendable {
-  case consul
+  /// With the source's own `id`.
+  case source(Int)
   case probe(Probe)
-}
-
-/// A question to one node.
-enum Probe: Hashable, Sendable {
-  case health(NodeEndpoint)
-  case activeTime(NodeEndpoint)
-
-  var endpoint: NodeEndpoint {
-    switch self {
-    case .health(let endpoint), .activeTime(let endpoint): endpoint
-    }
-  }
 }

@@ -9,20 +9,21 @@ final class DiscoveryMetrics: Sendable {
   struct Values {
     /// By source and result.
     var requests: [DiscoveryStatus.Source: [String: UInt64]] = [:]
-    /// How long answered requests took, by source.
+    /// How long completed requests took, by source.
     var durations: [DiscoveryStatus.Source: DurationHistogram] = [:]
     /// The sums of `durations`, in seconds.
     var seconds: [DiscoveryStatus.Source: Double] = [:]
-    /// The key is true for lookups that were answered.
+    /// The key is true for lookups that succeeded.
     var lookups: [Bool: UInt64] = [:]
     var changes: UInt64 = 0
     var candidates = 0
+    var clusters = 0
     var refusedTargets: UInt64 = 0
     /// Node rejections, counted when a node's rejection reason changes.
-    var refusals: [Rejection.Reason: UInt64] = [:]
+    var rejections: [Rejection.Reason: UInt64] = [:]
     var knowsLeader: Bool?
     var lastContact: Duration?
-    /// The last status of each probed node; 0 for no answer.
+    /// The last status of each probed node; 0 for no response.
     var probeStatus: [(node: String, status: Int)] = []
   }
 
@@ -33,12 +34,12 @@ final class DiscoveryMetrics: Sendable {
   }
 
   func count(
-    _ result: Result<OutboundResponse, OutboundFailure>, of source: DiscoveryStatus.Source,
+    _ result: OutboundResult, of source: DiscoveryStatus.Source,
     took duration: Duration
   ) {
     let name =
       switch result {
-      case .success(let answer): answer.status == 200 || source == .probe ? "ok" : "status"
+      case .success(let response): response.status == 200 || source == .probe ? "ok" : "status"
       case .failure(let failure): failure.kind.rawValue
       }
     update { values in
@@ -51,9 +52,9 @@ final class DiscoveryMetrics: Sendable {
     }
   }
 
-  func count(_ answer: DNSResult) {
-    let isAnswer = if case .success = answer { true } else { false }
-    update { $0.lookups[isAnswer, default: 0] += 1 }
+  func count(_ result: DNSResult) {
+    let isSuccess = if case .success = result { true } else { false }
+    update { $0.lookups[isSuccess, default: 0] += 1 }
   }
 
   func families(_ snapshot: ActiveNodeSnapshot, at now: Moment) -> [MetricFamily] {
@@ -86,6 +87,9 @@ final class DiscoveryMetrics: Sendable {
         help: "Nodes eligible as the target; more than 1 if several claim to be active.",
         [MetricSample(Double(values.candidates))]),
       MetricFamily(
+        "clusters", .gauge, help: "Clusters among the probed nodes; more than 1 is a mistake.",
+        [MetricSample(Double(values.clusters))]),
+      MetricFamily(
         "vault_nodes", .gauge, help: "Nodes by their last known state.",
         states.sorted { $0.key < $1.key }.map {
           MetricSample(Double($0.value), [("state", $0.key)])
@@ -102,7 +106,7 @@ final class DiscoveryMetrics: Sendable {
         "discovery_refusals_total", .counter,
         help: "Node rejections, counted when a node's rejection reason changes.",
         Rejection.Reason.allCases.map {
-          MetricSample(Double(values.refusals[$0] ?? 0), [("reason", $0.rawValue)])
+          MetricSample(Double(values.rejections[$0] ?? 0), [("reason", $0.rawValue)])
         }),
     ]
   }
@@ -135,9 +139,9 @@ final class DiscoveryMetrics: Sendable {
       MetricFamily(
         "discovery_lookups_total", .counter,
         help: "DNS lookups by result.",
-        [true, false].map { isAnswer in
+        [true, false].map { isSuccess in
           MetricSample(
-            Double(values.lookups[isAnswer] ?? 0), [("result", isAnswer ? "ok" : "error")])
+            Double(values.lookups[isSuccess] ?? 0), [("result", isSuccess ? "ok" : "error")])
         }),
       MetricFamily(
         "discovery_last_success_timestamp_seconds", .gauge,

@@ -4,17 +4,17 @@ package import Sys
 package import Telemetry
 
 /// Finds the active node and publishes it, on its own thread named `discovery`.
-// Unchecked: only the discovery thread uses `loop`, `hasWarnedOfHosts` and `isFailing`, with two
+// Unchecked: only the discovery thread uses `driver`, `hasWarnedOfHosts` and `isFailing`, with two
 // exceptions. Any thread may use the loop's waker, and `deinit` runs when no other thread can reach
 // this object. All other properties are constants that are Sendable themselves.
 package final class DiscoveryThread: @unchecked Sendable {
-  /// The shortest time between two reloads. A reload gives up all open questions. If reloads came
-  /// faster than answers, no answer would ever arrive, and each reload would leave behind a lookup
+  /// The shortest time between two reloads. A reload cancels all open requests. If reloads came
+  /// faster than responses, no response would ever arrive, and each reload would leave behind a lookup
   /// that libcurl cannot stop.
   static let reloadInterval = Duration.seconds(2)
   /// The longest wait of the thread, also if there is nothing to do: so it is soon known to hang.
   private static let waitMax = Duration.seconds(1)
-  /// The thread hangs if it has not turned since this many calls of `check`.
+  /// The thread hangs if it has not iterated for this many calls of `check`.
   static let missedChecksMax = 5
 
   private let configuration: DiscoveryConfiguration
@@ -22,8 +22,7 @@ package final class DiscoveryThread: @unchecked Sendable {
   private let log: Log
   private let time: TimeSource
   private let findHosts: @Sendable () -> LocalHosts
-  private let loop: TransferLoop
-  private let lookups: Resolver
+  private let driver: Driver
   private let metrics = DiscoveryMetrics()
   private var hasWarnedOfHosts = false
   private var isFailing = false
@@ -45,8 +44,7 @@ package final class DiscoveryThread: @unchecked Sendable {
     self.log = log
     self.time = time
     self.findHosts = findHosts
-    loop = TransferLoop()
-    lookups = Resolver(waking: loop.waker)
+    driver = Driver(time: time)
   }
 
   /// Starts the thread; call it once.
@@ -57,19 +55,19 @@ package final class DiscoveryThread: @unchecked Sendable {
     thread.withLock { $0 = started.take() }
   }
 
-  /// Ends the thread and waits for it. All open questions are given up at once.
+  /// Ends the thread and waits for it. All open requests are cancelled at once.
   ///
   /// - Parameter limit: how long to wait. A thread that hangs for longer ends with the process.
   /// - Returns: whether the thread has ended.
   @discardableResult
   package func stop(within limit: Duration = .seconds(1)) -> Bool {
     isStopping.store(true, ordering: .releasing)
-    loop.waker.wake()
+    driver.loop.waker.wake()
     return thread.withLock { $0.take() }?.join(within: limit) ?? true
   }
 
   /// Notices when the thread hangs, for example because it reads a token from a file system that
-  /// does not answer. Health, metrics and `--stale-limit` then work as if no source answered. Call
+  /// does not respond. Health, metrics and `--stale-limit` then work as if no source responded. Call
   /// it once a second, always on the same thread.
   ///
   /// - Returns: whether the thread runs.
@@ -94,11 +92,11 @@ package final class DiscoveryThread: @unchecked Sendable {
     return false
   }
 
-  /// Reads the token again and asks all servers at once, or as soon as the last reload is two
+  /// Reads the token again and queries all servers at once, or as soon as the last reload is two
   /// seconds old.
   package func reload() {
     isReloading.store(true, ordering: .releasing)
-    loop.waker.wake()
+    driver.loop.waker.wake()
   }
 
   /// Adds the metrics of discovery to `registry`. Call it once.
@@ -109,48 +107,37 @@ package final class DiscoveryThread: @unchecked Sendable {
   }
 
   private func run() {
-    let machine = DiscoveryMachine(configuration, cell: cell, log: log, metrics: metrics) {
-      Double.random(in: 0..<1)
-    }
-    var nextLook = time.now().monotonic
-    var nextReload = nextLook
+    let machine = DiscoveryMachine(configuration, cell: cell, log: log, metrics: metrics)
+    var nextHostsUpdate = time.now().monotonic
+    var nextReload = nextHostsUpdate
     while !isStopping.load(ordering: .acquiring) {
       let start = time.now().monotonic
-      let isAsked =
+      let isRequested =
         start >= nextReload && isReloading.exchange(false, ordering: .acquiringAndReleasing)
-      if isAsked || start >= nextLook {
-        nextLook = start + LocalHosts.interval
+      if isRequested || start >= nextHostsUpdate {
+        nextHostsUpdate = start + LocalHosts.interval
         // If this machine has a new address, the published node could be this redirector itself.
-        let isMoved = lookAround(machine)
-        if isAsked || isMoved {
+        let isMoved = updateLocalHosts(machine)
+        if isRequested || isMoved {
           nextReload = start + Self.reloadInterval
-          loop.forgetConnections()
+          driver.loop.forgetConnections()
           machine.reload(now: time.now())
         }
       }
-      let now = time.now()
-      let due = machine.due(now: now)
-      // `due` has withdrawn a node that expired while the thread hung. Main may be silent again.
+      driver.send(machine)
+      // Only now: `send` has withdrawn a target that expired while the thread hung.
       heartbeat.beat()
-      for (question, request) in due { loop.start(request, for: question) }
-      for question in machine.lookupsDue(now: now) { lookups.start(question) }
-      var next = min(machine.nextAt ?? nextLook, nextLook)
-      if isReloading.load(ordering: .acquiring) { next = min(next, nextReload) }
-      let events = loop.turn(timeout: min(max(.zero, next - now.monotonic), Self.waitMax))
-      for question in events.ended { machine.connectionEnded(question, now: time.now()) }
-      for (question, result) in events.finished {
-        machine.take(result, to: question, now: time.now())
-      }
-      machine.take(lookups.takeFinished(), now: time.now())
-      if machine.hasMovedNodes { isReloading.store(true, ordering: .releasing) }
+      var deadline = min(nextHostsUpdate, time.now().monotonic + Self.waitMax)
+      if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }
+      driver.receive(machine, until: deadline)
       warnOfFailure()
     }
-    loop.cancelAll()
+    driver.loop.cancelAll()
   }
 
-  /// Logs that libcurl cannot wait for answers: once, until it can wait again.
+  /// Logs that libcurl cannot wait for responses: once, until it can wait again.
   private func warnOfFailure() {
-    if loop.isFailing, !isFailing {
+    if driver.loop.isFailing, !isFailing {
       log.error(
         .discoveryPollFailed,
         """
@@ -158,7 +145,7 @@ package final class DiscoveryThread: @unchecked Sendable {
         memory or descriptors have run out
         """)
     }
-    isFailing = loop.isFailing
+    isFailing = driver.loop.isFailing
   }
 
   /// Updates this machine's names and addresses. If the kernel does not return the addresses, the
@@ -166,7 +153,7 @@ package final class DiscoveryThread: @unchecked Sendable {
   /// ourselves can compare names only.
   ///
   /// - Returns: whether names or addresses changed.
-  private func lookAround(_ machine: DiscoveryMachine) -> Bool {
+  private func updateLocalHosts(_ machine: DiscoveryMachine) -> Bool {
     let hosts = findHosts()
     let names = machine.localHosts
     if let failure = hosts.failure {
@@ -180,10 +167,10 @@ package final class DiscoveryThread: @unchecked Sendable {
           metadata: ["reason": "\(failure)"])
       }
       hasWarnedOfHosts = true
-      machine.localHosts = names.union(hosts.names)
+      machine.setLocalHosts(names.union(hosts.names), now: time.now())
     } else {
       hasWarnedOfHosts = false
-      machine.localHosts = hosts.names
+      machine.setLocalHosts(hosts.names, now: time.now())
     }
     return machine.localHosts != names
   }

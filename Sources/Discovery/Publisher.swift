@@ -2,71 +2,73 @@ import Redirect
 import Sys
 import Telemetry
 
-/// Publishes what discovery found, reports it to health, counts, and logs each change once.
+/// Publishes the target and the status of discovery, and logs and counts each change once.
 ///
-/// It logs a change of the active node last, so that health and metrics already agree with the line
-/// when an operator reads it.
+/// It logs a change of the target last, so that health and metrics already agree with the line when
+/// an operator reads it.
 final class Publisher {
+  enum Failure {
+    case noResponse, partial, stale
+  }
+
   private let cell: ActiveNodeCell
-  private let log: PacedLog
+  private let log: DiscoveryLog
   private let metrics: DiscoveryMetrics
   private(set) var status: DiscoveryStatus
-  /// The source's last error, or what was unusual about its last answer.
-  private var sourceNote: String?
-  private var refusals: [RedirectTarget: Rejection] = [:]
-  private var lastSelection: Selection?
-  private var lastCatalogue: Catalogue?
-  private var lastForbidden: [String] = []
-  private var hasSeenSeveral = false
-  private var hasFoundNode = false
-  /// A result has been published: a node, or that none is active.
-  private(set) var hasPublished = false
-
-  init(
-    source: DiscoveryStatus.Source, cell: ActiveNodeCell, log: Log, metrics: DiscoveryMetrics
-  ) {
-    self.cell = cell
-    self.log = PacedLog(log, time: cell.time)
-    self.metrics = metrics
-    status = DiscoveryStatus(source: source)
-  }
-
-  /// The node that clients are sent to; only this object changes it.
+  /// The current target.
   private(set) var published: ActiveNode?
+  private(set) var views: [NodeView] = []
+  /// The source's last error, or what was wrong with its last list.
+  private var sourceError: String?
+  private var shown: (selection: Selection, list: MemberList?)?
+  private var rejections: [RedirectTarget: Rejection.Reason] = [:]
+  private var hasFoundTarget = false
+  /// What the last logged reason for having no target came from; nil while there is a target.
+  private var loggedCause: [String]?
 
-  /// The source has answered.
-  ///
-  /// - Parameters:
-  ///   - note: what is unusual about the answer; nil for nothing.
-  ///   - confirms: whether the answer says anything about the published node.
-  func answered(at time: Moment, note: String?, confirms: Bool = true) {
-    let old = status
-    status.state = .current
-    status.lastSuccess = time
-    if confirms { status.lastKnown = time }
-    say(note)
-    if old.state == .silent || old.state == .expired {
-      log.warning(
-        .discoveryRecovered, isConsul ? "consul responds again" : "a vault node responds again")
-    }
-    if let note, note != old.lastError { log.warning(.discoveryWarning, "\(note)") }
+  init(_ status: DiscoveryStatus, cell: ActiveNodeCell, _ context: SourceContext) {
+    self.status = status
+    self.cell = cell
+    log = context.log
+    metrics = context.metrics
   }
 
-  /// The published state was confirmed at `time`, although the source may not answer.
-  func heard(at time: Moment) {
+  // MARK: The source
+
+  /// - Parameter confirms: whether the response says anything about the target.
+  func succeed(at time: Moment, _ warning: String?, confirms: Bool) {
+    let (oldState, oldError) = (status.state, sourceError)
+    (status.state, status.lastSuccess, sourceError) = (.current, time, warning)
+    if confirms { status.lastKnown = time }
+    report()
+    if oldState == .silent || oldState == .expired {
+      log.warning(.discoveryRecovered, "\(status.source.peer) responds again")
+    }
+    if let warning, warning != oldError { log.warning(.discoveryWarning, "\(warning)") }
+  }
+
+  /// The published state was confirmed at `time`, although the source may be failing.
+  func confirm(at time: Moment) {
     status.lastKnown = time
     cell.report(status)
   }
 
-  /// The source has failed. What was known before stays in use.
-  ///
-  /// - Parameter line: what is wrong with the source's answer; nil if there is no answer.
-  func fellSilent(_ reason: String, logging line: (Event, Log.Message)? = nil) {
+  /// What was known before stays in use.
+  func fail(_ reason: String, as failure: Failure = .noResponse) {
     let isNew = status.state == .starting || status.state == .current
     if isNew { status.state = .silent }
-    say(sanitized(reason))
-    let (event, message) =
-      line ?? (.discoveryFailed, isConsul ? "consul query failed" : "no vault node responds")
+    sourceError = reason
+    report()
+    let (event, message): (Event, Log.Message) =
+      switch failure {
+      case .noResponse:
+        (
+          .discoveryFailed,
+          status.source == .consul ? "consul query failed" : "no vault node responds"
+        )
+      case .partial: (.consulResponsePartial, "consul's response is incomplete")
+      case .stale: (.consulResponseStale, "consul's responses are stale")
+      }
     if isNew {
       let kept = published?.target.origin ?? "no node"
       log.warning(event, message, metadata: ["reason": "\(reason)", "kept": "\(kept)"])
@@ -75,11 +77,10 @@ final class Publisher {
     }
   }
 
-  /// Gives up the published node after the stale limit.
-  func expired() {
+  /// Gives up the target after the stale limit.
+  func expire() {
     status.state = .expired
     cell.report(status)
-    // Without a node, clients were not redirected before either.
     if published != nil {
       log.error(
         .discoveryExpired,
@@ -89,186 +90,147 @@ final class Publisher {
     publish(nil)
   }
 
-  /// Updates the state of all nodes for health and metrics, and logs new refusals.
-  func seen(_ selection: Selection, _ catalogue: Catalogue?, index: UInt64?) {
-    status.index = index
-    // Most answers repeat the previous one.
-    guard selection != lastSelection || catalogue != lastCatalogue else { return say(sourceNote) }
-    (lastSelection, lastCatalogue) = (selection, catalogue)
-    status.nodes = NodeReport.list(selection, catalogue)
-    let candidates = selection.candidates
-    metrics.update { values in
-      values.candidates = candidates.count
-      values.probeStatus = selection.known.filter { $0.opinion != .notAsked }
-        .map { ($0.node.target.origin, $0.state.status) }
-    }
-    forbidden(selection)
-    refused(selection)
-    several(catalogue)
-    say(sourceNote)
+  // MARK: The nodes
+
+  func probed(_ old: ProbedNode, _ new: HealthState, now: MonotonicTime) {
+    // The text of a failure may have another number in it each time.
+    let (from, to) = (old.result.state.reported, new.reported)
+    // A quota refills all the time, so only its first refusal is news.
+    guard from != to, now >= old.throttledUntil || (from != .rateLimited && to != .rateLimited)
+    else { return }
+    let node: Log.Metadata = [
+      "node": "\(old.member.node.name)", "address": "\(old.member.target.authority)",
+    ]
+    log.info(
+      .nodeStateChanged, "vault node changed state",
+      metadata: node.merging(["from": "\(from.rawValue)", "to": "\(new.text)"]) { $1 })
+    guard new.isTurnedAway, old.member.target == published?.target else { return }
+    log.warning(
+      .discoveryWarning, "the active node turns probes away; keeping it for --stale-limit",
+      metadata: node.merging(["reason": "\(new.text)"]) { $1 })
   }
 
-  private func several(_ catalogue: Catalogue?) {
-    let claiming = (catalogue?.distinct ?? []).filter { $0.registration == .active }
-    let isSeveral = claiming.count > 1
-    if isSeveral, !hasSeenSeveral {
-      let names = claiming.map(\.name).joined(separator: " ")
+  /// Updates the nodes in health and metrics, and logs what is newly wrong with them.
+  func show(_ selection: Selection, _ list: MemberList?, _ affinity: ClusterAffinity) {
+    defer { report() }
+    metrics.update { $0.clusters = affinity.clusters.count }
+    let others = exchange(&status.otherClusters, with: affinity.others)
+    if others != status.otherClusters, !status.otherClusters.isEmpty {
+      log.warning(
+        .multipleClusters, "some nodes belong to another cluster, and get no clients",
+        metadata: ["clusters": "\(abridged(status.otherClusters))"])
+    }
+    // Most results repeat the previous one.
+    guard selection != shown?.selection || list != shown?.list else { return }
+    let old = exchange(&shown, with: (selection, list))
+    views = NodeView.all(selection, list)
+    (status.nodes, status.index) = (views.map(\.report), list?.index ?? status.index)
+    metrics.update { values in
+      values.candidates = selection.candidates.count
+      values.probeStatus = selection.nodes.filter { $0.health != .probesOff }
+        .map { ($0.node.target.origin, $0.state?.status ?? 0) }
+    }
+    let forbidden = selection.forbidden
+    if !forbidden.isEmpty, forbidden != old?.selection.forbidden {
+      metrics.update { $0.refusedTargets += UInt64(forbidden.count) }
+      log.error(
+        .targetRefused, "an active node is refused as target",
+        metadata: ["reason": "\(abridged(forbidden))"])
+    }
+    countRejections()
+    let active = Self.registeredAsActive(list)
+    if active.count > 1, Self.registeredAsActive(old?.list).count <= 1 {
       log.warning(
         .multipleActiveNodes,
         "several nodes are active in consul; preferring the newest registration",
-        metadata: ["nodes": "\(names)", "first": "\(claiming[0].name)"])
+        metadata: ["nodes": "\(active.joined(separator: " "))", "first": "\(active[0])"])
     }
-    hasSeenSeveral = isSeveral
   }
 
-  /// Logs the active nodes that clients must not be sent to, once for each new set of them.
-  private func forbidden(_ selection: Selection) {
-    let reasons = selection.forbidden
-    defer { lastForbidden = reasons }
-    guard !reasons.isEmpty, reasons != lastForbidden else { return }
-    metrics.update { $0.refusedTargets += UInt64(reasons.count) }
-    log.error(
-      .targetRefused, "an active node is refused as target",
-      metadata: ["reason": "\(reasons.joined(separator: "; "))"])
+  private static func registeredAsActive(_ list: MemberList?) -> [String] {
+    guard let list, !list.entries.isEmpty else { return [] }
+    return list.members.filter { $0.claim == .active }.map(\.node.name)
   }
 
-  /// Counts each node that is refused for a new reason. Warns if the node's own answer was needed,
-  /// and was missing or not usable.
-  private func refused(_ selection: Selection) {
-    var new: [RedirectTarget: Rejection] = [:]
-    for known in selection.known {
-      guard let refusal = selection.refusal(of: known) else { continue }
-      new[known.node.target] = refusal
-      guard refusals[known.node.target]?.reason != refusal.reason else { continue }
-      metrics.update { $0.refusals[refusal.reason, default: 0] += 1 }
-      let isClaiming = known.registration == .active
-      switch refusal.reason {
-      case .tls, .unexpected:
-        warn(known, refusal)
-      case .silent where isClaiming:
-        warn(known, refusal)
-      default: break
+  /// Counts each node that is rejected for a new reason, and warns if its probes fail.
+  private func countRejections() {
+    let old = exchange(&rejections, with: [:])
+    for view in views {
+      guard let node = view.node, let rejection = view.rejection else { continue }
+      let reason = rejection.reason
+      rejections[node.node.target] = reason
+      guard old[node.node.target] != reason else { continue }
+      metrics.update { $0.rejections[reason, default: 0] += 1 }
+      if reason == .tls || reason == .unexpected
+        || (reason == .unreachable && node.claim == .active)
+      {
+        log.warning(
+          .nodeUnusable, "a vault node cannot be used",
+          metadata: ["node": "\(node.node.name)", "reason": "\(rejection.text)"])
       }
     }
-    refusals = new
   }
 
-  private func warn(_ known: Selection.Known, _ refusal: Rejection) {
+  func clusterChanged(from old: String, to node: ProbedNode) {
     log.warning(
-      .nodeUnusable, "a vault node cannot be used",
-      metadata: ["node": "\(known.node.name)", "reason": "\(refusal.text)"])
+      .clusterChanged, "no node of the previous cluster is serving; following another cluster",
+      metadata: [
+        "from": "\(old)", "to": "\(node.clusterID ?? "")", "node": "\(node.member.node.name)",
+      ])
   }
 
-  /// Sets health's `last_error`: the source's own error, or why no node can be used.
-  private func say(_ note: String?) {
-    sourceNote = note
-    let refusal =
-      published == nil
-      ? refusals.values.filter { $0.reason != .denied && $0.reason != .registration }
-        .map(\.text).min() : nil
-    let isEmpty = published == nil && lastCatalogue?.nodes.isEmpty == true
-    status.lastError =
-      note ?? (isEmpty ? Self.noInstance : nil)
-      ?? refusal.map { sanitized("no node can be used: \($0)") }
-    cell.report(status)
-  }
-
-  func nodeChanged(_ name: String, from old: HealthState, to new: HealthState) {
-    log.info(
-      .nodeStateChanged, "vault node changed state",
-      metadata: ["node": "\(name)", "from": "\(old.name)", "to": "\(new.text)"])
-  }
-
-  /// Logs the result of looking up a `--vault-addr`.
-  func lookedUp(_ host: String, _ change: NameTable.Change) {
-    if let failure = change.failure {
-      log.warning(
-        .dnsFailed, "cannot resolve a vault node's name; keeping its known addresses",
-        metadata: ["name": "\(host)", "reason": "\(sanitized(failure))"])
-    }
-    if change.isBack {
-      log.warning(
-        .dnsRecovered, "a vault node's name resolves again", metadata: ["name": "\(host)"])
-    }
-    if let addresses = change.addresses {
-      log.info(
-        .dnsChanged, "a vault node's addresses changed",
-        metadata: ["name": "\(host)", "addresses": "\(addresses.joined(separator: " "))"])
-    }
-  }
-
-  /// A reload could not read the token file.
-  func keptToken(_ reason: String) {
-    log.warning(
-      .consulTokenReloadFailed, "cannot reload consul's token; keeping the old one",
-      metadata: ["reason": "\(reason)"])
-  }
-
-  func debug(_ event: Event, _ text: String) {
-    log.debug(event, "\(text)")
-  }
-
-  /// Logs what there was no room for. Call it in each turn of the loop.
-  func catchUp() { log.catchUp() }
+  // MARK: The target
 
   func publish(_ node: ActiveNode?) {
-    let old = published
-    published = node
-    hasPublished = true
-    // Why no node can be used is said only while none is.
-    if node != old { say(sourceNote) }
-    guard cell.publish(node) else { return }
-    guard node != old else { return log.change(.noActiveNode, "no active vault node") }
+    let old = exchange(&published, with: node)
+    if node != old { report() }
+    cell.publish(node)
+    // Without the texts of failures, which may differ each time.
+    let cause =
+      node != nil
+      ? nil
+      : [shown?.list?.hint ?? ""]
+        + Set(views.map { "\($0.state) \($0.rejection?.reason.rawValue ?? "")" }).sorted()
+    let isNewCause = exchange(&loggedCause, with: cause) != cause
+    guard node != old else {
+      guard isNewCause else { return }
+      return log.change(.noActiveNode, "no active vault node", metadata: ["reason": "\(reason)"])
+    }
     metrics.update { $0.changes += 1 }
     var metadata: Log.Metadata = [
       "from": "\(old?.target.origin ?? "none")", "to": "\(node?.target.origin ?? "none")",
       "node": "\(node?.name ?? "none")",
     ]
-    if node == nil { metadata["reason"] = "\(states)" }
-    let write = hasFoundNode ? log.change : log.firstNode
+    if node == nil { metadata["reason"] = "\(reason)" }
+    let write = exchange(&hasFoundTarget, with: true) ? log.change : log.firstTarget
     write(.activeNodeChanged, "active vault node changed", metadata)
-    hasFoundNode = true
   }
 
-  /// Why no node is active: the state of each, or of the first few.
-  private var states: String {
-    if status.state == .expired { return status.lastError ?? "" }
-    if status.nodes.isEmpty { return Self.noInstance }
-    let shown = status.nodes.prefix(5).map { "\($0.name) is \($0.state.rawValue)" }
-    let rest = status.nodes.count - shown.count
-    return shown.joined(separator: ", ") + (rest > 0 ? ", and \(rest) more" : "")
+  /// Why there is no target.
+  var reason: String {
+    if status.state != .current, let sourceError { return sourceError }
+    let causes = [sourceError ?? shown?.list?.hint, views.isEmpty ? nil : NodeView.summary(views)]
+    let text = causes.compactMap(\.self).joined(separator: "; ")
+    return text.isEmpty ? "no response from \(status.source.peer)" : text
   }
 
-  /// Older agents do not say that they have hidden something.
-  static let noInstance = "the service has no instance that this token may read"
+  /// Sets health's `last_error`: the source's own error, or what keeps a node from being used.
+  private func report() {
+    status.lastError = (sourceError ?? nodeError).map { sanitized($0) }
+    cell.report(status)
+  }
 
-  private var isConsul: Bool { status.source == .consul }
+  private var nodeError: String? {
+    if let published {
+      let state = views.first { $0.node?.node == published }?.node?.state
+      return state.flatMap { $0.isTurnedAway ? "\(published.name) is \($0.text)" : nil }
+    }
+    let rejections = views.compactMap { $0.node == nil ? nil : $0.rejection }
+    return shown?.list?.hint
+      ?? rejections.filter { !$0.reason.isRoutine }.map { "no node can be used: \($0.text)" }.min()
+  }
 }
 
-extension NodeReport {
-  /// Nodes in Consul's order, then those that Consul does not list. A node that is asked itself is
-  /// shown with its own state.
-  fileprivate static func list(_ selection: Selection, _ catalogue: Catalogue?) -> [NodeReport] {
-    let all = Dictionary(selection.known.map { ($0.node.target, $0) }) { first, _ in first }
-    func report(_ name: String, _ target: RedirectTarget?, _ role: NodeState) -> NodeReport {
-      let known = target.flatMap { all[$0] }
-      let isAsked = known.map { $0.opinion != .notAsked } ?? false
-      return NodeReport(
-        name: name, address: target?.authority ?? "",
-        state: isAsked ? known?.state.reported ?? role : role,
-        reason: known.flatMap(selection.refusal)?.text)
-    }
-    let registered = (catalogue?.nodes ?? []).map { node in
-      var row = report(node.name, node.target, node.role)
-      if node.target == nil, case .barred(let refusal) = node.registration {
-        row = NodeReport(name: node.name, address: "", state: node.role, reason: refusal.text)
-      }
-      return row
-    }
-    let targets = Set((catalogue?.nodes ?? []).compactMap(\.target))
-    return registered
-      + selection.known.filter { !targets.contains($0.node.target) }.map {
-        report($0.node.name, $0.node.target, .unknown)
-      }
-  }
+extension DiscoveryStatus.Source {
+  fileprivate var peer: String { self == .consul ? "consul" : "vault" }
 }

@@ -70,7 +70,7 @@ package struct RedirectTarget: Hashable, Sendable {
 package struct DiscoveryStatus: Equatable, Sendable {
   /// The servers that discovery queries.
   package enum Source: String, Sendable {
-    case consul, probe
+    case consul, probe, seed
   }
 
   /// The result of the last attempts.
@@ -94,19 +94,26 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var lastSuccess: Moment?
   /// When the source, or the published node itself, last confirmed the published state.
   package var lastKnown: Moment?
-  /// Why the last attempt failed, or what was unusual about the last response: printable ASCII of at
+  /// Why the last attempt failed, or what was unusual about the last response: one line of at
   /// most `errorBytesMax` bytes, without tokens and query strings.
   package var lastError: String?
   /// Consul's index in the last response, if it had one.
   package var index: UInt64?
   /// The state of each node, in a fixed order.
   package var nodes: [NodeReport] = []
+  /// The IDs of clusters that are among the nodes, and get no clients.
+  package var otherClusters: [String] = []
+  /// Whether a node is probed before it becomes the target.
+  package let isVerified: Bool
 
   /// The most bytes of `lastError`.
   package static let errorBytesMax = 256
 
   /// Each parameter sets the property of its name.
-  package init(source: Source, state: State = .starting, lastError: String? = nil) {
+  package init(
+    source: Source, state: State = .starting, lastError: String? = nil, isVerified: Bool = true
+  ) {
+    self.isVerified = isVerified
     self.source = source
     self.state = state
     self.lastError = lastError
@@ -148,5 +155,9 @@ package enum NodeState: String, Sendable {
   case refusing
   /// Its certificate cannot be verified.
   case untrusted
+  /// It requires a client certificate, or rejects ours.
+  case unauthorized
+  /// A rate-limit quota refuses its probes.
+  case rateLimited = "rate-limited"
   case unreachable, unknown
 }

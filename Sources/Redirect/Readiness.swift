@@ -46,7 +46,9 @@ package struct Readiness: Sendable {
   /// Whether the source says that no node is active. Without a response, one may well be. So may a
   /// node that is not allowed, or whose own response is missing.
   package var knowsNone: Bool {
-    let doubtful: [NodeState] = [.active, .untrusted, .unreachable, .unexpected, .unknown]
+    let doubtful: [NodeState] = [
+      .active, .untrusted, .unauthorized, .rateLimited, .unreachable, .unexpected, .unknown,
+    ]
     return snapshot.node == nil && snapshot.status.state == .current
       && !snapshot.status.nodes.contains { doubtful.contains($0.state) }
   }

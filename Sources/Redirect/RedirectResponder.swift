@@ -39,6 +39,12 @@ package final class RedirectResponder: Responder {
       return .rejected(status: 421, reason: hazard.rawValue)
     }
     guard let target else {
+      // A probe that has come back to us through a load balancer would wait for its own result.
+      if let agent = head.field("user-agent", in: bytes),
+        bytes.hasPrefix(agent, "vault-redirector/")
+      {
+        return write(Self.probeLoop, context, &output)
+      }
       return context.mayHold ? .hold : write(Self.noActiveNode, context, &output)
     }
     if let host = head.host, target.matches(bytes.extracting(host)) {
@@ -100,6 +106,7 @@ package final class RedirectResponder: Responder {
     503, "no active Vault node is known", fields: "Retry-After: 1\r\n")
   private static let methodNotAllowed = Response.error(
     405, "use GET or HEAD to read the health of vault-redirector", fields: "Allow: GET, HEAD\r\n")
+  private static let probeLoop = Response.error(508, "this is a vault-redirector, not a Vault node")
   private static let loop = Response.error(
     508, "this address is also the active Vault node's: a redirect would be an endless loop")
 }

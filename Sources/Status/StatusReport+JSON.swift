@@ -42,6 +42,7 @@ extension StatusReport {
     json.member("state", status.state.rawValue)
     json.member("age_seconds", answerAge?.components.seconds)
     json.member("last_error", status.lastError)
+    json.member("verified", status.isVerified)
     json.close("}")
     json.list("nodes", nodes.shown) { json, node in
       json.member("name", node.name)

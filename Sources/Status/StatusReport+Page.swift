@@ -62,10 +62,14 @@ extension StatusReport {
     guard let node = snapshot.node else {
       return "<h1>No active node\(readiness.knowsNone ? "" : " is known")</h1>\n<p>\(since)</p>"
     }
+    let caveat: HTML =
+      snapshot.status.isVerified
+      ? ""
+      : "<br>\n<small>This address is not verified: see --verify-target and --diagnose.</small>"
     return """
       <h1><bdi>\(label(node.name))</bdi></h1>
       <p>has been the active node \(since).<br>
-      Redirecting to <code>\(node.target.origin)</code></p>
+      Redirecting to <code>\(node.target.origin)</code>\(caveat)</p>
       """
   }
 
@@ -89,7 +93,9 @@ extension StatusReport {
       let isActive = isActive(node)
       let role = isActive ? "active" : node.isWell ? "well" : "unwell"
       // A healthy standby needs no rejection reason.
-      let reason: HTML = node.isWell ? "" : "<small>\(node.reason ?? "")</small>"
+      let reason: HTML =
+        node.isWell && (node.state != .active || node.reason == nil)
+        ? "" : "<small>\(node.reason ?? "")</small>"
       let name = label(node.name)
       let isNamed = node.address == name || node.address.hasPrefix(name + ":")
       let address: HTML = isNamed ? "" : "<code>\(node.address)</code>"

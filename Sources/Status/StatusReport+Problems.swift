@@ -101,7 +101,12 @@ extension StatusReport {
     let active = Set(nodes.filter { $0.state == .active && $0.reason == nil }.map(\.address))
     let several = Problem(
       severity: .warning, text: "\(active.count) nodes are active; redirecting to one of them")
-    return (active.count > 1 ? [several] : []) + unwellProblems(nodes.filter { !$0.isWell })
+    let others = snapshot.status.otherClusters.prefix(5).joined(separator: ", ")
+    let foreign = Problem(
+      severity: .warning,
+      text: "Some nodes belong to another cluster, and get no clients: \(others)")
+    return (active.count > 1 ? [several] : []) + (others.isEmpty ? [] : [foreign])
+      + unwellProblems(nodes.filter { !$0.isWell })
   }
 
   private func unwellProblems(_ unwell: [NodeReport]) -> [Problem] {
@@ -176,6 +181,7 @@ extension NodeReport {
     case .refusing: "refuses connections"
     case .unreachable: "is unreachable"
     case .untrusted: "fails TLS verification"
+    case .unauthorized: "rejects this redirector's client certificate, or requires one"
     case .unexpected: "returns an unexpected response"
     case .critical: "has a critical check in Consul"
     default: "is \(state.rawValue)"

@@ -89,6 +89,7 @@ package struct StatusReport: Sendable {
   /// Whether clients are sent to this node. With `--target-template`, others can have its address.
   func isActive(_ node: NodeReport) -> Bool {
     node.address == snapshot.node?.target.authority && node.name == snapshot.node?.name
+      && node.reason == nil
   }
 
   /// A node's display name. Without Consul the name is a URL, which is shortened to its host, or to

@@ -41,6 +41,8 @@ package enum Event: String, CaseIterable, Sendable {
   case activeNodeChanged = "active_node_changed"
   case noActiveNode = "no_active_node"
   case multipleActiveNodes = "multiple_active_nodes"
+  case multipleClusters = "multiple_clusters"
+  case clusterChanged = "cluster_changed"
   case nodeStateChanged = "node_state_changed"
   case nodeUnusable = "node_unusable"
   case targetRefused = "target_refused"

@@ -1,23 +1,22 @@
 package import Sys
 
-/// Permits one log line in 10 s, and counts the lines that it suppressed.
+/// Limits log lines that peers can cause, and counts the lines that it suppressed.
 package struct LogLimiter: Sendable {
-  private static let interval: Duration = .seconds(10)
-
-  private var next: MonotonicTime?
+  private var bucket: TokenBucket
   private var suppressed = 0
 
-  package init() {}
+  /// Permits `burst` lines at once, and then one per `interval`.
+  package init(burst: Int = 1, interval: Duration = .seconds(10)) {
+    bucket = TokenBucket(capacity: burst, refill: interval)
+  }
 
   /// Returns the number of lines suppressed since the last one, or nil if no line may be written
   /// now.
   package mutating func permit(_ now: MonotonicTime) -> Int? {
-    if let next, now < next {
+    guard bucket.take(now: now) == nil else {
       suppressed += 1
       return nil
     }
-    defer { suppressed = 0 }
-    next = now + Self.interval
-    return suppressed
+    return exchange(&suppressed, with: 0)
   }
 }

@@ -22,7 +22,8 @@ struct ConfigurationTests {
   func endpoints(text: String, forcesTLS: Bool, url: String) throws {
     let environment = Environment(["CONSUL_HTTP_SSL": forcesTLS ? "1" : "0"])
     let access = try ConsulAccess(address: text, environment: environment)
-    var watch = ConsulWatch(try ConsulSettings(access: access, rules: SelectionRules()), "1")
+    var watch = ConsulWatch(
+      try ConsulSettings(access: access, rules: SelectionRules()), userAgent: "1")
     let first = watch.request(now: .zero)
     let request = try #require(first)
     #expect(request.url == url + "/v1/health/service/vault?stale")
@@ -233,11 +234,11 @@ struct ConfigurationTests {
   @Test("A source without nodes, with a node twice, or without a service name is an error")
   func sources() throws {
     #expect(throws: DiscoveryError.self) {
-      try StaticSettings(addresses: [], security: OutboundSecurity())
+      try NodeURLs([], probes: ProbeSettings(security: OutboundSecurity()))
     }
     let address = try VaultAddress("https://a")
     #expect(throws: DiscoveryError.self) {
-      try StaticSettings(addresses: [address, address], security: OutboundSecurity())
+      try NodeURLs([address, address], probes: ProbeSettings(security: OutboundSecurity()))
     }
     let access = try ConsulAccess(address: "a:1", environment: Environment([:]))
     #expect(throws: DiscoveryError.self) {

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Health depends on whether the active node is confirmed")
 struct ConfirmationTests {
-  /// Who is asked, and how often there is an answer.
+  /// Who is queried, and how often there is a response.
   enum Mode: CaseIterable {
     case blockingQueries, rarePolls, verifiedTarget, nodesThemselves, rareProbes
   }
@@ -17,15 +17,15 @@ struct ConfirmationTests {
     case .verifiedTarget: return try .consul(rules: SelectionRules(scheme: .https), verifies: true)
     case .nodesThemselves: return try .probes(["a", "b"])
     case .rareProbes:
-      let source = try StaticSettings(
-        addresses: ["a", "b"].map { try VaultAddress("https://\($0):8200") },
-        security: OutboundSecurity(), interval: .seconds(3600))
-      return MachineFixture(DiscoveryConfiguration(source: .vault(source), version: "1.2.3"))
+      let source = try NodeURLs(
+        ["a", "b"].map { try VaultAddress("https://\($0):8200") },
+        probes: ProbeSettings(security: OutboundSecurity(), interval: .seconds(3600)))
+      return MachineFixture(DiscoveryConfiguration(source: .nodes(source), version: "1.2.3"))
     }
   }
 
-  /// Answers every question for five minutes: Consul says that `a` is active, `b` that it is a
-  /// standby, and `a` answers with `status` after the first ten seconds.
+  /// Responds to every request for five minutes: Consul says that `a` is active, `b` that it is a
+  /// standby, and `a` responds with `status` after the first ten seconds.
   ///
   /// - Returns: whether health was ever stale after 30 seconds without a confirmation.
   private func isEverStale(_ mode: Mode, status: Int) throws -> Bool {
@@ -33,13 +33,13 @@ struct ConfirmationTests {
     let settings = RedirectSettings(
       version: "1", sourceURL: "", consulHostPort: nil, healthStale: .seconds(30))
     let start = fixture.clock.now.monotonic
-    var open: [(question: Query, end: MonotonicTime)] = []
+    var open: [(query: Query, end: MonotonicTime)] = []
     var isStale = false
     while fixture.clock.now.monotonic - start < .seconds(300) {
-      for (question, request) in fixture.due() {
+      for (query, request) in fixture.due() {
         // Consul may add a sixteenth to the ten seconds for which it holds a query.
         let time = request.url.contains("index=") ? 10_625 : 2
-        open.append((question, fixture.clock.now.monotonic + .milliseconds(time)))
+        open.append((query, fixture.clock.now.monotonic + .milliseconds(time)))
       }
       let next = try #require((open.map(\.end) + [fixture.machine.nextAt].compactMap(\.self)).min())
       fixture.clock.advance(by: max(.milliseconds(1), next - fixture.clock.now.monotonic))
@@ -48,12 +48,12 @@ struct ConfirmationTests {
         isStale
         || Readiness(fixture.cell.load(), settings: settings, now: now, isDraining: false).isStale
       let isLate = now.monotonic - start > .seconds(10)
-      for (question, _) in open.filter({ $0.end <= now.monotonic }) {
-        var answer = consulResponse(entry("a"), index: mode == .rarePolls ? nil : "7")
-        if case .probe(let probe) = question {
-          answer = vaultResponse(probe.endpoint.target.host == "b" ? 429 : isLate ? status : 200)
+      for (query, _) in open.filter({ $0.end <= now.monotonic }) {
+        var response = consulResponse(entry("a"), index: mode == .rarePolls ? nil : "7")
+        if case .probe(let probe) = query {
+          response = vaultResponse(probe.endpoint.target.host == "b" ? 429 : isLate ? status : 200)
         }
-        fixture.machine.take(.success(answer), to: question, now: now)
+        fixture.machine.take(.success(response), of: query, now: now)
       }
       open.removeAll { $0.end <= now.monotonic }
     }
@@ -66,7 +66,7 @@ struct ConfirmationTests {
     #expect(try !isEverStale(mode, status: 200))
   }
 
-  @Test("A standby's answers confirm no active node")
+  @Test("A standby's responses confirm no active node")
   func unconfirmed() throws {
     #expect(try isEverStale(.nodesThemselves, status: 500))
   }

@@ -7,11 +7,11 @@ import Testing
 
 @Suite("The watcher with real connections", .timeLimit(.minutes(5)))
 struct LiveTests {
-  private static let first = StandIn.Reply.consul(entry("vault-a"), index: 7)
+  private static let first = FakeServer.Reply.consul(entry("vault-a"), index: 7)
 
   @Test("Blocking queries share one connection and send the token and our User-Agent")
   func follows() async throws {
-    let server = try StandIn([
+    let server = try FakeServer([
       Self.first, .consul(entry("vault-b"), index: 9), .consul("", index: 11),
     ])
     let fixture = try LiveFixture.consul(
@@ -34,8 +34,8 @@ struct LiveTests {
   }
 
   /// By name, because the arguments of a test are printed, and printing 50 MiB takes long.
-  static let broken: [String: StandIn.Reply] = [
-    "reset before an answer": .reset(after: []),
+  static let broken: [String: FakeServer.Reply] = [
+    "reset before a response": .reset(after: []),
     "reset in the body": .reset(after: text("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n[")),
     "ended in the body": .end(after: text("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n[")),
     "ended in a chunk": .end(
@@ -46,26 +46,26 @@ struct LiveTests {
       after: text("HTTP/1.1 200 OK\r\n\r\n") + [UInt8](repeating: 0x20, count: 50 << 20)),
     "a head of 1 MiB": .end(
       after: text("HTTP/1.1 200 OK\r\nX: ") + [UInt8](repeating: 0x61, count: 1 << 20)),
-    "10,000 deep": .answer(200, body: [UInt8](repeating: UInt8(ascii: "["), count: 10_000)),
-    "gzip": .answer(200, ["Content-Encoding: gzip"], body: [0x1f, 0x8b, 8, 0]),
-    "a redirect": .answer(302, ["Location: http://127.0.0.1:1/"], body: []),
-    "a redirect to a file": .answer(301, ["Location: file:///etc/passwd"], body: []),
-    "HTML": .answer(200, ["X-Consul-Index: 9"], body: text("<html>")),
-    "an object": .answer(200, ["X-Consul-Index: 9"], body: text("{}")),
-    "500": .answer(500, body: text("No cluster leader")),
-    "no content": .answer(204, body: []),
+    "10,000 deep": .response(200, body: [UInt8](repeating: UInt8(ascii: "["), count: 10_000)),
+    "gzip": .response(200, ["Content-Encoding: gzip"], body: [0x1f, 0x8b, 8, 0]),
+    "a redirect": .response(302, ["Location: http://127.0.0.1:1/"], body: []),
+    "a redirect to a file": .response(301, ["Location: file:///etc/passwd"], body: []),
+    "HTML": .response(200, ["X-Consul-Index: 9"], body: text("<html>")),
+    "an object": .response(200, ["X-Consul-Index: 9"], body: text("{}")),
+    "500": .response(500, body: text("No cluster leader")),
+    "no content": .response(204, body: []),
   ]
 
   private static func text(_ text: String) -> [UInt8] { Array(text.utf8) }
 
   @Test(
-    "After a broken answer the last node stays, and the next answer counts",
+    "After a broken response the last node stays, and the next response counts",
     arguments: broken.keys.sorted())
   func survives(name: String) async throws {
     let reply = try #require(Self.broken[name])
     // libcurl repeats a request once if a kept connection turns out to be closed, so the reply is
     // there twice.
-    let server = try StandIn([Self.first, reply, reply, .consul(entry("vault-b"), index: 12)])
+    let server = try FakeServer([Self.first, reply, reply, .consul(entry("vault-b"), index: 12)])
     let fixture = try LiveFixture.consul([server.authority])
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == "vault-a:8200")
@@ -78,7 +78,7 @@ struct LiveTests {
 
   @Test("`stop` does not wait for an open blocking query")
   func stop() async throws {
-    let server = try StandIn([Self.first])
+    let server = try FakeServer([Self.first])
     let fixture = try LiveFixture.consul([server.authority], wait: .seconds(600))
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == "vault-a:8200")
@@ -99,7 +99,7 @@ struct LiveTests {
     }
   }
 
-  private func held(by gate: Gate, at server: StandIn) throws -> LiveFixture {
+  private func held(by gate: Gate, at server: FakeServer) throws -> LiveFixture {
     let source = try ConsulSettings(
       access: try ConsulAccess(address: server.authority, environment: Environment([:])),
       rules: SelectionRules())
@@ -110,7 +110,7 @@ struct LiveTests {
 
   @Test("A thread that hangs is noticed, and speaks for itself again when it turns")
   func hangs() async throws {
-    let (server, gate) = (try StandIn([Self.first]), Gate())
+    let (server, gate) = (try FakeServer([Self.first]), Gate())
     let fixture = try held(by: gate, at: server)
     try fixture.watcher.start()
     for _ in 0..<DiscoveryThread.missedChecksMax { fixture.watcher.check() }
@@ -129,7 +129,7 @@ struct LiveTests {
 
   @Test("`stop` does not wait for a thread that hangs")
   func stopsWithout() throws {
-    let (server, gate) = (try StandIn([Self.first]), Gate())
+    let (server, gate) = (try FakeServer([Self.first]), Gate())
     let fixture = try held(by: gate, at: server)
     try fixture.watcher.start()
     while !gate.isReached.load(ordering: .acquiring) { _ = poll(nil, 0, 1) }
@@ -139,16 +139,16 @@ struct LiveTests {
 
   @Test("After a refused connection, the next address is tried")
   func nextAddress() async throws {
-    let server = try StandIn([Self.first])
-    let fixture = try LiveFixture.consul(["127.0.0.1:1", server.authority])
+    let server = try FakeServer([Self.first])
+    let fixture = try LiveFixture.consul([FakeServer.refusing().authority, server.authority])
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == "vault-a:8200")
     fixture.watcher.stop()
   }
 
-  @Test("A reload gives up a hanging query and asks again at once")
+  @Test("A reload gives up a hanging query and queries again at once")
   func reload() async throws {
-    let server = try StandIn([Self.first, .hang, .consul(entry("vault-b"), index: 8)])
+    let server = try FakeServer([Self.first, .hang, .consul(entry("vault-b"), index: 8)])
     let fixture = try LiveFixture.consul([server.authority])
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == "vault-a:8200")
@@ -161,17 +161,17 @@ struct LiveTests {
   /// This machine's names, and how often they were read.
   private final class Hosts: Sendable {
     let names = Mutex<Set<String>>([])
-    let asked = Atomic(0)
+    let reads = Atomic(0)
 
     var found: LocalHosts {
-      asked.add(1, ordering: .relaxed)
+      reads.add(1, ordering: .relaxed)
       return LocalHosts(names: names.withLock { $0 }, failure: nil)
     }
   }
 
   @Test("This machine's names are read again every minute")
   func hosts() async throws {
-    let server = try StandIn([], last: Self.first)
+    let server = try FakeServer([], last: Self.first)
     let source = try ConsulSettings(
       access: try ConsulAccess(address: server.authority, environment: Environment([:])),
       rules: SelectionRules(), pollInterval: .milliseconds(1))
@@ -184,25 +184,29 @@ struct LiveTests {
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == "vault-a:8200")
     await server.reached(requests: 2)
-    #expect(hosts.asked.load(ordering: .relaxed) == 1)
+    #expect(hosts.reads.load(ordering: .relaxed) == 1)
     hosts.names.withLock { $0 = ["vault-a"] }
     clock.advance(by: .seconds(60))
     #expect(await fixture.nextChange() == nil)
-    #expect(hosts.asked.load(ordering: .relaxed) == 2)
+    #expect(hosts.reads.load(ordering: .relaxed) == 2)
     fixture.watcher.stop()
   }
 
   @Test("The active node is found although others hang, reset or refuse")
   func probes() async throws {
-    let hung = try StandIn([.hang, .hang, .hang])
-    let resetting = try StandIn([.reset(after: []), .reset(after: []), .reset(after: [])])
-    let active = try StandIn([.vault(200)])
-    let addresses = try [hung.authority, resetting.authority, "127.0.0.1:1", active.authority]
-      .map { try VaultAddress("http://\($0)") }
-    let source = try StaticSettings(
-      addresses: addresses, security: OutboundSecurity(), interval: .seconds(60),
-      timeout: .seconds(50))
-    let fixture = LiveFixture(DiscoveryConfiguration(source: .vault(source), version: "1.2.3"))
+    let hung = try FakeServer([.hang, .hang, .hang])
+    let resetting = try FakeServer([.reset(after: []), .reset(after: []), .reset(after: [])])
+    let active = try FakeServer([.vault(200)])
+    let addresses = try [
+      hung.authority, resetting.authority, FakeServer.refusing().authority, active.authority,
+    ]
+    .map { try VaultAddress("http://\($0)") }
+    let source = try NodeURLs(
+      addresses,
+      probes: ProbeSettings(
+        security: OutboundSecurity(), interval: .seconds(60),
+        timeout: .seconds(50)))
+    let fixture = LiveFixture(DiscoveryConfiguration(source: .nodes(source), version: "1.2.3"))
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == active.authority)
     fixture.watcher.stop()
@@ -212,12 +216,13 @@ struct LiveTests {
   @Test("Probes use one connection to each node, even if there are many nodes")
   func keepAlive() async throws {
     // One is active: as long as none is, connections are replaced after a second.
-    let nodes = try (0..<8).map { try StandIn([], last: .vault($0 == 7 ? 200 : 429)) }
-    let source = try StaticSettings(
-      addresses: try nodes.map { try VaultAddress("http://\($0.authority)") },
-      security: OutboundSecurity(), interval: .milliseconds(20),
-      timeout: .seconds(50))
-    let fixture = LiveFixture(DiscoveryConfiguration(source: .vault(source), version: "1.2.3"))
+    let nodes = try (0..<8).map { try FakeServer([], last: .vault($0 == 7 ? 200 : 429)) }
+    let source = try NodeURLs(
+      try nodes.map { try VaultAddress("http://\($0.authority)") },
+      probes: ProbeSettings(
+        security: OutboundSecurity(), interval: .milliseconds(20),
+        timeout: .seconds(50)))
+    let fixture = LiveFixture(DiscoveryConfiguration(source: .nodes(source), version: "1.2.3"))
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == nodes[7].authority)
     for node in nodes { await node.reached(requests: 6) }
@@ -226,32 +231,33 @@ struct LiveTests {
   }
 
   @Test(
-    "A refused or reset connection, silence and an invalid answer are different failures"
+    "A refused or reset connection, a timeout and an invalid response are different failures"
   )
   func failures() throws {
-    let closing = try StandIn([.end(after: []), .end(after: [])])
-    let resetting = try StandIn([.reset(after: []), .reset(after: [])])
-    let babbling = try StandIn([.end(after: Array("SSH-2.0\r\n".utf8))])
-    let hung = try StandIn([.hang])
-    let asked: [(String, UInt16, String?, OutboundFailure.Kind)] = [
-      ("127.0.0.1", 1, nil, .refused), ("127.0.0.1", closing.port, nil, .reset),
+    let closing = try FakeServer([.end(after: []), .end(after: [])])
+    let resetting = try FakeServer([.reset(after: []), .reset(after: [])])
+    let babbling = try FakeServer([.end(after: Array("SSH-2.0\r\n".utf8))])
+    let hung = try FakeServer([.hang])
+    let requests: [(String, UInt16, String?, OutboundFailure.Kind)] = [
+      ("127.0.0.1", try FakeServer.refusing().port, nil, .refused),
+      ("127.0.0.1", closing.port, nil, .reset),
       ("127.0.0.1", resetting.port, nil, .reset), ("127.0.0.1", babbling.port, nil, .broken),
       ("127.0.0.1", hung.port, nil, .timedOut), ("no-such-name.invalid", 1, nil, .unresolved),
       ("localhost", 1, "/no/such.sock", .refused),
       // TCP has no route to the broadcast address.
       ("255.255.255.255", 1, nil, .unreachable),
     ]
-    for (host, port, socket, expected) in asked {
+    for (host, port, socket, expected) in requests {
       let loop = TransferLoop()
-      // Only silence is to time out, and not a name server or a server that is slow.
+      // Only a timeout is to time out, and not a name server or a server that is slow.
       let timeout = Duration.seconds(expected == .timedOut ? 2 : 60)
       var request = OutboundRequest(
         usesTLS: false, host: host, port: port, path: "/", timeout: timeout,
         connectTimeout: timeout, bodyBytesMax: 100, security: OutboundSecurity())
       request.unixSocket = socket
-      let result = ask(loop, request)
+      let result = perform(loop, request)
       guard case .failure(let failure) = result else {
-        Issue.record("\(host):\(port) has answered")
+        Issue.record("\(host):\(port) has responded")
         continue
       }
       #expect(failure.kind == expected, "\(failure.reason)")
@@ -260,20 +266,20 @@ struct LiveTests {
 
   @Test("A file that cannot be used is a fault on our side")
   func ownFailure() throws {
-    let node = try StandIn([.hang])
+    let node = try FakeServer([.hang])
     var broken = OutboundSecurity()
     broken.authorities = .file("/no/such/file")
     let request = OutboundRequest(
       usesTLS: true, host: "127.0.0.1", port: node.port, path: "/", timeout: .seconds(60),
       connectTimeout: .seconds(60), bodyBytesMax: 100, security: broken)
-    guard case .failure(let failure) = ask(TransferLoop(), request) else {
-      Issue.record("the node has answered")
+    guard case .failure(let failure) = perform(TransferLoop(), request) else {
+      Issue.record("the node has responded")
       return
     }
     #expect(failure.kind == .local, "\(failure.reason)")
   }
 
-  private func ask(
+  private func perform(
     _ loop: TransferLoop, _ request: OutboundRequest
   ) -> Result<OutboundResponse, OutboundFailure>? {
     loop.start(request, for: .consul)
@@ -293,13 +299,13 @@ struct LiveTests {
     "The end of an idle connection is reported once, and nothing without connections"
   )
   func connectionEnds() throws {
-    let node = try StandIn([], last: .vault(200))
+    let node = try FakeServer([], last: .vault(200))
     let loop = TransferLoop()
     var request = OutboundRequest(
       usesTLS: false, host: "127.0.0.1", port: node.port, path: "/", timeout: .seconds(30),
       connectTimeout: .seconds(30), bodyBytesMax: 1000, security: OutboundSecurity())
     request.watchesConnection = true
-    _ = try #require(ask(loop, request)).get()
+    _ = try #require(perform(loop, request)).get()
     node.closeConnections()
     var ended: [Query] = []
     for _ in 0..<1000 where ended.isEmpty {
@@ -312,7 +318,7 @@ struct LiveTests {
     #expect(isQuiet(loop))
     loop.forgetConnections()
     #expect(isQuiet(loop))
-    _ = try #require(ask(loop, request)).get()
+    _ = try #require(perform(loop, request)).get()
     loop.forgetConnections()
     #expect(isQuiet(loop))
     #expect(node.connections >= 2)
@@ -320,17 +326,17 @@ struct LiveTests {
 
   @Test("A connection is used again until it reaches its maximum age")
   func connectionAge() throws {
-    let node = try StandIn([], last: .vault(200))
+    let node = try FakeServer([], last: .vault(200))
     let loop = TransferLoop()
     var request = OutboundRequest(
       usesTLS: false, host: "127.0.0.1", port: node.port, path: "/", timeout: .seconds(30),
       connectTimeout: .seconds(30), bodyBytesMax: 1000, security: OutboundSecurity())
-    for _ in 0..<3 { _ = try #require(ask(loop, request)).get() }
+    for _ in 0..<3 { _ = try #require(perform(loop, request)).get() }
     #expect(node.connections == 1)
     request.connectionAgeMax = .seconds(1)
-    // Asks until the connection is a second old, but for a minute at most.
+    // Sends requests until the connection is a second old, but for a minute at most.
     for _ in 0..<600 where node.connections == 1 {
-      _ = try #require(ask(loop, request)).get()
+      _ = try #require(perform(loop, request)).get()
       _ = loop.turn(timeout: .milliseconds(100))
     }
     #expect(node.connections == 2)
@@ -340,21 +346,23 @@ struct LiveTests {
   func ages() throws {
     let verified = try MachineFixture.consul(rules: SelectionRules(scheme: .https), verifies: true)
     try verified.consul(consulResponse(entry("a")))
-    for (question, request) in verified.due() {
-      #expect((request.connectionAgeMax == nil) == (question == .consul))
+    for (query, request) in verified.due() {
+      #expect((request.connectionAgeMax == nil) == (query == .consul))
     }
   }
 
-  @Test("After a reload, nodes are asked over new connections")
+  @Test("After a reload, nodes are probed over new connections")
   func reloadForgets() async throws {
-    let node = try StandIn([], last: .vault(200))
-    let source = try StaticSettings(
-      addresses: [try VaultAddress("http://\(node.authority)")], security: OutboundSecurity(),
-      interval: .milliseconds(20), timeout: .seconds(50))
+    let node = try FakeServer([], last: .vault(200))
+    let source = try NodeURLs(
+      [try VaultAddress("http://\(node.authority)")],
+      probes: ProbeSettings(
+        security: OutboundSecurity(),
+        interval: .milliseconds(20), timeout: .seconds(50)))
     // The real addresses of this machine would be new, which causes a reload. The next reload would
     // then wait two seconds.
     let fixture = LiveFixture(
-      DiscoveryConfiguration(source: .vault(source), version: "1"),
+      DiscoveryConfiguration(source: .nodes(source), version: "1"),
       findHosts: { LocalHosts(names: [], failure: nil) })
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == node.authority)

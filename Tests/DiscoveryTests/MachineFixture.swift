@@ -58,7 +58,7 @@ private struct Handler: LogHandler {
   }
 }
 
-/// A `DiscoveryMachine` without sockets: the test answers its questions.
+/// A `DiscoveryMachine` without sockets: the test responds to its requests.
 final class MachineFixture {
   let clock = ManualClock()
   let cell: ActiveNodeCell
@@ -69,7 +69,7 @@ final class MachineFixture {
   var targets: [RedirectTarget] = []
 
   init(_ configuration: DiscoveryConfiguration, random: Double = 0.5) {
-    cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: clock.source)
+    cell = ActiveNodeCell(status: configuration.initialStatus, time: clock.source)
     machine = DiscoveryMachine(configuration, cell: cell, log: logged.log, metrics: metrics) {
       random
     }
@@ -94,9 +94,9 @@ final class MachineFixture {
     -> MachineFixture
   {
     let addresses = try hosts.map { try VaultAddress("https://\($0):8200") }
-    let source = try StaticSettings(addresses: addresses, security: OutboundSecurity())
+    let source = try NodeURLs(addresses, probes: ProbeSettings(security: OutboundSecurity()))
     let fixture = MachineFixture(
-      DiscoveryConfiguration(source: .vault(source), staleLimit: staleLimit, version: "1.2.3"))
+      DiscoveryConfiguration(source: .nodes(source), staleLimit: staleLimit, version: "1.2.3"))
     fixture.targets = addresses.map(\.target)
     fixture.lookUp()
     return fixture
@@ -109,46 +109,43 @@ final class MachineFixture {
   /// own.
   var names: [String: [String]] = [:]
 
-  /// Answers the lookups that are due.
+  /// Responds to the lookups that are due.
   func lookUp() {
-    for question in machine.lookupsDue(now: clock.now) {
+    for query in machine.lookupsDue(now: clock.now) {
       lookups += 1
-      let number = targets.firstIndex { $0.host == question.host } ?? 0
-      let list = (names[question.host] ?? ["192.0.2.\(number + 1)"]).compactMap {
+      let number = targets.firstIndex { $0.host == query.host } ?? 0
+      let list = (names[query.host] ?? ["192.0.2.\(number + 1)"]).compactMap {
         SocketAddress(numeric: $0, port: 0).map { ResolvedAddress(address: $0, name: nil) }
       }
-      let failure = question.failure("Name or service not known")
-      machine.take([(question, list.isEmpty ? failure : .success(list))], now: clock.now)
+      let failure = query.failure("Name or service not known")
+      machine.take([(query, list.isEmpty ? failure : .success(list))], now: clock.now)
     }
   }
 
-  /// How many lookups were answered.
+  /// How many lookups were completed.
   var lookups = 0
 
-  /// Returns the questions that are due now.
-  func due() -> [(question: Query, request: OutboundRequest)] {
+  /// Returns the requests that are due now.
+  func due() -> [(query: Query, request: OutboundRequest)] {
     lookUp()
-    let asked = machine.due(now: clock.now)
-    for (question, request) in asked {
-      if question == .consul { query = request } else { probesOut.append(question) }
+    let requests = machine.due(now: clock.now)
+    for (query, request) in requests {
+      if query == .consul { consulRequest = request } else { probesOut.append(query) }
     }
-    return asked
+    return requests
   }
 
   /// The open probes.
   private var probesOut: [Query] = []
 
   /// The open query to Consul.
-  private var query: OutboundRequest?
+  private var consulRequest: OutboundRequest?
 
-  /// Moves the clock until the machine asks Consul, and returns the request.
+  /// Moves the clock until the machine queries Consul, and returns the request.
   func nextQuery() throws -> OutboundRequest {
     for _ in 0..<10 {
       _ = due()
-      if let query {
-        self.query = nil
-        return query
-      }
+      if let request = consulRequest.take() { return request }
       let next = try #require(machine.nextAt)
       clock.advance(by: max(.zero, next - clock.now.monotonic))
     }
@@ -157,11 +154,11 @@ final class MachineFixture {
 
   struct Stuck: Error {}
 
-  /// Waits for the next query to Consul and answers it.
+  /// Waits for the next query to Consul and responds to it.
   @discardableResult
-  func consul(_ answer: OutboundResponse) throws -> OutboundRequest {
+  func consul(_ response: OutboundResponse) throws -> OutboundRequest {
     let request = try nextQuery()
-    machine.take(.success(answer), to: .consul, now: clock.now)
+    machine.take(.success(response), of: .consul, now: clock.now)
     return request
   }
 
@@ -169,66 +166,64 @@ final class MachineFixture {
   func consulFails(_ reason: String = "Connection refused") throws -> OutboundRequest {
     let request = try nextQuery()
     machine.take(
-      .failure(OutboundFailure(kind: .unreachable, reason: reason)), to: .consul, now: clock.now)
+      .failure(OutboundFailure(kind: .unreachable, reason: reason)), of: .consul, now: clock.now)
     return request
   }
 
-  /// Answers every probe that is due or open: with the status for its host, or with a failure if
+  /// Responds to every probe that is due or open: with the status for its host, or with a failure if
   /// there is none.
   func probes(_ states: [String: Int]) {
     _ = due()
-    let questions = probesOut
+    let queries = probesOut
     probesOut = []
-    for question in questions {
-      guard case .probe(.health(let endpoint)) = question else { continue }
+    for query in queries {
+      guard case .probe(.health(let endpoint)) = query else { continue }
       let result: Result<OutboundResponse, OutboundFailure> =
         states[endpoint.target.host].map { .success(vaultResponse($0)) }
         ?? .failure(OutboundFailure(kind: .unreachable, reason: "refused"))
-      machine.take(result, to: question, now: clock.now)
+      machine.take(result, of: query, now: clock.now)
     }
   }
 
-  /// The health question to the node with this index, at its current address.
+  /// The health request to the node with this index, at its current address.
   func health(of index: Int) -> Query { .probe(.health(endpoint(of: index))) }
 
   func endpoint(of index: Int) -> NodeEndpoint {
-    if case .known(let endpoint)? = machine.nodes?.place(at: targets[index])?.endpoint {
-      return endpoint
-    }
-    return NodeEndpoint(targets[index])
+    machine.prober?.node(at: targets[index])?.member.knownEndpoint ?? NodeEndpoint(targets[index])
   }
 
   func probe(_ index: Int, _ status: Int?) {
     let result: Result<OutboundResponse, OutboundFailure> =
       status.map { .success(vaultResponse($0)) }
       ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
-    let question = health(of: index)
-    probesOut.removeAll { $0 == question }
-    machine.take(result, to: question, now: clock.now)
+    let query = health(of: index)
+    probesOut.removeAll { $0 == query }
+    machine.take(result, of: query, now: clock.now)
   }
 }
 
-/// Vault's answer to a health question with this status.
-func vaultResponse(_ status: Int) -> OutboundResponse {
-  var answer = OutboundResponse(status: status)
+/// Vault's response to a health request with this status.
+func vaultResponse(_ status: Int, cluster: String? = nil) -> OutboundResponse {
+  var response = OutboundResponse(status: status)
+  let id = cluster.map { #","cluster_id":"\#($0)""# } ?? ""
   let isStandby = [429, 472, 473, 474].contains(status)
-  answer.body = Array(
+  response.body = Array(
     """
     {"initialized":\(status != 501),"sealed":\(status == 503 || status == 501),\
-    "standby":\(isStandby || status == 503 || status == 501)}
+    "standby":\(isStandby || status == 503 || status == 501)\(id)}
     """.utf8)
-  return answer
+  return response
 }
 
-/// Consul's answer with these entries.
+/// Consul's response with these entries.
 func consulResponse(_ entries: String, index: String? = "7") -> OutboundResponse {
-  var answer = OutboundResponse(status: 200)
-  answer.body = Array("[\(entries)]".utf8)
-  answer.fields["x-consul-index"] = index
-  return answer
+  var response = OutboundResponse(status: 200)
+  response.body = Array("[\(entries)]".utf8)
+  response.fields["x-consul-index"] = index
+  return response
 }
 
-/// An entry of Consul's answer with only the members that are needed.
+/// An entry of Consul's response with only the members that are needed.
 func entry(
   _ name: String, tags: String = #"["active"]"#, address: String = "",
   nodeAddress: String = "10.0.0.1",
@@ -249,4 +244,18 @@ extension MonotonicTime {
   static func milliseconds(_ milliseconds: Int64) -> MonotonicTime {
     .zero + Duration.milliseconds(milliseconds)
   }
+}
+
+extension Query {
+  /// The only request of `ConsulSource`.
+  static let consul = Query.source(0)
+}
+
+extension DiscoveryMachine {
+  /// The hosts of the probed members' targets.
+  var probedHosts: [String] { prober?.nodes.map(\.member.target.host) ?? [] }
+}
+
+extension HealthState {
+  init(_ response: OutboundResponse) { self = HealthReport(.success(response)).state }
 }

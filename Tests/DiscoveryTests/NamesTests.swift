@@ -12,57 +12,58 @@ struct NamesTests {
     var names: NameTable
     var now = MonotonicTime.seconds(100)
 
-    init(_ text: String = "https://\(name):8200", template: String? = nil) throws {
+    let logged = LogCapture()
+
+    init(_ urls: String..., template: String? = nil) throws {
+      let context = SourceContext(
+        log: DiscoveryLog(logged.log, time: ManualClock().source), metrics: DiscoveryMetrics(),
+        userAgent: "", random: { 0.5 })
       names = NameTable(
-        try StaticSettings(
-          addresses: [try VaultAddress(text)],
-          template: try template.map { try TargetTemplate($0) },
-          security: OutboundSecurity()))
+        try (urls.isEmpty ? ["https://\(name):8200"] : urls).map { try VaultAddress($0) },
+        template: try template.map { try TargetTemplate($0) }, context)
     }
 
-    /// Waits until a lookup is due and answers it with these addresses and their names. An empty
-    /// list is a failure.
+    /// Waits until a lookup is due and responds to it with these addresses and their names. An empty
+    /// list is a failure. Returns the lines that this logs.
     @discardableResult
-    mutating func find(_ list: [(String, String?)]) throws -> NameTable.Change {
+    mutating func find(_ list: [(String, String?)]) throws -> [String] {
       now = max(now, try #require(names.nextAt))
-      let question = try #require(names.due(now: now).first)
+      let query = try #require(names.due(now: now).first)
       let found = try list.map { host, name in
         ResolvedAddress(address: try #require(SocketAddress(numeric: host, port: 0)), name: name)
       }
-      let failure = OutboundFailure(kind: .unresolved, reason: "no answer")
-      return names.take(
-        found.isEmpty ? .failure(failure) : .success(found), to: question, now: now, random: 0.5)
+      let failure = OutboundFailure(kind: .unresolved, reason: "no response")
+      let before = logged.lines.count
+      _ = names.take(found.isEmpty ? .failure(failure) : .success(found), of: query, now: now)
+      return logged.lines[before...].map { String($0.split(separator: " msg=")[0]) }
     }
 
     @discardableResult
-    mutating func find(_ hosts: String...) throws -> NameTable.Change {
+    mutating func find(_ hosts: String...) throws -> [String] {
       try find(hosts.map { ($0, nil) })
     }
 
-    var targets: [String] { names.places.map(\.node.target.host) }
+    var targets: [String] { names.members.map(\.node.target.host) }
 
-    /// The addresses at which each node is asked.
+    /// The addresses at which each node is probed.
     var addresses: [[String]] {
-      names.places.map { place in
-        if case .known(let endpoint) = place.endpoint { endpoint.addresses } else { [] }
+      names.members.map { member in
+        if case .known(let endpoint) = member.endpoint { endpoint.addresses } else { [] }
       }
     }
   }
 
   @Test("A name that is gone loses its address only to another name")
   func takenOver() throws {
-    var fixture = try Fixture()
-    let addresses = try ["a", "b"].map { try VaultAddress("https://\($0):8200") }
-    fixture.names = NameTable(
-      try StaticSettings(addresses: addresses, security: OutboundSecurity()))
+    var fixture = try Fixture("https://a:8200", "https://b:8200")
     func say(_ host: String, _ address: UInt32?) {
-      let question = DNSQuery(host: host, wantsNames: false)
+      let query = DNSQuery(host: host, wantsNames: false)
       let found = address.map {
         ResolvedAddress(address: SocketAddress(ipv4: $0, port: 0), name: nil)
       }
-      let answer = found.map { .success([$0]) } ?? question.failure("no such name")
+      let response = found.map { .success([$0]) } ?? query.failure("no such name")
       fixture.now = fixture.now + .seconds(1)
-      _ = fixture.names.take(answer, to: question, now: fixture.now, random: 0.5)
+      _ = fixture.names.take(response, of: query, now: fixture.now)
     }
     say("a", 0x0A00_0001)
     say("b", 0x0A00_0002)
@@ -77,13 +78,13 @@ struct NamesTests {
     let fixture = try Fixture("https://\(host):8200")
     #expect(fixture.names.nextAt == nil)
     #expect(fixture.names.isComplete)
-    #expect(fixture.names.places.map(\.node.target.authority) == ["\(host):8200"])
+    #expect(fixture.names.members.map(\.node.target.authority) == ["\(host):8200"])
   }
 
-  @Test("No node is asked before its name was looked up")
+  @Test("No node is probed before its name was looked up")
   func first() throws {
     let fixture = try Fixture()
-    #expect(fixture.names.places.map(\.endpoint) == [.missing(.unknown)])
+    #expect(fixture.names.members.map(\.endpoint) == [.unresolved(nil)])
     #expect(!fixture.names.isComplete)
   }
 
@@ -116,14 +117,14 @@ struct NamesTests {
     #expect(fixture.addresses == targets.map { [$0] })
   }
 
-  @Test("Addresses that an answer leaves out are still asked for a minute")
+  @Test("Addresses that a response leaves out are still probed for a minute")
   func few() throws {
     var fixture = try Fixture()
     try fixture.find("10.0.0.1", "10.0.0.2")
     let start = fixture.now
     try fixture.find("10.0.0.3", "10.0.0.4")
     #expect(Set(fixture.targets) == ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"])
-    while fixture.now < start + NameTable.memory { try fixture.find("10.0.0.3", "10.0.0.4") }
+    while fixture.now < start + ResolvedName.memory { try fixture.find("10.0.0.3", "10.0.0.4") }
     #expect(Set(fixture.targets) == ["10.0.0.3", "10.0.0.4"])
   }
 
@@ -133,12 +134,15 @@ struct NamesTests {
     try fixture.find("10.0.0.1")
     try fixture.find("10.0.0.2")
     #expect(fixture.targets == [Self.name])
+    // One return is a node that has moved back.
     try fixture.find("10.0.0.1")
+    #expect(fixture.targets == [Self.name])
+    #expect(fixture.addresses == [["10.0.0.1"]])
+    try fixture.find("10.0.0.2")
     #expect(Set(fixture.targets) == ["10.0.0.1", "10.0.0.2"])
     // From now on, only this address comes back.
-    try fixture.find("10.0.0.2")
     let start = fixture.now
-    while fixture.now < start + NameTable.memory { try fixture.find("10.0.0.2") }
+    while fixture.now < start + ResolvedName.memory { try fixture.find("10.0.0.2") }
     #expect(fixture.targets == [Self.name])
     #expect(fixture.addresses == [["10.0.0.2"]])
   }
@@ -146,13 +150,16 @@ struct NamesTests {
   @Test("Known addresses stay while lookups fail, and each change is reported once")
   func failure() throws {
     var fixture = try Fixture()
-    #expect(try fixture.find() == NameTable.Change(failure: "no answer"))
-    #expect(fixture.names.places.map(\.endpoint) == [.missing(.unreachable("no answer"))])
+    #expect(try fixture.find() == ["warning dns_failed name=\(Self.name) reason=no response"])
+    #expect(fixture.names.members.map(\.endpoint) == [.unresolved("no response")])
     #expect(fixture.names.isComplete)
-    #expect(try fixture.find() == NameTable.Change())
-    let found = NameTable.Change(addresses: ["10.0.0.1"], isBack: true)
+    #expect(try fixture.find() == [])
+    let found = [
+      "warning dns_recovered name=\(Self.name)",
+      "info dns_changed addresses=10.0.0.1 name=\(Self.name)",
+    ]
     #expect(try fixture.find("10.0.0.1") == found)
-    #expect(try fixture.find("10.0.0.1") == NameTable.Change())
+    #expect(try fixture.find("10.0.0.1") == [])
     for _ in 0..<20 { try fixture.find() }
     #expect(fixture.addresses == [["10.0.0.1"]])
   }
@@ -167,24 +174,28 @@ struct NamesTests {
     #expect(fixture.names.nextAt == fixture.now + .seconds(1))
     try fixture.find("10.0.0.1")
     #expect(fixture.names.nextAt == fixture.now + .seconds(10))
-    guard case .known(let endpoint) = fixture.names.places[0].endpoint else {
+    guard case .known(let endpoint) = fixture.names.members[0].endpoint else {
       Issue.record("the node has no address")
       return
     }
-    fixture.names.lookUpSoon(endpoint, now: fixture.now)
+    let failed = ProbeOutcome(
+      endpoint: endpoint,
+      report: HealthReport(.failure(OutboundFailure(kind: .refused, reason: ""))), current: endpoint
+    )
+    _ = fixture.names.observe(failed, now: fixture.now)
     #expect(fixture.names.nextAt == fixture.now + .seconds(1))
     fixture.now = fixture.now + .seconds(5)
-    fixture.names.lookUpSoon(endpoint, now: fixture.now)
+    _ = fixture.names.observe(failed, now: fixture.now)
     #expect(fixture.names.nextAt == fixture.now + .seconds(1) - .seconds(5))
     try fixture.find("10.0.0.1")
-    fixture.names.lookUpAgain(now: fixture.now)
+    fixture.names.resolveAgain(now: fixture.now)
     #expect(fixture.names.nextAt == fixture.now)
     // If a lookup is open, another one follows it.
-    let question = try #require(fixture.names.due(now: fixture.now).first)
+    let query = try #require(fixture.names.due(now: fixture.now).first)
     #expect(fixture.names.nextAt == nil)
-    fixture.names.lookUpAgain(now: fixture.now)
-    let failure = OutboundFailure(kind: .unresolved, reason: "no answer")
-    _ = fixture.names.take(.failure(failure), to: question, now: fixture.now, random: 0.5)
+    fixture.names.resolveAgain(now: fixture.now)
+    let failure = OutboundFailure(kind: .unresolved, reason: "no response")
+    _ = fixture.names.take(.failure(failure), of: query, now: fixture.now)
     #expect(fixture.names.nextAt == fixture.now)
   }
 
@@ -197,7 +208,7 @@ struct NamesTests {
     ])
     #expect(fixture.targets == ["vault-0.example.org", "10.0.0.2", "10.0.0.3", "10.0.0.4"])
     #expect(
-      fixture.names.places.map(\.refusal?.text) == [
+      fixture.names.members.map(\.claim.exclusion?.text) == [
         nil, "its address has no name in reverse DNS, which {node} in --target-template needs",
         "vault-0.example.org:8200 is already the target of https://10.0.0.1:8200",
         "--target-template gives no usable target for its name",
@@ -218,7 +229,7 @@ struct NamesTests {
     var fixture = try Fixture(address, template: template)
     try fixture.find([("10.0.0.1", "other")])
     #expect(fixture.targets == [host])
-    #expect(fixture.names.places[0].refusal == nil)
+    #expect(fixture.names.members[0].claim.exclusion == nil)
   }
 
   @Test("When a name gets more addresses, clients are sent to the active node's own address")
@@ -230,10 +241,10 @@ struct NamesTests {
     fixture.clock.advance(by: .seconds(13))
     fixture.lookUp()
     #expect(fixture.cell.load().node?.target.host == "192.0.2.1")
-    #expect(fixture.machine.nodes?.nodes.count == 2)
+    #expect(fixture.machine.probedHosts.count == 2)
   }
 
-  @Test("A node at a name's new address is published only after its own answer")
+  @Test("A node at a name's new address is published only after its own response")
   func moved() throws {
     let fixture = try MachineFixture.probes(["vault"])
     fixture.probes(["vault": 200])
@@ -243,8 +254,8 @@ struct NamesTests {
     fixture.clock.advance(by: .seconds(13))
     fixture.lookUp()
     #expect(fixture.node == nil)
-    // An answer from the old address does not count for the new one.
-    fixture.machine.take(.success(vaultResponse(200)), to: old, now: fixture.clock.now)
+    // A response from the old address does not count for the new one.
+    fixture.machine.take(.success(vaultResponse(200)), of: old, now: fixture.clock.now)
     #expect(fixture.node == nil)
     fixture.probe(0, 200)
     #expect(fixture.cell.load().node?.target.host == "vault")
@@ -273,7 +284,7 @@ struct NamesTests {
     fixture.names = ["many": first, "other": ["198.51.100.1"]]
     fixture.clock.advance(by: .seconds(13))
     fixture.lookUp()
-    let hosts = { fixture.machine.nodes?.nodes.map(\.node.target.host) ?? [] }
+    let hosts = { fixture.machine.probedHosts }
     #expect(hosts().prefix(3) == ["192.0.2.1", "other", "192.0.2.2"])
     fixture.names["many"] = ["203.0.113.1", "203.0.113.2"]
     fixture.probes(["many": 404, "other": 200])
@@ -295,12 +306,12 @@ struct NamesTests {
     }
   }
 
-  @Test("Only a limited number of addresses in an answer is used")
+  @Test("Only a limited number of addresses in a response is used")
   func many() throws {
     var fixture = try Fixture()
     try fixture.find((0..<300).map { ("10.0.\($0 / 250).\($0 % 250)", nil) })
     var nodes = Prober(interval: .seconds(1))
-    nodes.replace(fixture.names.places)
+    nodes.replace(fixture.names.members, now: fixture.now)
     #expect(nodes.nodes.count == Prober.nodesMax)
   }
 

@@ -3,8 +3,8 @@ import Testing
 
 @Suite("Failures on our side, which prove nothing about the active node")
 struct OwnFailureTests {
-  /// Two nodes, of which the first is active. Two seconds later both were asked again, and their
-  /// answers are on the way.
+  /// Two nodes, of which the first is active. Two seconds later both were probed again, and their
+  /// responses are on the way.
   private func fixture() throws -> MachineFixture {
     let fixture = try MachineFixture.probes(["a", "b"])
     fixture.probes(["a": 200, "b": 429])
@@ -14,11 +14,12 @@ struct OwnFailureTests {
     return fixture
   }
 
-  @Test("While our own network fails, the active node stays, whichever node answers first after it")
+  @Test(
+    "While our own network fails, the active node stays, whichever node responds first after it")
   func cutOff() throws {
     let fixture = try fixture()
     fixture.probe(0, nil)
-    // This question was asked before the failure.
+    // This probe was sent before the failure.
     fixture.probe(1, 429)
     for _ in 0..<3 {
       fixture.probe(0, nil)
@@ -33,13 +34,13 @@ struct OwnFailureTests {
   }
 
   @Test(
-    "If we cannot ask the active node, for a reason on our side, it stays, and health says why",
+    "If we cannot probe the active node, for a reason on our side, it stays, and health says why",
     arguments: [.local, .unresolved] as [OutboundFailure.Kind])
-  func unasked(kind: OutboundFailure.Kind) throws {
+  func notSent(kind: OutboundFailure.Kind) throws {
     let fixture = try fixture()
     for other in [429, 429, 429, 474] {
       fixture.machine.take(
-        .failure(OutboundFailure(kind: kind, reason: "no route")), to: fixture.health(of: 0),
+        .failure(OutboundFailure(kind: kind, reason: "no route")), of: fixture.health(of: 0),
         now: fixture.clock.now)
       _ = fixture.due()
       fixture.probe(1, other)
@@ -55,13 +56,13 @@ struct OwnFailureTests {
     let fixture = try MachineFixture.probes(["vault"])
     fixture.names["vault"] = ["192.0.2.8", "192.0.2.9"]
     fixture.clock.advance(by: .seconds(13))
-    let asked = fixture.due()
-    #expect(asked.count == 3)
-    for (question, _) in asked {
+    let requests = fixture.due()
+    #expect(requests.count == 3)
+    for (query, _) in requests {
       fixture.machine.take(
-        .failure(OutboundFailure(kind: .local, reason: "no memory")), to: question,
+        .failure(OutboundFailure(kind: .local, reason: "no memory")), of: query,
         now: fixture.clock.now)
     }
-    #expect(fixture.machine.nodes?.nodes.map(\.node.target.host) == ["192.0.2.8", "192.0.2.9"])
+    #expect(fixture.machine.probedHosts == ["192.0.2.8", "192.0.2.9"])
   }
 }

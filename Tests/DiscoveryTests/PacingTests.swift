@@ -3,7 +3,7 @@ import Redirect
 import Sys
 import Testing
 
-@Suite("When Consul and the nodes are asked")
+@Suite("When Consul and the nodes are queried")
 struct PacingTests {
   @Test(
     "The index of the next query",
@@ -46,7 +46,7 @@ struct PacingTests {
     #expect(bucket.take(now: .seconds(200)) != nil)
   }
 
-  @Test("A Consul server that never blocks is asked once a second at most")
+  @Test("A Consul server that never blocks is queried once a second at most")
   func busyServer() throws {
     let fixture = try MachineFixture.consul()
     let before = fixture.clock.now.monotonic
@@ -55,7 +55,7 @@ struct PacingTests {
   }
 
   @Test(
-    "Without an index for blocking queries, Consul is asked at the poll interval",
+    "Without an index for blocking queries, Consul is queried at the poll interval",
     arguments: [nil, "x"])
   func poll(index: String?) throws {
     let fixture = try MachineFixture.consul(pollInterval: .milliseconds(2500))
@@ -78,28 +78,29 @@ struct PacingTests {
   }
 
   @Test(
-    "An agent that refuses connections is asked again within 2 s, any other within 15 s",
+    "An agent that refuses connections is queried again within 2 s, any other within 15 s",
     arguments: [(OutboundFailure.Kind.refused, 2), (.timedOut, 15)])
   func refusing(kind: OutboundFailure.Kind, seconds: Int) throws {
     let access = try ConsulAccess(address: "10.0.0.1:8500", environment: Environment([:]))
-    var watch = ConsulWatch(try ConsulSettings(access: access, rules: SelectionRules()), "1")
+    var watch = ConsulWatch(
+      try ConsulSettings(access: access, rules: SelectionRules()), userAgent: "1")
     var now = MonotonicTime.zero
     for _ in 0..<20 {
       _ = watch.request(now: now)
-      let failure = OutboundFailure(kind: kind, reason: "no answer")
+      let failure = OutboundFailure(kind: kind, reason: "no response")
       _ = watch.take(.failure(failure), now: now, random: 0.999)
       now = max(now, watch.nextAt)
     }
     let before = now
     _ = watch.request(now: now)
     _ = watch.take(
-      .failure(OutboundFailure(kind: kind, reason: "no answer")), now: now, random: 0.999)
+      .failure(OutboundFailure(kind: kind, reason: "no response")), now: now, random: 0.999)
     let pause = watch.nextAt - before
     #expect(pause < .seconds(seconds) && pause > .seconds(seconds) * 0.9)
   }
 
   @Test(
-    "While another agent answers, the first one is tried once a minute and may fail"
+    "While another agent responds, the first one is tried once a minute and may fail"
   )
   func firstAgent() throws {
     let fixture = try MachineFixture.consul(address: "one:1,two:2")
@@ -114,23 +115,23 @@ struct PacingTests {
         tried.append(now.monotonic - start)
         #expect(query.timeout == .seconds(2))
         fixture.machine.take(
-          .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), to: .consul, now: now)
+          .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), of: .consul, now: now)
       } else {
         fixture.clock.advance(by: query.url.contains("index=") ? .seconds(10) : .zero)
         fixture.machine.take(
-          .success(consulResponse(entry("a"))), to: .consul, now: fixture.clock.now)
+          .success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
       }
       #expect(fixture.status.state == .current)
     }
     #expect(tried.count == 3)
     #expect(fixture.logged.lines(containing: "warning discovery_failed").count == 1)
-    // The first agent answers again, and is used from now on.
+    // The first agent responds again, and is used from now on.
     while try fixture.nextQuery().host != "one" {
       fixture.clock.advance(by: .seconds(10))
       fixture.machine.take(
-        .success(consulResponse(entry("a"))), to: .consul, now: fixture.clock.now)
+        .success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
     }
-    fixture.machine.take(.success(consulResponse(entry("b"))), to: .consul, now: fixture.clock.now)
+    fixture.machine.take(.success(consulResponse(entry("b"))), of: .consul, now: fixture.clock.now)
     #expect(fixture.node == "b")
     #expect(try fixture.nextQuery().host == "one")
   }
@@ -173,21 +174,21 @@ struct PacingTests {
       "a": (time: "2026-11-21T22:49:37Z", latency: Duration.milliseconds(600)),
       "b": (time: "2026-11-21T22:49:38Z", latency: .milliseconds(900)),
     ]
-    var late: [(at: MonotonicTime, question: Query, answer: OutboundResponse)] = []
+    var late: [(at: MonotonicTime, query: Query, response: OutboundResponse)] = []
     let end = fixture.clock.now.monotonic + .milliseconds(1500)
     while fixture.clock.now.monotonic < end {
-      for (question, request) in fixture.due() {
-        if case .probe(.activeTime) = question, let date = dates[request.host] {
-          var answer = OutboundResponse(status: 200)
-          answer.body = Array(#"{"is_self":true,"active_time":"\#(date.time)"}"#.utf8)
-          late.append((fixture.clock.now.monotonic + date.latency, question, answer))
+      for (query, request) in fixture.due() {
+        if case .probe(.leader) = query, let date = dates[request.host] {
+          var response = OutboundResponse(status: 200)
+          response.body = Array(#"{"is_self":true,"active_time":"\#(date.time)"}"#.utf8)
+          late.append((fixture.clock.now.monotonic + date.latency, query, response))
         } else {
-          fixture.machine.take(.success(vaultResponse(200)), to: question, now: fixture.clock.now)
+          fixture.machine.take(.success(vaultResponse(200)), of: query, now: fixture.clock.now)
         }
       }
       fixture.clock.advance(by: .milliseconds(5))
       for each in late where each.at <= fixture.clock.now.monotonic {
-        fixture.machine.take(.success(each.answer), to: each.question, now: fixture.clock.now)
+        fixture.machine.take(.success(each.response), of: each.query, now: fixture.clock.now)
       }
       late.removeAll { $0.at <= fixture.clock.now.monotonic }
     }
@@ -197,8 +198,8 @@ struct PacingTests {
   @Test("A change of the active node is logged, however many other lines are left out")
   func change() {
     let logged = LogCapture()
-    let log = PacedLog(logged.log, time: ManualClock().source)
-    for _ in 0..<2 * PacedLog.linesAtOnce {
+    let log = DiscoveryLog(logged.log, time: ManualClock().source)
+    for _ in 0..<2 * DiscoveryLog.burst {
       log.info(.nodeStateChanged, "vault node changed state")
       log.error(.targetRefused, "an active node is refused as target")
     }
@@ -209,8 +210,8 @@ struct PacingTests {
   @Test("The last change of the active node is logged, if later")
   func lastChange() {
     let (logged, clock) = (LogCapture(), ManualClock())
-    let log = PacedLog(logged.log, time: clock.source)
-    let count = PacedLog.linesAtOnce + 10
+    let log = DiscoveryLog(logged.log, time: clock.source)
+    let count = DiscoveryLog.burst + 10
     for number in 1...count { log.change(.activeNodeChanged, "change \(number)") }
     log.catchUp()
     #expect(logged.lines.last?.contains("change \(count)") == false)

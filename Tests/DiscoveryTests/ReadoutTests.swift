@@ -9,10 +9,10 @@ struct ReadoutTests {
   func metrics() throws {
     let fixture = try MachineFixture.consul()
     try fixture.consul(consulResponse(entry("a"), index: "41"))
-    var answer = consulResponse(entry("b") + "," + entry("c", modifyIndex: 9), index: "42")
-    answer.fields["x-consul-knownleader"] = "true"
-    answer.fields["x-consul-lastcontact"] = "250"
-    try fixture.consul(answer)
+    var response = consulResponse(entry("b") + "," + entry("c", modifyIndex: 9), index: "42")
+    response.fields["x-consul-knownleader"] = "true"
+    response.fields["x-consul-lastcontact"] = "250"
+    try fixture.consul(response)
     try fixture.consulFails()
     try fixture.consul(OutboundResponse(status: 500))
     let registry = MetricsRegistry()
@@ -58,7 +58,7 @@ struct ReadoutTests {
   @Test("The node table as text and as JSON")
   func table() throws {
     let fixture = try MachineFixture.consul(rules: SelectionRules(scheme: .https))
-    try fixture.consul(Trace.failover(10).answer)
+    try fixture.consul(Trace.failover(10).response)
     let table = NodeTable(fixture.machine)
     #expect(table.rows.map(\.isChosen) == [true, false, false])
     let lines = table.text.split(separator: "\n")
@@ -69,31 +69,35 @@ struct ReadoutTests {
     #expect(lines[2].hasSuffix("-sealed-check is critical"))
     #expect(lines[3].hasSuffix("  no: it has no tag active"))
     #expect(lines[4] == "target: https://vault-a:8200")
-    #expect(table.json.hasPrefix(#"{"target":"https://vault-a:8200","reason":null,"nodes":[{"#))
-    #expect(table.json.hasSuffix(#""chosen":false}]}"# + "\n"))
+    #expect(
+      table.json.hasPrefix(
+        #"{"nodes":[{"address":"vault-a:8200","checks":"2 passing","chosen":true,"#))
+    #expect(table.json.hasSuffix(#"}],"reason":null,"target":"https://vault-a:8200"}"# + "\n"))
   }
 
-  @Test("Asking once: Consul answers, all agents fail, the service is empty, a node is probed")
+  @Test("One round: Consul responds, all agents fail, the service is empty, a node is probed")
   func ask() throws {
     let log = LogCapture().log
-    let consul = try StandIn([.consul(entry("a"), index: 1)])
+    let consul = try FakeServer([.consul(entry("a"), index: 1)])
     let found = NodeTable.ask(try configuration(consul.authority), log: log)
     #expect(found.target == "http://a:8200")
     #expect(found.reason == nil)
-    let failed = NodeTable.ask(try configuration("127.0.0.1:1,127.0.0.1:1"), log: log)
+    let refusing = try FakeServer.refusing().authority
+    let failed = NodeTable.ask(try configuration("\(refusing),\(refusing)"), log: log)
     #expect(failed.target == nil)
-    #expect(failed.reason?.hasPrefix("127.0.0.1:1: ") == true)
-    #expect(failed.text.hasPrefix("no target: 127.0.0.1:1: "))
-    let empty = try StandIn([.consul("", index: 1)])
+    #expect(failed.reason?.hasPrefix("\(refusing): ") == true)
+    #expect(failed.text.hasPrefix("no target: \(refusing): "))
+    let empty = try FakeServer([.consul("", index: 1)])
     #expect(
-      NodeTable.ask(try configuration(empty.authority), log: log).reason
-        == "the service has no instance that this token may read")
-    let sealed = try StandIn([.vault(503)])
-    let source = try StaticSettings(
-      addresses: [try VaultAddress("http://\(sealed.authority)")], security: OutboundSecurity())
+      NodeTable.ask(try configuration(empty.authority), log: log).reason?.hasPrefix(
+        "consul lists no instance of --service vault") == true)
+    let sealed = try FakeServer([.vault(503)])
+    let source = try NodeURLs(
+      [try VaultAddress("http://\(sealed.authority)")],
+      probes: ProbeSettings(security: OutboundSecurity()))
     let probed = NodeTable.ask(
-      DiscoveryConfiguration(source: .vault(source), version: "1"), log: log)
-    #expect(probed.reason == "no node is active")
+      DiscoveryConfiguration(source: .nodes(source), version: "1"), log: log)
+    #expect(probed.reason == "all nodes are sealed: http://\(sealed.authority) is sealed")
     #expect(probed.rows.map(\.verdict) == ["no: it says that it is sealed"])
   }
 

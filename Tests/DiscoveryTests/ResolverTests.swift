@@ -10,31 +10,31 @@ struct ResolverTests {
   func manyNames() throws {
     let gate = try Gate()
     let loop = TransferLoop()
-    let lookups = Resolver(waking: loop.waker) { question in
+    let lookups = Resolver(waking: loop.waker) { query in
       gate.pass()
-      return question.failure("no answer")
+      return query.failure("no response")
     }
     let hosts = (0...Resolver.threadsMax + Resolver.waitingMax).map { "n\($0).example" }
     for host in hosts { lookups.start(DNSQuery(host: host, wantsNames: false)) }
     gate.awaitArrivals(Resolver.threadsMax)
     // One was too many.
-    var answered = lookups.takeFinished().map(\.question.host)
-    #expect(answered == [hosts[Resolver.threadsMax]])
+    var responded = lookups.takeFinished().map(\.query.host)
+    #expect(responded == [hosts[Resolver.threadsMax]])
     gate.open(for: hosts.count)
-    while answered.count < hosts.count {
+    while responded.count < hosts.count {
       _ = loop.turn(timeout: .seconds(60))
-      answered += lookups.takeFinished().map(\.question.host)
+      responded += lookups.takeFinished().map(\.query.host)
     }
-    #expect(answered.sorted() == hosts.sorted())
+    #expect(responded.sorted() == hosts.sorted())
     #expect(gate.mostAtOnce == Resolver.threadsMax)
   }
 
   @Test("Lookups by this machine's resolver")
   func live() throws {
-    let found = try DNSQuery(host: "127.0.0.1", wantsNames: false).ask().get()
+    let found = try DNSQuery(host: "127.0.0.1", wantsNames: false).resolve().get()
     #expect(found.map(\.address.host) == ["127.0.0.1"])
-    let answer = DNSQuery(host: "no-such-name.invalid", wantsNames: false).ask()
-    guard case .failure(let failure) = answer else {
+    let response = DNSQuery(host: "no-such-name.invalid", wantsNames: false).resolve()
+    guard case .failure(let failure) = response else {
       Issue.record("a name that does not exist has an address")
       return
     }

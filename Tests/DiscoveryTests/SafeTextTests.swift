@@ -88,13 +88,13 @@ struct SafeTextTests {
     }
   }
 
-  @Test("A token in Consul's answer or in libcurl's message is hidden, even if it is cut off")
+  @Test("A token in Consul's response or in libcurl's message is hidden, even if it is cut off")
   func refusal() throws {
     let fixture = try MachineFixture.consul(environment: ["CONSUL_HTTP_TOKEN": Self.token])
     for padding in stride(from: 200, to: 300, by: 3) {
-      var answer = OutboundResponse(status: 403)
-      answer.body = Array((String(repeating: "y", count: padding) + Self.token).utf8)
-      try fixture.consul(answer)
+      var response = OutboundResponse(status: 403)
+      response.body = Array((String(repeating: "y", count: padding) + Self.token).utf8)
+      try fixture.consul(response)
       try fixture.consulFails("cannot use \(Self.token)")
       for line in fixture.logged.lines + [fixture.status.lastError ?? ""] {
         #expect(!line.contains("3f2b8"))

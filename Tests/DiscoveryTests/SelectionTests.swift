@@ -1,4 +1,5 @@
 @testable import Discovery
+import FoundationEssentials
 import Redirect
 import Testing
 
@@ -7,40 +8,40 @@ struct SelectionTests {
   /// The selection table in docs/discovery.md. The first letter is for the published node, the
   /// second for any other. C: may be chosen, K: stays, R: refused, U: unknown yet.
   private static let table = """
-                 notAsked unheard active overdue denied silent lost unclear
-    unasked      RR       KU      CC     KR      RR     KR     RR   KR
-    active       CC       KU      CC     KR      RR     KR     RR   KR
-    inactive     RR       KU      CC     KR      RR     KR     RR   RR
-    critical     RR       KU      CC     KR      RR     RR     RR   RR
-    vanishing    KR       KU      CC     KR      RR     RR     RR   RR
-    vanished     RR       KU      CC     KR      RR     RR     RR   RR
-    hidden       KR       KU      CC     KR      RR     KR     RR   KR
-    barred       RR       RR      RR     RR      RR     RR     RR   RR
+                 probesOff notProbed active overdue notActive unreachable down unexpected
+    none         RR        KU        CC     KR      RR        KR          RR   KR
+    active       CC        KU        CC     KR      RR        KR          RR   KR
+    standby      RR        KU        CC     KR      RR        KR          RR   RR
+    unhealthy    RR        KU        CC     KR      RR        RR          RR   RR
+    inGrace      KR        KU        CC     KR      RR        RR          RR   RR
+    deregistered RR        KU        CC     KR      RR        RR          RR   RR
+    unknown      KR        KU        CC     KR      RR        KR          RR   KR
+    excluded     RR        RR        RR     RR      RR        RR          RR   RR
     """
 
-  private static let registrations: [String: Registration] = [
-    "unasked": .unasked, "active": .active, "inactive": .inactive(""), "critical": .critical(""),
-    "vanishing": .vanished(isRecent: true), "vanished": .vanished(isRecent: false),
-    "hidden": .hidden, "barred": .barred(Rejection(.maintenance, "")),
+  private static let claims: [String: Claim] = [
+    "none": .none, "active": .active, "standby": .standby(""), "unhealthy": .unhealthy(""),
+    "inGrace": .deregistered(isRecent: true), "deregistered": .deregistered(isRecent: false),
+    "unknown": .unknown, "excluded": .excluded(Rejection(.maintenance, "")),
   ]
 
-  @Test("All combinations of Consul's registration and the node's own answer")
-  func standings() throws {
+  @Test("All combinations of Consul's registration and the node's own response")
+  func verdicts() throws {
     let lines = Self.table.split(separator: "\n").map { $0.split(separator: " ") }
     let columns = lines[0].map { name in
-      Selection.Opinion.allCases.first { "\($0)" == name }
+      Selection.Health.allCases.first { "\($0)" == name }
     }
-    #expect(Set(columns).count == Selection.Opinion.allCases.count)
-    #expect(lines.dropFirst().count == Self.registrations.count)
+    #expect(Set(columns).count == Selection.Health.allCases.count)
+    #expect(lines.dropFirst().count == Self.claims.count)
     for line in lines.dropFirst() {
-      let registration = try #require(Self.registrations[String(line[0])])
+      let claim = try #require(Self.claims[String(line[0])])
       for (column, cell) in zip(columns, line.dropFirst()) {
-        let opinion = try #require(column)
+        let health = try #require(column)
         for (isPublished, letter) in zip([true, false], cell) {
-          let standing = Selection.standing(registration, opinion, isPublished: isPublished)
+          let verdict = Selection.verdict(claim, health, isPublished: isPublished)
           #expect(
-            "\(standing)".first?.uppercased() == String(letter),
-            "\(line[0]), \(opinion), published \(isPublished): \(standing)")
+            "\(verdict)".first?.uppercased() == String(letter),
+            "\(line[0]), \(health), published \(isPublished): \(verdict)")
         }
       }
     }
@@ -52,16 +53,17 @@ struct SelectionTests {
   }
 
   private func known(
-    _ name: String, _ registration: Registration, _ opinion: Selection.Opinion,
+    _ name: String, _ claim: Claim, _ health: Selection.Health,
     modifyIndex: UInt64 = 0, since: String? = nil
-  ) throws -> Selection.Known {
-    Selection.Known(
-      node: try node(name), registration: registration, opinion: opinion, modifyIndex: modifyIndex,
-      activeSince: since.map { UTCTime($0) })
+  ) throws -> Selection.Node {
+    Selection.Node(
+      node: try node(name), claim: claim, health: health, revision: modifyIndex,
+      activeSince: try since.map { try Date.ISO8601FormatStyle().parse($0) },
+      isListed: claim != .deregistered(isRecent: false))
   }
 
-  private func chosen(_ known: [Selection.Known], published: String? = nil) throws -> String {
-    let selection = Selection(known: known, published: try published.map(node))
+  private func chosen(_ known: [Selection.Node], published: String? = nil) throws -> String {
+    let selection = Selection(nodes: known, published: try published.map(node))
     return switch selection.decision {
     case .publish(let node): node?.name ?? "none"
     case .keep: "keep"
@@ -75,26 +77,26 @@ struct SelectionTests {
     let new = "2026-11-21T22:49:38Z"
     #expect(
       try chosen(
-        [known("a", .active, .active, since: old), known("b", .inactive(""), .active, since: new)],
+        [known("a", .active, .active, since: old), known("b", .standby(""), .active, since: new)],
         published: "a") == "b")
     #expect(
       try chosen(
-        [known("a", .inactive(""), .active, since: old), known("b", .active, .active)],
+        [known("a", .standby(""), .active, since: old), known("b", .active, .active)],
         published: "a") == "a")
     #expect(
-      try chosen([known("a", .inactive(""), .active), known("b", .active, .active)]) == "b")
+      try chosen([known("a", .standby(""), .active), known("b", .active, .active)]) == "b")
     #expect(
       try chosen(
         [
-          known("a", .active, .notAsked, modifyIndex: 7),
-          known("b", .active, .notAsked, modifyIndex: 8),
+          known("a", .active, .probesOff, modifyIndex: 7),
+          known("b", .active, .probesOff, modifyIndex: 8),
         ], published: "a") == "b")
     #expect(try chosen([known("b", .active, .active), known("a", .active, .active)]) == "a")
     // A node that is critical or no longer registered yields.
-    for registration in [Registration.critical(""), .vanished(isRecent: true)] {
+    for claim in [Claim.unhealthy(""), .deregistered(isRecent: true)] {
       #expect(
         try chosen(
-          [known("a", registration, .active), known("b", .inactive(""), .active)], published: "a")
+          [known("a", claim, .active), known("b", .standby(""), .active)], published: "a")
           == "b")
     }
   }
@@ -103,42 +105,42 @@ struct SelectionTests {
   func unlisted() throws {
     let old = "2026-11-21T22:49:37Z"
     let new = "2026-11-21T22:49:38Z"
-    for (isRecent, opinion, expected) in [
-      (true, .active, "a"), (false, .active, "b"), (false, .denied, "a"),
-    ] as [(Bool, Selection.Opinion, String)] {
+    for (isRecent, health, expected) in [
+      (true, .active, "a"), (false, .active, "b"), (false, .notActive, "a"),
+    ] as [(Bool, Selection.Health, String)] {
       let nodes = try [
-        known("a", .vanished(isRecent: isRecent), .active, since: new),
-        known("b", .inactive(""), opinion, since: old),
+        known("a", .deregistered(isRecent: isRecent), .active, since: new),
+        known("b", .standby(""), health, since: old),
       ]
       #expect(try chosen(nodes, published: "a") == expected)
     }
   }
 
   @Test("The published node stays while a candidate is asked for its active time")
-  func undated() throws {
+  func awaitedActiveTime() throws {
     let old = "2026-11-21T22:49:37Z"
     let new = "2026-11-21T22:49:38Z"
     var third = try known("c", .active, .active)
-    third.isBeingDated = true
+    third.isActiveTimeAwaited = true
     let nodes = try [
-      known("a", .active, .active, since: old), known("b", .critical(""), .active, since: new),
+      known("a", .active, .active, since: old), known("b", .unhealthy(""), .active, since: new),
       third,
     ]
     #expect(try chosen(nodes, published: "b") == "b")
     #expect(try chosen(nodes) == "a")
     #expect(try chosen(nodes.dropLast(), published: "b") == "b")
-    third.isBeingDated = false
+    third.isActiveTimeAwaited = false
     #expect(try chosen(nodes.dropLast() + [third], published: "b") == "a")
   }
 
   @Test("Without a candidate the published node stays or goes, and nothing is decided too early")
   func nobody() throws {
-    #expect(try chosen([known("a", .active, .silent)], published: "a") == "keep")
-    #expect(try chosen([known("a", .active, .denied)], published: "a") == "none")
-    #expect(try chosen([known("b", .active, .denied)], published: "a") == "none")
+    #expect(try chosen([known("a", .active, .unreachable)], published: "a") == "keep")
+    #expect(try chosen([known("a", .active, .notActive)], published: "a") == "none")
+    #expect(try chosen([known("b", .active, .notActive)], published: "a") == "none")
     #expect(try chosen([]) == "none")
-    #expect(try chosen([known("a", .active, .unheard), known("b", .unasked, .denied)]) == "keep")
-    #expect(try chosen([known("a", .unasked, .silent)]) == "keep")
-    #expect(try chosen([known("a", .unasked, .silent), known("b", .unasked, .denied)]) == "none")
+    #expect(try chosen([known("a", .active, .notProbed), known("b", .none, .notActive)]) == "keep")
+    #expect(try chosen([known("a", .none, .unreachable)]) == "keep")
+    #expect(try chosen([known("a", .none, .unreachable), known("b", .none, .notActive)]) == "none")
   }
 }

@@ -65,7 +65,7 @@ struct TargetGuardTests {
       RedirectTarget(scheme: .https, host: "me.example.com", port: 8200))
     #expect(targets.wantsAddresses(of: target))
     targets.found["me.example.com"] = addresses.compactMap { SocketAddress(numeric: $0, port: 0) }
-    #expect((targets.refusal(of: target) != nil) == isOurs)
+    #expect((targets.rejection(of: target) != nil) == isOurs)
   }
 
   @Test("A name is looked up only if its port is that of a listener")
@@ -97,7 +97,7 @@ struct TargetGuardTests {
       listeners: [try #require(SocketAddress(numeric: listener, port: 8200))],
       localHosts: ["me.example.com", "10.0.0.9"])
     let target = try #require(RedirectTarget(scheme: .https, host: host, port: port))
-    #expect((targets.refusal(of: target) != nil) == isOurs)
+    #expect((targets.rejection(of: target) != nil) == isOurs)
   }
 
   @Test("This machine has a name and a loopback address")
@@ -114,18 +114,18 @@ struct TargetGuardTests {
     let fixture = try MachineFixture.consul(
       rules: SelectionRules(target: .ip, scheme: .https),
       targets: TargetGuard(listeners: [listener]), verifies: verifies)
-    let answer = consulResponse(entry("vault-a", nodeAddress: "10.0.0.7"))
-    try fixture.consul(answer)
+    let response = consulResponse(entry("vault-a", nodeAddress: "10.0.0.7"))
+    try fixture.consul(response)
     fixture.probes(["10.0.0.7": 200])
     #expect(fixture.node == "vault-a")
-    fixture.machine.localHosts = ["10.0.0.8"]
+    fixture.machine.setLocalHosts(["10.0.0.8"], now: fixture.clock.now)
     #expect(fixture.node == "vault-a")
-    fixture.machine.localHosts = ["10.0.0.7", "10.0.0.8"]
+    fixture.machine.setLocalHosts(["10.0.0.7", "10.0.0.8"], now: fixture.clock.now)
     #expect(fixture.node == nil)
-    try fixture.consul(answer)
+    try fixture.consul(response)
     #expect(fixture.node == nil)
-    fixture.machine.localHosts = ["10.0.0.8"]
-    try fixture.consul(answer)
+    fixture.machine.setLocalHosts(["10.0.0.8"], now: fixture.clock.now)
+    try fixture.consul(response)
     fixture.probes(["10.0.0.7": 200])
     #expect(fixture.node == "vault-a")
   }
@@ -175,13 +175,14 @@ struct TargetGuardTests {
   @Test("A probed node that is refused is never published")
   func probed() throws {
     let address = try VaultAddress("https://127.0.0.1:8200")
-    let source = try StaticSettings(addresses: [address], security: OutboundSecurity())
+    let source = try NodeURLs([address], probes: ProbeSettings(security: OutboundSecurity()))
     let listener = try #require(SocketAddress(numeric: "::", port: 8200))
     let fixture = MachineFixture(
       DiscoveryConfiguration(
-        source: .vault(source), targets: TargetGuard(listeners: [listener]), version: "1"))
+        source: .nodes(source), targets: TargetGuard(listeners: [listener]), version: "1"))
     fixture.probes(["127.0.0.1": 200])
     #expect(fixture.node == nil)
-    #expect(fixture.logged.lines(containing: "is this redirector's own listener").count == 1)
+    let lines = fixture.logged.lines(containing: "is this redirector's own listener")
+    #expect(lines.map { $0.split(separator: " ")[1] } == ["target_refused", "no_active_node"])
   }
 }

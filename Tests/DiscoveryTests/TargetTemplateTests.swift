@@ -40,10 +40,9 @@ struct TargetTemplateTests {
   func hostile() throws {
     let rules = SelectionRules(target: .template(try TargetTemplate("https://{node}.example.com")))
     let body = Array("[\(entry("evil/@", modifyIndex: 9)),\(entry("a"))]".utf8)
-    let catalogue = Catalogue(try ServiceEntry.list(from: body), rules: rules)
-    #expect(catalogue.distinct.map(\.target?.host) == ["a.example.com"])
+    let list = MemberList(try ServiceEntry.list(from: body), rules: rules)
+    #expect(list.members.map(\.target.host) == ["a.example.com"])
     #expect(
-      catalogue.nodes[0].registration
-        == .barred(Rejection(.address, "the target template gives no usable host")))
+      list.entries[0].link == .unusable("the target template gives no usable host"))
   }
 }

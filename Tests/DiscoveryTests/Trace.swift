@@ -1,25 +1,25 @@
 @testable import Discovery
 import Redirect
 
-/// A recorded answer of a real Consul: `Fixtures/consul/<folder>/<name>.http`.
+/// A recorded response of a real Consul: `Fixtures/consul/<folder>/<name>.http`.
 struct Trace {
-  let answer: OutboundResponse
+  let response: OutboundResponse
 
   init(_ path: String) throws {
     let file = try readFile("\(Self.folder)/\(path)", option: "fixture")
     let text = String(decoding: file.utf8.filter { $0 != UInt8(ascii: "\r") }, as: UTF8.self)
     let parts = text.split(separator: "\n\n", maxSplits: 1, omittingEmptySubsequences: false)
-    var answer = OutboundResponse(status: 0)
+    var response = OutboundResponse(status: 0)
     for line in parts[0].split(separator: "\n") where !line.hasPrefix(">") {
       let words = line.drop { $0 == "<" || $0 == " " }.split(separator: " ")
       if words.first?.hasPrefix("HTTP/") == true {
-        answer.status = Int(words[1]) ?? 0
+        response.status = Int(words[1]) ?? 0
       } else if let colon = line.firstIndex(of: ":") {
-        answer.fields[line[..<colon].lowercased()] = trimmed(line[line.index(after: colon)...])
+        response.fields[line[..<colon].lowercased()] = trimmed(line[line.index(after: colon)...])
       }
     }
-    if parts.count > 1 { answer.body = Array(parts[1].utf8) }
-    self.answer = answer
+    if parts.count > 1 { response.body = Array(parts[1].utf8) }
+    self.response = response
   }
 
   static func failover(_ number: Int) throws -> Trace {

@@ -2,7 +2,7 @@
 import Redirect
 import Testing
 
-@Suite("Consul's answer, verified with the nodes")
+@Suite("Consul's response, verified with the nodes")
 struct VerificationTests {
   private static let rules = SelectionRules(scheme: .https)
 
@@ -12,7 +12,7 @@ struct VerificationTests {
 
   private func standby(_ name: String) -> String { entry(name, tags: #"["standby"]"#) }
 
-  @Test("A new target is published only after it has answered 200")
+  @Test("A new target is published only after it has returned 200")
   func adoption() throws {
     let fixture = try fixture()
     try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
@@ -24,7 +24,7 @@ struct VerificationTests {
     #expect(fixture.node == "a")
   }
 
-  @Test("If Consul lists two active nodes, the one that answers 200 is published")
+  @Test("If Consul lists two active nodes, the one that returns 200 is published")
   func split() throws {
     let fixture = try fixture()
     try fixture.consul(
@@ -34,7 +34,7 @@ struct VerificationTests {
     #expect(fixture.logged.lines(containing: "multiple_active_nodes").count == 1)
   }
 
-  @Test("The published node stays while it answers 200, even if Consul already lists another")
+  @Test("The published node stays while it returns 200, even if Consul already lists another")
   func lag() throws {
     let fixture = try fixture()
     try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
@@ -50,7 +50,7 @@ struct VerificationTests {
   }
 
   @Test(
-    "The published node's own answer decides, even if Consul still lists it as active",
+    "The published node's own response decides, even if Consul still lists it as active",
     arguments: [(429, nil), (503, nil), (nil, "a"), (502, "a")] as [(Int?, String?)])
   func incumbent(status: Int?, expected: String?) throws {
     let fixture = try fixture()
@@ -63,7 +63,7 @@ struct VerificationTests {
     #expect(fixture.node == expected)
   }
 
-  @Test("A node that answers 200 is published at once, even if Consul lists it as a standby")
+  @Test("A node that returns 200 is published at once, even if Consul lists it as a standby")
   func tagsLag() throws {
     let fixture = try fixture()
     try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
@@ -79,7 +79,7 @@ struct VerificationTests {
   }
 
   @Test(
-    "While the active node's agent restarts, the node stays as long as it answers 200",
+    "While the active node's agent restarts, the node stays as long as it returns 200",
     arguments: [#"[{"CheckID":"serfHealth","Status":"critical"}]"#, nil] as [String?])
   func agentRestart(checks: String?) throws {
     let fixture = try fixture()
@@ -98,7 +98,7 @@ struct VerificationTests {
   }
 
   @Test(
-    "A node in maintenance is given up, even if it answers 200",
+    "A node in maintenance is given up, even if it returns 200",
     arguments: ["_node_maintenance", "_service_maintenance:vault:a"])
   func maintenance(check: String) throws {
     let fixture = try fixture()
@@ -110,7 +110,7 @@ struct VerificationTests {
     #expect(fixture.status.nodes.first?.reason == "check \(check) is critical")
   }
 
-  @Test("If the new active node is not allowed, the old one stays while it answers 200")
+  @Test("If the new active node is not allowed, the old one stays while it returns 200")
   func notAllowed() throws {
     let fixture = try MachineFixture.consul(
       rules: Self.rules, targets: TargetGuard(allowed: [try TargetPattern("vault-*")]),
@@ -130,12 +130,12 @@ struct VerificationTests {
     let fixture = try fixture()
     try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     for _ in 0..<3 {
-      for (question, request) in fixture.due() where question != .consul {
+      for (query, request) in fixture.due() where query != .consul {
         let isA = request.host == "a"
         fixture.machine.take(
           isA
             ? .failure(OutboundFailure(kind: .tls, reason: "self-signed certificate"))
-            : .success(vaultResponse(429)), to: question, now: fixture.clock.now)
+            : .success(vaultResponse(429)), of: query, now: fixture.clock.now)
       }
       fixture.clock.advance(by: .seconds(2))
     }
@@ -146,18 +146,19 @@ struct VerificationTests {
     let lines = fixture.logged.lines(containing: "warning node_unusable")
     #expect(
       lines.map { $0.hasPrefix("warning node_unusable node=a reason=\(reason) msg=") } == [true])
-    fixture.metrics.update { #expect($0.refusals[.tls] == 1) }
+    fixture.metrics.update { #expect($0.rejections[.tls] == 1) }
     let table = NodeTable(fixture.machine)
     #expect(table.rows[0].verdict == "no: \(reason)")
-    #expect(table.reason == "no node can be used: \(reason)")
+    #expect(table.reason == "a is untrusted: \(reason); b is standby")
     try fixture.consul(consulResponse(""))
-    #expect(fixture.status.lastError == "the service has no instance that this token may read")
+    #expect(
+      fixture.status.lastError?.hasPrefix("consul lists no instance of --service vault") == true)
   }
 
   @Test(
-    "While Consul is silent the nodes' answers count, and the last one starts the stale limit"
+    "While Consul is unreachable the nodes' responses count, and the last one starts the stale limit"
   )
-  func silence() throws {
+  func outage() throws {
     let fixture = try fixture(staleLimit: .seconds(60))
     try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
     fixture.probes(["a": 200, "b": 429])
@@ -171,7 +172,7 @@ struct VerificationTests {
     }
     #expect(fixture.node == "b")
     for _ in 0..<2 {
-      // No node answers any more.
+      // No node responds any more.
       for second in 0..<60 {
         #expect(fixture.node == "b", "second \(second)")
         fixture.clock.advance(by: .seconds(1))
@@ -186,7 +187,7 @@ struct VerificationTests {
   }
 
   @Test(
-    "While no node answers, Consul confirms only a node that it lists as active",
+    "While no node responds, Consul confirms only a node that it lists as active",
     arguments: [nil, "true"])
   func unconfirmed(isPartial: String?) throws {
     let fixture = try fixture(staleLimit: .seconds(60))
@@ -194,36 +195,29 @@ struct VerificationTests {
     fixture.probes(["a": 200, "b": 429])
     fixture.clock.advance(by: .seconds(30))
     fixture.probes([:])
-    var answer = consulResponse(standby("a") + "," + entry("b"))
-    answer.fields["x-consul-results-filtered-by-acls"] = isPartial
-    try fixture.consul(answer)
+    var response = consulResponse(standby("a") + "," + entry("b"))
+    response.fields["x-consul-results-filtered-by-acls"] = isPartial
+    try fixture.consul(response)
     #expect(fixture.node == "a")
     fixture.clock.advance(by: .seconds(30))
     fixture.probes([:])
     #expect(fixture.node == nil)
   }
 
-  @Test("If Consul gives a target another address, the host there has to answer first")
+  @Test("If Consul gives a target another address, the host there has to respond first")
   func moved() throws {
     let fixture = try fixture()
     try fixture.consul(consulResponse(entry("a", address: "10.0.0.1")))
     fixture.probes(["a": 200])
     try fixture.consul(consulResponse(entry("a", address: "10.0.0.1", modifyIndex: 11)))
     #expect(fixture.node == "a")
-    #expect(!fixture.machine.hasMovedNodes)
-    let old = try #require(fixture.machine.nodes?.nodes.first?.place.endpoint)
+    let old = try #require(fixture.machine.prober?.nodes.first?.member.knownEndpoint)
     try fixture.consul(consulResponse(entry("a", address: "10.0.0.2", modifyIndex: 12)))
     #expect(fixture.node == nil)
-    // The thread now reloads, which closes the connections to the old host.
-    #expect(fixture.machine.hasMovedNodes)
-    // No node is asked before that.
-    #expect(fixture.due().allSatisfy { $0.question == .consul })
-    #expect(fixture.machine.nextAt != .zero)
-    fixture.machine.reload(now: fixture.clock.now)
-    #expect(!fixture.machine.hasMovedNodes)
-    guard case .known(let endpoint) = old else { return }
+    // No connection to the old host is reused.
+    #expect(fixture.due().filter { $0.query != .consul }.map(\.request.connectionAgeMax) == [.zero])
     fixture.machine.take(
-      .success(vaultResponse(200)), to: .probe(.health(endpoint)), now: fixture.clock.now)
+      .success(vaultResponse(200)), of: .probe(.health(old)), now: fixture.clock.now)
     #expect(fixture.node == nil)
     fixture.probes(["a": 200])
     #expect(fixture.node == "a")

@@ -6,11 +6,16 @@ import Redirect
 func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
   // libFuzzer owns `count` bytes at `data` during this call.
   let body = unsafe Array(UnsafeBufferPointer(start: data, count: count))
-  _ = LeaderAnswer.activeTime(OutboundResponse(status: 200, body: body))
+  _ = LeaderReport(.success(OutboundResponse(status: 200, body: body)))?.activeSince
+  if let node = RedirectTarget(scheme: .https, host: "seed", port: 8200) {
+    let hint = LeaderHint(
+      .success(OutboundResponse(status: 200, body: body)), from: node, requiresHTTPS: false)
+    check(hint.leader?.scheme != .http, "https never leads to http")
+  }
   for status in [200, 429, 472, 501, 503] {
-    let state = HealthState(OutboundResponse(status: status, body: body))
+    let state = HealthReport(.success(OutboundResponse(status: status, body: body))).state
     check(
-      state == .unexpected(status) || state.status == status, "the state keeps the answer's status")
+      state.status == status, "the state keeps the response's status")
   }
   let entries: [ServiceEntry]
   do throws(ServiceEntryError) {
@@ -35,23 +40,21 @@ private let everyRule: [SelectionRules] = [
 }
 
 private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) {
-  let catalogue = Catalogue(entries, rules: rules)
-  check(catalogue.nodes.count == entries.count, "each instance is read")
-  let made = selection(catalogue)
+  let list = MemberList(entries, rules: rules)
+  check(list.entries.count == entries.count, "each instance is read")
+  let made = selection(list)
   check(
-    selection(Catalogue(entries.reversed(), rules: rules)).candidates.count
+    selection(MemberList(entries.reversed(), rules: rules)).candidates.count
       == made.candidates.count,
     "the order of the entries does not change the number of candidates")
   guard case .publish(let chosen) = made.decision else {
-    check(false, "an answer leads to a decision")
+    check(false, "a response leads to a decision")
     return
   }
   check(made.candidates.isEmpty == (chosen == nil), "a node is chosen if there is a candidate")
   guard let chosen,
-    // A node may be registered more than once. The newest registration counts.
-    let index = catalogue.nodes.indices.filter({
-      catalogue.nodes[$0].node == chosen && catalogue.nodes[$0].registration == .active
-    }).max(by: { catalogue.nodes[$0].modifyIndex < catalogue.nodes[$1].modifyIndex })
+    list.members.contains(where: { $0.node == chosen && $0.claim == .active }),
+    let index = list.entries.firstIndex(where: { $0.link == .member(chosen.target) })
   else {
     check(chosen == nil, "the chosen node is registered as active")
     return
@@ -61,8 +64,8 @@ private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) 
   check(
     rules.mode != .tag || entry.tags.contains(rules.activeTag), "the chosen node has the active tag"
   )
-  for other in catalogue.distinct where other.registration == .active {
-    check(other.modifyIndex <= catalogue.nodes[index].modifyIndex, "the newest registration wins")
+  for other in list.members where other.claim == .active {
+    check(other.revision <= entry.modifyIndex, "the newest registration wins")
   }
   check(
     Int(chosen.target.port) == rules.target.address(of: entry).port,
@@ -73,14 +76,10 @@ private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) 
   check(isPlain, "an authority has only permitted characters")
 }
 
-/// The selection from an answer if the nodes are not asked themselves.
-private func selection(_ catalogue: Catalogue) -> Selection {
-  let known = catalogue.distinct.compactMap { registered in
-    registered.node.map {
-      Selection.Known(
-        node: $0, registration: registered.registration, opinion: .notAsked,
-        modifyIndex: registered.modifyIndex)
-    }
+/// The selection from a response without probes.
+private func selection(_ list: MemberList) -> Selection {
+  let nodes = list.members.map {
+    Selection.Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
   }
-  return Selection(known: known, published: nil)
+  return Selection(nodes: nodes, published: nil)
 }

@@ -24,6 +24,17 @@ struct RedirectResponderTests {
         """)
   }
 
+  @Test("Without a target, our own probe gets 508 at once, and other requests are held")
+  func ownProbe() throws {
+    let fixture = Fixture()
+    let probe = Fixture.Asked(
+      target: "/v1/sys/health", mayHold: true, fields: "User-Agent: vault-redirector/1.2.3\r\n")
+    #expect(fixture.ask(probe).outcome.status == 508)
+    #expect(fixture.ask(.init(mayHold: true, fields: "User-Agent: vault\r\n")).outcome == .hold)
+    fixture.cell.publish(try node("a"))
+    #expect(fixture.ask(probe).outcome.status == 307)
+  }
+
   @Test(
     "An absolute-form target without a path gets a slash",
     arguments: [("", "/"), ("?q=1", "/?q=1")])

@@ -19,7 +19,8 @@ struct StatusReportTests {
     after seconds: Int64 = 60, active: String? = "vault-a", grace: Duration = .seconds(15),
     nodes: [NodeReport] = [], expiring: [Expiring] = [], isDraining: Bool = false,
     hasFailedReload: Bool = false, flaws: [TLSWarning] = [], loops: UInt64 = 0,
-    lostLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0
+    lostLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0,
+    isVerified: Bool = true, otherClusters: [String] = []
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
     let now = moment(seconds)
@@ -27,7 +28,8 @@ struct StatusReportTests {
       status: DiscoveryStatus(source: .consul), time: TimeSource { [start] in start })
     cell.publish(ActiveNode(target: target, name: active ?? "vault-a"))
     if active == nil { cell.publish(nil) }
-    var status = DiscoveryStatus(source: .consul, state: .current)
+    var status = DiscoveryStatus(source: .consul, state: .current, isVerified: isVerified)
+    status.otherClusters = otherClusters
     status.lastSuccess = moment(seconds - (silence ?? 0))
     if silence != nil {
       status.state = .silent
@@ -73,6 +75,20 @@ struct StatusReportTests {
     #expect(report.problems.isEmpty && report.severity == .fine)
     #expect(text(report.page(bytesMax: 1 << 17)).contains("Healthy"))
     #expect(text(report.json(bytesMax: 1 << 17)).contains(#""severity":"fine","problems":[]"#))
+  }
+
+  @Test("A second cluster is a warning that names it")
+  func secondCluster() throws {
+    let report = try report(otherClusters: ["stray-id"])
+    #expect(report.severity == .warning)
+    #expect(text(report.page(bytesMax: 1 << 17)).contains("stray-id"))
+  }
+
+  @Test("The page and the JSON say whether the target is verified", arguments: [true, false])
+  func verified(isVerified: Bool) throws {
+    let report = try report(isVerified: isVerified)
+    #expect(text(report.page(bytesMax: 1 << 17)).contains("not verified") != isVerified)
+    #expect(text(report.json(bytesMax: 1 << 17)).contains(#""verified":\#(isVerified)"#))
   }
 
   @Test("A lost node is a warning at first, and an alarm when health fails")

@@ -58,7 +58,7 @@ struct ConsulOptions: ParsableArguments {
     guard consulHostPort != nil || environment["CONSUL_HTTP_ADDR"] != nil else {
       throw .invalid(
         option: "CONSUL_HOST_PORT",
-        reason: "missing; give Consul's address, or Vault's nodes with --vault-addr (see -h)")
+        reason: "missing; give Consul's address, --vault-seed or --vault-addr (see -h)")
     }
     if selector == .tag, checkid != nil {
       throw .invalid(option: "--select", reason: "tag cannot be used with --checkid")

@@ -15,6 +15,16 @@ struct ProbeOptions: ParsableArguments {
       + "such as a headless service, is one node per address.", valueName: "url")
   var vaultAddr: [String] = []
 
+  @Option(
+    "Learn the active node from these URLs instead of querying Consul: any node, or a load balancer "
+      + "before the nodes; a list.", valueName: "url")
+  var vaultSeed: [String] = []
+
+  @Option(
+    "Redirect only to nodes with this cluster_id. (default: stay with the first cluster found, "
+      + "while it serves)", valueName: "id")
+  var clusterId: Tag?
+
   @Option("File with the CAs of the Vault nodes. (default: VAULT_CACERT, else the system's)")
   var vaultCacert: InputFile?
 
@@ -37,26 +47,32 @@ struct ProbeOptions: ParsableArguments {
       throw .invalid(option: variable, reason: "has a port, which no certificate names; remove it")
     }
     return ProbeSettings(
-      security: security, interval: probeInterval.value, timeout: probeTimeout.value)
+      security: security, interval: probeInterval.value, timeout: probeTimeout.value,
+      clusterID: clusterId?.value)
   }
 
-  func source(
-    redirect: RedirectOptions, environment: Environment
-  ) throws(StartupError) -> StaticSettings {
+  /// The option that takes the place of Consul, with its URLs; nil if none does.
+  var direct: (option: String, urls: [String])? {
+    [("--vault-addr", vaultAddr), ("--vault-seed", vaultSeed)].first { !$0.1.isEmpty }
+  }
+
+  func nodeURLs(
+    _ urls: [String], option: String, redirect: RedirectOptions, environment: Environment
+  ) throws(StartupError) -> NodeURLs {
     try StartupError.catching { () throws(DiscoveryError) in
-      try refusePasswords(in: vaultAddr, option: "--vault-addr")
+      try refusePasswords(in: urls, option: option)
     }
-    let addresses = try vaultAddr.map { url throws(StartupError) in
-      try StartupError.catching(value: url) { () throws(DiscoveryError) in try VaultAddress(url) }
+    let addresses = try urls.map { url throws(StartupError) in
+      try StartupError.catching(value: url) { () throws(DiscoveryError) in
+        try VaultAddress(url, option: option)
+      }
     }
     // Vault's variables are all about TLS, and may be set for other programs.
-    let usesTLS = addresses.contains { $0.target.scheme == .https }
+    let usesTLS = !vaultSeed.isEmpty || addresses.contains { $0.target.scheme == .https }
     return try StartupError.catching { () throws(DiscoveryError) in
-      let template = try redirect.template()
-      let settings = try settings(usesTLS ? environment : Environment([:]))
-      return try StaticSettings(
-        addresses: addresses, template: template, security: settings.security,
-        interval: settings.interval, timeout: settings.timeout)
+      try NodeURLs(
+        addresses, option: option, template: redirect.template(),
+        probes: settings(usesTLS ? environment : Environment([:])))
     }
   }
 }

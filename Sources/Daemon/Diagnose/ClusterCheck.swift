@@ -6,10 +6,10 @@ struct ClusterCheck: DiagnosticCheck {
   let table: NodeTable
 
   func run() -> [CheckResult] {
-    guard table.status.source == .consul else { return members + [activeNode] }
+    guard table.status.source == .consul else { return members + clusters + [activeNode] }
     let consul = consul
     // Without Consul's list, the other checks would only repeat this failure.
-    return consul.status == .fail ? [consul] : [consul] + members + [activeNode]
+    return consul.status == .fail ? [consul] : [consul] + members + clusters + [activeNode]
   }
 
   private var consul: CheckResult {
@@ -28,6 +28,14 @@ struct ClusterCheck: DiagnosticCheck {
       guard let remedy = Self.remedy(for: node.state) else { return .ok("member", message) }
       let reason = node.reason.flatMap { $0 == node.state.rawValue ? nil : " (\($0))" }
       return .warn("member", message + (reason ?? ""), remedy: remedy)
+    }
+  }
+
+  private var clusters: [CheckResult] {
+    table.status.otherClusters.map {
+      .warn(
+        "cluster", "some nodes belong to the cluster \($0), and get no clients",
+        remedy: "remove them, or set --cluster-id if theirs is the right one")
     }
   }
 
@@ -52,6 +60,9 @@ struct ClusterCheck: DiagnosticCheck {
     case .standbyWithoutActive: "check its connection to the other nodes' cluster port"
     case .critical: "see its failing check in Consul; a sealed node has one"
     case .untrusted: "check its scheme and port, its certificate's names, and --vault-cacert"
+    case .unauthorized:
+      "set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY to a certificate that it accepts"
+    case .rateLimited: "add sys/health and sys/leader to the quota's rate_limit_exempt_paths"
     default: "check that Vault runs at this address, and that this host can reach it"
     }
   }

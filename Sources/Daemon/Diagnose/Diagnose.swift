@@ -23,7 +23,7 @@ package func diagnose(
     CheckResult.warn("configuration", $0, remedy: "correct the setting; see --check-config")
   }
   let report = DiagnosticReport(checks: warnings + checks.flatMap { $0.run() })
-  try Console.print(asJSON ? report.json : report.text)
+  try Console.print(asJSON ? jsonLine(report) : report.text)
   return report.status == .fail ? .unavailable : .success
 }
 

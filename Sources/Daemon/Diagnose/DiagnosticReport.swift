@@ -1,5 +1,3 @@
-import FoundationEssentials
-
 /// One line of `--diagnose`. Its properties are the JSON keys.
 struct CheckResult: Encodable {
   enum Status: String, Encodable {
@@ -43,13 +41,5 @@ struct DiagnosticReport: Encodable {
       let remedy = result.remedy.map { "      remedy: \($0)\n" } ?? ""
       return "\(status)  \(result.check): \(result.message)\n" + remedy
     }.joined()
-  }
-
-  /// One object on one line.
-  var json: String {
-    let encoder = JSONEncoder()
-    encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-    guard let data = try? encoder.encode(self) else { preconditionFailure("strings always encode") }
-    return String(decoding: data, as: UTF8.self) + "\n"
   }
 }

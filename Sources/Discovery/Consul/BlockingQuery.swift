@@ -1,26 +1,26 @@
-/// How current the answering server's data is (Consul's documentation, "Consistency Modes").
+/// How current the responding server's data is (Consul's documentation, "Consistency Modes").
 struct ConsulFreshness: Equatable, Sendable {
-  /// If an answer is older than this, the leader is asked instead.
+  /// If a response is older than this, the leader is queried instead.
   static let lastContactMax = Duration.seconds(10)
   /// For a value that cannot be read or is out of range: it counts as too old.
   private static let unreadable = Duration.milliseconds(Int64(1) << 40)
 
-  /// Whether the server knows a leader; nil if the answer does not say.
+  /// Whether the server knows a leader; nil if the response does not say.
   let knowsLeader: Bool?
-  /// How long ago the server last heard from its leader; nil if the answer does not say.
+  /// How long ago the server last heard from its leader; nil if the response does not say.
   let lastContact: Duration?
-  /// The answer comes from the agent's own subscription (streaming). Such an agent does not know
+  /// The response comes from the agent's own subscription (streaming). Such an agent does not know
   /// the leader, so its statements about it are ignored.
   let isStreamed: Bool
 
-  init(_ answer: OutboundResponse) {
-    isStreamed = answer.fields["x-consul-query-backend"] == "streaming"
+  init(_ response: OutboundResponse) {
+    isStreamed = response.fields["x-consul-query-backend"] == "streaming"
     guard !isStreamed else {
       (knowsLeader, lastContact) = (nil, nil)
       return
     }
-    knowsLeader = answer.fields["x-consul-knownleader"].map { $0 == "true" }
-    lastContact = answer.fields["x-consul-lastcontact"].map { text in
+    knowsLeader = response.fields["x-consul-knownleader"].map { $0 == "true" }
+    lastContact = response.fields["x-consul-lastcontact"].map { text in
       guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let number = Int64(text) else {
         return Self.unreadable
       }
@@ -33,40 +33,28 @@ struct ConsulFreshness: Equatable, Sendable {
     knowsLeader == false || lastContact.map { $0 > Self.lastContactMax } ?? false
   }
 
-  /// Why the answer is old.
+  /// Why the response is old.
   var reason: String {
     guard knowsLeader != false, let lastContact else { return "the server has no leader" }
     return "the server last heard from its leader \(lastContact.components.seconds) s ago"
   }
 }
 
-/// How reliable an answer of Consul's is.
-enum Completeness: Equatable, Sendable {
-  /// The listed nodes are registered, and no others are.
-  case complete
-  /// The listed nodes are registered, but others may be, too: Consul hides some from this token
-  /// (Consul's documentation, "ACL policies"), or is still rebuilding its catalogue.
-  case partial
-  /// The listed nodes were registered earlier. The answering server has lost its leader, and asking
-  /// the leader failed.
-  case outdated
-}
-
 /// The index for the next query to Consul (Consul's documentation, "Blocking Queries").
 struct BlockingQuery {
-  /// The index to block on. Nil: send none, and Consul answers at once.
+  /// The index to block on. Nil: send none, and Consul responds at once.
   private(set) var index: UInt64?
-  /// The index of the last answer. `reset` keeps it.
+  /// The index of the last response. `reset` keeps it.
   private var last: UInt64?
 
   /// Whether this `X-Consul-Index` is lower than the one before: a snapshot was restored, the
-  /// catalogue was replaced, or another server answers.
+  /// catalog was replaced, or another server responds.
   func isAfter(_ field: String?) -> Bool {
     guard let last, let next = field.flatMap({ UInt64($0) }) else { return false }
     return next < last
   }
 
-  /// Takes the `X-Consul-Index` of an answer.
+  /// Takes the `X-Consul-Index` of a response.
   ///
   /// - Returns: whether the next query can block. If it cannot, since the index is missing or not a
   ///   number, the next query has to wait for the poll interval.
@@ -87,7 +75,7 @@ struct BlockingQuery {
     return true
   }
 
-  /// Forgets the index, because another agent will answer or the last answer was lost.
+  /// Forgets the index, because another agent will respond or the last response was lost.
   mutating func reset() {
     index = nil
   }

@@ -1,32 +1,32 @@
 import Sys
 
-/// The dialogue with Consul: what to ask next and when, and what an answer means.
+/// The dialogue with Consul: what to query next and when, and what a response means.
 ///
-/// Pure logic: the caller passes in times, answers and random numbers, and sends the requests.
+/// Pure logic: the caller passes in times, responses and random numbers, and sends the requests.
 struct ConsulWatch {
   /// The result of a query.
-  enum Finding {
-    /// A successful answer, and how reliable it is. `note` says what is unusual about it.
-    case instances([ServiceEntry], Completeness, note: String?)
-    /// An error, or no answer: nothing new is known.
+  enum Outcome {
+    /// A successful response, and how reliable it is. `warning` says what is unusual about it.
+    case instances([ServiceEntry], MemberList.Completeness, warning: String?)
+    /// An error, or no response: nothing new is known.
     case failure(String)
-    /// The answer was too old, and the query is being repeated.
+    /// The response was too old, and the query is being repeated.
     case repeating
   }
 
-  /// The largest answer that is read: 4 MiB.
+  /// The largest response that is read: 4 MiB.
   static let bodyBytesMax = 4 << 20
   static let connectTimeout = Duration.seconds(5)
   /// The time limit of a query, in addition to the time that Consul was asked to wait. With a wait
   /// of ten seconds, an agent that hangs is noticed within twenty.
   static let slack = Duration.seconds(8)
-  /// While another agent answers, the first one is tried again at this interval, with this time
+  /// While another agent responds, the first one is tried again at this interval, with this time
   /// limit.
   static let returnInterval = Duration.seconds(60)
   static let returnTimeout = Duration.seconds(2)
 
   private let source: ConsulSettings
-  private let version: String
+  private let userAgent: String
   private var query = BlockingQuery()
   private var backoff = Backoff()
   private var bucket = TokenBucket(capacity: 16, refill: .seconds(1))
@@ -35,32 +35,32 @@ struct ConsulWatch {
   /// Why the token file could not be read the last time; nil if it was read, or if there is none.
   private(set) var tokenError: String?
   private var secrets: ConsulSecrets
-  /// The answer that was too old, while the leader is being asked instead; else nil.
-  private var oldAnswer: (entries: [ServiceEntry], reason: String)?
-  private var asksLeader: Bool { oldAnswer != nil }
+  /// The response that was too old, while the leader is queried instead; else nil.
+  private var staleResponse: (entries: [ServiceEntry], reason: String)?
+  private var queriesLeader: Bool { staleResponse != nil }
   /// The agent to return to if the first one, now tried again, fails.
   private var returnsFrom: Int?
   private var nextReturn = MonotonicTime.zero
-  /// When a streaming agent next gets a query without an index, once in each wait: only the answer
+  /// When a streaming agent next gets a query without an index, once in each wait: only the response
   /// to that says how old the data is.
   private var nextPlain = MonotonicTime.zero
-  /// Until this time Consul may still be rebuilding its catalogue, so a missing node may still
+  /// Until this time Consul may still be rebuilding its catalog, so a missing node may still
   /// exist.
   private var rebuiltUntil = MonotonicTime.zero
-  /// When agents that asked for a pause may be asked again (Retry-After, RFC 9110 §10.2.3).
+  /// When agents that asked for a pause may be queried again (Retry-After, RFC 9110 §10.2.3).
   private var restUntil: [Int: MonotonicTime] = [:]
 
   /// A query is open: the next step is `take`.
-  private(set) var isAsking = false
+  private(set) var isOpen = false
   /// When the next query is due, unless one is open.
   private(set) var nextAt = MonotonicTime.zero
   private(set) var index: UInt64?
-  /// How current the server's data was, by the last answer that was not streamed.
+  /// How current the server's data was, by the last response that was not streamed.
   private(set) var freshness: ConsulFreshness?
 
-  init(_ source: ConsulSettings, _ version: String) {
+  init(_ source: ConsulSettings, userAgent: String) {
     self.source = source
-    self.version = version
+    self.userAgent = userAgent
     secrets = ConsulSecrets(credentials: source.access.credentials)
     readToken()
   }
@@ -70,19 +70,19 @@ struct ConsulWatch {
 
   /// The next query if it is due, else nil.
   mutating func request(now: MonotonicTime) -> OutboundRequest? {
-    guard !isAsking, nextAt <= now else { return nil }
+    guard !isOpen, nextAt <= now else { return nil }
     if let allowedAt = bucket.take(now: now) {
       nextAt = allowedAt
       return nil
     }
-    isAsking = true
+    isOpen = true
     if endpoint != 0, nextReturn <= now {
       returnsFrom = endpoint
       endpoint = 0
       nextReturn = now + Self.returnInterval
       query.reset()
     }
-    var fields = [(name: "User-Agent", value: "vault-redirector/\(version)")]
+    var fields = [(name: "User-Agent", value: userAgent)]
     if let token { fields.append((name: "X-Consul-Token", value: token)) }
     return OutboundRequest(
       peer: .consul, usesTLS: agent.usesTLS, host: agent.host, port: agent.port,
@@ -94,15 +94,16 @@ struct ConsulWatch {
 
   private var agent: ConsulEndpoint { source.access.endpoints[endpoint] }
 
-  private var isBlocking: Bool { !asksLeader && query.index != nil }
+  private var isBlocking: Bool { !queriesLeader && query.index != nil }
 
   private var timeout: Duration {
     if returnsFrom != nil { return Self.returnTimeout }
+    if queriesLeader { return min(Self.slack, source.retryTimeMax) }
     return isBlocking ? source.wait + source.wait / 16 + Self.slack : Self.slack
   }
 
   private var path: String {
-    var parameters: [String] = asksLeader ? [] : ["stale"]
+    var parameters: [String] = queriesLeader ? [] : ["stale"]
     if isBlocking, let index = query.index {
       parameters.append("index=\(index)")
       parameters.append("wait=\(max(1, source.wait.wholeMilliseconds))ms")
@@ -119,36 +120,39 @@ struct ConsulWatch {
     return "/v1/health/service/\(name)\(query)"
   }
 
-  /// Takes the answer to the query, or its failure.
+  /// Takes the response to the query, or its failure.
   ///
   /// - Parameter random: a number in 0..<1, for the back-off.
   mutating func take(
-    _ result: Result<OutboundResponse, OutboundFailure>, now: MonotonicTime, random: Double
-  ) -> Finding {
-    isAsking = false
+    _ result: OutboundResult, now: MonotonicTime, random: Double
+  ) -> Outcome {
+    isOpen = false
     var reason: SafeText
-    var (isRefused, retryAfter) = (false, String?.none)
+    var (isRefused, retryAfter) = (false, Duration?.none)
     switch result {
     case .failure(let failure):
       reason = safe(failure.reason)
       isRefused = failure.kind == .refused
-    case .success(let answer) where answer.status != 200:
-      reason = self.reason(of: answer)
-      retryAfter = answer.fields["retry-after"]
-      if answer.status == 403, readToken() {
+    case .success(let response) where response.status != 200:
+      reason = self.reason(of: response)
+      retryAfter = response.retryAfter
+      if response.status == 403, readToken() {
         // The token file has a new token: try it at once.
         backoff.succeed()
       }
-      if answer.status == 403, let cause = tokenError ?? token.flatMap(ConsulAccess.mistake) {
-        reason = safe("\(cause); \(reason.text)")
+      if response.status == 403 {
+        let cause = (tokenError ?? token.flatMap(ConsulAccess.mistake)).map { "\($0); " } ?? ""
+        let what = token == nil ? "a token is required: set" : "consul rejected the token in"
+        let variable = if case .file = source.access.token { "_FILE" } else { "" }
+        reason = safe("\(cause)\(what) CONSUL_HTTP_TOKEN\(variable); \(reason.text)")
       }
-    case .success(let answer):
-      if let coding = answer.fields["content-encoding"], coding.lowercased() != "identity" {
-        reason = safe("the answer has Content-Encoding \(coding), which was not requested")
+    case .success(let response):
+      if let coding = response.fields["content-encoding"], coding.lowercased() != "identity" {
+        reason = safe("the response has Content-Encoding \(coding), which was not requested")
         break
       }
       do {
-        return take(answer, try ServiceEntry.list(from: answer.body), now: now)
+        return take(response, try ServiceEntry.list(from: response.body), now: now)
       } catch {
         reason = safe(error.reason)
       }
@@ -160,29 +164,29 @@ struct ConsulWatch {
   }
 
   private mutating func take(
-    _ answer: OutboundResponse, _ entries: [ServiceEntry], now: MonotonicTime
-  ) -> Finding {
-    let freshness = ConsulFreshness(answer)
+    _ response: OutboundResponse, _ entries: [ServiceEntry], now: MonotonicTime
+  ) -> Outcome {
+    let freshness = ConsulFreshness(response)
     if !freshness.isStreamed { self.freshness = freshness }
     returnsFrom = nil
     if endpoint == 0 { nextReturn = now + Self.returnInterval }
-    if !asksLeader, freshness.isOld {
-      oldAnswer = (entries, freshness.reason)
+    if !queriesLeader, freshness.isOld {
+      staleResponse = (entries, freshness.reason)
       query.reset()
       nextAt = now
       return .repeating
     }
-    oldAnswer = nil
+    staleResponse = nil
     backoff.succeed()
-    follow(answer, isStreamed: freshness.isStreamed, now: now)
-    return finding(entries, answer, now: now)
+    follow(response, isStreamed: freshness.isStreamed, now: now)
+    return outcome(entries, response, now: now)
   }
 
-  /// Plans the next query after a usable answer.
-  private mutating func follow(_ answer: OutboundResponse, isStreamed: Bool, now: MonotonicTime) {
-    let isEarlier = query.isAfter(answer.fields["x-consul-index"])
+  /// Plans the next query after a usable response.
+  private mutating func follow(_ response: OutboundResponse, isStreamed: Bool, now: MonotonicTime) {
+    let isEarlier = query.isAfter(response.fields["x-consul-index"])
     if isEarlier { rebuiltUntil = now + source.wait }
-    let canBlock = query.receive(answer.fields["x-consul-index"])
+    let canBlock = query.receive(response.fields["x-consul-index"])
     index = query.index
     nextAt = canBlock ? now : now + source.pollInterval
     if !isStreamed {
@@ -193,31 +197,35 @@ struct ConsulWatch {
     }
   }
 
-  private mutating func finding(
-    _ entries: [ServiceEntry], _ answer: OutboundResponse, now: MonotonicTime
-  ) -> Finding {
-    if answer.fields["x-consul-results-filtered-by-acls"] == "true" {
-      // Consul sends this field only if it knows the token.
-      let note = "consul hides nodes from this token; it needs service:read and node:read"
-      return .instances(entries, .partial, note: note)
+  private mutating func outcome(
+    _ entries: [ServiceEntry], _ response: OutboundResponse, now: MonotonicTime
+  ) -> Outcome {
+    if response.fields["x-consul-results-filtered-by-acls"] == "true" {
+      let warning = "consul hides nodes from this token; it needs service:read and node:read"
+      return .instances(entries, .partial, warning: warning)
     }
-    if entries.isEmpty, answer.fields["x-consul-default-acl-policy"] == "deny" {
-      let note = "no node visible; the token needs service:read and node:read"
-      return .instances([], .partial, note: note)
+    // Consul does not send that field without a token, nor in a streamed response.
+    if entries.isEmpty, response.fields["x-consul-default-acl-policy"] == "deny",
+      token == nil || ConsulFreshness(response).isStreamed
+    {
+      let warning =
+        token == nil
+        ? "consul shows no node without a token: set CONSUL_HTTP_TOKEN to one with service:read "
+          + "and node:read"
+        : "no node visible; check --service, and that the token has service:read and node:read"
+      return .instances([], .partial, warning: warning)
     }
-    guard now < rebuiltUntil else { return .instances(entries, .complete, note: nil) }
-    let note = entries.isEmpty ? "no node yet: consul is rebuilding its catalogue" : nil
-    return .instances(entries, .partial, note: note)
+    guard now < rebuiltUntil else { return .instances(entries, .complete, warning: nil) }
+    let warning = entries.isEmpty ? "no node yet: consul is rebuilding its catalog" : nil
+    return .instances(entries, .partial, warning: warning)
   }
 
-  /// Plans the next query if there is no usable answer.
+  /// Plans the next query if there is no usable response.
   ///
-  /// - Parameters:
-  ///   - isRefused: nothing listens at the agent's address.
-  ///   - retryAfter: the value of `Retry-After`, as sent.
+  /// - Parameter isRefused: nothing listens at the agent's address.
   private mutating func fail(
-    _ reason: SafeText, isRefused: Bool, retryAfter: String?, now: MonotonicTime, random: Double
-  ) -> Finding {
+    _ reason: SafeText, isRefused: Bool, retryAfter: Duration?, now: MonotonicTime, random: Double
+  ) -> Outcome {
     if let other = returnsFrom {
       // The first agent was only tried again: continue with the other one.
       returnsFrom = nil
@@ -226,21 +234,19 @@ struct ConsulWatch {
       nextAt = now
       return .repeating
     }
-    let old = oldAnswer
-    oldAnswer = nil
+    let old = staleResponse
+    staleResponse = nil
     query.reset()
-    let limit = isRefused ? Backoff.refusedLimit : Backoff.limit
+    let limit = min(isRefused ? Backoff.refusedLimit : Backoff.limit, source.retryTimeMax)
     let reason = "\(agentDescription): \(reason.text)"
-    if let seconds = retryAfter.flatMap({ UInt32($0) }) {
-      restUntil[endpoint] = now + min(.seconds(Int64(seconds)), Backoff.limit)
-    }
+    if let retryAfter { restUntil[endpoint] = now + min(retryAfter, Backoff.limit) }
     let pause = backoff.fail(random: random, limit: limit)
     let restEnd = moveOn(now: now)
     nextAt = max(now + pause, restEnd)
     nextReturn = now + Self.returnInterval
     guard let old else { return .failure(reason) }
     return .instances(
-      old.entries, .outdated, note: "\(reason); using an old answer: \(old.reason)")
+      old.entries, .stale, warning: "\(reason); using an old response: \(old.reason)")
   }
 
   /// Switches to the next agent that has not asked for a pause, or to the one whose pause ends
@@ -261,12 +267,12 @@ struct ConsulWatch {
 
   private func safe(_ text: String) -> SafeText { SafeText(text, hiding: secrets.texts) }
 
-  private func reason(of answer: OutboundResponse) -> SafeText {
-    if (300..<400).contains(answer.status) {
-      return safe("status \(answer.status); redirects are not followed, check the address")
+  private func reason(of response: OutboundResponse) -> SafeText {
+    if (300..<400).contains(response.status) {
+      return safe("status \(response.status); redirects are not followed, check the address")
     }
-    let start = "status \(answer.status)" + (answer.body.isEmpty ? "" : ": ")
-    return SafeText(Array(start.utf8) + answer.body, hiding: secrets.texts)
+    let start = "status \(response.status)" + (response.body.isEmpty ? "" : ": ")
+    return SafeText(Array(start.utf8) + response.body, hiding: secrets.texts)
   }
 
   /// Reads the token file again.
@@ -300,15 +306,15 @@ struct ConsulWatch {
     backoff.succeed()
     if let other = returnsFrom {
       endpoint = other
-    } else if isAsking, query.index == nil {
-      // The agent has not answered yet. If it hangs, and each reload asked it again, it would never
+    } else if isOpen, query.index == nil {
+      // The agent has not responded yet. If it hangs, and each reload queried it again, it would never
       // time out.
       moveOn(now: now)
     }
     query.reset()
-    oldAnswer = nil
+    staleResponse = nil
     returnsFrom = nil
-    isAsking = false
+    isOpen = false
     nextAt = .zero
   }
 }

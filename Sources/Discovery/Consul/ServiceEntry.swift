@@ -1,6 +1,6 @@
 import Sys
 
-/// An instance of the service, as in the answer to `/v1/health/service/<name>`, with only the
+/// An instance of the service, as in the response to `/v1/health/service/<name>`, with only the
 /// fields that selection needs.
 ///
 /// Fields may be missing, added or null, since versions of Consul differ in this.
@@ -37,9 +37,8 @@ struct ServiceEntry: Equatable, Sendable {
 }
 
 extension ServiceEntry {
-  /// Longer lists are refused. A cluster has a few instances, and each answer of a node is judged
-  /// together with the whole list.
-  static let instancesMax = 1000
+  /// Longer lists are refused.
+  static let instancesMax = MemberList.membersMax
   /// Longer lists of an instance's checks or tags are refused.
   fileprivate static let listMax = 500
 
@@ -59,8 +58,8 @@ extension ServiceEntry {
   }
 }
 
-/// The members of Consul's JSON that are read. `Node` is the whole node, and within it its name.
-private enum Member: String, CodingKey {
+/// The keys of Consul's JSON that are read. `Node` is the whole node, and within it its name.
+private enum Key: String, CodingKey {
   case node = "Node", service = "Service", checks = "Checks"
   case address = "Address", datacenter = "Datacenter", taggedAddresses = "TaggedAddresses"
   case id = "ID", port = "Port", tags = "Tags", modifyIndex = "ModifyIndex"
@@ -69,14 +68,14 @@ private enum Member: String, CodingKey {
 
 extension ServiceEntry: Decodable {
   init(from decoder: any Decoder) throws {
-    let parts = try decoder.container(keyedBy: Member.self)
-    let node = try parts.nestedContainer(keyedBy: Member.self, forKey: .node)
+    let parts = try decoder.container(keyedBy: Key.self)
+    let node = try parts.nestedContainer(keyedBy: Key.self, forKey: .node)
     nodeName = try node.decodeIfPresent(String.self, forKey: .node) ?? ""
     nodeAddress = try node.decodeIfPresent(String.self, forKey: .address) ?? ""
     datacenter = try node.decodeIfPresent(String.self, forKey: .datacenter) ?? ""
     nodeTaggedAddresses =
       try node.decodeIfPresent([String: String].self, forKey: .taggedAddresses) ?? [:]
-    let service = try parts.nestedContainer(keyedBy: Member.self, forKey: .service)
+    let service = try parts.nestedContainer(keyedBy: Key.self, forKey: .service)
     serviceID = try service.decodeIfPresent(String.self, forKey: .id) ?? ""
     serviceAddress = try service.decodeIfPresent(String.self, forKey: .address) ?? ""
     port = try service.decodeIfPresent(Int.self, forKey: .port) ?? 0
@@ -88,9 +87,9 @@ extension ServiceEntry: Decodable {
   }
 }
 
-extension KeyedDecodingContainer<Member> {
+extension KeyedDecodingContainer<Key> {
   /// A list of at most `ServiceEntry.listMax` elements; empty if it is missing or null.
-  fileprivate func list<Element: Decodable>(_ key: Member) throws -> [Element] {
+  fileprivate func list<Element: Decodable>(_ key: Key) throws -> [Element] {
     guard contains(key), try !decodeNil(forKey: key) else { return [] }
     let count = try nestedUnkeyedContainer(forKey: key).count ?? 0
     guard count <= ServiceEntry.listMax else {
@@ -103,7 +102,7 @@ extension KeyedDecodingContainer<Member> {
 
 extension ServiceEntry.TaggedAddress: Decodable {
   init(from decoder: any Decoder) throws {
-    let fields = try decoder.container(keyedBy: Member.self)
+    let fields = try decoder.container(keyedBy: Key.self)
     address = try fields.decodeIfPresent(String.self, forKey: .address) ?? ""
     port = try fields.decodeIfPresent(Int.self, forKey: .port) ?? 0
   }
@@ -111,12 +110,12 @@ extension ServiceEntry.TaggedAddress: Decodable {
 
 extension ServiceEntry.Check: Decodable {
   init(from decoder: any Decoder) throws {
-    let fields = try decoder.container(keyedBy: Member.self)
+    let fields = try decoder.container(keyedBy: Key.self)
     id = try fields.decodeIfPresent(String.self, forKey: .checkID) ?? ""
     // A check without a status cannot be judged, and counts as the worst one.
     status = try fields.decodeIfPresent(String.self, forKey: .status) ?? "critical"
     serviceID = try fields.decodeIfPresent(String.self, forKey: .serviceID) ?? ""
-    // Nodes that an answer leaves out are kept, and a check's output can be as long as the answer.
+    // Nodes that a response leaves out are kept, and a check's output can be as long as the response.
     output = (try fields.decodeIfPresent(String.self, forKey: .output) ?? "").clipped(to: 256)
   }
 }
@@ -131,11 +130,11 @@ enum ServiceEntryError: Error, Equatable {
 
   var reason: String {
     switch self {
-    case .nestedTooDeep: "the answer is nested deeper than \(JSONLimits.nestingMax) levels"
-    case .notJSON: "the answer is not JSON"
-    case .notEntries: "the answer is not a list of service instances"
+    case .nestedTooDeep: "the response is nested deeper than \(JSONLimits.nestingMax) levels"
+    case .notJSON: "the response is not JSON"
+    case .notEntries: "the response is not a list of service instances"
     case .tooMany(let count):
-      "the answer has \(count) instances, and the limit is \(ServiceEntry.instancesMax)"
+      "the response has \(count) instances, and the limit is \(ServiceEntry.instancesMax)"
     }
   }
 }

@@ -33,7 +33,7 @@ package struct LocationProbe {
   }
 
   package func resolve() -> Result<[SocketAddress], LookupError> {
-    DNSQuery(host: target.host, wantsNames: false).ask()
+    DNSQuery(host: target.host, wantsNames: false).resolve()
       .map { $0.map(\.address) }.mapError { LookupError(reason: $0.reason) }
   }
 

@@ -3,15 +3,15 @@ import Synchronization
 import Sys
 
 /// Looks names up on threads of their own, because resolvers block. At most `threadsMax` lookups
-/// run at once; others queue, since a catalogue may name a thousand.
+/// run at once; others queue, since a catalog may name a thousand.
 ///
 /// No thread is ever joined: when the process exits, open lookups end with it.
 final class Resolver: Sendable {
-  typealias Finished = (question: DNSQuery, answer: DNSResult)
+  typealias Finished = (query: DNSQuery, result: DNSResult)
 
   /// The most lookups that run at once.
   static let threadsMax = 16
-  /// The most that wait. Beyond it the oldest fails: it is from a catalogue that is long replaced.
+  /// The most that wait. Beyond it the oldest fails: it is from a catalog that is long replaced.
   static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {
@@ -20,10 +20,10 @@ final class Resolver: Sendable {
     var threads = 0
     var finished: [Finished] = []
 
-    /// Whether to start a thread for the question; if not, it is queued.
-    mutating func admit(_ question: DNSQuery) -> Bool {
+    /// Whether to start a thread for the query; if not, it is queued.
+    mutating func admit(_ query: DNSQuery) -> Bool {
       guard threads < Resolver.threadsMax else {
-        waiting.append(question)
+        waiting.append(query)
         if waiting.count > Resolver.waitingMax {
           let oldest = waiting.removeFirst()
           finished.append((oldest, oldest.failure("too many names wait for their lookup")))
@@ -34,7 +34,7 @@ final class Resolver: Sendable {
       return true
     }
 
-    /// The next question for a thread that has finished one; nil if the thread has to end.
+    /// The next query for a thread that has finished one; nil if the thread has to end.
     mutating func next() -> DNSQuery? {
       guard waiting.isEmpty else { return waiting.removeFirst() }
       threads -= 1
@@ -44,30 +44,30 @@ final class Resolver: Sendable {
 
   private let state = Mutex(State())
   private let waker: Waker
-  private let ask: @Sendable (DNSQuery) -> DNSResult
+  private let resolve: @Sendable (DNSQuery) -> DNSResult
 
   /// - Parameters:
   ///   - waker: wakes the loop that calls `takeFinished`.
-  ///   - ask: answers one question, and may block.
+  ///   - resolve: resolves one query, and may block.
   init(
-    waking waker: Waker, ask: @escaping @Sendable (DNSQuery) -> DNSResult = { $0.ask() }
+    waking waker: Waker, resolve: @escaping @Sendable (DNSQuery) -> DNSResult = { $0.resolve() }
   ) {
     self.waker = waker
-    self.ask = ask
+    self.resolve = resolve
   }
 
-  /// Starts a lookup. `takeFinished` returns its answer once.
-  func start(_ question: DNSQuery) {
-    guard state.withLock({ $0.admit(question) }) else { return }
+  /// Starts a lookup. `takeFinished` returns its result once.
+  func start(_ query: DNSQuery) {
+    guard state.withLock({ $0.admit(query) }) else { return }
     do throws(SystemError) {
-      let thread = try NamedThread(named: "lookup") { [self] in work(from: question, ask) }
+      let thread = try NamedThread(named: "lookup") { [self] in work(from: query, resolve) }
       thread.detach()
     } catch {
-      work(from: question) { $0.failure("\(error)") }
+      work(from: query) { $0.failure("\(error)") }
     }
   }
 
-  /// All answers since the last call.
+  /// All results since the last call.
   func takeFinished() -> [Finished] {
     state.withLock { state in
       defer { state.finished = [] }
@@ -75,13 +75,13 @@ final class Resolver: Sendable {
     }
   }
 
-  /// Answers this question, and then those in the queue.
-  private func work(from first: DNSQuery, _ ask: (DNSQuery) -> DNSResult) {
+  /// Resolves this query, and then those in the queue.
+  private func work(from first: DNSQuery, _ resolve: (DNSQuery) -> DNSResult) {
     var next: DNSQuery? = first
-    while let question = next {
-      let answer = ask(question)
+    while let query = next {
+      let result = resolve(query)
       next = state.withLock { state in
-        state.finished.append((question, answer))
+        state.finished.append((query, result))
         return state.next()
       }
       waker.wake()
@@ -112,8 +112,8 @@ extension DNSQuery {
   static let addressesMax = 64
 
   /// Uses getaddrinfo(3), as other programs on this machine do. It blocks for as long as
-  /// resolver(5) says: ten seconds by default if no name server answers, longer with several.
-  func ask() -> DNSResult {
+  /// resolver(5) says: ten seconds by default if no name server responds, longer with several.
+  func resolve() -> DNSResult {
     // All zeros is the default of each hint (getaddrinfo(3)).
     var hints = unsafe addrinfo()
     unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
@@ -161,7 +161,7 @@ extension DNSQuery {
 enum LookupSchedule: Equatable, Sendable {
   case due(MonotonicTime)
   /// A lookup is running; if `again`, the next one follows at once.
-  case out(again: Bool)
+  case running(again: Bool)
 
   /// Nil while a lookup is running.
   var dueAt: MonotonicTime? {
@@ -170,11 +170,11 @@ enum LookupSchedule: Equatable, Sendable {
 
   /// Sets the latest time of the next lookup; a running one is repeated at once.
   mutating func hurry(to time: MonotonicTime) {
-    self = if let dueAt { .due(min(dueAt, time)) } else { .out(again: true) }
+    self = if let dueAt { .due(min(dueAt, time)) } else { .running(again: true) }
   }
 
   /// Ends a lookup.
   mutating func settle(now: MonotonicTime, next: MonotonicTime) {
-    self = .due(self == .out(again: true) ? now : next)
+    self = .due(self == .running(again: true) ? now : next)
   }
 }

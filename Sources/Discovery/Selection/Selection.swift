@@ -1,165 +1,150 @@
+import FoundationEssentials
 import Redirect
 
-/// Chooses the active node from all that is known. The core is one table, `standing`, which is
-/// shown in docs/discovery.md and covered by tests.
+/// Chooses the target from all that is known. The core is one table, `verdict`, which is shown in
+/// docs/discovery.md.
 ///
-/// If nodes are asked themselves, a node that reports itself as active is the active one, and
-/// Consul's tags only break ties. Otherwise only Consul's answer counts.
+/// With probes, a node that reports itself active is the active one, and the source's claims only
+/// break ties. Without them only the claims count.
 struct Selection: Equatable {
-  /// What is known of one node.
-  struct Known: Equatable {
+  struct Node: Equatable {
     let node: ActiveNode
-    let registration: Registration
-    let opinion: Opinion
-    /// Consul lists it as active, or it reports itself as active, even if it is barred.
+    var claim: Claim
+    var health: Health
+    /// The source or the node itself says that it is active, even if it is excluded.
     var isClaiming = false
-    /// Its last answer; `.unknown` if it is not asked.
-    var state = HealthState.unknown
-    /// Of its registration; 0 if there is none.
-    var modifyIndex: UInt64 = 0
-    /// When it became active; nil if it was not asked or does not say.
-    var activeSince: UTCTime?
-    /// It is being asked for its active time.
-    var isBeingDated = false
-    /// The names in `--vault-addr` do not lead to it any more.
-    var hasLeft = false
+    /// The result of its last probe; nil if it is not probed.
+    var state: HealthState?
+    var revision: UInt64 = 0
+    /// Nil if that was not requested, or the node does not say.
+    var activeSince: Date?
+    var isActiveTimeAwaited = false
+    var isListed = true
   }
 
-  /// A node's own answer, judged together with the other nodes' answers.
-  enum Opinion: Equatable, CaseIterable {
-    /// Nodes are not asked.
-    case notAsked
-    /// It has not answered yet.
-    case unheard
-    /// It reports itself as active.
+  /// A node's probe results, judged together with the other nodes'.
+  enum Health: Equatable, CaseIterable {
+    case probesOff
+    case notProbed
     case active
-    /// It was active, and its next answer is late: it yields to any node that reports itself as
-    /// active.
+    /// It was active, and its next response is late.
     case overdue
     /// It reports that it is not active, or refuses connections.
-    case denied
-    /// It does not answer. The fault may be on our side.
-    case silent
-    /// It has failed to answer several times while others answer, or a standby reports that it has
-    /// lost the active node.
-    case lost
-    /// The answer does not come from Vault.
-    case unclear
+    case notActive
+    /// Probes do not get through. The fault may be on our side.
+    case unreachable
+    /// It has missed several probes while others respond, or a standby reports having lost it.
+    case down
+    /// The response is not Vault's.
+    case unexpected
   }
 
-  /// How selection treats one node.
-  enum Standing: Equatable {
-    /// It may be chosen.
+  enum Verdict: Equatable {
     case candidate
-    /// If clients are sent to it now, it stays until another node may be chosen.
+    /// It is the current target, and stays until there is a candidate.
     case kept
-    /// It is not active, or clients must not be sent to it.
-    case refused
+    case rejected
     /// Nothing is known yet.
     case unknown
   }
 
   enum Decision: Equatable {
-    /// Certain: this node is active, or (nil) none is.
+    /// This node is active, or (nil) none is.
     case publish(ActiveNode?)
     /// Nothing new is known: what is published stays.
     case keep
   }
 
-  let known: [Known]
-  /// The node that clients are sent to now.
+  let nodes: [Node]
+  /// The current target.
   let published: ActiveNode?
-  /// Consul is asked, and there is no usable answer.
-  var isOpen = false
+  /// Results are still to come without which "no node is active" would be premature.
+  var isIncomplete = false
 
-  static func standing(
-    _ registration: Registration, _ opinion: Opinion, isPublished: Bool
-  ) -> Standing {
-    switch (registration, opinion) {
-    case (.barred, _): .refused
+  static func verdict(_ claim: Claim, _ health: Health, isPublished: Bool) -> Verdict {
+    switch (claim, health) {
+    case (.excluded, _): .rejected
     case (_, .active): .candidate
-    case (_, .denied), (_, .lost): .refused
-    // Only Consul's answer counts.
-    case (.active, .notAsked): .candidate
-    case (.hidden, .notAsked), (.vanished(isRecent: true), .notAsked):
-      isPublished ? .kept : .refused
-    case (_, .notAsked): .refused
-    case (_, .unheard): isPublished ? .kept : .unknown
-    case (_, .overdue): isPublished ? .kept : .refused
-    // Neither Consul nor the node reports that it is well.
-    case (.critical, _), (.vanished, _), (.inactive, .unclear): .refused
-    case (_, .silent), (_, .unclear): isPublished ? .kept : .refused
+    case (_, .notActive), (_, .down): .rejected
+    case (.active, .probesOff): .candidate
+    case (.unknown, .probesOff), (.deregistered(isRecent: true), .probesOff):
+      isPublished ? .kept : .rejected
+    case (_, .probesOff): .rejected
+    case (_, .notProbed): isPublished ? .kept : .unknown
+    case (_, .overdue): isPublished ? .kept : .rejected
+    // Neither the source nor the node reports that it is well.
+    case (.unhealthy, _), (.deregistered, _), (.standby, .unexpected): .rejected
+    case (_, .unreachable), (_, .unexpected): isPublished ? .kept : .rejected
     }
   }
 
-  func standing(of known: Known) -> Standing {
-    Self.standing(
-      known.registration, known.opinion, isPublished: known.node.target == published?.target)
+  func verdict(of node: Node) -> Verdict {
+    Self.verdict(node.claim, node.health, isPublished: node.node.target == published?.target)
   }
 
-  /// Why clients are not sent to a node. Nil if it may be chosen or stays, or if nothing is known
-  /// yet.
-  func refusal(of known: Known) -> Rejection? {
-    guard standing(of: known) == .refused else { return nil }
-    switch (known.registration, known.opinion) {
-    case (.barred(let refusal), _): return refusal
-    case (_, .denied):
-      let text = known.state.isAnswer ? "it says that it is \(known.state.name)" : known.state.text
-      return Rejection(.denied, text)
-    case (_, .unclear): return Rejection(.unexpected, "it answers \(known.state.text)")
-    case (_, .lost), (_, .silent):
-      if case .untrusted = known.state { return Rejection(.tls, known.state.text) }
-      return Rejection(.silent, known.state.text)
-    case (.inactive(let text), _): return Rejection(.registration, text)
-    case (.critical(let text), _): return Rejection(.critical, text)
-    case (.vanished, _), (.hidden, _): return Rejection(.vanished, "it is no longer registered")
-    case (.active, _), (.unasked, _): return nil
+  /// Why clients are not sent to a node; nil unless it is rejected.
+  func rejection(of node: Node) -> Rejection? {
+    guard verdict(of: node) == .rejected else { return nil }
+    let state = node.state ?? .unknown
+    return switch (node.claim, node.health) {
+    // What matters about a seed is whether it can be asked.
+    case (.excluded(let rejection), _)
+    where rejection.reason != .seed || state.isReported || state == .unknown:
+      rejection
+    case (_, .notActive):
+      Rejection(.notActive, state.isReported ? "it says that it is \(state.text)" : state.text)
+    case (_, .unexpected): Rejection(.unexpected, "it responds with \(state.text)")
+    case (_, .down), (_, .unreachable):
+      switch state {
+      case .untrusted, .unauthorized: Rejection(.tls, state.text)
+      case .rateLimited: Rejection(.unexpected, state.text)
+      default: Rejection(.unreachable, state.text)
+      }
+    case (.standby(let text), _): Rejection(.registration, text)
+    case (.unhealthy(let text), _): Rejection(.critical, text)
+    case (.deregistered, _), (.unknown, _): Rejection(.deregistered, "it is no longer registered")
+    case (.active, _), (.none, _), (.excluded, _): nil
     }
   }
 
-  /// The nodes that may be chosen. One that Consul has not listed for longer than the grace period,
-  /// or that its name has left, yields to the others: it may be the active node of a cluster that
-  /// was replaced.
-  var candidates: [Known] {
-    let all = known.filter { standing(of: $0) == .candidate }
-    let listed = all.filter { $0.registration != .vanished(isRecent: false) && !$0.hasLeft }
+  /// The nodes that may be chosen. One that is no longer listed yields to the others: it may be the
+  /// active node of a cluster that was replaced.
+  var candidates: [Node] {
+    let all = nodes.filter { verdict(of: $0) == .candidate }
+    let listed = all.filter(\.isListed)
     return listed.isEmpty ? all : listed
   }
 
-  /// The reasons for active nodes that clients must not be sent to.
+  /// The reasons for active nodes that `TargetGuard` forbids.
   var forbidden: [String] {
-    known.compactMap { known in
-      guard case .barred(let refusal) = known.registration, refusal.reason == .forbidden,
-        known.isClaiming
-      else { return nil }
-      return refusal.text
-    }
+    nodes.filter(\.isClaiming).compactMap(\.claim.exclusion).filter { $0.reason == .forbidden }
+      .map(\.text)
   }
 
   var decision: Decision {
     if let best { return .publish(best.node) }
     guard let published else {
-      let isUnknown = isOpen || known.contains { standing(of: $0) == .unknown }
-      let isBlind = !known.isEmpty && known.allSatisfy { $0.opinion == .silent }
+      let isUnknown = isIncomplete || nodes.contains { verdict(of: $0) == .unknown }
+      let isBlind = !nodes.isEmpty && nodes.allSatisfy { $0.health == .unreachable }
       return isUnknown || isBlind ? .keep : .publish(nil)
     }
-    let isKept = known.contains { $0.node.target == published.target && standing(of: $0) == .kept }
+    let isKept = nodes.contains { $0.node.target == published.target && verdict(of: $0) == .kept }
     return isKept ? .keep : .publish(nil)
   }
 
   /// The best candidate, by the first of these rules that decides:
   ///
-  /// - the published node, while a candidate is being asked for its active time;
+  /// - the current target, while a candidate's active time is awaited;
   /// - the node that became active last, if all candidates have said when;
-  /// - the published node, if it was asked itself and Consul reports nothing against it;
-  /// - the newest registration as active;
+  /// - the current target, if it was probed and the source reports nothing against it;
+  /// - the newest claim to be active;
   /// - the first by name, so that all redirectors agree.
-  private var best: Known? {
+  private var best: Node? {
     let candidates = candidates
-    if candidates.contains(where: \.isBeingDated),
-      let incumbent = candidates.first(where: { $0.node.target == published?.target })
+    if candidates.contains(where: \.isActiveTimeAwaited),
+      let current = candidates.first(where: { $0.node.target == published?.target })
     {
-      return incumbent
+      return current
     }
     let times = candidates.compactMap(\.activeSince)
     if times.count == candidates.count, Set(times).count > 1, let latest = times.max() {
@@ -169,74 +154,14 @@ struct Selection: Equatable {
   }
 
   /// Smaller is better.
-  private func rank(_ known: Known) -> (Int, Int, UInt64, String) {
-    let isIncumbent = known.opinion == .active && known.node.target == published?.target
-    let registration =
-      switch known.registration {
+  private func rank(_ node: Node) -> (Int, Int, UInt64, String) {
+    let isCurrent = node.health == .active && node.node.target == published?.target
+    let claim =
+      switch node.claim {
       case .active: 0
-      case .inactive, .unasked, .hidden: 1
-      case .critical, .vanished, .barred: 2
+      case .standby, .none, .unknown: 1
+      case .unhealthy, .deregistered, .excluded: 2
       }
-    return (
-      isIncumbent && registration < 2 ? 0 : 1, registration, UInt64.max - known.modifyIndex,
-      known.node.name
-    )
-  }
-}
-
-/// How Consul lists a node.
-enum Registration: Equatable, Sendable {
-  /// Consul is not used.
-  case unasked
-  /// Registered as active, and no check is critical.
-  case active
-  /// Registered, but not as active; with the reason.
-  case inactive(String)
-  /// Registered, but a check is critical; with the reason.
-  case critical(String)
-  /// Missing from Consul's last complete answer. If that is recent, the node's agent may only be
-  /// restarting.
-  case vanished(isRecent: Bool)
-  /// Unknown: Consul's answer may hide the node, or there is no usable answer.
-  case hidden
-  /// Clients are never sent there, whatever the node says; with the reason.
-  case barred(Rejection)
-}
-
-/// Why clients are not sent to a node, for health, `--print-target`, the log and metrics.
-struct Rejection: Equatable, Sendable {
-  /// The value of a metric's label.
-  enum Reason: String, CaseIterable, Sendable {
-    /// The node has no usable address.
-    case address
-    /// An operator has put the node into maintenance.
-    case maintenance
-    /// The node lacks a `--require-tag`.
-    case requiredTag = "required_tag"
-    /// Not in `--allow-target`, or this redirector itself.
-    case forbidden
-    /// By its tag or check in Consul the node is not the active one.
-    case registration
-    /// A check in Consul is critical.
-    case critical
-    /// The node is no longer registered.
-    case vanished
-    /// The node reports that it is not active, or refuses connections.
-    case denied
-    /// The node does not answer.
-    case silent
-    /// The TLS handshake failed, or the certificate is not trusted.
-    case tls
-    /// The answer does not come from Vault.
-    case unexpected
-  }
-
-  let reason: Reason
-  /// Printable ASCII on one line, without query strings.
-  let text: String
-
-  init(_ reason: Reason, _ text: String) {
-    self.reason = reason
-    self.text = text
+    return (isCurrent && claim < 2 ? 0 : 1, claim, UInt64.max - node.revision, node.node.name)
   }
 }

@@ -24,10 +24,25 @@ package struct TargetGuard: Sendable {
   }
 
   /// Why clients must not be sent to `target`; nil if they may.
-  package func refusal(of target: RedirectTarget) -> String? {
-    if isOurs(target) { return "\(target.authority) is this redirector's own listener" }
+  ///
+  /// - Parameter url: where the node is probed, which a template makes differ from the target.
+  package func rejection(of target: RedirectTarget, probedAt url: RedirectTarget? = nil) -> String?
+  {
+    if let own = [target, url].compactMap(\.self).first(where: isOurs) {
+      return "\(own.authority) is this redirector's own listener"
+    }
     guard let allowed, !allowed.contains(where: { $0.matches(target.host) }) else { return nil }
     return "\(target.authority) is outside --allow-target"
+  }
+
+  /// The member, excluded if it is forbidden.
+  func applied(to member: Member) -> Member {
+    guard member.claim.exclusion?.reason != .seed,
+      let reason = rejection(of: member.target, probedAt: member.knownEndpoint?.peer)
+    else { return member }
+    var member = member
+    member.claim = .excluded(Rejection(.forbidden, reason))
+    return member
   }
 
   /// Whether only a lookup can tell if `target` is one of our listeners.

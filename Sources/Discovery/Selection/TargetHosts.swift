@@ -27,21 +27,21 @@ struct TargetHosts {
     lookups.values.allSatisfy { lookup in lookup.dueAt.map { $0 > .zero } ?? false }
   }
 
-  /// The lookups that are due. The caller reports the answer to each with `take`.
+  /// The lookups that are due. The caller passes each query to `take`.
   mutating func due(now: MonotonicTime) -> [DNSQuery] {
     let names = lookups.filter { $0.value.dueAt.map { $0 <= now } ?? false }.keys.sorted()
-    for name in names { lookups[name] = .out(again: false) }
+    for name in names { lookups[name] = .running(again: false) }
     return names.map { DNSQuery(host: $0, wantsNames: false) }
   }
 
   /// Makes all lookups due now.
-  mutating func lookUpAgain(now: MonotonicTime) {
+  mutating func resolveAgain(now: MonotonicTime) {
     for name in lookups.keys { lookups[name]?.hurry(to: now) }
   }
 
-  /// Notes that a lookup was answered.
-  mutating func take(_ question: DNSQuery, now: MonotonicTime) {
-    lookups[question.host]?.settle(now: now, next: now + Self.interval)
+  /// Notes that a lookup has ended.
+  mutating func take(_ query: DNSQuery, now: MonotonicTime) {
+    lookups[query.host]?.settle(now: now, next: now + Self.interval)
   }
 }
 

@@ -72,10 +72,10 @@ def test_for_machines(ask, consul):
 def test_nobody_is_active(ask, consul):
     consul.set([entry("vault-b", tags=STANDBY)])
     code, text = ask(consul.address)
-    assert (code, text.splitlines()[-1]) == (69, "no target: no node is active")
+    assert (code, text.splitlines()[-1]) == (69, "no target: no node is active: vault-b is standby")
     consul.set([])
-    assert ask(consul.address) == (
-        69, "no target: the service has no instance that this token may read\n")
+    code, text = ask(consul.address)
+    assert code == 69 and text.startswith("no target: consul lists no instance of --service vault")
 
 
 @pytest.mark.parametrize("form", [(), ("--json",)])
@@ -100,5 +100,5 @@ def test_the_nodes_themselves(ask, certificates):
         assert (code, text.splitlines()[-1]) == (0, f"target: {active.origin}")
         active.status = 503
         code, text = ask(*words, "--vault-cacert", certificates.ca)
-        assert (code, text.splitlines()[-1]) == (69, "no target: no node is active")
+        assert code == 69 and text.splitlines()[-1].startswith("no target: no node is active: ")
         assert "standby" in text and "sealed" in text

@@ -12,26 +12,26 @@ struct ClusterConsul {
   var hidden: Hidden = .nothing
   var index = 100_000
   var latency: Int64 = 2
-  /// Consul is rebuilding its catalogue, which is empty until `show`.
+  /// Consul is rebuilding its catalog, which is empty until `show`.
   var isRebuilding = false
 
   enum Hidden: Equatable {
     case nothing, everything, node(Int)
   }
 
-  /// What an answer contains, to check what the redirector makes of it.
-  struct Word {
+  /// What a response contains, to check what the redirector makes of it.
+  struct Listing {
     var nodes: [ClusterNode]
     /// Some nodes may be missing.
     var isPartial: Bool
-    /// The server that answered knew no leader.
-    var isOld: Bool
+    /// The server that responded knew no leader.
+    var isStale: Bool
   }
 
   enum Reply {
-    case now(Result<OutboundResponse, OutboundFailure>, Word?)
+    case now(Result<OutboundResponse, OutboundFailure>, Listing?)
     case never
-    /// A blocking query: Consul answers when something changes, or at this time in milliseconds.
+    /// A blocking query: Consul responds when something changes, or at this time in milliseconds.
     case later(Int64)
   }
 
@@ -55,8 +55,8 @@ struct ClusterConsul {
     }
   }
 
-  func answer(
-    _ request: OutboundRequest, _ nodes: [ClusterNode], askedAt expiresAt: Int64, now: Int64
+  func respond(
+    to request: OutboundRequest, _ nodes: [ClusterNode], expiresAt: Int64, now: Int64
   ) -> Reply {
     switch agents[request.host == "10.1.0.1" ? 0 : 1] {
     case .down: return .now(.failure(OutboundFailure(kind: .refused, reason: "refused")), nil)
@@ -65,30 +65,30 @@ struct ClusterConsul {
     }
     let isStale = request.path.contains("?stale")
     if !isStale, !hasLeader {
-      return .now(.success(ClusterNode.answer(500, "No cluster leader")), nil)
+      return .now(.success(ClusterNode.response(500, "No cluster leader")), nil)
     }
-    if let asked = Self.number("index=", in: request.path), asked >= index,
+    if let known = Self.number("index=", in: request.path), known >= index,
       let wait = Self.number("wait=", in: request.path)
     {
-      // When its own wait time is over, Consul repeats its last answer.
+      // When its own wait time is over, Consul repeats its last response.
       let end = expiresAt - Int64(request.timeout.wholeMilliseconds) + Int64(wait)
       if now < end { return .later(end) }
     }
     var seen = nodes.filter { $0.isRegistered && !isRebuilding }
-    var answer = OutboundResponse(status: 200)
+    var response = OutboundResponse(status: 200)
     switch hidden {
     case .nothing: break
     case .everything: seen = []
     case .node(let index): seen.removeAll { $0.name == nodes[index].name }
     }
-    if hidden != .nothing { answer.fields["x-consul-results-filtered-by-acls"] = "true" }
-    answer.fields["x-consul-index"] = "\(index)"
-    answer.fields["x-consul-knownleader"] = hasLeader ? "true" : "false"
-    answer.fields["x-consul-lastcontact"] = "0"
-    answer.body = Array("[\(seen.map(\.entry).joined(separator: ","))]".utf8)
+    if hidden != .nothing { response.fields["x-consul-results-filtered-by-acls"] = "true" }
+    response.fields["x-consul-index"] = "\(index)"
+    response.fields["x-consul-knownleader"] = hasLeader ? "true" : "false"
+    response.fields["x-consul-lastcontact"] = "0"
+    response.body = Array("[\(seen.map(\.entry).joined(separator: ","))]".utf8)
     return .now(
-      .success(answer),
-      Word(nodes: seen, isPartial: hidden != .nothing || isRebuilding, isOld: !hasLeader))
+      .success(response),
+      Listing(nodes: seen, isPartial: hidden != .nothing || isRebuilding, isStale: !hasLeader))
   }
 
   private static func number(_ name: String, in path: String) -> Int? {

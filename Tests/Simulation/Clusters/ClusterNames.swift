@@ -6,11 +6,11 @@ import Sys
 struct ClusterNames {
   enum State: Equatable {
     case well, failing
-    /// No answer comes until the resolver gives up.
+    /// No response comes until the resolver gives up.
     case hung
-    /// Each answer has at most this many of the addresses, and not the same ones as the last.
+    /// Each response has at most this many of the addresses, and not the same ones as the last.
     case few(Int)
-    /// Each answer has the same single address.
+    /// Each response has the same single address.
     case only(Int)
   }
 
@@ -18,7 +18,7 @@ struct ClusterNames {
   static let shared = "vault"
 
   var state = State.well
-  private var turn = 0
+  private var rotation = 0
 
   mutating func happen(_ event: ClusterEvent) {
     switch event.kind {
@@ -31,22 +31,27 @@ struct ClusterNames {
     }
   }
 
-  /// Returns an answer, and how long it takes.
-  mutating func answer(
-    _ question: DNSQuery, _ nodes: [ClusterNode]
-  ) -> (answer: DNSResult, milliseconds: Int64) {
-    let failure = question.failure("no answer")
+  /// Returns a response, and how long it takes.
+  mutating func resolve(
+    _ query: DNSQuery, _ nodes: [ClusterNode]
+  ) -> (response: DNSResult, milliseconds: Int64) {
+    let failure = query.failure("no response")
     switch state {
     case .failing: return (failure, 2)
     case .hung: return (failure, 10_000)
     case .well, .few, .only: break
     }
-    var found = nodes.filter { $0.name == question.host || question.host == Self.shared }
+    var found = nodes.filter { $0.name == query.host || query.host == Self.shared }
     if case .few(let count) = state, found.count > count {
-      turn += 1
-      found = (0..<count).map { found[($0 + turn) % found.count] }
+      rotation += 1
+      found = (0..<count).map { found[($0 + rotation) % found.count] }
     }
     if case .only(let number) = state, !found.isEmpty { found = [found[number % found.count]] }
+    if query.host == ClusterBalancer.name,
+      let address = SocketAddress(numeric: ClusterBalancer.address, port: 0)
+    {
+      return (.success([ResolvedAddress(address: address, name: nil)]), 2)
+    }
     let list = found.compactMap { node in
       SocketAddress(numeric: node.address, port: 0).map {
         ResolvedAddress(address: $0, name: node.name)

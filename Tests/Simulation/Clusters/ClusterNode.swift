@@ -3,6 +3,9 @@ import Redirect
 
 /// A Vault node: its real state, and how Consul lists it.
 struct ClusterNode {
+  static let firstCluster = "first"
+  static let secondCluster = "second"
+
   enum State: Int {
     case active = 200
     case standby = 429
@@ -11,23 +14,29 @@ struct ClusterNode {
     case stray = 474
   }
 
-  /// How the node answers.
+  /// How the node responds.
   enum Reach {
     case well, refusing, hung, untrusted
-    /// Another program runs there. It answers 200 with this body.
+    /// Another program runs there. It responds 200 with this body.
     case impostor(String)
-    /// The node answers with another state each time, but never as active, as if several nodes
+    /// The node responds with another state each time, but never as active, as if several nodes
     /// shared an address.
     case wavering
+    /// A quota refuses all requests, with this `Retry-After` in seconds unless it is 0.
+    case rateLimited(retryAfter: Int)
+    case rejectingCertificate
   }
 
-  let name: String
+  var name: String
   let isAllowed: Bool
   /// The node's current IP address.
   var address: String
   var state = State.standby
+  var clusterID = Self.firstCluster
+  /// The name of the node that it takes for the leader while it is a standby. That node may be dead.
+  var leader: String?
   var reach = Reach.well
-  var answers = 0
+  var requests = 0
   /// The round-trip time in milliseconds.
   var latency: Int64 = 2
   /// When it became active, in seconds after 2026-11-21T10:00:00Z.
@@ -48,30 +57,45 @@ struct ClusterNode {
     self.address = address
   }
 
-  /// The node answers, and reports itself as active.
-  var affirms: Bool {
-    if case .well = reach { state == .active } else { false }
+  /// The node responds, and is unsealed.
+  var isServing: Bool {
+    if case .well = reach { state != .sealed } else { false }
   }
 
-  /// The answer to `/v1/sys/health` or `/v1/sys/leader`; nil if the node does not answer.
-  mutating func answer(_ path: String) -> Result<OutboundResponse, OutboundFailure>? {
-    answers += 1
-    let state = if case .wavering = reach { Self.waverings[answers % 3] } else { state }
+  /// The node responds, and reports itself as active.
+  var reportsActive: Bool { isServing && state == .active }
+
+  var namedLeader: String? { state == .active ? name : leader }
+
+  /// The response to `/v1/sys/health` or `/v1/sys/leader`; nil if the node does not respond.
+  mutating func respond(to path: String) -> Result<OutboundResponse, OutboundFailure>? {
+    requests += 1
+    let state = if case .wavering = reach { Self.waverings[requests % 3] } else { state }
     return switch reach {
     case .refusing: .failure(OutboundFailure(kind: .refused, reason: "refused"))
     case .untrusted: .failure(OutboundFailure(kind: .tls, reason: "self-signed"))
     case .hung: nil
-    case .impostor(let body): .success(Self.answer(200, body))
+    case .rejectingCertificate:
+      .failure(OutboundFailure(kind: .clientCertificate, reason: "certificate required"))
+    case .rateLimited(let seconds):
+      .success(
+        OutboundResponse(
+          status: 429, fields: seconds == 0 ? [:] : ["retry-after": "\(seconds)"],
+          body: Array(#"{"errors":["rate limit quota exceeded"]}"#.utf8)))
+    case .impostor(let body): .success(Self.response(200, body))
     case .well where path.hasSuffix("leader"), .wavering where path.hasSuffix("leader"):
       .success(
-        Self.answer(
+        Self.response(
           state == .sealed ? 503 : 200,
-          #"{"ha_enabled":true,"is_self":\#(state == .active),"active_time":"\#(time)"}"#))
+          #"{"ha_enabled":true,"is_self":\#(state == .active),"active_time":"\#(time)","#
+            + #""leader_address":"\#(namedLeader.map { "https://\($0):8200" } ?? "")"}"#))
     case .well, .wavering:
       .success(
-        Self.answer(
+        Self.response(
           state.rawValue,
-          #"{"initialized":true,"sealed":\#(state == .sealed),"standby":\#(state != .active)}"#))
+          #"{"initialized":true,"sealed":\#(state == .sealed),"#
+            + (state == .sealed ? "" : #""cluster_id":"\#(clusterID)","#)
+            + #""standby":\#(state != .active)}"#))
     }
   }
 
@@ -83,13 +107,13 @@ struct ClusterNode {
       + "\(second < 10 ? "0" : "")\(second)Z"
   }
 
-  static func answer(_ status: Int, _ body: String) -> OutboundResponse {
-    var answer = OutboundResponse(status: status)
-    answer.body = Array(body.utf8)
-    return answer
+  static func response(_ status: Int, _ body: String) -> OutboundResponse {
+    var response = OutboundResponse(status: status)
+    response.body = Array(body.utf8)
+    return response
   }
 
-  /// The node's entry in Consul's answer, as JSON.
+  /// The node's entry in Consul's response, as JSON.
   var entry: String {
     var checks: [String] = []
     func check(_ id: String, _ fails: Bool) {

@@ -3,37 +3,46 @@ import Redirect
 
 /// Records what `DiscoveryMachine` was told, and checks that its decisions match.
 struct ClusterRecords {
-  /// A node's last answer.
-  ///
-  /// `times` silences count against a node: the first one, and each further one if another node has
-  /// answered since then.
-  private enum Word: Equatable {
-    case affirms(since: Int), denies, silent(times: Int), unclear
+  /// The result of a node's last health probe.
+  private enum Health: Equatable {
+    case active, inactive, unexpected
+    /// The first miss counts against a node, and each further one if another node has responded
+    /// since then.
+    case unreachable(misses: Int)
+    /// By a rate limit, or for our client certificate.
+    case turnedAway
   }
 
-  private var words: [String: Word] = [:]
-  private var haveAffirmed: Set<String> = []
-  /// When the question was asked that each node answered last.
-  private var answeredAt: [String: Int64] = [:]
-  /// When each node last began to be silent.
-  private var silentSince: [String: Int64] = [:]
-  /// The nodes whose last answer was none, or not Vault's.
+  private var affinity = AffinityRecords()
+  private var backoff = BackoffRecords()
+  private var seeds = SeedRecords()
+  private var health: [String: Health] = [:]
+  private var haveBeenActive: Set<String> = []
+  /// When the probe was sent to which each node last responded.
+  private var respondedAt: [String: Int64] = [:]
+  /// When each node's misses began.
+  private var failingSince: [String: Int64] = [:]
+  /// The nodes that the redirector may know from Consul as critical or deregistered.
+  private var unhealthy: Set<String> = []
+  /// Since when each active node could have been found through another node's leader address.
+  private var nameableSince: [String: Int64] = [:]
+  /// The nodes whose last response was none, or not Vault's.
   private var failed: Set<String> = []
-  /// How Consul last listed each node, without answers that do not count.
+  /// How Consul last listed each node, without responses that do not count.
   private var named: [String: ClusterNode] = [:]
-  /// The nodes of Consul's last complete answer and of partial answers since; nil before the first.
+  /// The nodes of Consul's last complete response and of partial responses since; nil before the first.
   private var listed: Set<String>?
-  private var lastOld: ClusterConsul.Word?
+  private var lastStale: ClusterConsul.Listing?
   private var doubtful: Set<String> = []
-  /// When an answer last confirmed what is published.
+  /// When a response last confirmed what is published.
   private var lastKnown: Int64?
   /// Since when each node could have been found.
   private var readySince: [String: Int64] = [:]
   /// Since when clients have not been sent to an active node.
   private var unservedSince: Int64?
-  /// Since when Consul's complete answers have not listed the published node.
+  /// Since when Consul's complete responses have not listed the published node.
   private var unlistedSince: Int64?
-  private var asked: [String: [Int64]] = [:]
+  private var sentAt: [String: [Int64]] = [:]
   /// When a lookup last found each address, when a lookup last found several, and what the last
   /// lookup of each name found.
   private var foundAt: [String: Int64] = [:]
@@ -43,156 +52,185 @@ struct ClusterRecords {
   /// The host that clients are sent to.
   private var publishedHost: String?
 
-  /// The most questions to one server in a second: one every 50 ms less a quarter, and some out of
+  /// The most requests to one server in a second: one every 50 ms less a quarter, and some out of
   /// turn.
   private static let probesMax = 45
   private static let queriesMax = 25
   /// How many milliseconds may pass until a node that can be found is published.
   private static let findTime: Int64 = 500
 
-  mutating func asked(_ question: Query, now: Int64, in world: ClusterWorld) throws {
-    let key: String
-    switch question {
-    case .consul: key = "consul"
-    case .probe(.health(let endpoint)): key = world.key(of: endpoint)
-    case .probe(.activeTime(let endpoint)): key = world.key(of: endpoint) + " active time"
+  /// The additional time for a node that has yet to be named: the probe interval of a standby, and
+  /// the pause between two lookups.
+  private static let namingTime: Int64 = 2500
+
+  mutating func sent(_ flight: ClusterWorld.Flight, now: Int64) throws {
+    guard let key = flight.key else { return try count("consul", now: now) }
+    switch flight.query {
+    case .source: try count(key + " leader", now: now)
+    case .probe(.leader): try count(key + " active time", now: now)
+    case .probe(.health):
+      try count(key, now: now)
+      try backoff.probed(key, now: now)
     }
-    try asked(key, now: now)
   }
 
-  mutating func lookedUp(_ question: DNSQuery, now: Int64) throws {
-    let key = "\(question)"
-    let recent = (asked[key] ?? []).filter { now - $0 < 1000 } + [now]
-    asked[key] = recent
+  /// Starts the time anew in which an active node must be found.
+  mutating func restartDeadlines() {
+    (readySince, nameableSince) = ([:], [:])
+    affinity.restartDeadlines()
+  }
+
+  /// A reload cancels the probes whose results or timeouts the choice of a cluster waits for.
+  mutating func reloaded(in world: ClusterWorld) {
+    for node in world.nodes where affinity.allowance(for: node, world) > 0 {
+      (readySince[world.key(of: node)], nameableSince[world.key(of: node)]) = (nil, nil)
+    }
+  }
+
+  mutating func lookedUp(_ query: DNSQuery, now: Int64) throws {
+    let key = "\(query)"
+    let recent = (sentAt[key] ?? []).filter { now - $0 < 1000 } + [now]
+    sentAt[key] = recent
     // One lookup a second, and some out of turn after a reload.
     if recent.count > 4 {
       throw Violation(
-        "no name is looked up too often", "\(question.host) \(recent.count) times in a second")
+        "no name is looked up too often", "\(query.host) \(recent.count) times in a second")
     }
   }
 
   mutating func found(
-    _ answer: DNSResult, of question: DNSQuery, now: Int64, in world: ClusterWorld
+    _ response: DNSResult, of query: DNSQuery, now: Int64, in world: ClusterWorld
   ) {
     // Other lookups only tell whether a target is this redirector itself. They do not find nodes.
-    guard case .success(let list) = answer, question.wantsNames == world.settings.usesTemplate
+    guard case .success(let list) = response, query.wantsNames == world.settings.usesTemplate
     else { return }
     let hosts = list.map(\.address.host)
     for host in hosts { foundAt[host] = now }
     if hosts.count > 1 { severalAt = now }
-    lastFound[question.host] = Set(hosts)
+    lastFound[query.host] = Set(hosts)
   }
 
-  private mutating func asked(_ key: String, now: Int64) throws {
-    let recent = (asked[key] ?? []).filter { now - $0 < 1000 } + [now]
-    asked[key] = recent
+  private mutating func count(_ key: String, now: Int64) throws {
+    let recent = (sentAt[key] ?? []).filter { now - $0 < 1000 } + [now]
+    sentAt[key] = recent
     if recent.count > (key == "consul" ? Self.queriesMax : Self.probesMax) {
-      throw Violation("no server is asked too often", "\(key) \(recent.count) times in a second")
+      throw Violation("no server is queried too often", "\(key) \(recent.count) times in a second")
     }
   }
 
-  mutating func heard(
-    _ result: Result<OutboundResponse, OutboundFailure>, of question: Query, askedAt: Int64,
-    word: ClusterConsul.Word?, in world: ClusterWorld
+  mutating func received(
+    _ result: OutboundResult, of flight: ClusterWorld.Flight, in world: ClusterWorld
   ) throws {
-    switch question {
-    case .consul: try heardConsul(result, word, in: world)
-    case .probe(.health(let endpoint)):
-      let key = world.key(of: endpoint)
-      heardNode(key, result, askedAt: askedAt, in: world)
-      if words[key] == .affirms(since: 0) { haveAffirmed.insert(key) }
-      if world.settings.mode == .direct, world.published == nil, case .success = result {
+    guard let key = flight.key else {
+      return try receivedFromConsul(result, flight.listing, in: world)
+    }
+    switch flight.query {
+    case .probe(.leader): break
+    case .source:
+      seeds.received(result, now: world.now)
+      backoff.received(result, from: key, isHealth: false, now: world.now)
+    case .probe(.health):
+      backoff.received(result, from: key, isHealth: true, now: world.now)
+      receivedHealth(result, from: key, sentAt: flight.sentAt, in: world)
+      if health[key] == .active { haveBeenActive.insert(key) }
+      if !world.settings.usesConsul, world.published == nil, case .success = result {
         lastKnown = world.now
       }
-    case .probe(.activeTime): break
-    }
-    if case .probe(.health(let endpoint)) = question,
-      world.publishedKey == world.key(of: endpoint), case .affirms? = words[world.key(of: endpoint)]
-    {
-      lastKnown = world.now
+      if world.publishedKey == key, health[key] == .active { lastKnown = world.now }
     }
   }
 
-  private mutating func heardNode(
-    _ name: String, _ result: Result<OutboundResponse, OutboundFailure>, askedAt: Int64,
-    in world: ClusterWorld
+  private mutating func receivedHealth(
+    _ result: OutboundResult, from name: String, sentAt: Int64, in world: ClusterWorld
   ) {
     failed.insert(name)
     switch result {
-    case .failure(let failure) where failure.kind == .refused: words[name] = .denies
+    case _ where result.isTurnedAway:
+      health[name] = .turnedAway
+      failed.remove(name)
+    case .failure(let failure) where failure.kind == .refused || failure.kind == .reset:
+      health[name] = .inactive
+      affinity.reported[name] = nil
     case .failure:
-      // The node could not be found while this question was open.
+      // The node could not be found while this probe was open.
       readySince[name] = nil
-      guard case .silent(let times)? = words[name], let start = silentSince[name] else {
-        (words[name], silentSince[name]) = (.silent(times: 1), world.now)
+      guard case .unreachable(let misses)? = health[name], let start = failingSince[name] else {
+        (health[name], failingSince[name]) = (.unreachable(misses: 1), world.now)
         return
       }
-      let isHeard = words.contains { other, word in
-        other != name && (word == .denies || word == .affirms(since: 0))
-          && answeredAt[other] ?? 0 > start && !isRefusing(other, world)
-          && isListed(other, world) && !isBarred(other, world)
+      let counts = health.contains { other, state in
+        other != name && (state == .inactive || state == .active)
+          && respondedAt[other] ?? 0 > start && !isRefusing(other, world)
+          && isListed(other, world) && !isExcluded(other, world)
       }
-      if isHeard { words[name] = .silent(times: times + 1) }
-    case .success(let answer):
-      answeredAt[name] = askedAt
-      let text = String(decoding: answer.body, as: UTF8.self)
+      if counts { health[name] = .unreachable(misses: misses + 1) }
+    case .success(let response):
+      respondedAt[name] = sentAt
+      let text = String(decoding: response.body, as: UTF8.self)
       let isVaults = text.hasPrefix("{\"initialized\":true")
-      if isVaults, answer.status == 200, text.hasSuffix("\"standby\":false}") {
-        words[name] = .affirms(since: 0)
+      if isVaults, response.status == 200, text.hasSuffix("\"standby\":false}") {
+        health[name] = .active
         failed.remove(name)
-      } else if isVaults, answer.status != 200 {
-        words[name] = .denies
+      } else if isVaults, response.status != 200 {
+        health[name] = .inactive
         failed.remove(name)
       } else {
-        words[name] = .unclear
+        health[name] = .unexpected
+      }
+      affinity.reported[name] = result.string("cluster_id")
+      if let id = affinity.reported[name], let host = world.hostNames[name] {
+        seeds.reported(id, by: host)
       }
     }
   }
 
-  private mutating func heardConsul(
-    _ result: Result<OutboundResponse, OutboundFailure>, _ word: ClusterConsul.Word?,
+  private mutating func receivedFromConsul(
+    _ result: Result<OutboundResponse, OutboundFailure>, _ listing: ClusterConsul.Listing?,
     in world: ClusterWorld
   ) throws {
-    guard case .success = result, let word else {
-      if let lastOld, Self.confirms(lastOld, world.published?.name) { lastKnown = world.now }
-      lastOld = nil
+    guard case .success = result, let listing else {
+      if let lastStale, Self.confirms(lastStale, world.published?.name) { lastKnown = world.now }
+      lastStale = nil
       return
     }
-    if word.isOld {
-      lastOld = word
-      // Nodes that an outdated answer takes out of service may be published, but need not be.
-      doubtful.formUnion(word.nodes.filter { $0.isMaintained || $0.isForeign }.map(\.name))
+    let healthy = listing.nodes.filter { !$0.serfFails && !$0.checkFails }.map(\.name)
+    if !listing.isStale { unhealthy.subtract(healthy) }
+    unhealthy.formUnion(world.nodes.map(\.name).filter { !healthy.contains($0) })
+    if listing.isStale {
+      lastStale = listing
+      // Nodes that a stale response takes out of service may be published, but need not be.
+      doubtful.formUnion(listing.nodes.filter { $0.isMaintained || $0.isForeign }.map(\.name))
       return
     }
-    lastOld = nil
+    lastStale = nil
     doubtful = []
-    let active = word.nodes.filter { node in
+    let active = listing.nodes.filter { node in
       Self.isNamedActive(node) && !(world.settings.requiresTag && node.isForeign)
     }
     let permitted = active.filter { Self.isPermitted($0, world) }
-    if word.isPartial, active.isEmpty, world.settings.mode == .consul {
-      // If the catalogue stays empty, the redirector believes it after a while.
+    if listing.isPartial, active.isEmpty, world.settings.mode == .consul {
+      // If the catalog stays empty, the redirector believes it after a while.
       if world.consul.isRebuilding { lastKnown = world.now }
       return
     }
-    for node in word.nodes { named[node.name] = node }
-    if !word.isPartial || word.nodes.isEmpty {
+    for node in listing.nodes { named[node.name] = node }
+    if !listing.isPartial || listing.nodes.isEmpty {
       // An empty list may be incomplete, or be believed after a while. In both cases no node has to
       // be found because of it.
-      listed = Set(word.nodes.map(\.name))
+      listed = Set(listing.nodes.map(\.name))
     } else {
-      listed = (listed ?? []).union(word.nodes.map(\.name))
+      listed = (listed ?? []).union(listing.nodes.map(\.name))
     }
-    if !word.isPartial || !active.isEmpty { lastKnown = world.now }
+    if !listing.isPartial || !active.isEmpty { lastKnown = world.now }
     guard world.settings.mode == .consul else { return }
-    // Nodes are not asked themselves, so only Consul's answer counts.
+    // Probes are off, so only Consul's response counts.
     if !permitted.isEmpty, !permitted.contains(where: { $0.name == world.published?.name }) {
       throw Violation(
         "a node that Consul lists as active is published",
         "\(permitted.map(\.name)), but published is \(world.published?.name ?? "none")")
     }
-    if !word.isPartial, let name = world.published?.name,
-      let node = word.nodes.first(where: { $0.name == name }), !Self.isNamedActive(node)
+    if !listing.isPartial, let name = world.published?.name,
+      let node = listing.nodes.first(where: { $0.name == name }), !Self.isNamedActive(node)
     {
       throw Violation("a node that Consul lists as inactive is not published", name)
     }
@@ -202,9 +240,9 @@ struct ClusterRecords {
     node.tag == "active" && !node.serfFails && !node.checkFails && !node.isMaintained
   }
 
-  /// An outdated answer confirms the published node only if it lists that node as active.
-  private static func confirms(_ word: ClusterConsul.Word, _ name: String?) -> Bool {
-    name == nil || word.nodes.contains { $0.name == name && isNamedActive($0) }
+  /// A stale response confirms the published node only if it lists that node as active.
+  private static func confirms(_ listing: ClusterConsul.Listing, _ name: String?) -> Bool {
+    name == nil || listing.nodes.contains { $0.name == name && isNamedActive($0) }
   }
 
   private static func isPermitted(_ node: ClusterNode, _ world: ClusterWorld) -> Bool {
@@ -214,11 +252,11 @@ struct ClusterRecords {
 
   /// Checks what must hold at any time.
   mutating func check(_ world: ClusterWorld) throws {
-    let targets = (world.machine.nodes?.nodes ?? []).map(\.node.target)
+    let targets = (world.machine.prober?.nodes ?? []).map(\.member.target)
     if Set(targets).count < targets.count {
       throw Violation("a node is listed once", "\(targets.map(\.authority))")
     }
-    // Only Consul's answers count, and the last one has expired. From now on an outdated answer may
+    // Only Consul's responses count, and the last one has expired. From now on a stale response may
     // decide, which may list other nodes as active.
     if world.settings.mode == .consul, world.machine.publisher.status.state == .expired {
       named = [:]
@@ -226,6 +264,11 @@ struct ClusterRecords {
     let name = world.publishedKey
     try checkPublished(name, world)
     try checkChange(to: name, world)
+    // What the redirector knew of a node ends when it stops probing it.
+    let probed = world.probedKeys
+    backoff.keep(probed)
+    affinity.keep(probed)
+    try checkAffinity(name, world)
     try checkFound(name, world)
     try checkUnlisted(name, world)
     try checkExpiry(name, world)
@@ -233,9 +276,14 @@ struct ClusterRecords {
   }
 
   private func isListed(_ name: String, _ world: ClusterWorld) -> Bool {
-    guard world.settings.mode == .direct else { return listed?.contains(name) == true }
+    if world.settings.usesConsul { return listed?.contains(name) == true }
+    if world.settings.mode == .seed {
+      guard let host = world.hostNames[name] else { return false }
+      return seeds.isRemembered(host, now: world.now) && lastFound[host]?.contains(name) == true
+        && (world.seedHosts.contains(host) || foundAt[name] ?? 0 >= seeds.namedSince(host))
+    }
     if lastFound.values.contains(where: { $0.contains(name) }) { return true }
-    // For a minute, a name that stands for several nodes keeps addresses that the last answer left
+    // For a minute, a name that stands for several nodes keeps addresses that the last response left
     // out, unless the nodes there fail.
     if failed.contains(name) { return false }
     return [foundAt[name], severalAt].allSatisfy { time in
@@ -243,10 +291,10 @@ struct ClusterRecords {
     }
   }
 
-  private func isBarred(_ name: String, _ world: ClusterWorld) -> Bool {
+  private func isExcluded(_ name: String, _ world: ClusterWorld) -> Bool {
     guard let node = world.node(withKey: name) else { return true }
     if !node.isAllowed || world.isOurs(node, key: name) { return true }
-    guard world.settings.mode != .direct, let known = named[name] else { return false }
+    guard world.settings.usesConsul, let known = named[name] else { return false }
     return known.isMaintained || (world.settings.requiresTag && known.isForeign)
   }
 
@@ -257,8 +305,8 @@ struct ClusterRecords {
     let isOthers =
       world.settings.sharesName && world.published?.target.host == ClusterNames.shared
       && !world.machine.localHosts.contains(name)
-    if isBarred(name, world), !isOthers {
-      throw Violation("a barred node is never published", name)
+    if isExcluded(name, world), !isOthers {
+      throw Violation("an excluded node is never published", name)
     }
     let report = world.machine.publisher.status.nodes.first {
       $0.address == world.published?.target.authority
@@ -268,28 +316,37 @@ struct ClusterRecords {
         "the status report matches the published node", "\(name): \(report?.reason ?? "no report")")
     }
     guard world.settings.mode != .consul else { return }
-    if !haveAffirmed.contains(name) {
-      throw Violation("a node is published only after its own answer", name)
+    if !haveBeenActive.contains(name) {
+      throw Violation("a node is published only after its own response", name)
     }
-    switch words[name] {
-    case .denies: throw Violation("a node that denies being active is not published", name)
-    case .silent(let times) where times >= 2:
-      throw Violation("a node that is lost is not published", name)
+    if world.settings.mode == .seed, !seeds.wasNamed(world.hostNames[name] ?? name) {
+      throw Violation("a node is published only after it was named as leader", name)
+    }
+    switch health[name] {
+    case .inactive: throw Violation("a node that reports itself as inactive is not published", name)
+    case .unreachable(let misses) where misses >= 2:
+      throw Violation("a node that is down is not published", name)
     default: break
     }
   }
 
   /// The node refuses connections, which does not prove that the redirector's own network works.
   private func isRefusing(_ name: String, _ world: ClusterWorld) -> Bool {
-    world.machine.nodes?.nodes.contains {
-      $0.place.endpoint.key == name && !$0.word.state.isAnswer
+    world.machine.prober?.nodes.contains {
+      $0.member.knownEndpoint.map(world.key(of:)) == name && !$0.result.state.isReported
     } ?? false
   }
 
   private func checkChange(to name: String?, _ world: ClusterWorld) throws {
-    guard let old = published, old != name, world.settings.mode != .consul, !isBarred(old, world),
-      words[old] == .affirms(since: 0)
+    guard let old = published, old != name, world.settings.mode != .consul, !isExcluded(old, world),
+      health[old] == .active || (health[old] == .turnedAway && !unhealthy.contains(old))
     else { return }
+    // It has joined another cluster.
+    if let id = affinity.reported[old], id != affinity.current { return }
+    let invariant =
+      health[old] == .active
+      ? "a node that reports itself as active stays published"
+      : "a node that turns probes away stays published"
     // The node has moved. Its name leads to its new address, or to no node that clients may be sent
     // to.
     if let node = world.node(withKey: old), world.key(of: node) != old { return }
@@ -297,33 +354,88 @@ struct ClusterRecords {
     let found = lastFound[ClusterNames.shared]
     if publishedHost == ClusterNames.shared, found?.contains(old) == false { return }
     if name == nil, world.machine.publisher.status.state != .expired {
-      throw Violation("a node that reports itself as active stays published", old)
+      throw Violation(invariant, old)
     }
-    if let name, words[name] != .affirms(since: 0) {
+    if let name, health[name] != .active {
       throw Violation(
-        "a node that reports itself as active stays published", "\(old), but published is \(name)")
+        invariant, "\(old), but published is \(name)")
     }
   }
 
   private mutating func checkFound(_ name: String?, _ world: ClusterWorld) throws {
     guard world.settings.mode != .consul else { return }
-    var ready: [String: Int64] = [:]
-    for node in world.nodes {
+    var (ready, nameable): ([String: Int64], [String: Int64]) = ([:], [:])
+    for node in world.nodes where node.reportsActive {
       let key = world.key(of: node)
-      let isReady =
-        node.affirms && node.latency <= 30 && isListed(key, world) && !isBarred(key, world)
-        && !doubtful.contains(key) && !world.isWaiting(for: key)
-      ready[key] = isReady ? readySince[key] ?? world.now : nil
+      guard isPrompt(node, world), !doubtful.contains(key),
+        affinity.mustAccept(node, world, isDown: isDown)
+      else { continue }
+      if isListed(key, world) { ready[key] = readySince[key] ?? world.now }
+      if canBeNamed(node, world) { nameable[key] = nameableSince[key] ?? world.now }
     }
-    readySince = ready
+    (readySince, nameableSince) = (ready, nameable)
     try checkSplit(name, world)
-    let isServed = world.nodes.contains { world.key(of: $0) == name && $0.affirms }
+    let isServed = world.nodes.contains { world.key(of: $0) == name && $0.reportsActive }
     unservedSince = isServed ? nil : unservedSince ?? world.now
-    guard let unservedSince, world.now - unservedSince > Self.findTime,
-      let found = readySince.first(where: { world.now - $0.value > Self.findTime })
-    else { return }
-    throw Violation(
-      "an active node is found in time", "\(found.key), but published is \(name ?? "none")")
+    guard let unservedSince else { return }
+    for (times, limit, invariant) in [
+      (readySince, Self.findTime, "an active node is found in time"),
+      (nameableSince, Self.findTime + Self.namingTime, "a leader that a member knows is found"),
+    ] {
+      for (key, since) in times where elapsed(since: max(since, unservedSince), key, world) > limit
+      {
+        throw Violation(invariant, "\(key), but published is \(name ?? "none")")
+      }
+    }
+  }
+
+  /// The time that the redirector has had to find a node, less what it must wait for.
+  private func elapsed(since: Int64, _ key: String, _ world: ClusterWorld) -> Int64 {
+    world.now - since - backoff.allowance(since: since)
+      - (world.node(withKey: key).map { affinity.allowance(for: $0, world) } ?? 0)
+  }
+
+  /// The node may be probed now, and its response would come at once.
+  private func isPrompt(_ node: ClusterNode, _ world: ClusterWorld) -> Bool {
+    let key = world.key(of: node)
+    return node.isServing && node.latency <= 30 && !isExcluded(key, world)
+      && !world.isWaiting(for: key) && !backoff.isBackingOff(key, now: world.now)
+  }
+
+  private func isDown(_ key: String) -> Bool {
+    if case .unreachable(let misses)? = health[key] { misses >= 2 } else { false }
+  }
+
+  /// A seed or a past leader would name this node, and its name would resolve.
+  private func canBeNamed(_ leader: ClusterNode, _ world: ClusterWorld) -> Bool {
+    guard world.settings.mode == .seed, world.names.state == .well, !world.isWaitingForNames
+    else { return false }
+    func names(_ node: ClusterNode) -> Bool {
+      node.namedLeader == leader.name && isPrompt(node, world)
+    }
+    if lastFound[ClusterBalancer.name] != nil, !world.isWaiting(for: ClusterBalancer.address),
+      world.nodes.filter(\.isServing).allSatisfy(names)
+    {
+      return true
+    }
+    return world.nodes.contains { names($0) && isMember($0.address, world) }
+  }
+
+  /// The node is listed, or a seed.
+  private func isMember(_ key: String, _ world: ClusterWorld) -> Bool {
+    isListed(key, world) || world.seedHosts.contains { lastFound[$0]?.contains(key) == true }
+  }
+
+  private mutating func checkAffinity(_ name: String?, _ world: ClusterWorld) throws {
+    guard world.settings.mode != .consul else { return }
+    let old = affinity.current
+    let serving = world.nodes.filter { isPrompt($0, world) && isMember(world.key(of: $0), world) }
+    let voters = affinity.reported.keys.filter { key in
+      (health[key] == .active || health[key] == .inactive) && isMember(key, world)
+        && !isExcluded(key, world)
+    }
+    try affinity.check(name, serving: serving, voters: voters, world)
+    if old != nil, old != affinity.current { restartDeadlines() }
   }
 
   /// If two nodes have reported themselves as active for a while, the one that became active last
@@ -331,11 +443,13 @@ struct ClusterRecords {
   private func checkSplit(_ name: String?, _ world: ClusterWorld) throws {
     let active = world.nodes.filter { node in
       let key = world.key(of: node)
-      return readySince[key].map { world.now - $0 > 4 * Self.findTime } ?? false
-        && words[key] == .affirms(since: 0)
+      return readySince[key].map { elapsed(since: $0, key, world) > 4 * Self.findTime } ?? false
+        && health[key] == .active
     }
     guard let served = active.first(where: { world.key(of: $0) == name }),
-      let later = active.first(where: { $0.activeSince > served.activeSince })
+      let later = active.first(where: {
+        $0.clusterID == served.clusterID && $0.activeSince > served.activeSince
+      })
     else { return }
     throw Violation(
       "of two active nodes the later one is published",
@@ -346,7 +460,7 @@ struct ClusterRecords {
   /// one that has reported itself as active for a while.
   private mutating func checkUnlisted(_ name: String?, _ world: ClusterWorld) throws {
     guard world.settings.mode == .verified, let name, name == published,
-      listed?.contains(name) == false, world.machine.catalogue?.completeness == .complete,
+      listed?.contains(name) == false, world.machine.membership.list?.completeness == .complete,
       world.machine.publisher.status.state == .current
     else {
       unlistedSince = nil
@@ -356,7 +470,7 @@ struct ClusterRecords {
     unlistedSince = since
     guard world.now - since > world.settings.graceSeconds * 1000 + 4 * Self.findTime,
       let other = readySince.first(where: { key, time in
-        world.now - time > 4 * Self.findTime && words[key] == .affirms(since: 0)
+        elapsed(since: time, key, world) > 4 * Self.findTime && health[key] == .active
       })
     else { return }
     throw Violation(
@@ -369,18 +483,28 @@ struct ClusterRecords {
     guard limit > 0, name != nil, let lastKnown else { return }
     if world.now - lastKnown > limit + 20 {
       throw Violation(
-        "a node that no answer confirms expires", "\(world.now - lastKnown) ms without an answer")
+        "a node that no response confirms expires", "\(world.now - lastKnown) ms without a response"
+      )
     }
   }
 }
 
-extension NodePlace.Endpoint {
-  /// The key that `ClusterWorld` uses for the endpoint; nil if there is no address to ask.
-  fileprivate var key: String? {
-    if case .known(let endpoint) = self {
-      endpoint.addresses.first ?? endpoint.target.host
-    } else {
-      nil
+extension OutboundResult {
+  /// The value of a string in the JSON body of a simulated node; nil if it is missing or empty.
+  func string(_ key: String) -> String? {
+    guard case .success(let response) = self else { return nil }
+    let parts = response.body.split(separator: UInt8(ascii: "\""), omittingEmptySubsequences: false)
+    guard let index = parts.firstIndex(where: { $0.elementsEqual(key.utf8) }),
+      !parts[index + 2].isEmpty
+    else { return nil }
+    return String(decoding: parts[index + 2], as: UTF8.self)
+  }
+
+  /// The node has refused the request, for a quota or for our client certificate.
+  var isTurnedAway: Bool {
+    switch self {
+    case .success(let response): response.body.starts(with: #"{"errors""#.utf8)
+    case .failure(let failure): failure.kind == .clientCertificate
     }
   }
 }

@@ -37,7 +37,7 @@ struct ClusterRunner {
     do {
       let world = try ClusterWorld(script.settings)
       world.isTracing = isTracing
-      try world.live(script) { step = $0 }
+      try world.run(script) { step = $0 }
       return nil
     } catch let violation as Violation {
       return (step, violation)

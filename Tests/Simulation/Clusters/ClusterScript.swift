@@ -10,11 +10,11 @@ struct ClusterScript: Equatable {
     // Half of the events are about the same node as the last one. Otherwise a node hardly ever has
     // both of two rare faults.
     var node: UInt8 = 0
-    let mode = settings.mode
+    let settings = settings
     events = (0..<8 + random.below(20)).map { _ in
       var code = random.byte()
       // An odd code is never an `advance`, so the same share of the events lets time pass.
-      while !ClusterEvent(code, 0, 0).kind.matters(in: mode) { code = random.byte() | 1 }
+      while !ClusterEvent(code, 0, 0).kind.matters(with: settings) { code = random.byte() | 1 }
       if code & 1 == 0 { return ClusterEvent(code, random.byte(), random.byte()) }
       if random.byte() & 1 == 0 { node = random.byte() }
       return ClusterEvent(code, node, random.byte())
@@ -32,9 +32,9 @@ struct ClusterScript: Equatable {
   var bytes: [UInt8] { settings.encoded + events.flatMap { [$0.code, $0.a, $0.b] } }
 }
 
-/// The nodes, and the redirector's options, encoded in six bytes.
+/// The nodes, and the redirector's options, encoded in seven bytes.
 struct ClusterSettings: Equatable {
-  static let bytes = 6
+  static let bytes = 7
   let encoded: [UInt8]
 
   init(_ bytes: [UInt8]) {
@@ -42,37 +42,59 @@ struct ClusterSettings: Equatable {
   }
 
   enum Mode: String, CaseIterable {
-    /// Consul is asked, but not the nodes.
+    /// Consul is queried, and probes are off.
     case consul
-    /// Consul and the nodes are asked (`--verify-target`).
+    /// Consul is queried, and the nodes are probed (`--verify-target`).
     case verified
-    /// Only the nodes are asked (`--vault-addr`).
+    /// The listed nodes are probed (`--vault-addr`).
     case direct
+    /// Seeds name the nodes to probe (`--vault-seed`).
+    case seed
   }
 
-  var mode: Mode { Mode.allCases[Int(encoded[0]) % 3] }
+  var mode: Mode { Mode.allCases[Int(encoded[0]) % Mode.allCases.count] }
+  var usesConsul: Bool { mode == .consul || mode == .verified }
   var nodeCount: Int { Int(encoded[1]) % 5 + 1 }
   /// Clients must not be sent to the last node.
   var forbidsLast: Bool { encoded[2] & 1 == 1 && nodeCount > 1 }
   /// The second node has the tags of another cluster, and the redirector requires its own
   /// cluster's.
-  var requiresTag: Bool { encoded[2] & 2 == 2 && mode != .direct }
+  var requiresTag: Bool { encoded[2] & 2 == 2 && usesConsul }
   /// All nodes share one name.
   var sharesName: Bool { encoded[2] & 4 == 4 && mode == .direct }
   /// At first, that name leads only to the first node.
   var startsWithOne: Bool { encoded[2] & 16 == 16 && sharesName }
   /// A template sends clients to the nodes' own names, even if the nodes share one.
-  var usesTemplate: Bool { encoded[2] & 8 == 8 && mode == .direct }
+  var usesTemplate: Bool { encoded[2] & 8 == 8 && !usesConsul }
   var staleSeconds: Int64 { [300, 0, 20, 5][Int(encoded[3] & 3)] }
   var graceSeconds: Int64 { [5, 0][Int(encoded[3] >> 2 & 1)] }
   var agentCount: Int { Int(encoded[3] >> 3 & 1) + 1 }
   var randomSeed: UInt64 { UInt64(encoded[4]) << 8 | UInt64(encoded[5]) }
+
+  /// Nodes can belong to a second cluster, which only `cluster_id` tells apart.
+  var hasSecondCluster: Bool { encoded[6] & 1 == 1 && mode != .consul }
+  /// How many nodes, the last ones, belong to it at the start.
+  var strayCount: Int { hasSecondCluster ? min(Int(encoded[6] >> 1 & 3), nodeCount - 1) : 0 }
+  /// `--cluster-id` names the first cluster.
+  var pinsCluster: Bool { encoded[6] >> 3 & 3 == 3 && mode != .consul }
+
+  enum Seeds: String, CaseIterable {
+    case first = "the first node"
+    case last = "the last node"
+    case all = "all nodes"
+    case balancer = "a load balancer"
+  }
+
+  var seeds: Seeds { Seeds.allCases[Int(encoded[6] >> 5 & 3)] }
 }
 
 extension ClusterSettings: CustomStringConvertible {
   var description: String {
     "\(nodeCount) nodes by \(mode.rawValue), \(sharesName ? "all under one name, " : "")"
       + "\(startsWithOne ? "at first only the first one, " : "")"
+      + "\(mode == .seed ? "seeded with \(seeds.rawValue), " : "")"
+      + "\(hasSecondCluster ? "\(strayCount) in a second cluster, " : "")"
+      + "\(pinsCluster ? "with --cluster-id, " : "")"
       + "\(usesTemplate ? "by a template, " : "")"
       + "\(forbidsLast ? "the last one forbidden, " : "")"
       + "\(requiresTag ? "the second of another cluster, " : "")stale after \(staleSeconds) s, "
@@ -88,15 +110,20 @@ struct ClusterEvent: Equatable {
     case syncTags, deregister, register, failSerf, failCheck, passChecks, maintain, unmaintain
     case agentDown, agentHung, agentUp, loseLeader, findLeader, hide, show, rebuild, reload, move
     case failNames, fewNames, findNames, renumber
+    case rateLimit, rejectCertificate, reinitialize, replace
 
-    /// Whether a redirector in this mode can notice the event.
-    func matters(in mode: ClusterSettings.Mode) -> Bool {
+    /// Whether a redirector with these settings can notice the event.
+    func matters(with settings: ClusterSettings) -> Bool {
       switch self {
-      case .die, .hang, .revive, .breakTLS, .impersonate, .slow, .endConnection: mode != .consul
+      case .die, .hang, .revive, .breakTLS, .impersonate, .slow, .endConnection, .rateLimit,
+        .rejectCertificate:
+        settings.mode != .consul
+      case .reinitialize: settings.hasSecondCluster
+      case .replace: settings.mode == .seed
       case .syncTags, .deregister, .register, .failSerf, .failCheck, .passChecks, .maintain,
         .unmaintain, .agentDown, .agentHung, .agentUp, .loseLeader, .findLeader, .hide, .show,
         .rebuild:
-        mode != .direct
+        settings.usesConsul
       default: true
       }
     }

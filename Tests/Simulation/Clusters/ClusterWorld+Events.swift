@@ -9,14 +9,25 @@ extension ClusterWorld {
     wakeQueries()
   }
 
+  private func reload() {
+    flights = []
+    machine.reload(now: moment)
+    records.reloaded(in: self)
+  }
+
   func happen(_ event: ClusterEvent) {
     let index = Int(event.a) % nodes.count
     switch event.kind {
+    case .reinitialize where !event.kind.matters(with: settings),
+      .replace where !event.kind.matters(with: settings):
+      break
     case .advance: break
     case .elect, .split:
+      let peers = nodes.indices.filter { nodes[$0].clusterID == nodes[index].clusterID }
+      for other in peers { nodes[other].leader = nodes[index].name }
       // In a split, the old active node does not know yet that there is a new one.
       if event.kind == .elect {
-        for other in nodes.indices where nodes[other].state == .active {
+        for other in peers where nodes[other].state == .active {
           nodes[other].state = .standby
         }
       }
@@ -31,7 +42,22 @@ extension ClusterWorld {
           change({ $0.tag = $0.state == .active ? "active" : "standby" }, other)
         }
       }
-    case .lose: nodes[index].state = event.b & 1 == 0 ? .standby : .stray
+    case .lose:
+      // The other nodes still name it until the next election.
+      nodes[index].state = event.b & 1 == 0 ? .standby : .stray
+      nodes[index].leader = nil
+    case .reinitialize:
+      // The node joins the other cluster, and leads it if no other node does.
+      let isFirst = nodes[index].clusterID == ClusterNode.firstCluster
+      let id = isFirst ? ClusterNode.secondCluster : ClusterNode.firstCluster
+      let leader = nodes.first { $0.clusterID == id && $0.state == .active }?.name
+      electionCount += 1
+      (nodes[index].clusterID, nodes[index].leader) = (id, leader)
+      nodes[index].state = leader == nil ? .active : .standby
+      nodes[index].activeSince = electionCount * 10
+      records.restartDeadlines()
+    case .rateLimit: nodes[index].reach = .rateLimited(retryAfter: [0, 0, 1, 3][Int(event.b) % 4])
+    case .rejectCertificate: nodes[index].reach = .rejectingCertificate
     case .die: nodes[index].reach = .refusing
     case .hang: nodes[index].reach = .hung
     case .revive:
@@ -45,8 +71,8 @@ extension ClusterWorld {
     case .seal: nodes[index].state = event.b & 1 == 0 ? .sealed : .performanceStandby
     case .slow: nodes[index].latency = Int64(event.b) * 12
     case .endConnection:
-      let known = machine.nodes?.nodes.map(\.place.endpoint) ?? []
-      for case .known(let endpoint) in known where key(of: endpoint) == key(of: nodes[index]) {
+      let known = machine.prober?.nodes.compactMap(\.member.knownEndpoint) ?? []
+      for endpoint in known where key(of: endpoint) == key(of: nodes[index]) {
         machine.connectionEnded(.probe(.health(endpoint)), now: moment)
       }
     case .syncTags: change({ $0.tag = $0.state == .active ? "active" : "standby" }, index)
@@ -58,22 +84,30 @@ extension ClusterWorld {
     case .maintain: change({ $0.isMaintained = true }, index)
     case .unmaintain: change({ $0.isMaintained = false }, index)
     case .reload:
-      flights = []
-      machine.reload(now: moment)
+      reload()
     case .move:
       // The redirector's machine gets or loses the first node's name and addresses, older ones too,
       // which name servers may still return. Then it reloads, as `DiscoveryThread` does.
       let addresses = owners.filter { $0.value == 0 }.keys
-      machine.localHosts = event.b & 1 == 0 ? [] : Set(addresses).union(["vault-0"])
-      flights = []
-      machine.reload(now: moment)
+      let names = addresses.compactMap { hostNames[$0] }
+      machine.setLocalHosts(event.b & 1 == 0 ? [] : Set(addresses).union(names), now: moment)
+      reload()
     case .failNames, .fewNames, .findNames: names.happen(event)
-    case .renumber where isMoved && index == 0: break
-    case .renumber:
+    case .renumber where isMoved && index == 0, .replace where isMoved && index == 0: break
+    case .renumber, .replace:
       renumberings += 1
+      if event.kind == .replace {
+        // A new standby takes its place, and the old name no longer resolves.
+        let old = nodes[index]
+        nodes[index] = ClusterNode(
+          name: "\(old.isAllowed ? "vault" : "evil")-\(index)-\(renumberings)",
+          isAllowed: old.isAllowed, address: old.address)
+        (nodes[index].clusterID, nodes[index].leader) = (old.clusterID, old.leader)
+      }
       // No node gets an address that another one had.
       nodes[index].address = Self.address(index, nodes[index].isAllowed, renumberings)
       owners[nodes[index].address] = index
+      hostNames[nodes[index].address] = nodes[index].name
     default:
       consul.happen(event, nodeCount: nodes.count)
       wakeQueries()

@@ -16,30 +16,36 @@ final class ClusterWorld {
   var names = ClusterNames()
   /// The index of the node that has or had each address.
   var owners: [String: Int] = [:]
+  /// The name of the node that has or had each address.
+  var hostNames: [String: String] = [:]
+  var balancer = ClusterBalancer()
+  let seedHosts: [String]
   var renumberings = 0
   /// Open lookups: what each returns, and when.
-  private var lookups: [(question: DNSQuery, answer: DNSResult, at: Int64)] = []
-  /// Open questions.
+  private var lookups: [(query: DNSQuery, response: DNSResult, at: Int64)] = []
+  /// Open requests.
   var flights: [Flight] = []
   var records = ClusterRecords()
   var electionCount = 0
-  /// Prints every answer.
+  /// Prints every response.
   var isTracing = false
 
-  /// A question on its way to a server, then its answer on the way back.
+  /// A request on its way to a server, then its response on the way back.
   struct Flight {
-    let question: Query
+    let query: Query
     let request: OutboundRequest
+    /// The key of the node or the load balancer that it goes to; nil for Consul.
+    let key: String?
     var arrivesAt: Int64
     let expiresAt: Int64
-    /// Nil until the question has arrived, or if the server does not answer.
+    /// Nil until the request has arrived, or if the server does not respond.
     var result: Result<OutboundResponse, OutboundFailure>?
     var deliversAt: Int64
     var hasArrived = false
-    /// What Consul's answer contains; nil for the answers of nodes.
-    var word: ClusterConsul.Word?
+    /// What Consul's response contains; nil for the responses of nodes.
+    var listing: ClusterConsul.Listing?
 
-    var leavesAt: Int64 { expiresAt - Int64(request.timeout.wholeMilliseconds) }
+    var sentAt: Int64 { expiresAt - Int64(request.timeout.wholeMilliseconds) }
   }
 
   init(_ settings: ClusterSettings) throws {
@@ -50,31 +56,51 @@ final class ClusterWorld {
         name: isLast ? "evil" : "vault-\(index)", isAllowed: !isLast,
         address: Self.address(index, !isLast, 0))
     }
-    for (index, node) in nodes.enumerated() { owners[node.address] = index }
+    for (index, node) in nodes.enumerated() {
+      (owners[node.address], hostNames[node.address]) = (index, node.name)
+    }
+    let firstStray = nodes.count - settings.strayCount
+    for index in nodes.indices {
+      let leader = index < firstStray ? 0 : firstStray
+      if leader > 0 { nodes[index].clusterID = ClusterNode.secondCluster }
+      nodes[index].leader = nodes[leader].name
+      if index == leader { (nodes[index].state, nodes[index].tag) = (.active, "active") }
+    }
+    seedHosts =
+      switch settings.seeds {
+      case _ where settings.mode != .seed: []
+      case .first: [nodes[0].name]
+      case .last: [nodes[nodes.count - 1].name]
+      case .all: nodes.map(\.name)
+      case .balancer: [ClusterBalancer.name]
+      }
     if settings.requiresTag, nodes.count > 1 { nodes[1].isForeign = true }
-    nodes[0].state = .active
-    nodes[0].tag = "active"
     if settings.startsWithOne { names.state = .only(0) }
-    cell = ActiveNodeCell(
-      status: DiscoveryStatus(source: settings.mode == .direct ? .probe : .consul),
-      time: clock.source)
+    let configuration = try Self.configuration(settings, nodes, seeds: seedHosts)
+    cell = ActiveNodeCell(status: configuration.initialStatus, time: clock.source)
     var random = SplitMix(seed: settings.randomSeed)
     machine = DiscoveryMachine(
-      try Self.configuration(settings, nodes), cell: cell, log: .silent, metrics: DiscoveryMetrics()
+      configuration, cell: cell, log: .silent, metrics: DiscoveryMetrics()
     ) { Double(random.next() >> 11) / Double(1 << 53) }
   }
 
   private static func configuration(
-    _ settings: ClusterSettings, _ nodes: [ClusterNode]
+    _ settings: ClusterSettings, _ nodes: [ClusterNode], seeds: [String]
   ) throws -> DiscoveryConfiguration {
     let source: DiscoveryConfiguration.Source
+    let probes = ProbeSettings(
+      security: OutboundSecurity(), clusterID: settings.pinsCluster ? ClusterNode.firstCluster : nil
+    )
+    func urls(_ hosts: [String]) throws -> NodeURLs {
+      try NodeURLs(
+        try hosts.map { try VaultAddress("https://\($0):8200") },
+        template: settings.usesTemplate ? try TargetTemplate("https://{node}:8200") : nil,
+        probes: probes)
+    }
     if settings.mode == .direct {
-      let hosts = settings.sharesName ? [ClusterNames.shared] : nodes.map(\.name)
-      source = .vault(
-        try StaticSettings(
-          addresses: try hosts.map { try VaultAddress("https://\($0):8200") },
-          template: settings.usesTemplate ? try TargetTemplate("https://{node}:8200") : nil,
-          security: OutboundSecurity()))
+      source = .nodes(try urls(settings.sharesName ? [ClusterNames.shared] : nodes.map(\.name)))
+    } else if settings.mode == .seed {
+      source = .seeds(try urls(seeds), requiresHTTPS: false)
     } else {
       let agents = (0..<settings.agentCount).map { "10.1.0.\($0 + 1):8500" }.joined(separator: ",")
       source = .consul(
@@ -82,8 +108,7 @@ final class ClusterWorld {
           access: try ConsulAccess(address: agents, environment: Environment([:])),
           rules: SelectionRules(
             requiredTags: settings.requiresTag ? ["mine"] : [], scheme: .https),
-          verification: settings.mode == .verified
-            ? ProbeSettings(security: OutboundSecurity()) : nil))
+          verification: settings.mode == .verified ? probes : nil))
     }
     return DiscoveryConfiguration(
       source: source, staleLimit: .seconds(settings.staleSeconds),
@@ -102,19 +127,19 @@ final class ClusterWorld {
 
   /// What the redirector tells nodes apart by: the address if it looks up names itself, else the
   /// name.
-  func key(of node: ClusterNode) -> String { settings.mode == .direct ? node.address : node.name }
+  func key(of node: ClusterNode) -> String { settings.usesConsul ? node.name : node.address }
 
   func key(of endpoint: NodeEndpoint) -> String { endpoint.addresses.first ?? endpoint.target.host }
 
   func node(withKey key: String) -> ClusterNode? {
-    settings.mode == .direct ? owners[key].map { nodes[$0] } : nodes.first { $0.name == key }
+    settings.usesConsul ? nodes.first { $0.name == key } : owners[key].map { nodes[$0] }
   }
 
   /// The key of the node that clients are sent to.
   var publishedKey: String? {
     guard let target = published?.target else { return nil }
-    guard settings.mode == .direct else { return target.host }
-    guard case .known(let endpoint)? = machine.nodes?.place(at: target)?.endpoint else {
+    guard !settings.usesConsul else { return target.host }
+    guard let endpoint = machine.prober?.node(at: target)?.member.knownEndpoint else {
       return "nowhere"
     }
     return key(of: endpoint)
@@ -124,7 +149,7 @@ final class ClusterWorld {
   var moment: Moment { clock.source.now() }
   var published: ActiveNode? { cell.load().node }
 
-  func live(_ script: ClusterScript, step: (Int) -> Void) throws {
+  func run(_ script: ClusterScript, step: (Int) -> Void) throws {
     try settle()
     for (index, event) in script.events.enumerated() {
       step(index)
@@ -140,12 +165,12 @@ final class ClusterWorld {
   /// Moves the clock from one event to the next, until `milliseconds` have passed.
   private func advance(_ milliseconds: Int64) throws {
     let end = now + milliseconds
-    var standing = 0
+    var spins = 0
     while true {
       let next = nextAt
       guard next <= end else { break }
-      standing = next > now ? 0 : standing + 1
-      if standing > 200 {
+      spins = next > now ? 0 : spins + 1
+      if spins > 200 {
         throw Violation("nothing runs in a busy loop", "200 steps without a pause")
       }
       clock.advance(milliseconds: max(0, next - now))
@@ -166,8 +191,8 @@ final class ClusterWorld {
   private func settle() throws {
     var rounds = 0
     while try deliver() || deliverLookups() || rounds == 0 {
-      for question in machine.lookupsDue(now: moment) { try lookUp(question) }
-      for (question, request) in machine.due(now: moment) { try depart(question, request) }
+      for query in machine.lookupsDue(now: moment) { try lookUp(query) }
+      for (query, request) in machine.due(now: moment) { try depart(query, request) }
       try records.check(self)
       rounds += 1
       if rounds > 200 {
@@ -179,46 +204,52 @@ final class ClusterWorld {
     }
   }
 
-  private func lookUp(_ question: DNSQuery) throws {
-    if lookups.contains(where: { $0.question == question }) {
-      throw Violation("a name has one open lookup at most", question.host)
+  private func lookUp(_ query: DNSQuery) throws {
+    if lookups.contains(where: { $0.query == query }) {
+      throw Violation("a name has one open lookup at most", query.host)
     }
-    try records.lookedUp(question, now: now)
-    let (answer, milliseconds) = names.answer(question, nodes)
-    lookups.append((question, answer, now + milliseconds))
+    try records.lookedUp(query, now: now)
+    let (response, milliseconds) = names.resolve(query, nodes)
+    lookups.append((query, response, now + milliseconds))
   }
 
   /// Passes a finished lookup to the machine; false if there is none.
   private func deliverLookups() throws -> Bool {
     guard let index = lookups.firstIndex(where: { $0.at <= now }) else { return false }
     let lookup = lookups.remove(at: index)
-    machine.take([(lookup.question, lookup.answer)], now: moment)
+    machine.take([(lookup.query, lookup.response)], now: moment)
     if isTracing { Main.say("\(now) names: \(lookup) -> \(published?.target.origin ?? "none")\n") }
-    if !settings.sharesName || lookup.question.host == ClusterNames.shared {
-      records.found(lookup.answer, of: lookup.question, now: now, in: self)
+    if !settings.sharesName || lookup.query.host == ClusterNames.shared {
+      records.found(lookup.response, of: lookup.query, now: now, in: self)
     }
     return true
   }
 
-  private func depart(_ question: Query, _ request: OutboundRequest) throws {
-    try records.asked(question, now: now, in: self)
-    if case .probe = question, flights.contains(where: { $0.question == question }) {
-      throw Violation("a node has one open question at most", "\(question)")
+  private func depart(_ query: Query, _ request: OutboundRequest) throws {
+    let isConsul = if case .source = query { settings.usesConsul } else { false }
+    let key = isConsul ? nil : request.addresses.first ?? request.host
+    if case .probe = query, flights.contains(where: { $0.query == query }) {
+      throw Violation("a node has one open probe at most", "\(query)")
     }
-    let latency = node(of: question).map { nodes[$0].latency } ?? consul.latency
+    let latency = index(ofKey: key).map { nodes[$0].latency } ?? consul.latency
     let timeout = Int64(request.timeout.wholeMilliseconds)
-    flights.append(
-      Flight(
-        question: question, request: request, arrivesAt: now + latency / 2,
-        expiresAt: now + timeout, result: nil, deliversAt: now + timeout))
+    let flight = Flight(
+      query: query, request: request, key: key, arrivesAt: now + latency / 2,
+      expiresAt: now + timeout, result: nil, deliversAt: now + timeout)
+    try records.sent(flight, now: now)
+    flights.append(flight)
   }
 
-  /// A question to this node has been open for longer than an answer takes.
+  /// A request to this node has been open for longer than a response takes.
   func isWaiting(for key: String) -> Bool {
-    flights.contains { flight in
-      guard case .probe(let probe) = flight.question else { return false }
-      return self.key(of: probe.endpoint) == key && now - flight.leavesAt > 100
-    }
+    flights.contains { $0.key == key && now - $0.sentAt > 100 }
+  }
+
+  var isWaitingForNames: Bool { lookups.contains { $0.at > now + 2 } }
+
+  /// The keys of the nodes that the redirector probes.
+  var probedKeys: [String] {
+    machine.prober?.nodes.compactMap { $0.member.knownEndpoint.map(key(of:)) } ?? []
   }
 
   /// The redirector runs on the first node's machine.
@@ -228,16 +259,16 @@ final class ClusterWorld {
   func isOurs(_ node: ClusterNode, key: String) -> Bool {
     guard isMoved else { return false }
     let goesByName = !settings.sharesName || settings.usesTemplate
-    return machine.localHosts.contains(key) || (goesByName && node.name == "vault-0")
+    return machine.localHosts.contains(key)
+      || (goesByName && machine.localHosts.contains(node.name))
   }
 
-  private func node(of question: Query) -> Int? {
-    guard case .probe(let probe) = question else { return nil }
+  private func index(ofKey key: String?) -> Int? {
     // No server is left at an address that a node had before.
-    return nodes.firstIndex { key(of: $0) == key(of: probe.endpoint) }
+    nodes.firstIndex { self.key(of: $0) == key }
   }
 
-  /// Lets questions arrive, then passes a finished answer to the machine; false if there is none.
+  /// Lets requests arrive, then passes a finished response to the machine; false if there is none.
   private func deliver() throws -> Bool {
     for index in flights.indices where !flights[index].hasArrived && flights[index].arrivesAt <= now
     {
@@ -250,68 +281,67 @@ final class ClusterWorld {
     let result =
       flight.result ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
     let wasExpired = machine.publisher.status.state == .expired
-    machine.take(result, to: flight.question, now: moment)
-    if isTracing { trace(flight.question, result) }
-    try records.heard(
-      result, of: flight.question, askedAt: flight.leavesAt, word: flight.word, in: self)
+    machine.take(result, of: flight.query, now: moment)
+    if isTracing { trace(flight, result) }
+    try records.received(result, of: flight, in: self)
     if !wasExpired, machine.publisher.status.state == .expired {
-      throw Violation("a node expires only if no answer comes", "it expired with an answer")
+      throw Violation("a node expires only if no response comes", "it expired with a response")
     }
     return true
   }
 
-  private func trace(_ question: Query, _ result: Result<OutboundResponse, OutboundFailure>) {
-    let told: String =
+  private func trace(_ flight: Flight, _ result: Result<OutboundResponse, OutboundFailure>) {
+    let text: String =
       switch result {
       case .failure(let failure): failure.reason
-      case .success(let answer):
-        "\(answer.status) \(String(decoding: answer.body, as: UTF8.self).prefix(100)) "
-          + "\(answer.fields.values.sorted())"
+      case .success(let response):
+        "\(response.status) \(String(decoding: response.body, as: UTF8.self).prefix(160)) "
+          + "\(response.fields.values.sorted())"
       }
-    let who: String =
-      switch question {
-      case .consul: "consul"
-      case .probe(.health(let endpoint)): key(of: endpoint)
-      case .probe(.activeTime(let endpoint)): key(of: endpoint) + " active time"
-      }
-    Main.say("\(now) \(who): \(told) -> \(published?.name ?? "none")\n")
+    let peer = flight.key.map { $0 + flight.request.path } ?? "consul"
+    Main.say("\(now) \(peer): \(text) -> \(published?.name ?? "none")\n")
   }
 
   private func arrive(_ index: Int) {
     let flight = flights[index]
-    if let node = node(of: flight.question) {
+    let isBalanced = flight.key == ClusterBalancer.address
+    if let node = isBalanced ? balancer.pick(nodes) : self.index(ofKey: flight.key) {
       flights[index].hasArrived = true
-      flights[index].result = nodes[node].answer(flight.request.path)
+      flights[index].result = nodes[node].respond(to: flight.request.path)
       let latency = nodes[node].latency
       if flights[index].result != nil {
         flights[index].deliversAt = min(flight.expiresAt, now + latency - latency / 2)
-        // The answer would come after the timeout, so it is never received.
+        // The response would come after the timeout, so it is never received.
         if now + latency - latency / 2 > flight.expiresAt { flights[index].result = nil }
       }
       return
     }
-    guard flight.question == .consul else {
+    guard flight.key == nil else {
       flights[index].hasArrived = true
+      if isBalanced {
+        flights[index].result = .failure(OutboundFailure(kind: .reset, reason: "no backend"))
+        flights[index].deliversAt = now + 1
+      }
       return
     }
-    switch consul.answer(flight.request, nodes, askedAt: flight.expiresAt, now: now) {
-    case .now(let result, let word):
+    switch consul.respond(to: flight.request, nodes, expiresAt: flight.expiresAt, now: now) {
+    case .now(let result, let listing):
       flights[index].hasArrived = true
-      flights[index].word = word
+      flights[index].listing = listing
       flights[index].result = result
       flights[index].deliversAt = min(flight.expiresAt, now + consul.latency / 2)
     case .never:
       flights[index].hasArrived = true
     case .later(let time):
-      // Consul answers at the end of the wait, or when something changes.
+      // Consul responds at the end of the wait, or when something changes.
       flights[index].arrivesAt = max(now + 1, time)
     }
   }
 
-  /// Lets Consul answer blocking queries, because something has changed.
+  /// Lets Consul respond to blocking queries, because something has changed.
   func wakeQueries() {
     for index in flights.indices
-    where !flights[index].hasArrived && flights[index].question == .consul {
+    where !flights[index].hasArrived && flights[index].key == nil {
       flights[index].arrivesAt = min(flights[index].arrivesAt, now)
     }
   }

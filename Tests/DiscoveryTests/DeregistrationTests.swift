@@ -3,8 +3,8 @@ import Redirect
 import Sys
 import Testing
 
-@Suite("A node that Consul no longer lists, if nodes are not asked themselves")
-struct VanishTests {
+@Suite("A node that Consul no longer lists, without probes")
+struct DeregistrationTests {
   private func fixture() throws -> MachineFixture {
     let fixture = try MachineFixture.consul()
     try fixture.consul(consulResponse(entry("a") + "," + entry("b", tags: #"["standby"]"#)))
@@ -14,19 +14,19 @@ struct VanishTests {
 
   private let rest = consulResponse(entry("b", tags: #"["standby"]"#), index: "8")
 
-  @Test("The node stays for the grace period, then it is given up without a further answer")
+  @Test("The node stays for the grace period, then it is given up without a further response")
   func grace() throws {
     let fixture = try fixture()
     try fixture.consul(rest)
-    let vanished = fixture.clock.now.monotonic
-    while fixture.clock.now.monotonic < vanished + .seconds(4) {
+    let deregistered = fixture.clock.now.monotonic
+    while fixture.clock.now.monotonic < deregistered + .seconds(4) {
       #expect(fixture.node == "a")
       try fixture.consul(rest)
     }
-    fixture.clock.advance(by: vanished + .milliseconds(4999) - fixture.clock.now.monotonic)
+    fixture.clock.advance(by: deregistered + .milliseconds(4999) - fixture.clock.now.monotonic)
     _ = fixture.due()
     #expect(fixture.node == "a")
-    #expect(try #require(fixture.machine.nextAt) <= vanished + .seconds(5))
+    #expect(try #require(fixture.machine.nextAt) <= deregistered + .seconds(5))
     fixture.clock.advance(by: .milliseconds(1))
     _ = fixture.due()
     #expect(fixture.node == nil)
@@ -62,8 +62,8 @@ struct VanishTests {
     #expect(fixture.node == nil)
   }
 
-  @Test("The grace period does not end while Consul is silent: its agent may be restarting")
-  func silence() throws {
+  @Test("The grace period does not end while Consul is unreachable: its agent may be restarting")
+  func outage() throws {
     let fixture = try fixture()
     try fixture.consul(rest)
     try fixture.consulFails()
@@ -75,7 +75,7 @@ struct VanishTests {
   }
 
   @Test(
-    "An answer that hides nodes still counts for the nodes that it lists",
+    "A response that hides nodes still counts for the nodes that it lists",
     arguments: [
       (#"["standby"]"#, "[]"),
       (#"["active"]"#, #"[{"CheckID":"serfHealth","Status":"critical"}]"#),
@@ -84,9 +84,9 @@ struct VanishTests {
   func listedInPart(tags: String, checks: String) throws {
     let fixture = try fixture()
     func hiding(_ entries: String) -> OutboundResponse {
-      var answer = consulResponse(entries, index: "8")
-      answer.fields["x-consul-results-filtered-by-acls"] = "true"
-      return answer
+      var response = consulResponse(entries, index: "8")
+      response.fields["x-consul-results-filtered-by-acls"] = "true"
+      return response
     }
     try fixture.consul(hiding(entry("b", tags: #"["standby"]"#)))
     #expect(fixture.node == "a")
@@ -94,7 +94,7 @@ struct VanishTests {
     #expect(fixture.node == nil)
   }
 
-  @Test("While Consul rebuilds its catalogue, no node counts as missing")
+  @Test("While Consul rebuilds its catalog, no node counts as missing")
   func madeAgain() throws {
     let fixture = try fixture()
     try fixture.consul(consulResponse("", index: "3"))

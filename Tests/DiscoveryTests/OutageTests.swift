@@ -3,15 +3,15 @@ import Redirect
 import Sys
 import Testing
 
-@Suite("Consul is silent or gives wrong answers")
-struct SilenceTests {
+@Suite("Consul is unreachable or gives invalid responses")
+struct OutageTests {
   @Test("After the stale limit, a node is active only once it says so again")
   func hung() throws {
     let fixture = try MachineFixture.probes(["a", "b"], staleLimit: .seconds(60))
     _ = fixture.due()
     fixture.probe(0, 200)
     fixture.probe(1, 429)
-    // The thread hangs, so nothing is asked.
+    // The thread hangs, so nothing is probed.
     fixture.clock.advance(by: .seconds(61))
     _ = fixture.due()
     #expect(fixture.node == nil)
@@ -22,18 +22,18 @@ struct SilenceTests {
   }
 
   @Test(
-    "Ten minutes without Consul: redirects continue, and the next answer takes effect at once")
+    "Ten minutes without Consul: redirects continue, and the next response takes effect at once")
   func tenMinutes() throws {
     let fixture = try MachineFixture.consul(staleLimit: .zero)
     try fixture.consul(consulResponse(entry("a")))
-    let answeredAt = fixture.clock.now
+    let respondedAt = fixture.clock.now
     var attempts = 0
-    while fixture.clock.now.monotonic - answeredAt.monotonic < .seconds(600) {
+    while fixture.clock.now.monotonic - respondedAt.monotonic < .seconds(600) {
       try fixture.consulFails()
       attempts += 1
       #expect(fixture.node == "a")
       #expect(fixture.status.state == .silent)
-      #expect(fixture.status.lastSuccess == answeredAt)
+      #expect(fixture.status.lastSuccess == respondedAt)
     }
     // With jitter at 0.5, attempts end up 7.5 s apart: neither a flood nor a long pause.
     #expect((80...100).contains(attempts))
@@ -42,7 +42,7 @@ struct SilenceTests {
     #expect(fixture.status.state == .current)
   }
 
-  @Test("The stale limit ends redirects, and the next answer starts them again")
+  @Test("The stale limit ends redirects, and the next response starts them again")
   func limit() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(300))
     try fixture.consul(consulResponse(entry("a")))
@@ -55,7 +55,7 @@ struct SilenceTests {
     #expect(fixture.node == nil)
     #expect(fixture.status.state == .expired)
     #expect(fixture.logged.lines(containing: "error discovery_expired").count == 1)
-    fixture.machine.take(.success(consulResponse(entry("a"))), to: .consul, now: fixture.clock.now)
+    fixture.machine.take(.success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
     #expect(fixture.node == "a")
   }
 
@@ -78,13 +78,13 @@ struct SilenceTests {
   }
 
   @Test(
-    "If a server has no leader, or has lost contact with it, the leader is asked instead",
+    "If a server has no leader, or has lost contact with it, the leader is queried instead",
     arguments: [
       ("x-consul-knownleader", "false"), ("x-consul-lastcontact", "10001"),
       ("x-consul-lastcontact", "4294967296"), ("x-consul-lastcontact", "99999999999999999999"),
       ("x-consul-lastcontact", "-1"), ("x-consul-lastcontact", "never"),
     ])
-  func oldAnswer(field: String, value: String) throws {
+  func oldResponse(field: String, value: String) throws {
     let fixture = try MachineFixture.consul()
     try fixture.consul(consulResponse(entry("a")))
     var old = consulResponse(entry("b"))
@@ -98,7 +98,7 @@ struct SilenceTests {
   }
 
   @Test(
-    "Without a leader, an old answer is used only if nothing better is known"
+    "Without a leader, an old response is used only if nothing better is known"
   )
   func noLeader() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(60))
@@ -114,11 +114,11 @@ struct SilenceTests {
     #expect(
       fixture.status.lastError
         == """
-        127.0.0.1:8500: status 500: No cluster leader; using an old answer: \
+        127.0.0.1:8500: status 500: No cluster leader; using an old response: \
         the server has no leader
         """
     )
-    // Failures change nothing, even for longer than the stale limit, while old answers still list
+    // Failures change nothing, even for longer than the stale limit, while old responses still list
     // the node as active.
     func hear(_ old: OutboundResponse, for time: Duration) throws {
       let start = fixture.clock.now.monotonic
@@ -130,7 +130,7 @@ struct SilenceTests {
     }
     try hear(old, for: .seconds(120))
     #expect(fixture.logged.lines(containing: "warning consul_response_stale").count == 1)
-    // An old answer that names another node does not confirm this one, which then expires.
+    // An old response that names another node does not confirm this one, which then expires.
     var other = consulResponse(entry("a", tags: #"["standby"]"#) + "," + entry("b"))
     other.fields["x-consul-knownleader"] = "false"
     try hear(other, for: .seconds(40))
@@ -143,7 +143,7 @@ struct SilenceTests {
     #expect(fixture.status.state == .current)
   }
 
-  @Test("Without a leader, a last good answer without an active node expires, too")
+  @Test("Without a leader, a last good response without an active node expires, too")
   func noLeaderInElection() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(60))
     try fixture.consul(consulResponse(entry("a", tags: #"["standby"]"#)))
@@ -169,11 +169,11 @@ struct SilenceTests {
     let start = fixture.clock.now.monotonic
     while fixture.clock.now.monotonic - start < .seconds(95) {
       let query = try fixture.nextQuery()
-      #expect(!query.url.hasSuffix("/vault"), "the leader must not be asked")
+      #expect(!query.url.hasSuffix("/vault"), "the leader must not be requests")
       fixture.clock.advance(by: query.url.contains("index=") ? .seconds(10) : .milliseconds(1))
       isPlain.append(!query.url.contains("index="))
       fixture.machine.take(
-        .success(query.url.contains("index=") ? streamed : consulResponse(entry("a"))), to: .consul,
+        .success(query.url.contains("index=") ? streamed : consulResponse(entry("a"))), of: .consul,
         now: fixture.clock.now)
       #expect(fixture.node == "a")
     }
@@ -187,14 +187,14 @@ struct SilenceTests {
   }
 
   @Test(
-    "While Consul rebuilds its catalogue, an empty list counts only after one wait")
+    "While Consul rebuilds its catalog, an empty list counts only after one wait")
   func rebuilt() throws {
     let fixture = try MachineFixture.consul()
     try fixture.consul(consulResponse(entry("a"), index: "900"))
     let start = fixture.clock.now.monotonic
     try fixture.consul(consulResponse("", index: "5"))
     #expect(fixture.node == "a")
-    #expect(fixture.status.lastError == "no node yet: consul is rebuilding its catalogue")
+    #expect(fixture.status.lastError == "no node yet: consul is rebuilding its catalog")
     while fixture.clock.now.monotonic - start < .seconds(9) {
       try fixture.consul(consulResponse("", index: "6"))
       fixture.clock.advance(by: .seconds(1))
@@ -218,7 +218,7 @@ struct SilenceTests {
     #expect(fixture.node == nil)
   }
 
-  @Test("If an answer hides nodes, it counts only if it names an active one")
+  @Test("If a response hides nodes, it counts only if it names an active one")
   func partlyHidden() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(60))
     try fixture.consul(consulResponse(entry("a")))
@@ -233,20 +233,20 @@ struct SilenceTests {
     try fixture.consul(named)
     #expect(fixture.node == "b")
     #expect(fixture.status.state == .current)
-    // No answer names an active node for longer than the limit.
+    // No response names an active node for longer than the limit.
     try fixture.consul(hidden)
     fixture.clock.advance(by: .seconds(61))
     _ = fixture.due()
     #expect(fixture.node == nil)
   }
 
-  @Test("An answer counts if its server had contact with the leader 10 s ago")
+  @Test("A response counts if its server had contact with the leader 10 s ago")
   func lastContact() throws {
     let fixture = try MachineFixture.consul()
-    var answer = consulResponse(entry("a"))
-    answer.fields["x-consul-lastcontact"] = "10000"
-    answer.fields["x-consul-knownleader"] = "true"
-    try fixture.consul(answer)
+    var response = consulResponse(entry("a"))
+    response.fields["x-consul-lastcontact"] = "10000"
+    response.fields["x-consul-knownleader"] = "true"
+    try fixture.consul(response)
     #expect(fixture.node == "a")
   }
 
@@ -262,7 +262,10 @@ struct SilenceTests {
       try write("second\n", to: path)
       let before = try fixture.consul(refused)
       #expect(token(before) == "first")
-      #expect(fixture.status.lastError == "127.0.0.1:8500: status 403: token [token] is not known")
+      #expect(
+        fixture.status.lastError
+          == "127.0.0.1:8500: consul rejected the token in CONSUL_HTTP_TOKEN_FILE; "
+          + "status 403: token [token] is not known")
       let refusedAt = fixture.clock.now
       #expect(token(try fixture.consul(refused)) == "second")
       #expect(fixture.clock.now == refusedAt)
@@ -280,11 +283,11 @@ struct SilenceTests {
 
   @Test(
     "Consul's Retry-After is obeyed, up to the longest back-off", arguments: [(9, 9), (3600, 15)])
-  func retryAfter(asked: Int, seconds: Int) throws {
+  func retryAfter(requests: Int, seconds: Int) throws {
     let fixture = try MachineFixture.consul()
-    var answer = OutboundResponse(status: 429)
-    answer.fields["retry-after"] = "\(asked)"
-    try fixture.consul(answer)
+    var response = OutboundResponse(status: 429)
+    response.fields["retry-after"] = "\(requests)"
+    try fixture.consul(response)
     let before = fixture.clock.now.monotonic
     _ = try fixture.nextQuery()
     #expect(fixture.clock.now.monotonic - before == .seconds(seconds))
@@ -293,20 +296,20 @@ struct SilenceTests {
   @Test("One agent's Retry-After does not delay the others, and is obeyed at its next turn")
   func retryAfterOfOne() throws {
     let fixture = try MachineFixture.consul(address: "first:1,second:1")
-    var answer = OutboundResponse(status: 503)
-    answer.fields["retry-after"] = "9"
-    #expect(try fixture.consul(answer).host == "first")
+    var response = OutboundResponse(status: 503)
+    response.fields["retry-after"] = "9"
+    #expect(try fixture.consul(response).host == "first")
     let start = fixture.clock.now.monotonic
-    var asked: [(host: String, after: Duration)] = []
-    while asked.last?.host != "first" {
+    var requests: [(host: String, after: Duration)] = []
+    while requests.last?.host != "first" {
       let host = try fixture.consulFails().host
-      asked.append((host, fixture.clock.now.monotonic - start))
+      requests.append((host, fixture.clock.now.monotonic - start))
     }
-    #expect(try #require(asked.first).after < .seconds(1))
-    #expect(try #require(asked.last).after >= .seconds(9))
+    #expect(try #require(requests.first).after < .seconds(1))
+    #expect(try #require(requests.last).after >= .seconds(9))
   }
 
-  @Test("Even with frequent reloads, the next agent is asked if the first one hangs")
+  @Test("Even with frequent reloads, the next agent is queried if the first one hangs")
   func reloadsWhileOneHangs() throws {
     let fixture = try MachineFixture.consul(address: "first:1,second:1")
     var hosts: Set<String> = []
@@ -318,7 +321,7 @@ struct SilenceTests {
         guard request.host == "first", request.timeout <= ConsulWatch.returnTimeout else { break }
         fixture.clock.advance(by: request.timeout)
         fixture.machine.take(
-          .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), to: .consul,
+          .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), of: .consul,
           now: fixture.clock.now)
       }
       fixture.clock.advance(by: .seconds(5))
@@ -332,7 +335,7 @@ struct SilenceTests {
     let access = try ConsulAccess(
       address: "a:1", datacenter: "dc 1", namespace: "n&s", environment: Environment([:]))
     let source = try ConsulSettings(access: access, service: "va/ült", rules: SelectionRules())
-    var watch = ConsulWatch(source, "1")
+    var watch = ConsulWatch(source, userAgent: "1")
     let url = watch.request(now: .zero)?.url
     #expect(url == "http://a:1/v1/health/service/va%2F%C3%BClt?stale&dc=dc%201&ns=n%26s")
   }
@@ -342,7 +345,8 @@ struct SilenceTests {
     let access = try ConsulAccess(
       address: "https://10.0.0.1:8501",
       environment: Environment(["CONSUL_TLS_SERVER_NAME": "server.dc1.consul"]))
-    var watch = ConsulWatch(try ConsulSettings(access: access, rules: SelectionRules()), "1")
+    var watch = ConsulWatch(
+      try ConsulSettings(access: access, rules: SelectionRules()), userAgent: "1")
     let request = watch.request(now: .zero)
     #expect(request?.serverName == "server.dc1.consul")
     #expect(request?.urlByServerName.hasPrefix("https://server.dc1.consul:8501/v1/") == true)
@@ -355,7 +359,7 @@ struct SilenceTests {
     for milliseconds in 0..<10 {
       let reason = "Failed to connect after \(milliseconds) ms"
       fixture.machine.take(
-        .failure(OutboundFailure(kind: .refused, reason: reason)), to: fixture.health(of: 0),
+        .failure(OutboundFailure(kind: .refused, reason: reason)), of: fixture.health(of: 0),
         now: fixture.clock.now)
     }
     #expect(fixture.logged.lines(containing: "node_state_changed").count == 1)

@@ -2,23 +2,18 @@
 import Redirect
 import Testing
 
-@Suite("The instances in Consul's answer")
-struct CatalogueTests {
-  /// A catalogue, and the node that is chosen from it if nodes are not asked themselves.
-  @dynamicMemberLookup
+@Suite("The instances in Consul's response")
+struct CatalogTests {
+  /// A list, and the node that is chosen from it without probes.
   private struct Chosen {
-    let catalogue: Catalogue
+    let list: MemberList
     let selection: Selection
 
     init(_ entries: [ServiceEntry], rules: SelectionRules) {
-      catalogue = Catalogue(entries, rules: rules)
+      list = MemberList(entries, rules: rules)
       selection = Selection(
-        known: catalogue.distinct.compactMap { registered in
-          registered.node.map {
-            Selection.Known(
-              node: $0, registration: registered.registration, opinion: .notAsked,
-              modifyIndex: registered.modifyIndex)
-          }
+        nodes: list.members.map {
+          Selection.Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
         }, published: nil)
     }
 
@@ -27,8 +22,15 @@ struct CatalogueTests {
     }
     var candidates: Int { selection.candidates.count }
 
-    subscript<Value>(dynamicMember path: KeyPath<Catalogue, Value>) -> Value {
-      catalogue[keyPath: path]
+    /// In the order of the response.
+    var claims: [Claim?] {
+      list.entries.map { entry in list.members.first { entry.link == .member($0.target) }?.claim }
+    }
+
+    var probeable: [Member] {
+      var membership = Membership(isRegistry: true, isProbed: true, grace: .zero)
+      _ = membership.take(list, hasTarget: false)
+      return membership.probeable
     }
   }
 
@@ -69,9 +71,9 @@ struct CatalogueTests {
     #expect((selection.chosen != nil) == isChosen)
     if !isChosen {
       let text = "check \(id) is critical"
-      let expected: Registration =
-        id.contains("maintenance") ? .barred(Rejection(.maintenance, text)) : .critical(text)
-      #expect(selection.nodes[0].registration == expected)
+      let expected: Claim =
+        id.contains("maintenance") ? .excluded(Rejection(.maintenance, text)) : .unhealthy(text)
+      #expect(selection.claims[0] == expected)
     }
   }
 
@@ -115,7 +117,7 @@ struct CatalogueTests {
     ])
   func lenient(text: String) throws {
     let selection = try select([text], SelectionRules(mode: .tag))
-    #expect(selection.nodes[0].registration == .inactive("it has no tag active"))
+    #expect(selection.claims[0] == .standby("it has no tag active"))
   }
 
   @Test(
@@ -154,9 +156,9 @@ struct CatalogueTests {
         entry("c", checks: Self.check("other", "passing")),
       ], rules)
     #expect(selection.chosen?.name == "b")
-    #expect(selection.nodes.map(\.role.rawValue) == ["standby", "active", "standby"])
-    #expect(selection.nodes[0].registration == .inactive("check up is warning"))
-    #expect(selection.nodes[2].registration == .inactive("it has no check up"))
+    #expect(selection.list.entries.map(\.role.rawValue) == ["standby", "active", "standby"])
+    #expect(selection.claims[0] == .standby("check up is warning"))
+    #expect(selection.claims[2] == .standby("it has no check up"))
   }
 
   @Test("The default check of 0.2.0 leaves the decision to the tag, unless a node has it")
@@ -181,7 +183,7 @@ struct CatalogueTests {
     #expect(try select([entry("a", checks: both)], rules).chosen == nil)
     #expect(try select([entry("a", checks: node)], rules).chosen?.name == "a")
     #expect(
-      try select([entry("a")], rules).nodes[0].registration == .inactive("the service has no check")
+      try select([entry("a")], rules).claims[0] == .standby("the service has no check")
     )
   }
 
@@ -206,10 +208,10 @@ struct CatalogueTests {
     let own = "vault:10.0.0.1:8200:vault-sealed-check"
     let selection = try select([entry("a", tags: "[]", checks: Self.check(own, "passing"))])
     #expect(selection.chosen == nil)
-    #expect(selection.nodes[0].registration == .inactive("it has no tag active"))
+    #expect(selection.claims[0] == .standby("it has no tag active"))
   }
 
-  @Test("An instance without a required tag belongs to another cluster and is barred")
+  @Test("An instance without a required tag belongs to another cluster and is excluded")
   func requiredTags() throws {
     let rules = SelectionRules(requiredTags: ["eu", "primary"])
     let selection = try select(
@@ -218,16 +220,16 @@ struct CatalogueTests {
         entry("b", tags: #"["active","primary","eu"]"#),
       ], rules)
     #expect(selection.chosen?.name == "b")
-    #expect(selection.nodes[0].registration == .barred(Rejection(.requiredTag, "it has no tag eu")))
-    #expect(selection.askable.map(\.node.name) == ["b"])
+    #expect(selection.claims[0] == .excluded(Rejection(.requiredTag, "it has no tag eu")))
+    #expect(selection.probeable.map(\.node.name) == ["b"])
   }
 
   @Test("What is remembered of a node is short, whatever Consul says")
   func longAddress() throws {
     let long = String(repeating: "a", count: 9000)
-    let place = try #require(
-      try select([entry("a", address: long)], SelectionRules()).askable.first)
-    #expect("\(place)".count < long.count)
+    let member = try #require(
+      try select([entry("a", address: long)], SelectionRules()).probeable.first)
+    #expect("\(member)".count < long.count)
   }
 
   @Test("If a target is registered twice, only the better registration counts")
@@ -238,26 +240,27 @@ struct CatalogueTests {
         entry("old", tags: #"["standby"]"#, address: "10.0.0.9", modifyIndex: 99),
         entry("new", address: "10.0.0.9"),
       ], rules)
-    #expect(selection.askable.map(\.node.name) == ["new"])
+    #expect(selection.probeable.map(\.node.name) == ["new"])
     #expect(selection.chosen?.name == "new")
   }
 
-  @Test("Answers that hide nodes add up to no more nodes than one answer may have")
+  @Test("Responses that hide nodes add up to no more nodes than one response may have")
   func union() throws {
     let fixture = try MachineFixture.consul(rules: SelectionRules(scheme: .https), verifies: true)
     for round in 0..<3 {
       let names = (0..<600).map { "vault-\(round)-\($0)" }
       let checks = #"[{"CheckID":"a","Status":"passing"}]"#
       let entries = names.map { entry($0, checks: checks) }.joined(separator: ",")
-      var answer = consulResponse(entries, index: "\(7 + round)")
-      answer.fields["x-consul-results-filtered-by-acls"] = "true"
-      try fixture.consul(answer)
+      var response = consulResponse(entries, index: "\(7 + round)")
+      response.fields["x-consul-results-filtered-by-acls"] = "true"
+      try fixture.consul(response)
     }
-    #expect(fixture.machine.catalogue?.nodes.count == ServiceEntry.instancesMax)
-    // Checks can be long, so only the newest answer's are kept.
-    #expect(fixture.machine.catalogue?.nodes.count { !$0.checks.isEmpty } == 600)
-    #expect(fixture.machine.listed.count == ServiceEntry.instancesMax)
-    #expect(fixture.machine.listed.first?.node.name.hasPrefix("vault-2-") == true)
+    #expect(fixture.machine.membership.list?.entries.count == ServiceEntry.instancesMax)
+    // Checks can be long, so only a summary is kept.
+    #expect(
+      fixture.machine.membership.list?.entries.allSatisfy { $0.checks == "1 passing" } == true)
+    #expect(fixture.machine.membership.probeable.count == ServiceEntry.instancesMax)
+    #expect(fixture.machine.membership.probeable.first?.node.name.hasPrefix("vault-2-") == true)
   }
 
   @Test("A body that is not a list of instances is an error, and never an empty list")

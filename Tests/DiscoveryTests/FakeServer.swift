@@ -3,11 +3,11 @@ import Glibc
 import Synchronization
 import Sys
 
-/// A server on the loopback interface that answers each request with the next of its replies. It
+/// A server on the loopback interface that responds to each request with the next of its replies. It
 /// can fail in all the ways that Consul and Vault can.
 ///
 /// When the replies run out, every further request gets `last`.
-final class StandIn: Sendable {
+final class FakeServer: Sendable {
   enum Reply: Sendable {
     case bytes([UInt8])
     /// These bytes, then a reset.
@@ -34,7 +34,7 @@ final class StandIn: Sendable {
   private let state: Mutex<State>
 
   /// - Parameter last: the reply to every further request.
-  init(_ replies: [Reply], last: Reply = .hang) throws {
+  init(_ replies: [Reply], last: Reply = .hang, listens: Bool = true) throws {
     self.last = last
     state = Mutex(State(replies: replies))
     listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
@@ -46,7 +46,7 @@ final class StandIn: Sendable {
     // `address` is a sockaddr_in of `length` bytes, as all three calls expect.
     let code = unsafe withUnsafeMutablePointer(to: &address) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { plain in
-        unsafe bind(descriptor, plain, length) | listen(descriptor, 16)
+        unsafe bind(descriptor, plain, length) | (listens ? listen(descriptor, 16) : 0)
           | getsockname(descriptor, plain, &length)
       }
     }
@@ -55,6 +55,9 @@ final class StandIn: Sendable {
     // The thread ends with the process, or when the listener is closed.
     Self.detach { [self] in accept() }
   }
+
+  /// Reserves a port that refuses connections.
+  static func refusing() throws -> FakeServer { try FakeServer([], listens: false) }
 
   var authority: String { "127.0.0.1:\(port)" }
 
@@ -175,24 +178,24 @@ final class StandIn: Sendable {
   }
 }
 
-extension StandIn.Reply {
-  /// A complete answer.
-  static func answer(
+extension FakeServer.Reply {
+  /// A complete response.
+  static func response(
     _ status: Int, _ fields: [String] = [], body: some Sequence<UInt8>
-  ) -> StandIn.Reply {
+  ) -> FakeServer.Reply {
     let body = Array(body)
     let head =
       ["HTTP/1.1 \(status) Status", "Content-Length: \(body.count)"] + fields + ["", ""]
     return .bytes(Array(head.joined(separator: "\r\n").utf8) + body)
   }
 
-  /// Vault's answer to a health question with this status.
-  static func vault(_ status: Int) -> StandIn.Reply {
-    .answer(status, body: vaultResponse(status).body)
+  /// Vault's response to a health request with this status.
+  static func vault(_ status: Int) -> FakeServer.Reply {
+    .response(status, body: vaultResponse(status).body)
   }
 
-  /// Consul's answer with these entries.
-  static func consul(_ entries: String, index: Int) -> StandIn.Reply {
-    answer(200, ["X-Consul-Index: \(index)"], body: "[\(entries)]".utf8)
+  /// Consul's response with these entries.
+  static func consul(_ entries: String, index: Int) -> FakeServer.Reply {
+    response(200, ["X-Consul-Index: \(index)"], body: "[\(entries)]".utf8)
   }
 }

@@ -1,0 +1,127 @@
+import Redirect
+import Sys
+
+extension MemberList {
+  /// The members in one response of Consul's: those registered as active first, then by the newest
+  /// registration, and then by name, so that all redirectors agree.
+  init(_ instances: [ServiceEntry], rules: SelectionRules) {
+    let rules = rules.settled(for: instances)
+    let targets = instances.map { rules.target.resolve($0, scheme: rules.scheme) }
+    let claims = instances.map(rules.claim)
+    let names = instances.map { sanitized($0.nodeName) }
+    func rank(_ index: Int) -> (Int, UInt64, String) {
+      (claims[index] == .active ? 0 : 1, UInt64.max - instances[index].modifyIndex, names[index])
+    }
+    var links = targets.map { Link.unusable($0.rejection ?? "") }
+    var owners: [RedirectTarget: Int] = [:]
+    self.init(members: [])
+    for index in instances.indices.sorted(by: { rank($0) < rank($1) }) {
+      guard let target = targets[index].target else { continue }
+      if owners[target] != nil {
+        let fix = rules.target == .service ? "" : "; use --target service"
+        links[index] = .unusable("another instance has the same target, \(target.authority)\(fix)")
+        continue
+      }
+      (owners[target], links[index]) = (index, .member(target))
+      // Members outlive their response, and no host is longer (RFC 1035 §2.3.4).
+      let address = TargetRule.service.address(of: instances[index]).host.clipped(to: 255)
+      var member = Member(
+        ActiveNode(target: target, name: names[index]),
+        .known(NodeEndpoint(target, registered: address)), claim: claims[index])
+      member.revision = instances[index].modifyIndex
+      members.append(member)
+    }
+    entries = instances.indices.map { index in
+      Entry(
+        name: names[index], address: targets[index].target?.authority,
+        role: rules.role(of: instances[index]), checks: instances[index].checksSummary,
+        link: links[index])
+    }
+  }
+}
+
+extension ServiceEntry {
+  /// How many checks pass, or the names of those that do not.
+  fileprivate var checksSummary: String {
+    let failing = checks.filter { $0.status != "passing" }.prefix(10)
+    guard !failing.isEmpty else { return "\(checks.count) passing" }
+    return sanitized(failing.map { "\($0.id) \($0.status)" }.joined(separator: ", "))
+  }
+}
+
+// How the rules judge one instance.
+extension SelectionRules {
+  /// The rules for one response, in which the tag or the check takes the place of `auto`: whichever
+  /// decides is the same for all of its instances.
+  fileprivate func settled(for entries: [ServiceEntry]) -> SelectionRules {
+    var rules = self
+    // Version 0.2.0 had this default for --checkid, but went by the tag.
+    let oldDefault = "service:vault"
+    if mode == .check(id: oldDefault),
+      !entries.contains(where: { $0.checks.contains { $0.id == oldDefault } })
+    {
+      rules.mode = .tag
+    }
+    guard case .auto(let id) = mode else { return rules }
+    let vaultTags = Self.vaultTags.union([activeTag])
+    // Vault's own check passes on standbys, too. If only its tags are missing, deciding by check
+    // could choose a standby.
+    let isByTag = entries.contains { entry in
+      !vaultTags.isDisjoint(with: entry.tags)
+        || entry.checks.contains { $0.id.hasSuffix(Self.vaultCheckSuffix) }
+    }
+    rules.mode = isByTag ? .tag : .check(id: id)
+    return rules
+  }
+
+  fileprivate func claim(of entry: ServiceEntry) -> Claim {
+    if let missing = requiredTags.first(where: { !entry.tags.contains($0) }) {
+      return .excluded(Rejection(.requiredTag, "it has no tag \(missing)"))
+    }
+    if let check = entry.checks.first(where: { $0.status == "critical" && $0.isMaintenance }) {
+      return .excluded(Rejection(.maintenance, "check \(sanitized(check.id)) is critical"))
+    }
+    // Before the tag, because a node that has died keeps it.
+    if let check = entry.checks.first(where: { $0.status == "critical" }) {
+      return .unhealthy("check \(sanitized(check.id)) is critical")
+    }
+    if let missing = missingMark(of: entry) { return .standby(missing) }
+    return .active
+  }
+
+  /// Why the tag or the check does not mark the instance as active; nil if it does.
+  private func missingMark(of entry: ServiceEntry) -> String? {
+    guard case .check(let id) = mode else {
+      return entry.tags.contains(activeTag) ? nil : "it has no tag \(activeTag)"
+    }
+    if let id {
+      guard let check = entry.checks.first(where: { $0.id == id }) else {
+        return "it has no check \(id)"
+      }
+      return check.status == "passing" ? nil : "check \(id) is \(sanitized(check.status))"
+    }
+    let own = entry.checks.filter { !$0.serviceID.isEmpty }
+    guard !own.isEmpty else { return "the service has no check" }
+    return own.first { $0.status != "passing" }.map {
+      "check \(sanitized($0.id)) is \(sanitized($0.status))"
+    }
+  }
+
+  fileprivate func role(of entry: ServiceEntry) -> NodeState {
+    if entry.checks.contains(where: { $0.status == "critical" }) {
+      let isSealed = entry.checks.contains { $0.output.contains("Vault Sealed") }
+      return isSealed ? .sealed : .critical
+    }
+    if missingMark(of: entry) == nil { return .active }
+    if case .check = mode { return .standby }
+    return [.performanceStandby, .standby].first { entry.tags.contains($0.rawValue) } ?? .unknown
+  }
+}
+
+extension ServiceEntry.Check {
+  /// Whether `consul maint` or the agent's API has registered this check (Consul's documentation,
+  /// "Maintenance Mode").
+  fileprivate var isMaintenance: Bool {
+    id == "_node_maintenance" || id.hasPrefix("_service_maintenance:")
+  }
+}

@@ -1,0 +1,120 @@
+import Sys
+
+/// The members are the instances of a service in Consul.
+struct ConsulSource: MemberSource {
+  private let settings: ConsulSettings
+  private let context: SourceContext
+  private var watch: ConsulWatch
+  /// How many agents may still fail before all have been tried; 0 after a list.
+  private var untried: Int
+
+  init(_ settings: ConsulSettings, _ context: SourceContext) {
+    self.settings = settings
+    self.context = context
+    watch = ConsulWatch(settings, userAgent: context.userAgent)
+    untried = settings.access.endpoints.count
+  }
+
+  var isRegistry: Bool { true }
+  var isComplete: Bool { untried == 0 }
+  var nextAt: MonotonicTime? { watch.isOpen ? nil : watch.nextAt }
+
+  mutating func requests(now: MonotonicTime) -> [(id: Int, request: OutboundRequest)] {
+    watch.request(now: now).map { [(0, $0)] } ?? []
+  }
+
+  mutating func take(_ result: OutboundResult, id: Int, now: MonotonicTime) -> SourceUpdate? {
+    let outcome = watch.take(result, now: now, random: context.random())
+    context.metrics.update { [watch] in
+      $0.knowsLeader = watch.freshness?.knowsLeader
+      $0.lastContact = watch.freshness?.lastContact
+    }
+    switch outcome {
+    case .repeating:
+      context.log.debug(.consulResponseStale, "consul's response is stale; querying its leader")
+      return nil
+    case .failure(let reason):
+      untried = max(0, untried - 1)
+      return .failure(reason)
+    case .instances(let entries, let completeness, let warning):
+      untried = 0
+      var list = MemberList(entries, rules: settings.rules)
+      (list.completeness, list.warning, list.index) = (completeness, warning, watch.index)
+      if entries.isEmpty { list.hint = emptyHint }
+      return .members(list)
+    }
+  }
+
+  mutating func reload(now: MonotonicTime) {
+    watch.reload(now: now)
+    guard let error = watch.tokenError else { return }
+    context.log.warning(
+      .consulTokenReloadFailed, "cannot reload consul's token; keeping the old one",
+      metadata: ["reason": "\(error)"])
+  }
+
+  /// Before 1.11, Consul does not say that it has hidden something.
+  private var emptyHint: String {
+    let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
+    return "consul lists no instance of --service \(service): check the name"
+      + (settings.access.token == .none
+        ? ", or set CONSUL_HTTP_TOKEN if consul has ACLs"
+        : ", and that the token has service:read and node:read")
+  }
+}
+
+/// A service in Consul, watched with blocking queries.
+package struct ConsulSettings: Sendable {
+  package var access: ConsulAccess
+  /// 1 to 253 bytes.
+  package var service: String
+  package var rules: SelectionRules
+  /// The pause between two queries if Consul gives no index to block on.
+  package var pollInterval: Duration
+  /// How long Consul may hold a query while nothing changes. Consul adds up to a sixteenth of it.
+  package var wait: Duration
+  /// `--verify-target`; nil if Consul's word is enough.
+  package var verification: ProbeSettings?
+  /// The longest back-off, and the longest wait for a leader that Consul does not have.
+  var retryTimeMax = Backoff.limit
+
+  /// - Throws: `.invalid`, naming `--service` if its length is wrong, or `--verify-target` if
+  ///   targets are not https or certificates are not verified.
+  package init(
+    access: ConsulAccess, service: String = "vault", rules: SelectionRules,
+    pollInterval: Duration = .seconds(5), wait: Duration = .seconds(10),
+    verification: ProbeSettings? = nil
+  ) throws(DiscoveryError) {
+    guard !service.isEmpty, service.utf8.count <= 253 else {
+      throw .invalid(option: "--service", reason: "a service name has 1 to 253 bytes")
+    }
+    self.access = access
+    self.service = service
+    self.rules = rules
+    self.pollInterval = pollInterval
+    self.wait = wait
+    self.verification = verification
+    guard let verification else { return }
+    guard rules.sendsToHTTPS else {
+      throw .invalid(
+        option: "--verify-target", reason: "http targets have no certificate; add --https")
+    }
+    guard verification.security.verifies else {
+      throw .invalid(
+        option: "--verify-target",
+        reason: "VAULT_SKIP_VERIFY turns off the verification that it needs; unset it")
+    }
+  }
+
+  /// A copy whose waits are short enough for a working Consul to confirm the target within the
+  /// stale limit.
+  func bounded(by staleLimit: Duration) -> ConsulSettings {
+    guard staleLimit > .zero else { return self }
+    var copy = self
+    copy.wait = min(wait, staleLimit / 2)
+    copy.pollInterval = min(pollInterval, staleLimit / 2)
+    // A blocking query, a back-off and a query to the leader can follow each other.
+    copy.retryTimeMax = min(retryTimeMax, staleLimit / 5)
+    return copy
+  }
+}

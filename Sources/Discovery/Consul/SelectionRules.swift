@@ -1,0 +1,112 @@
+package import Redirect
+
+/// How to find the active node and its address in Consul's response.
+package struct SelectionRules: Hashable, Sendable {
+  /// What marks the active node.
+  package var mode: SelectionMode
+  /// The tag of the active node.
+  package var activeTag: String
+  /// Instances without all of these tags are refused, since a secondary cluster may have the same
+  /// service name.
+  package var requiredTags: [String]
+  /// Which of the node's addresses clients are sent to.
+  package var target: TargetRule
+  /// The scheme of targets, unless a template has its own.
+  package var scheme: RedirectTarget.Scheme
+
+  /// Each parameter sets the property of its name.
+  package init(
+    mode: SelectionMode = .auto(id: nil), activeTag: String = "active",
+    requiredTags: [String] = [], target: TargetRule = .node, scheme: RedirectTarget.Scheme = .http
+  ) {
+    self.mode = mode
+    self.activeTag = activeTag
+    self.requiredTags = requiredTags
+    self.target = target
+    self.scheme = scheme
+  }
+
+  /// Whether all targets are https.
+  package var sendsToHTTPS: Bool {
+    if case .template(let template) = target { template.scheme == .https } else { scheme == .https }
+  }
+
+  /// The tags that Vault itself registers.
+  static let vaultTags: Set<String> = ["active", "standby", "performance-standby", "initialized"]
+  /// The end of the ID of Vault's own check.
+  static let vaultCheckSuffix = ":vault-sealed-check"
+}
+
+/// What marks the active node in Consul.
+package enum SelectionMode: Hashable, Sendable {
+  /// The active tag.
+  case tag
+  /// The check with this ID passes; without an ID, all checks of the service pass.
+  case check(id: String?)
+  /// The check if Vault has registered neither tags nor a check of its own, else the tag.
+  case auto(id: String?)
+}
+
+/// Which address of a node clients are sent to.
+package enum TargetRule: Hashable, Sendable {
+  /// Consul's node name.
+  case node
+  /// The node's address.
+  case ip
+  /// The service's address, or else the node's. Vault's own redirects use the same.
+  case service
+  /// The address tagged `wan` or `lan`: the service's, or else the node's.
+  case wan
+  case lan
+  /// A URL with placeholders, which has its own scheme.
+  case template(TargetTemplate)
+}
+
+extension TargetRule {
+  /// Where clients would be sent for this instance, or why they cannot be sent there.
+  func resolve(
+    _ entry: ServiceEntry, scheme: RedirectTarget.Scheme
+  ) -> (target: RedirectTarget?, rejection: String?) {
+    guard (1...65_535).contains(entry.port) || usesTaggedPort(entry) else {
+      return (nil, "port \(entry.port) is not usable")
+    }
+    if case .template(let template) = self {
+      let target = template.target(of: entry)
+      return (target, target == nil ? "the target template gives no usable host" : nil)
+    }
+    let (host, port) = address(of: entry)
+    if host.isEmpty { return (nil, "it has no address") }
+    guard let number = UInt16(exactly: port),
+      let target = RedirectTarget(scheme: scheme, host: host, port: number)
+    else { return (nil, "\(sanitized(host)) port \(port) is not usable") }
+    return (target, nil)
+  }
+
+  private func usesTaggedPort(_ entry: ServiceEntry) -> Bool {
+    (self == .wan || self == .lan) && address(of: entry).port != entry.port
+  }
+
+  /// The host and port by this rule. The port is as Consul sent it, and may be out of range.
+  func address(of entry: ServiceEntry) -> (host: String, port: Int) {
+    switch self {
+    case .node: (entry.nodeName, entry.port)
+    case .ip: (entry.nodeAddress, entry.port)
+    case .service, .template:
+      (entry.serviceAddress.isEmpty ? entry.nodeAddress : entry.serviceAddress, entry.port)
+    case .wan: Self.tagged("wan", of: entry)
+    case .lan: Self.tagged("lan", of: entry)
+    }
+  }
+
+  /// What Consul itself would return to a client in that network: the service's tagged address, or
+  /// else the node's. The `…_ipv4` and `…_ipv6` tags come last: Consul copies them from the plain
+  /// address.
+  private static func tagged(_ tag: String, of entry: ServiceEntry) -> (host: String, port: Int) {
+    func service(_ tag: String) -> (host: String, port: Int)? {
+      // Port 0 means the service's own.
+      entry.serviceTaggedAddresses[tag].map { ($0.address, $0.port == 0 ? entry.port : $0.port) }
+    }
+    return service(tag) ?? entry.nodeTaggedAddresses[tag].map { ($0, entry.port) }
+      ?? service(tag + "_ipv4") ?? service(tag + "_ipv6") ?? ("", entry.port)
+  }
+}

@@ -1,0 +1,87 @@
+import Sys
+import Telemetry
+
+/// Discovery's log, limited because nodes can change as often as they like. Infos, warnings and
+/// changes of the target each have a limiter, so that one kind cannot hide another. A line after a
+/// gap has the number of suppressed ones in `left_out`.
+final class DiscoveryLog {
+  /// Enough for a start and several failovers of the largest cluster. After that: one a second.
+  static let burst = 200
+
+  private let log: Log
+  private let time: TimeSource
+  private var infos = LogLimiter(burst: burst, interval: .seconds(1))
+  private var warnings = LogLimiter(burst: burst, interval: .seconds(1))
+  private var changes = LogLimiter(burst: burst, interval: .seconds(1))
+  /// Lines of all kinds that were suppressed since the last written one.
+  private var suppressed = 0
+  /// When the limiters have refilled. A line suppressed later begins a new flood, with a notice.
+  private var floodEnd = MonotonicTime.zero
+  /// The newest change of the target, if it was suppressed.
+  private var lastChange: (event: Event, message: Log.Message, metadata: Log.Metadata)?
+
+  init(_ log: Log, time: TimeSource) {
+    self.log = log
+    self.time = time
+  }
+
+  /// Debug lines are never suppressed, since all of them are needed to find a fault.
+  func debug(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    log.debug(event, message, metadata: metadata)
+  }
+
+  func info(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    write(.info, event, message, metadata, \.infos)
+  }
+
+  func warning(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    write(.warning, event, message, metadata, \.warnings)
+  }
+
+  func error(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    write(.error, event, message, metadata, \.warnings)
+  }
+
+  /// Logs a change of the target. If it is suppressed and no other follows, `catchUp` writes it, so
+  /// that the last line about the target is true.
+  func change(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
+    let isWritten = write(.warning, event, message, metadata, \.changes)
+    lastChange = isWritten ? nil : (event, message, metadata)
+  }
+
+  /// Logs the first target. That is no warning, but it is written at every level.
+  func firstTarget(_ event: Event, _ message: Log.Message, metadata: Log.Metadata) {
+    var log = log
+    log.logLevel = .info
+    log.info(event, message, metadata: metadata)
+    lastChange = nil
+  }
+
+  func catchUp() {
+    guard let (event, message, metadata) = lastChange else { return }
+    if write(.warning, event, message, metadata, \.changes, isRetry: true) { lastChange = nil }
+  }
+
+  /// - Returns: false if the line is suppressed.
+  @discardableResult
+  private func write(
+    _ level: Log.Level, _ event: Event, _ message: Log.Message, _ metadata: Log.Metadata,
+    _ limiter: ReferenceWritableKeyPath<DiscoveryLog, LogLimiter>, isRetry: Bool = false
+  ) -> Bool {
+    guard level >= log.logLevel else { return true }
+    let now = time.now().monotonic
+    if isRetry { suppressed = max(0, suppressed - 1) }
+    guard self[keyPath: limiter].permit(now) != nil else {
+      suppressed += 1
+      if exchange(&floodEnd, with: now + .seconds(Self.burst)) <= now {
+        log.warning(
+          .logRateLimited, "nodes change too often to log every change; see health and metrics")
+      }
+      return false
+    }
+    var metadata = metadata
+    if suppressed > 0 { metadata["left_out"] = "\(exchange(&suppressed, with: 0))" }
+    log.log(level, event, message, metadata: metadata)
+    return true
+  }
+}

@@ -1,0 +1,33 @@
+import Sys
+
+/// Does the I/O of a `DiscoveryMachine`, for the daemon and for the commands that ask once.
+///
+/// Confined to one thread, except for `loop.waker`.
+struct Driver {
+  let loop: TransferLoop
+  private let resolver: Resolver
+  private let time: TimeSource
+
+  /// Calls curl_global_init(3), so create it before any other thread can do that.
+  init(time: TimeSource) {
+    loop = TransferLoop()
+    resolver = Resolver(waking: loop.waker)
+    self.time = time
+  }
+
+  /// Starts the requests and lookups that are due.
+  func send(_ machine: DiscoveryMachine) {
+    let now = time.now()
+    for (query, request) in machine.due(now: now) { loop.start(request, for: query) }
+    for query in machine.lookupsDue(now: now) { resolver.start(query) }
+  }
+
+  /// Waits for results, until `deadline` at most, and passes them on.
+  func receive(_ machine: DiscoveryMachine, until deadline: MonotonicTime) {
+    let next = min(machine.nextAt ?? deadline, deadline)
+    let events = loop.turn(timeout: max(.zero, next - time.now().monotonic))
+    for query in events.ended { machine.connectionEnded(query, now: time.now()) }
+    for (query, result) in events.finished { machine.take(result, of: query, now: time.now()) }
+    machine.take(resolver.takeFinished(), now: time.now())
+  }
+}

@@ -1,0 +1,129 @@
+import Redirect
+
+/// A Vault node, as any source describes it.
+struct Member: Equatable, Sendable {
+  /// Its name, and the redirect target, which identifies it within a list.
+  let node: ActiveNode
+  /// Where it is probed.
+  let endpoint: Endpoint
+  var claim = Claim.none
+  /// Higher for a newer claim.
+  var revision: UInt64 = 0
+  /// The operator has named its address, so it is probed even if it is excluded.
+  var isConfigured = false
+  /// False for the current target once its source no longer lists it.
+  var isListed = true
+
+  enum Endpoint: Equatable, Sendable {
+    case known(NodeEndpoint)
+    /// Its name has no address: with the resolver's error, or nil before the first lookup.
+    case unresolved(String?)
+  }
+
+  init(_ node: ActiveNode, _ endpoint: Endpoint? = nil, claim: Claim = .none) {
+    self.node = node
+    self.endpoint = endpoint ?? .known(NodeEndpoint(node.target))
+    self.claim = claim
+  }
+
+  var target: RedirectTarget { node.target }
+
+  var knownEndpoint: NodeEndpoint? {
+    if case .known(let endpoint) = endpoint { endpoint } else { nil }
+  }
+
+  /// Whether both are probed at the same place, whatever clients call them.
+  func isSame(as other: Member) -> Bool {
+    guard let mine = knownEndpoint, let its = other.knownEndpoint else {
+      return endpoint == other.endpoint && target == other.target
+    }
+    return mine.isSame(as: its)
+  }
+}
+
+/// Where a node's API is reached.
+struct NodeEndpoint: Hashable, Sendable {
+  /// The URL. The certificate must be valid for its host.
+  let target: RedirectTarget
+  /// The addresses of the host. Empty if the host is an address, or if libcurl resolves it.
+  let addresses: [String]
+  /// The node's address in a registry. If it changes, the URL leads to another host.
+  let registered: String?
+
+  init(_ target: RedirectTarget, addresses: [String] = [], registered: String? = nil) {
+    self.target = target
+    self.addresses = addresses
+    self.registered = registered
+  }
+
+  /// The URL with the node's own address, if that is known: its host may stand for other nodes, too.
+  var peer: RedirectTarget {
+    addresses.first.flatMap { RedirectTarget(scheme: target.scheme, host: $0, port: target.port) }
+      ?? target
+  }
+
+  /// Whether both are one node: a shared address is enough, since a name server may omit some.
+  func isSame(as other: NodeEndpoint) -> Bool {
+    target == other.target && registered == other.registered
+      && (addresses == other.addresses || addresses.contains { other.addresses.contains($0) })
+  }
+}
+
+/// What the source says about a member: a row of the selection table.
+enum Claim: Equatable, Sendable {
+  /// It only lists the member.
+  case none
+  case active
+  /// Healthy, but not marked as active; with the reason.
+  case standby(String)
+  /// A health check is critical; with the reason.
+  case unhealthy(String)
+  /// Clients are never sent there, whatever the node says.
+  case excluded(Rejection)
+  /// Missing from the registry's complete list. If that is recent, its agent may be restarting.
+  case deregistered(isRecent: Bool)
+  /// The registry's list is partial, or there is none.
+  case unknown
+
+  var exclusion: Rejection? { if case .excluded(let rejection) = self { rejection } else { nil } }
+}
+
+/// Why clients are not sent to a node, for health, `--print-target`, the log and metrics.
+struct Rejection: Equatable, Sendable {
+  /// The raw value is a metric's label.
+  enum Reason: String, CaseIterable, Sendable {
+    /// The node has no usable address.
+    case address
+    case maintenance
+    case requiredTag = "required_tag"
+    /// Outside `--allow-target`, or this redirector itself.
+    case forbidden
+    /// The source does not mark the node as active.
+    case registration
+    /// A check in Consul is critical.
+    case critical
+    case deregistered = "vanished"
+    /// The node reports that it is not active, or refuses connections.
+    case notActive = "denied"
+    case unreachable = "silent"
+    case tls
+    /// The response is not Vault's health.
+    case unexpected
+    /// The node belongs to another cluster.
+    case cluster
+    /// A seed that no node has named as leader: it may be a load balancer, or on loopback.
+    case seed
+
+    /// Whether every healthy cluster has such nodes.
+    var isRoutine: Bool { self == .registration || self == .notActive || self == .seed }
+  }
+
+  let reason: Reason
+  /// One line, safe to log.
+  let text: String
+
+  init(_ reason: Reason, _ text: String) {
+    self.reason = reason
+    self.text = text
+  }
+}

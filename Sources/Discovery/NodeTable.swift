@@ -1,0 +1,136 @@
+import FoundationEssentials
+package import Redirect
+package import Sys
+package import Telemetry
+
+/// The result of one round of discovery, for `--print-target` and `--diagnose`: every node, which one is chosen, and why.
+package struct NodeTable: Equatable, Sendable {
+  /// One node.
+  package struct Row: Equatable, Sendable {
+    /// Consul's node name, or the probed URL.
+    package let name: String
+    /// `host:port`, or `-` if there is no usable address.
+    package let address: String
+    /// The node's role by Consul's tags and checks, by its own response, or both.
+    package let role: String
+    /// How many of Consul's checks pass, or the names of those that do not.
+    package let checks: String
+    /// Why the node is chosen, or why not.
+    package let verdict: String
+    /// Whether clients would be sent to this node.
+    package let isChosen: Bool
+  }
+
+  /// In the order of Consul's response, or of `--vault-addr`.
+  package let rows: [Row]
+  /// Where clients would be sent; nil if nowhere.
+  package let node: ActiveNode?
+  /// Why there is no target; nil if there is one.
+  package let reason: String?
+  package let status: DiscoveryStatus
+
+  /// As `https://host:port`.
+  package var target: String? { node?.target.origin }
+
+  /// For a terminal: a table, with the target or the reason on the last line.
+  package var text: String {
+    let header = ["NODE", "ADDRESS", "ROLE", "CHECKS", "VERDICT"]
+    let cells = rows.map { row in
+      [row.name, row.address, row.role, row.checks, row.verdict].map { sanitized($0) }
+    }
+    let lines = [header] + cells
+    let widths = header.indices.map { column in lines.map { $0[column].count }.max() ?? 0 }
+    var text = ""
+    for line in lines where !rows.isEmpty {
+      for (cell, width) in zip(line.dropLast(), widths) {
+        text += cell + String(repeating: " ", count: width + 2 - cell.count)
+      }
+      text += (line.last ?? "") + "\n"
+    }
+    if let target { return text + "target: \(target)\n" }
+    return text + "no target: \(reason ?? "")\n"
+  }
+
+  /// For a program: one JSON object on one line.
+  package var json: String { jsonLine(self) }
+}
+
+/// `value` as JSON on one line.
+package func jsonLine(_ value: some Encodable) -> String {
+  let encoder = JSONEncoder()
+  encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+  // Encoding fails only for numbers that are not finite.
+  return String(decoding: (try? encoder.encode(value)) ?? Data(), as: UTF8.self) + "\n"
+}
+
+// Written out, because a synthesized encoder omits a key whose value is nil.
+extension NodeTable: Encodable {
+  fileprivate enum Key: CodingKey {
+    case target, reason, nodes, name, address, role, checks, verdict, chosen
+  }
+
+  package func encode(to encoder: any Encoder) throws {
+    var object = encoder.container(keyedBy: Key.self)
+    try object.encode(target, forKey: .target)
+    try object.encode(reason, forKey: .reason)
+    var nodes = object.nestedUnkeyedContainer(forKey: .nodes)
+    for row in rows {
+      var node = nodes.nestedContainer(keyedBy: Key.self)
+      try node.encode(row.name, forKey: .name)
+      try node.encode(row.address == "-" ? nil : row.address, forKey: .address)
+      try node.encode(row.role, forKey: .role)
+      try node.encode(row.checks, forKey: .checks)
+      try node.encode(row.verdict, forKey: .verdict)
+      try node.encode(row.isChosen, forKey: .chosen)
+    }
+  }
+}
+
+extension NodeTable {
+  /// Runs discovery until everything has responded or failed once, or `timeLimit` is over.
+  package static func ask(
+    _ configuration: DiscoveryConfiguration, log: Log, timeLimit: Duration = .seconds(15),
+    time: TimeSource = .system
+  ) -> NodeTable {
+    let cell = ActiveNodeCell(status: configuration.initialStatus, time: time)
+    let machine = DiscoveryMachine(configuration, cell: cell, log: log, metrics: DiscoveryMetrics())
+    let driver = Driver(time: time)
+    let deadline = time.now().monotonic + timeLimit
+    while !machine.isComplete, time.now().monotonic < deadline {
+      driver.send(machine)
+      driver.receive(machine, until: deadline)
+    }
+    return NodeTable(machine)
+  }
+
+  init(_ machine: DiscoveryMachine) {
+    let publisher = machine.publisher
+    node = publisher.published
+    reason = node == nil ? publisher.reason : nil
+    status = publisher.status
+    rows = publisher.views.map { Row($0, machine.selection, chosen: publisher.published) }
+  }
+}
+
+extension NodeTable.Row {
+  fileprivate init(_ view: NodeView, _ selection: Selection, chosen: ActiveNode?) {
+    name = view.name
+    address = view.address ?? "-"
+    let roles = [view.entry?.role, view.node?.state?.reported].compactMap { $0?.rawValue }
+    role = roles.isEmpty ? view.state.rawValue : roles.joined(separator: ", says ")
+    checks = view.entry?.checks ?? "-"
+    isChosen = chosen != nil && chosen == view.node?.node
+    let isCandidate = view.node.map(selection.verdict) == .candidate
+    verdict =
+      switch (view.node?.health, view.rejection) {
+      case (.active, _) where isChosen, (.overdue, _) where isChosen:
+        "chosen: it says that it is active"
+      case (.probesOff, _) where isChosen: "chosen: the newest registration of all candidates"
+      case _ where isChosen: "chosen: it was active before"
+      case (_, let rejection?): "no: \(rejection.text)"
+      case (.probesOff, _) where isCandidate: "no: another registration is newer"
+      case _ where isCandidate: "no: another node is active"
+      default: "no: it has not responded"
+      }
+  }
+}

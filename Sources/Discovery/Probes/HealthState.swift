@@ -1,0 +1,196 @@
+import FoundationEssentials
+import Redirect
+import Sys
+
+/// What a probe of `/v1/sys/health` has found (API documentation of Vault and OpenBao).
+enum HealthState: Equatable, Sendable {
+  case active
+  case standby
+  case disasterRecoverySecondary
+  case performanceStandby
+  case standbyWithoutActive
+  case uninitialized
+  case sealed
+  /// No longer a member of the raft cluster.
+  case removed
+  /// The response is not Vault's health; with its status and the likely cause.
+  case unexpected(Int, String)
+  /// A rate-limit quota has refused the probe; with Vault's text.
+  case rateLimited(String)
+  /// The node requires a client certificate, or rejects ours.
+  case unauthorized(String)
+  /// The connection was refused or reset: Vault does not run there.
+  case refusing(String)
+  /// The handshake failed, or the certificate is not trusted.
+  case untrusted(String)
+  case unreachable(String)
+  /// The fault is on our side: DNS, memory, or an unusable certificate file.
+  case notSent(String)
+  /// Not probed yet.
+  case unknown
+
+  /// The status code of each state that Vault reports.
+  fileprivate static let statuses: [(status: Int, state: HealthState)] = [
+    (200, .active), (429, .standby), (472, .disasterRecoverySecondary), (473, .performanceStandby),
+    (474, .standbyWithoutActive), (501, .uninitialized), (503, .sealed), (530, .removed),
+  ]
+
+  /// The status of the response; 0 for none.
+  var status: Int {
+    switch self {
+    case .unexpected(let status, _): status
+    case .rateLimited: 429
+    default: Self.statuses.first { $0.state == self }?.status ?? 0
+    }
+  }
+
+  /// Whether Vault has reported this state itself.
+  var isReported: Bool { Self.statuses.contains { $0.state == self } }
+
+  /// Whether the node is unsealed, and active or able to take over.
+  var isServing: Bool {
+    self == .active || self == .standby || self == .performanceStandby
+      || self == .standbyWithoutActive
+  }
+
+  /// Whether the node is up, but has turned the probe away. That says nothing about its role.
+  var isTurnedAway: Bool { reported == .rateLimited || reported == .unauthorized }
+
+  /// For health, metrics and the log.
+  var reported: NodeState {
+    switch self {
+    case .active: .active
+    case .standby: .standby
+    case .disasterRecoverySecondary: .disasterRecoverySecondary
+    case .performanceStandby: .performanceStandby
+    case .standbyWithoutActive: .standbyWithoutActive
+    case .uninitialized: .uninitialized
+    case .sealed: .sealed
+    case .removed: .removed
+    case .unexpected: .unexpected
+    case .rateLimited: .rateLimited
+    case .unauthorized: .unauthorized
+    case .refusing: .refusing
+    case .untrusted: .untrusted
+    case .unreachable, .notSent: .unreachable
+    case .unknown: .unknown
+    }
+  }
+
+  /// The name, with the details of an error.
+  var text: String {
+    switch self {
+    case .unexpected(let status, let cause): "status \(status): \(cause)"
+    case .rateLimited(let reason), .unauthorized(let reason), .refusing(let reason),
+      .untrusted(let reason), .unreachable(let reason), .notSent(let reason):
+      "\(reported.rawValue): \(reason)"
+    default: reported.rawValue
+    }
+  }
+}
+
+/// The result of one probe.
+struct HealthReport: Equatable, Sendable {
+  let state: HealthState
+  /// Nil unless the node is serving and reports one.
+  private(set) var clusterID: String?
+  /// How long a rate-limited node wants to be left alone.
+  private(set) var retryAfter: Duration?
+
+  /// The fields that all versions of Vault and OpenBao have.
+  private struct Body: Decodable {
+    let initialized: Bool
+    let sealed: Bool
+    let standby: Bool
+    let cluster_id: String?
+
+    func agrees(with state: HealthState) -> Bool {
+      switch state {
+      case .active: initialized && !sealed && !standby
+      case .standby, .standbyWithoutActive: initialized && !sealed && standby
+      case .disasterRecoverySecondary, .performanceStandby: initialized && !sealed
+      case .uninitialized: !initialized
+      case .sealed: initialized && sealed
+      default: true
+      }
+    }
+  }
+
+  /// The status counts only if the body is Vault's and agrees with it: the address may belong to a
+  /// proxy or another program by now.
+  init(_ result: OutboundResult) {
+    switch result {
+    case .failure(let failure):
+      state =
+        switch failure.kind {
+        case .refused, .reset: .refusing(failure.reason)
+        case .tls: .untrusted(failure.reason)
+        case .clientCertificate: .unauthorized(failure.reason)
+        case .unresolved, .local: .notSent(failure.reason)
+        default: .unreachable(failure.reason)
+        }
+    case .success(let response):
+      if let known = HealthState.statuses.first(where: { $0.status == response.status })?.state,
+        let body: Body = try? decodeJSON(response.body), body.agrees(with: known)
+      {
+        state = known
+        if known.isServing, let id = body.cluster_id, !id.isEmpty {
+          clusterID = sanitized(id.clipped(to: 64)).lowercased()
+        }
+      } else if let text = response.rateLimitText {
+        state = .rateLimited(text)
+        retryAfter = response.retryAfter
+      } else {
+        state = .unexpected(response.status, Self.likelyCause(of: response))
+      }
+    }
+  }
+
+  private static func likelyCause(of response: OutboundResponse) -> String {
+    let start = String(decoding: response.body.prefix(256), as: UTF8.self)
+    return switch response.status {
+    // Go's and nginx's answers to plain HTTP on a TLS port.
+    case 400 where start.contains("HTTPS"): "the port expects TLS; use https://"
+    case 300..<400, 508: "not a Vault node, but a redirector or the load balancer before one"
+    default: "not Vault's response"
+    }
+  }
+}
+
+extension OutboundResponse {
+  /// The error of a rate-limit quota, with the remedy; nil for another status.
+  var rateLimitText: String? {
+    struct Body: Decodable { let errors: [String] }
+    guard status == 429 else { return nil }
+    guard let body: Body = try? decodeJSON(body) else {
+      return "status 429 from a proxy or gateway"
+    }
+    return sanitized((body.errors.first ?? "").clipped(to: 120))
+      + "; add sys/health and sys/leader to rate_limit_exempt_paths"
+  }
+
+  /// `Retry-After` in seconds (RFC 9110 §10.2.3).
+  var retryAfter: Duration? { fields["retry-after"].flatMap { UInt32($0) }.map { .seconds($0) } }
+}
+
+/// The response to `/v1/sys/leader`. OpenBao omits empty values.
+struct LeaderReport: Decodable {
+  let ha_enabled: Bool?
+  let is_self: Bool?
+  let leader_address: String?
+  private let active_time: String?
+
+  init?(_ result: OutboundResult) {
+    guard case .success(let response) = result, response.status == 200,
+      let report: LeaderReport = try? decodeJSON(response.body)
+    else { return nil }
+    self = report
+  }
+
+  /// When the responding node became active; nil if it is not, or does not say. A text that is not
+  /// a time is earlier than all times.
+  var activeSince: Date? {
+    guard is_self == true, let text = active_time?.clipped(to: 64) else { return nil }
+    return (try? Date.ISO8601FormatStyle().parse(text)) ?? .distantPast
+  }
+}

@@ -1,0 +1,63 @@
+import Redirect
+
+/// How nodes are probed.
+package struct ProbeSettings: Sendable {
+  package var security: OutboundSecurity
+  /// The pause between two probes of a standby while an active node is known.
+  package var interval: Duration
+  /// The time limit of one probe, from connecting to the last byte.
+  package var timeout: Duration
+  /// `--cluster-id`: the only cluster whose nodes are eligible.
+  package var clusterID: String?
+
+  package init(
+    security: OutboundSecurity, interval: Duration = .seconds(1), timeout: Duration = .seconds(2),
+    clusterID: String? = nil
+  ) {
+    self.security = security
+    self.interval = interval
+    self.timeout = timeout
+    self.clusterID = clusterID
+  }
+
+  func request(_ probe: Probe, userAgent: String, connectionAgeMax: Duration) -> OutboundRequest {
+    let target = probe.endpoint.target
+    let isHealth = probe == .health(probe.endpoint)
+    return OutboundRequest(
+      usesTLS: target.scheme == .https, host: target.host, port: target.port,
+      addresses: probe.endpoint.addresses, path: isHealth ? "/v1/sys/health" : "/v1/sys/leader",
+      fields: [
+        ("User-Agent", userAgent),
+        // The node must respond itself. With `consistency_missing_header_forward`, a standby of
+        // OpenBao 2.7 forwards requests without this field, and so reports itself active.
+        ("X-Vault-Inconsistent", "fail"),
+        // An agent with `require_request_header` refuses requests without it.
+        ("X-Vault-Request", "true"),
+      ],
+      timeout: timeout, connectTimeout: timeout, bodyBytesMax: 64 << 10, security: security,
+      connectionAgeMax: connectionAgeMax, watchesConnection: isHealth)
+  }
+}
+
+/// A request to one node.
+enum Probe: Hashable, Sendable {
+  case health(NodeEndpoint)
+  case leader(NodeEndpoint)
+
+  /// The age up to which a connection is reused. A new one verifies the certificate again.
+  static let connectionAgeMax = Duration.seconds(60)
+  /// The same while there is no target: behind a virtual address or a load balancer, only a new
+  /// connection can reach another node.
+  static let searchConnectionAgeMax = Duration.seconds(1)
+
+  /// The pause after a node has turned a request away. Probes must not use up the clients' quota.
+  static func backoff(retryAfter: Duration?) -> Duration {
+    min(max(.milliseconds(500), retryAfter ?? .zero), .seconds(60))
+  }
+
+  var endpoint: NodeEndpoint {
+    switch self {
+    case .health(let endpoint), .leader(let endpoint): endpoint
+    }
+  }
+}

@@ -1,0 +1,200 @@
+import FoundationEssentials
+import Redirect
+import Sys
+
+/// Schedules the probes of all members, and judges each one's results together with the others'.
+/// `Selection` decides which node is the target.
+struct Prober {
+  /// Further members are not probed. A cluster usually has five, but a registry may list any number.
+  static let nodesMax = 64
+  /// The pause between two probes of the active node.
+  static let activeInterval = Duration.milliseconds(100)
+  /// While no node is active: the first pause, how long it is used, and the pause after that.
+  static let searchInterval = Duration.milliseconds(50)
+  static let searchTime = Duration.seconds(20)
+  static let longSearchInterval = Duration.milliseconds(250)
+  /// All nodes together get at most one probe in this time.
+  static let shortestInterval = Duration.milliseconds(5)
+  /// A node is down after this many misses.
+  private static let missesMax = 2
+
+  /// The pause between two probes of a standby while a node is active.
+  private let interval: Duration
+  private let limit: Int
+  private(set) var nodes: [ProbedNode] = []
+  /// The index of each target in `nodes`.
+  private var indices: [RedirectTarget: Int] = [:]
+  /// Nodes of other clusters. The search goes on although one of them is active.
+  var foreign: Set<RedirectTarget> = []
+  /// When the search for an active node began, or last saw a change. Nil while a node is active.
+  private var searchingSince: MonotonicTime? = .zero
+
+  /// - Parameter configured: the number of URLs in the options, which add to `nodesMax`.
+  init(interval: Duration, configured: Int = 0) {
+    self.interval = interval
+    limit = Self.nodesMax + configured
+  }
+
+  /// Sets the members to probe. Those that stay at their endpoint keep their results.
+  mutating func replace(_ members: [Member], now: MonotonicTime) {
+    nodes = members.prefix(limit).map { [self] member in
+      if var old = nodes.first(where: { $0.member.isSame(as: member) }) {
+        old.update(member)
+        return old
+      }
+      let old = node(at: member.target)?.member.knownEndpoint?.registered
+      let hasMoved = old != nil && old != member.knownEndpoint?.registered
+      return ProbedNode(member, movedAt: hasMoved ? now : nil)
+    }
+    indices = Dictionary(zip(nodes.map(\.member.target), 0...)) { first, _ in first }
+  }
+
+  func node(at target: RedirectTarget) -> ProbedNode? { indices[target].map { nodes[$0] } }
+
+  func node(at endpoint: NodeEndpoint) -> ProbedNode? { index(of: endpoint).map { nodes[$0] } }
+
+  private func index(of endpoint: NodeEndpoint) -> Int? {
+    nodes.firstIndex { $0.member.knownEndpoint == endpoint }
+  }
+
+  // MARK: Schedule
+
+  var nextAt: MonotonicTime? { nodes.lazy.compactMap(\.nextAt).min() }
+
+  /// The requests that are due. The caller passes each result to `take`.
+  mutating func due(now: MonotonicTime) -> [Probe] {
+    // An overdue node stays the target, but yields to any other that reports itself active.
+    for index in nodes.indices where nodes[index].lateAt.map({ $0 <= now }) ?? false {
+      nodes[index].markOverdue()
+      search(now: now)
+    }
+    // The active node may also have left the list.
+    if searchingSince == nil, !hasActive { search(now: now) }
+    // Without a gap, two nodes that change their state each time would be probed without a pause.
+    let gap = min(searchPause, Self.activeInterval) / 2
+    return nodes.indices.flatMap { nodes[$0].due(now: now, gap: gap) }
+  }
+
+  mutating func hurry(now: MonotonicTime) {
+    for index in nodes.indices { nodes[index].hurry(now: now) }
+  }
+
+  /// Forgets all open requests, and makes all probes due.
+  mutating func restart(now: MonotonicTime) {
+    for index in nodes.indices { nodes[index].restart(now: now) }
+    search(now: now)
+  }
+
+  mutating func markAllOverdue() {
+    for index in nodes.indices { nodes[index].markOverdue() }
+  }
+
+  /// Probes all nodes now, and then often for a while unless one is active.
+  private mutating func search(now: MonotonicTime) {
+    searchingSince = hasActive ? nil : now
+    hurry(now: now)
+  }
+
+  private var hasActive: Bool { nodes.contains(where: isUsableActive) }
+
+  private func isUsableActive(_ node: ProbedNode) -> Bool {
+    node.isPresumedActive && node.member.claim.exclusion == nil
+      && !foreign.contains(node.member.target)
+  }
+
+  private var searchPause: Duration {
+    max(min(interval, Self.searchInterval), Self.shortestInterval * nodes.count)
+  }
+
+  private func pause(for node: ProbedNode, now: MonotonicTime) -> Duration {
+    guard let searchingSince else {
+      return isUsableActive(node) ? min(interval, Self.activeInterval) : interval
+    }
+    let isLong = now - searchingSince >= Self.searchTime
+    return max(min(interval, isLong ? Self.longSearchInterval : .zero), searchPause)
+  }
+
+  // MARK: Results
+
+  /// - Parameter random: a number in 0..<1, for jitter.
+  mutating func take(
+    _ report: HealthReport, at endpoint: NodeEndpoint, sent: MonotonicTime, now: MonotonicTime,
+    random: Double
+  ) {
+    // The node may have left the list since.
+    guard let index = index(of: endpoint) else { return }
+    let (old, state) = (nodes[index].result, report.state)
+    // A further miss counts only if another node has responded since the first one: otherwise the
+    // fault could be on our side.
+    let counts = old.misses == 0 || !states(since: nodes[index].failingSince).isEmpty
+    nodes[index].take(report, sent: sent, now: now, counts: counts)
+    // When one node's state changes, others have often changed too.
+    let isChange = old != .pending && old.state.reported != state.reported
+    if isChange, !state.isTurnedAway, !old.state.isTurnedAway {
+      search(now: now)
+    } else if hasActive {
+      searchingSince = nil
+    }
+    // A quarter more or less, so that neither several redirectors nor all probes of one coincide.
+    let pause = pause(for: nodes[index], now: now) * (0.75 + 0.5 * random)
+    nodes[index].scheduleProbe(at: now + pause)
+    if state == .active { resolveSplit(index, isNew: !old.isActive, now: now) }
+  }
+
+  mutating func take(activeSince: Date?, at endpoint: NodeEndpoint) {
+    if let index = index(of: endpoint) { nodes[index].take(activeSince: activeSince) }
+  }
+
+  /// If several nodes of one cluster report themselves active, the older reports may be out of
+  /// date. So those nodes are probed again, and all are asked when they became active.
+  private mutating func resolveSplit(_ index: Int, isNew: Bool, now: MonotonicTime) {
+    let rivals = nodes.indices.filter {
+      nodes[$0].result.isActive && nodes[$0].member.claim.exclusion == nil
+        && nodes[$0].clusterID == nodes[index].clusterID
+    }
+    guard rivals.count > 1, rivals.contains(index) else { return }
+    guard isNew else { return nodes[index].refreshActiveTime(now: now) }
+    for rival in rivals {
+      nodes[rival].requestActiveTime()
+      if rival != index { nodes[rival].hurry(now: now) }
+    }
+  }
+
+  /// The node's column in the selection table.
+  func health(of node: ProbedNode) -> Selection.Health {
+    switch node.result {
+    case .pending: .notProbed
+    case .active: .active
+    case .overdue: .overdue
+    case .inactive: .notActive
+    case .unexpected: .unexpected
+    case .failed(_, misses: 0): .unreachable
+    case .failed(_, let misses):
+      misses >= Self.missesMax || states(since: node.failingSince).contains(.standbyWithoutActive)
+        ? .down : .unreachable
+    }
+  }
+
+  /// The states that nodes have reported to probes sent since `time`.
+  private func states(since time: MonotonicTime) -> [HealthState] {
+    nodes.filter { $0.respondedAt >= time }.map(\.result.state).filter(\.isReported)
+  }
+
+  /// Whether every node has responded or failed once.
+  var isComplete: Bool {
+    nodes.allSatisfy { $0.result != .pending && $0.result.activeTime?.isAwaited != true }
+  }
+
+  /// Whether any node reports its state.
+  var hasResponse: Bool { nodes.contains { $0.result.state.isReported } }
+
+  /// Why none does.
+  var failures: String {
+    abridged(nodes.map { "\($0.member.target.authority) \($0.result.state.text)" })
+  }
+}
+
+/// Joins the first five texts, and counts the others.
+func abridged(_ texts: [String]) -> String {
+  texts.prefix(5).joined(separator: "; ") + (texts.count > 5 ? "; and \(texts.count - 5) more" : "")
+}

@@ -1,0 +1,46 @@
+import Redirect
+import Sys
+
+/// What one node says about its leader. It is only a hint: a standby names a dead leader until a
+/// successor is elected, and the address is whatever the leader has as `api_addr`.
+struct LeaderHint: Equatable {
+  /// Nil if it names none that can be used.
+  private(set) var leader: RedirectTarget?
+  /// What the operator has to fix.
+  private(set) var problem: String?
+  /// The address is blank, as during an election.
+  private(set) var isBlank = false
+
+  init() {}
+
+  init(_ result: OutboundResult, from node: RedirectTarget, requiresHTTPS: Bool) {
+    guard let report = LeaderReport(result) else {
+      // Probes report a node that fails, or has just been sealed (503).
+      guard case .success(let response) = result, response.status != 503 else { return }
+      let cause = response.rateLimitText ?? "status \(response.status)"
+      problem = "\(node.authority) does not serve /v1/sys/leader: \(cause)"
+      return
+    }
+    let text = (report.leader_address ?? "").clipped(to: 300)
+    if report.ha_enabled == false {
+      problem = "\(node.authority) runs without high availability; list it in --vault-addr"
+    } else if text.isEmpty {
+      isBlank = true
+      guard report.is_self == true else { return }
+      problem = "\(node.authority) hides the leader's address: turn redact_addresses off"
+    } else if let url = try? VaultAddress(text).target {
+      guard url.scheme == .https || (node.scheme == .http && !requiresHTTPS) else {
+        problem = "\(node.authority) names \(url.origin) as leader, and https never leads to http"
+        return
+      }
+      leader = url
+      guard url == node, report.is_self != true else { return }
+      problem =
+        "\(url.authority) is the leader's address, but a standby responds there: " + Self.fix
+    } else {
+      problem = "\(node.authority) names \(quotedAddress(text)) as leader, which is no usable URL"
+    }
+  }
+
+  static let fix = "api_addr must be each node's own address, not a load balancer's"
+}

@@ -1,0 +1,95 @@
+import Redirect
+import Sys
+
+/// The addresses of one URL's host, and when to resolve it again.
+struct ResolvedName {
+  static let interval = Duration.seconds(10)
+  /// The shortest pause between two lookups, while a node fails or none is active.
+  static let shortestInterval = Duration.seconds(1)
+  /// How long an address is remembered after it has left DNS. A name server may return only some of
+  /// many addresses, and others each time (Consul returns three).
+  static let memory = Duration.seconds(60)
+
+  let url: RedirectTarget
+  /// Nil for an address that needs no lookup.
+  let query: DNSQuery?
+  var schedule = LookupSchedule.due(.zero)
+  /// Why the last lookup failed. The known addresses stay in use; probes show whether they work.
+  private(set) var failure: String?
+  /// The addresses of the last response come first, in its order.
+  private var found: [(address: ResolvedAddress, at: MonotonicTime)] = []
+  private var earliest = MonotonicTime.zero
+  /// When it last turned out to stand for several nodes, and when an earlier address last came
+  /// back. Nil once that is longer ago than `memory`.
+  private var sharedAt: MonotonicTime?
+  private var returnedAt: MonotonicTime?
+
+  /// - Parameter known: the same URL in another table, whose addresses serve until a lookup succeeds.
+  init(_ url: RedirectTarget, wantsNames: Bool, known: ResolvedName? = nil) {
+    self.url = url
+    if let known { (found, sharedAt) = (known.found, known.sharedAt) }
+    query = !url.isNumeric || wantsNames ? DNSQuery(host: url.host, wantsNames: wantsNames) : nil
+  }
+
+  /// Whether it stands for a node at each address, like a headless service.
+  var isShared: Bool { sharedAt != nil }
+  var isComplete: Bool { query == nil || !found.isEmpty || failure != nil }
+  /// The addresses of the last response.
+  var current: [ResolvedAddress] { found.filter { $0.at == found.first?.at }.map(\.address) }
+
+  /// The remembered addresses of one family, so that a host with both is probed once: the family
+  /// that the resolver prefers (RFC 6724), unless only the other one has several.
+  var onePerNode: [ResolvedAddress] {
+    let all = found.map(\.address)
+    let preferred = all.filter { $0.address.family == all.first?.address.family }
+    let others = all.filter { $0.address.family != all.first?.address.family }
+    return preferred.count > 1 || others.count < 2 ? preferred : others
+  }
+
+  mutating func resolveSoon(now: MonotonicTime) {
+    // A lookup that is running is recent enough.
+    if schedule.dueAt != nil { schedule.hurry(to: max(now, earliest)) }
+  }
+
+  /// Forgets these addresses unless the last response has them.
+  ///
+  /// - Returns: whether any was forgotten.
+  mutating func forget(_ hosts: [String]) -> Bool {
+    let (last, count) = (found.first?.at, found.count)
+    found.removeAll { $0.at != last && hosts.contains($0.address.address.host) }
+    return found.count < count
+  }
+
+  /// - Parameter random: a number in 0..<1, for jitter.
+  mutating func take(_ result: DNSResult, now: MonotonicTime, random: Double) {
+    switch result {
+    case .failure(let error): failure = error.reason
+    case .success(let list):
+      failure = nil
+      take(list, now: now)
+    }
+    earliest = now + Self.shortestInterval
+    let pause = found.isEmpty ? Self.shortestInterval : Self.interval
+    schedule.settle(now: now, next: now + pause * (0.75 + 0.5 * random))
+  }
+
+  private mutating func take(_ list: [ResolvedAddress], now: MonotonicTime) {
+    func isRecent(_ time: MonotonicTime?) -> Bool { time.map { $0 + Self.memory > now } ?? false }
+    let (old, new) = (found, Set(list.map(\.address)))
+    found = list.map { resolved in
+      // If reverse DNS fails once, the address keeps its known name.
+      let known = old.first { $0.address.address == resolved.address }?.address.name
+      return (ResolvedAddress(address: resolved.address, name: resolved.name ?? known), now)
+    }
+    found += old.filter { isRecent($0.at) && !new.contains($0.address.address) }
+    // One return is a node that has moved back. More are a name server that rotates its addresses.
+    let hasReturned = old.contains { $0.at != old.first?.at && new.contains($0.address.address) }
+    // One address of each family belongs to one node.
+    let hasSeveral = Set(new.map(\.family)).count < new.count
+    if hasSeveral || (hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))) {
+      sharedAt = now
+    }
+    if hasReturned { returnedAt = now }
+    if !isRecent(sharedAt) { sharedAt = nil }
+  }
+}

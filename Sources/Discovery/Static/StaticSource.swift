@@ -1,0 +1,94 @@
+package import Redirect
+import Sys
+
+/// `--vault-addr`: the members are URLs that the operator has listed.
+struct StaticSource: MemberSource {
+  private var names: NameTable
+
+  init(_ settings: NodeURLs, _ context: SourceContext) {
+    names = NameTable(settings.addresses, template: settings.template, context)
+  }
+
+  var initialList: MemberList? { list }
+  var isComplete: Bool { names.isComplete }
+  var nextAt: MonotonicTime? { names.nextAt }
+
+  mutating func lookups(now: MonotonicTime) -> [DNSQuery] { names.due(now: now) }
+
+  mutating func take(_ result: DNSResult, of query: DNSQuery, now: MonotonicTime) -> SourceUpdate? {
+    names.take(result, of: query, now: now) ? .members(list) : nil
+  }
+
+  mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> SourceUpdate? {
+    names.observe(probe, now: now) ? .members(list) : nil
+  }
+
+  func renewed(_ member: Member) -> Member { names.renewed(member) }
+
+  mutating func reload(now: MonotonicTime) { names.resolveAgain(now: now) }
+
+  private var list: MemberList {
+    var members = names.members
+    for index in members.indices { members[index].isConfigured = true }
+    return MemberList(members: members, warning: names.warning)
+  }
+}
+
+/// The settings of `--vault-addr` and of `--vault-seed`.
+package struct NodeURLs: Sendable {
+  /// At least one, and none twice.
+  package var addresses: [VaultAddress]
+  /// The URL that clients are sent to; nil: the one at which the node is probed.
+  package var template: TargetTemplate?
+  package var probes: ProbeSettings
+
+  /// - Throws: `.invalid`, naming `option` if there is no address or one is given twice, or
+  ///   `--target-template` if it needs Consul.
+  package init(
+    _ addresses: [VaultAddress], option: String = "--vault-addr", template: TargetTemplate? = nil,
+    probes: ProbeSettings
+  ) throws(DiscoveryError) {
+    try template?.checkWithoutConsul()
+    guard !addresses.isEmpty else {
+      throw .invalid(option: option, reason: "name at least one node")
+    }
+    guard Set(addresses).count == addresses.count else {
+      throw .invalid(option: option, reason: "a node is named twice; name each once")
+    }
+    self.addresses = addresses
+    self.template = template
+    self.probes = probes
+  }
+}
+
+/// The URL of a Vault or OpenBao node.
+package struct VaultAddress: Hashable, Sendable {
+  package let target: RedirectTarget
+
+  /// Reads `https://host[:port]`. Without a port the scheme's default is used.
+  ///
+  /// - Throws: `.invalid`, naming `option`.
+  package init(_ text: String, option: String = "--vault-addr") throws(DiscoveryError) {
+    func invalid(_ reason: String) -> DiscoveryError {
+      .invalid(option: option, reason: "\(quotedAddress(text)) \(reason)")
+    }
+    let schemes: [RedirectTarget.Scheme] = [.https, .http]
+    guard let scheme = schemes.first(where: { text.lowercased().hasPrefix("\($0.rawValue)://") })
+    else { throw invalid("is not a URL; write https://host:port") }
+    var rest = text.dropFirst("\(scheme.rawValue)://".count)
+    if rest.hasSuffix("/") { rest.removeLast() }
+    guard !rest.contains(where: { "/?#@".contains($0) }) else {
+      throw invalid("has more than a host and a port; write https://host:port")
+    }
+    guard let (host, port) = hostAndPort(rest),
+      let target = RedirectTarget(
+        scheme: scheme, host: host, port: port ?? (scheme == .https ? 443 : 80))
+    else { throw invalid("has no usable host and port") }
+    self.target = target
+  }
+}
+
+extension RedirectTarget {
+  /// Whether the host is an address and not a name.
+  var isNumeric: Bool { SocketAddress(numeric: host, port: port) != nil }
+}

@@ -1,0 +1,102 @@
+@testable import Discovery
+import Redirect
+import Testing
+
+@Suite("Clients stay with one cluster")
+struct ClusterAffinityTests {
+  /// Three nodes, and a fourth that was initialized as its own cluster.
+  private func cluster(pinned: String? = nil) throws -> FakeCluster {
+    let cluster = try FakeCluster(["x", "a", "b", "c"], pinned: pinned)
+    cluster.nodes = [
+      "a": .active("a"), "b": .standby(of: "a"), "c": .standby(of: "a"),
+      "x": .active("x", cluster: "stray"),
+    ]
+    return cluster
+  }
+
+  private static let orders = (0..<4).reduce([[String]()]) { orders, _ in
+    orders.flatMap { order in
+      ["a", "b", "c", "x"].filter { !order.contains($0) }.map { order + [$0] }
+    }
+  }
+
+  @Test("At a cold start the largest cluster wins, in any order of responses", arguments: orders)
+  func coldStart(order: [String]) throws {
+    let cluster = try cluster()
+    cluster.run(for: .milliseconds(200), order: order)
+    #expect(cluster.targets == ["a"] && cluster.fixture.status.otherClusters == ["stray"])
+    #expect(cluster.logged("warning multiple_clusters clusters=stray").count == 1)
+    cluster.fixture.metrics.update { #expect($0.clusters == 2) }
+  }
+
+  @Test("On a tie there is no target, and the reason names --cluster-id")
+  func tie() throws {
+    let cluster = try cluster()
+    (cluster.nodes["b"], cluster.nodes["c"]) = (.sealed, nil)
+    cluster.run()
+    #expect(cluster.targets.isEmpty)
+    #expect(cluster.logged("no_active_node").last?.contains("--cluster-id") == true)
+    cluster.nodes["b"] = .standby(of: "a")
+    cluster.run()
+    #expect(cluster.targets == ["a"])
+  }
+
+  @Test("--cluster-id wins against a majority, and also when its cluster is gone")
+  func pinned() throws {
+    let cluster = try cluster(pinned: "STRAY")
+    cluster.run()
+    cluster.nodes["x"] = nil
+    cluster.run()
+    #expect(cluster.targets == ["x"] && cluster.target == nil)
+  }
+
+  @Test("One standby holds the cluster through an election", arguments: [429, 473, 474])
+  func election(status: Int) throws {
+    let cluster = try cluster()
+    cluster.run()
+    cluster.nodes["a"] = nil
+    cluster.nodes["b"]?.status = status
+    cluster.nodes["c"] = .standby(of: "x", cluster: "stray")
+    cluster.run()
+    #expect(cluster.target == nil)
+    // The other cluster's active node does not slow the search down.
+    cluster.nodes["b"] = .active("b")
+    cluster.run(for: .milliseconds(60))
+    #expect(cluster.targets == ["a", "b"] && cluster.logged("cluster_changed").isEmpty)
+  }
+
+  @Test("A node that was unsealed since its last probe holds the cluster")
+  func unsealed() throws {
+    let cluster = try cluster()
+    cluster.nodes["c"] = .sealed
+    cluster.run()
+    cluster.nodes["b"] = .sealed
+    cluster.run(for: .milliseconds(2500))
+    (cluster.nodes["a"], cluster.nodes["c"]) = (.sealed, .standby(of: nil))
+    cluster.run()
+    #expect(cluster.targets == ["a"])
+  }
+
+  @Test(
+    "A replacement or a DR promotion is followed, with a warning", arguments: [nil, 503, 472])
+  func replaced(status: Int?) throws {
+    let cluster = try cluster()
+    cluster.run()
+    for host in ["a", "b", "c"] { cluster.nodes[host] = status.map { .init(status: $0) } }
+    cluster.run()
+    #expect(cluster.target == "x")
+    #expect(cluster.logged("warning cluster_changed from=ours").count == 1)
+    // The old cluster's return changes nothing.
+    cluster.nodes.merge(["a": .active("a"), "b": .standby(of: "a")]) { $1 }
+    cluster.run()
+    #expect(cluster.target == "x")
+  }
+
+  @Test("DR secondaries do not outvote the primary, and are no second cluster")
+  func secondaries() throws {
+    let cluster = try cluster()
+    for host in ["a", "b", "c"] { cluster.nodes[host]?.status = 472 }
+    cluster.run()
+    #expect(cluster.target == "x" && cluster.fixture.status.otherClusters.isEmpty)
+  }
+}

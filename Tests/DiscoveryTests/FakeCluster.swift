@@ -1,0 +1,80 @@
+@testable import Discovery
+import Redirect
+import Sys
+
+/// A `DiscoveryMachine` with fake nodes that respond at once. Any other host refuses connections.
+final class FakeCluster {
+  struct Node {
+    var status: Int
+    var cluster = "ours"
+    /// Its `leader_address`.
+    var leader = ""
+    /// Replaces the responses to paths with this ending.
+    var override: (path: String, result: OutboundResult)?
+
+    static func active(_ host: String, cluster: String = "ours") -> Node {
+      Node(status: 200, cluster: cluster, leader: "https://\(host):8200")
+    }
+
+    static func standby(of host: String?, cluster: String = "ours") -> Node {
+      Node(status: 429, cluster: cluster, leader: host.map { "https://\($0):8200" } ?? "")
+    }
+
+    static let sealed = Node(status: 503)
+
+    func respond(to path: String) -> OutboundResult {
+      if let override, path.hasSuffix(override.path) { return override.result }
+      guard path == "/v1/sys/leader", status != 503 else {
+        return .success(vaultResponse(status, cluster: cluster))
+      }
+      let body = #"{"ha_enabled":true,"is_self":\#(status == 200),"leader_address":"\#(leader)"}"#
+      return .success(OutboundResponse(status: 200, body: Array(body.utf8)))
+    }
+  }
+
+  let fixture: MachineFixture
+  var nodes: [String: Node] = [:]
+  /// The requests of the last `run`.
+  private(set) var requests: [OutboundRequest] = []
+  /// Every host that has been the target.
+  private(set) var targets: Set<String> = []
+
+  /// - Parameter hosts: of `--vault-seed` if `areSeeds`, else of `--vault-addr`.
+  init(
+    _ hosts: [String], areSeeds: Bool = false, scheme: String = "https",
+    requiresHTTPS: Bool = false, template: String? = nil, pinned: String? = nil,
+    targets: TargetGuard = TargetGuard()
+  ) throws {
+    let urls = try NodeURLs(
+      hosts.map { try VaultAddress("\(scheme)://\($0):8200") },
+      template: template.map { try TargetTemplate($0) },
+      probes: ProbeSettings(security: OutboundSecurity(), clusterID: pinned))
+    fixture = MachineFixture(
+      DiscoveryConfiguration(
+        source: areSeeds ? .seeds(urls, requiresHTTPS: requiresHTTPS) : .nodes(urls),
+        targets: targets, version: "1"))
+  }
+
+  var target: String? { fixture.cell.load().node?.target.host }
+
+  func logged(_ text: String) -> [String] { fixture.logged.lines(containing: text) }
+
+  /// Responds to all requests for this time; to simultaneous ones in the order of `hosts`.
+  func run(for time: Duration = .seconds(3), order hosts: [String] = []) {
+    requests = []
+    let end = fixture.clock.now.monotonic + time
+    while fixture.clock.now.monotonic < end {
+      let due = fixture.due().map { (rank: hosts.firstIndex(of: $0.request.host) ?? 0, sent: $0) }
+      for (query, request) in due.sorted(by: { $0.rank < $1.rank }).map(\.sent) {
+        requests.append(request)
+        let result =
+          nodes[request.host]?.respond(to: request.path)
+          ?? .failure(OutboundFailure(kind: .refused, reason: "refused"))
+        fixture.machine.take(result, of: query, now: fixture.clock.now)
+        if let target { targets.insert(target) }
+      }
+      let next = min(fixture.machine.nextAt ?? end, end)
+      fixture.clock.advance(by: max(.milliseconds(1), next - fixture.clock.now.monotonic))
+    }
+  }
+}

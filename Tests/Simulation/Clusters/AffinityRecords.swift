@@ -1,0 +1,63 @@
+/// Records which cluster each node has reported, and checks that clients stay with one cluster.
+struct AffinityRecords {
+  /// The `cluster_id` of each node that was serving when it last told its state.
+  var reported: [String: String] = [:]
+  /// The cluster of the last target.
+  private(set) var current: String?
+  /// Since when each member has been serving and reachable.
+  private var servingSince: [String: Int64] = [:]
+  /// A probe has been slow, so the count of nodes may have had to wait for it.
+  private var hasStalled = false
+
+  /// The time in which every node is probed anew: an open probe's timeout or `Retry-After`, and the
+  /// next probe's timeout.
+  private static let roundTime: Int64 = 5000
+
+  mutating func keep(_ keys: [String]) { reported = reported.filter { keys.contains($0.key) } }
+
+  mutating func restartDeadlines() { servingSince = [:] }
+
+  /// Whether an active node has to be eligible. One that only wins by a majority need not be.
+  func mustAccept(_ node: ClusterNode, _ world: ClusterWorld, isDown: (String) -> Bool) -> Bool {
+    if world.settings.pinsCluster { return node.clusterID == ClusterNode.firstCluster }
+    if node.clusterID == current { return true }
+    return !world.isWaitingForNames
+      && !reported.contains { $0.value != node.clusterID && !isDown($0.key) }
+  }
+
+  /// How many milliseconds longer it may take to find a node whose cluster has yet to be chosen.
+  func allowance(for node: ClusterNode, _ world: ClusterWorld) -> Int64 {
+    if world.settings.pinsCluster || node.clusterID == current { return 0 }
+    return hasStalled || current != nil ? Self.roundTime : 0
+  }
+
+  /// - Parameters:
+  ///   - serving: the members that really serve, and respond at once.
+  ///   - voters: the members whose last probe has reported a cluster.
+  mutating func check(
+    _ target: String?, serving: [ClusterNode], voters: [String], _ world: ClusterWorld
+  ) throws {
+    hasStalled = hasStalled || world.flights.contains { $0.key.map(world.isWaiting) ?? false }
+    servingSince = Dictionary(
+      uniqueKeysWithValues: serving.map(world.key(of:)).map { ($0, servingSince[$0] ?? world.now) })
+    guard let target, let id = reported[target], id != current else { return }
+    defer { current = id }
+    if world.settings.pinsCluster {
+      if id == ClusterNode.firstCluster { return }
+      throw Violation("only the cluster of --cluster-id is published", target)
+    }
+    if let current {
+      let steady = serving.filter { $0.clusterID == current }.map(world.key(of:))
+        .filter { world.now - (servingSince[$0] ?? world.now) > Self.roundTime }
+      if let key = (voters.filter { reported[$0] == current } + steady).min() {
+        throw Violation(
+          "no other cluster is published while a node of the present one serves",
+          "\(key) serves, but published is \(target)")
+      }
+    }
+    let rivals = voters.count { reported[$0] != id }
+    if rivals > 0, rivals >= reported.values.count(where: { $0 == id }) {
+      throw Violation("the cluster with most unsealed nodes is chosen", target)
+    }
+  }
+}

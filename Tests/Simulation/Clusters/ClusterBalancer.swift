@@ -1,0 +1,16 @@
+/// A TCP load balancer that passes each request to the next of the nodes that serve.
+struct ClusterBalancer {
+  static let name = "vault-balancer"
+  static let address = "10.0.255.1"
+
+  private var requests = 0
+
+  /// The index of the node that gets the next request; nil if none serves.
+  mutating func pick(_ nodes: [ClusterNode]) -> Int? {
+    let backends = nodes.indices.filter { nodes[$0].isServing }
+    requests += 1
+    // Two requests each, so that a probe and the request after it do not always split the nodes
+    // between them.
+    return backends.isEmpty ? nil : backends[requests / 2 % backends.count]
+  }
+}

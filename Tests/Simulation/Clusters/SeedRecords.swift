@@ -1,0 +1,35 @@
+@testable import Discovery
+
+/// Records which hosts were named as leader to the redirector.
+struct SeedRecords {
+  private var everNamed: Set<String> = []
+  /// The hosts that it must remember, and when each was first and last named.
+  private var leaders: [String: (first: Int64, last: Int64)] = [:]
+  private var clusterIDs: [String: String] = [:]
+
+  /// Takes a response to `/v1/sys/leader`.
+  mutating func received(_ result: OutboundResult, now: Int64) {
+    guard case .success(let response) = result, response.status == 200,
+      let url = result.string("leader_address")
+    else { return }
+    let host = String(url.dropFirst("https://".count).prefix { $0 != ":" })
+    everNamed.insert(host)
+    leaders[host] = (leaders[host]?.first ?? now, now)
+  }
+
+  /// A past leader that turns up in another cluster has to be named again.
+  mutating func reported(_ clusterID: String, by host: String) {
+    guard leaders[host] != nil, let old = clusterIDs.updateValue(clusterID, forKey: host),
+      old != clusterID
+    else { return }
+    (leaders[host], clusterIDs[host]) = (nil, nil)
+  }
+
+  func wasNamed(_ host: String) -> Bool { everNamed.contains(host) }
+
+  func namedSince(_ host: String) -> Int64 { leaders[host]?.first ?? .max }
+
+  func isRemembered(_ host: String, now: Int64) -> Bool {
+    leaders[host].map { now - $0.last < 600_000 } ?? false
+  }
+}
