@@ -1,6 +1,8 @@
 """Fixtures: certificates, a cluster, and runs of the binary that end with their test."""
 
 import base64
+import concurrent.futures
+import contextlib
 import os
 import pathlib
 import resource
@@ -147,6 +149,41 @@ def watch(redirector, consul: StandInConsul) -> Iterator[Callable[..., Watching]
     yield start
     for each in watching:
         each.close()
+
+
+@pytest.fixture
+def probing(redirector, certificates: Certificates) -> Iterator[Callable[..., Watching]]:
+    """Starts the binary in clear, with /metrics and our CA; the test names the nodes or seeds."""
+    with contextlib.ExitStack() as stack:
+
+        def start(*arguments: object, environment: dict | None = None, **options) -> Watching:
+            words = ["--bind", "127.0.0.1", "--admin", "127.0.0.1:0"]
+            # Unlike the flag, the variable is no usage error if all nodes are http.
+            environment = {"VAULT_CACERT": str(certificates.ca), **(environment or {})}
+            # On a busy machine, a node that takes seconds to respond is not down.
+            words += [] if "--probe-timeout" in arguments else ["--probe-timeout", "60"]
+            run = redirector(*words, *arguments, environment=environment, listeners=2, **options)
+            return stack.enter_context(contextlib.closing(Watching(run, None)))
+
+        yield start
+
+
+@pytest.fixture
+def fake_node(certificates: Certificates) -> Iterator[Callable[..., StandInVault]]:
+    """Starts a fake Vault node: `fake_node(429, leader=url)`; keywords set its attributes."""
+    nodes: list[StandInVault] = []
+
+    def start(status: int = 200, tls: bool = True, **attributes) -> StandInVault:
+        nodes.append(StandInVault(certificates if tls else None, status))
+        for name, value in attributes.items():
+            assert hasattr(nodes[-1], name)
+            setattr(nodes[-1], name, value)
+        return nodes[-1].__enter__()
+
+    yield start
+    # Each takes up to half a second to stop.
+    with concurrent.futures.ThreadPoolExecutor(32) as pool:
+        list(pool.map(StandInVault.__exit__, nodes))
 
 
 @pytest.fixture(scope="session")

@@ -29,7 +29,7 @@ FAULTS = {
         "not a list of service instances"),
     "1,001 instances": (
         lambda consul: consul.body(b"[" + b",".join([b'{"Node":{},"Service":{}}'] * 1001) + b"]"),
-        "the answer has 1001 instances, and the limit is 1000"),
+        "the response has 1001 instances, and the limit is 1000"),
     "gzip": (StandInConsul.gzip, "Content-Encoding gzip"),
     "a redirect": (
         lambda consul: consul.status(301, Location="http://127.0.0.1:1/"),

@@ -247,7 +247,7 @@ def test_a_name_that_cannot_be_looked_up_is_looked_up_again(start, hosts, nodes)
     assert run.origin() == b.origin
     # But clients need the name, too.
     warns = lambda: any(
-        problem["text"].startswith(f"clients may not be able to look up {NAME}: ")
+        problem["text"].startswith(f"clients may not be able to resolve {NAME}: ")
         for problem in status(run.run)["problems"])
     wait_until("a warning for operators", warns)
     hosts.say(A, B)
@@ -297,7 +297,7 @@ def test_print_target_asks_at_every_address(binary, hosts, named, nodes):
     ("https://vault.example.com",
      "names one target for all nodes; write {node}, {ip} or {address}"),
     ("https://{node}.{dc}.example.com",
-     "{dc} is known only to Consul, which --vault-addr does not ask"),
+     "{dc} is known only to Consul, which is not used"),
 ])
 def test_a_template_that_does_not_fit_is_wrong_use(binary, template, what):
     result = subprocess.run(

@@ -81,7 +81,7 @@ def test_nobody_visible_may_be_the_tokens_fault_and_nobody_there_is_a_fact(watch
     watching = watch("--vanish-grace", "0.05")
     watching.follow("vault-a")
     watching.hear(consul.set, [], X_Consul_Default_Acl_Policy="deny")
-    words = "the token needs service:read and node:read"
+    words = "set CONSUL_HTTP_TOKEN to one with service:read and node:read"
     watching.run.wait_for_line(words)
     assert words in watching.health()[1]["discovery"]["last_error"]
     assert watching.node() == "vault-a"
@@ -90,8 +90,7 @@ def test_nobody_visible_may_be_the_tokens_fault_and_nobody_there_is_a_fact(watch
     watching.follow("vault-a")
     consul.set([])
     watching.follow(None)
-    assert watching.health()[1]["discovery"]["last_error"] == (
-        "the service has no instance that this token may read")
+    assert "no instance of --service vault" in watching.health()[1]["discovery"]["last_error"]
 
 
 def test_the_active_tag_may_be_another(watch, consul):

@@ -148,12 +148,39 @@ class Cluster:
             self.unseal(node)
         wait_until("every node to vote", lambda: self._voters(first) == len(self.nodes))
 
-    def unseal(self, node: Node):
-        def unsealed() -> bool:
-            self.call(node, "PUT", "sys/unseal", {"key": self._unseal_key})
-            return self.health(node) in (200, 429)
+    def add(self) -> Node:
+        """Joins a new node to the serving cluster; returns when it has a vote."""
+        ports = Port(), Port()
+        self._ports += ports
+        name = f"bao-{len(self._ports) // 2}"
+        node = Node(name, ports[0].number, self.nodes[0].directory.with_name(name))
+        self._write_configuration(node, ports[1].number)
+        self.nodes.append(node)
+        self.restart(node, unseal=False)
+        leader = {
+            "leader_api_addr": self.wait_for_active().api,
+            "leader_ca_cert": self.certificates.ca.read_text()}
+        self._expect(self.call(node, "POST", "sys/storage/raft/join", leader), 200)
+        self.unseal(node)
+        wait_until(
+            f"{name} to vote", lambda: self._voters(self.wait_for_active()) == len(self.nodes))
+        return node
 
-        wait_until(f"{node.name} to unseal", unsealed, interval=0.1)
+    def remove(self, node: Node):
+        """Kills a standby, and removes it from the cluster for good."""
+        self.kill(node)
+        self.nodes.remove(node)
+        path, peer = "sys/storage/raft/remove-peer", {"server_id": node.name}
+        self._expect(self.call(self.wait_for_active(), "POST", path, peer), 200, 204)
+
+    def unseal(self, node: Node):
+        def accepted() -> bool:
+            answer = self.call(node, "PUT", "sys/unseal", {"key": self._unseal_key})
+            return answer is not None and answer.status == 200
+
+        # Only once: a joining node would unseal twice, and then ignore every step-down.
+        wait_until(f"{node.name} to accept the key", accepted, interval=0.1)
+        wait_until(f"{node.name} to unseal", lambda: self.health(node) in (200, 429), interval=0.1)
 
     def seal(self, node: Node):
         """Seals one node. Only the active node accepts this call; a standby restarts instead."""

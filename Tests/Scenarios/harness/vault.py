@@ -10,13 +10,26 @@ import time
 from .certs import Certificates
 
 
-def health(status: int) -> dict:
+def health(status: int, cluster_id: str | None = None) -> dict:
     """What Vault answers to `/v1/sys/health` with this status."""
     is_standby = status in (429, 472, 473, 474, 501, 503)
     return {
         "initialized": status != 501, "sealed": status in (501, 503), "standby": is_standby,
         "performance_standby": status == 473, "version": "1.19.0",
+        **({"cluster_id": cluster_id} if cluster_id and status not in (501, 503) else {}),
     }
+
+
+def _leader(vault: "StandInVault") -> tuple[int, dict]:
+    """The status and body of `/v1/sys/leader`."""
+    if vault.status in (501, 503):
+        return 503, {"errors": ["Vault is sealed"]}
+    is_self = vault.status == 200
+    # Go's zero time, which Vault sends unless the node is active.
+    since = is_self and vault.active_time or "0001-01-01T00:00:00Z"
+    return 200, {
+        "ha_enabled": True, "is_self": is_self, "active_time": since,
+        "leader_address": vault.leader}
 
 
 class StandInVault:
@@ -26,6 +39,11 @@ class StandInVault:
     the status. With `client_ca`, clients need a certificate of that CA. Without `keeps_alive`, a
     connection takes one request. While it `is_silent`, requests get no answer.
 
+    Without `certificates` it speaks plain HTTP. `cluster_id` is reported unless it is sealed.
+    `leader` is the address that /v1/sys/leader names; "" is what a redacting listener sends. Each
+    response has the extra `headers`, and takes `delay` seconds. While it `is_rate_limited`, every
+    request gets the 429 of a rate-limit quota.
+
     `hosts` and `names` are the Host fields and the SNI names received, `fields` the names of all
     fields in lower case. `connections`, `resumed` sessions and `requests`
     are counts. `answers` are the times (time.monotonic()) and statuses of the answers to
@@ -33,29 +51,35 @@ class StandInVault:
     """
 
     def __init__(
-        self, certificates: Certificates, status: int = 200, client_ca: pathlib.Path | None = None,
-        keeps_alive: bool = True, host: str = "127.0.0.1", port: int = 0,
+        self, certificates: Certificates | None, status: int = 200,
+        client_ca: pathlib.Path | None = None, keeps_alive: bool = True, host: str = "127.0.0.1",
+        port: int = 0,
     ):
         self.status = status
         self.body: bytes | None = None
         self.keeps_alive = keeps_alive
         self.active_time: str | None = None
         self.requests = self.connections = self.resumed = 0
-        self.is_silent = False
+        self.is_silent = self.is_rate_limited = False
+        self.cluster_id: str | None = None
+        self.leader: str | None = None
+        self.headers: dict[str, str] = {}
+        self.delay = 0.0
         self.hosts: list[str] = []
         self.fields: set[str] = set()
         self.answers: list[tuple[float, int]] = []
         self.names: list[str | None] = []
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(certificates.chain, certificates.key)
+        if certificates:
+            context.load_cert_chain(certificates.chain, certificates.key)
         context.sni_callback = lambda _, name, __: self.names.append(name)
         if client_ca:
             context.load_verify_locations(client_ca)
             context.verify_mode = ssl.CERT_REQUIRED
         self._server = _Server((host, port), _Handler)
-        self._server.vault, self._server.context = self, context
+        self._server.vault, self._server.context = self, certificates and context
         self.port = self._server.server_port
-        self.origin = f"https://{host}:{self.port}"
+        self.origin = f"{'https' if certificates else 'http'}://{host}:{self.port}"
 
     def __enter__(self) -> "StandInVault":
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
@@ -71,6 +95,9 @@ class _Server(http.server.ThreadingHTTPServer):
     request_queue_size = 64
 
     def finish_request(self, request, client_address):
+        if not self.context:
+            self.vault.connections += 1
+            return super().finish_request(request, client_address)
         # In the connection's own thread, so that a failed handshake stops no other connection.
         with self.context.wrap_socket(request, server_side=True) as connection:
             self.vault.resumed += connection.session_reused
@@ -94,16 +121,25 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         vault.hosts.append(self.headers["Host"])
         vault.fields |= {name.lower() for name in self.headers}
         status, body = 404, {}
-        if self.path.startswith("/v1/sys/health"):
+        if vault.delay:
+            time.sleep(vault.delay)
+        if vault.is_rate_limited:
+            path = self.path.partition("?")[0].removeprefix("/v1/")
+            status, body = 429, {"errors": [f'request path "{path}": rate limit quota exceeded']}
+        elif self.path.startswith("/v1/sys/health"):
             status = vault.status
-            body = vault.body or health(status)
+            body = vault.body or health(status, vault.cluster_id)
             vault.answers.append((time.monotonic(), status))
+        elif self.path == "/v1/sys/leader" and vault.leader is not None:
+            status, body = _leader(vault)
         elif self.path == "/v1/sys/leader" and vault.active_time:
             status = 200
             body = {"ha_enabled": True, "is_self": True, "active_time": vault.active_time}
         text = body if isinstance(body, bytes) else json.dumps(body).encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(text)))
+        for name, value in vault.headers.items():
+            self.send_header(name, value)
         if not vault.keeps_alive:
             self.send_header("Connection", "close")  # The base class then closes it.
         self.end_headers()

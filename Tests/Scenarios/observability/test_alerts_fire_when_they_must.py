@@ -140,6 +140,13 @@ CASES = {
         {"draining": after(5, 1)}, {64: "", 65: "Drains warning"}),
     "two candidates": (
         {"active_candidates": after(5, 2, before=1)}, {7.75: "", 8: "SeveralActiveNodes warning"}),
+    "a second cluster": (
+        {"clusters": after(5, 2, before=1)}, {9.75: "", 10: "MultipleClusters warning"}),
+    "a second cluster during a short replacement": (
+        {"clusters": [Part(5, 1), Part(4, 2), *always(1)]}, {8.75: "", 10: "", 15: ""}),
+    "a second cluster, and a failed scrape": (
+        {"clusters": [Part(5, 1), Part(2, 2), Part(0.25, None), *always(2)]},
+        {9.75: "", 10: "MultipleClusters warning"}),
     "four elections in an hour": (
         {"active_node_changes_total": [Part(2, 1), Part(10, 1, 0.8), *always(9)]},
         {12: "", 20: ""}),

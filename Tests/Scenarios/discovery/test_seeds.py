@@ -1,0 +1,299 @@
+"""--vault-seed: the address in /v1/sys/leader is a hint, which is checked and probed."""
+
+import contextlib
+import subprocess
+
+import pytest
+
+from harness.certs import Certificates
+from harness.discovery import (
+    assert_target_stays, discovery, wait_for_reason, wait_for_target, was_target)
+from harness.hosts import NAME
+from harness.polling import wait_until
+from harness.ports import Port
+from harness.roundrobin import RoundRobin
+from harness.vault import StandInVault
+
+PAST_LEADERS_MAX = 16
+
+
+@pytest.fixture
+def seeded(probing):
+    def start(*seeds: StandInVault | str, arguments=(), **options):
+        urls = [getattr(seed, "origin", seed) for seed in seeds]
+        words = [word for url in urls for word in ("--vault-seed", url)]
+        return probing(*words, "--probe-interval", "0.1", *arguments, **options)
+
+    return start
+
+
+def elect(leader: StandInVault, *standbys: StandInVault):
+    for node in standbys:
+        node.status, node.leader = 429, leader.origin
+    leader.status, leader.leader = 200, leader.origin
+
+
+def wait_for_requests(node: StandInVault, count: int = 6):
+    goal = node.requests + count
+    wait_until(f"{count} more requests", lambda: node.requests >= goal)
+
+
+def test_a_standby_leads_to_each_new_leader(seeded, fake_node):
+    seed, a, b = (fake_node(429) for _ in range(3))
+    elect(a, seed, b)
+    run = seeded(seed)
+    wait_for_target(run, a.origin)
+    assert discovery(run)["source"] == "seed"
+    assert b.requests == 0
+    elect(b, seed, a)
+    wait_for_target(run, b.origin)
+    elect(seed, a, b)
+    wait_for_target(run, seed.origin)
+    assert not any("x-vault-token" in node.fields for node in (seed, a, b))
+
+
+@pytest.mark.parametrize("form", ["repeated", "list", "variable"])
+def test_one_working_seed_is_enough(probing, fake_node, form):
+    sealed, seed, leader = fake_node(503, leader=""), fake_node(), fake_node()
+    elect(leader, seed)
+    with contextlib.closing(Port()) as closed:
+        urls = [f"https://127.0.0.1:{closed.number}", sealed.origin, seed.origin]
+        if form == "repeated":
+            run = probing(*(word for url in urls for word in ("--vault-seed", url)))
+        elif form == "list":
+            run = probing("--vault-seed", ",".join(urls))
+        else:
+            run = probing(environment={"VAULT_REDIRECTOR_VAULT_SEED": ",".join(urls)})
+        wait_for_target(run, leader.origin)
+
+
+@pytest.mark.parametrize("status", [429, 473, 503])
+def test_a_hint_is_no_target_before_its_own_200(seeded, fake_node, status):
+    hinted = fake_node(status, leader="")
+    run = seeded(fake_node(429, leader=hinted.origin))
+    assert_target_stays(run, None, hinted)
+    assert not was_target(run, hinted.origin)
+    elect(hinted)
+    wait_for_target(run, hinted.origin)
+
+
+def test_an_outdated_hint_does_not_keep_the_old_leader(seeded, fake_node):
+    seed, old = fake_node(), fake_node()
+    elect(old, seed)
+    run = seeded(seed)
+    wait_for_target(run, old.origin)
+    old.status = 503
+    wait_for_target(run, None)
+    assert_target_stays(run, None, seed)
+
+
+def test_a_seed_that_responds_200_for_the_leader_is_no_target(seeded, fake_node):
+    """As a load balancer or a Vault Proxy does."""
+    leader = fake_node(delay=0.2)
+    elect(leader)
+    balancer = fake_node(200, leader=leader.origin)
+    run = seeded(balancer)
+    wait_for_target(run, leader.origin)
+    assert_target_stays(run, leader.origin, balancer, count=4)
+    assert not was_target(run, balancer.origin)
+
+
+def test_a_round_robin_balancer_is_a_seed(seeded, fake_node, tmp_path):
+    nodes = [fake_node(keeps_alive=False) for _ in range(3)]
+    elect(*nodes)
+    with RoundRobin(tmp_path, [node.port for node in nodes]) as balancer:
+        url = f"https://127.0.0.1:{balancer.port}"
+        run = seeded(url)
+        wait_for_target(run, nodes[0].origin)
+        elect(*reversed(nodes))
+        wait_for_target(run, nodes[2].origin)
+        assert not was_target(run, url)
+
+
+def test_a_trailing_slash_is_not_part_of_the_target(seeded, fake_node):
+    leader = fake_node()
+    leader.leader = f"{leader.origin}/"
+    wait_for_target(seeded(fake_node(429, leader=leader.leader)), leader.origin)
+
+
+def test_a_past_leader_is_a_seed(seeded, fake_node):
+    seed, a, b, c = (fake_node(429) for _ in range(4))
+    elect(a, seed)
+    run = seeded(seed)
+    wait_for_target(run, a.origin)
+    seed.status = 503
+    elect(b, a)
+    wait_for_target(run, b.origin)
+    b.status = 503
+    elect(c, a)
+    wait_for_target(run, c.origin)
+
+
+def test_the_number_of_past_leaders_is_bounded(seeded, fake_node):
+    seed = fake_node(429, leader="")
+    run = seeded(seed)
+    leaders = []
+    for _ in range(PAST_LEADERS_MAX + 3):
+        leaders.append(fake_node(429, leader=""))
+        elect(leaders[-1], seed, *leaders[:-1])
+        wait_for_target(run, leaders[-1].origin)
+    wait_for_requests(seed)
+    listed = {node["address"] for node in discovery(run)["nodes"]}
+    # The list also has the seed, and the current leader.
+    assert PAST_LEADERS_MAX < len(listed) <= PAST_LEADERS_MAX + 2
+    forgotten = [node for node in leaders if f"127.0.0.1:{node.port}" not in listed]
+    before = [node.requests for node in forgotten]
+    wait_for_requests(seed)
+    assert [node.requests for node in forgotten] == before
+
+
+def test_a_hint_outside_allow_target_is_never_probed(seeded, fake_node):
+    seed, leader = fake_node(), fake_node()
+    elect(leader, seed)
+    run = seeded(seed, arguments=["--allow-target", "localhost"])
+    wait_for_reason(run, "--allow-target")
+    assert_target_stays(run, None, seed)
+    assert leader.names == []
+    # The seed itself is outside the list too, and is still asked.
+    seed.leader = leader.leader = f"https://localhost:{leader.port}"
+    wait_for_target(run, leader.leader)
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+def test_a_hint_at_our_own_listener_is_never_probed(seeded, fake_node, host):
+    with contextlib.closing(Port()) as port:
+        seed = fake_node(429, tls=False, leader=f"http://{host}:{port.number}")
+        run = seeded(seed, arguments=["-P", port.number])
+        wait_for_requests(seed)
+        assert run.metrics()("http_requests_total") == 0
+        wait_for_reason(run, "own listener")
+        assert run.origin() is None
+
+
+@pytest.mark.parametrize("cause", ["https seed", "-S"])
+def test_a_hint_never_downgrades_to_http(seeded, fake_node, cause):
+    seed, leader = fake_node(tls=cause == "https seed"), fake_node(tls=False)
+    elect(leader, seed)
+    run = seeded(seed, arguments=["-S"] if cause == "-S" else [])
+    assert_target_stays(run, None, seed)
+    assert leader.connections == 0
+    wait_for_reason(run, "https")
+
+
+@pytest.mark.parametrize(("seed_has_tls", "is_allowed", "status"), [
+    (False, False, 503), (False, True, 307), (True, True, 503)])
+def test_a_tls_listener_leads_to_http_only_if_allowed_and_from_an_http_seed(
+    redirector, certificates, dial, fake_node, seed_has_tls, is_allowed, status
+):
+    seed, leader = fake_node(tls=seed_has_tls), fake_node(tls=False)
+    elect(leader, seed)
+    run = redirector(
+        "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key,
+        "--vault-seed", seed.origin, "--probe-interval", "0.1",
+        *(["--allow-downgrade"] if is_allowed else []),
+        environment={"VAULT_CACERT": str(certificates.ca)})
+    wait_for_requests(seed)
+    with dial(run) as client:
+        wait_until(f"{status}", lambda: client.request("GET", "/v1/x").status == status)
+    assert bool(leader.connections) is (status == 307)
+
+
+@pytest.mark.parametrize("leader_has_tls", [False, True])
+def test_an_http_seed_leads_to_either_scheme(seeded, fake_node, leader_has_tls):
+    seed, leader = fake_node(tls=False), fake_node(tls=leader_has_tls)
+    elect(leader, seed)
+    wait_for_target(seeded(seed), leader.origin)
+
+
+def test_a_hint_needs_a_trusted_certificate(seeded, fake_node, tmp_path):
+    with StandInVault(Certificates.make(tmp_path / "other")) as leader:
+        seed = fake_node()
+        elect(leader, seed)
+        run = seeded(seed)
+        wait_until("a handshake", lambda: leader.names)
+        assert_target_stays(run, None, seed)
+        assert leader.requests == 0
+
+
+@pytest.mark.parametrize("hint", [
+    "ftp://127.0.0.1:{port}", "https://user:secret@127.0.0.1:{port}", "https://",
+    "https://127.0.0.1:{port}\r\nX-Injected: 1", "https://127.0.0.1:99999", "x" * 5000,
+], ids=["scheme", "credentials", "no host", "line break", "port", "long"])
+def test_a_malformed_hint_is_ignored(seeded, fake_node, hint):
+    leader = fake_node()
+    elect(leader)
+    seed = fake_node(429, leader=hint.format(port=leader.port))
+    run = seeded(seed)
+    assert_target_stays(run, None, seed)
+    assert leader.names == []
+    assert not any("secret" in line or line.startswith("X-Injected") for line in run.run.lines)
+    seed.leader = leader.origin
+    wait_for_target(run, leader.origin)
+
+
+@pytest.mark.parametrize("status", [200, 429])
+def test_a_redacted_address_is_explained(seeded, fake_node, status):
+    run = seeded(fake_node(status, leader=""))
+    wait_for_reason(run, "redact_addresses")
+    assert run.origin() is None
+
+
+def test_a_standby_that_names_itself_is_a_load_balancer(seeded, fake_node):
+    balancer = fake_node(429)
+    balancer.leader = balancer.origin
+    run = seeded(fake_node(429, leader=balancer.origin))
+    wait_for_reason(run, "load balancer")
+    assert run.origin() is None
+
+
+def test_a_hint_with_several_addresses_is_a_load_balancer(seeded, hosts, tmp_path):
+    named = Certificates.make(tmp_path / "named", NAME)
+    addresses = "127.0.1.22", "127.0.1.23"
+    hosts.say(*addresses)
+    with contextlib.ExitStack() as stack:
+        port = stack.enter_context(contextlib.closing(Port(*addresses))).number
+        seed = stack.enter_context(StandInVault(named, 429))
+        seed.leader = f"https://{NAME}:{port}"
+        for address in addresses:
+            stack.enter_context(StandInVault(named, host=address, port=port)).leader = seed.leader
+        run = seeded(seed, arguments=["--vault-cacert", named.ca], prefix=hosts.prefix)
+        wait_for_reason(run, "load balancer")
+        assert_target_stays(run, None, seed)
+
+
+def test_a_hint_at_another_redirector_is_a_load_balancer(seeded, probing, fake_node):
+    leader = fake_node(tls=False)
+    other = probing("--vault-addr", leader.origin)
+    wait_for_target(other, leader.origin)
+    run = seeded(fake_node(429, tls=False, leader=f"http://127.0.0.1:{other.run.port}"))
+    wait_for_reason(run, "load balancer")
+    assert run.origin() is None
+
+
+def test_the_template_applies_to_the_hint(seeded, fake_node):
+    leader = fake_node()
+    leader.leader = f"https://localhost:{leader.port}"
+    run = seeded(
+        fake_node(429, leader=leader.leader),
+        arguments=["--target-template", "https://{node}.vault.example.com:{port}"])
+    wait_for_target(run, f"https://localhost.vault.example.com:{leader.port}")
+
+
+def test_print_target_follows_the_hint(binary, certificates, fake_node):
+    seed, leader = fake_node(), fake_node()
+    elect(leader, seed)
+    result = subprocess.run(
+        [binary, "--print-target", "--vault-cacert", certificates.ca, "--vault-seed", seed.origin],
+        capture_output=True, text=True, timeout=60)
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.splitlines()[-1] == f"target: {leader.origin}"
+
+
+@pytest.mark.parametrize("other", ["--vault-addr", "consul"])
+def test_a_second_source_is_a_usage_error(binary, vault, consul, other):
+    words = [consul.address] if other == "consul" else [other, vault.origin]
+    result = subprocess.run(
+        [binary, "--print-target", "--vault-seed", vault.origin, *words],
+        capture_output=True, text=True, timeout=60)
+    assert result.returncode == 64
+    assert "--vault-seed" in result.stderr and other in result.stderr.lower()
