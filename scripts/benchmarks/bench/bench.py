@@ -53,13 +53,16 @@ SCENARIOS = {
     "rest": starting.AtRest(),
     "publish": publish.Publish(),
     "failover": failover.Failover(),
+    "failover-openbao": failover.RealFailover("OpenBao"),
+    "failover-vault": failover.RealFailover("Vault"),
     "workers": Workers(),
     "unread": unread.UnreadLog(),
     "storm": storm.Storms(),
 }
 if not HAS_POST_QUANTUM:
     del SCENARIOS["new13-hybrid"]
-BY_DEFAULT = [name for name in SCENARIOS if name != "storm"]  # which takes as long as the others
+ON_REQUEST = ("storm", "failover-openbao", "failover-vault")  # they take long
+BY_DEFAULT = [name for name in SCENARIOS if name not in ON_REQUEST]
 
 
 def names(known: dict) -> Callable[[str], list[str]]:
@@ -85,7 +88,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--changes", type=int, default=60, help="of the active node, for publish")
     parser.add_argument(
         "--scenarios", type=names(SCENARIOS), default=BY_DEFAULT,
-        help=f"of {','.join(SCENARIOS)}; all but storm by default")
+        help=f"of {','.join(SCENARIOS)}; all but {','.join(ON_REQUEST)} by default")
     parser.add_argument(
         "--storms", type=names(storm.STORMS), default=list(storm.STORMS),
         help=f"for the scenario storm, of {', '.join(storm.STORMS)}")

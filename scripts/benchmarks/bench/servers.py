@@ -70,6 +70,7 @@ class Setting:
     health: bool = False  # the plain port for health checks, where ours has --health-listen
     consul: str = ""  # for ours: asked instead of the node itself
     standbys: tuple[str, ...] = ()  # further nodes to ask
+    vault_seed: str = ""  # for ours: its only seed, in place of the list of nodes
     places: int | None = None  # for ours: --max-connections
 
     @property
@@ -234,6 +235,8 @@ class Ours(Server):
         source = ["--vault-cacert", setting.certificates.ca]
         for node in (setting.target, *setting.standbys):
             source += ["--vault-addr", node]
+        if setting.vault_seed:
+            source = ["--vault-cacert", setting.certificates.ca, "--vault-seed", setting.vault_seed]
         if setting.consul:
             source = ["--https", "--ip", setting.consul]
         run = [

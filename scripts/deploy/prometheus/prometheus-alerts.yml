@@ -152,6 +152,21 @@ groups:
             --vault-addr or the stale registration. With Consul, --require-tag separates clusters
             and --verify-target skips dead nodes.
 
+      - alert: VaultRedirectorMultipleClusters
+        expr: last_over_time(vault_redirector_clusters[5m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} sees nodes of {{ $value }} Vault clusters
+          description: >-
+            Clients stay with the current cluster. Without --cluster-id, they may be redirected to
+            another one if it goes down or the redirector restarts.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectormultipleclusters
+          runbook: >-
+            The status page shows which nodes belong to another cluster. Remove them from
+            --vault-addr, --vault-seed or Consul, or pin the right cluster with --cluster-id.
+
       - alert: VaultRedirectorActiveNodeUnstable
         expr: increase(vault_redirector_active_node_changes_total[1h]) > 10
         for: 1m
