@@ -45,7 +45,8 @@ struct NodeView {
       guard let rejection = view.rejection, !rejection.reason.isRoutine else {
         return "\(view.name) is \(view.node?.state?.text ?? view.state.rawValue)"
       }
-      return "\(view.name) is \(view.state.rawValue): \(rejection.text)"
+      let state = "\(view.state.rawValue): "
+      return "\(view.name) is " + (rejection.text.hasPrefix(state) ? "" : state) + rejection.text
     }
     let isSealed = !views.isEmpty && views.allSatisfy { $0.state == .sealed }
     return

@@ -149,7 +149,7 @@ struct VerificationTests {
     fixture.metrics.update { #expect($0.rejections[.tls] == 1) }
     let table = NodeTable(fixture.machine)
     #expect(table.rows[0].verdict == "no: \(reason)")
-    #expect(table.reason == "a is untrusted: \(reason); b is standby")
+    #expect(table.reason == "no node is active: a is \(reason); b is standby")
     try fixture.consul(consulResponse(""))
     #expect(
       fixture.status.lastError?.hasPrefix("consul lists no instance of --service vault") == true)

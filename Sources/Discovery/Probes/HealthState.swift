@@ -158,13 +158,10 @@ struct HealthReport: Equatable, Sendable {
 }
 
 extension OutboundResponse {
-  /// The error of a rate-limit quota, with the remedy; nil for another status.
+  /// The error of a rate-limit quota, with the remedy; nil for any other response.
   var rateLimitText: String? {
     struct Body: Decodable { let errors: [String] }
-    guard status == 429 else { return nil }
-    guard let body: Body = try? decodeJSON(body) else {
-      return "status 429 from a proxy or gateway"
-    }
+    guard status == 429, let body: Body = try? decodeJSON(body) else { return nil }
     return sanitized((body.errors.first ?? "").clipped(to: 120))
       + "; add sys/health and sys/leader to rate_limit_exempt_paths"
   }
