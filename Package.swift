@@ -41,6 +41,9 @@ let package = Package(
       name: "Frontend", dependencies: ["Sys", "TLS", "ProxyProtocol", "HTTP1", "Telemetry"],
       swiftSettings: safety),
     .target(
+      name: "Passthrough", dependencies: ["Sys", "ProxyProtocol", "Redirect", "Telemetry"],
+      swiftSettings: safety),
+    .target(
       name: "Discovery", dependencies: ["CCurl", "TLS", "Redirect", "Telemetry", "Sys"],
       swiftSettings: safety),
     .target(
@@ -51,14 +54,16 @@ let package = Package(
     .target(
       name: "Configuration",
       dependencies: [
-        "Frontend", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys", "Telemetry",
+        "Frontend", "Passthrough", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys",
+        "Telemetry",
         .product(name: "ArgumentParser", package: "swift-argument-parser"),
       ],
       swiftSettings: safety),
     .target(
       name: "Daemon",
       dependencies: [
-        "Configuration", "Frontend", "Discovery", "Status", "TLS", "Redirect", "Sys", "HTTP1",
+        "Configuration", "Frontend", "Passthrough", "Discovery", "Status", "TLS", "Redirect", "Sys",
+        "HTTP1",
         "Telemetry",
       ],
       swiftSettings: safety),
@@ -80,7 +85,8 @@ let package = Package(
     .testTarget(
       name: "RedirectTests", dependencies: ["Redirect", "HTTP1", "Sys"], swiftSettings: safety),
     .testTarget(
-      name: "FrontendTests", dependencies: ["Frontend", "HTTP1", "Sys", "TLS", "Telemetry"],
+      name: "FrontendTests",
+      dependencies: ["Frontend", "HTTP1", "ProxyProtocol", "Sys", "TLS", "Telemetry"],
       swiftSettings: safety),
     .testTarget(
       name: "DiscoveryTests", dependencies: ["Discovery", "Redirect", "Sys", "Telemetry"],

@@ -58,6 +58,9 @@ struct ConfigurationCheck {
     guard let configuration else { return }
     for endpoint in configuration.endpoints { check(endpoint) }
     summary += configuration.discovery.summary(options)
+    if let relay = configuration.passthrough {
+      summary.append(relay.summary(at: configuration.endpoints))
+    }
     // Only a person waits for the network. `ExecStartPre=` must not.
     guard errors.isEmpty, isatty(STDOUT_FILENO) == 1 else { return }
     let table = NodeTable.ask(

@@ -1,4 +1,5 @@
 import Frontend
+import Passthrough
 import Sys
 
 extension ConnectionBudget {
@@ -17,33 +18,37 @@ extension ConnectionBudget {
   ///   - listeners: the number of listening sockets.
   ///   - reservedListeners: how many of them are the admin and health listeners.
   ///   - discovery: the maximum number of descriptors that discovery uses.
+  ///   - relays: there is a passthrough port, which has as many threads again.
   /// - Throws: a usage error, or an error if there are too few descriptors for even one connection.
   init(
     _ options: Options, limits: FrontendLimits, workers: Int, listeners: Int,
-    reservedListeners: Int, discovery: Int
+    reservedListeners: Int, discovery: Int, relays: Bool
   ) throws(StartupError) {
-    let loops = workers + reservedListeners
+    let loops = workers * (relays ? 2 : 1) + reservedListeners
     // Each event loop has a poller and a wakeup, with one descriptor each.
     let needed =
       Self.descriptorsReserved + discovery + listeners + 2 * loops
       + reservedListeners * limits.capacity.reservedConnections
     let allowed = FileDescriptor.countMax
-    guard allowed > needed else {
+    // Half of the connections may be relayed ones, which have two sockets.
+    let available = relays ? (allowed - needed - 1) / 3 * 2 : allowed - needed
+    guard available > 0 else {
       throw StartupError(
         exitCode: .osError,
         message: "RLIMIT_NOFILE: \(allowed) descriptors are too few for \(workers) workers, "
-          + "\(listeners) listeners and discovery; raise it to \(needed + 1) at least "
+          + "\(listeners) listeners and discovery; raise it to \(needed + (relays ? 4 : 1)) at least "
           + "(LimitNOFILE= in a unit)")
     }
     let requested = options.limits.maxConnections?.value
-    if let requested, !(1...allowed - needed).contains(requested) {
+    if let requested, !(1...available).contains(requested) {
       throw .usage(
         "--max-connections",
-        "\(requested) is not a number from 1 to \(allowed - needed), which RLIMIT_NOFILE allows")
+        "\(requested) is not a number from 1 to \(available), which RLIMIT_NOFILE allows")
     }
+    let bytes = limits.connectionBytesMax(hasClientCertificates: options.tls.clientCa != nil)
     self.init(
-      descriptors: allowed - needed, memory: .current(threads: loops + Self.otherThreads),
-      bytesEach: limits.connectionBytesMax(hasClientCertificates: options.tls.clientCa != nil),
+      descriptors: available, memory: .current(threads: loops + Self.otherThreads),
+      bytesEach: relays ? max(bytes, (bytes + PassthroughSettings.connectionBytesMax) / 2) : bytes,
       requested: requested)
   }
 }

@@ -1,5 +1,7 @@
 package import Discovery
 package import Frontend
+package import Passthrough
+package import ProxyProtocol
 import Sys
 package import TLS
 package import Telemetry
@@ -14,6 +16,9 @@ package struct DaemonConfiguration {
   /// Whether changed TLS files are reloaded without a signal.
   package let watchesCredentials: Bool
   package let proxyProtocol: ProxyPolicy
+  /// Nil without a passthrough port.
+  package let passthrough: PassthroughSettings?
+  private let hasClientCA: Bool
   package let allowsUnsafeRedirects: Bool
   package let discovery: DiscoveryConfiguration
   /// How long the health check passes without an active node.
@@ -41,7 +46,12 @@ package struct DaemonConfiguration {
     watchesCredentials = options.tls.certWatch.value
     proxyProtocol = try options.listeners.proxyPolicy()
     allowsUnsafeRedirects = options.redirect.allowUnsafeRedirects
-    discovery = try DiscoveryConfiguration(options, environment: environment)
+    let relays = endpoints.contains { $0.name == .passthrough }
+    passthrough = relays ? PassthroughSettings(options, inbound: proxyProtocol) : nil
+    hasClientCA = options.tls.clientCa != nil
+    var discovery = try DiscoveryConfiguration(options, environment: environment)
+    discovery.findsRoutes = relays
+    self.discovery = discovery
     healthGrace = options.failover.healthGrace.value
     healthStale = options.failover.healthStale.value
     consulHostPort =
@@ -60,11 +70,11 @@ package struct DaemonConfiguration {
     options.timeouts.apply(to: &limits.timeouts)
     options.shutdown.apply(to: &limits.timeouts)
     limits.timeouts.hold = options.failover.hold.timeout
-    let reserved = endpoints.count { $0.name != .public }
+    let reserved = endpoints.count { $0.name == .admin || $0.name == .health }
     if reserved == 0 { limits.capacity.reservedConnections = 0 }
     connections = try ConnectionBudget(
       options, limits: limits, workers: workers, listeners: endpoints.count,
-      reservedListeners: reserved, discovery: discovery.descriptorsMax)
+      reservedListeners: reserved, discovery: discovery.descriptorsMax, relays: relays)
     limits.capacity.connections = connections.connections
     // Held requests must leave slots for health checks, and for clients that get 503 at once.
     limits.capacity.heldRequests = min(
@@ -82,6 +92,7 @@ package struct DaemonConfiguration {
   /// Warnings about options, limits, and TLS towards Consul and Vault.
   package var warnings: [String] {
     var warnings = settings.warnings + discovery.warnings
+    warnings += passthrough?.warnings(hasClientCA: hasClientCA) ?? []
     if connections.exceedsMemory, let fitting = connections.byMemory {
       warnings.append(
         "--max-connections: \(connections.connections) connections can take "

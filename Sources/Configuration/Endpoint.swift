@@ -1,8 +1,12 @@
-package import Frontend
 package import Sys
 
 /// Where a listener gets its socket: from an address to bind, or by socket activation.
 package struct Endpoint {
+  /// The raw value is in the log.
+  package enum Name: String, CaseIterable {
+    case `public`, passthrough, admin, health
+  }
+
   package enum Source {
     case address
     /// Every IPv4 and IPv6 address.
@@ -11,7 +15,7 @@ package struct Endpoint {
     case activated(ActivatedSocket)
   }
 
-  package let name: Listener.Name
+  package let name: Name
   package let address: SocketAddress
   package let source: Source
   /// The options that configure it; none for an activated socket.
@@ -50,11 +54,13 @@ extension Endpoint {
       }
     }
     if let admin = given.admin { all.append(Endpoint(.admin, admin, flags: "--admin")) }
-    if let health = given.healthListen {
-      if case .unix = health { throw .usage("--health-listen", "cannot be a Unix socket") }
+    if let health = given.healthListen?.value {
       all.append(Endpoint(.health, health, flags: "--health-listen"))
     }
-    all = Listener.Name.allCases.flatMap { name in all.filter { $0.name == name } }
+    if let address = options.passthrough.passthroughListen?.value {
+      all.append(Endpoint(.passthrough, address, flags: "--passthrough-listen"))
+    }
+    all = Name.allCases.flatMap { name in all.filter { $0.name == name } }
     for (index, endpoint) in all.enumerated() {
       if endpoint.name == .admin, !endpoint.address.isLoopback, !given.adminAllowRemote {
         throw endpoint.error(
@@ -68,7 +74,7 @@ extension Endpoint {
     return all
   }
 
-  private init(_ name: Listener.Name, _ listen: ListenAddress, flags: String...) {
+  private init(_ name: Name, _ listen: ListenAddress, flags: String...) {
     self.name = name
     self.flags = flags
     switch listen {
@@ -86,8 +92,9 @@ extension Endpoint {
   }
 
   /// The values of `FileDescriptorName=` in a socket unit.
-  private static let names: KeyValuePairs<String, Listener.Name> = [
+  private static let names: KeyValuePairs<String, Name> = [
     "https": .public, "http": .public, "admin": .admin, "health": .health,
+    "passthrough": .passthrough,
   ]
 
   private init(_ socket: ActivatedSocket, hasTLS: Bool) throws(StartupError) {

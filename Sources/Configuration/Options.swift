@@ -7,6 +7,7 @@ struct Options: ParsableCommand {
   @OptionGroup(title: "Consul") var consul: ConsulOptions
   @OptionGroup(title: "Probes") var probes: ProbeOptions
   @OptionGroup(title: "Redirect target") var redirect: RedirectOptions
+  @OptionGroup(title: "Passthrough") var passthrough: PassthroughOptions
   @OptionGroup(title: "Failover") var failover: FailoverOptions
   @OptionGroup(title: "Limits") var limits: LimitOptions
   @OptionGroup(title: "Timeouts") var timeouts: TimeoutOptions

@@ -71,6 +71,11 @@ struct Requirement {
         isMet: options.listeners.proxyProtocol.value != .off, otherwise: "without --proxy-protocol",
         warns: ["--proxy-header-timeout"], refuses: ["--proxy-protocol-from"]),
       Requirement(
+        isMet: options.passthrough.passthroughListen != nil
+          || sockets.contains { $0.name == "passthrough" },
+        otherwise: "without --passthrough-listen",
+        warns: ["--passthrough-proxy-protocol", "--passthrough-idle-timeout"]),
+      Requirement(
         isMet: options.logging.accessLog.value, otherwise: "without --access-log",
         warns: ["--log-path"]),
       Requirement(
@@ -83,6 +88,7 @@ struct Requirement {
     // An address restricts who can connect, and a port does not.
     let addresses = [
       "https": "--bind", "http": "--bind", "admin": "--admin", "health": "--health-listen",
+      "passthrough": "--passthrough-listen",
     ]
     return general
       + sockets.compactMap { socket in

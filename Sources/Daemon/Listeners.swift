@@ -2,28 +2,34 @@ import Configuration
 import Frontend
 import Glibc
 import HTTP1
+import Passthrough
 import Redirect
 import Status
 import Sys
 import TLS
 import Telemetry
 
+typealias BoundSocket = (endpoint: Endpoint, socket: ListeningSocket)
+
 extension DaemonConfiguration {
-  /// Binds all configured addresses, and connects each listener with its TLS context and its
-  /// responder.
+  /// Connects each HTTP listener with its TLS context and its responder.
   ///
   /// - Parameters:
   ///   - contexts: the TLS contexts for clients; nil where they use plain HTTP.
   ///   - outboundCertificates: the client certificates for Consul and Vault.
   ///   - pulse: process health, for the admin listener.
   ///   - wantsDrain: set by `POST /drain` and `POST /undrain`.
-  /// - Throws: an address that cannot be bound, with the option that names it.
-  func bindListeners(
-    cell: ActiveNodeCell, contexts: Published<TLSContext>?,
+  func httpListeners(
+    _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
     outboundCertificates: OutboundCertificates,
     pulse: Published<Pulse>, wantsDrain: Published<Bool>, metrics: MetricsRegistry, log: Log
-  ) throws(StartupError) -> [Listener] {
-    let makeResponder = redirectResponder(cell: cell, log: log)
+  ) -> [Listener] {
+    var settings = redirectSettings(log: log)
+    settings.passthroughPort =
+      sockets.first { $0.endpoint.name == .passthrough }?.socket.address.port
+    let makeResponder = { @Sendable [settings] in
+      RedirectResponder(cell: cell, settings: settings, time: .system)
+    }
     let unsafeRedirects = UnsafeRedirectReporter(log: log, metrics: metrics)
     let sources = AdminResponder.Sources(
       metrics: metrics, pulse: pulse, wantsDrain: wantsDrain, contexts: contexts,
@@ -31,34 +37,28 @@ extension DaemonConfiguration {
       setup: StatusReport.Setup(
         version: Version.number, started: TimeSource.system.now(),
         connectionsMax: limits.capacity.connections, heldMax: limits.capacity.heldRequests))
-    var listeners: [Listener] = []
-    for endpoint in endpoints {
-      let socket = try bind(endpoint)
-      let listener =
-        switch endpoint.name {
-        case .public:
-          Listener(
-            name: .public, socket: socket, security: contexts.map { .tls($0) } ?? .plain,
-            proxyProtocol: proxyProtocol, makeResponder: makeResponder,
-            reportRejection: unsafeRedirects.report)
-        case .admin, .health:
-          Listener(name: endpoint.name, socket: socket, security: .plain) {
-            AdminResponder(
-              endpoint.name == .admin ? sources : nil, at: endpoint.address,
-              health: makeResponder())
-          }
+    return sockets.compactMap { endpoint, socket in
+      let (isAdmin, address) = (endpoint.name == .admin, endpoint.address)
+      return switch endpoint.name {
+      case .public:
+        Listener(
+          name: .public, socket: socket, security: contexts.map { .tls($0) } ?? .plain,
+          proxyProtocol: proxyProtocol, makeResponder: makeResponder,
+          reportRejection: unsafeRedirects.report)
+      case .admin, .health:
+        Listener(name: isAdmin ? .admin : .health, socket: socket, security: .plain) {
+          AdminResponder(isAdmin ? sources : nil, at: address, health: makeResponder())
         }
-      listeners.append(listener)
+      case .passthrough: nil
+      }
     }
-    return listeners
   }
 
-  /// A function that creates a responder for each worker.
-  private func redirectResponder(
-    cell: ActiveNodeCell, log: Log
-  ) -> @Sendable () -> RedirectResponder {
-    let settings = redirectSettings(log: log)
-    return { RedirectResponder(cell: cell, settings: settings, time: .system) }
+  /// Binds all configured addresses, and adopts the activated sockets.
+  ///
+  /// - Throws: an address that cannot be bound, with the option that names it.
+  func bindSockets() throws(StartupError) -> [BoundSocket] {
+    try endpoints.map { endpoint throws(StartupError) in (endpoint, try bind(endpoint)) }
   }
 
   /// The settings of redirects and of the health check.
@@ -74,40 +74,33 @@ extension DaemonConfiguration {
       })
   }
 
-  /// Binds the socket of a listener, or adopts an activated one.
   private func bind(_ endpoint: Endpoint) throws(StartupError) -> ListeningSocket {
-    do {
+    let backlog = limits.capacity.backlog
+    let buffers =
+      endpoint.name == .passthrough ? PassthroughSettings.socketBuffers : limits.buffers.socket
+    func bind(_ address: SocketAddress, isDualStack: Bool = false) throws(SystemError)
+      -> ListeningSocket
+    {
+      try ListeningSocket(
+        binding: address, dualStack: isDualStack, backlog: backlog, buffers: buffers)
+    }
+    do throws(SystemError) {
       switch endpoint.source {
       case .activated(let socket):
-        return try ListeningSocket(
-          socket, backlog: limits.capacity.backlog, buffers: limits.buffers.socket)
-      case .unix(let path):
-        return try ListeningSocket(binding: path, backlog: limits.capacity.backlog)
-      case .address:
-        return try bind(endpoint.address)
+        return try ListeningSocket(socket, backlog: backlog, buffers: buffers)
+      case .unix(let path): return try ListeningSocket(binding: path, backlog: backlog)
+      case .address: return try bind(endpoint.address)
       case .dualStack:
-        return try bindBothFamilies(endpoint.address)
+        do {
+          return try bind(endpoint.address, isDualStack: true)
+        } catch {
+          // A host without IPv6.
+          guard error.code == EAFNOSUPPORT || error.code == EADDRNOTAVAIL else { throw error }
+          return try bind(SocketAddress(ipv4: 0, port: endpoint.address.port))
+        }
       }
     } catch {
       throw endpoint.cannotListen(error)
     }
-  }
-
-  /// One socket for both IPv4 and IPv6, or one for IPv4 only on a host without IPv6.
-  private func bindBothFamilies(_ address: SocketAddress) throws(SystemError) -> ListeningSocket {
-    do {
-      return try bind(address, isDualStack: true)
-    } catch {
-      guard error.code == EAFNOSUPPORT || error.code == EADDRNOTAVAIL else { throw error }
-      return try bind(SocketAddress(ipv4: 0, port: address.port))
-    }
-  }
-
-  private func bind(
-    _ address: SocketAddress, isDualStack: Bool = false
-  ) throws(SystemError) -> ListeningSocket {
-    try ListeningSocket(
-      binding: address, dualStack: isDualStack, backlog: limits.capacity.backlog,
-      buffers: limits.buffers.socket)
   }
 }

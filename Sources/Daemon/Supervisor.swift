@@ -2,6 +2,7 @@ package import Configuration
 import Discovery
 import Frontend
 import Glibc
+import Passthrough
 import Redirect
 import Status
 import Sys
@@ -29,6 +30,7 @@ package func serve(_ configuration: DaemonConfiguration) throws(StartupError) ->
 /// discovery       DiscoveryThread ── publishes ──► ActiveNodeCell ── wakes ──► workers
 /// lookup          Resolver ── results ──► DiscoveryThread
 /// worker-0…n      Worker: connections, RedirectResponder ── loads from ──► ActiveNodeCell
+/// relay-0…n       RelayLoop: passthrough connections ── loads from ──► ActiveNodeCell
 /// admin, health   Worker: AdminResponder, for --admin and --health-listen
 /// log             LogWriter
 /// ```
@@ -37,6 +39,7 @@ final class Supervisor {
   private static let signalsToken: UInt64 = 1
   private static let finishedToken: UInt64 = 2
   private static let reloadedToken: UInt64 = 3
+  private static let relayFinishedToken: UInt64 = 4
   /// The longest time from the end of a drain to that of the process. It takes six seconds to know
   /// that a worker hangs.
   private static let endTimeMax = Duration.seconds(8)
@@ -54,6 +57,7 @@ final class Supervisor {
   private let wantsDrain = Published(false)
   private let discovery: DiscoveryThread
   private let pool: WorkerPool
+  private let passthrough: PassthroughServer?
   /// Keeps the TLS files up to date; nil if the public listeners serve plain HTTP.
   private let credentials: CredentialThread?
   /// Nil without `NOTIFY_SOCKET`.
@@ -106,19 +110,22 @@ final class Supervisor {
     var discoveryConfiguration = configuration.discovery
     let outbound = OutboundCertificates(
       discoveryConfiguration.certificateFiles, log: log, logWriter: logWriter, metrics: metrics)
-    let listeners = try configuration.bindListeners(
-      cell: cell, contexts: credentials?.contexts, outboundCertificates: outbound, pulse: pulse,
+    let sockets = try configuration.bindSockets()
+    let listeners = configuration.httpListeners(
+      sockets, cell: cell, contexts: credentials?.contexts, outboundCertificates: outbound,
+      pulse: pulse,
       wantsDrain: wantsDrain, metrics: metrics, log: log)
-    for (endpoint, listener) in zip(configuration.endpoints, listeners) {
-      let address = endpoint.unixAddress.map { "unix:\($0)" } ?? "\(listener.socket.address)"
+    for (endpoint, socket) in sockets {
+      let address = endpoint.unixAddress.map { "unix:\($0)" } ?? "\(socket.address)"
+      let isTLS = endpoint.name == .public && credentials != nil
       lifecycleLog.info(
         .listening, "listening",
         metadata: [
-          "address": "\(address)", "listener": "\(listener.name.rawValue)",
-          "transport": listener.isTLS ? "tls" : "plain",
+          "address": "\(address)", "listener": "\(endpoint.name.rawValue)",
+          "transport": endpoint.name == .passthrough ? "tcp" : isTLS ? "tls" : "plain",
         ])
     }
-    discoveryConfiguration.targets.listeners = listeners.map(\.socket.address)
+    discoveryConfiguration.targets.listeners = sockets.map(\.socket.address)
     // Discovery looks for its own addresses every minute.
     discovery = DiscoveryThread(discoveryConfiguration, cell: cell, log: log) {
       outbound.check()
@@ -134,6 +141,15 @@ final class Supervisor {
     self.pool = pool
     metrics.register { [pool] in pool.metrics() }
     cell.observe { [pool] in pool.wake() }
+    passthrough = try Self.orSystemError("passthrough") {
+      [cell, log, logWriter] () throws(SystemError) in
+      guard let settings = configuration.passthrough else { return nil }
+      return try PassthroughServer(
+        settings, listeners: sockets.filter { $0.endpoint.name == .passthrough }.map(\.socket),
+        threads: configuration.workers, cell: cell, limits: pool.sharedLimits,
+        requestSlot: pool.requestEviction, log: log, accessLog: logWriter)
+    }
+    if let passthrough { metrics.register { passthrough.metrics } }
   }
 
   /// Serves until a signal stops the process.
@@ -147,6 +163,7 @@ final class Supervisor {
       try discovery.start()
       try credentials?.start()
       try pool.start()
+      try passthrough?.start()
     }
     service?.ready()
     disableLogIfAsked()
@@ -162,7 +179,7 @@ final class Supervisor {
     if let failure = pool.startFailure {
       throw StartupError(exitCode: .osError, message: "workers: \(failure)")
     }
-    let forceClosed = pool.forceClosedConnections
+    let forceClosed = pool.forceClosedConnections + (passthrough?.forceClosedConnections ?? 0)
     if forceClosed > 0 {
       log.warning(
         .requestsDropped, "stopped before all requests were finished",
@@ -199,6 +216,11 @@ final class Supervisor {
     if let credentials {
       try poller.add(credentials.reloaded.fileDescriptor, .read, token: Self.reloadedToken)
     }
+    if let passthrough {
+      try poller.add(passthrough.finished.fileDescriptor, .read, token: Self.relayFinishedToken)
+    }
+    var running = passthrough == nil ? 1 : 2
+    var areWorkersAlive = true
     while true {
       let times = [
         nextCheck, service?.nextWatchdog, drainDelayEnd, isForceClosing ? nil : shutdownDeadline,
@@ -207,32 +229,42 @@ final class Supervisor {
       let count = try poller.wait(until: times.min() ?? nextCheck)
       for index in 0..<count {
         switch poller.event(index).token {
-        case Self.finishedToken: return
+        case Self.finishedToken:
+          pool.finished.clear()
+          running -= 1
+          // The workers may have ended because one could not start.
+          if shutdownDeadline == nil { passthrough?.forceClose() }
+        case Self.relayFinishedToken:
+          passthrough?.finished.clear()
+          running -= 1
         case Self.reloadedToken: endReload()
         default: handle(try signals.next())
         }
       }
+      if running == 0 { return }
       advanceShutdown()
       if MonotonicTime.now() >= nextCheck {
         nextCheck = .now() + .seconds(1)
         let isDiscoveryAlive = discovery.check()
         credentials?.check()
         pool.check()
-        if isForceClosing, !pool.isAlive {
+        areWorkersAlive = passthrough?.checkHeartbeats() != false && pool.isAlive
+        if isForceClosing, !areWorkersAlive {
           exitWithoutWorkers(
             .threadAbandoned, "a worker is stuck; exiting without it",
             code: ExitCode.requestsDropped.rawValue)
         }
         var traffic = pool.traffic
+        traffic.passthrough = passthrough?.traffic
         traffic.lostLines = logWriter.droppedLines
         pulse.update { [traffic] in
           $0.renew(
-            areThreadsAlive: pool.isAlive && isDiscoveryAlive,
+            areThreadsAlive: areWorkersAlive && isDiscoveryAlive,
             hasFailedReload: credentials?.metrics.hasFailed ?? false,
             flaws: credentials?.metrics.warnings ?? [], traffic, at: .now())
         }
       }
-      service?.tick(readiness, connections: pool.traffic.connections, isAlive: pool.isAlive)
+      service?.tick(readiness, connections: pool.traffic.connections, isAlive: areWorkersAlive)
     }
   }
 
@@ -285,6 +317,7 @@ final class Supervisor {
   private func setDraining(_ isDraining: Bool) {
     drainingSince = isDraining ? .now() : nil
     pool.setDraining(isDraining)
+    passthrough?.setDraining(isDraining)
   }
 
   /// When the workers begin to drain; nil until a signal has stopped the process, and after that
@@ -305,10 +338,12 @@ final class Supervisor {
     let now = MonotonicTime.now()
     if let end = drainDelayEnd, now >= end {
       pool.stop()
+      passthrough?.stop()
       shutdownDeadline = now + configuration.limits.timeouts.shutdown
     } else if let end = shutdownDeadline, now >= end, !isForceClosing {
       log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
       pool.forceClose()
+      passthrough?.forceClose()
       isForceClosing = true
       // Workers that do not hang have until then to respond to their held requests.
       nextCheck = now + .seconds(1)

@@ -19,6 +19,8 @@ package struct DiscoveryConfiguration: Sendable {
   /// listed node that reports itself active.
   package var vanishGrace: Duration
   package var targets: TargetGuard
+  /// Whether to publish a `Route`, for the passthrough port.
+  package var findsRoutes = false
   /// This program's version, for `User-Agent`.
   package var version: String
 
@@ -58,7 +60,8 @@ package struct DiscoveryConfiguration: Sendable {
     switch source {
     case .consul(let source):
       let hosts = 1 + (source.verification == nil ? 0 : Self.reckonedNodes)
-      return Self.ownDescriptors + Self.descriptorsOfAName * hosts
+      let lookups = findsRoutes ? Self.descriptorsOfALookup * Resolver.threadsMax : 0
+      return Self.ownDescriptors + Self.descriptorsOfAName * hosts + lookups
     case .nodes(let urls): return Self.descriptors(for: urls, learned: 0)
     case .seeds(let urls, _): return Self.descriptors(for: urls, learned: SeedSource.leadersMax)
     }

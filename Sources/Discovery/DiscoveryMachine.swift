@@ -20,6 +20,9 @@ final class DiscoveryMachine {
   private var targetHosts = TargetHosts()
   private let probes: ProbeSettings?
   private let staleLimit: Duration
+  private let findsRoutes: Bool
+  /// The last description of the target, for its route. It outlives a deregistration.
+  private var routed: Member?
   private let context: SourceContext
   /// When each open request was sent.
   private var sentAt: [Query: MonotonicTime] = [:]
@@ -38,6 +41,7 @@ final class DiscoveryMachine {
     source = configuration.makeSource(context)
     probes = configuration.probeSettings
     staleLimit = configuration.staleLimit
+    findsRoutes = configuration.findsRoutes
     targets = configuration.targets
     membership = Membership(
       isRegistry: source.isRegistry, isProbed: probes != nil, grace: configuration.vanishGrace)
@@ -245,20 +249,42 @@ final class DiscoveryMachine {
     guard let current else { return }
     if !current.new.isSame(as: current.old) {
       // The target leads to another address now, and the node there has not responded yet.
-      publisher.publish(nil)
+      publish(nil, now: now)
     } else if current.new.node != current.old.node {
       // The same node, but clients reach it by another name now.
-      publisher.publish(current.new.claim.exclusion == nil ? current.new.node : nil)
+      publish(current.new.claim.exclusion == nil ? current.new.node : nil, now: now)
     }
   }
 
-  /// Has the names resolved that could be this redirector's own.
+  /// Has the names resolved that could be this redirector's own, or that a route may need.
   private func watchHosts() {
     let members = (membership.list?.members ?? []) + (prober?.nodes.map(\.member) ?? [])
     let urls = members.map(\.target) + members.compactMap(\.knownEndpoint?.peer)
-    let hosts = Set(urls.filter(targets.wantsAddresses).map(\.host))
+    var hosts = Set(urls.filter(targets.wantsAddresses).map(\.host))
+    if findsRoutes {
+      // Those of the standbys too, so that a failover waits for no lookup.
+      let likely = members.prefix(Resolver.threadsMax) + [routed].compactMap(\.self)
+      hosts.formUnion(likely.compactMap(Routing.name))
+    }
     targetHosts.replace(hosts)
     targets.found = targets.found.filter { hosts.contains($0.key) }
+  }
+
+  private func publish(_ node: ActiveNode?, now: Moment) {
+    guard findsRoutes else { return publisher.publish(node) }
+    let member = node.map { node in
+      prober?.node(at: node.target)?.member ?? membership.member(at: node.target)
+        ?? (routed?.target == node.target ? routed : nil) ?? Member(node)
+    }
+    if exchange(&routed, with: member)?.endpoint != member?.endpoint {
+      watchHosts()
+      // A node that was replaced has its old name at a new address.
+      if let name = member.flatMap(Routing.name) {
+        targetHosts.resolveAgain(name, now: now.monotonic)
+      }
+    }
+    publisher.publish(
+      node, routing: member.map { Routing($0, targets, hasLookedUp: targetHosts.hasTried) })
   }
 
   private func decide(now: Moment) {
@@ -273,14 +299,18 @@ final class DiscoveryMachine {
       nodes: nodes, published: publisher.published,
       isIncomplete: membership.isUnknown || !source.isComplete || prober?.isComplete == false)
     publisher.show(selection, membership.list, affinity)
-    guard case .publish(let node) = selection.decision else { return }
+    guard case .publish(let node) = selection.decision else {
+      // The target stays, but its route may have changed.
+      if let node = publisher.published { publish(node, now: now) }
+      return
+    }
     if let probed = node.flatMap({ prober?.node(at: $0.target) }),
       let old = affinity.follow(probed.clusterID)
     {
       publisher.clusterChanged(from: old, to: probed)
     }
     let isNew = node != publisher.published
-    publisher.publish(node)
+    publish(node, now: now)
     guard isNew else { return }
     membership.track(nil, now: now.monotonic)
     updateProbes(now: now)

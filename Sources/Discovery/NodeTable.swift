@@ -28,6 +28,7 @@ package struct NodeTable: Equatable, Sendable {
   /// Why there is no target; nil if there is one.
   package let reason: String?
   package let status: DiscoveryStatus
+  package let route: Route?
 
   /// As `https://host:port`.
   package var target: String? { node?.target.origin }
@@ -108,6 +109,7 @@ extension NodeTable {
     node = publisher.published
     reason = node == nil ? publisher.reason : nil
     status = publisher.status
+    route = publisher.route
     rows = publisher.views.map { Row($0, machine.selection, chosen: publisher.published) }
   }
 }

@@ -181,10 +181,11 @@ final class Publisher {
 
   // MARK: The target
 
-  func publish(_ node: ActiveNode?) {
+  /// - Parameter routing: nil without a node, or without a passthrough port.
+  func publish(_ node: ActiveNode?, routing: Routing? = nil) {
     let old = exchange(&published, with: node)
     if node != old { report() }
-    cell.publish(node)
+    publishRoute(routing)
     // Without the texts of failures, which may differ each time.
     let cause =
       node != nil
@@ -205,6 +206,25 @@ final class Publisher {
     let write = exchange(&hasFoundTarget, with: true) ? log.change : log.firstTarget
     write(.activeNodeChanged, "active vault node changed", metadata)
   }
+
+  /// Publishes the target together with its route, so that no relay sees one without the other.
+  private func publishRoute(_ routing: Routing?) {
+    var (route, error) = (Route?.none, String?.none)
+    switch (routing, published) {
+    case (.found(let addresses), let node?): route = Route(to: node.target, at: addresses)
+    case (.impossible(let reason), _): error = reason
+    default: break
+    }
+    cell.publish(published, route: route)
+    guard exchange(&status.routeError, with: error) != error else { return }
+    cell.report(status)
+    guard let error else { return }
+    log.error(
+      .passthroughUnroutable, "the passthrough port has no address for the active node",
+      metadata: ["reason": "\(error)"])
+  }
+
+  var route: Route? { cell.route }
 
   /// Why there is no target.
   var reason: String {

@@ -59,29 +59,4 @@ package struct Listener: Sendable {
     if !proxyProtocol.isOff { return .readingProxyHeader }
     return isTLS ? .handshaking : .readingHead(.due)
   }
-
-  /// Whether a connection from `peer` must be refused, because it would need a PROXY header that
-  /// `peer` may not send.
-  func refusesHeader(from peer: SocketAddress) -> Bool {
-    !proxyProtocol.isOff && !proxyProtocol.sources.contains { $0.contains(peer) }
-  }
-}
-
-/// Whether connections begin with a PROXY header, and who may send one.
-package struct ProxyPolicy: Sendable {
-  /// Nil where no header is expected.
-  let parser: ProxyHeaderParser?
-  /// The addresses that may connect where a header is expected. All others are refused.
-  let sources: [AddressBlock]
-
-  /// No PROXY header is expected.
-  package static let off = ProxyPolicy(mode: .off, sources: [])
-
-  /// - Parameter sources: the load balancers' addresses.
-  package init(mode: ProxyProtocolMode, sources: [AddressBlock]) {
-    parser = ProxyHeaderParser(mode: mode)
-    self.sources = sources
-  }
-
-  var isOff: Bool { parser == nil }
 }

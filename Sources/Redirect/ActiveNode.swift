@@ -14,6 +14,19 @@ package struct ActiveNode: Hashable, Sendable {
   }
 }
 
+/// Where the passthrough port connects to while a node is the target.
+package struct Route: Equatable, Sendable {
+  package let target: RedirectTarget
+  /// At least one, in the order in which they are tried.
+  package let addresses: [SocketAddress]
+
+  package init(to target: RedirectTarget, at addresses: [SocketAddress]) {
+    precondition(!addresses.isEmpty, "a route without an address")
+    self.target = target
+    self.addresses = addresses
+  }
+}
+
 /// Where clients are sent. Scheme, host and port are valid, and can be written into a response as
 /// they are.
 package struct RedirectTarget: Hashable, Sendable {
@@ -103,8 +116,12 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var nodes: [NodeReport] = []
   /// The IDs of clusters that are among the nodes, and get no clients.
   package var otherClusters: [String] = []
+  /// Why there is no `Route` to the target.
+  package var routeError: String?
   /// Whether a node is probed before it becomes the target.
   package let isVerified: Bool
+
+  var sealedNodes: Set<String> { Set(nodes.filter { $0.state == .sealed }.map(\.address)) }
 
   /// The most bytes of `lastError`.
   package static let errorBytesMax = 256

@@ -21,6 +21,7 @@ package final class ActiveNodeCell: Sendable {
     var said: ActiveNodeSnapshot
     /// What is shown in its place while its thread hangs.
     var shown: ActiveNodeSnapshot?
+    var route: Route?
     /// The last changes of what is shown, the oldest first.
     var changes: [ActiveNodeSnapshot.Change] = []
 
@@ -39,10 +40,11 @@ package final class ActiveNodeCell: Sendable {
   ///
   /// - Returns: whether something changed. If so, the observers have been called on this thread.
   @discardableResult
-  package func publish(_ node: ActiveNode?) -> Bool {
+  package func publish(_ node: ActiveNode?, route: Route? = nil) -> Bool {
     let now = time.now()
     let isNew = snapshots.withLock { snapshots in
-      guard snapshots.said.since == nil || snapshots.said.node != node else { return false }
+      let isNewRoute = exchange(&snapshots.route, with: route) != route
+      guard snapshots.said.since == nil || snapshots.said.node != node else { return isNewRoute }
       snapshots.said.replace(with: node, at: now)
       snapshots.shown?.replace(with: node, at: now)
       snapshots.noteChange(at: now)
@@ -54,13 +56,20 @@ package final class ActiveNodeCell: Sendable {
     return isNew
   }
 
+  /// Nil while no node is active.
+  package var route: Route? { snapshots.withLock { $0.current.node == nil ? nil : $0.route } }
+
+  /// As `host:port`.
+  package var sealedNodes: Set<String> { snapshots.withLock { $0.said.status }.sealedNodes }
+
   /// Updates the status of discovery. The active node stays as it is.
   package func report(_ status: DiscoveryStatus) {
-    snapshots.withLock { snapshots in
-      snapshots.said.status = status
+    let old = snapshots.withLock { snapshots in
       // What is shown in its place must not be older, or a node that was just found would expire.
       snapshots.shown?.status.lastKnown = status.lastKnown
+      return exchange(&snapshots.said.status, with: status)
     }
+    if old.nodes != status.nodes, old.sealedNodes != status.sealedNodes { wakeObservers() }
   }
 
   /// Overrides the status while its thread hangs and cannot do so itself. It does nothing if that
@@ -102,7 +111,7 @@ package final class ActiveNodeCell: Sendable {
     }
   }
 
-  /// Calls `observer` after each change of the node, on the publisher's thread and without any lock
+  /// Calls `observer` after each change of the node, its route or `sealedNodes`, on the publisher's thread and without any lock
   /// held. It is meant for wakeups.
   package func observe(_ observer: @escaping @Sendable () -> Void) {
     observers.withLock { $0.append(observer) }

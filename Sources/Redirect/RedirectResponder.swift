@@ -35,7 +35,7 @@ package final class RedirectResponder: Responder {
       return write(health(head.method, context), context, &output)
     }
     if let hazard = UnsafeRedirect(head, bytes), !settings.allowsUnsafeRedirects {
-      _ = write(.error(421, hazard.message), context, &output)
+      _ = write(refusal(of: hazard), context, &output)
       return .rejected(status: 421, reason: hazard.rawValue)
     }
     guard let target else {
@@ -71,6 +71,13 @@ package final class RedirectResponder: Responder {
       "Allow: GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, LIST, SCAN\r\n"
     let error = Response.error(status, message, fields: status == 405 ? allowed : "")
     _ = write(error, context, &output)
+  }
+
+  private func refusal(of hazard: UnsafeRedirect) -> Response {
+    guard let port = settings.passthroughPort else { return .error(421, hazard.message) }
+    let text =
+      "\(hazard.message) Or use this redirector's passthrough port, \(port), where it works."
+    return Response(status: 421, fields: "", body: Array("{\"errors\":[\"\(text)\"]}\n".utf8))
   }
 
   private func adoptNode() {
@@ -127,6 +134,8 @@ package struct RedirectSettings: Sendable {
   package var healthStale: Duration
   /// Redirects an `UnsafeRedirect` like any other request.
   package var allowsUnsafeRedirects: Bool
+  /// Named in the response to an `UnsafeRedirect`.
+  package var passthroughPort: UInt16?
   /// Called on a worker's thread when a request's `Host` is the active node itself, which is a
   /// redirect loop: once for each published node and responder, so up to once for each worker and
   /// listener.

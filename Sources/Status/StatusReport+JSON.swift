@@ -87,6 +87,13 @@ extension StatusReport {
     json.member("open", Int64(traffic.heldRequests))
     json.member("max", Int64(setup.heldMax))
     json.close("}")
+    if let relay = traffic.passthrough {
+      json.open("{", key: "passthrough")
+      json.member("open", Int64(relay.connections))
+      json.member("held", Int64(relay.held))
+      json.member("total", Int64(clamping: relay.accepted))
+      json.close("}")
+    }
     json.open("{", key: "unsafe_redirects_refused")
     for tally in unsafeRedirects {
       json.member(tally.reason.rawValue, Int64(clamping: tally.count))

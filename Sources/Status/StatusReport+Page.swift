@@ -130,6 +130,14 @@ extension StatusReport {
 
       """
     }
+    let passthrough: HTML =
+      traffic.passthrough.map { relay in
+        """
+        <div><dt>Passthrough</dt><dd><b>\(grouped(Int64(relay.connections)))</b> open
+        <small>\(grouped(Int64(relay.held))) held, \(grouped(Int64(clamping: relay.accepted))) in total</small></dd></div>
+
+        """
+      } ?? ""
     return """
       <section aria-labelledby="clients">
       <h2 id="clients">Clients</h2>
@@ -138,7 +146,7 @@ extension StatusReport {
       <small>limit \(grouped(Int64(setup.connectionsMax)))</small></dd></div>
       <div><dt>Held requests</dt><dd><b>\(grouped(Int64(traffic.heldRequests)))</b> waiting
       <small>limit \(grouped(Int64(setup.heldMax)))</small></dd></div>
-      \(rate("Redirects") { $0.redirects })\(rate("TLS handshakes") { $0.handshakes })</dl>
+      \(rate("Redirects") { $0.redirects })\(rate("TLS handshakes") { $0.handshakes })\(passthrough)</dl>
       <p class="note">Rates are averaged over the last minute.</p>
       </section>
       """

@@ -57,7 +57,15 @@ extension StatusReport {
       let text = "Draining or shutting down: health checks fail"
       found.append(Problem(severity: .warning, text: text))
     }
-    let open = pulse.traffic.latest.connections
+    if let error = snapshot.status.routeError {
+      let text = "The passthrough port has no address for the active node: \(error)"
+      found.append(Problem(severity: .alarm, text: text))
+    } else if pulse.traffic.perSecond({ $0.passthrough?.unserved ?? 0 }) > 0 {
+      let text = "Passthrough connections were closed without reaching a node; see the log"
+      found.append(Problem(severity: .warning, text: text))
+    }
+    let open =
+      pulse.traffic.latest.connections + (pulse.traffic.latest.passthrough?.connections ?? 0)
     if open * 10 >= setup.connectionsMax * 9 {
       let text = "Near the connection limit: \(open) of \(setup.connectionsMax)"
       found.append(Problem(severity: .warning, text: text))

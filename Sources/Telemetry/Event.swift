@@ -24,6 +24,9 @@ package enum Event: String, CaseIterable, Sendable {
 
   // Clients
   case access
+  case passthrough
+  case passthroughConnectFailed = "passthrough_connect_failed"
+  case passthroughUnroutable = "passthrough_unroutable"
   case connectionClosed = "connection_closed"
   case tlsFailed = "tls_failed"
   case unsafeRedirectRefused = "unsafe_redirect_refused"

@@ -22,7 +22,8 @@ package struct LogLine {
 
   /// The keys whose values are whole numbers in each line. In JSON these have no quotes.
   package static let numbers: Set<String> = [
-    "bytes_each", "clients_lost", "conn", "connections", "dur_us", "left_out", "lines", "pid",
+    "bytes_each", "bytes_to_client", "bytes_to_node", "clients_lost", "conn", "connections",
+    "dur_us", "left_out", "lines", "pid",
     "requests", "status", "suppressed", "workers",
   ]
 

@@ -105,12 +105,12 @@ package final class Counters<Label: Sendable>: Sendable {
       "a label type must be an enum without payloads")
   }
 
-  /// Adds 1 to the counter of `label`. Only the owning thread may call this.
+  /// Adds to the counter of `label`; a negative amount only to a gauge. Only the owning thread may call this.
   @inlinable
-  package func add(_ label: Label) {
+  package func add(_ label: Label, _ amount: Int = 1) {
     let index = Self.index(label)
     let value = counts[index].load(ordering: .relaxed)
-    counts[index].store(value &+ 1, ordering: .relaxed)
+    counts[index].store(value &+ UInt64(truncatingIfNeeded: amount), ordering: .relaxed)
   }
 
   /// Sets the counter of `label`, for a gauge. Only the owning thread may call this.

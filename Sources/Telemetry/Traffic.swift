@@ -19,6 +19,24 @@ package struct Traffic: Equatable, Sendable {
   /// Lines of the log that were lost since the start.
   package var lostLines: UInt64 = 0
 
+  /// Nil without a passthrough port.
+  package var passthrough: Passthrough?
+
+  package struct Passthrough: Equatable, Sendable {
+    /// Open now, and of these the ones that wait for an active node.
+    package let connections: Int
+    package let held: Int
+    /// Since the start: all connections, and those that were closed without reaching a node.
+    package let accepted: UInt64
+    package let unserved: UInt64
+
+    package init(connections: Int, held: Int, accepted: UInt64, unserved: UInt64) {
+      (self.connections, self.held, self.accepted, self.unserved) = (
+        connections, held, accepted, unserved
+      )
+    }
+  }
+
   /// Nothing yet.
   package init() {}
 }

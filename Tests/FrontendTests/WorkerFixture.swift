@@ -1,5 +1,6 @@
 import Glibc
 import HTTP1
+import ProxyProtocol
 import Sys
 import Telemetry
 import Testing

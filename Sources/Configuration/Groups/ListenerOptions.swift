@@ -31,7 +31,7 @@ struct ListenerOptions: ParsableArguments {
   @Option(
     "Serve only /vault-redirector-health over plain HTTP on this address, which may be public, so "
       + "that health checks never queue behind clients. (default: off)")
-  var healthListen: ListenAddress?
+  var healthListen: TCPAddress?
 
   func proxyPolicy() throws(StartupError) -> ProxyPolicy {
     if proxyProtocol.value == .off { return .off }

@@ -42,6 +42,21 @@ enum ListenAddress: OptionValue {
   }
 }
 
+/// A `ListenAddress` that other hosts can reach.
+struct TCPAddress: OptionValue {
+  static let valueName = ListenAddress.valueName
+  static let expected =
+    "an address and port such as 127.0.0.1:9090 or :9090; it cannot be a Unix socket"
+  let value: ListenAddress
+
+  init?(argument: String) {
+    guard !argument.hasPrefix("unix:"), let value = ListenAddress(argument: argument) else {
+      return nil
+    }
+    self.value = value
+  }
+}
+
 struct Network: OptionValue {
   static let valueName = "cidr"
   static let expected = "an IP address or a CIDR block"

@@ -18,6 +18,7 @@ package func diagnose(
       listensOnLoopback: configuration.endpoints.allSatisfy {
         $0.name != .public || $0.address.isLoopback
       }),
+    PassthroughCheck(settings: configuration.passthrough, table: table),
   ]
   let warnings = configuration.warnings.map {
     CheckResult.warn("configuration", $0, remedy: "correct the setting; see --check-config")

@@ -29,6 +29,7 @@ extension MemberList {
         ActiveNode(target: target, name: names[index]),
         .known(NodeEndpoint(target, registered: address)), claim: claims[index])
       member.revision = instances[index].modifyIndex
+      member.registeredAddress = instances[index].ipAddress
       members.append(member)
     }
     entries = instances.indices.map { index in
@@ -41,6 +42,14 @@ extension MemberList {
 }
 
 extension ServiceEntry {
+  /// The service's address if it is numeric, else the node's.
+  fileprivate var ipAddress: SocketAddress? {
+    guard let port = UInt16(exactly: port) else { return nil }
+    return [serviceAddress, nodeAddress].lazy.compactMap {
+      SocketAddress(numeric: $0.clipped(to: 64), port: port)
+    }.first
+  }
+
   /// How many checks pass, or the names of those that do not.
   fileprivate var checksSummary: String {
     let failing = checks.filter { $0.status != "passing" }.prefix(10)

@@ -1,4 +1,5 @@
 import Redirect
+import Sys
 
 /// A Vault node, as any source describes it.
 struct Member: Equatable, Sendable {
@@ -9,6 +10,8 @@ struct Member: Equatable, Sendable {
   var claim = Claim.none
   /// Higher for a newer claim.
   var revision: UInt64 = 0
+  /// Its IP address and port in a registry.
+  var registeredAddress: SocketAddress?
   /// The operator has named its address, so it is probed even if it is excluded.
   var isConfigured = false
   /// False for the current target once its source no longer lists it.

@@ -35,6 +35,22 @@ package struct TargetGuard: Sendable {
     return "\(target.authority) is outside --allow-target"
   }
 
+  /// Why the passthrough port must not connect to `address`; nil if it may.
+  ///
+  /// - Parameter name: the host that it was resolved from, which `--allow-target` may permit instead.
+  func rejection(ofDialing address: SocketAddress, named name: String?) -> String? {
+    // The kernel takes the unspecified address for this host.
+    let isOurs = listeners.contains {
+      $0.port == address.port && (address.isUnspecified || isAddress(address, of: $0))
+    }
+    if isOurs { return "\(address) is this redirector's own listener" }
+    let hosts = [address.host, name].compactMap(\.self)
+    guard let allowed, !allowed.contains(where: { hosts.contains(where: $0.matches) }) else {
+      return nil
+    }
+    return "\(address) is outside --allow-target"
+  }
+
   /// The member, excluded if it is forbidden.
   func applied(to member: Member) -> Member {
     guard member.claim.exclusion?.reason != .seed,

@@ -3,8 +3,8 @@ package import Sys
 
 // What `TargetGuard` needs to tell whether a target is this redirector itself.
 
-/// The target names to look up, because only their addresses tell whether a target is this
-/// redirector.
+/// The target names to resolve: their addresses tell whether a target is this redirector, and where
+/// the passthrough port connects to.
 ///
 /// Pure logic: the caller passes in times and does the lookups.
 struct TargetHosts {
@@ -12,20 +12,22 @@ struct TargetHosts {
   static let interval = LocalHosts.interval
 
   private var lookups: [String: LookupSchedule] = [:]
+  private var tried: Set<String> = []
 
   /// Sets the names to look up.
   mutating func replace(_ names: Set<String>) {
     lookups = lookups.filter { names.contains($0.key) }
+    tried.formIntersection(names)
     for name in names where lookups[name] == nil { lookups[name] = .due(.zero) }
   }
 
   /// When the next lookup is due; nil if none is.
   var nextAt: MonotonicTime? { lookups.values.compactMap(\.dueAt).min() }
 
-  /// Whether each name has been looked up. The first lookup is due at zero, the next ones later.
-  var isComplete: Bool {
-    lookups.values.allSatisfy { lookup in lookup.dueAt.map { $0 > .zero } ?? false }
-  }
+  var isComplete: Bool { tried.count == lookups.count }
+
+  /// Whether a lookup of this name has ended.
+  func hasTried(_ name: String) -> Bool { tried.contains(name) }
 
   /// The lookups that are due. The caller passes each query to `take`.
   mutating func due(now: MonotonicTime) -> [DNSQuery] {
@@ -39,8 +41,12 @@ struct TargetHosts {
     for name in lookups.keys { lookups[name]?.hurry(to: now) }
   }
 
+  mutating func resolveAgain(_ name: String, now: MonotonicTime) { lookups[name]?.hurry(to: now) }
+
   /// Notes that a lookup has ended.
   mutating func take(_ query: DNSQuery, now: MonotonicTime) {
+    guard lookups[query.host] != nil else { return }
+    tried.insert(query.host)
     lookups[query.host]?.settle(now: now, next: now + Self.interval)
   }
 }

@@ -30,7 +30,7 @@ struct HandshakeStage {
   mutating func start() -> Step {
     if endpoint.listener.proxyProtocol.isOff { return admit() ? .wait : .close(.addressLimit) }
     // Only the header names the client, so it is admitted after that.
-    guard endpoint.listener.refusesHeader(from: peer.address) else { return .wait }
+    guard endpoint.listener.proxyProtocol.refuses(peer.address) else { return .wait }
     context.counts.events.add(.refusedProxySource)
     context.log.proxySourceRefused(peer, now: context.now)
     return .close(.proxyHeader)

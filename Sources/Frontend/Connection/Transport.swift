@@ -147,7 +147,12 @@ final class Transport {
     case (_, .complete): isReadable = socket.isReadable
     default: break
     }
-    return (result, parsed)
+    return switch result {
+    case .bytes: (.bytes, parsed)
+    case .wouldBlock: (.wouldBlock, nil)
+    case .endOfStream: (.endOfStream, nil)
+    case .failed: (.failed(.reset, nil), nil)
+    }
   }
 
   // MARK: Sending

@@ -113,6 +113,7 @@ final class Worker: ConnectionSink {
       retries = (connections.tokens(.held) + connections.tokens(.heldHalfClosed))[...]
     }
     acceptor.relieveSaturation(into: self)
+    context.capacity.serveEvictionRequest(evict)
     switch state.stage {
     case .running, .draining: break
     case .stopping: beginStop()

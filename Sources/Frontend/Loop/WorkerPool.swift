@@ -78,6 +78,12 @@ package final class WorkerPool: Sendable {
   /// `finished` is signalled.
   package var startFailure: SystemError? { failure.withLock { $0 } }
 
+  /// The limits of the public listeners, which come first.
+  package var sharedLimits: SharedLimits { groups[0].capacity.shared }
+
+  /// Evicts an idle connection of theirs if all slots are taken.
+  package func requestEviction() { groups[0].capacity.requestEviction() }
+
   /// Wakes every worker, because something was published that a held request may wait for.
   package func wake() {
     for control in controls { control.announce() }

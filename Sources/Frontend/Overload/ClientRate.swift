@@ -1,18 +1,6 @@
 import Sys
 import Synchronization
 
-/// What per-client limits apply to: an IPv4 address, or the /64 of an IPv6 address, because one
-/// host commonly has a whole /64 (RFC 6177).
-struct ClientKey: Hashable {
-  private let bits: UInt64
-  private let family: SocketAddress.Family
-
-  init(_ address: SocketAddress) {
-    bits = address.high
-    family = address.family
-  }
-}
-
 /// A client's priority in the `HandshakeQueue`.
 enum ClientClass {
   /// A light client that has recently fetched the health path. If a load balancer's checks fail, it

@@ -5,21 +5,40 @@ import Synchronization
 final class ConnectionLimits: Sendable {
   let slots: Semaphore
   let holds: Semaphore
-  let connectionsPerClient: PerClient
-  let handshakesPerClient: PerClient
+  let connectionsPerClient: PerClientSemaphore
+  let handshakesPerClient: PerClientSemaphore
   let rates: ClientRate
   private let workers: [Wakeup]
   private let saturated = Atomic(false)
+  private let wantsEviction = Atomic(false)
 
   /// - Parameter workers: the wakeup of each.
   init(_ capacity: FrontendLimits.Capacity, hasTLS: Bool, workers: [Wakeup]) {
     slots = Semaphore(capacity.connections)
     holds = Semaphore(capacity.heldRequests)
-    connectionsPerClient = PerClient(capacity.connectionsPerClient)
-    handshakesPerClient = PerClient(capacity.handshakesPerClient)
+    connectionsPerClient = PerClientSemaphore(capacity.connectionsPerClient)
+    handshakesPerClient = PerClientSemaphore(capacity.handshakesPerClient)
     // Only handshakes are queued by class.
     rates = hasTLS ? ClientRate() : ClientRate(buckets: 1)
     self.workers = workers
+  }
+
+  var shared: SharedLimits {
+    SharedLimits(slots: slots, holds: holds, connectionsPerClient: connectionsPerClient)
+  }
+
+  /// Asks for a slot on behalf of another user of `shared`.
+  func requestEviction() {
+    wantsEviction.store(true, ordering: .releasing)
+    for worker in workers { worker.signal() }
+  }
+
+  /// - Parameter evict: false if this worker has nothing to evict. The request then stays for others.
+  func serveEvictionRequest(_ evict: () -> Bool) {
+    guard wantsEviction.exchange(false, ordering: .acquiringAndReleasing),
+      slots.inUse >= slots.limit
+    else { return }
+    if !evict() { wantsEviction.store(true, ordering: .releasing) }
   }
 
   /// One worker's share of `count`; at least 1.
@@ -36,55 +55,4 @@ final class ConnectionLimits: Sendable {
   }
 
   func endSaturation() { saturated.store(false, ordering: .releasing) }
-
-  /// A counting semaphore that never blocks.
-  final class Semaphore: Sendable {
-    let limit: Int
-    private let count = Atomic<Int>(0)
-
-    fileprivate init(_ limit: Int) {
-      self.limit = limit
-    }
-
-    var inUse: Int { count.load(ordering: .relaxed) }
-
-    func tryAcquire() -> Bool {
-      if count.wrappingAdd(1, ordering: .relaxed).newValue <= limit { return true }
-      release()
-      return false
-    }
-
-    func release() { count.wrappingSubtract(1, ordering: .relaxed) }
-  }
-
-  /// A semaphore for each client. With a limit of 0, it counts nothing and refuses nobody.
-  final class PerClient: Sendable {
-    private let limit: Int
-    private let counts = Mutex<[ClientKey: Int]>([:])
-
-    fileprivate init(_ limit: Int) {
-      self.limit = limit
-    }
-
-    var inUse: Int { counts.withLock { $0.values.reduce(0, +) } }
-
-    func tryAcquire(_ address: SocketAddress) -> Bool {
-      guard limit > 0 else { return true }
-      let client = ClientKey(address)
-      return counts.withLock { counts in
-        guard counts[client, default: 0] < limit else { return false }
-        counts[client, default: 0] += 1
-        return true
-      }
-    }
-
-    func release(_ address: SocketAddress) {
-      guard limit > 0 else { return }
-      let client = ClientKey(address)
-      counts.withLock { counts in
-        let left = counts[client, default: 0] - 1
-        counts[client] = left > 0 ? left : nil
-      }
-    }
-  }
 }

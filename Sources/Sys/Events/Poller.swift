@@ -33,6 +33,8 @@ package struct PollEvent: Sendable {
   package let token: UInt64
   /// There is something to read, or both directions are closed (EPOLLIN, EPOLLHUP).
   package let isReadable: Bool
+  /// There is room to write (EPOLLOUT).
+  package let isWritable: Bool
   /// The socket has an error (EPOLLERR): the peer reset the connection or is unreachable.
   package let isBroken: Bool
   /// Both directions are closed (EPOLLHUP). Bytes that arrived earlier may still be there to read.
@@ -138,7 +140,7 @@ package final class Poller {
     return PollEvent(
       token: unsafe event.data.u64,
       isReadable: flags & (EPOLLIN.rawValue | EPOLLHUP.rawValue) != 0,
-      isBroken: flags & EPOLLERR.rawValue != 0,
+      isWritable: flags & EPOLLOUT.rawValue != 0, isBroken: flags & EPOLLERR.rawValue != 0,
       isShutDown: flags & EPOLLHUP.rawValue != 0,
       isHangup: flags & EPOLLRDHUP.rawValue != 0)
   }

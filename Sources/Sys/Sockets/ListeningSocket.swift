@@ -81,7 +81,7 @@ package final class ListeningSocket: Sendable {
 
   /// Sets the options that accepted sockets inherit: responses are sent at once, and the kernel
   /// finds dead peers.
-  private static func prepareConnections(
+  static func prepareConnections(
     of fd: Int32, _ buffers: SocketBuffers?
   ) throws(SystemError) {
     try setOption(fd, Int32(IPPROTO_TCP), TCP_NODELAY, 1)

@@ -167,11 +167,16 @@ package struct StreamSocket: ~Copyable {
         fileDescriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT,
         Int32(clamping: max(1, timeout.nanoseconds / 1_000_000)))
     } else {
-      var discards = linger(l_onoff: 1, l_linger: 0)
-      // The kernel reads the structure. As in `cork`, an error does not matter.
-      _ = unsafe setsockopt(
-        fileDescriptor, SOL_SOCKET, SO_LINGER, &discards, socklen_t(MemoryLayout<linger>.size))
+      resetOnClose()
     }
+  }
+
+  /// Makes the close discard unsent bytes, and send a reset (SO_LINGER, socket(7)).
+  package func resetOnClose() {
+    var discards = linger(l_onoff: 1, l_linger: 0)
+    // The kernel reads the structure. As in `cork`, an error does not matter.
+    _ = unsafe setsockopt(
+      fileDescriptor, SOL_SOCKET, SO_LINGER, &discards, socklen_t(MemoryLayout<linger>.size))
   }
 
   /// Sends FIN. Reading still works.

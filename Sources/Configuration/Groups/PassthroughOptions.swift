@@ -1,0 +1,50 @@
+import ArgumentParser
+import Passthrough
+import ProxyProtocol
+
+struct PassthroughOptions: ParsableArguments {
+  enum Header: String, CaseIterable {
+    case off, v1, v2
+  }
+
+  @Option(
+    "Relay TCP connections on this address to the active node, for clients that cannot follow a "
+      + "redirect. They may take half of --max-connections. (default: off)")
+  var passthroughListen: TCPAddress?
+
+  @Option("Version of the PROXY protocol header that gives Vault the client's address.")
+  var passthroughProxyProtocol = Word(value: Header.off)
+
+  @Option("Idle timeout of a relayed connection.")
+  var passthroughIdleTimeout = TimeLimit(seconds: 3600)
+}
+
+extension PassthroughSettings {
+  init(_ options: Options, inbound: ProxyPolicy) {
+    self.init()
+    self.inbound = inbound
+    outbound = [.v1: .v1, .v2: .v2][options.passthrough.passthroughProxyProtocol.value]
+    idleTimeout = options.passthrough.passthroughIdleTimeout.value
+    proxyHeaderTimeout = options.timeouts.proxyHeaderTimeout.value
+    lingerTimeout = options.timeouts.lingerTimeout.value
+    hold = options.failover.hold.value
+    logsConnections = options.logging.accessLog.value
+  }
+
+  func warnings(hasClientCA: Bool) -> [String] {
+    let address =
+      "--passthrough-proxy-protocol: is off, so Vault sees this host's address for all passthrough "
+      + "clients, in its audit log and in CIDR restrictions"
+    let certificates =
+      "--client-ca: does not apply to the passthrough port, where TLS ends at Vault"
+    return (outbound == nil ? [address] : []) + (hasClientCA ? [certificates] : [])
+  }
+
+  /// For `--check-config`.
+  func summary(at endpoints: [Endpoint]) -> String {
+    let addresses = endpoints.filter { $0.name == .passthrough }.map(\.address.description)
+    return "passthrough: \(addresses.joined(separator: ", ")), "
+      + "PROXY header to Vault: \(outbound.map { "\($0)" } ?? "off"), "
+      + "idle timeout \(Delay(value: idleTimeout).defaultValueDescription)"
+  }
+}

@@ -1,0 +1,82 @@
+import Sys
+
+/// One direction of a relayed connection.
+///
+/// It has no buffer. It peeks at the source, and consumes only the bytes that the destination has
+/// taken. So backpressure is the kernel's, and no byte stays here between two calls.
+struct Flow {
+  /// The socket that has failed.
+  enum Failure { case source, destination }
+
+  enum State {
+    case reading
+    /// The destination's send buffer is full.
+    case blocked
+    /// The end of the stream has been passed on.
+    case finished
+  }
+
+  /// The most blocks of one call, so that a bulk transfer does not delay other connections.
+  private static let blocksMax = 4
+
+  private(set) var state = State.reading
+  private(set) var bytes = 0
+
+  /// Relays what has arrived. The poller reports the source again if more is left.
+  ///
+  /// - Parameter passesEnd: false if the source was reset, which its end must not hide.
+  mutating func pump(
+    from source: Peer, to destination: Peer, _ pool: BufferPool, passesEnd: Bool
+  ) -> Failure? {
+    if state == .finished { return nil }
+    state = .reading
+    for _ in 0..<Self.blocksMax {
+      let (peeked, sent) = pool.withScratch(atLeast: BufferPool.blockBytes) { block in
+        let peeked = source.socket.peek(into: &block)
+        return (peeked, block.isEmpty ? .wouldBlock : destination.socket.send(block.span))
+      }
+      switch (peeked, sent) {
+      case (.wouldBlock, _): return nil
+      case (.endOfStream, _) where passesEnd:
+        destination.socket.shutdownWriting()
+        state = .finished
+        return nil
+      case (.endOfStream, _), (.failed, _): return .source
+      case (.bytes(let available), .bytes(let taken)):
+        bytes += taken
+        guard source.socket.discard(taken) == .bytes(taken) else { return .source }
+        if taken < available { state = .blocked }
+        if taken < BufferPool.blockBytes { return nil }
+      case (.bytes, .wouldBlock):
+        state = .blocked
+        return nil
+      case (.bytes, _): return .destination
+      }
+    }
+    return nil
+  }
+}
+
+/// One socket of a relayed connection. Releasing it closes the socket, which also ends its polling.
+final class Peer {
+  let socket: StreamSocket
+  private var registered: Interest?
+
+  init(_ socket: consuming StreamSocket) {
+    self.socket = socket
+  }
+
+  /// - Parameter interest: nil removes it from the poller, which would otherwise report a closed
+  ///   connection without end.
+  func poll(for interest: Interest?, with poller: Poller, token: UInt64) throws(SystemError) {
+    guard interest != registered else { return }
+    if let interest, registered == nil {
+      try poller.add(socket.fileDescriptor, interest, token: token)
+    } else if let interest {
+      try poller.modify(socket.fileDescriptor, interest, token: token)
+    } else {
+      try poller.remove(socket.fileDescriptor)
+    }
+    registered = interest
+  }
+}

@@ -1,0 +1,70 @@
+import Sys
+import Telemetry
+
+/// Why a relayed connection was closed. The raw value is in metrics and the log.
+enum RelayEnd: String, CaseIterable, Sendable {
+  /// Both sides have closed in order.
+  case completed
+  /// The client left before it sent anything, as in a TCP health check.
+  case noData = "no_data"
+  case clientReset = "client_reset"
+  case nodeReset = "node_reset"
+  case idleTimeout = "idle_timeout"
+  /// `--hold` has passed without an active node, or with one that accepts no connection.
+  case noActiveNode = "no_active_node"
+  case connectFailed = "connect_failed"
+  /// Over `--hold-max`.
+  case holdLimit = "hold_limit"
+  case addressLimit = "address_limit"
+  case proxyHeader = "proxy_header"
+  /// Retired, because its node is no longer the active one.
+  case nodeChanged = "node_changed"
+  /// Retired by a drain or a stop.
+  case shutdown
+  case shutdownTimeout = "shutdown_timeout"
+  case internalError = "internal_error"
+}
+
+/// The counters of one loop. It writes them, and any thread may read them.
+final class RelayCounts: Sendable {
+  enum Event: CaseIterable { case accepted, held, connectFailed, bytesToNode, bytesToClient }
+  enum State: String, CaseIterable { case connecting, held, relaying }
+
+  let events = Counters<Event>()
+  let open = Counters<State>()
+  let closed = Counters<RelayEnd>()
+}
+
+extension [RelayCounts] {
+  var families: [MetricFamily] {
+    let events = map(\.events)
+    func counter(_ name: String, _ event: RelayCounts.Event, _ help: String) -> MetricFamily {
+      MetricFamily(name, .counter, help: help, [MetricSample(events.sum(event))])
+    }
+    return [
+      counter("passthrough_connections_total", .accepted, "Accepted passthrough connections."),
+      counter("passthrough_holds_total", .held, "Connections that had to wait for an active node."),
+      counter("passthrough_connect_failures_total", .connectFailed, "Failed connects to the node."),
+      MetricFamily(
+        "passthrough_connections_active", .gauge, help: "Passthrough connections open now.",
+        map(\.open).samples { [("state", $0.rawValue)] }),
+      MetricFamily(
+        "passthrough_connections_closed_total", .counter, help: "Closed passthrough connections.",
+        map(\.closed).samples { [("reason", $0.rawValue)] }),
+      MetricFamily(
+        "passthrough_bytes_total", .counter, help: "Relayed bytes.",
+        [
+          MetricSample(events.sum(.bytesToNode), [("direction", "to_node")]),
+          MetricSample(events.sum(.bytesToClient), [("direction", "to_client")]),
+        ]),
+    ]
+  }
+
+  var traffic: Traffic.Passthrough {
+    let (open, closed) = (map(\.open), map(\.closed))
+    return Traffic.Passthrough(
+      connections: Int(RelayCounts.State.allCases.map(open.sum).reduce(0, +)),
+      held: Int(open.sum(.held)), accepted: UInt64(map(\.events).sum(.accepted)),
+      unserved: UInt64([.noActiveNode, .connectFailed, .holdLimit].map(closed.sum).reduce(0, +)))
+  }
+}

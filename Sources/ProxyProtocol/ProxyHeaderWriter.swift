@@ -1,0 +1,34 @@
+package import Sys
+
+extension ProxyHeader.Version {
+  /// The header for a TCP connection from `source` (§2.1, §2.2).
+  ///
+  /// - Parameter destination: where the client connected to. Both must be of one family, so an
+  ///   unknown one, or one of another family, is written as the unspecified address.
+  package func header(from source: SocketAddress, to destination: SocketAddress?) -> [UInt8] {
+    let isIPv4 = source.family == .ipv4
+    let port = destination?.port ?? 0
+    let unspecified =
+      isIPv4 ? SocketAddress(ipv4: 0, port: port) : SocketAddress(ipv6High: 0, low: 0, port: port)
+    let ends = [
+      source, destination?.family == source.family ? destination ?? unspecified : unspecified,
+    ]
+    guard self == .v2 else {
+      let words =
+        ["PROXY", isIPv4 ? "TCP4" : "TCP6"] + ends.map(\.host) + ends.map { "\($0.port)" }
+      return Array((words.joined(separator: " ") + "\r\n").utf8)
+    }
+    func bigEndian(_ value: UInt64, bytes: Int) -> [UInt8] {
+      (0..<bytes).reversed().map { UInt8(truncatingIfNeeded: value >> (8 * $0)) }
+    }
+    let addresses = ends.flatMap { end in
+      isIPv4
+        ? bigEndian(end.high >> 32, bytes: 4)
+        : bigEndian(end.high, bytes: 8) + bigEndian(end.low, bytes: 8)
+    }
+    let body = addresses + ends.flatMap { bigEndian(UInt64($0.port), bytes: 2) }
+    // The signature; version 2 and PROXY; the family and TCP; the length.
+    return Array("\r\n\r\n\0\r\nQUIT\n".utf8) + [0x21, isIPv4 ? 0x11 : 0x21, 0, UInt8(body.count)]
+      + body
+  }
+}

@@ -1,0 +1,41 @@
+import CLinux
+import Glibc
+
+extension StreamSocket {
+  /// Begins a TCP connection, with the options of accepted ones. It is writable when it has connected
+  /// or failed.
+  ///
+  /// - Throws: the error of the call that failed, such as connect(2) with ENETUNREACH.
+  package init(connectingTo address: SocketAddress, buffers: SocketBuffers) throws(SystemError) {
+    let domain = address.family == .ipv4 ? AF_INET : AF_INET6
+    let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
+    let descriptor = FileDescriptor(owning: try systemCall("socket") { socket(domain, type, 0) })
+    try ListeningSocket.prepareConnections(of: descriptor.rawValue, buffers)
+    // The pointer is used only during the call.
+    unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
+      if unsafe connect(descriptor.rawValue, pointer, length) == 0 { return }
+      let code = errno
+      if code != EINPROGRESS { throw SystemError("connect", code: code) }
+    }
+    self.init(descriptor: descriptor)
+  }
+
+  /// False while it is still connecting.
+  ///
+  /// - Throws: why it could not connect, or that the peer has closed already.
+  package func hasConnected() throws(SystemError) -> Bool {
+    var info = tcp_info()
+    var length = socklen_t(MemoryLayout<tcp_info>.size)
+    // The kernel writes at most `length` bytes into `info`, and below into `code`.
+    _ = try systemCall("getsockopt") {
+      unsafe getsockopt(fileDescriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &length)
+    }
+    if info.tcpi_state != TCP_CLOSE { return info.tcpi_state != TCP_SYN_SENT }
+    var code: Int32 = 0
+    length = socklen_t(MemoryLayout<Int32>.size)
+    _ = unsafe getsockopt(fileDescriptor, SOL_SOCKET, SO_ERROR, &code, &length)
+    throw SystemError("connect", code: code == 0 ? ECONNRESET : code)
+  }
+
+  package var localAddress: SocketAddress? { try? ListeningSocket.boundAddress(fileDescriptor) }
+}
