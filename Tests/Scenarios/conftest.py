@@ -188,7 +188,7 @@ def fake_node(certificates: Certificates) -> Iterator[Callable[..., StandInVault
 
 @pytest.fixture(scope="session")
 def every_metric(binary, certificates, vault, tmp_path_factory) -> Metrics:
-    """A scrape with every metric: of a run with Consul, client certificates and ticket keys."""
+    """A scrape with every metric: of a run with Consul, mutual TLS, tickets and passthrough."""
     directory = tmp_path_factory.mktemp("metrics")
     authority = Authority(directory / "clients")
     tickets = directory / "tickets"
@@ -198,10 +198,11 @@ def every_metric(binary, certificates, vault, tmp_path_factory) -> Metrics:
     words += ["-c", certificates.chain, "-k", certificates.key, "--ticket-key-file", tickets]
     words += ["--client-ca", authority.certificate, "--client-crl", authority.revocation_list()]
     words += ["-IS", "--verify-target", "--vault-cacert", certificates.ca, "--probe-timeout", "60"]
+    words += ["--passthrough-listen", "127.0.0.1:0"]
     with StandInConsul() as consul:
         consul.set([entry("vault-a", port=vault.port)])
         run = Redirector(
-            *words, consul.address, binary=binary, log=directory / "log", listeners=3)
+            *words, consul.address, binary=binary, log=directory / "log", listeners=4)
         try:
             run.wait_for_event("active_node_changed")
             return scrape(run)

@@ -239,7 +239,7 @@ need_tiers() {
     case $tier in
       default | vault | systemd | rivals) ;;
       slow) packages+=(haproxy:haproxy testssl.sh:testssl bsdextrautils) ;;
-      clients) packages+=(golang-go:go nodejs:node default-jdk-headless:javac) ;;
+      clients) packages+=(golang-go:go nodejs:node default-jdk-headless:javac chromium:chromium) ;;
       packaging) packages+=(haproxy:haproxy debhelper debootstrap lintian skopeo umoci) ;;
       *) die "no such tier: $tier" ;;
     esac

@@ -99,3 +99,12 @@ def wait_for_count(
         return wait_until(f"{name}{labels} = {count}", reached, interval=0.05)
     except TimeoutError as error:
         raise AssertionError(f"{error}: it is {last}") from None
+
+
+def wait_for_passthrough_closes(run: Redirector, **reasons: int) -> Metrics:
+    """Waits until passthrough connections have been closed for exactly these reasons."""
+    name = "passthrough_connections_closed_total"
+    wait_until(f"closes for {reasons}", lambda: scrape(run)(name) >= sum(reasons.values()), 30)
+    metrics = scrape(run)
+    assert metrics.nonzero(name, "reason") == reasons, metrics.nonzero(name, "reason")
+    return metrics

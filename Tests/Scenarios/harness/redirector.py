@@ -126,6 +126,11 @@ class Redirector:
         """The port of `--health-listen`."""
         return self._port_of("health")
 
+    @property
+    def passthrough_port(self) -> int:
+        """The port of `--passthrough-listen`."""
+        return self._port_of("passthrough")
+
     def _port_of(self, name: str) -> int:
         return next(listener.port for listener in self.listeners if listener.name == name)
 

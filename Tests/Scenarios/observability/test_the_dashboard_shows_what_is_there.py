@@ -8,7 +8,9 @@ from harness.certs import REPOSITORY
 from harness.promtool import TARGET_LABELS, play, series, written
 
 DASHBOARD = json.loads((REPOSITORY / "scripts/deploy/grafana/grafana-dashboard.json").read_text())
-PANELS = DASHBOARD["panels"]
+SCREEN = [panel for panel in DASHBOARD["panels"] if panel["type"] != "row"]
+ROWS = [panel for panel in DASHBOARD["panels"] if panel["type"] == "row"]
+PANELS = SCREEN + [panel for row in ROWS for panel in row["panels"]]
 # Those that Grafana 10 has without a plugin.
 BUILT_IN = {"stat", "timeseries", "state-timeline", "bargauge"}
 
@@ -51,14 +53,25 @@ def test_each_label_is_one_of_the_metrics(every_metric):
         assert used | set(re.findall(r"{{(\w+)}}", legend)) <= known, query
 
 
+def cells(panels) -> list[tuple[int, int]]:
+    return sorted(
+        cell for panel in panels for place in [panel["gridPos"]] for cell in itertools.product(
+            range(place["x"], place["x"] + place["w"]), range(place["y"], place["y"] + place["h"])))
+
+
 def test_the_panels_fill_one_screen():
     assert {panel["type"] for panel in PANELS} <= BUILT_IN
-    assert len({panel["id"] for panel in PANELS}) == len(PANELS)
-    cells = [
-        cell for panel in PANELS for place in [panel["gridPos"]] for cell in itertools.product(
-            range(place["x"], place["x"] + place["w"]), range(place["y"], place["y"] + place["h"]))]
+    assert len({panel["id"] for panel in PANELS + ROWS}) == len(PANELS + ROWS)
     # Grafana has 24 columns. 25 rows are what a screen of 1080 lines shows.
-    assert sorted(cells) == list(itertools.product(range(24), range(25)))
+    assert cells(SCREEN) == list(itertools.product(range(24), range(25)))
+
+
+def test_a_collapsed_row_shows_every_passthrough_metric(every_metric):
+    [row] = ROWS
+    assert (row["title"], row["collapsed"]) == ("Passthrough", True)
+    assert cells([row, *row["panels"]]) == list(itertools.product(range(24), range(25, 33)))
+    names = {name for name, *_ in series(every_metric) if "_passthrough_" in name}
+    assert names and set(re.findall(r"vault_redirector_\w+", json.dumps(row))) == names
 
 
 def test_the_data_source_can_be_chosen():
