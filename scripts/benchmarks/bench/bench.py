@@ -15,6 +15,7 @@ from collections.abc import Callable
 import chart
 import failover
 import figures
+import passthrough
 import publish
 import seed
 import servers
@@ -58,10 +59,11 @@ SCENARIOS = {
     "workers": Workers(),
     "unread": unread.UnreadLog(),
     "storm": storm.Storms(),
+    "passthrough": passthrough.Passthrough(),
 }
 if not HAS_POST_QUANTUM:
     del SCENARIOS["new13-hybrid"]
-ON_REQUEST = ("storm", "failover-openbao", "failover-vault")  # they take long
+ON_REQUEST = ("storm", "failover-openbao", "failover-vault", "passthrough")  # they take long
 BY_DEFAULT = [name for name in SCENARIOS if name not in ON_REQUEST]
 
 
@@ -190,7 +192,8 @@ def main() -> int:
         signal.signal(number, lambda *_: sys.exit(1))
     options = parse_options()
     allow_descriptors(65536)
-    if "ours" in options.servers or {"flat", "publish", "unread"} & set(options.scenarios):
+    needs_ours = {"flat", "publish", "unread", "passthrough"}
+    if "ours" in options.servers or needs_ours & set(options.scenarios):
         build_ours()
     machine = Machine()
     os.sched_setaffinity(0, {machine.client_core})

@@ -10,6 +10,8 @@ RATIO_GOALS = {
     "plain keep-alive": {"nginx": 1.1},
     "TLS keep-alive": {"nginx": 1.1},
     "new TLS 1.3 connection": {"nginx": 1.1},
+    "relayed request": {"haproxy": 1.1},
+    "relayed MiB": {"haproxy": 1.1},
 }
 
 TITLES = ("scenario", "server", "median [quartiles]", "requests/s")

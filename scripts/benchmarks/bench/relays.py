@@ -1,0 +1,101 @@
+"""The servers of the passthrough scenario: two TCP relays, and a fast node behind them."""
+
+import contextlib
+import http.client
+import os
+import shutil
+import string
+
+import servers
+
+RIVALS = servers.HERE.parents[2] / ".tools" / "rivals"
+MIB, GIB = 1 << 20, 1 << 30
+
+
+class SinglePortServer(servers.Server):
+    """Serves on `port` alone. It is ready when a health request there gets 200."""
+
+    @property
+    def port(self) -> int:
+        return int(self.tls_port)
+
+    def connect(self) -> http.client.HTTPConnection:
+        if self.setting.target.startswith("https:"):
+            context = self.setting.certificates.client_context()
+            return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=30, context=context)
+        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+
+    def _answers(self, tls: bool) -> bool:
+        if self.processes[0].poll() is not None:
+            raise RuntimeError(f"{self.name} exited: {(self.directory / 'log').read_text()}")
+        # Once for each node, so that a relay which also uses standbys is never ready.
+        return all(self._reaches_active_node() for _ in range(1 + len(self.setting.standbys)))
+
+    def _reaches_active_node(self) -> bool:
+        with contextlib.suppress(OSError), contextlib.closing(self.connect()) as client:
+            client.request("GET", "/v1/sys/health", headers={"X-Vault-Inconsistent": "fail"})
+            return client.getresponse().status == 200
+        return False
+
+
+class FastNode(SinglePortServer):
+    """nginx, with a small response under /v1/, and the sparse files /files/mib and /files/gib."""
+
+    name = "node"
+    backlog, connections = 4096, 16384
+
+    def commands(self) -> list[list[object]]:
+        files = self.directory / "files"
+        files.mkdir(exist_ok=True)
+        for name, size in ("mib", MIB), ("gib", GIB):
+            with (files / name).open("wb") as file:
+                file.truncate(size)
+        path = self.fill("nginx-node.conf")
+        return [["nginx", "-p", self.directory, "-c", path, "-e", self.directory / "error.log"]]
+
+
+class Relay(SinglePortServer):
+    """Relays to whichever of the setting's nodes is active, with one thread."""
+
+    @property
+    def nodes(self) -> list[str]:
+        return [self.setting.target, *self.setting.standbys]
+
+
+class Ours(Relay):
+    name = "ours"
+
+    def commands(self) -> list[list[object]]:
+        has_tls = self.setting.target.startswith("https:")
+        return [[
+            *servers.WITHOUT_CAPABILITIES, os.environ["REDIRECTOR_BINARY"], "--workers", 1,
+            "--bind", "127.0.0.1", "-P", self.plain_port,
+            "--passthrough-listen", f"127.0.0.1:{self.port}",
+            *(["--vault-cacert", self.setting.certificates.ca] if has_tls else []),
+            *(f"--vault-addr={node}" for node in self.nodes)]]
+
+
+class HAProxy(Relay):
+    """The HAProxy of scripts/compare: Debian 12's cannot keep the connections of its checks."""
+
+    name = "haproxy"
+
+    def commands(self) -> list[list[object]]:
+        tracking, checks = [], []
+        for number, node in enumerate(self.nodes):
+            scheme, _, address = node.partition("://")
+            server = f"  server node{number} {address}"
+            tls = f" ssl verify required ca-file {self.setting.certificates.ca}"
+            tracking.append(f"{server} track checks/node{number}")
+            checks.append(server + (tls if scheme == "https" else ""))
+        template = string.Template((servers.HERE / "haproxy-passthrough.cfg").read_text())
+        (self.directory / "haproxy.cfg").write_text(template.substitute(
+            LISTEN=f"127.0.0.1:{self.port}", SERVERS="\n".join(tracking), CHECKS="\n".join(checks)))
+        shutil.copy(servers.HERE / "haproxy-passthrough.lua", self.directory)
+        loader = next(RIVALS.glob("lib/*/ld-linux*"))
+        return [[
+            "env", "-C", self.directory, loader, "--library-path", loader.parent,
+            RIVALS / "sbin" / "haproxy", "-db", "-f", "haproxy.cfg"]]
+
+
+ALL = (Ours, HAProxy)
