@@ -308,9 +308,9 @@ final class Relay {
     phase = .closed(end)
     releaseHold()
     if hasClientPermit { context.limits.connectionsPerClient.release(clientAddress) }
-    for peer in [client, node] {
-      // The kernel sends what is left, but not for ever.
-      if resets {
+    for (peer, incoming) in [(client, toClient), (node, toNode)] {
+      // A reset would discard the rest of a complete stream. The kernel sends that, but not for ever.
+      if resets, incoming.state != .finished {
         peer?.socket.resetOnClose()
       } else {
         peer?.socket.limitLinger(to: Timeout(seconds: 60))

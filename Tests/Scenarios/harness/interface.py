@@ -82,6 +82,7 @@ def serving(binary, directory, certificates, consul):
     words = [
         "-vv", "-P", 0, "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--access-log", "on",
         "--health-listen", "127.0.0.1:0", "--log-format", "json", "--ticket-key-file", tickets,
+        "--passthrough-listen", "127.0.0.1:0",
         "-c", certificates.chain, "-k", certificates.key, "--client-verify", "optional",
         "--client-ca", authority.certificate, "--client-crl", authority.revocation_list(), *source]
     log = directory / "log"

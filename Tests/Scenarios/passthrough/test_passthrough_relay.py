@@ -110,6 +110,19 @@ def test_a_client_that_ignores_the_end_is_closed(relaying, node, ends):
     wait_for_passthrough_closes(run, idle_timeout=1)
 
 
+def test_a_complete_response_survives_the_linger_timeout(relaying, node, stack):
+    run = relaying(node, "--linger-timeout", "200ms")
+    client = stack.enter_context(socket.socket())
+    # Most of the response then waits in the relay's send buffer.
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    client.settimeout(30)
+    client.connect(("127.0.0.1", run.passthrough_port))
+    with node.accept() as server:
+        server.sendall(bytes(20_000))
+    wait_for_passthrough_closes(run, idle_timeout=1)
+    assert read_to_end(client) == bytes(20_000)
+
+
 def test_http_timeouts_do_not_apply(relaying, node, ends):
     run = relaying(node, "--keep-alive-timeout", "200ms", "--head-timeout", "200ms")
     client, server = ends(run)
