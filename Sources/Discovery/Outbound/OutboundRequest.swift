@@ -31,6 +31,9 @@ struct OutboundRequest: Sendable {
   /// `host:port`, with an IPv6 address in brackets.
   var authority: String { bracketed(host) + ":\(port)" }
 
+  /// Requests with the same value can share a connection.
+  var server: String { connectsTo ?? authority }
+
   var url: String { "\(usesTLS ? "https" : "http")://\(authority)\(path)" }
 
   /// The name for TLS to request and verify, if it differs from `host`. The connection still goes

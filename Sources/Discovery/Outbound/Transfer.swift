@@ -11,7 +11,7 @@ final class Transfer {
   /// The most bytes of header fields that are read: 64 KiB.
   static let fieldBytesMax = 64 << 10
 
-  private let request: OutboundRequest
+  let request: OutboundRequest
   let handle: UnsafeMutableRawPointer
   /// Identifies this transfer by its handle.
   var id: UInt { UInt(bitPattern: unsafe handle) }

@@ -23,7 +23,7 @@ final class TransferLoop {
   /// By the address of the transfer's handle.
   private var running: [UInt: (query: Query, transfer: Transfer)] = [:]
   /// The sockets of idle connections that are watched.
-  private var idle: [Query: Int32] = [:]
+  private var idle: [Query: (socket: Int32, server: String)] = [:]
   /// libcurl could not wait in the last iteration.
   private(set) var isFailing = false
 
@@ -53,7 +53,8 @@ final class TransferLoop {
   func start(_ request: OutboundRequest, for query: Query) {
     let transfer = Transfer(request)
     running[transfer.id] = (query, transfer)
-    idle[query] = nil
+    // The request may reuse any connection to its server, and its response is not that one's end.
+    idle = idle.filter { $0.value.server != request.server }
     let code = unsafe curl_multi_add_handle(multi, transfer.handle)
     precondition(code == CURLM_OK, "libcurl refuses a fresh handle")
   }
@@ -93,10 +94,10 @@ final class TransferLoop {
     // libcurl may have closed some of these sockets, which are dropped here. If a new socket has
     // the same descriptor, the worst result is one early probe: nothing is read here, and a socket is
     // watched once for each response.
-    idle = idle.filter { fcntl($0.value, F_GETFD) >= 0 }
+    idle = idle.filter { fcntl($0.value.socket, F_GETFD) >= 0 }
     let watched = Array(idle)
     var sockets = watched.map {
-      curl_waitfd(fd: $0.value, events: Int16(CURL_WAIT_POLLIN), revents: 0)
+      curl_waitfd(fd: $0.value.socket, events: Int16(CURL_WAIT_POLLIN), revents: 0)
     }
     // Rounded up, or the thread would spin during the last fraction of a millisecond.
     let milliseconds = Int32(
@@ -129,7 +130,9 @@ final class TransferLoop {
     while let handle = unsafe ccurl_finished(multi, &code) {
       guard let (query, transfer) = running[UInt(bitPattern: handle)] else { continue }
       let result = transfer.finish(code)
-      if case .success = result { idle[query] = transfer.keptSocket }
+      if case .success = result {
+        idle[query] = transfer.keptSocket.map { ($0, transfer.request.server) }
+      }
       remove(transfer)
       finished.append((query, result))
     }
