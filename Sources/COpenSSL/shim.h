@@ -19,6 +19,19 @@
 #error "vault-redirector needs OpenSSL 3.0 or newer"
 #endif
 
+/// An `ASN1_INTEGER`, `ASN1_TIME` or other `ASN1_STRING`. OpenSSL 4 makes these opaque, and Swift
+/// can then name a pointer to one only through such a typedef.
+typedef const ASN1_STRING *copenssl_asn1_string;
+
+/// The reason code of a CRL entry (RFC 5280 §5.3.1), or `CRL_REASON_NONE`.
+static inline long copenssl_revocation_reason(const X509_REVOKED *entry) {
+  if (!X509_REVOKED_get0_extensions(entry)) return CRL_REASON_NONE;
+  ASN1_ENUMERATED *value = X509_REVOKED_get_ext_d2i(entry, NID_crl_reason, NULL, NULL);
+  long reason = value ? ASN1_ENUMERATED_get(value) : CRL_REASON_NONE;
+  ASN1_ENUMERATED_free(value);
+  return reason;
+}
+
 /// Sets the oldest and the newest TLS version; returns 1 on success.
 static inline int copenssl_set_protocol_versions(SSL_CTX *context, int min, int max) {
   return SSL_CTX_set_min_proto_version(context, min) && SSL_CTX_set_max_proto_version(context, max);

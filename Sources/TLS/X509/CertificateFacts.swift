@@ -74,7 +74,7 @@ package struct CertificateFacts: Hashable, Sendable {
   }
 
   /// The bytes of an ASN.1 integer or string in capital hexadecimal digits.
-  static func hexadecimal(_ integer: UnsafePointer<ASN1_INTEGER>?) -> String {
+  static func hexadecimal(_ integer: copenssl_asn1_string?) -> String {
     // It has `length` bytes; those of an integer are most significant first, without leading zeros.
     let bytes = unsafe UnsafeBufferPointer(
       start: ASN1_STRING_get0_data(integer), count: Int(ASN1_STRING_length(integer)))
@@ -84,7 +84,7 @@ package struct CertificateFacts: Hashable, Sendable {
   }
 
   /// Converts a time to Unix time; 0 if it is malformed.
-  static func seconds(_ time: UnsafePointer<ASN1_TIME>?) -> Int64 {
+  static func seconds(_ time: copenssl_asn1_string?) -> Int64 {
     var parts = unsafe tm()
     // The result 1 means that the time is well formed and `parts` is set, in UTC.
     guard unsafe ASN1_TIME_to_tm(time, &parts) == 1 else { return 0 }

@@ -109,12 +109,7 @@ final class RevocationList: @unchecked Sendable {
     // The caller owns the list, which owns its entries.
     if unsafe X509_CRL_get_ext_by_NID(list, NID_delta_crl, -1) >= 0 { return true }
     return unsafe elements(of: X509_CRL_get_REVOKED(list)).contains { entry in
-      if unsafe X509_REVOKED_get0_extensions(entry) == nil { return false }
-      // A new object, which this function frees, or nil if the entry has no reason.
-      let reason = unsafe X509_REVOKED_get_ext_d2i(entry, NID_crl_reason, nil, nil)
-      let value = unsafe reason?.assumingMemoryBound(to: ASN1_ENUMERATED.self)
-      defer { unsafe ASN1_ENUMERATED_free(value) }
-      return unsafe reason != nil && ASN1_ENUMERATED_get(value) == Int(CRL_REASON_REMOVE_FROM_CRL)
+      unsafe copenssl_revocation_reason(entry) == CRL_REASON_REMOVE_FROM_CRL
     }
   }
 
@@ -236,8 +231,7 @@ final class RevocationList: @unchecked Sendable {
   /// Every entry is a revocation by the list's own issuer: `init` rejects all other lists.
   private static let find:
     @convention(c) (
-      OpaquePointer?, UnsafeMutablePointer<OpaquePointer?>?, UnsafePointer<ASN1_INTEGER>?,
-      OpaquePointer?
+      OpaquePointer?, UnsafeMutablePointer<OpaquePointer?>?, copenssl_asn1_string?, OpaquePointer?
     ) -> Int32 = { list, entry, serial, _ in
       // `indexed` has sorted the entries; afterwards they are only read.
       guard let revoked = unsafe X509_CRL_get_REVOKED(list) else { return 0 }
