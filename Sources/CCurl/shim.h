@@ -128,6 +128,11 @@ static inline CURLcode ccurl_set_user_timeout(CURL *handle, unsigned millisecond
   return curl_easy_setopt(handle, CURLOPT_SOCKOPTFUNCTION, ccurl_limit_unacknowledged);
 }
 
+/// The names and versions of libcurl's TLS backends; NULL if it has none.
+static inline const char *_Nullable ccurl_tls_backends(void) {
+  return curl_version_info(CURLVERSION_FIRST)->ssl_version;
+}
+
 /// CURLAUTH_BASIC, which Swift does not import because it is a cast.
 static const long CCURL_BASIC = (long)CURLAUTH_BASIC;
 

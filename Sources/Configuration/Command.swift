@@ -26,6 +26,8 @@ package enum Command {
       self = .show(Version.text)
     } else if let error = settings.environmentError {
       throw error
+    } else if let reason = CurlLibrary.incompatibility {
+      throw StartupError(exitCode: .configuration, message: reason)
     } else if settings["--check-config"] != nil {
       let check = ConfigurationCheck(settings)
       self = .show(check.lines.joined(separator: "\n"), check.exitCode)

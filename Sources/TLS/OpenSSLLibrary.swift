@@ -9,6 +9,9 @@ package func openSSLVersionText() -> String {
   unsafe String(cString: OpenSSL_version(OPENSSL_VERSION))
 }
 
+/// The major version of the OpenSSL library in use. Each one has an ABI of its own.
+package var openSSLMajorVersion: Int { Int(OPENSSL_version_major()) }
+
 /// Starts OpenSSL without its exit handler. That handler would free memory that workers and
 /// discovery still use while another thread calls `exit`.
 ///

@@ -142,7 +142,8 @@ final class Transfer {
   /// blob options, this reads nothing for a request on an open connection, and leaves no copy of
   /// the key in memory that is not wiped.
   private func prepare(_ tls: UnsafeMutableRawPointer) -> CURLcode {
-    // libcurl uses the same OpenSSL as this program, and keeps the context valid during the call.
+    // libcurl uses the same OpenSSL as this program (`CurlLibrary`), and keeps the context valid
+    // during the call.
     unsafe limitServerMessages(of: tls)
     handshake = unsafe OutboundHandshake(observing: tls)
     let security = request.security

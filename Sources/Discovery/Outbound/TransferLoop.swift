@@ -13,9 +13,6 @@ final class TransferLoop {
   static let connectionsMax = Prober.nodesMax + 1
   /// The longest pause while libcurl cannot wait.
   private static let pauseAfterFailure = Duration.milliseconds(100)
-  /// The result of setting up libcurl's global state: once, for the first loop. It is never torn
-  /// down.
-  private static let setUpCode = curl_global_init(Int(CURL_GLOBAL_DEFAULT))
 
   private var multi: UnsafeMutableRawPointer
   /// Any thread can use it to end the current or the next `turn`.
@@ -29,7 +26,7 @@ final class TransferLoop {
 
   /// Calls curl_global_init(3), so create a loop before any other thread can do that.
   init() {
-    precondition(Self.setUpCode == CURLE_OK, "libcurl cannot be set up")
+    precondition(CurlLibrary.setUpCode == CURLE_OK, "libcurl cannot be set up")
     unsafe multi = Self.makeMulti()
     waker = Waker(UInt(bitPattern: unsafe multi))
   }
