@@ -1,5 +1,5 @@
 // libcurl's variadic setters and getters, with one function for each type, so that Swift can call
-// them.
+// them. The host's libcurl may be older than these headers: RHEL 9 has 7.76, Ubuntu 22.04 has 7.81.
 #ifndef CCURL_SHIM_H
 #define CCURL_SHIM_H
 
@@ -75,20 +75,24 @@ static inline int ccurl_kept_socket(CURL *handle) {
 /// Sets the age after which a connection is not used again. Before libcurl 7.80 none is used twice.
 static inline void ccurl_limit_age(CURL *handle, long seconds) {
 #if LIBCURL_VERSION_NUM >= 0x075000
-  curl_easy_setopt(handle, CURLOPT_MAXLIFETIME_CONN, seconds);
+  if (curl_easy_setopt(handle, CURLOPT_MAXLIFETIME_CONN, seconds) == CURLE_OK) return;
 #else
-  curl_easy_setopt(handle, CURLOPT_FORBID_REUSE, 1L);
   (void)seconds;
 #endif
+  curl_easy_setopt(handle, CURLOPT_FORBID_REUSE, 1L);
 }
 
 /// Allows HTTP and HTTPS only, so that no URL can name a local file.
 static inline CURLcode ccurl_allow_http_only(CURL *handle) {
 #if LIBCURL_VERSION_NUM >= 0x075500
-  return curl_easy_setopt(handle, CURLOPT_PROTOCOLS_STR, "http,https");
-#else
-  return curl_easy_setopt(handle, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
+  CURLcode code = curl_easy_setopt(handle, CURLOPT_PROTOCOLS_STR, "http,https");
+  if (code != CURLE_UNKNOWN_OPTION) return code;
 #endif
+  // Before libcurl 7.85 there is only this option, which that version deprecates.
+#pragma clang diagnostic push
+#pragma clang diagnostic ignored "-Wdeprecated-declarations"
+  return curl_easy_setopt(handle, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
+#pragma clang diagnostic pop
 }
 
 /// Frees a handle without waiting for its name lookup (libcurl 7.87 or newer).
