@@ -157,6 +157,6 @@ import Testing
   }
 
   @Test func `reports the version of OpenSSL`() {
-    #expect(openSSLVersionText().hasPrefix("OpenSSL 3."))
+    #expect(openSSLVersionText().hasPrefix("OpenSSL \(openSSLMajorVersion)."))
   }
 }

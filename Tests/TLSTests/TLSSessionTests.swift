@@ -139,7 +139,9 @@ import Testing
       root: fixtures.root,
       """
       s = wrap(connect()); s.sendall(b"hi\\n"); drain(s)
-      raw = connect(); raw.sendall(b"GET / HTTP/1.1\\r\\n\\r\\n"); drain(raw)
+      raw = connect(); raw.sendall(b"GET / HTTP/1.1\\r\\n\\r\\n")
+      try: drain(raw)
+      except ConnectionResetError: pass # OpenSSL may leave a part of the request unread.
       s.unwrap()
       """)
     let (outcomes, status, output) = try server.serve(client: client) { _ in context }

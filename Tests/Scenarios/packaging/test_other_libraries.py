@@ -1,0 +1,109 @@
+"""The program with conda-forge's glibc, libcurl and OpenSSL in place of Debian's."""
+
+import pathlib
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from harness.authority import Authority
+from harness.consul import entry
+from harness.handbook import REPOSITORY
+from harness.http import Connection
+
+pytestmark = pytest.mark.packaging
+
+TLS_PACKAGE = """// swift-tools-version: 6.3
+import PackageDescription
+
+let safety: [SwiftSetting] = [
+  .strictMemorySafety(), .treatAllWarnings(as: .error),
+  .enableUpcomingFeature("InternalImportsByDefault"),
+]
+let package = Package(
+  name: "tls",
+  targets: [
+    .systemLibrary(name: "COpenSSL"),
+    .target(name: "CLinux"),
+    .target(name: "Sys", dependencies: ["CLinux"], swiftSettings: safety),
+    .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
+    .testTarget(name: "TLSTests", dependencies: ["TLS", "Sys"], swiftSettings: safety),
+  ])
+"""
+
+
+def tool(name):
+    path = (REPOSITORY / ".tools" / name).resolve()
+    assert path.is_dir(), f"no {path}: run scripts/test --tier packaging"
+    return path
+
+
+# 7.79 is the oldest build on OpenSSL 3. Like RHEL 9's 7.76, it lacks options that our headers have.
+@pytest.fixture(params=["libcurl-7", "libcurl-8"])
+def loader(request, binary):
+    """The command prefix that runs a program with glibc 2.34, and with none of this host's."""
+    [glibc] = tool("glibc-2.34").glob("*/sysroot/lib64")
+    [program] = glibc.glob("ld-linux*")
+    directories = (glibc, tool(request.param) / "lib")
+    prefix = (str(program), "--inhibit-cache", "--library-path", ":".join(map(str, directories)))
+    listed = subprocess.check_output([*prefix, "--list", binary], text=True)
+    loaded = {pathlib.Path(path).resolve().parent for path in re.findall(r"=> (/\S+)", listed)}
+    assert loaded == {directory.resolve() for directory in directories}
+    return prefix
+
+
+def test_redirect_and_passthrough_follow_a_failover(
+    loader, redirector, fake_node, certificates, dial
+):
+    nodes = [fake_node(429, headers={"X-Node": name}) for name in "ab"]
+    run = redirector(
+        "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key,
+        "--passthrough-listen", "127.0.0.1:0", "--vault-cacert", certificates.ca,
+        "--vault-addr", ",".join(node.origin for node in nodes),
+        "--probe-timeout", 60, "--probe-interval", 0.1, "--hold", 60, prefix=loader, listeners=2)
+    for active, standby in (nodes, nodes[::-1]):
+        standby.status, active.status = 429, 200
+        run.wait_for_line(f"to={active.origin}")
+        with dial(run) as client:
+            response = client.request("GET", "/v1/secret/a")
+        assert (response.status, response["Location"]) == (307, f"{active.origin}/v1/secret/a")
+        with Connection(run.passthrough_port, tls=certificates.client_context()) as client:
+            assert client.request("GET", "/v1/sys/health")["X-Node"] == active.headers["X-Node"]
+    assert run.stop() == 0
+
+
+def test_consul_is_watched(loader, redirector, consul, dial):
+    run = redirector("--bind", "127.0.0.1", "-IS", consul.address, prefix=loader)
+    for port in (8201, 8202):
+        consul.set([entry("vault-a", "127.0.0.1", port)])
+        run.wait_for_line(f"to=https://127.0.0.1:{port}")
+        with dial(run) as client:
+            assert client.request("GET", "/v1/a")["Location"] == f"https://127.0.0.1:{port}/v1/a"
+
+
+def test_a_node_with_an_unknown_ca_is_rejected(loader, redirector, fake_node, tmp_path):
+    node, other = fake_node(), Authority(tmp_path / "other")
+    run = redirector(
+        "--bind", "127.0.0.1", "--vault-addr", node.origin, "--vault-cacert", other.certificate,
+        "--probe-timeout", 60, prefix=loader)
+    assert "certificate" in run.wait_for_event("discovery_failed")
+    assert node.requests == 0
+
+
+def test_the_tls_module_passes_its_unit_tests_with_openssl_4(tmp_path):
+    """Only that module sees OpenSSL. The whole program would need a libcurl built on OpenSSL 4."""
+    openssl = tool("openssl-4")
+    for directory in (
+        "Sources/COpenSSL", "Sources/CLinux", "Sources/Sys", "Sources/TLS", "Tests/TLSTests",
+        "scripts",
+    ):
+        shutil.copytree(REPOSITORY / directory, tmp_path / directory)
+    (tmp_path / "Package.swift").write_text(TLS_PACKAGE)
+    subprocess.run(
+        ["swift", "test", "--package-path", tmp_path, "--disable-xctest",
+         "-debug-info-format", "none", "-Xcc", f"-I{openssl}/include",
+         "-Xswiftc", f"-L{openssl}/lib", "-Xlinker", f"-rpath={openssl}/lib"],
+        check=True)
+    [tests] = tmp_path.glob(".build/debug/*.xctest")
+    assert "[libssl.so.4]" in subprocess.check_output(["readelf", "--dynamic", tests], text=True)
