@@ -1,8 +1,8 @@
 // A stub that the release binary is linked against in place of libcurl.so.4. It is never loaded.
 //
 // Debian's libcurl versions its symbols (CURL_OPENSSL_4), and the linker would record that version
-// as a requirement, which the libcurl of RHEL and Amazon Linux does not meet. Unversioned references
-// bind to either. Add only functions that libcurl 7.68 has.
+// as a requirement, which the libcurl of RHEL and Amazon Linux does not meet. Unversioned
+// references bind to either. Add only functions that libcurl 7.68 has.
 
 void curl_easy_cleanup(void) {}
 void curl_easy_getinfo(void) {}
