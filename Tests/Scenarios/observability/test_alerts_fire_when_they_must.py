@@ -81,6 +81,8 @@ def shed(*parts: Part) -> dict[str, list[Part]]:
     return {**handshakes(), 'tls_handshakes_shed_total{reason="overload"}': list(parts)}
 
 
+GONE = [Part(5, 1), Part(60, None)]
+
 # What differs from two healthy redirectors, and which alerts fire after how many minutes. "*" is
 # for all series but `up`: only whether they are there.
 CASES = {
@@ -158,6 +160,15 @@ CASES = {
     "both are down": (
         {"up": after(5, 0, before=1)},
         {6.75: "", 7: "Down critical", 10: "Down critical, Down warning"}),
+    "one of two has left service discovery": (
+        {'up{instance="a"}': GONE, 'start_time_seconds{instance="a"}': GONE}, {7: "", 20: ""}),
+    "both have left service discovery": (
+        {"*": GONE, "up": GONE}, {6.75: "", 7: "Absent critical", 20: "Absent critical"}),
+    "both leave service discovery, and return": (
+        {name: [Part(5, 1), Part(3, None), Part(60, 1)] for name in ("*", "up")},
+        {6.75: "", 7: "Absent critical", 8: ""}),
+    "neither was ever scraped": (
+        {"*": [Part(60, None)], "up": always(0)}, {1.75: "", 2: "Absent critical"}),
     "two restarts in an hour": (
         {"start_time_seconds": [Part(5, 1), Part(5, 2), *always(3)]}, {15: ""}),
     "three restarts in an hour": (
@@ -283,6 +294,8 @@ SAID = [
     ("no active node, because nothing answers", "NoActiveNode",
      "has no active Vault node, because it gets no valid response from Consul",
      "Vault itself may be healthy. Requests are held", "Do not restart redirectors"),
+    ("both have left service discovery", "Absent", "finds no redirector in redirectors\""),
+    ("neither was ever scraped", "Absent", "finds no redirector\""),
     ("a leaf with a sixth left", "CertificateExpires", "of a expires in 14d 21h 31m 0s: "),
     ("a certificate of the chain that has expired", "CertificateExpires", "of a has expired: "),
     ("a revocation list with less than an eighth left", "RevocationListExpires",
@@ -299,6 +312,21 @@ def test_what_is_said(every_metric, tmp_path, case, alert, words):
         "alertname": f"VaultRedirector{alert}", "eval_time": f"{round(minutes * 60)}s",
         "exp_alerts": []}])
     assert [word for word in words if word not in said] == [], said
+
+
+def test_absence_is_per_job_and_ignores_other_targets(tmp_path):
+    start, stays, leaves = f"{PREFIX}start_time_seconds", "1x20", "1x4 stale"
+    values = {
+        'up{job="east",instance="a"}': stays, start + '{job="east",instance="a"}': stays,
+        'up{job="west",instance="b"}': leaves, start + '{job="west",instance="b"}': leaves,
+        'up{job="west",instance="another-program"}': stays}
+    assert play(tmp_path, 60, {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": each} for name, each in values.items()],
+        "promql_expr_test": [{
+            "expr": 'count by (alertname, job) (ALERTS{alertstate="firing"})', "eval_time": "15m",
+            "exp_samples": [
+                {"value": 1, "labels": '{alertname="VaultRedirectorAbsent",job="west"}'}]}]}) == ""
 
 
 def test_each_alert_has_a_case():

@@ -209,6 +209,27 @@ groups:
             Try a client. If it fails, start the redirectors and read their logs. Meanwhile, clients
             can use the active Vault node's own address.
 
+      # When service discovery drops a target, its `up` disappears and VaultRedirectorDown cannot
+      # fire. The first part finds a job that has lost all its redirectors, even if it has other
+      # targets. The second covers a Prometheus that has scraped none for a week, or ever.
+      - alert: VaultRedirectorAbsent
+        expr: >-
+          (count by (job) (last_over_time(vault_redirector_start_time_seconds[7d]))
+          unless count by (job) (up and last_over_time(vault_redirector_start_time_seconds[7d])))
+          or absent_over_time(vault_redirector_start_time_seconds[7d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Prometheus finds no redirector{{ with $labels.job }} in {{ . }}{{ end }}
+          description: >-
+            Either no replica is running, or service discovery no longer lists them. No other alert
+            can report their problems.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorabsent
+          runbook: >-
+            Try a client. If it fails, ask the scheduler why no replica runs; meanwhile, clients can
+            use the active Vault node's own address. If it works, fix the scrape configuration.
+
       - alert: VaultRedirectorRestartsOften
         expr: changes(vault_redirector_start_time_seconds[1h]) > 2
         for: 1m
