@@ -1,0 +1,268 @@
+"""The job in scripts/deploy/nomad on a real Nomad, run with the commands of docs/fleet.md.
+
+Three replicas stand behind HAProxy, before a real cluster. Neither HAProxy nor the clients retry.
+"""
+
+import concurrent.futures
+import contextlib
+import csv
+import http.client
+import pathlib
+import shutil
+import ssl
+import subprocess
+import tempfile
+import threading
+
+import pytest
+
+from harness import handbook
+from harness.certs import REPOSITORY, Certificates
+from harness.http import Connection, ProtocolError
+from harness.network import private_network
+from harness.nomad import Nomad
+from harness.openbao import Cluster
+from harness.polling import wait_until
+
+HOSTS = {"host1": "192.0.2.1", "host2": "192.0.2.2", "host3": "192.0.2.3"}
+JOB = "scripts/deploy/nomad/vault-redirector.nomad.hcl"
+PATH = "/v1/sys/health"
+
+# Like an ELB, it knows only the hosts and learns of a drain from its health checks.
+BALANCER = """\
+global
+  nbthread 1
+  maxconn 200
+
+defaults
+  timeout connect 60s
+  timeout client 350s
+  timeout server 350s
+  timeout check 10s
+
+listen stats
+  mode http
+  bind 127.0.0.1:8404
+  stats uri /stats
+
+listen vault
+  mode tcp
+  bind 127.0.0.1:443
+  balance roundrobin
+  retries 0
+  option httpchk GET /vault-redirector-health
+  http-check expect status 200
+  default-server check port 8081 inter 500ms fall 2 rise 2
+""" + "".join(f"  server {name} {address}:8080\n" for name, address in HOSTS.items())
+
+pytestmark = pytest.mark.slow
+
+
+def healthy_targets() -> set[str]:
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8404, 60)) as connection:
+        connection.request("GET", "/stats;csv")
+        table = connection.getresponse().read().decode()
+    return {row["svname"] for row in csv.DictReader(table.splitlines())
+            if row["status"] == "UP" and row["check_status"].endswith("L7OK")}
+
+
+def wait_for_all_targets():
+    wait_until("three healthy targets", lambda: healthy_targets() == set(HOSTS), 120, 0.2)
+
+
+def replicas(nomad: Nomad) -> dict[str, dict]:
+    """The running allocations, by host."""
+    return {each["NodeName"]: each for each in nomad.get("job/vault-redirector/allocations")
+            if each["ClientStatus"] == "running"}
+
+
+def leaf(certificates: Certificates) -> bytes:
+    first, end, _ = certificates.chain.read_text().partition(ssl.PEM_FOOTER)
+    return ssl.PEM_cert_to_DER_cert(first + end)
+
+
+class Load:
+    """Clients of the balancer: half keep their connections alive, half connect for each request."""
+
+    def __init__(self, certificates: Certificates, cluster: Cluster):
+        self.locations: list[str] = []
+        self.leaves: list[bytes] = []
+        self.failures: list[str] = []
+        self._context = certificates.client_context()
+        self._valid = {node.api + PATH for node in cluster.nodes}
+        self._stop = threading.Event()
+
+    @contextlib.contextmanager
+    def running(self):
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            clients = [pool.submit(self._client, keep_alive) for keep_alive in (True, False) * 2]
+            try:
+                self.wait_for_more()
+                yield self
+                self.wait_for_more()
+            finally:
+                self._stop.set()
+        for client in clients:
+            client.result()
+
+    def wait_for_more(self):
+        enough = len(self.locations) + 100
+        wait_until("100 more redirects", lambda: len(self.locations) >= enough)
+
+    def _client(self, keep_alive: bool):
+        while not self._stop.wait(0.02):
+            try:
+                with Connection(443, tls=self._context) as connection:
+                    self.leaves.append(connection.socket.getpeercert(binary_form=True))
+                    while self._request(connection) and keep_alive and not self._stop.wait(0.02):
+                        pass
+            except (OSError, ProtocolError) as error:
+                self.failures.append(repr(error))
+
+    def _request(self, connection: Connection) -> bool:
+        """Returns whether the connection stays open."""
+        response = connection.request("GET", PATH)
+        if response.status == 307 and response["Location"] in self._valid:
+            self.locations.append(response["Location"])
+        else:
+            self.failures.append(repr(response))
+        return not ("Connection" in response and response["Connection"] == "close")
+
+
+@pytest.fixture(scope="module")
+def network():
+    with private_network(**{name: [f"{address}/32"] for name, address in HOSTS.items()}):
+        yield
+
+
+@pytest.fixture(scope="module")
+def cluster(network, tmp_path_factory, certificates):
+    with Cluster(tmp_path_factory.mktemp("openbao"), certificates) as cluster:
+        cluster.serve()
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def scratch(binary, certificates):
+    """The operator's directory. Unlike pytest's own, the job's user can enter it."""
+    with tempfile.TemporaryDirectory() as name:
+        directory = pathlib.Path(name)
+        directory.chmod(0o755)
+        (directory / "scripts").symlink_to(REPOSITORY / "scripts")
+        for file in (certificates.ca, certificates.chain, certificates.key):
+            shutil.copy(file, directory)
+        for version in ("old", "new"):
+            shutil.copyfile(binary, directory / version).chmod(0o755)
+        yield directory
+
+
+@pytest.fixture(scope="module")
+def nomad(cluster, scratch):
+    """A Nomad that runs the job, whose replicas are all in service at the balancer."""
+    (settings,) = handbook.blocks("fleet", "Nomad", "hcl")
+    standby = next(node for node in cluster.nodes if node is not cluster.active())
+    (scratch / "haproxy.cfg").write_text(BALANCER)
+    with contextlib.ExitStack() as stack:
+        balancer = subprocess.Popen(["haproxy", "-db", "-f", scratch / "haproxy.cfg"])
+        stack.callback(stack.enter_context(balancer).kill)
+        nomad = stack.enter_context(Nomad(scratch, list(HOSTS), settings))
+        # The delays are shorter than the defaults, as this balancer is faster than an NLB.
+        nomad.environment |= {
+            "NOMAD_VAR_vault_seed": standby.api, "NOMAD_VAR_binary": str(scratch / "old"),
+            "NOMAD_VAR_drain_delay": "5", "NOMAD_VAR_min_healthy_time": "2s"}
+        nomad.shell("".join(handbook.blocks("fleet", "Nomad")))
+        wait_for_all_targets()
+        yield nomad
+
+
+@pytest.fixture
+def load(nomad, cluster, certificates):
+    wait_for_all_targets()
+    return Load(certificates, cluster)
+
+
+@contextlib.contextmanager
+def every_replica_is_replaced(nomad: Nomad):
+    before = {each["ID"] for each in replicas(nomad).values()}
+    yield
+    wait_for_all_targets()
+    after = replicas(nomad)
+    assert set(after) == set(HOSTS)
+    assert not before & {each["ID"] for each in after.values()}
+    for allocation in before:
+        events = nomad.get(f"allocation/{allocation}")["TaskStates"]["redirector"]["Events"]
+        last = [event for event in events if event["Type"] == "Terminated"][-1]
+        assert (last["ExitCode"], last["Signal"]) == (0, 0), "not a graceful shutdown"
+
+
+def test_replicas_are_registered_and_pass_their_checks(nomad):
+    for service, port in (("vault-redirector", 8080), ("vault-redirector-metrics", 9090)):
+        found = {(each["Address"], each["Port"]) for each in nomad.get(f"service/{service}")}
+        assert found == {(address, port) for address in HOSTS.values()}
+    for replica in replicas(nomad).values():
+        checks = nomad.get(f"client/allocation/{replica['ID']}/checks").values()
+        assert {(check["Check"], check["Status"]) for check in checks} == {
+            ("ready", "success"), ("live", "success")}
+
+
+def test_rolling_update_fails_no_request(nomad, load, scratch):
+    nomad.environment["NOMAD_VAR_binary"] = str(scratch / "new")
+    with load.running(), every_replica_is_replaced(nomad):
+        nomad.shell(f"nomad job run {JOB}")
+    assert load.failures == []
+
+
+def test_certificate_rotation_fails_no_request(nomad, load, scratch, certificates, tmp_path):
+    shutil.copytree(certificates.directory, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "chain.pem").unlink()
+    renewed = Certificates.make(tmp_path)
+    assert leaf(renewed) != leaf(certificates)
+    for file in (renewed.chain, renewed.key):
+        shutil.copy(file, scratch)
+
+    with load.running(), every_replica_is_replaced(nomad):
+        nomad.shell("".join(handbook.blocks("fleet", "Rotate the certificate")))
+    assert load.failures == []
+    assert load.leaves[0] == leaf(certificates)
+    for address in HOSTS.values():
+        with Connection(8080, address, tls=certificates.client_context()) as connection:
+            assert connection.socket.getpeercert(binary_form=True) == leaf(renewed)
+
+
+def test_step_down_fails_no_request(load, cluster):
+    first = cluster.wait_for_active()
+
+    def successor():
+        cluster.wait_until_whole()
+        cluster.step_down()
+        with contextlib.suppress(TimeoutError):  # The same node can win the election.
+            return cluster.wait_for_active(other_than=first, seconds=20)
+
+    with load.running():
+        expected = {wait_until("another active node", successor, 200).api + PATH}
+        wait_until("every replica to follow", lambda: set(load.locations[-100:]) == expected)
+    assert load.failures == []
+    assert load.locations[0] == first.api + PATH
+
+
+def test_killed_replica_is_replaced(nomad, load, cluster, certificates):
+    def restarts() -> int:
+        task = replicas(nomad).get("host2", {}).get("TaskStates", {}).get("redirector", {})
+        return task["Restarts"] if task.get("State") == "running" else -1
+
+    def location() -> str | None:
+        with contextlib.suppress(OSError), Connection(
+            8080, HOSTS["host2"], tls=certificates.client_context()
+        ) as connection:
+            return connection.request("GET", PATH)["Location"]
+
+    before = restarts()
+    with load.running():
+        nomad.shell(f"nomad alloc signal -s SIGKILL {replicas(nomad)['host2']['ID']}")
+        wait_until("a new process", lambda: restarts() > before, 120, 0.2)
+        assert wait_until("its first redirect", location) == cluster.wait_for_active().api + PATH
+        wait_for_all_targets()
+        # Connections to the killed process fail until the balancer notices. No later one may.
+        load.wait_for_more()
+        load.failures.clear()
+    assert load.failures == []

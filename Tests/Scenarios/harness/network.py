@@ -1,0 +1,36 @@
+"""A private network namespace for a test: fixed ports are free, and no other host is reachable."""
+
+import contextlib
+import ctypes
+import os
+import subprocess
+
+import pytest
+
+CLONE_NEWNET = 0x40000000
+
+
+@contextlib.contextmanager
+def private_network(**interfaces: list[str]):
+    """Moves this thread, and the threads and processes that it starts, into a new namespace.
+
+    Besides loopback, it has these interfaces with these addresses, in CIDR notation.
+    """
+    libc = ctypes.CDLL(None, use_errno=True)  # Python has os.unshare from 3.12 on.
+    with open("/proc/thread-self/ns/net") as original:
+        if libc.unshare(CLONE_NEWNET) != 0:
+            pytest.skip(f"platform lacks network namespaces: {os.strerror(ctypes.get_errno())}")
+        try:
+            commands = ["link set lo up"]
+            for name, addresses in interfaces.items():
+                commands += [f"link add {name} type veth peer name {name}-peer"]
+                commands += [f"link set {name} up", f"link set {name}-peer up"]
+                # Duplicate address detection would make an IPv6 address unusable for a second.
+                commands += [
+                    f"address add {address} dev {name} {'nodad' if ':' in address else ''}"
+                    for address in addresses]
+            subprocess.run(["ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
+            yield
+        finally:
+            if libc.setns(original.fileno(), CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), "setns")
