@@ -1,16 +1,21 @@
 """The example fits the schemas, and the image does what its arguments and its probes expect."""
 
+import contextlib
 import json
+import socket
 
 import kubernetes_validate
 import pytest
 import yaml
 from cloudcoil.models.prometheus_operator.v1 import ServiceMonitor
 
+from harness import handbook
 from harness.certs import REPOSITORY
 from harness.http import Connection
+from harness.network import private_network
 from harness.polling import wait_until
-from support import NODES, said
+from harness.vault import StandInVault
+from support import NODES, SERVICE, Headless, encoded, said
 
 EXAMPLE = REPOSITORY / "scripts/deploy/kubernetes"
 OBJECTS = list(yaml.safe_load_all((EXAMPLE / "vault-redirector.yaml").read_text()))
@@ -19,6 +24,12 @@ DEPLOYMENT, PUBLIC, METRICS, BUDGET = OBJECTS
 POD = DEPLOYMENT["spec"]["template"]
 (CONTAINER,) = POD["spec"]["containers"]
 OPTIONS = dict(word.partition("=")[::2] for word in CONTAINER["args"])
+PORTS = {port["name"]: port["containerPort"] for port in CONTAINER["ports"]}
+HELM_VALUES = yaml.safe_load(*handbook.blocks("fleet", "Kubernetes", "yaml"))
+# The address family, its type of DNS record, and the pods' addresses: ours, then Vault's.
+NETWORKS = {
+    "ipv4": (socket.AF_INET, 1, ["192.0.2.30", "192.0.2.31", "192.0.2.32"]),
+    "ipv6-only": (socket.AF_INET6, 28, ["2001:db8::30", "2001:db8::31", "2001:db8::32"])}
 
 
 @pytest.mark.parametrize("version", ["1.27", "1.30"])
@@ -41,6 +52,8 @@ def test_its_parts_fit_together(image):
     assert MONITOR["spec"]["selector"] == {"matchLabels": METRICS["metadata"]["labels"]}
     stop = int(OPTIONS["--drain-delay"]) + int(OPTIONS["--shutdown-timeout"])
     assert stop < POD["spec"]["terminationGracePeriodSeconds"]
+    resources = CONTAINER["resources"]
+    assert resources["requests"]["memory"] == resources["limits"]["memory"] == "512Mi"
     mounted = {
         f"{CONTAINER['volumeMounts'][0]['mountPath']}/{item['path']}"
         for source in POD["spec"]["volumes"][0]["projected"]["sources"]
@@ -50,38 +63,52 @@ def test_its_parts_fit_together(image):
     assert CONTAINER["image"].endswith(f":{tag}")
 
 
-def test_a_pod_follows_a_failover_and_answers_its_probes(container, nodes, certificates):
-    # Only the ports differ from the example: the kernel chooses them.
-    numbers = [OPTIONS[flag].split(":")[-1] for flag in ("--port", "--health-listen", "--admin")]
-    words = " ".join(CONTAINER["args"])
-    for number in numbers:
-        words = words.replace(number, "0")
+@pytest.fixture(params=NETWORKS)
+def pods(request, certificates, monkeypatch):
+    """Yields our pod's address, and Vault's pods by api_addr. Request it before `container`."""
+    family, record, (own, *addresses) = NETWORKS[request.param]
+    packed = [socket.inet_pton(family, address) for address in addresses]
+    monkeypatch.setattr(Headless, "records", {
+        (encoded(SERVICE), record): packed,
+        **{(encoded(name), record): [one] for name, one in zip(NODES.values(), packed)}})
+    monkeypatch.setattr("harness.vault._Server.address_family", family)
+    api_addr = HELM_VALUES["server"]["ha"]["apiAddr"]
+    with private_network(eth0=[own, *addresses]), contextlib.ExitStack() as stack:
+        yield own, {
+            api_addr.replace("$(VAULT_K8S_POD_NAME)", f"vault-{number}"):
+                stack.enter_context(StandInVault(certificates, 429, host=address, port=8200))
+            for number, address in enumerate(addresses)}
+
+
+def test_a_pod_follows_a_failover_and_answers_its_probes(pods, container, certificates):
+    address, vault = pods
+    nodes = vault.values()
     run = container(
-        *words.replace(":8200", f":{nodes[0].port}").split(), port_from_environment=True,
-        holds=True, mode=POD["spec"]["volumes"][0]["projected"]["defaultMode"])
-    run.wait_for_line("listener=health")
-    run.wait_for_line("listener=admin")
-    chosen = dict(zip(map(int, numbers), (run.port, run.health_port, run.admin_port)))
-    ports = {port["name"]: chosen[port["containerPort"]] for port in CONTAINER["ports"]}
+        *CONTAINER["args"], port_from_environment=True, holds=True,
+        mode=POD["spec"]["volumes"][0]["projected"]["defaultMode"])
+    for listener in ("health", "admin", "passthrough"):
+        run.wait_for_line(f"listener={listener}")
 
     def get(port: str, path: str, **options):
         # The kubelet connects to the pod's address, which is not 127.0.0.1.
-        with Connection(ports[port], "127.0.1.30", **options) as connection:
+        with Connection(PORTS[port], address, **options) as connection:
             return connection.request("GET", path)
 
     def probe(name: str) -> int:
         return get(**CONTAINER[name]["httpGet"]).status
 
-    with Connection(ports[CONTAINER["startupProbe"]["tcpSocket"]["port"]]):
+    with Connection(PORTS[CONTAINER["startupProbe"]["tcpSocket"]["port"]], address):
         pass
-    for active, name in zip(nodes, NODES.values()):
-        seen = len(run.lines) if active is nodes[1] else 0
+    redirect, passthrough = (port["targetPort"] for port in PUBLIC["spec"]["ports"])
+    for api_addr, active in vault.items():
+        seen = len(run.lines)
         for node in nodes:
-            node.status = 200 if node is active else 429
-        run.wait_for_line(f"to=https://{name}:", after=seen)
-        port = PUBLIC["spec"]["ports"][0]["targetPort"]
-        response = get(port, "/v1/x", tls=certificates.client_context())
-        assert response["Location"] == f"https://{name}:{active.port}/v1/x"
+            node.status, node.leader = 200 if node is active else 429, api_addr
+        run.wait_for_line(f"to={api_addr}", after=seen)
+        response = get(redirect, "/v1/x", tls=certificates.client_context())
+        assert response["Location"] == f"{api_addr}/v1/x"
+        # Only the active node responds with 200.
+        assert get(passthrough, "/v1/sys/health", tls=certificates.client_context()).status == 200
         assert (probe("readinessProbe"), probe("livenessProbe")) == (200, 200)
 
     (endpoint,) = MONITOR["spec"]["endpoints"]

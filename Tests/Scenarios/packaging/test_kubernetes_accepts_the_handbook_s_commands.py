@@ -1,4 +1,4 @@
-"""A real API server takes the commands of docs/install.md. It has no nodes, so no pod runs."""
+"""A real API server takes the commands of docs/fleet.md. It has no nodes, so no pod runs."""
 
 import contextlib
 import json
@@ -77,7 +77,7 @@ def shell(api_port, tmp_path):
 
 def test_the_secrets_have_what_the_pods_mount(shell, tmp_path):
     (tmp_path / "scripts").symlink_to(handbook.REPOSITORY / "scripts")
-    shell("".join(handbook.blocks("install", "Kubernetes")))
+    shell("".join(handbook.blocks("fleet", "Kubernetes")))
 
     get = lambda what: json.loads(shell(f"kubectl -n vault get -o json {what}"))
     (volume,) = get("deployment/vault-redirector")["spec"]["template"]["spec"]["volumes"]
@@ -85,3 +85,6 @@ def test_the_secrets_have_what_the_pods_mount(shell, tmp_path):
         keys = {item["key"] for item in secret["items"]}
         assert keys == set(get(f"secret/{secret['name']}")["data"])
     assert get("servicemonitor/vault-redirector")
+    ports = get("service/vault-redirector")["spec"]["ports"]
+    assert {port["port"]: port["targetPort"] for port in ports} == {
+        443: "https", 8200: "passthrough"}

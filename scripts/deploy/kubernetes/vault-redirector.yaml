@@ -1,5 +1,5 @@
 # Redirectors for a Vault in the namespace `vault`, whose headless service is `vault-internal`.
-# docs/install.md says what to change, and which secrets to create.
+# docs/fleet.md says what to change, and which secrets to create.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -37,13 +37,13 @@ spec:
             - --port=8080
             - --cert-path=/etc/vault-redirector/tls.crt
             - --key-path=/etc/vault-redirector/tls.key
-            # One for each pod of Vault.
-            - --vault-addr=https://vault-0.vault-internal.vault.svc.cluster.local:8200
-            - --vault-addr=https://vault-1.vault-internal.vault.svc.cluster.local:8200
-            - --vault-addr=https://vault-2.vault-internal.vault.svc.cluster.local:8200
+            # Clients are sent to the leader's api_addr: set that to the pod's DNS name.
+            - --vault-seed=https://vault-internal.vault.svc.cluster.local:8200
             - --vault-cacert=/etc/vault-redirector/ca.crt
-            - --health-listen=0.0.0.0:8081
-            - --admin=0.0.0.0:9090
+            # Without a host, these listen on both IPv4 and IPv6.
+            - --passthrough-listen=:8082
+            - --health-listen=:8081
+            - --admin=:9090
             - --admin-allow-remote
             # A service without a ready pod sends clients nowhere: stay ready while there is a node.
             - --health-stale=0
@@ -54,6 +54,7 @@ spec:
             - --workers=2
           ports:
             - {name: https, containerPort: 8080}
+            - {name: passthrough, containerPort: 8082}
             - {name: health, containerPort: 8081}
             - {name: admin, containerPort: 9090}
           startupProbe:
@@ -68,8 +69,8 @@ spec:
             httpGet: {port: admin, path: /livez}
             timeoutSeconds: 5
           resources:
-            requests: {cpu: 100m, memory: 64Mi}
-            # This allows 2,205 connections at their worst. Idle ones take 15 KiB each.
+            requests: {cpu: 100m, memory: 512Mi}
+            # Sets the default --max-connections: 932, or 2,205 without the passthrough port.
             limits: {memory: 512Mi}
           securityContext:
             readOnlyRootFilesystem: true
@@ -98,6 +99,7 @@ spec:
   selector: {app.kubernetes.io/name: vault-redirector}
   ports:
     - {name: https, port: 443, targetPort: https}
+    - {name: passthrough, port: 8200, targetPort: passthrough}
 ---
 # A service of its own, so that making the other one a load balancer does not publish the metrics.
 apiVersion: v1
