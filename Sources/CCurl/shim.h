@@ -72,14 +72,15 @@ static inline int ccurl_kept_socket(CURL *handle) {
   return descriptor == CURL_SOCKET_BAD ? -1 : (int)descriptor;
 }
 
-/// Sets the age after which a connection is not used again. Before libcurl 7.80 none is used twice.
-static inline void ccurl_limit_age(CURL *handle, long seconds) {
+/// Sets the age after which a connection is not used again. Returns 0 before libcurl 7.80.
+static inline int ccurl_limit_age(CURL *handle, long seconds) {
 #if LIBCURL_VERSION_NUM >= 0x075000
-  if (curl_easy_setopt(handle, CURLOPT_MAXLIFETIME_CONN, seconds) == CURLE_OK) return;
+  return curl_easy_setopt(handle, CURLOPT_MAXLIFETIME_CONN, seconds) == CURLE_OK;
 #else
+  (void)handle;
   (void)seconds;
+  return 0;
 #endif
-  curl_easy_setopt(handle, CURLOPT_FORBID_REUSE, 1L);
 }
 
 /// Allows HTTP and HTTPS only, so that no URL can name a local file.

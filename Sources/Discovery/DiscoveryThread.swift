@@ -118,7 +118,9 @@ package final class DiscoveryThread: @unchecked Sendable {
         nextHostsUpdate = start + LocalHosts.interval
         // If this machine has a new address, the published node could be this redirector itself.
         let isMoved = updateLocalHosts(machine)
-        if isRequested || isMoved {
+        // Certificates must be verified again once a minute, also if libcurl does not see to that.
+        let renews = !CurlLibrary.limitsConnectionAge && configuration.probeSettings != nil
+        if isRequested || isMoved || renews {
           nextReload = start + Self.reloadInterval
           driver.loop.forgetConnections()
           machine.reload(now: time.now())

@@ -77,13 +77,12 @@ final class Transfer {
     unsafe check(ccurl_set_user_timeout(handle, 15_000))
     // libcurl remembers addresses for a minute. A node that was replaced has a new one at once.
     if request.addresses.isEmpty { set(CURLOPT_DNS_CACHE_TIMEOUT, 1) }
-    if let seconds = request.connectionAgeMax?.components.seconds {
-      if seconds > 0 {
-        unsafe ccurl_limit_age(handle, Int(seconds))
-      } else {
-        set(CURLOPT_FRESH_CONNECT, 1)
-        set(CURLOPT_FORBID_REUSE, 1)
-      }
+    if let age = request.connectionAgeMax {
+      let seconds = Int(age.components.seconds)
+      let isLimited = unsafe seconds > 0 && ccurl_limit_age(handle, seconds) != 0
+      // With an old libcurl, `DiscoveryThread` enforces the usual limit, but no shorter one.
+      if !isLimited, age < Probe.connectionAgeMax { set(CURLOPT_FORBID_REUSE, 1) }
+      if seconds == 0 { set(CURLOPT_FRESH_CONNECT, 1) }
     }
     if let credentials = request.credentials {
       set(CURLOPT_HTTPAUTH, Int(CCURL_BASIC))

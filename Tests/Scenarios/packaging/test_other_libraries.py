@@ -11,6 +11,7 @@ from harness.authority import Authority
 from harness.consul import entry
 from harness.handbook import REPOSITORY
 from harness.http import Connection
+from harness.polling import wait_until
 
 pytestmark = pytest.mark.packaging
 
@@ -71,6 +72,16 @@ def test_redirect_and_passthrough_follow_a_failover(
         with Connection(run.passthrough_port, tls=certificates.client_context()) as client:
             assert client.request("GET", "/v1/sys/health")["X-Node"] == active.headers["X-Node"]
     assert run.stop() == 0
+
+
+def test_probes_share_a_connection(loader, redirector, fake_node, certificates):
+    node = fake_node()
+    run = redirector(
+        "--bind", "127.0.0.1", "--vault-addr", node.origin, "--vault-cacert", certificates.ca,
+        "--probe-timeout", 60, prefix=loader)
+    run.wait_for_event("active_node_changed")
+    wait_until("twenty probes", lambda: node.requests >= 20)
+    assert node.connections <= 3
 
 
 def test_consul_is_watched(loader, redirector, consul, dial):
