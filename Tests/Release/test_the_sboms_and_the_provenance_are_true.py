@@ -49,7 +49,11 @@ def test_cyclonedx_is_valid_and_says_the_same(release, spdx):
     components = json.loads(text)["components"]
     versions = {each["name"]: each["version"] for each in components}
     assert versions == related(spdx, "CONTAINS") | related(spdx, "STATIC_LINK")
-    assert all(each["licenses"] for each in components)
+    declared = {each["name"]: each["licenseDeclared"] for each in spdx["packages"]}
+    for each in components:
+        licence = declared[each["name"]]
+        assert licence != "NOASSERTION"
+        assert each["licenses"] == ([] if "LicenseRef" in licence else [{"expression": licence}])
 
 
 def test_what_is_linked_in(spdx, release, checkout, tmp_path):

@@ -1,15 +1,9 @@
 """The same parts as SPDX 2.3 and as CycloneDX 1.6. The first part contains all others."""
 
 import re
-import uuid
 
-from inputs import DATE, NAME
+from inputs import DATE, NAME, sha256
 from parts import Part
-
-
-def serial(parts: list[Part]) -> uuid.UUID:
-    """Differs between releases, and not between two builds of one."""
-    return uuid.uuid5(uuid.NAMESPACE_URL, repr(parts))
 
 
 def reference(name: str, kind: str = "SPDXRef") -> str:
@@ -38,7 +32,8 @@ def spdx(parts: list[Part], homepage: str) -> dict:
     return {
         "spdxVersion": "SPDX-2.3", "dataLicense": "CC0-1.0", "SPDXID": reference("DOCUMENT"),
         "name": f"{NAME}-{parts[0].version}",
-        "documentNamespace": f"{homepage}/spdx/{serial(parts)}",
+        # Differs between releases, and not between two builds of one.
+        "documentNamespace": f"{homepage}/spdx/{sha256(repr(parts).encode())}",
         "creationInfo": {"created": DATE, "creators": [f"Organization: {parts[0].supplier}"]},
         "packages": [spdx_package(part) for part in parts],
         "relationships": [
@@ -49,23 +44,13 @@ def spdx(parts: list[Part], homepage: str) -> dict:
              "extractedText": part.licence_text} for part in parts if part.licence_text]}
 
 
-def cyclonedx_component(part: Part) -> dict:
-    component = {
-        "bom-ref": part.name, "type": part.kind, "name": part.name, "version": part.version,
-        "supplier": {"name": part.supplier}, "description": part.note, "purl": part.purl}
-    if part.licence:
-        component["licenses"] = [{"expression": part.licence}]
-    if part.licence_text:
-        licence = {"name": f"Licences of {part.name}", "text": {"content": part.licence_text}}
-        component["licenses"] = [{"license": licence}]
-    if part.sha256:
-        component["hashes"] = [{"alg": "SHA-256", "content": part.sha256}]
-    return component
-
-
 def cyclonedx(parts: list[Part]) -> dict:
-    whole, *components = map(cyclonedx_component, parts)
+    """What scanners need. Notes, checksums and licence texts are only in the SPDX file."""
+    whole, *components = (
+        {"bom-ref": part.name, "type": part.kind, "name": part.name, "version": part.version,
+         "supplier": {"name": part.supplier}, "purl": part.purl,
+         "licenses": [{"expression": part.licence}] if part.licence else []} for part in parts)
     return {
-        "bomFormat": "CycloneDX", "specVersion": "1.6", "serialNumber": serial(parts).urn,
-        "version": 1, "metadata": {"timestamp": DATE, "component": whole}, "components": components,
+        "bomFormat": "CycloneDX", "specVersion": "1.6", "version": 1,
+        "metadata": {"timestamp": DATE, "component": whole}, "components": components,
         "dependencies": [{"ref": part.name, "dependsOn": list(part.uses)} for part in parts]}
