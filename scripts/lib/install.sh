@@ -281,7 +281,7 @@ need_linters() {
 
 need_image() {
   command -v python3 >/dev/null || install_packages python3
-  command -v readelf >/dev/null || install_packages binutils
+  install_packages binutils:readelf umoci:umoci
   apt-get download --print-uris base-files >/dev/null 2>&1 || quietly update_packages
 }
 

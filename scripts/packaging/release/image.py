@@ -4,23 +4,20 @@
 """
 
 import collections
-import gzip
 import hashlib
-import io
 import json
 import os
 import pathlib
 import re
 import sys
-import tarfile
+import tempfile
 
 from inputs import COMMIT, DATE, EPOCH, NAME, File, Package
-from inputs import download, in_usr, inspect, owners, sha256
+from inputs import download, in_usr, inspect, owners, run
 
 PROGRAM = f"/usr/bin/{NAME}"
 BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 USER = 65532
-MEDIA = "application/vnd.oci.image."
 SETTINGS = {
     "/etc/passwd": f"root:x:0:0::/:/nonexistent\nnonroot:x:{USER}:{USER}::/:/nonexistent\n",
     "/etc/group": f"root:x:0:\nnonroot:x:{USER}:\n",
@@ -106,69 +103,40 @@ class Image:
         for name, text in database.items():
             self.files[f"/var/lib/dpkg/{name}"] = File(text.encode())
 
-    def layout(self) -> dict[str, File]:
-        """The files of the OCI image layout."""
-        files = {"/oci-layout": File(as_json({"imageLayoutVersion": "1.0.0"}))}
-
-        def blob(kind: str, data: bytes) -> dict:
-            digest = sha256(data)
-            files[f"/blobs/sha256/{digest}"] = File(data)
-            return {"mediaType": MEDIA + kind, "digest": f"sha256:{digest}", "size": len(data)}
-
+    def write(self, layout: pathlib.Path) -> str:
+        """Makes the OCI image layout, and returns the SHA-256 of its manifest."""
         facts = {
             "title": NAME, "version": self.tag, "revision": COMMIT, "created": DATE,
             "description": self.program.fields["Description"].splitlines()[0],
             "source": self.program.fields["Homepage"], "licenses": "MIT"}
-        labels = {f"org.opencontainers.image.{name}": value for name, value in facts.items()}
+        image = f"--image={layout}:{self.tag}"
+        run("umoci", "init", "--layout", layout)
+        run("umoci", "new", image)
+        with tempfile.TemporaryDirectory() as scratch:
+            root, layer = pathlib.Path(scratch, "root"), pathlib.Path(scratch, "layer.tar")
+            for name in MOUNT_POINTS:
+                (root / name[1:]).mkdir(parents=True)
+            for name, file in self.files.items():
+                file.write(root / name[1:])
+            archive(root, layer)
+            run("umoci", "raw", "add-layer", image, f"--history.created={DATE}", layer)
         # Debian and OCI have the same names for amd64 and arm64.
-        platform = {"os": "linux", "architecture": self.program.architecture}
-        layer = as_tar(self.files, MOUNT_POINTS)
-        config = blob("config.v1+json", as_json({
-            **platform, "created": DATE,
-            "config": {
-                "User": f"{USER}:{USER}", "Entrypoint": [PROGRAM], "Env": ["PATH=/usr/bin"],
-                "WorkingDir": "/", "ExposedPorts": {"8080/tcp": {}}, "Labels": labels},
-            "rootfs": {"type": "layers", "diff_ids": [f"sha256:{sha256(layer)}"]},
-            "history": [{"created": DATE, "created_by": "scripts/image"}]}))
-        manifest = blob("manifest.v1+json", as_json({
-            "schemaVersion": 2, "mediaType": MEDIA + "manifest.v1+json", "config": config,
-            "layers": [blob("layer.v1.tar+gzip", gzip.compress(layer, 6, mtime=EPOCH))],
-            "annotations": labels}))
-        tag = {"org.opencontainers.image.ref.name": self.tag}
-        files["/index.json"] = File(as_json({
-            "schemaVersion": 2, "mediaType": MEDIA + "index.v1+json",
-            "manifests": [{**manifest, "platform": platform, "annotations": tag}]}))
-        return files
+        run("umoci", "config", image, "--no-history", f"--created={DATE}", "--os=linux",
+            f"--architecture={self.program.architecture}", f"--config.user={USER}:{USER}",
+            f"--config.entrypoint={PROGRAM}", "--config.env=PATH=/usr/bin",
+            "--config.workingdir=/", "--config.exposedports=8080/tcp",
+            *(f"--{kind}=org.opencontainers.image.{name}={value}"
+              for kind in ("config.label", "manifest.annotation") for name, value in facts.items()))
+        run("umoci", "gc", "--layout", layout)
+        (manifest,) = json.loads((layout / "index.json").read_text())["manifests"]
+        return manifest["digest"].removeprefix("sha256:")
 
 
-def as_json(value: dict) -> bytes:
-    return json.dumps(value, indent=2).encode() + b"\n"
-
-
-def as_tar(files: dict[str, File], empty_directories: tuple[str, ...] = ()) -> bytes:
-    """An archive in the order of the names, in which everything is root's and has one date."""
-    parents = {str(parent) for path in files for parent in pathlib.PurePath(path).parents}
-    output = io.BytesIO()
-    with tarfile.open(fileobj=output, mode="w", format=tarfile.USTAR_FORMAT) as tar:
-        for path in sorted({*files, *parents, *empty_directories}):
-            file = files.get(path, File(mode=0o755))
-            entry = tarfile.TarInfo(path[1:] or ".")
-            entry.mtime, entry.mode, entry.size = EPOCH, file.mode, len(file.data)
-            if path not in files:
-                entry.type = tarfile.DIRTYPE
-            elif file.link:
-                entry.type, entry.linkname, entry.mode = tarfile.SYMTYPE, file.link, 0o777
-            tar.addfile(entry, io.BytesIO(file.data))
-    return output.getvalue()
-
-
-def main():
-    package, directory = map(pathlib.Path, sys.argv[1:])
-    for name, file in Image(Package(package)).layout().items():
-        path = directory / name[1:]
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(file.data)
+def archive(directory: pathlib.Path, output: pathlib.Path):
+    """A tar file that depends on neither the user, the umask nor the time."""
+    run("tar", "--create", "--format=ustar", "--sort=name", f"--mtime=@{EPOCH}", "--owner=root:0",
+        "--group=root:0", "--mode=a+rX,go-w,a-s", "--file", output, "-C", directory, ".")
 
 
 if __name__ == "__main__":
-    main()
+    Image(Package(pathlib.Path(sys.argv[1]))).write(pathlib.Path(sys.argv[2]))

@@ -53,6 +53,14 @@ class File:
     mode: int = 0o644
     link: str = ""
 
+    def write(self, path: pathlib.Path):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if self.link:
+            path.symlink_to(self.link)
+        else:
+            path.write_bytes(self.data)
+            path.chmod(self.mode)
+
 
 def in_usr(path: str) -> str:
     """Where a file really is: /lib and /lib64 are links into /usr."""
@@ -118,6 +126,5 @@ def inspect(file: File, *command: str) -> str:
     """What a command says about a file."""
     with tempfile.TemporaryDirectory() as directory:
         path = pathlib.Path(directory, "file")
-        path.write_bytes(file.data)
-        path.chmod(0o700)
+        File(file.data, 0o700).write(path)
         return said(*command, path)

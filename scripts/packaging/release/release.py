@@ -8,14 +8,20 @@ import os
 import pathlib
 import platform
 import sys
+import tempfile
 
 import parts
 import sbom
-from image import Image, as_json, as_tar
+from image import Image, archive
 from inputs import COMMIT, NAME, ROOT, Package, said, sha256
 
 # Another version of one of these may give other bytes.
-BUILD_PACKAGES = ("binutils", "debhelper", "dpkg", "libc6-dev", "zlib1g")
+BUILD_PACKAGES = (
+    "binutils", "debhelper", "dpkg", "gzip", "libc6-dev", "rpm", "tar", "umoci", "zlib1g")
+
+
+def as_json(value: dict) -> bytes:
+    return json.dumps(value, indent=2).encode() + b"\n"
 
 
 def checksums(directory: pathlib.Path) -> dict[str, str]:
@@ -62,11 +68,11 @@ def main():
     directory = pathlib.Path(sys.argv[1])
     (package,) = directory.glob(f"{NAME}_*.deb")
     image = Image(Package(package))
-    layout, homepage = image.layout(), image.program.fields["Homepage"]
-    (manifest,) = json.loads(layout["/index.json"].data)["manifests"]
-    digest = manifest["digest"].removeprefix("sha256:")
-    found = parts.find(image, digest)
-    package.with_suffix(".oci.tar").write_bytes(as_tar(layout))
+    with tempfile.TemporaryDirectory() as scratch:
+        layout = pathlib.Path(scratch, "layout")
+        digest = image.write(layout)
+        archive(layout, package.with_suffix(".oci.tar"))
+    found, homepage = parts.find(image, digest), image.program.fields["Homepage"]
     package.with_suffix(".spdx.json").write_bytes(as_json(sbom.spdx(found, homepage)))
     package.with_suffix(".cdx.json").write_bytes(as_json(sbom.cyclonedx(found)))
     subjects = {**checksums(directory), f"{NAME}:{image.tag}": digest}
