@@ -35,7 +35,8 @@ def test_every_file_is_verified(download):
 
 
 @pytest.mark.parametrize("pattern", [
-    "vault-redirector_*.deb", "*-dbgsym_*", "*.oci.tar", "*.spdx.json", "*.cdx.json", "*.intoto.*"])
+    "vault-redirector_*.deb", "*-dbgsym_*", "*.oci.tar", "*.spdx.json", "*.cdx.json", "*.intoto.*",
+    "*.rpm", "*.tar.gz"])
 def test_a_changed_file_is_named(download, pattern):
     path = one(download, pattern)
     path.write_bytes(b"?" + path.read_bytes()[1:])

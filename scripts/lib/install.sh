@@ -160,6 +160,17 @@ fresh_system() {
   echo "$system"
 }
 
+# Makes the package of release 1.0.0 with that commit's own scripts, and prints its path. If
+# REDIRECTOR_OLD_BINARY names a program, that one is packed, and none is built.
+old_package() {
+  local clone=$root/.build/old-release
+  [ -d "$clone" ] || quietly git clone --no-checkout "$root" "$clone"
+  quietly git -C "$clone" checkout --detach 9791f08
+  REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
+    quietly "$clone/scripts/package"
+  ls "$clone"/.build/package/vault-redirector_*.deb
+}
+
 need_build() {
   command -v swift >/dev/null || die "no swift in PATH: install Swift 6.3 from swift.org"
   { pkg-config --exists 'openssl >= 3.0' && pkg-config --exists libcurl; } 2>/dev/null ||
@@ -240,7 +251,7 @@ need_tiers() {
       default | vault | systemd | rivals) ;;
       slow) packages+=(haproxy:haproxy testssl.sh:testssl bsdextrautils) ;;
       clients) packages+=(golang-go:go nodejs:node default-jdk-headless:javac chromium:chromium) ;;
-      packaging) packages+=(haproxy:haproxy debhelper debootstrap lintian skopeo umoci) ;;
+      packaging) packages+=(haproxy:haproxy debhelper debootstrap lintian rpm rpmlint skopeo umoci) ;;
       *) die "no such tier: $tier" ;;
     esac
   done
@@ -285,6 +296,10 @@ need_image() {
   apt-get download --print-uris base-files >/dev/null 2>&1 || quietly update_packages
 }
 
+need_repack() {
+  install_packages rpm:rpmbuild
+}
+
 need_signing() {
   command -v ssh-keygen >/dev/null || install_packages openssh-client
 }
@@ -294,7 +309,9 @@ need_release_test() {
   need_image
   need_signing
   need_certificates
-  install_packages skopeo umoci
+  need_repack
+  install_packages skopeo rpmlint
+  install_conda actionlint actionlint
   command -v docker-registry >/dev/null || unpack_program docker-registry docker-registry
   install_python pytest 'pytest>=8'
   install_python pytest_timeout 'pytest-timeout>=2'
@@ -310,6 +327,8 @@ need_package() {
   need_build
   command -v python3 >/dev/null || install_packages python3
   command -v dh >/dev/null || install_packages debhelper
+  # Without this archive, scripts/build makes a binary for this distribution only.
+  [ -f "$(gcc -print-file-name=libstdc++.a 2>/dev/null)" ] || install_packages g++
 }
 
 need_bench() {

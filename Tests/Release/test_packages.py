@@ -1,0 +1,100 @@
+"""The .deb, the RPM and the tarball have the same files, and redirect outside the checkout."""
+
+import re
+import subprocess
+
+import pytest
+
+from harness.redirector import Redirector
+from harness.tls import fetch
+from harness.vault import StandInVault
+from support import one, said
+
+UNIT = "lib/systemd/system/vault-redirector.service"
+# All that the RPM may ask for. Amazon Linux 2023 and RHEL 9 have glibc 2.34, and their libcurl has
+# no symbol versions.
+PROVIDED = r"""
+    (ld-linux[\w-]*|libc|libm)\.so\.\d\((GLIBC_2\.([12]?\d|3[0-4])(\.\d)?)?\)\(64bit\)
+  | lib(ssl|crypto)\.so\.3\((OPENSSL_3\.0\.0)?\)\(64bit\) | libcurl\.so\.4\(\)\(64bit\)
+  | /bin/sh | /usr/bin/kill | /usr/sbin/groupadd | rtld\(GNU_HASH\) | (rpmlib|config)\(.*
+"""
+
+
+@pytest.fixture(scope="module")
+def prefixes(release, tmp_path_factory):
+    """By format, the directory with `bin` and `share` in a scratch root."""
+    deb, rpm, tarball = (tmp_path_factory.mktemp(name) for name in ("deb", "rpm", "tarball"))
+    said("dpkg", "--extract", one(release, "vault-redirector_*.deb"), deb)
+    # The root has no shell. Tests/Scenarios/packaging runs the scriptlets.
+    said("rpm", "--root", rpm, "--install", "--nodeps", "--noscripts", one(release, "*.rpm"))
+    said("tar", "-xf", one(release, "*.tar.gz"), "-C", tarball, "--strip-components=1")
+    return {"deb": deb / "usr", "rpm": rpm / "usr", "tarball": tarball}
+
+
+@pytest.fixture
+def nodes(certificates):
+    with StandInVault(certificates, 429) as first, StandInVault(certificates, 429) as second:
+        yield first, second
+
+
+@pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
+def test_it_follows_a_failover(prefixes, kind, nodes, certificates, tmp_path):
+    def elect(leader):
+        origin = f"https://localhost:{leader.port}"
+        for node in nodes:
+            node.status, node.leader = 200 if node is leader else 429, origin
+        return origin
+
+    run = Redirector(
+        "-c", certificates.chain, "-k", certificates.key, "--vault-cacert", certificates.ca,
+        "--vault-seed", f"https://localhost:{nodes[0].port}", log=tmp_path / "log",
+        binary=prefixes[kind] / "bin/vault-redirector", prefix=("env", "-i", "-C", "/"))
+    try:
+        for leader in reversed(nodes):
+            origin = elect(leader)
+            run.wait_for_line(f"to={origin}")
+            response, *_ = fetch(run, certificates.client_context())
+            assert (response.status, response["Location"]) == (307, f"{origin}/v1/sys/health")
+        assert run.stop() == 0
+    finally:
+        run.end()
+
+
+@pytest.mark.parametrize("path", [
+    "bin/vault-redirector", "share/man/man8/vault-redirector.8.gz",
+    "share/bash-completion/completions/vault-redirector", "share/zsh/*/_vault-redirector",
+    "share/fish/vendor_completions.d/vault-redirector.fish"])
+def test_all_have_the_same_file(prefixes, path):
+    assert len({one(prefix, path).read_bytes() for prefix in prefixes.values()}) == 1
+
+
+def test_the_units_differ_only_in_paths_and_the_group(prefixes, checkout):
+    unit = (checkout / "scripts/deploy/systemd/vault-redirector.service").read_text()
+    assert (prefixes["tarball"] / UNIT).read_text() == unit
+    assert (prefixes["rpm"] / UNIT).read_text() == (
+        unit.replace("/usr/local/", "/usr/").replace("/etc/default/", "/etc/sysconfig/")
+        .replace("ssl-cert", "vault-redirector-keys"))
+
+
+@pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
+def test_the_manual_s_links_to_deployment_files_resolve(prefixes, kind):
+    docs = prefixes[kind] / "share/doc/vault-redirector/docs"
+    text = "".join(page.read_text() for page in docs.glob("*.md"))
+    links = re.findall(r"\]\((\.\./scripts/deploy[^)#]*)", text)
+    assert links and [link for link in links if not (docs / link).exists()] == []
+
+
+def test_the_rpm_requires_only_what_its_distributions_provide(release):
+    required = said("rpm", "--query", "--requires", one(release, "*.rpm")).splitlines()
+    assert "libcurl.so.4()(64bit)" in required
+    assert [each for each in required if not re.fullmatch(PROVIDED, each, re.VERBOSE)] == []
+
+
+def test_the_deb_requires_libcurl_and_no_newer_glibc(release):
+    depends = said("dpkg-deb", "--field", one(release, "vault-redirector_*.deb"), "Depends")
+    assert {"libc6 (>= 2.34)", "libcurl4 (>= 7.68.0)"} <= set(depends.split(", "))
+
+
+def test_rpmlint_finds_nothing(release, checkout):
+    settings = checkout / "scripts/packaging/rpm/rpmlint.toml"
+    subprocess.run(["rpmlint", "--strict", "--config", settings, one(release, "*.rpm")], check=True)

@@ -1,0 +1,80 @@
+# For Amazon Linux 2023 and RHEL 9. scripts/packaging/repack builds this on Debian, which has no
+# systemd macros, from files that are already compiled and stripped.
+
+# These distributions have no group ssl-cert. The name must differ from the unit's: systemd gives
+# that one to the dynamic user and its group.
+%global key_group vault-redirector-keys
+%global units vault-redirector.socket vault-redirector.service
+
+%global __os_install_post %{nil}
+%global _build_id_links none
+%global _binary_payload w9.zstdio
+# Reproducible bytes.
+%global _buildhost reproducible
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+
+Name:           vault-redirector
+Version:        %{package_version}
+Release:        1
+Summary:        Redirects clients of HashiCorp Vault or OpenBao to the active node
+License:        MIT AND Apache-2.0 AND Apache-2.0 WITH Swift-exception AND Apache-2.0 WITH LLVM-exception AND BSD-3-Clause AND Unicode-3.0 AND GPL-3.0-or-later WITH GCC-exception-3.1
+URL:            https://github.com/manheim/vault-redirector
+Group:          System Environment/Daemons
+Packager:       The vault-redirector authors <manheim@users.noreply.github.com>
+# rpmbuild adds the libraries by soname, so libcurl-minimal does as well as libcurl.
+Requires(pre):  /usr/sbin/groupadd
+# For the unit's ExecReload=.
+Requires:       /usr/bin/kill
+Recommends:     ca-certificates
+
+%description
+A Vault cluster has one active node. This server answers each HTTP(S) request
+with a redirect to it, and learns from Consul, or from the nodes themselves,
+which one that is.
+
+%install
+cp -a %{_sourcedir}/etc %{_sourcedir}/usr %{buildroot}
+cd %{buildroot}
+mv etc/default etc/sysconfig
+mkdir -p usr/share/licenses/%{name}
+(cd usr/share/doc/%{name} && mv copyright Apache-* GPL-* ../../licenses/%{name})
+find etc usr/lib usr/share/doc/%{name}/examples -type f -exec sed -i \
+  -e 's/ssl-cert/%{key_group}/g' -e 's,/etc/default/,/etc/sysconfig/,g' {} +
+
+%pre
+groupadd --system --force %{key_group}
+
+# Installing enables nothing: a certificate must be there first.
+%post
+[ ! -d /run/systemd/system ] || systemctl daemon-reload || :
+
+# The socket stops first: it would start the service again.
+%preun
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
+  for unit in %{units}; do systemctl disable --now "$unit" || :; done
+fi
+
+# An upgrade restarts the service, and never the socket, where clients wait meanwhile.
+%postun
+if [ -d /run/systemd/system ]; then
+  systemctl daemon-reload || :
+  [ "$1" = 0 ] || systemctl try-restart vault-redirector.service || :
+fi
+
+%files
+%dir /etc/%{name}
+%config(noreplace) /etc/sysconfig/%{name}
+/usr/bin/%{name}
+/usr/lib/%{name}
+/usr/lib/systemd/system/%{name}.*
+/usr/share/bash-completion
+/usr/share/fish
+/usr/share/zsh
+%doc /usr/share/doc/%{name}
+%doc /usr/share/man/man8/%{name}.8.gz
+%license /usr/share/licenses/%{name}
+
+%changelog
+* %{package_date} The vault-redirector authors <manheim@users.noreply.github.com> - %{version}-1
+- See docs/changelog.md.
