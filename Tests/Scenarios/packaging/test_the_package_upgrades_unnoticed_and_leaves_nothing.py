@@ -1,4 +1,4 @@
-"""The Debian package in a fresh Debian: installed, configured, upgraded under load, and purged.
+"""The packages in a fresh Debian: installed, configured, upgraded under load, and purged.
 
 scripts/test-in builds the package, makes the system, and runs this. dpkg and systemd are real,
 and so are the files that the package installs.
@@ -21,6 +21,7 @@ PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECT
 UNITS = ("vault-redirector.socket", "vault-redirector.service")
 HOOK = "/usr/lib/vault-redirector/install-certificate"
 CHAIN, KEY = "/etc/vault-redirector/chain.pem", "/etc/vault-redirector/key.pem"
+SYSCONFIG = "/etc/sysconfig/vault-redirector"
 OPTIONS = ("-v", "-S", "-c", CHAIN, "-k", KEY, "127.0.0.1:8500")
 # What certbot, lego 4 and lego 5 tell their hooks.
 TOLD_TO_HOOKS = [
@@ -93,6 +94,85 @@ def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Debian package")))
     assert states(system) == 2 * ["disabled", "inactive"]
+
+
+def test_the_upgrade_from_1_0_0_refuses_nobody_and_resumes_sessions(system, certificates):
+    install(system, os.environ["REDIRECTOR_OLD_PACKAGE"])
+    assert system.run("vault-redirector", "--version").startswith("vault-redirector 1.0.0\n")
+    # With an edited file, dpkg would stop to ask if the package had changed it, too.
+    system.run("sh", "-c", "echo VAULT_REDIRECTOR_HOLD=30 >>/etc/default/vault-redirector")
+    start(system, certificates, HOOK)
+    assert_upgrade_is_unnoticed(system, certificates, lambda: install(system, PACKAGE))
+
+
+def start(system: FreshSystem, certificates, hook: str):
+    """Installs the certificate, and starts the units with their default options."""
+    system.put(certificates.chain, "/srv/fullchain.pem")
+    system.put(certificates.key, "/srv/privkey.pem")
+    system.run("env", "RENEWED_LINEAGE=/srv", hook)
+    system.run("systemctl", "enable", "--now", *UNITS)
+
+
+def assert_upgrade_is_unnoticed(system: FreshSystem, certificates, upgrade):
+    tls = certificates.client_context()
+    before, session, _ = fetch(system, tls)
+    load = Load(system, tls, keep_alive=0)
+    replaced = system.show("MainPID")
+    upgrade()
+    assert system.show("MainPID") != replaced
+    after, _, resumed = fetch(system, tls, session)
+    assert (after.status, after["Location"], resumed) == (307, before["Location"], True)
+    assert states(system) == 2 * ["enabled", "active"]
+    load.wait()
+    load.stop(system, UNITS[0])
+
+
+@pytest.fixture(scope="module")
+def repacked(tmp_path_factory) -> pathlib.Path:
+    """The directory with the RPM and the tarball."""
+    folder = tmp_path_factory.mktemp("repacked")
+    subprocess.run([handbook.REPOSITORY / "scripts/packaging/repack", PACKAGE, folder], check=True)
+    return folder
+
+
+@pytest.fixture(scope="module")
+def rpm_in_apt_s_cache():
+    """The container has no network."""
+    download = "apt-get install -y --download-only --no-install-recommends rpm"
+    subprocess.run(
+        ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
+        check=True, stdout=subprocess.DEVNULL)
+
+
+def test_the_rpm_is_installed_upgraded_and_erased(
+    rpm_in_apt_s_cache, system, repacked, certificates,
+):
+    """Debian 12 has the systemd of RHEL 9, 252. Its libraries are unknown to rpm."""
+    system.run("apt-get", "install", "-y", "--no-install-recommends", "rpm")
+    system.run("groupdel", "ssl-cert")
+    system.put(*repacked.glob("*.rpm"), "/srv/package.rpm")
+    system.run("rpm", "--install", "--nodeps", "/srv/package.rpm")
+    assert states(system) == 2 * ["disabled", "inactive"]
+    system.run("sh", "-c", f"echo VAULT_REDIRECTOR_HEALTH_LISTEN=127.0.0.1:0 >>{SYSCONFIG}")
+    start(system, certificates, HOOK)
+    system.wait_for_line("listener=health")
+    # This runs the same scriptlets as an upgrade.
+    assert_upgrade_is_unnoticed(system, certificates, lambda: system.run(
+        "rpm", "--reinstall", "--nodeps", "/srv/package.rpm"))
+    system.run("systemctl", "start", *UNITS)
+    system.run("rpm", "--erase", "vault-redirector")
+    assert states(system)[1::2] == 2 * ["inactive"]
+    left = system.run("find", "/etc", "/usr", "-name", "*vault-redirector*").split()
+    assert set(left) == {"/etc/vault-redirector", f"{SYSCONFIG}.rpmsave"}
+
+
+def test_the_handbook_s_commands_install_the_tarball(system, repacked, certificates):
+    (tarball,) = repacked.glob("*.tar.gz")
+    system.put(tarball, f"/srv/{tarball.name}")
+    system.run("groupdel", "ssl-cert")
+    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Tarball")))
+    start(system, certificates, HOOK.replace("/usr/", "/usr/local/"))
+    assert fetch(system, certificates.client_context())[0].status == 307
 
 
 def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
