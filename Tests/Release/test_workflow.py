@@ -1,0 +1,19 @@
+"""What can be checked of the GitHub workflow and the Dockerfile without running them."""
+
+import re
+import subprocess
+
+from harness.certs import REPOSITORY
+from support import one, said
+
+
+def test_actionlint_finds_nothing():
+    actionlint = REPOSITORY / ".tools/actionlint/bin/actionlint"
+    subprocess.run([actionlint, REPOSITORY / ".github/workflows/ci.yml"], check=True)
+
+
+def test_the_dockerfile_names_real_files_and_every_library(release):
+    text = (REPOSITORY / "scripts/packaging/Dockerfile").read_text()
+    assert all((REPOSITORY / path).exists() for path in re.findall(r"scripts/[\w/]+", text))
+    depends = said("dpkg-deb", "--field", one(release, "vault-redirector_*.deb"), "Depends")
+    assert set(re.findall(r"\blib\w+", depends)) - {"libc6"} <= set(text.split())
