@@ -63,6 +63,7 @@ cp node.crt /usr/local/share/ca-certificates
 update-ca-certificates
 
 cat >bao.hcl <<END
+api_addr = "https://vault-a.example.com:8200"
 listener "tcp" {
   address       = "192.0.2.10:8200"
   tls_cert_file = "/root/node.crt"
@@ -73,7 +74,7 @@ audit "file" "lab" {
 }
 END
 systemd-run --unit bao --service-type notify \
-  bao server -dev -dev-root-token-id root -dev-no-store-token -config /root/bao.hcl
+  bao server -dev -dev-ha -dev-root-token-id root -dev-no-store-token -config /root/bao.hcl
 """
 # With client IP preservation, an NLB changes only the destination of each packet.
 PRESERVE = """ip netns exec nlb nft 'table ip preserve { chain arriving {
