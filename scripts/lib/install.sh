@@ -175,6 +175,7 @@ need_build() {
   command -v swift >/dev/null || die "no swift in PATH: install Swift 6.3 from swift.org"
   { pkg-config --exists 'openssl >= 3.0' && pkg-config --exists libcurl; } 2>/dev/null ||
     install_packages pkg-config libssl-dev libcurl4-openssl-dev
+  install_packages gcc:gcc
 }
 
 # Builds the release binary, unless REDIRECTOR_BINARY names one, and exports that variable.
@@ -242,7 +243,7 @@ unpack_rivals() (
 need_tiers() {
   local tier packages=(
     python3:python3 openssl:openssl curl:curl gcc:gcc gnutls-bin:gnutls-cli sslscan:sslscan wrk:wrk
-    iproute2:ss bubblewrap:bwrap systemd:systemd-analyze)
+    iproute2:ss bubblewrap:bwrap systemd:systemd-analyze libcurl3-gnutls binutils:readelf)
   if [ -z "${REDIRECTOR_BINARY:-}" ] && ! pkg-config --exists openssl libcurl 2>/dev/null; then
     packages+=(pkg-config libssl-dev libcurl4-openssl-dev)
   fi
@@ -276,7 +277,14 @@ need_tiers() {
         # The Twisted of 0.2.0 imports cgi, which Python has only up to 3.12.
         ! python3 -c 'import cgi' 2>/dev/null || need_seed
         ;;
-      packaging) install_conda kubernetes kubernetes-server kubernetes-client etcd ;;
+      slow) install_conda nomad nomad ;;
+      packaging)
+        install_conda kubernetes kubernetes-server kubernetes-client etcd
+        install_conda glibc-2.34 sysroot_linux-64=2.34
+        install_conda libcurl-7 libcurl=7.79.1 openssl=3.0
+        install_conda libcurl-8 libcurl=8 openssl=3
+        install_conda openssl-4 openssl=4
+        ;;
       rivals) [ -d "$root/.tools/rivals" ] || unpack_rivals ;;
     esac
   done
@@ -310,7 +318,7 @@ need_release_test() {
   need_signing
   need_certificates
   need_repack
-  install_packages skopeo rpmlint
+  install_packages skopeo rpmlint iproute2:ip
   install_conda actionlint actionlint
   command -v docker-registry >/dev/null || unpack_program docker-registry docker-registry
   install_python pytest 'pytest>=8'
