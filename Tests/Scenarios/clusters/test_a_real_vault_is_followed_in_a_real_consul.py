@@ -75,6 +75,6 @@ def test_after_consul_has_forgotten_everything(cluster, agent, follow):
 def test_without_a_token_consul_hides_vault(watch, cluster, agent):
     wait_until("Vault to register", lambda: agent.instances("vault"))
     watching = watch(address=agent.address)
-    assert "token" in wait_until(
+    assert "CONSUL_HTTP_TOKEN" in wait_until(
         "a reason", lambda: watching.health()[1]["discovery"]["last_error"])
     assert watching.origin() is None
