@@ -36,7 +36,7 @@ package final class PassthroughServer: Sendable {
 
   package func start() throws(SystemError) {
     for (index, control) in controls.enumerated() {
-      // Unsafe only in name: after this line, only the new thread uses the loop.
+      // Safe: once the thread has started, no other one uses the loop.
       nonisolated(unsafe) let loop = try RelayLoop(state, control: control)
       let thread = try NamedThread(named: "relay-\(index)") { [self] in
         // epoll_wait fails only because of a bug.

@@ -149,7 +149,7 @@ struct HealthReport: Equatable, Sendable {
   private static func likelyCause(of response: OutboundResponse) -> String {
     let start = String(decoding: response.body.prefix(256), as: UTF8.self)
     return switch response.status {
-    // Go's and nginx's answers to plain HTTP on a TLS port.
+    // Go's and nginx's responses to plain HTTP on a TLS port.
     case 400 where start.contains("HTTPS"): "the port expects TLS; use https://"
     case 300..<400, 508: "not a Vault node, but a redirector or the load balancer before one"
     default: "not Vault's response"

@@ -112,7 +112,7 @@ struct NameTable {
   // MARK: Members
 
   /// The URLs take turns: only the first members are probed, and a name with many addresses must
-  /// not crowd out the others.
+  /// not displace the others.
   var members: [Member] {
     // Two names can lead to one node. It is always found through the first of them.
     var all: [Member] = []
