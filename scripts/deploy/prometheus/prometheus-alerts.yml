@@ -17,7 +17,9 @@ groups:
         expr: >-
           (last_over_time(vault_redirector_active_node_known[5m]) == 0)
           + last_over_time(vault_redirector_discovery_stale[5m])
-        for: 1m # Longer than an election, even with Consul storage.
+        # An election takes up to 30 s, but one scrape during it counts until the next, which by
+        # default is a minute later.
+        for: 90s
         labels: {severity: critical}
         annotations:
           summary: >-
@@ -25,7 +27,7 @@ groups:
             response from Consul or any Vault node{{ end }}
           description: >-
             {{ if $value }}Vault itself may be healthy.{{ else }}No eligible node has been active
-            for longer than an election takes.{{ end }} Requests are held for --hold, then get 503.
+            for longer than an election takes.{{ end }} Requests are held, then get 503.
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornoactivenode
           runbook: >-
             {{ if $value }}Read last_error in /vault-redirector-health, then fix the Consul agent,
@@ -413,7 +415,7 @@ groups:
 
       - alert: VaultRedirectorConnectionsFull
         expr: increase(vault_redirector_accept_pauses_total[5m]) > 0
-        for: 5m
+        for: 6m # Outlasts the range plus an election, in which held clients take up slots.
         labels: {severity: warning}
         annotations:
           summary: >-
