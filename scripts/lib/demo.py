@@ -1,5 +1,7 @@
 """Runs the demo and prints each step. scripts/demo builds and installs what it needs."""
 
+import concurrent.futures
+import http.client
 import json
 import os
 import pathlib
@@ -8,20 +10,20 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 
 from harness import script
 from harness.certs import REPOSITORY, Certificates
-from harness.counter import CLIENTS, Counter
+from harness.counter import CLIENTS, Client, Counter
 from harness.http import Connection
-from harness.openbao import Cluster, Node, binary as bao_binary
+from harness.openbao import Cluster, binary as bao_binary
 from harness.polling import wait_until
 from harness.redirector import Redirector
 from harness.roundrobin import RoundRobin
 
 SECRET = "/v1/secret/data/demo"
 INCREMENTS = 100
+WRITES_PER_SECOND = 20
 
 
 def say(text: str = ""):
@@ -32,31 +34,6 @@ def shorten(line: str) -> str:
     """Shortens a JSON answer of Vault's to its `data`. Other lines stay as they are."""
     return (
         f'{{… "data": {json.dumps(json.loads(line)["data"])} …}}' if line.startswith("{") else line)
-
-
-class Watch(threading.Thread):
-    """Calls `observe` again and again, and records each new result with its time."""
-
-    def __init__(self, observe):
-        super().__init__(daemon=True)
-        self._observe = observe
-        self._over = threading.Event()
-        self.changes: list[tuple[float, str | None]] = []
-
-    def run(self):
-        while not self._over.is_set():
-            seen = self._observe()
-            if not self.changes or self.changes[-1][1] != seen:
-                self.changes.append((time.monotonic(), seen))
-            self._over.wait(0.005)
-
-    def stop(self):
-        self._over.set()
-        self.join()
-
-    def since(self, value: str) -> float:
-        """The time of the last change to `value`."""
-        return max(at for at, seen in self.changes if seen == value)
 
 
 class Demo:
@@ -75,7 +52,7 @@ class Demo:
         self.start_redirector()
         self.write_and_read("before")
         self.count_lost_updates()
-        self.move_the_active_node()
+        self.kill_the_active_node()
         self.write_and_read("after")
 
     def start_cluster(self):
@@ -84,15 +61,18 @@ class Demo:
         self.cluster.mount_kv()
         for node in self.cluster.nodes:
             say(f"   {node.name}  {node.api}  {'active' if node is active else 'standby'}")
+        say("   Raft is tuned to keep the demo brief (performance_multiplier = 1). With its")
+        say("   default timing, an election after a crash takes about 7 to 21 s.")
 
     def start_redirector(self):
-        say("\n2. The redirector, over TLS, with the address of each node")
+        say("\n2. The redirector, over TLS, with the address of each node and default settings")
         addresses = [word for node in self.cluster.nodes for word in ("--vault-addr", node.api)]
         self.redirector = Redirector(
             "--bind", "127.0.0.1",
             "--cert-path", self.certificates.chain, "--key-path", self.certificates.key,
             *addresses, "--vault-cacert", self.certificates.ca,
             binary=os.environ["REDIRECTOR_BINARY"], log=self.scratch / "redirector.log",
+            holds=True,
         )
         say(f"   $ {self.redirector.command_line()}")
         wait_until("the redirector to find the active node", lambda: self.location() is not None)
@@ -131,43 +111,53 @@ class Demo:
             f"the counter is {INCREMENTS - lost}: {lost} lost")
         return lost
 
-    def move_the_active_node(self):
+    def kill_the_active_node(self):
+        self.cluster.wait_until_whole()
         old = self.cluster.wait_for_active()
-        say(f"\n5. {old.name} is active, and is asked to step down")
-        nodes = Watch(lambda: getattr(self.cluster.active(), "api", None))
-        redirects = Watch(self.location)
-        nodes.start()
-        redirects.start()
-        try:
-            asked, new = self.step_down_or_seal(old)
-            wait_until("the redirect to follow", lambda: self.location() == new.api)
-            wait_until("the watches to see it", lambda: redirects.changes[-1][1] == new.api)
-        finally:
-            nodes.stop()
-            redirects.stop()
-        elected, followed = nodes.since(new.api), redirects.since(new.api)
-        say(f"   {new.name} is active {elected - asked:.2f} s later, "
-            f"and the redirect leads there {(followed - elected) * 1000:+.0f} ms after that")
-        say(f"   it led to: {self.itinerary(redirects)}")
-        if self.cluster.health(old) == 503:
-            self.cluster.unseal(old)
-            say(f"   {old.name} is unsealed again, a standby now")
+        say(f"\n5. A crash: {WRITES_PER_SECOND} new clients a second write once each, "
+            "and never retry")
+        writes = []
+        # A thread for each waiting client, so that a held write does not delay the next one.
+        with concurrent.futures.ThreadPoolExecutor(100 * WRITES_PER_SECOND) as pool:
 
-    def step_down_or_seal(self, old: Node) -> tuple[float, Node]:
-        """Makes another node active. Returns the time when `old` was asked, and the new node."""
-        asked = time.monotonic()
-        self.cluster.step_down()
-        try:
-            return asked, self.cluster.wait_for_active(other_than=old, seconds=8)
-        except TimeoutError:
-            say(f"   {old.name} won the election again, so it is sealed")
-        asked = time.monotonic()
-        self.cluster.seal(old)
-        return asked, self.cluster.wait_for_active(other_than=old)
+            def write_for_a_second():
+                for _ in range(WRITES_PER_SECOND):
+                    writes.append(pool.submit(self.write_once, len(writes)))
+                    time.sleep(1 / WRITES_PER_SECOND)
 
-    def itinerary(self, redirects: Watch) -> str:
-        names = {node.api: node.name for node in self.cluster.nodes} | {None: "nowhere (503)"}
-        return " → ".join(names[seen] for _, seen in redirects.changes)
+            def elect():
+                return self.cluster.wait_for_active(other_than=old), time.monotonic()
+
+            write_for_a_second()
+            say(f"   $ kill -9 {old.process.pid}   # {old.name}, the active node")
+            killed = time.monotonic()
+            self.cluster.kill(old)
+            election = pool.submit(elect)
+            while not election.done():
+                write_for_a_second()
+            new, elected = election.result()
+            say(f"   {new.name} is active {elected - killed:.1f} s later")
+            write_for_a_second()
+        results = [write.result() for write in writes]
+        failures = [failure for failure, _ in results if failure]
+        say(f"   {len(results)} writes, {len(failures)} failed; "
+            f"the slowest waited {max(seconds for _, seconds in results):.1f} s")
+        if failures:
+            say(f"   They got: {', '.join(sorted(set(failures)))}. A write that is sent to the old")
+            say("   node before a probe notices the crash cannot be held.")
+        self.cluster.restart(old)
+        say(f"   {old.name} is restarted and unsealed, a standby now")
+
+    def write_once(self, number: int) -> tuple[str | None, float]:
+        """Writes as a new client. Returns the failure, if any, and the duration in seconds."""
+        began = time.monotonic()
+        try:
+            with Client(self.cluster, self.redirector.port) as client:
+                status = client.call("PUT", f"secret/data/crash-{number}", {"data": {}}).status
+            failure = None if status == 200 else f"status {status}"
+        except (OSError, http.client.HTTPException) as error:
+            failure = type(error).__name__
+        return failure, time.monotonic() - began
 
     def location(self) -> str | None:
         """The node that the redirector sends clients to now; None if it answers 503."""
