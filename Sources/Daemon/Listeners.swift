@@ -65,7 +65,7 @@ extension DaemonConfiguration {
   func redirectSettings(log: Log) -> RedirectSettings {
     RedirectSettings(
       version: Version.number, sourceURL: Version.sourceURL, consulHostPort: consulHostPort,
-      healthGrace: healthGrace, healthStale: healthStale,
+      healthGrace: healthGrace, healthStale: healthStale, electionTime: electionTime,
       allowsUnsafeRedirects: allowsUnsafeRedirects,
       reportLoop: { node in
         log.warning(

@@ -74,7 +74,7 @@ final class DiscoveryMachine {
     [source.nextAt, prober?.nextAt, targetHosts.nextAt, expiry, graceEnd].compactMap(\.self).min()
   }
 
-  /// The requests to send now. The caller passes each result to `take`.
+  /// The requests to send now. The caller passes each result to `take`, and then calls this again.
   func due(now: Moment) -> [(query: Query, request: OutboundRequest)] {
     if let expiry, expiry <= now.monotonic {
       membership.expire()
@@ -95,6 +95,7 @@ final class DiscoveryMachine {
       if let request { due.append((.probe(probe), request)) }
     }
     for (query, _) in due { sentAt[query] = now.monotonic }
+    publisher.setSuspect(publisher.published.flatMap { prober?.isSuspect($0.target) } ?? false)
     context.log.catchUp()
     return due
   }
@@ -103,6 +104,11 @@ final class DiscoveryMachine {
   func lookupsDue(now: Moment) -> [DNSQuery] {
     (source.lookups(now: now.monotonic) + targetHosts.due(now: now.monotonic))
       .filter { openLookups.insert($0).inserted }
+  }
+
+  /// An open request has found no connection to reuse.
+  func beganConnecting(_ query: Query) {
+    if case .probe(.health(let endpoint)) = query { prober?.beganConnecting(to: endpoint) }
   }
 
   /// Probes all nodes at once if the idle connection to one has ended: it may have failed.
@@ -152,7 +158,7 @@ final class DiscoveryMachine {
     if case .probe(.health(let endpoint)) = query, let node = prober?.node(at: endpoint),
       node.member.target == publisher.published?.target, node.result.isActive
     {
-      publisher.confirm(at: now)
+      publisher.targetReportedActive(at: now)
     }
   }
 

@@ -16,6 +16,7 @@ final class DiscoveryMetrics: Sendable {
     /// The key is true for lookups that succeeded.
     var lookups: [Bool: UInt64] = [:]
     var changes: UInt64 = 0
+    var suspicions: UInt64 = 0
     var candidates = 0
     var clusters = 0
     var refusedTargets: UInt64 = 0
@@ -78,6 +79,10 @@ final class DiscoveryMetrics: Sendable {
       MetricFamily(
         "active_node_changes_total", .counter, help: "Changes of the active node.",
         [MetricSample(Double(values.changes))]),
+      MetricFamily(
+        "active_node_suspicions_total", .counter,
+        help: "Times that clients were held because a probe of the active node was overdue.",
+        [MetricSample(Double(values.suspicions))]),
       MetricFamily(
         "active_node_last_change_timestamp_seconds", .gauge,
         help: "Unix time of the last change of the active node.",

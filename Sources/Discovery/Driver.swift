@@ -26,6 +26,7 @@ struct Driver {
   func receive(_ machine: DiscoveryMachine, until deadline: MonotonicTime) {
     let next = min(machine.nextAt ?? deadline, deadline)
     let events = loop.turn(timeout: max(.zero, next - time.now().monotonic))
+    for query in events.connecting { machine.beganConnecting(query) }
     for query in events.ended { machine.connectionEnded(query, now: time.now()) }
     for (query, result) in events.finished { machine.take(result, of: query, now: time.now()) }
     machine.take(resolver.takeFinished(), now: time.now())

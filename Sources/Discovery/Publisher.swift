@@ -17,6 +17,8 @@ final class Publisher {
   private(set) var status: DiscoveryStatus
   /// The current target.
   private(set) var published: ActiveNode?
+  /// When the target itself last reported being active; nil without probes.
+  private var reportedActiveAt: Moment?
   private(set) var views: [NodeView] = []
   /// The source's last error, or what was wrong with its last list.
   private var sourceError: String?
@@ -51,6 +53,11 @@ final class Publisher {
   func confirm(at time: Moment) {
     status.lastKnown = time
     cell.report(status)
+  }
+
+  func targetReportedActive(at time: Moment) {
+    reportedActiveAt = time
+    confirm(at: time)
   }
 
   /// What was known before stays in use.
@@ -197,6 +204,7 @@ final class Publisher {
       guard isNewCause else { return }
       return log.change(.noActiveNode, "no active vault node", metadata: ["reason": "\(reason)"])
     }
+    reportedActiveAt = nil
     metrics.update { $0.changes += 1 }
     var metadata: Log.Metadata = [
       "from": "\(old?.target.origin ?? "none")", "to": "\(node?.target.origin ?? "none")",
@@ -207,6 +215,14 @@ final class Publisher {
     write(.activeNodeChanged, "active vault node changed", metadata)
   }
 
+  func setSuspect(_ isSuspect: Bool) {
+    guard cell.setSuspect(isSuspect), isSuspect, let published else { return }
+    metrics.update { $0.suspicions += 1 }
+    log.debug(
+      .activeNodeSuspect, "a probe of the active node is overdue; holding new clients",
+      metadata: ["node": "\(published.name)"])
+  }
+
   /// Publishes the target together with its route, so that no relay sees one without the other.
   private func publishRoute(_ routing: Routing?) {
     var (route, error) = (Route?.none, String?.none)
@@ -215,7 +231,8 @@ final class Publisher {
     case (.impossible(let reason), _): error = reason
     default: break
     }
-    cell.publish(published, route: route)
+    cell.publish(
+      published, route: route, lastActive: (reportedActiveAt ?? status.lastKnown)?.monotonic)
     guard exchange(&status.routeError, with: error) != error else { return }
     cell.report(status)
     guard let error else { return }

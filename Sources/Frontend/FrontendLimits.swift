@@ -35,7 +35,7 @@ package struct FrontendLimits: Sendable {
     package var linger = Timeout(seconds: 10)
     /// How long the kernel keeps sending on a closed socket.
     package var orphan: Timeout { Timeout(.nanoseconds(6 * linger.nanoseconds)) }
-    /// How long a request waits for an active node. Zero: it gets 503 at once.
+    /// How long a request waits, unless `Responder.minimumHold` is longer. Zero: not at all.
     package var hold = Timeout.zero
     /// How long a stop waits for in-flight requests.
     package var shutdown = Timeout(seconds: 20)
@@ -59,7 +59,7 @@ package struct FrontendLimits: Sendable {
     package var handshakesPerClient = 0
     /// 0: no limit.
     package var requestsPerConnection = 0
-    package var heldRequests = 1024
+    package var heldRequests = 4096
     /// The kernel caps this at net.core.somaxconn.
     package var backlog = Int32.max
   }

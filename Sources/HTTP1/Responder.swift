@@ -27,6 +27,9 @@ package protocol Responder: AnyObject {
   /// that have fetched it.
   func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool
 
+  /// After `.hold`: how long from now the request waits even if the hold timeout ends sooner.
+  var minimumHold: Duration { get }
+
   /// The maximum size of a response in bytes, without the request's target.
   var responseBytesMax: Int { get }
 }
@@ -34,6 +37,8 @@ package protocol Responder: AnyObject {
 extension Responder {
   /// False, unless a responder says otherwise.
   package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool { false }
+
+  package var minimumHold: Duration { .zero }
 
   /// 8192 bytes, unless a responder says otherwise.
   package var responseBytesMax: Int { 8192 }

@@ -18,6 +18,8 @@ package struct PassthroughSettings: Sendable {
   package var connectTimeout = Duration.seconds(3)
   /// How long a connection waits for an active node, in total.
   package var hold = Duration.seconds(10)
+  /// It waits at least until this long after a lost node was last known to be active.
+  package var electionTime = Duration.zero
   package var idleTimeout = Duration.seconds(3600)
   /// The idle timeout once the node has closed its side.
   package var lingerTimeout = Duration.seconds(10)

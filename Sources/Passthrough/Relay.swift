@@ -43,8 +43,8 @@ final class Relay {
   private var target: String?
   private var lastSpeaker: Side?
   private var failedConnects = 0
-  /// The end of `--hold`; nil until it is first held.
-  private var holdEnd: MonotonicTime?
+  /// When it was first held.
+  private var heldSince: MonotonicTime?
   private var hasHoldPermit = false
   private var hasClientPermit = false
   /// The client has closed its side before the relaying began.
@@ -93,13 +93,18 @@ final class Relay {
     case .proxyHeader, .closed: return since + settings.proxyHeaderTimeout
     case .connecting: return since + settings.connectTimeout
     case .held:
-      let end = holdEnd ?? since
-      return context.route == nil ? end : min(end, since + settings.retryInterval)
+      let mayRetry = context.route != nil && !context.destination.isSuspect
+      return mayRetry ? min(holdEnd, since + settings.retryInterval) : holdEnd
     case .relaying:
       let isLingering = toClient.state == .finished
       return since
         + (isLingering ? min(settings.lingerTimeout, settings.idleTimeout) : settings.idleTimeout)
     }
+  }
+
+  private var holdEnd: MonotonicTime {
+    let electionEnd = context.destination.electionEnd(after: context.settings.electionTime)
+    return max((heldSince ?? context.now) + context.settings.hold, electionEnd ?? .zero)
   }
 
   /// Both directions are open, and neither has bytes that wait. A close then cuts no stream short.
@@ -156,7 +161,7 @@ final class Relay {
     switch phase {
     case .proxyHeader: close(.proxyHeader)
     case .connecting: connectFailed(SystemError("connect", code: ETIMEDOUT))
-    case .held where holdEnd ?? .zero <= context.now: hold()
+    case .held where holdEnd <= context.now && !context.destination.isSuspect: holdOrClose()
     case .held: connect()
     case .relaying: close(.idleTimeout, resets: !isAtRest)
     case .closed: break
@@ -212,7 +217,8 @@ final class Relay {
 
   private func connect() {
     (node, nodeAddress) = (nil, nil)
-    guard let addresses = context.route?.addresses else { return hold() }
+    guard let addresses = context.route?.addresses else { return holdOrClose() }
+    if context.destination.isSuspect, hold() { return }
     let address = addresses[failedConnects % addresses.count]
     (nodeAddress, target) = (address, context.route?.target.authority)
     do {
@@ -249,19 +255,24 @@ final class Relay {
     node = nil
     failedConnects += 1
     // Each of the node's addresses is tried once before the connection waits.
-    if failedConnects < context.route?.addresses.count ?? 0 { connect() } else { hold() }
+    if failedConnects < context.route?.addresses.count ?? 0 { connect() } else { holdOrClose() }
   }
 
-  private func hold() {
-    let end = holdEnd ?? context.now + context.settings.hold
-    guard end > context.now else {
-      return close(context.route == nil ? .noActiveNode : .connectFailed)
-    }
+  private func holdOrClose() {
+    if hold() { return }
+    close(
+      holdEnd > context.now ? .holdLimit : context.route == nil ? .noActiveNode : .connectFailed)
+  }
+
+  /// - Returns: false if the hold is over or full.
+  private func hold() -> Bool {
+    guard holdEnd > context.now else { return false }
     hasHoldPermit = hasHoldPermit || context.limits.holds.tryAcquire()
-    guard hasHoldPermit else { return close(.holdLimit) }
-    if holdEnd == nil { context.counts.events.add(.held) }
-    holdEnd = end
+    guard hasHoldPermit else { return false }
+    if heldSince == nil { context.counts.events.add(.held) }
+    heldSince = heldSince ?? context.now
     enter(.held)
+    return true
   }
 
   private func releaseHold() {

@@ -13,6 +13,7 @@ final class RelayContext {
   var now: MonotonicTime
   /// Nil while no node is active.
   var route: Route?
+  var destination = Destination.missing(lastActive: nil)
   var isStopping = false
   /// As `host:port`.
   var sealedNodes: Set<String> = []

@@ -35,7 +35,7 @@ final class RelayLoop {
     context = RelayContext(
       shared.settings, limits: shared.limits, counts: control.counts, log: shared.log,
       accessLog: shared.accessLog, now: time.monotonic())
-    context.route = shared.cell.route
+    (context.route, context.destination) = (shared.cell.route, shared.cell.destination.load())
     deadlines = DeadlineQueue(now: context.now)
     poller = try Poller()
     try poller.add(control.wakeup.fileDescriptor, .read, token: Self.wakeupToken)
@@ -81,8 +81,9 @@ final class RelayLoop {
     control.wakeup.clear()
     control.heartbeat.beat()
     let (route, sealed) = (shared.cell.route, shared.cell.sealedNodes)
-    if (route, sealed) != (context.route, context.sealedNodes) {
-      (context.route, context.sealedNodes) = (route, sealed)
+    let destination = shared.cell.destination.load()
+    if (route, sealed, destination) != (context.route, context.sealedNodes, context.destination) {
+      (context.route, context.sealedNodes, context.destination) = (route, sealed, destination)
       forAll { $0.routeChanged() }
     }
     let old = exchange(&stage, with: shared.stage)

@@ -3,8 +3,8 @@ package import Sys
 
 /// Holds the published state: discovery writes it, and the workers read it.
 package final class ActiveNodeCell: Sendable {
-  /// The active node alone, of which each worker keeps a copy (`Latest`).
-  package let node = Published<ActiveNode?>(nil)
+  /// Each worker keeps a copy of this (`Latest`).
+  package let destination = Published(Destination.missing(lastActive: nil))
   private let snapshots: Mutex<Snapshots>
   /// The clock for the time of each publication.
   package let time: TimeSource
@@ -22,10 +22,18 @@ package final class ActiveNodeCell: Sendable {
     /// What is shown in its place while its thread hangs.
     var shown: ActiveNodeSnapshot?
     var route: Route?
+    var isSuspect = false
+    var lastActive: MonotonicTime?
     /// The last changes of what is shown, the oldest first.
     var changes: [ActiveNodeSnapshot.Change] = []
 
     var current: ActiveNodeSnapshot { shown ?? said }
+
+    /// A discovery thread that hangs could never end a suspicion.
+    var destination: Destination {
+      guard let node = current.node else { return .missing(lastActive: lastActive) }
+      return isSuspect && shown == nil ? .suspect(node) : .active(node)
+    }
 
     /// Call it after each change of a node.
     mutating func noteChange(at now: Moment) {
@@ -38,9 +46,12 @@ package final class ActiveNodeCell: Sendable {
   /// Publishes that this node is active, or (nil) that none is. It does nothing if that is
   /// published already.
   ///
+  /// - Parameter lastActive: when the node that this one replaces was last known to be active.
   /// - Returns: whether something changed. If so, the observers have been called on this thread.
   @discardableResult
-  package func publish(_ node: ActiveNode?, route: Route? = nil) -> Bool {
+  package func publish(
+    _ node: ActiveNode?, route: Route? = nil, lastActive: MonotonicTime? = nil
+  ) -> Bool {
     let now = time.now()
     let isNew = snapshots.withLock { snapshots in
       let isNewRoute = exchange(&snapshots.route, with: route) != route
@@ -48,8 +59,22 @@ package final class ActiveNodeCell: Sendable {
       snapshots.said.replace(with: node, at: now)
       snapshots.shown?.replace(with: node, at: now)
       snapshots.noteChange(at: now)
+      (snapshots.isSuspect, snapshots.lastActive) = (false, lastActive)
       // Under the lock, because `overrule` publishes on another thread: the later one must win.
-      self.node.publish(node)
+      destination.publish(snapshots.destination)
+      return true
+    }
+    if isNew { wakeObservers() }
+    return isNew
+  }
+
+  /// Marks the published node as suspect, or as trusted again. Nothing else changes with it.
+  ///
+  /// - Returns: whether that is new. If so, the observers have been called on this thread.
+  package func setSuspect(_ isSuspect: Bool) -> Bool {
+    let isNew = snapshots.withLock { snapshots in
+      guard exchange(&snapshots.isSuspect, with: isSuspect) != isSuspect else { return false }
+      destination.publish(snapshots.destination)
       return true
     }
     if isNew { wakeObservers() }
@@ -95,7 +120,7 @@ package final class ActiveNodeCell: Sendable {
         snapshots.shown = shown
       }
       snapshots.noteChange(at: now)
-      node.publish(snapshots.current.node)
+      destination.publish(snapshots.destination)
       return true
     }
     if isNew { wakeObservers() }
@@ -111,8 +136,8 @@ package final class ActiveNodeCell: Sendable {
     }
   }
 
-  /// Calls `observer` after each change of the node, its route or `sealedNodes`, on the publisher's thread and without any lock
-  /// held. It is meant for wakeups.
+  /// Calls `observer` after each change of the destination, its route or `sealedNodes`, on the
+  /// publisher's thread and without any lock held. It is meant for wakeups.
   package func observe(_ observer: @escaping @Sendable () -> Void) {
     observers.withLock { $0.append(observer) }
   }

@@ -6,26 +6,27 @@ package import Sys
 /// Each worker has its own instance.
 package final class RedirectResponder: Responder {
   private let cell: ActiveNodeCell
-  private let latest: Latest<ActiveNode?>
+  private let latest: Latest<Destination>
   private let settings: RedirectSettings
   private let time: TimeSource
   private let server: [UInt8]
 
   /// Nil while no node is active.
   private var target: RenderedTarget?
+  private var isSuspect = false
 
   /// - Parameter time: the clock for the health document.
   package init(cell: ActiveNodeCell, settings: RedirectSettings, time: TimeSource) {
     self.cell = cell
-    latest = Latest(of: cell.node)
+    latest = Latest(of: cell.destination)
     self.settings = settings
     self.time = time
     server = Array("vault-redirector/\(settings.version)".utf8)
     adoptNode()
   }
 
-  /// Serves health, or redirects: 307; 421 for an `UnsafeRedirect`; 508 for a loop; 503, or a hold,
-  /// while no node is active.
+  /// Serves health, or redirects: 307; 421 for an `UnsafeRedirect`; 508 for a loop; 503 while no node
+  /// is active. If it may, it holds the request while there is no node or the node is suspect.
   package func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
@@ -39,18 +40,14 @@ package final class RedirectResponder: Responder {
       return .rejected(status: 421, reason: hazard.rawValue)
     }
     guard let target else {
-      // A probe that has come back to us through a load balancer would wait for its own result.
-      if let agent = head.field("user-agent", in: bytes),
-        bytes.hasPrefix(agent, "vault-redirector/")
-      {
-        return write(Self.probeLoop, context, &output)
-      }
+      if isProbe(head, bytes) { return write(Self.probeLoop, context, &output) }
       return context.mayHold ? .hold : write(Self.noActiveNode, context, &output)
     }
     if let host = head.host, target.matches(bytes.extracting(host)) {
       if !exchange(&target.hasReportedLoop, with: true) { settings.reportLoop(target.node) }
       return write(Self.loop, context, &output)
     }
+    if isSuspect, context.mayHold, !isProbe(head, bytes) { return .hold }
     output.append("HTTP/1.1 307 Temporary Redirect\r\nDate: ")
     output.append(context.date)
     let fields = head.isWebSocket ? target.webSocketHead : target.head
@@ -59,6 +56,15 @@ package final class RedirectResponder: Responder {
     output.append("\r\n")
     output.appendEndOfHead(context)
     return .responded(status: 307, locationHost: target.node.target.host)
+  }
+
+  /// A probe that has come back to us through a load balancer would wait for its own result.
+  private func isProbe(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
+    head.field("user-agent", in: bytes).map { bytes.hasPrefix($0, "vault-redirector/") } ?? false
+  }
+
+  package var minimumHold: Duration {
+    latest.value.electionEnd(after: settings.electionTime).map { $0 - time.monotonic() } ?? .zero
   }
 
   /// Responds to a refused request in the form of Vault's errors.
@@ -81,7 +87,9 @@ package final class RedirectResponder: Responder {
   }
 
   private func adoptNode() {
-    target = latest.value.map { RenderedTarget($0, version: settings.version) }
+    isSuspect = latest.value.isSuspect
+    guard latest.value.node != target?.node else { return }
+    target = latest.value.node.map { RenderedTarget($0, version: settings.version) }
   }
 
   /// Whether a request asks for the health of this program, which is served whether or not a node
@@ -132,6 +140,8 @@ package struct RedirectSettings: Sendable {
   /// How long health stays good while the published state is not confirmed; zero: as long as a node
   /// is published.
   package var healthStale: Duration
+  /// Requests are held at least until this long after a lost node was last known to be active.
+  package var electionTime: Duration
   /// Redirects an `UnsafeRedirect` like any other request.
   package var allowsUnsafeRedirects: Bool
   /// Named in the response to an `UnsafeRedirect`.
@@ -144,7 +154,8 @@ package struct RedirectSettings: Sendable {
   /// Each parameter sets the property of its name.
   package init(
     version: String, sourceURL: String, consulHostPort: String?, healthGrace: Duration = .zero,
-    healthStale: Duration = .zero, allowsUnsafeRedirects: Bool = false,
+    healthStale: Duration = .zero, electionTime: Duration = .zero,
+    allowsUnsafeRedirects: Bool = false,
     reportLoop: @escaping @Sendable (ActiveNode) -> Void = { _ in }
   ) {
     precondition(version.utf8.count <= 64, "a version longer than 64 bytes")
@@ -153,6 +164,7 @@ package struct RedirectSettings: Sendable {
     self.consulHostPort = consulHostPort
     self.healthGrace = healthGrace
     self.healthStale = healthStale
+    self.electionTime = electionTime
     self.allowsUnsafeRedirects = allowsUnsafeRedirects
     self.reportLoop = reportLoop
   }

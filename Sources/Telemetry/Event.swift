@@ -42,6 +42,7 @@ package enum Event: String, CaseIterable, Sendable {
 
   // Discovery
   case activeNodeChanged = "active_node_changed"
+  case activeNodeSuspect = "active_node_suspect"
   case noActiveNode = "no_active_node"
   case multipleActiveNodes = "multiple_active_nodes"
   case multipleClusters = "multiple_clusters"

@@ -47,6 +47,13 @@ struct ValueTests {
     #expect(!configuration.watchesCredentials)
   }
 
+  @Test func onlyTheDefaultHoldOutlastsAnElection() throws {
+    let standard = try configure(consul)
+    #expect(standard.limits.timeouts.hold == Timeout(seconds: 10))
+    #expect(standard.electionTime == .seconds(28) && standard.healthGrace == .seconds(30))
+    #expect(try configure("--hold 10 \(consul)").electionTime == .zero)
+  }
+
   @Test func cipherListsTakeCommas() {
     #expect(OpenSSLList(argument: "X25519, P-256,")?.value == "X25519:P-256")
   }

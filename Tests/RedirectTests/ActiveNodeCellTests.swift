@@ -49,7 +49,7 @@ struct ActiveNodeCellTests {
   func hangs() throws {
     let (first, wakeups) = (try node("a"), Counter())
     cell.observe { wakeups.add() }
-    let latest = Latest(of: cell.node)
+    let latest = Latest(of: cell.destination)
     cell.report(DiscoveryStatus(source: .consul, state: .current))
     cell.publish(first)
     #expect(!cell.overrule(nil))
@@ -57,12 +57,12 @@ struct ActiveNodeCellTests {
     #expect(!cell.overrule(.silent, because: "it hangs"))
     #expect(cell.load().status.state == .silent)
     #expect(cell.load().status.lastError == "it hangs")
-    #expect(latest.refresh() && latest.value == first)
+    #expect(latest.refresh() && latest.value.node == first)
     #expect(cell.overrule(.expired, because: "it hangs"))
-    #expect(latest.refresh() && latest.value == nil)
+    #expect(latest.refresh() && latest.value.node == nil)
     #expect(cell.load().node == nil && cell.load().previous == first)
     #expect(cell.overrule(nil))
-    #expect(latest.refresh() && latest.value == first)
+    #expect(latest.refresh() && latest.value.node == first)
     #expect(cell.load().status.state == .current)
     #expect(wakeups.value == 4)
   }
@@ -72,7 +72,7 @@ struct ActiveNodeCellTests {
     cell.publish(try node("a"))
     #expect(cell.overrule(.expired, because: "it hangs"))
     #expect(cell.publish(try node("b")))
-    #expect(cell.node.load() == (try node("b")))
+    #expect(cell.destination.load().node == (try node("b")))
     #expect(cell.load().node == (try node("b")))
   }
 
@@ -87,18 +87,18 @@ struct ActiveNodeCellTests {
     // The new node has just been confirmed, and can be used for the whole stale limit.
     #expect(cell.load().status.lastKnown == clock.source.now())
     #expect(cell.overrule(.expired, because: "it hangs"))
-    #expect(cell.load().node == nil && cell.node.load() == nil)
+    #expect(cell.load().node == nil && cell.destination.load().node == nil)
     #expect(!cell.overrule(.expired, because: "it hangs"))
   }
 
   @Test("A status report leaves the published node as it is")
   func report() throws {
     cell.publish(try node("a"))
-    let latest = Latest(of: cell.node)
+    let latest = Latest(of: cell.destination)
     cell.report(DiscoveryStatus(source: .consul, state: .silent, lastError: "refused"))
     #expect(!latest.refresh())
-    #expect(latest.value == (try node("a")))
-    #expect(cell.load().node == latest.value)
+    #expect(latest.value.node == (try node("a")))
+    #expect(cell.load().node == latest.value.node)
     #expect(cell.load().status.lastError == "refused")
   }
 }

@@ -51,7 +51,8 @@ final class Fixture {
       cell: cell,
       settings: RedirectSettings(
         version: "1.2.3", sourceURL: "https://example.com/source", consulHostPort: consulHostPort,
-        healthGrace: grace, healthStale: stale, reportLoop: reportLoop), time: clock.source)
+        healthGrace: grace, healthStale: stale, electionTime: .seconds(28),
+        reportLoop: reportLoop), time: clock.source)
   }
 
   struct Asked {

@@ -1,11 +1,13 @@
 import ArgumentParser
 
 struct FailoverOptions: ParsableArguments {
-  @Option("How long a request waits for an active node before it gets 503; 0: not at all.")
-  var hold = Delay(seconds: 10)
+  @Option(
+    "How long a request waits for an active node before it gets 503; 0: not at all. (default: "
+      + "10s, and in any case until 28s after the lost node was last active)")
+  var hold: Delay?
 
   @Option("Maximum requests that wait for an active node; at most half of --max-connections.")
-  var holdMax = Count<1, 1_000_000>(value: 1024)
+  var holdMax = Count<1, 1_000_000>(value: 4096)
 
   @Option(
     "How long the last active node is used while Consul and Vault are unreachable, at least 2s; "
@@ -18,12 +20,17 @@ struct FailoverOptions: ParsableArguments {
   var healthStale = Delay(seconds: 30)
 
   @Option("How long /vault-redirector-health stays 200 without an active node.")
-  var healthGrace = Delay(seconds: 15)
+  var healthGrace = Delay(seconds: 30)
 
   @Option(
     "How long a node is still used after it was deregistered from Consul; with --verify-target, "
       + "until a registered node reports itself active.")
   var vanishGrace = Delay(seconds: 5)
+
+  var effectiveHold: Delay { hold ?? Delay(seconds: 10) }
+
+  /// With Raft's default timing, an election takes up to 21 s. hvac gives up after 30 s.
+  var electionTime: Duration { hold == nil ? .seconds(28) : .zero }
 
   /// A blocking query lasts half the limit, and a shorter limit would expire between two of them.
   var effectiveStaleLimit: Duration {

@@ -27,7 +27,8 @@ extension PassthroughSettings {
     idleTimeout = options.passthrough.passthroughIdleTimeout.value
     proxyHeaderTimeout = options.timeouts.proxyHeaderTimeout.value
     lingerTimeout = options.timeouts.lingerTimeout.value
-    hold = options.failover.hold.value
+    hold = options.failover.effectiveHold.value
+    electionTime = options.failover.electionTime
     logsConnections = options.logging.accessLog.value
   }
 

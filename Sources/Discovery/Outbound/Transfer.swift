@@ -22,6 +22,8 @@ final class Transfer {
   /// `CURL_ERROR_SIZE` bytes, as CURLOPT_ERRORBUFFER requires.
   private let errorText: UnsafeMutablePointer<CChar>
 
+  /// Set when libcurl opens a socket; the loop clears it.
+  var hasOpenedSocket = false
   private var response = OutboundResponse(status: 0)
   private var fieldBytes = 0
   private var overflowed: String?
@@ -167,6 +169,13 @@ final class Transfer {
     unsafe check(ccurl_set_pointer(handle, CURLOPT_WRITEDATA, context.toOpaque()))
     unsafe check(ccurl_set_pointer(handle, CURLOPT_HEADERDATA, context.toOpaque()))
     unsafe check(ccurl_set_pointer(handle, CURLOPT_SSL_CTX_DATA, context.toOpaque()))
+    unsafe check(ccurl_set_pointer(handle, CURLOPT_SOCKOPTDATA, context.toOpaque()))
+    unsafe check(
+      ccurl_set_socket_callback(handle) { context, _, _ in
+        guard let context = unsafe context else { return CURL_SOCKOPT_ERROR }
+        unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue().hasOpenedSocket = true
+        return CURL_SOCKOPT_OK
+      })
     unsafe check(
       ccurl_set_tls_callback(handle) { _, tls, context in
         guard let context = unsafe context else { return CURLE_SSL_CERTPROBLEM }

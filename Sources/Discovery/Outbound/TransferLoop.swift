@@ -74,15 +74,15 @@ final class TransferLoop {
 
   /// Runs the transfers, and waits until something happens, `waker` is used, or `timeout` is over.
   ///
-  /// - Returns: the finished transfers, and the queries whose idle connection has ended, each
-  ///   once. Only watched connections are reported.
-  func turn(timeout: Duration) -> (finished: [Finished], ended: [Query]) {
-    perform()
+  /// - Returns: the queries that have begun to connect, the finished transfers, and the queries
+  ///   whose watched idle connection has ended, each once.
+  func turn(timeout: Duration) -> (connecting: [Query], finished: [Finished], ended: [Query]) {
+    var connecting = perform()
     let finished = takeFinished()
-    guard finished.isEmpty else { return (finished: finished, ended: []) }
+    guard finished.isEmpty else { return (connecting, finished, []) }
     let ended = wait(timeout)
-    perform()
-    return (finished: takeFinished(), ended: ended)
+    connecting += perform()
+    return (connecting, takeFinished(), ended)
   }
 
   /// - Returns: the queries whose idle connection has become readable: it has ended, or is about
@@ -115,10 +115,13 @@ final class TransferLoop {
     return ended
   }
 
-  private func perform() {
+  /// - Returns: the queries that have begun to connect.
+  private func perform() -> [Query] {
     var count: Int32 = 0
     let code = unsafe curl_multi_perform(multi, &count)
     precondition(code == CURLM_OK, "libcurl's multi handle is unusable")
+    return running.values.filter { exchange(&$0.transfer.hasOpenedSocket, with: false) }.map(
+      \.query)
   }
 
   private func takeFinished() -> [Finished] {

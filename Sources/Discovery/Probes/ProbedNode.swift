@@ -20,6 +20,9 @@ struct ProbedNode {
   private(set) var probedAt: MonotonicTime?
   /// When the last probe was sent to which Vault responded.
   private(set) var respondedAt = MonotonicTime.zero
+  /// When the last probe was sent that has ended.
+  private(set) var lastSentAt = MonotonicTime.zero
+  var timer = ResponseTimer()
   /// When its misses began.
   private(set) var failingSince = MonotonicTime.zero
   /// It was active, and has at most turned probes away since.
@@ -55,7 +58,9 @@ struct ProbedNode {
   }
 
   /// When the next request is due, or a response is late.
-  var nextAt: MonotonicTime? { [healthDueAt, activeTimeDueAt, lateAt].compactMap(\.self).min() }
+  var nextAt: MonotonicTime? {
+    [healthDueAt, activeTimeDueAt, lateAt, timer.deadline].compactMap(\.self).min()
+  }
 
   var lateAt: MonotonicTime? {
     guard case .open(let time) = schedule, result.isActive else { return nil }
@@ -83,8 +88,10 @@ struct ProbedNode {
     guard let endpoint = member.knownEndpoint else { return [] }
     let next = now + (now < throttledUntil ? Probe.backoff(retryAfter: nil) : gap)
     var probes: [Probe] = []
+    timer.advance(to: now)
     if let time = healthDueAt, time <= now {
       (schedule, earliest.health) = (.open(since: now), next)
+      timer.start(now: now)
       probes.append(.health(endpoint))
     }
     if let time = activeTimeDueAt, time <= now {
@@ -99,7 +106,8 @@ struct ProbedNode {
   mutating func take(_ report: HealthReport, sent: MonotonicTime, now: MonotonicTime, counts: Bool)
   {
     let state = report.state
-    probedAt = now
+    (probedAt, lastSentAt) = (now, sent)
+    timer.stop(hasResponse: state.status != 0, now: now)
     if state.isReported { respondedAt = sent }
     if result.misses == 0 { failingSince = now }
     result = ProbeResult(state, after: result, counts: counts)

@@ -79,6 +79,10 @@ struct Prober {
     for index in nodes.indices { nodes[index].hurry(now: now) }
   }
 
+  mutating func beganConnecting(to endpoint: NodeEndpoint) {
+    if let index = index(of: endpoint) { nodes[index].timer.allowForConnecting() }
+  }
+
   /// Forgets all open requests, and makes all probes due.
   mutating func restart(now: MonotonicTime) {
     for index in nodes.indices { nodes[index].restart(now: now) }
@@ -173,6 +177,14 @@ struct Prober {
       misses >= Self.missesMax || states(since: node.failingSince).contains(.standbyWithoutActive)
         ? .down : .unreachable
     }
+  }
+
+  /// Whether clients should wait before they go to a node: its response is overdue. Once a probe
+  /// has failed, that holds only if another node responded meanwhile, or the fault may be ours.
+  func isSuspect(_ target: RedirectTarget) -> Bool {
+    guard let node = node(at: target) else { return false }
+    guard case .unreachable = node.result.state else { return node.timer.hasExpired }
+    return !states(since: node.lastSentAt).isEmpty
   }
 
   /// The states that nodes have reported to probes sent since `time`.

@@ -11,7 +11,7 @@ import Sys
 /// readingHead due     HTTPExchange    input       10 s                    close_notify
 ///             begun   HTTPExchange    input       10 s                    408
 ///             idle    HTTPExchange    input       75 s                    close_notify
-/// holding             HTTPExchange    a node      --hold                  503
+/// holding             HTTPExchange    a node      10 to 28 s              503 or 307
 /// writingResponse     Closer          the socket  10 s                    close
 /// discardingBody      HTTPExchange    input       5 s                     linger
 /// lingering           Closer          input       10 s                    close
@@ -74,7 +74,8 @@ final class Connection {
 
   /// A stop shortens it only for held requests, and for connections that have nothing to lose.
   var deadline: MonotonicTime {
-    let usual = since + phase.timeout(context.limits.timeouts)
+    var usual = since + phase.timeout(context.limits.timeouts)
+    if phase.isHolding { usual = max(usual, exchange.heldUntil) }
     let drain = context.drain
     guard drain.isStopping else { return usual }
     if phase.isHolding { return min(usual, drain.holdsEnd) }

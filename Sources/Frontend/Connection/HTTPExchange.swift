@@ -18,6 +18,8 @@ struct HTTPExchange {
   /// How many requests got a response.
   private(set) var requests = 0
   private var requestsLeftInSlice = 0
+  /// The responder wants the held request to wait at least until then.
+  private(set) var heldUntil = MonotonicTime.zero
 
   init(_ transport: Transport, _ peer: Peer, _ endpoint: Endpoint, _ context: ConnectionContext) {
     self.transport = transport
@@ -109,6 +111,7 @@ struct HTTPExchange {
       }
     }
     var bytes = transport.unsentBytes - before
+    if case .hold = outcome { heldUntil = context.now + responder.minimumHold }
     switch outcome {
     case nil:
       return .close(.overflow)

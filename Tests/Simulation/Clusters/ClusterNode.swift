@@ -39,6 +39,8 @@ struct ClusterNode {
   var requests = 0
   /// The round-trip time in milliseconds.
   var latency: Int64 = 2
+  /// Each response takes up to this many milliseconds more.
+  var jitter: Int64 = 0
   /// When it became active, in seconds after 2026-11-21T10:00:00Z.
   var activeSince = 0
 

@@ -16,6 +16,7 @@ struct ClusterRecords {
   private var affinity = AffinityRecords()
   private var backoff = BackoffRecords()
   private var seeds = SeedRecords()
+  private var suspicion = SuspicionRecords()
   private var health: [String: Health] = [:]
   private var haveBeenActive: Set<String> = []
   /// When the probe was sent to which each node last responded.
@@ -71,6 +72,7 @@ struct ClusterRecords {
     case .probe(.health):
       try count(key, now: now)
       try backoff.probed(key, now: now)
+      suspicion.sent(to: key, now: now)
     }
   }
 
@@ -131,6 +133,7 @@ struct ClusterRecords {
       backoff.received(result, from: key, isHealth: false, now: world.now)
     case .probe(.health):
       backoff.received(result, from: key, isHealth: true, now: world.now)
+      suspicion.received(result, from: key, sentAt: flight.sentAt, now: world.now)
       receivedHealth(result, from: key, sentAt: flight.sentAt, in: world)
       if health[key] == .active { haveBeenActive.insert(key) }
       if !world.settings.usesConsul, world.published == nil, case .success = result {
@@ -272,6 +275,7 @@ struct ClusterRecords {
     try checkFound(name, world)
     try checkUnlisted(name, world)
     try checkExpiry(name, world)
+    try suspicion.check(world)
     (published, publishedHost) = (name, world.published?.target.host)
   }
 
@@ -398,7 +402,7 @@ struct ClusterRecords {
   /// The node may be probed now, and its response would come at once.
   private func isPrompt(_ node: ClusterNode, _ world: ClusterWorld) -> Bool {
     let key = world.key(of: node)
-    return node.isServing && node.latency <= 30 && !isExcluded(key, world)
+    return node.isServing && node.latency + node.jitter <= 30 && !isExcluded(key, world)
       && !world.isWaiting(for: key) && !backoff.isBackingOff(key, now: world.now)
   }
 

@@ -110,13 +110,13 @@ struct ClusterEvent: Equatable {
     case syncTags, deregister, register, failSerf, failCheck, passChecks, maintain, unmaintain
     case agentDown, agentHung, agentUp, loseLeader, findLeader, hide, show, rebuild, reload, move
     case failNames, fewNames, findNames, renumber
-    case rateLimit, rejectCertificate, reinitialize, replace
+    case rateLimit, rejectCertificate, reinitialize, replace, isolate, jitter
 
     /// Whether a redirector with these settings can notice the event.
     func matters(with settings: ClusterSettings) -> Bool {
       switch self {
       case .die, .hang, .revive, .breakTLS, .impersonate, .slow, .endConnection, .rateLimit,
-        .rejectCertificate:
+        .rejectCertificate, .isolate, .jitter:
         settings.mode != .consul
       case .reinitialize: settings.hasSecondCluster
       case .replace: settings.mode == .seed

@@ -62,7 +62,9 @@ extension ClusterWorld {
     case .hang: nodes[index].reach = .hung
     case .revive:
       nodes[index].reach = .well
-      nodes[index].latency = 2
+      (nodes[index].latency, nodes[index].jitter) = (2, 0)
+    case .isolate: for other in nodes.indices { nodes[other].reach = .hung }
+    case .jitter: nodes[index].jitter = 500
     case .breakTLS: nodes[index].reach = .untrusted
     case .impersonate where event.b % 4 == 3: nodes[index].reach = .wavering
     case .impersonate:

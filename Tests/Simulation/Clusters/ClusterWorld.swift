@@ -27,6 +27,7 @@ final class ClusterWorld {
   var flights: [Flight] = []
   var records = ClusterRecords()
   var electionCount = 0
+  private var delays = SplitMix(seed: 1)
   /// Prints every response.
   var isTracing = false
 
@@ -245,6 +246,13 @@ final class ClusterWorld {
     flights.contains { $0.key == key && now - $0.sentAt > 100 }
   }
 
+  /// When the open health probe of the published node was sent.
+  func openProbe(of key: String) -> Int64? {
+    let endpoint = published.flatMap { machine.prober?.node(at: $0.target)?.member.knownEndpoint }
+    return flights.first { $0.key == key && $0.query == endpoint.map { .probe(.health($0)) } }?
+      .sentAt
+  }
+
   var isWaitingForNames: Bool { lookups.contains { $0.at > now + 2 } }
 
   /// The keys of the nodes that the redirector probes.
@@ -308,11 +316,12 @@ final class ClusterWorld {
     if let node = isBalanced ? balancer.pick(nodes) : self.index(ofKey: flight.key) {
       flights[index].hasArrived = true
       flights[index].result = nodes[node].respond(to: flight.request.path)
-      let latency = nodes[node].latency
+      let (latency, jitter) = (nodes[node].latency, nodes[node].jitter)
+      let rest = latency - latency / 2 + Int64(delays.below(Int(jitter) + 1))
       if flights[index].result != nil {
-        flights[index].deliversAt = min(flight.expiresAt, now + latency - latency / 2)
+        flights[index].deliversAt = min(flight.expiresAt, now + rest)
         // The response would come after the timeout, so it is never received.
-        if now + latency - latency / 2 > flight.expiresAt { flights[index].result = nil }
+        if now + rest > flight.expiresAt { flights[index].result = nil }
       }
       return
     }

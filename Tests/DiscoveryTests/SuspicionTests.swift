@@ -1,0 +1,92 @@
+@testable import Discovery
+import Redirect
+import Sys
+import Testing
+
+struct SuspicionTests {
+  private let fixture: MachineFixture
+
+  /// Node a is active, and its next probe has just been sent.
+  init() throws {
+    fixture = try MachineFixture.probes(["a", "b"])
+    fixture.probes(["a": 200, "b": 429])
+    wait(100)
+  }
+
+  private var destination: Destination { fixture.cell.destination.load() }
+
+  private func wait(_ milliseconds: Int) {
+    fixture.clock.advance(by: .milliseconds(milliseconds))
+    _ = fixture.due()
+  }
+
+  private func respond(_ index: Int, _ status: Int?) {
+    fixture.probe(index, status)
+    _ = fixture.due()
+  }
+
+  @Test func anOverdueProbeMakesTheNodeSuspectUntilItResponds() {
+    let (before, lines) = (fixture.cell.load(), fixture.logged.lines.count)
+    #expect(fixture.machine.nextAt == fixture.clock.now.monotonic + .milliseconds(50))
+    wait(49)
+    #expect(!destination.isSuspect)
+    wait(1)
+    #expect(destination.isSuspect && fixture.cell.load() == before)
+    #expect(fixture.logged.lines[lines...].map { $0.prefix(25) } == ["debug active_node_suspect"])
+    respond(0, 200)
+    #expect(destination == before.node.map(Destination.active))
+  }
+
+  @Test func aProbeThatHasToConnectGetsThreeTimesAsLong() {
+    fixture.machine.beganConnecting(fixture.health(of: 0))
+    wait(149)
+    #expect(!destination.isSuspect)
+    wait(1)
+    #expect(destination.isSuspect)
+  }
+
+  @Test func theLimitFollowsTheRoundTripTime() {
+    var timer = ResponseTimer()
+    timer.start(now: .zero)
+    timer.stop(hasResponse: true, now: .milliseconds(100))
+    timer.start(now: .seconds(1))
+    #expect(timer.deadline == .milliseconds(1250))
+    // A timeout says nothing about the round trip.
+    timer.stop(hasResponse: false, now: .seconds(3))
+    timer.start(now: .seconds(4))
+    #expect(timer.deadline == .milliseconds(4250))
+  }
+
+  @Test func aReloadDoesNotEndIt() {
+    wait(50)
+    fixture.machine.reload(now: fixture.clock.now)
+    wait(0)
+    #expect(destination.isSuspect)
+  }
+
+  @Test func afterATimeoutItLastsOnlyIfAnotherNodeHasResponded() {
+    wait(1000)
+    respond(1, 429)
+    wait(1000)
+    respond(0, nil)
+    #expect(destination.isSuspect)
+  }
+
+  @Test func aRedirectorThatReachesNoNodeStopsHoldingAfterTheTimeout() {
+    wait(2000)
+    #expect(destination.isSuspect)
+    respond(0, nil)
+    wait(1000)
+    wait(1000)
+    #expect(!destination.isSuspect && destination.node != nil)
+  }
+
+  @Test func aLostNodeIsPublishedWithItsLastConfirmation() {
+    respond(0, 200)
+    let confirmed = fixture.clock.now.monotonic
+    wait(100)
+    wait(600)
+    respond(0, 429)
+    #expect(destination == .missing(lastActive: confirmed))
+  }
+}

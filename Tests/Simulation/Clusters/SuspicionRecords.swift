@@ -1,0 +1,51 @@
+@testable import Discovery
+import Redirect
+
+/// Checks that suspicion only delays clients, and no longer than a probe of their node is open.
+struct SuspicionRecords {
+  private struct Probes {
+    /// When the oldest probe was sent that has no result. A reload does not change that.
+    var openSince: Int64?
+    var slowest: Int64 = 0
+    /// When the last probe was sent, if it timed out.
+    var timedOut: Int64?
+    /// When the last probe was sent to which the node responded.
+    var responded: Int64?
+  }
+
+  private var nodes: [String: Probes] = [:]
+
+  mutating func sent(to key: String, now: Int64) {
+    if nodes[key]?.openSince == nil { nodes[key, default: Probes()].openSince = now }
+  }
+
+  mutating func received(_ result: OutboundResult, from key: String, sentAt: Int64, now: Int64) {
+    var probes = nodes[key] ?? Probes()
+    (probes.openSince, probes.timedOut) = (nil, nil)
+    switch result {
+    case .success: (probes.responded, probes.slowest) = (sentAt, max(probes.slowest, now - sentAt))
+    case .failure(let failure): if failure.kind == .timedOut { probes.timedOut = sentAt }
+    }
+    nodes[key] = probes
+  }
+
+  func check(_ world: ClusterWorld) throws {
+    let destination = world.cell.destination.load()
+    if destination.node != world.published {
+      throw Violation("suspicion never takes the target away", "\(destination)")
+    }
+    guard let key = world.publishedKey else { return }
+    let probes = nodes[key] ?? Probes()
+    if let sentAt = probes.timedOut {
+      if destination.isSuspect, !nodes.values.contains(where: { $0.responded ?? 0 >= sentAt }) {
+        throw Violation("a redirector that reaches no node holds nobody after a timeout", key)
+      }
+    } else if destination.isSuspect {
+      if world.now - (probes.openSince ?? world.now) < 50 {
+        throw Violation("clients are held only while a probe is overdue", key)
+      }
+    } else if let sentAt = world.openProbe(of: key), world.now - sentAt > 51 + 2 * probes.slowest {
+      throw Violation("clients are held while a probe is overdue", key)
+    }
+  }
+}
