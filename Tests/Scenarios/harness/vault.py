@@ -42,7 +42,8 @@ class StandInVault:
     Without `certificates` it speaks plain HTTP. `cluster_id` is reported unless it is sealed.
     `leader` is the address that /v1/sys/leader names; "" is what a redacting listener sends. Each
     response has the extra `headers`, and takes `delay` seconds. While it `is_rate_limited`, every
-    request gets the 429 of a rate-limit quota.
+    request gets the 429 of a rate-limit quota. While `probe_gate` is cleared, requests for
+    /v1/sys/ wait for it; `blocked_probes` counts them.
 
     `hosts` and `names` are the Host fields and the SNI names received, `fields` the names of all
     fields in lower case. `connections`, `resumed` sessions and `requests`
@@ -65,6 +66,9 @@ class StandInVault:
         self.leader: str | None = None
         self.headers: dict[str, str] = {}
         self.delay = 0.0
+        self.probe_gate = threading.Event()
+        self.probe_gate.set()
+        self.blocked_probes = 0
         self.hosts: list[str] = []
         self.fields: set[str] = set()
         self.answers: list[tuple[float, int]] = []
@@ -118,6 +122,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         vault.requests += 1
         if vault.is_silent:
             return
+        if self.path.startswith("/v1/sys/") and not vault.probe_gate.is_set():
+            vault.blocked_probes += 1
+            vault.probe_gate.wait()
         vault.hosts.append(self.headers["Host"])
         vault.fields |= {name.lower() for name in self.headers}
         status, body = 404, {}
