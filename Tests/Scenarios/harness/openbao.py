@@ -27,7 +27,7 @@ listener "tcp" {{
 storage "raft" {{
   path                   = "{directory}/data"
   node_id                = "{name}"
-  performance_multiplier = 1
+  {timing}
 
   autopilot_reconcile_interval = "200ms"
   autopilot_update_interval    = "200ms"
@@ -78,14 +78,17 @@ class Cluster:
     """Nodes `bao-1` to `bao-3`. `start`, `initialize` and `unseal_all` make the cluster serve.
 
     `program` may name a Vault instead. `settings` are added to the configuration of each node.
+    A `tuned` cluster has `performance_multiplier = 1`, which makes its elections about five times
+    as fast as by default.
     """
 
     def __init__(
         self, scratch: pathlib.Path, certificates: Certificates, size: int = 3,
-        program: str | None = None, settings: str = "",
+        program: str | None = None, settings: str = "", tuned: bool = True,
     ):
         self.certificates = certificates
         self._program, self._settings = program or binary(), settings
+        self._timing = "performance_multiplier = 1" if tuned else ""
         self.root_token = ""
         self._unseal_key = ""
         self._opener = urllib.request.build_opener(
@@ -292,7 +295,7 @@ class Cluster:
         (node.directory / "data").mkdir(parents=True)
         text = NODE_CONFIGURATION.format(
             api=node.api, port=node.port, cluster_port=cluster_port, name=node.name,
-            directory=node.directory, certificates=self.certificates,
+            directory=node.directory, certificates=self.certificates, timing=self._timing,
         )
         (node.directory / "node.hcl").write_text(text + self._settings)
 
