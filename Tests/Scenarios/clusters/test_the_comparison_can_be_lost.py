@@ -1,5 +1,6 @@
 """scripts/compare counts what is wrong as wrong, and performance.md shows what was measured."""
 
+import asyncio
 import contextlib
 import subprocess
 import sys
@@ -9,56 +10,62 @@ import pytest
 
 from harness import handbook
 from harness.certs import REPOSITORY
-from harness.clients import Place
 from harness.consul import entry
-from harness.elections import Prober, lose_and_replace
-from harness.polling import wait_until
 
 sys.path += [str(REPOSITORY / "scripts/benchmarks" / name) for name in ("compare", "bench")]
 
 import contenders
+import outages
 import trials
-from observers import Application, Observer, running, wrong_redirects
+from load import OWN_503, Load
 
 
-def test_a_static_redirect_is_wrong_after_a_failover(cluster, consul, redirector, certificates):
-    """The redirect is static because its Consul never learns of the failover."""
+def test_a_call_fails_unless_its_write_succeeds(cluster, consul, redirector, certificates):
+    """The redirect is static because its Consul never learns of a failover."""
     cluster.mount_kv()
-    old = cluster.wait_for_active()
-    consul.set([entry("old", "127.0.0.1", old.port)])
+    node = cluster.wait_for_active()
     run = redirector(
         "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key, "-S", "-I",
         consul.address)
-    run.wait_for_event("active_node_changed")
-    client = Application("app", Place(run.port, cluster.root_token, certificates), 0, writes=True)
-    with Prober(cluster) as prober, Observer(run.port, certificates) as observer, running([client]):
-        seen, _ = wait_until("an active node", lambda: prober.first_active(0))
-        right = wait_until("a redirect", lambda: observer.between(seen))[:1]
-        _, elected, new = lose_and_replace(cluster, prober, "kill -9", old)
-        late = wait_until("later redirects", lambda: observer.between(elected)[1:])
 
-        assert right[0].origin == old.api
-        assert wrong_redirects(right + late, prober.changes) == late
-        assert "ConnectionError" in client.errors(elected, time.time() + 2)
-        with pytest.raises(TimeoutError):
-            observer.first_redirect(new.api, 0, seconds=0)
+    def call(token=cluster.root_token, **options):
+        origin = f"https://127.0.0.1:{run.port}"
+        return asyncio.run(Load(origin, token, certificates.client_context(), **options).call())
+
+    calls = [call()]
+    consul.set([entry("old", "127.0.0.1", node.port)])
+    run.wait_for_line(node.api)
+    calls += [call(), call("wrong")]
+    with outages.frozen(node):
+        calls.append(call(timeout=1))
+    cluster.kill(node)
+    calls.append(call())
+
+    errors = [OWN_503, "", "status 403", "TimeoutError", "ConnectionRefusedError"]
+    assert [each.error for each in calls] == errors
+    assert outages.summarize(calls) == {
+        "calls": 5, "errors": {error: 1 for error in errors if error},
+        "wait": round(calls[1].seconds, 2)}
 
 
-def test_errors_at_a_cold_start_are_counted(binary, certificates, tmp_path, monkeypatch):
-    class Hasty(contenders.Ours):
-        name = "hasty"
+def test_clients_arrive_while_earlier_ones_wait(certificates):
+    async def offer():
+        stop, accepted = asyncio.Event(), []
 
-        def arguments(self):
-            return [*super().arguments(), "--hold", 0]
+        def accept(_, writer):
+            accepted.append(writer)
+            if len(accepted) == 10:
+                stop.set()
 
-    monkeypatch.setenv("REDIRECTOR_BINARY", binary)
+        async with await asyncio.start_server(accept, "127.0.0.1") as silent:
+            origin = f"https://127.0.0.1:{silent.sockets[0].getsockname()[1]}"
+            calls = await Load(origin, "token", certificates.client_context()).offer(stop)
+            waiting = sum(not each.done() for each in calls)
+            for writer in accepted:
+                writer.close()
+            return waiting
 
-    def errors() -> int:
-        with contextlib.ExitStack() as stack:
-            values = trials.start(trials.Stage(tmp_path, certificates, stack, 1, (Hasty,)))
-            return sum(value for figure, _, value in values if figure == "start, wrong")
-
-    wait_until("a start with errors", errors)  # On a busy machine, the client may come too late.
+    assert asyncio.run(offer()) >= 10
 
 
 @pytest.mark.rivals
@@ -77,5 +84,5 @@ def test_the_page_has_the_table_and_the_chart_of_the_raw_figures(tmp_path):
     [command] = handbook.commands("performance", "Method")
     chart = tmp_path / "chart.svg"
     table = subprocess.check_output([*command.split(), "--svg", chart], cwd=REPOSITORY, text=True)
-    assert "| HAProxy |" in table and table in handbook.text("performance")
+    assert "| Vault, freeze |" in table and table in handbook.text("performance")
     assert chart.read_text() == (handbook.CATALOG / "images/comparison.svg").read_text()

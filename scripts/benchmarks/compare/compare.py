@@ -1,4 +1,4 @@
-"""Compares the redirector with HAProxy, nginx, Envoy and round robin."""
+"""Compares the redirector with HAProxy, nginx and Envoy."""
 
 import argparse
 import contextlib
@@ -10,9 +10,10 @@ import time
 
 import bench
 import contenders
+import outages
 import report
 import trials
-from harness import openbao, script
+from harness import script
 from harness.certs import REPOSITORY, Certificates
 from machine import Machine, Noise, allow_descriptors, version
 
@@ -25,7 +26,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/compare", description=__doc__, epilog="docs/performance.md has the method.")
     parser.add_argument("--quick", action="store_true", help="one round: rough figures")
-    parser.add_argument("--rounds", type=int, default=3, help="of 12 elections; 3 by default")
+    parser.add_argument("--rounds", type=int, default=3, help="of 8 elections; 3 by default")
     parser.add_argument(
         "--trials", type=bench.names(known), default=known, help=f"of {','.join(known)}")
     parser.add_argument("--json", **file, default=OUTPUT / "comparison.json", help="raw figures")
@@ -55,7 +56,8 @@ def measure(names: list[str], rounds: int) -> dict:
     noise = Noise(machine)
     versions = {
         kind.name: version(*kind.program(), kind.version_flag).partition("/")[0]
-        for kind in contenders.REDIRECTING} | {"OpenBao": version(openbao.binary(), "version")}
+        for kind in contenders.ALL}
+    versions |= {name: version(outages.program(name), "version") for name in outages.SERVERS}
     results = {"machine": machine.hardware(), "versions": versions, "figures": {}, "broken": []}
     for name in names:
         began = time.monotonic()

@@ -4,18 +4,16 @@ import contextlib
 import os
 import pathlib
 import shutil
-import signal
-import socket
 import string
 
 import servers
-from harness.authority import Pair, join
+from harness.authority import join
 from harness.certs import REPOSITORY, Certificates
 from harness.http import Connection
 
 HERE = pathlib.Path(__file__).parent
 RIVALS = REPOSITORY / ".tools" / "rivals"
-HOLD = 10  # seconds, our default
+HOLD = 10  # seconds; ours ignores it, and keeps its defaults
 
 
 def unpacked(program: str) -> list[object]:
@@ -41,7 +39,7 @@ class Contender(servers.Server):
         for letter, port in zip("ABC", ports):
             self.environment |= {f"NODE_{letter}": f"127.0.0.1:{port}", f"PORT_{letter}": str(port)}
         shutil.copy(certificates.ca, self.directory)
-        self._install(Pair(certificates.chain, certificates.key))
+        join(self.directory / "bundle.pem", certificates.chain, certificates.key).chmod(0o600)
         self.write_files()
 
     @staticmethod
@@ -58,18 +56,6 @@ class Contender(servers.Server):
 
     def commands(self) -> list[list[object]]:
         return [["env", "-C", self.directory, *self.program(), *self.arguments()]]
-
-    def replace_certificate(self, pair: Pair):
-        self._install(pair)
-        self.reload()
-
-    def reload(self):
-        self.processes[0].send_signal(signal.SIGHUP)
-
-    def _install(self, pair: Pair):
-        new = join(self.directory / "new.pem", pair.certificate, pair.key)
-        new.chmod(0o600)
-        new.rename(self.directory / "bundle.pem")
 
     def _answers(self, tls: bool) -> bool:
         """Whether it serves. Whether it is right is for the trials to say."""
@@ -94,7 +80,7 @@ class Ours(Contender):
         nodes = [word for node in self.nodes for word in ("--vault-addr", f"https://{node}")]
         return [
             "--bind", "127.0.0.1", "-P", self.tls_port, "-c", "bundle.pem", "-k", "bundle.pem",
-            "--vault-cacert", "ca.pem", *nodes, *([] if self.hold else ["--hold", 0])]
+            "--vault-cacert", "ca.pem", *nodes]
 
 
 class HAProxy(Contender):
@@ -110,14 +96,6 @@ class HAProxy(Contender):
     def write_files(self):
         self.environment["HOLD"] = str(self.hold)
         super().write_files()
-
-    def reload(self):
-        bundle = (self.directory / "bundle.pem").read_text()
-        for command in (f"set ssl cert bundle.pem <<\n{bundle}\n", "commit ssl cert bundle.pem\n"):
-            with socket.socket(socket.AF_UNIX) as admin:
-                admin.connect(str(self.directory / "admin.sock"))
-                admin.sendall(command.encode())
-                admin.makefile().read()
 
 
 class Nginx(Contender):
@@ -149,19 +127,5 @@ class Envoy(Contender):
             DIRECTORY=self.directory, PORT=self.tls_port, INNER_PORT=self.plain_port,
             RETRIES=1000 * self.hold)
 
-    def reload(self):
-        pass  # It watches the directory.
 
-
-class RoundRobin(Contender):
-    """It names no node, holds no request, and has no certificate."""
-
-    name = "round robin"
-    program = staticmethod(HAProxy.program)
-
-    def arguments(self):
-        return ["-db", "-f", HERE / "round-robin.cfg"]
-
-
-REDIRECTING = (Ours, HAProxy, Nginx, Envoy)
-ALL = (*REDIRECTING, RoundRobin)
+ALL = (Ours, HAProxy, Nginx, Envoy)

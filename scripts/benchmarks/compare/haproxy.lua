@@ -39,8 +39,9 @@ core.register_task(function()
 end)
 
 core.register_action("find_node", {"http-req"}, function(txn)
-  local deadline = now() + hold
-  while not newest() and now() < deadline do core.msleep(5) end
+  local began = now()
+  -- A long election holds a thousand requests, so they poll less often after the first second.
+  while not newest() and now() < began + hold do core.msleep(now() < began + 1 and 5 or 100) end
   local name = newest()
   if name then txn:set_var("txn.node", os.getenv("NODE_" .. name:upper())) end
 end)

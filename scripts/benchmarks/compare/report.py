@@ -7,24 +7,24 @@ from statistics import mean, median
 
 import chart
 import contenders
-from harness.elections import KINDS
+from load import OWN_503
+from outages import FAULTS, KINDS, SERVERS
 
 NAMES = [kind.name for kind in contenders.ALL]
-COLOURS = dict(zip(NAMES, map(chart.COLOURS.get, ("ours", "haproxy", "nginx", "seed", "floor"))))
-PANEL, HEIGHT, TOP = 440, 132, 44  # pixels: a panel's width and height, and the room above all
+COLOURS = dict(zip(NAMES, map(chart.COLOURS.get, ("ours", "haproxy", "nginx", "seed"))))
+PANEL, HEIGHT, TOP = 440, 78, 44  # pixels: a panel's width and height, and the room above all
 LABELS, ROOM = 118, 230  # left of the bars, and for the longest one
 
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """`summary` makes one number of a contender's values. Rows with a `panel` title are drawn."""
+    """`summary` makes one number of a contender's values."""
 
     title: str
     figure: str
     summary: Callable = mean
     unit: str = ""
     digits: int = 0
-    panel: str = ""
 
     def cells(self, results: dict) -> dict[str, float]:
         return {
@@ -35,42 +35,50 @@ class Row:
         return f"{value:,.{self.digits}f} {self.unit}".strip()
 
 
-def mean_count(errors: list[dict[str, int]]) -> float:
-    return mean(sum(by_kind.values()) for by_kind in errors)
+def failed(elections: list[dict]) -> list[int]:
+    return [sum(each["errors"].values()) for each in elections]
 
 
-ERROR_PANELS = {
-    ("kill -9", "hold"): "Errors of 20 clients in a crash, with hold",
-    ("kill -9", "no hold"): "Errors of 20 clients in a crash, without hold"}
+FAILOVERS = [
+    Row(f"{server}, {fault}", f"{server}, {fault}", lambda values: median(failed(values)))
+    for fault in FAULTS for server in SERVERS]
 ROWS = [
-    Row("Failover: first correct redirect, median", "delay", median, "ms",
-        panel="First redirect to a new active node, median"),
-    Row("Failover: first correct redirect, maximum", "delay", max, "ms",
-        panel="First redirect to a new active node, maximum"),
-    Row("Failover: redirects to a wrong or dead node", "wrong", digits=1,
-        panel="Wrong or dead nodes named in a failover"),
-    Row("Health checks a second, at rest", "checks, rest",
-        panel="Health checks a second, at rest"),
+    Row("Health checks a second, at rest", "checks, rest"),
     Row("Health checks a second, in an election", "checks, election"),
-    Row("TLS handshakes a second for checks, at rest", "handshakes, rest"),
     Row("TLS handshakes a second for checks, in an election", "handshakes, election"),
     Row("Own CPU time a second, at rest", "cpu, rest", unit="ms", digits=1),
     Row("Own CPU time a second, in an election", "cpu, election", unit="ms", digits=1),
-    *(Row(f"Errors of 20 clients: {way}, {hold}", f"{way}, {hold}", mean_count, digits=1,
-          panel=ERROR_PANELS.get((way, hold), ""))
-      for hold in ("hold", "no hold") for way in KINDS),
-    Row("Two active nodes: sent to the old one, first 2 s", "split, at first", unit="%"),
-    Row("Two active nodes: sent to the old one, after 2 s", "split, later", unit="%",
-        panel="Sent to the older of two active nodes, after 2 s"),
-    Row("Cold start: wrong redirects and errors", "start, wrong", sum),
-    Row("Cold start: first correct redirect", "start", median, "ms"),
-    Row("New certificate: failed requests", "certificate, failed", sum),
-    Row("New certificate: first served", "certificate", median, "ms"),
+    Row("Two active nodes: sent to the old one, after 2 s", "split, later", unit="%"),
 ]
 
 
+def table(lines: list[list[str]]) -> str:
+    head, *body = lines
+    rule = ["---", *["---:"] * (len(head) - 1)]
+    return "\n".join(f"| {' | '.join(line)} |" for line in (head, rule, *body))
+
+
+def failover_table(results: dict) -> str:
+    names, figures = [kind.name for kind in KINDS], results["figures"]
+    lines = [[
+        "Failover", "Election", *(f"Failed calls: {name}" for name in names), "Own `503`",
+        "Longest wait"]]
+    for row in FAILOVERS:
+        if cells := row.cells(results):
+            seconds = figures["election"][row.figure]
+            runs = [figures[row.figure][name] for name in names]
+            lines.append([
+                row.title, f"{min(seconds):.1f}–{max(seconds):.1f} s",
+                *(f"{row.show(cells[name])} ({min(failed(run))}–{max(failed(run))})"
+                  for name, run in zip(names, runs)),
+                " / ".join(
+                    str(sum(each["errors"].get(OWN_503, 0) for each in run)) for run in runs),
+                " / ".join(f"{max(each['wait'] for each in run):.1f}" for run in runs) + " s"])
+    return table(lines)
+
+
 def markdown(results: dict) -> str:
-    lines = [["", *NAMES], ["---", *["---:"] * len(NAMES)]]
+    lines = [["With fake nodes", *NAMES]]
     for row in ROWS:
         if cells := row.cells(results):
             best = min(cells.values())
@@ -78,20 +86,19 @@ def markdown(results: dict) -> str:
                 name: f"**{row.show(value)}**" if value == best else row.show(value)
                 for name, value in cells.items()}
             lines.append([row.title, *(shown.get(name, "–") for name in NAMES)])
-    table = "\n".join(f"| {' | '.join(line)} |" for line in lines)
     caption = (
-        "Lower is better, and the best of each row is bold. –: not applicable or not measured. "
-        f"{conditions(results)}")
-    return f"{table}\n\n{textwrap.fill(caption, 100, break_on_hyphens=False)}"
+        "Lower is better. Failed calls are the median and range per election. The last two columns "
+        "are vault-redirector / HAProxy over all rounds: calls that got the contender's own `503`, "
+        f"and the slowest successful call. {conditions(results)}")
+    return "\n\n".join([
+        failover_table(results), textwrap.fill(caption, 100, break_on_hyphens=False), table(lines)])
 
 
 def conditions(results: dict) -> str:
     machine = results["machine"]
-    timed, loaded = (
-        sum(map(len, results["figures"].get(figure, {}).values()))
-        for figure in ("election", "election under load"))
+    elections = sum(map(len, results["figures"].get("election", {}).values()))
     sentences = [
-        f"{timed} elections were timed, and {loaded} had clients; counts are per election",
+        f"{elections} elections",
         ", ".join(f"{name} {version}" for name, version in results["versions"].items()),
         f"{machine['processor']}, {machine['virtual cores']} virtual cores, of which other "
         f"programs took {results['cores taken by others']}"]
@@ -102,8 +109,8 @@ def conditions(results: dict) -> str:
 
 def draw(results: dict) -> str:
     """Two panels side by side. The chart has its own background, so that any page can show it."""
-    title = "In front of three nodes: shorter is better"
-    rows = [row for row in ROWS if row.panel and row.cells(results)]
+    title = "Failed calls per failover, at 50 new clients a second: shorter is better"
+    rows = [row for row in FAILOVERS if row.cells(results)]
     parts = [chart.text_at(16, 28, title, "title")]
     for number, row in enumerate(rows):
         left, top = 16 + number % 2 * PANEL, TOP + number // 2 * HEIGHT
@@ -121,7 +128,7 @@ def draw(results: dict) -> str:
 
 
 def _panel(row: Row, cells: dict[str, float], left: int, top: int) -> list[str]:
-    parts = [chart.text_at(left, top + 16, row.panel, "panel")]
+    parts = [chart.text_at(left, top + 16, row.title, "panel")]
     for number, name in enumerate(name for name in NAMES if name in cells):
         y = top + 26 + number * (chart.BAR + chart.GAP)
         length = max(1, ROOM * cells[name] / (max(cells.values()) or 1))

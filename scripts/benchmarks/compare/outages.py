@@ -1,0 +1,124 @@
+"""Failed calls when a real cluster with Raft's default timing loses its active node."""
+
+import asyncio
+import collections
+import contextlib
+import pathlib
+import random
+import signal
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import contenders
+from harness import elections, openbao, polling, real  # type: ignore[import-not-found]
+from load import Call, Load
+
+SERVERS = ("Vault", "OpenBao")
+FAULTS = ("step-down", "seal", "kill -9", "freeze")
+KINDS = (contenders.Ours, contenders.HAProxy)
+HOLD = 28  # seconds, for HAProxy: the longest that ours waits by default
+AFTERMATH = 3  # seconds of load after the successor became active
+# Seconds. A node triples Raft's timeouts for up to 30 s after it is unsealed, and stays out of
+# elections for 10 s after a step-down.
+SETTLE_UNSEALED, SETTLE = 31, 11
+
+Value = tuple[str, str, object]
+
+
+def program(server: str) -> str:
+    return str(real.program("vault") if server == "Vault" else openbao.binary())
+
+
+def summarize(calls: list[Call]) -> dict[str, object]:
+    """`wait` is the duration of the slowest successful call, in seconds."""
+    return {
+        "calls": len(calls),
+        "errors": collections.Counter(call.error for call in calls if call.error),
+        "wait": round(max((call.seconds for call in calls if not call.error), default=0), 2)}
+
+
+@contextlib.contextmanager
+def frozen(node: openbao.Node) -> Iterator[None]:
+    """Like a host that has died, the node neither responds nor resets its connections."""
+    node.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.process.send_signal(signal.SIGCONT)
+
+
+def replace_active(
+    cluster: openbao.Cluster, fault: str, active: openbao.Node, undo: contextlib.ExitStack
+) -> float:
+    """Injects the fault, and returns the seconds until a successor is active."""
+    prober = undo.enter_context(elections.Prober(cluster, interval=0.1))
+    time.sleep(random.uniform(1, 2))  # Each contender is at some point between two checks.
+    began = time.time()
+    if fault == "freeze":
+        undo.enter_context(frozen(active))
+    else:
+        elections.lose(cluster, fault, active)
+    elected, _ = polling.wait_until(
+        f"a successor after {fault}", lambda: prober.first_active(began), 120)
+    time.sleep(AFTERMATH)
+    return float(elected - began)
+
+
+async def fail_over(
+    cluster: openbao.Cluster, fault: str, loads: dict[str, Load], cpu: asyncio.Lock
+) -> tuple[float, dict[str, list[Call]]]:
+    """Loads all contenders through one election; returns its duration and their calls.
+
+    `cpu` is held while clients arrive, so that one cluster settles while the other is loaded.
+    """
+    with contextlib.ExitStack() as undo:
+        async with cpu:
+            active = await asyncio.to_thread(cluster.wait_for_active)
+            stop = asyncio.Event()
+            offers = {name: asyncio.create_task(load.offer(stop)) for name, load in loads.items()}
+            try:
+                seconds = await asyncio.to_thread(replace_active, cluster, fault, active, undo)
+            finally:
+                stop.set()
+            started = {name: await offer for name, offer in offers.items()}
+            await asyncio.wait(sum(started.values(), []), timeout=AFTERMATH)
+        # A frozen node stays frozen until its clients have timed out.
+        calls = {name: await asyncio.gather(*tasks) for name, tasks in started.items()}
+        await asyncio.to_thread(undo.close)
+    await asyncio.to_thread(elections.recover, cluster, fault, active)
+    return seconds, calls
+
+
+async def measure(stage: Any, server: str, cpu: asyncio.Lock) -> list[Value]:
+    scratch: pathlib.Path = stage.scratch / server
+    cluster = stage.stack.enter_context(openbao.Cluster(
+        scratch, stage.certificates, program=program(server), tuned=False,
+        settings="disable_mlock = true\n" if server == "Vault" else ""))
+    for step in (cluster.serve, cluster.wait_until_whole, cluster.mount_kv):
+        await asyncio.to_thread(step)
+    loads, ports = {}, [node.port for node in cluster.nodes]
+    for kind in KINDS:
+        contender = stage.stack.enter_context(kind(scratch, stage.certificates, ports, HOLD))
+        loads[kind.name] = Load(
+            f"https://127.0.0.1:{contender.tls_port}", cluster.root_token,
+            stage.certificates.client_context())
+    values: list[Value] = []
+    settle = SETTLE_UNSEALED
+    for fault in FAULTS * stage.rounds:
+        await asyncio.sleep(settle)
+        seconds, calls = await fail_over(cluster, fault, loads, cpu)
+        values.append(("election", f"{server}, {fault}", seconds))
+        values += [(f"{server}, {fault}", name, summarize(each)) for name, each in calls.items()]
+        settle = SETTLE_UNSEALED if fault in ("seal", "kill -9") else SETTLE
+    return values
+
+
+def failover(stage: Any) -> list[Value]:
+    """The trial. `stage` is a `trials.Stage`."""
+
+    async def both() -> list[Value]:
+        cpu = asyncio.Lock()
+        return sum(await asyncio.gather(*(measure(stage, each, cpu) for each in SERVERS)), [])
+
+    return asyncio.run(both())
