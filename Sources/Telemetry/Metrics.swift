@@ -148,16 +148,16 @@ extension Array {
   }
 }
 
-/// Counts durations by their length, from 50 µs to 10 s. One thread adds to it, and any thread may
+/// Counts durations by their length, from 50 µs to 30 s. One thread adds to it, and any thread may
 /// read it.
 package final class DurationHistogram: Sendable {
   /// The upper bounds in microseconds. Longer durations have a counter of their own, the last.
   private static let bounds: [Int64] = [
     50, 100, 250, 500, 1000, 2000, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
-    1_000_000, 2_500_000, 5_000_000, 10_000_000,
+    1_000_000, 2_500_000, 5_000_000, 10_000_000, 20_000_000, 30_000_000,
   ]
 
-  private let counts: InlineArray<18, Atomic<UInt64>>
+  private let counts: InlineArray<20, Atomic<UInt64>>
   private let nanoseconds = Atomic<UInt64>(0)
 
   /// Empty.

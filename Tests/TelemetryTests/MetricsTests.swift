@@ -99,9 +99,9 @@ struct MetricsTests {
     #expect(lines[..<2] == ["# HELP \(name) Waits.", "# TYPE \(name) histogram"])
     let bounds = [
       "5e-05", "0.0001", "0.00025", "0.0005", "0.001", "0.002", "0.005", "0.01", "0.025", "0.05",
-      "0.1", "0.25", "0.5", "1", "2.5", "5", "10", "+Inf",
+      "0.1", "0.25", "0.5", "1", "2.5", "5", "10", "20", "30", "+Inf",
     ]
-    let counts = [1, 1, 1, 1, 2] + [Int](repeating: 3, count: 12) + [4]
+    let counts = [1, 1, 1, 1, 2] + [Int](repeating: 3, count: 12) + [4, 4, 4]
     let buckets = zip(bounds, counts).map { "\(name)_bucket{le=\"\($0)\"} \($1)" }
     #expect(
       lines[2...].map { "\($0)" } == buckets + ["\(name)_sum 11.002000001", "\(name)_count 4"])
