@@ -10,8 +10,6 @@ import signal
 import subprocess
 from collections.abc import Callable
 
-import pytest
-
 from .polling import wait_until
 
 # As logfmt and as JSON.
@@ -45,6 +43,8 @@ def for_root():
     except PermissionError as error:
         if os.geteuid() == 0:
             raise
+        import pytest  # Only here: scripts/demo uses this module without pytest.
+
         pytest.skip(f"platform lacks root, to inspect a process that is not dumpable: {error}")
 
 
