@@ -10,13 +10,16 @@ mount --bind "$system" "$system"
 cd "$system"
 mkdir -p repository
 mount --bind "$root" repository
+# The programs that were unpacked for the host need the host's libraries.
+mkdir -p opt/tools repository/.tools/bin
+mount --bind opt/tools repository/.tools/bin
 mount -t proc proc proc
 mount --rbind /sys sys
 mount --rbind /dev dev
 mount -t tmpfs -o mode=755 tmpfs run
 cp "$package" run/package.deb
 cp --remove-destination /etc/hosts /etc/resolv.conf etc/
-# Installing nginx or HAProxy must not start them.
+# No package may start a service.
 printf '#!/bin/sh\nexit 101\n' >usr/sbin/policy-rc.d
 chmod +x usr/sbin/policy-rc.d
 
