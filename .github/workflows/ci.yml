@@ -5,6 +5,8 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
 
 permissions:
   contents: read
@@ -16,7 +18,7 @@ defaults:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 180
     container:
       image: swift:6.3-bookworm
       # The tests make namespaces and boot systemd. --init reaps their orphans.
@@ -25,13 +27,22 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # The upgrade test builds release 1.0.0.
       - name: Trust the checkout, which belongs to the runner's user
-        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+        run: |
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+          git config --system --add safe.directory "$GITHUB_WORKSPACE/.git"
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run
+      - if: github.event_name != 'schedule' && github.ref_type != 'tag'
+        run: .ci/run
+      - name: Every tier, nightly and before a release
+        if: github.event_name == 'schedule' || github.ref_type == 'tag'
+        run: |
+          scripts/check --lint
+          scripts/test --all
 
   # The files are not signed: the release key stays with the publisher.
   release:

@@ -12,6 +12,15 @@ def test_actionlint_finds_nothing():
     subprocess.run([actionlint, REPOSITORY / ".github/workflows/ci.yml"], check=True)
 
 
+def test_every_tier_runs_nightly_and_before_a_release() -> None:
+    workflow = (REPOSITORY / ".github/workflows/ci.yml").read_text()
+    test_job, release_job = workflow.split("\n  release:\n")
+    [step] = [step for step in test_job.split("\n      - ") if "scripts/test --all" in step]
+    assert "if: github.event_name == 'schedule' || github.ref_type == 'tag'" in step
+    assert "- cron:" in workflow
+    assert "needs: test\n" in release_job
+
+
 def test_the_dockerfile_names_real_files_and_every_library(release):
     text = (REPOSITORY / "scripts/packaging/Dockerfile").read_text()
     assert all((REPOSITORY / path).exists() for path in re.findall(r"scripts/[\w/]+", text))
