@@ -16,19 +16,18 @@ import chart
 import failover
 import figures
 import passthrough
-import publish
 import seed
 import servers
 import starting
 import staying
 import storm
 import table
-import unread
 from clients import Clients
 from harness.certs import REPOSITORY, Certificates
 from harness.openssl import HAS_POST_QUANTUM
+from harness.vault import StandInVault
 from machine import Machine, Noise, allow_descriptors
-from scenarios import Bench, Cost, Workers
+from scenarios import Bench, Cost
 
 QUICK = {"rounds": 3, "seconds": 0.5, "idle": 1000, "changes": 15}
 
@@ -47,17 +46,11 @@ SCENARIOS = {
     "new12": Cost("new TLS 1.2 connection", "new", "1.2"),
     "resumed13": Cost("resumed TLS 1.3", tls="1.3", **RESUMED),
     "resumed12": Cost("resumed TLS 1.2", tls="1.2", **RESUMED),
-    "half": staying.HalfLoad(),
-    "flat": staying.Flat(),
     "idle": staying.Idle(),
     "start": starting.Start(),
     "rest": starting.AtRest(),
-    "publish": publish.Publish(),
-    "failover": failover.Failover(),
     "failover-openbao": failover.RealFailover("OpenBao"),
     "failover-vault": failover.RealFailover("Vault"),
-    "workers": Workers(),
-    "unread": unread.UnreadLog(),
     "storm": storm.Storms(),
     "passthrough": passthrough.Passthrough(),
 }
@@ -82,12 +75,12 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/bench", description=__doc__,
         epilog="docs/performance.md describes the scenarios.")
-    parser.add_argument("--quick", action="store_true", help="few short rounds: 3 minutes, hints")
+    parser.add_argument("--quick", action="store_true", help="few short rounds: only hints")
     parser.add_argument("--rounds", type=int, default=21)
     parser.add_argument("--seconds", type=float, default=1, help="of a round")
     parser.add_argument("--connections", type=int, default=64, help="at a time; of new ones 16")
     parser.add_argument("--idle", type=int, default=10000, help="connections that stay")
-    parser.add_argument("--changes", type=int, default=60, help="of the active node, for publish")
+    parser.add_argument("--changes", type=int, default=60, help="elections, for failover-*")
     parser.add_argument(
         "--scenarios", type=names(SCENARIOS), default=BY_DEFAULT,
         help=f"of {','.join(SCENARIOS)}; all but {','.join(ON_REQUEST)} by default")
@@ -144,12 +137,13 @@ def measure(
     options: argparse.Namespace, machine: Machine
 ) -> tuple[list[figures.Row], list[str]]:
     """Returns the rows, and the names of the scenarios that failed; the others still run."""
-    with tempfile.TemporaryDirectory(prefix="vault-redirector-bench.") as directory:
+    certificates = Certificates(REPOSITORY / "certs")
+    with (
+        tempfile.TemporaryDirectory(prefix="vault-redirector-bench.") as directory,
+        StandInVault(certificates) as node,
+    ):
         scratch = pathlib.Path(directory)
-        certificates = Certificates(REPOSITORY / "certs")
-        base = servers.Setting(
-            scratch, certificates, servers.StandInNode(certificates).address,
-            (machine.server_core,))
+        base = servers.Setting(scratch, certificates, node.origin, (machine.server_core,))
         bench = Bench(options, machine, Clients(scratch), base, chosen_servers(options, base))
         rows, broken = [], []
         for name in options.scenarios:
@@ -168,10 +162,6 @@ def report(options: argparse.Namespace, machine: Machine, noise: Noise, rows: li
     alone = [row for row in rows if not row.column]
     together = [row for row in rows if row.column]
     sentences = [noise.sentence(rows)]
-    if "workers" in options.scenarios and machine.pair_is_shared:
-        sentences.append(
-            "Two workers and their client share this machine's cores: it has too few to show what "
-            "the second worker adds; only CPU per request counts there.")
     if alone:
         print(table.table(alone))
     if together:
@@ -192,8 +182,7 @@ def main() -> int:
         signal.signal(number, lambda *_: sys.exit(1))
     options = parse_options()
     allow_descriptors(65536)
-    needs_ours = {"flat", "publish", "unread", "passthrough"}
-    if "ours" in options.servers or needs_ours & set(options.scenarios):
+    if "ours" in options.servers or "passthrough" in options.scenarios:
         build_ours()
     machine = Machine()
     os.sched_setaffinity(0, {machine.client_core})

@@ -31,8 +31,7 @@ text { font: 13px system-ui, 'DejaVu Sans', sans-serif; fill: #1c1e21; }
 def draw(rows: list[Row], machine: dict[str, str | int]) -> str:
     groups: dict[str, list[Row]] = {}
     for row in rows:
-        if row.unit != "×":  # for ratios, a longer bar would be better
-            groups.setdefault(row.scenario, []).append(row)
+        groups.setdefault(row.scenario, []).append(row)
     parts, top = [], TOP
     for title, members in groups.items():
         parts += _group(title, members, top)

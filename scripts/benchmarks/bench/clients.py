@@ -1,8 +1,10 @@
 """The clients: wrk and the C programs of this folder, all of them on the client's core."""
 
+import contextlib
 import json
 import pathlib
 import subprocess
+from collections.abc import Iterator
 
 import servers
 
@@ -11,45 +13,6 @@ HEADERS = {
     "X-Vault-Token": "s.0123456789abcdef01234567",
 }
 MARGIN = 60  # seconds that a client may take longer than it was told to run
-
-
-class Load:
-    """load.c with its open connections, which take about 1 ms each; `round` sends requests."""
-
-    def __init__(self, clients: "Clients", port: int, connections: int, busy: int):
-        self._process = subprocess.Popen(
-            [clients.program("load"), str(port), clients.request, str(connections), str(busy)],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-
-    def __enter__(self) -> "Load":
-        try:
-            self.failed = self._read()["failed"]
-        except BaseException:
-            self.__exit__()
-            raise
-        return self
-
-    def __exit__(self, *_):
-        self._process.kill()
-        self._process.communicate()
-
-    def round(self, seconds: float, rate: float = 0) -> dict[str, float]:
-        """Sends as many requests as are answered, or `rate` a second; latencies are in µs."""
-        self.begin(seconds, rate)
-        return self.end()
-
-    def begin(self, seconds: float, rate: float):
-        self._process.stdin.write(f"{seconds} {rate}\n")
-        self._process.stdin.flush()
-
-    def end(self) -> dict[str, float]:
-        return self._read()
-
-    def _read(self) -> dict[str, float]:
-        line = self._process.stdout.readline()
-        if not line:
-            raise RuntimeError("load.c ended early; it says why above")
-        return json.loads(line)
 
 
 class Gauge:
@@ -81,7 +44,7 @@ class Clients:
         self.request.write_bytes("\r\n".join([*lines, "", ""]).encode())
         lines.append("Connection: close")
         self._last_request.write_bytes("\r\n".join([*lines, "", ""]).encode())
-        for program in ("floor", "gauge", "connect", "load", "probe", "storm"):
+        for program in ("floor", "gauge", "connect", "idle", "probe", "storm"):
             source = servers.HERE / f"{program}.c"
             command = ["gcc", "-O2", "-o", scratch / program, source, "-lssl", "-lcrypto", "-lm"]
             subprocess.run(command, check=True)
@@ -89,18 +52,13 @@ class Clients:
     def program(self, name: str) -> pathlib.Path:
         return self._scratch / name
 
-    def wrk(
-        self, scheme: str, port: int, connections: int, seconds: float,
-        cores: list[int] | None = None,
-    ) -> dict[str, int]:
-        """Persistent connections that ask again after each answer; a thread for each core."""
-        pinned = ["taskset", "-c", ",".join(map(str, cores))] if cores else []
+    def wrk(self, scheme: str, port: int, connections: int, seconds: float) -> dict[str, int]:
+        """Persistent connections that ask again after each answer."""
         # wrk counts in whole seconds, and reports also if it is interrupted.
         short = ["timeout", "--preserve-status", "-sINT", str(seconds)] if seconds < 1 else []
         command = [
             "env", f"OPENSSL_CONF={servers.HERE / 'wrk-openssl.cnf'}",
-            *pinned, *short, "wrk", f"-t{len(cores or [0])}", f"-c{connections}",
-            f"-d{max(1, round(seconds))}"]
+            *short, "wrk", "-t1", f"-c{connections}", f"-d{max(1, round(seconds))}"]
         for name, value in HEADERS.items():
             command += ["-H", f"{name}: {value}"]
         url = f"{scheme}://127.0.0.1:{port}{servers.TARGET}"
@@ -116,8 +74,14 @@ class Clients:
             str(concurrency), str(seconds), group]
         return self._run(command, seconds)
 
-    def load(self, port: int, connections: int, busy: int) -> Load:
-        return Load(self, port, connections, busy)
+    @contextlib.contextmanager
+    def idle(self, port: int, connections: int) -> Iterator[int]:
+        """Keeps TLS connections open during the block. Yields how many got no response."""
+        command = [self.program("idle"), str(port), self.request, str(connections)]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+            if not (line := process.stdout.readline()):
+                raise RuntimeError("idle.c ended early; it says why above")
+            yield int(line)
 
     def storm(
         self, port: int, kind: str, rate: float, patience: float, warm_up: float, seconds: float,

@@ -25,22 +25,12 @@ def _siblings(core: int) -> frozenset[int]:
 
 
 class Machine:
-    """`server_core` is for servers, `client_core` for clients.
-
-    Servers with two workers get `pair`, and their client gets `others`.
-    """
+    """`server_core` is for servers, `client_core` for clients."""
 
     def __init__(self):
         self.cores = sorted(os.sched_getaffinity(0))
         self.server_core, self.client_core = self.cores[0], self.cores[-1]
         self.shared = self.client_core in _siblings(self.server_core)
-        physical = [core for core in self.cores if core == min(_siblings(core) & {*self.cores})]
-        self.pair = (physical if len(physical) > 1 else self.cores)[:2]
-        taken = frozenset().union(*map(_siblings, self.pair))
-        self.others = [core for core in self.cores if core not in taken][-4:]
-        self.pair_is_shared = not self.others
-        if self.pair_is_shared:
-            self.others = self.cores[-2:]
 
     def describe(self) -> dict[str, str | int]:
         return self.hardware() | {

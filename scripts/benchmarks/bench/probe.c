@@ -1,14 +1,10 @@
-// Repeats a request over one TLS connection, and reports when the answer changes.
+// Measures how soon a new server responds.
 //
-//   probe PORT REQUEST-FILE start CORE COMMAND ARGUMENT...
-//   probe PORT REQUEST-FILE watch
+//   probe PORT REQUEST-FILE CORE COMMAND ARGUMENT...
 //
-// start: runs COMMAND on CORE, tries to connect until it answers, sends requests until it
-// redirects, and ends it. Prints one line of JSON: the milliseconds from the fork to the first
-// answer and to the first 307.
-//
-// watch: prints CLOCK_MONOTONIC and the Location each time the Location changes, until it is
-// killed.
+// Runs COMMAND on CORE, tries to connect until it answers, sends requests until it redirects, and
+// ends it. Prints one line of JSON: the milliseconds from the fork to the first answer and to the
+// first 307.
 #include "client.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -82,25 +78,8 @@ static int start(int core, char **command) {
   return 0;
 }
 
-static int watch(void) {
-  char last[1024] = "", location[1024];
-  SSL *session = knock();
-  if (!session) fail("connect");
-  while (ask(session, answer, sizeof answer)) {
-    double time = now();
-    const char *field = strcasestr(answer, "\r\nLocation: ");
-    if (!field || sscanf(field + 12, "%1023[^\r]", location) != 1) location[0] = 0;
-    if (strcmp(location, last) == 0) continue;
-    strcpy(last, location);
-    printf("%.9f %s\n", time, location);
-    fflush(stdout);
-  }
-  return fputs("probe: the connection ended\n", stderr), 1;
-}
-
 int main(int count, char **arguments) {
-  int starts = count > 5 && strcmp(arguments[3], "start") == 0;
-  if (!starts && count != 4) return fputs("usage: see the top of probe.c\n", stderr), 64;
+  if (count < 5) return fputs("usage: see the top of probe.c\n", stderr), 64;
   prepare(arguments[1], arguments[2], TLS1_3_VERSION);
-  return starts ? start(atoi(arguments[4]), arguments + 5) : watch();
+  return start(atoi(arguments[3]), arguments + 4);
 }

@@ -22,8 +22,8 @@ from harness.openbao import Cluster  # type: ignore[import-not-found]
 from harness.polling import wait_until  # type: ignore[import-not-found]
 from scenarios import Bench
 
-# Clients, and the seconds between the calls of each. The first group is that of scripts/compare.
-# A connection of the second is never quiet for long enough to be closed between two calls.
+# Clients, and the seconds between the calls of each. A connection of the second group is never
+# quiet for long enough to be closed between two calls.
 GROUPS = {"20 clients at 1/s": (20, 1.0), "4 clients at 10/s": (4, 0.1)}
 AFTERMATH = 2  # seconds after an election that still count as part of it
 RETIREMENT = 11  # seconds after which ours has closed all connections to the former leader

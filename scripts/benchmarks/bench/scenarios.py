@@ -23,17 +23,6 @@ class Bench:
     def kinds(self, *without: str) -> list[type]:
         return [kind for name, kind in self._kinds.items() if name not in without]
 
-    def own_kinds(self) -> list[type]:
-        """Ours, and the other binaries of ours, for scenarios that have no rivals."""
-        others = [kind for kind in self.kinds("ours") if issubclass(kind, servers.Ours)]
-        return [servers.Ours, *others]
-
-    def variant_row(self, title: str, variant: str, kind: type) -> Row:
-        """A row of CPU time. Variants are compared with each other, unless there are binaries."""
-        if len(self.own_kinds()) == 1:
-            return Row(title, f"{kind.name}, {variant}", "µs")
-        return Row(f"{title}, {variant}", kind.name, "µs")
-
     def rounds_of_cpu(self, title: str, groups: list[list], measure: Callable, rounds: int = 0):
         """Like `alternate`. With --together, a group runs at once: noise hits its items alike."""
         if not self.options.together:
@@ -107,38 +96,3 @@ class Cost:
             return bench.clients.wrk(scheme, port, connections, seconds)
         return bench.clients.connect(
             server.tls_port, self.client, self.tls, min(connections, 16), seconds, self.group)
-
-
-class Workers:
-    """TLS keep-alive with one worker and with two, in turns: shows what the second one adds."""
-
-    title = "TLS keep-alive, 2 workers"
-
-    def run(self, bench: Bench) -> list[Row]:
-        machine = bench.machine
-        one = bench.setting(cores=(machine.pair[0],), tls_only=True)
-        two = bench.setting(cores=tuple(machine.pair), workers=2, tls_only=True)
-        costs, gains = [], []
-        without = ("floor", "seed")  # they have one worker
-        with bench.running(one, *without) as ones, bench.running(two, *without) as twos:
-            for single, double in zip(ones, twos):
-                costs.append(Row(self.title, single.name, "µs"))
-                gains.append(Row("throughput of 2 workers ÷ 1", single.name, "×"))
-            pairs = list(zip(ones, twos, costs, gains))
-            bench.alternate(self.title, pairs, lambda pair: self._measure(bench, *pair))
-        return costs + gains
-
-    @staticmethod
-    def _measure(bench: Bench, single, double, cost: Row, gain: Row):
-        rates = []
-        for server in (single, double):
-            before = server.cpu_ns()
-            counts = bench.clients.wrk(
-                "https", server.tls_port, bench.options.connections, bench.options.seconds,
-                bench.machine.others)
-            spent = server.cpu_ns() - before
-            rates.append(counts["answered"] / counts["seconds"])
-            cost.failed += counts["failed"]
-        cost.values.append(spent / counts["answered"] / 1000)
-        cost.rates.append(rates[1])
-        gain.values.append(rates[1] / rates[0])

@@ -3,15 +3,12 @@
 import contextlib
 import dataclasses
 import functools
-import http.server
 import io
 import os
 import pathlib
 import re
 import signal
-import ssl
 import subprocess
-import threading
 import time
 import urllib.parse
 from collections.abc import Iterator
@@ -25,34 +22,6 @@ from harness.ports import Port
 HERE = pathlib.Path(__file__).parent
 TARGET = "/v1/secret/data/bench?version=3"
 CLASSICAL, HYBRID = "X25519", "X25519MLKEM768"  # groups for the key exchange
-
-
-class StandInNode:
-    """An active node for the redirector to find: TLS, and 200 for `/v1/sys/health`."""
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"  # Like Vault: no new handshake each tenth of a second.
-        wbufsize = -1  # One write for the whole answer, which then waits for no acknowledgement.
-        disable_nagle_algorithm = True
-
-        def do_GET(self):
-            body = b'{"initialized":true,"sealed":false,"standby":false}'
-            self.send_response(200 if self.path.startswith("/v1/sys/health") else 404)
-            self.send_header("Content-Type", "application/json")
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body)
-
-        def log_message(self, *_):
-            pass
-
-    def __init__(self, certificates: Certificates):
-        self._server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), self.Handler)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(certificates.chain, certificates.key)
-        self._server.socket = context.wrap_socket(self._server.socket, server_side=True)
-        self.address = f"https://127.0.0.1:{self._server.server_port}"
-        threading.Thread(target=self._server.serve_forever, daemon=True).start()
 
 
 @dataclasses.dataclass(frozen=True)

@@ -42,7 +42,7 @@ class Start:
         with server.prepared():
             done = subprocess.run(
                 [bench.clients.program("probe"), str(server.tls_port), bench.clients.request,
-                 "start", str(server.setting.cores[0]), *map(str, server.commands()[-1])],
+                 str(server.setting.cores[0]), *map(str, server.commands()[-1])],
                 env=server.surroundings(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                 text=True, timeout=60)
         if done.returncode:
