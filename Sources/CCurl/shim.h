@@ -119,22 +119,10 @@ static inline void ccurl_reread_authorities(CURL *handle) {
 #endif
 }
 
-static int ccurl_limit_unacknowledged(void *_Nullable context, curl_socket_t descriptor,
-                                      curlsocktype purpose) {
-  (void)purpose;
-  unsigned milliseconds = (unsigned)(size_t)context;
+/// Sets TCP_USER_TIMEOUT (tcp(7)): a connection ends if data stays unacknowledged for this time.
+static inline void ccurl_set_user_timeout(curl_socket_t descriptor, unsigned milliseconds) {
   // This fails on a Unix socket, which needs no such limit.
   (void)setsockopt(descriptor, IPPROTO_TCP, TCP_USER_TIMEOUT, &milliseconds, sizeof milliseconds);
-  return CURL_SOCKOPT_OK;
-}
-
-/// Sets TCP_USER_TIMEOUT (tcp(7)): a connection ends if data stays unacknowledged for this time.
-static inline CURLcode ccurl_set_user_timeout(CURL *handle, unsigned milliseconds) {
-  CURLcode code = curl_easy_setopt(handle, CURLOPT_SOCKOPTDATA, (void *)(size_t)milliseconds);
-  if (code != CURLE_OK) {
-    return code;
-  }
-  return curl_easy_setopt(handle, CURLOPT_SOCKOPTFUNCTION, ccurl_limit_unacknowledged);
 }
 
 /// The names and versions of libcurl's TLS backends; NULL if it has none.

@@ -324,6 +324,32 @@ struct LiveTests {
     #expect(node.connections >= 2)
   }
 
+  @Test("A new socket is noticed, and gets a user timeout")
+  func newSocket() throws {
+    let node = try FakeServer([], last: .vault(200))
+    let loop = TransferLoop()
+    var request = OutboundRequest(
+      usesTLS: false, host: "127.0.0.1", port: node.port, path: "/", timeout: .seconds(30),
+      connectTimeout: .seconds(30), bodyBytesMax: 1000, security: OutboundSecurity())
+    request.watchesConnection = true
+    for expected in [[Query.consul], []] {
+      loop.start(request, for: .consul)
+      var (connecting, isFinished) = ([Query](), false)
+      while !isFinished {
+        let events = loop.turn(timeout: .seconds(60))
+        (connecting, isFinished) = (connecting + events.connecting, !events.finished.isEmpty)
+      }
+      #expect(connecting == expected)
+    }
+    let transfer = Transfer(request)
+    _ = try transfer.perform().get()
+    let socket = try #require(transfer.keptSocket)
+    var (milliseconds, length) = (UInt32(0), socklen_t(4))
+    // The kernel writes at most `length` bytes. The transfer keeps the socket open.
+    _ = unsafe getsockopt(socket, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT, &milliseconds, &length)
+    withExtendedLifetime(transfer) { #expect(milliseconds == 15_000) }
+  }
+
   @Test("A connection is used again until it reaches its maximum age")
   func connectionAge() throws {
     let node = try FakeServer([], last: .vault(200))

@@ -76,7 +76,6 @@ final class Transfer {
     set(CURLOPT_TCP_KEEPALIVE, 1)
     set(CURLOPT_TCP_KEEPIDLE, 15)
     set(CURLOPT_TCP_KEEPINTVL, 5)
-    unsafe check(ccurl_set_user_timeout(handle, 15_000))
     // libcurl remembers addresses for a minute. A node that was replaced has a new one at once.
     if request.addresses.isEmpty { set(CURLOPT_DNS_CACHE_TIMEOUT, 1) }
     if let age = request.connectionAgeMax {
@@ -171,7 +170,8 @@ final class Transfer {
     unsafe check(ccurl_set_pointer(handle, CURLOPT_SSL_CTX_DATA, context.toOpaque()))
     unsafe check(ccurl_set_pointer(handle, CURLOPT_SOCKOPTDATA, context.toOpaque()))
     unsafe check(
-      ccurl_set_socket_callback(handle) { context, _, _ in
+      ccurl_set_socket_callback(handle) { context, socket, _ in
+        ccurl_set_user_timeout(socket, 15_000)
         guard let context = unsafe context else { return CURL_SOCKOPT_ERROR }
         unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue().hasOpenedSocket = true
         return CURL_SOCKOPT_OK
