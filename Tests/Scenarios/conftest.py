@@ -1,7 +1,6 @@
 """Fixtures: certificates, a cluster, and runs of the binary that end with their test."""
 
 import base64
-import concurrent.futures
 import contextlib
 import os
 import pathlib
@@ -181,9 +180,8 @@ def fake_node(certificates: Certificates) -> Iterator[Callable[..., StandInVault
         return nodes[-1].__enter__()
 
     yield start
-    # Each takes up to half a second to stop.
-    with concurrent.futures.ThreadPoolExecutor(32) as pool:
-        list(pool.map(StandInVault.__exit__, nodes))
+    for node in nodes:
+        node.__exit__()
 
 
 @pytest.fixture(scope="session")

@@ -2,8 +2,12 @@
 
 import dataclasses
 import datetime
+import functools
+import os
 import pathlib
 import subprocess
+
+from .certs import NO_SYSTEM_CAS
 
 P256 = ("ec", "-pkeyopt", "ec_paramgen_curve:P-256")
 RSA = ("rsa:2048",)
@@ -48,8 +52,13 @@ class Pair:
     @property
     def serial(self) -> str:
         """The serial number, written as in the metrics and the log."""
-        command = ["openssl", "x509", "-in", self.certificate, "-noout", "-serial"]
-        return _output(command).strip().removeprefix("serial=")
+        return _serial(self.certificate.read_text())
+
+
+@functools.cache
+def _serial(certificate: str) -> str:
+    output = _output(["openssl", "x509", "-noout", "-serial"], certificate)
+    return output.strip().removeprefix("serial=")
 
 
 class Authority:
@@ -147,8 +156,9 @@ def _times(*offsets: datetime.timedelta) -> list[str]:
     return [f"{now + offset:%Y%m%d%H%M%SZ}" for offset in offsets]
 
 
-def _output(command: list) -> str:
+def _output(command: list, input: str = "") -> str:
     done = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)
+        command, input=input, capture_output=True, text=True, timeout=60,
+        env=os.environ | NO_SYSTEM_CAS)
     assert done.returncode == 0, f"{command}: {done.stderr}"
     return done.stdout

@@ -1,10 +1,13 @@
 """Development certificates, as scripts/make-certs makes them."""
 
+import os
 import pathlib
 import ssl
 import subprocess
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
+# The openssl command spends most of its time loading them, even where it verifies nothing.
+NO_SYSTEM_CAS = {"SSL_CERT_FILE": os.devnull}
 
 
 class Certificates:
@@ -23,7 +26,8 @@ class Certificates:
         """Makes the files that are missing in `directory`, for loopback and the names given."""
         command = [REPOSITORY / "scripts" / "make-certs", "--dir", directory]
         command += ["--rsa-bits", str(rsa_bits), *names]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(
+            command, check=True, stdout=subprocess.DEVNULL, env=os.environ | NO_SYSTEM_CAS)
         return cls(directory)
 
     def client_context(self) -> ssl.SSLContext:

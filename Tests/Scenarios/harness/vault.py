@@ -1,8 +1,11 @@
 """A stand-in for one Vault node on loopback: /v1/sys/health over TLS, with any status."""
 
+import contextlib
 import http.server
 import json
 import pathlib
+import socket
+import socketserver
 import ssl
 import threading
 import time
@@ -82,21 +85,40 @@ class StandInVault:
             context.verify_mode = ssl.CERT_REQUIRED
         self._server = _Server((host, port), _Handler)
         self._server.vault, self._server.context = self, certificates and context
-        self.port = self._server.server_port
+        self.port = self._server.server_address[1]
         self.origin = f"{'https' if certificates else 'http'}://{host}:{self.port}"
 
     def __enter__(self) -> "StandInVault":
-        threading.Thread(target=self._server.serve_forever, daemon=True).start()
+        self._server.start()
         return self
 
     def __exit__(self, *_):
-        self._server.shutdown()
-        self._server.server_close()
+        self._server.stop()
 
 
-class _Server(http.server.ThreadingHTTPServer):
-    daemon_threads = True
+class _Server(socketserver.ThreadingTCPServer):
+    """Blocks in accept(2): `serve_forever` would notice a stop only at its next poll."""
+
+    allow_reuse_address = daemon_threads = True
     request_queue_size = 64
+
+    def start(self):
+        self._is_stopping = False
+        self._thread = threading.Thread(target=self._accept, daemon=True)
+        self._thread.start()
+
+    def stop(self):
+        """Closes the listener, and leaves open connections alone. May be called again."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            self.socket.shutdown(socket.SHUT_RDWR)  # Interrupts the accept.
+            self._thread.join()
+            self.server_close()
+
+    def _accept(self):
+        while not self._is_stopping:
+            with contextlib.suppress(OSError):
+                self.process_request(*self.get_request())
 
     def finish_request(self, request, client_address):
         if not self.context:
