@@ -3,9 +3,9 @@
 Three replicas stand behind HAProxy, before a real cluster. Neither HAProxy nor the clients retry.
 """
 
-import concurrent.futures
 import contextlib
 import csv
+import functools
 import http.client
 import pathlib
 import shutil
@@ -17,6 +17,7 @@ import threading
 import pytest
 
 from harness import handbook
+from harness.background import repeating
 from harness.certs import REPOSITORY, Certificates
 from harness.http import Connection, ProtocolError
 from harness.network import private_network
@@ -81,7 +82,7 @@ def leaf(certificates: Certificates) -> bytes:
     return ssl.PEM_cert_to_DER_cert(first + end)
 
 
-class Load:
+class BalancerClients:
     """Clients of the balancer: half keep their connections alive, half connect for each request."""
 
     def __init__(self, certificates: Certificates, cluster: Cluster):
@@ -94,30 +95,27 @@ class Load:
 
     @contextlib.contextmanager
     def running(self):
-        with concurrent.futures.ThreadPoolExecutor(4) as pool:
-            clients = [pool.submit(self._client, keep_alive) for keep_alive in (True, False) * 2]
+        visits = [functools.partial(self._visit, keep_alive) for keep_alive in (True, False) * 2]
+        with repeating(*visits, pause=0.02):
             try:
                 self.wait_for_more()
                 yield self
                 self.wait_for_more()
             finally:
                 self._stop.set()
-        for client in clients:
-            client.result()
 
     def wait_for_more(self):
         enough = len(self.locations) + 100
         wait_until("100 more redirects", lambda: len(self.locations) >= enough)
 
-    def _client(self, keep_alive: bool):
-        while not self._stop.wait(0.02):
-            try:
-                with Connection(443, tls=self._context) as connection:
-                    self.leaves.append(connection.socket.getpeercert(binary_form=True))
-                    while self._request(connection) and keep_alive and not self._stop.wait(0.02):
-                        pass
-            except (OSError, ProtocolError) as error:
-                self.failures.append(repr(error))
+    def _visit(self, keep_alive: bool):
+        try:
+            with Connection(443, tls=self._context) as connection:
+                self.leaves.append(connection.socket.getpeercert(binary_form=True))
+                while self._request(connection) and keep_alive and not self._stop.wait(0.02):
+                    pass
+        except (OSError, ProtocolError) as error:
+            self.failures.append(repr(error))
 
     def _request(self, connection: Connection) -> bool:
         """Returns whether the connection stays open."""
@@ -178,7 +176,7 @@ def nomad(cluster, scratch):
 @pytest.fixture
 def load(nomad, cluster, certificates):
     wait_for_all_targets()
-    return Load(certificates, cluster)
+    return BalancerClients(certificates, cluster)
 
 
 @contextlib.contextmanager

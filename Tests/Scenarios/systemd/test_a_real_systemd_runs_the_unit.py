@@ -90,7 +90,7 @@ def test_a_reload_can_wait_until_the_files_are_loaded(systemd, tmp_path):
     assert systemd.show("ActiveState", "NRestarts") == ["active", "0"]
 
 
-class Load:
+class UnitClients:
     """Eight clients that send one request after the other, until the unit has stopped."""
 
     def __init__(self, systemd: Systemd, tls, keep_alive: int = 4):
@@ -119,7 +119,7 @@ class Load:
 
 def test_a_stop_fails_no_request(systemd, tls):
     systemd.systemctl("start")
-    Load(systemd, tls).stop(systemd)
+    UnitClients(systemd, tls).stop(systemd)
 
 
 def test_a_drain_gets_the_time_that_it_needs(systemd, tls):
@@ -129,7 +129,7 @@ def test_a_drain_gets_the_time_that_it_needs(systemd, tls):
     assert text.endswith("=60\n")
     systemd.add(text.replace("=60\n", "=10\nTimeoutStopSec=2s\n"))
     systemd.systemctl("start")
-    load = Load(systemd, tls)
+    load = UnitClients(systemd, tls)
     systemd.systemctl("stop", "--no-block")
     wait_until("health to fail", lambda: not is_healthy(systemd, tls))
     wait_until("the status", lambda: systemd.show("StatusText")[0].startswith("draining: "))
@@ -142,7 +142,7 @@ def test_a_restart_refuses_nobody_whom_a_socket_keeps(systemd, tls):
     systemd.install("vault-redirector.socket")
     systemd.add((FILES / "socket.conf").read_text())
     systemd.systemctl("start")
-    load = Load(systemd, tls, keep_alive=0)
+    load = UnitClients(systemd, tls, keep_alive=0)
     for _ in range(3):
         systemd.systemctl("restart")
         load.wait()

@@ -4,16 +4,17 @@ No request fails, each new certificate is served, a session from before the firs
 resumed, and neither descriptors nor memory grow.
 """
 
+import functools
 import itertools
 import pathlib
 import shutil
 import signal
-import threading
 import time
 
 import pytest
 
 from harness.authority import P256, RSA, Authority, Pair, join
+from harness.background import repeating
 from harness.http import Connection
 from harness.metrics import scrape
 from harness.polling import wait_until
@@ -86,36 +87,6 @@ class Volume:
         self.key.resolve().unlink()
 
 
-class Load:
-    """Threads that open new connections, and send several requests on each, until `stop`."""
-
-    def __init__(self, run, contexts):
-        self.failures: list[str] = []
-        self.requests = 0
-        self._run = run
-        self._ends = threading.Event()
-        self._threads = [
-            threading.Thread(target=self._work, args=(context,)) for context in contexts]
-        for thread in self._threads:
-            thread.start()
-
-    def stop(self):
-        self._ends.set()
-        for thread in self._threads:
-            thread.join()
-
-    def _work(self, context):
-        while not self._ends.is_set():
-            try:
-                with Connection(self._run.port, tls=context, seconds=60) as connection:
-                    for _ in range(3):
-                        assert connection.request("PUT", "/v1/a", b"{}").status == 307
-                        self.requests += 1
-            except Exception as error:
-                self.failures.append(repr(error))
-                return
-
-
 def issue(directory, root):
     """Pairs without end, ECDSA and RSA in turns, each with a new certificate."""
     between = Authority(directory / "between", "Between", issuer=root)
@@ -144,20 +115,21 @@ class Rotations:
 
     def under_load(self, numbers) -> tuple[int, int]:
         """Rotates under load; returns descriptors and bytes with only the held connection."""
-        load = Load(self.run, self.contexts)
-        try:
+        with repeating(*(functools.partial(self._visit, context) for context in self.contexts)):
             for number in numbers:
                 if number % 7 == 0:
                     self._break(number)
                 self._rotate(number)
-        finally:
-            load.stop()
-        assert load.failures == []
-        self.requests += load.requests
         # The held connection, and the one of the scrape itself.
         wait_until("all to be gone", lambda: scrape(self.run)("connections_active") == 2)
         wait_until("the scrape's to be gone", lambda: self.run.connections() == 1)
         return self.run.descriptors(), self.run.memory()["Anonymous"]
+
+    def _visit(self, context):
+        with Connection(self.run.port, tls=context, seconds=60) as connection:
+            for _ in range(3):
+                assert connection.request("PUT", "/v1/a", b"{}").status == 307
+                self.requests += 1
 
     def _break(self, number):
         """A pair that does not fit is counted as a failure, and changes nothing."""
