@@ -4,6 +4,7 @@ The machine's own resolver looks the names up, in an /etc/hosts that belongs to 
 """
 
 import contextlib
+import datetime
 import errno
 import os
 import pathlib
@@ -50,11 +51,11 @@ def nodes(named):
 def start(redirector, named, nodes, hosts):
     runs: list[Watching] = []
 
-    def start(*arguments, address=f"https://{NAME}") -> Watching:
+    def start(*arguments, address=f"https://{NAME}", **options) -> Watching:
         run = redirector(
             "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-cacert", named.ca,
             "--vault-addr", f"{address}:{nodes[0].port}", *arguments, prefix=hosts.prefix,
-            listeners=2)
+            listeners=2, **options)
         runs.append(Watching(run, None))
         return runs[-1]
 
@@ -102,13 +103,14 @@ def test_whoever_is_active_is_the_target_by_its_address(start, hosts, nodes):
     assert {host for node in nodes for host in node.hosts} == {f"{NAME}:{a.port}"}
 
 
-def test_an_address_that_comes_is_found_without_a_signal(start, hosts, nodes):
+def test_an_address_that_comes_is_found_without_a_signal(start, hosts, nodes, clock):
     a, b, c = nodes
     hosts.say(A, B)
     a.status = 200
-    run = start()
+    run = start(environment=clock.environment)
     goes_to(run, a.origin)
     hosts.say(B, C)
+    clock.move(datetime.timedelta(), passed=datetime.timedelta(seconds=13))
     wait_until("the new one to be asked", lambda: c.requests)
     a.status, c.status = 429, 200
     goes_to(run, c.origin)
@@ -118,9 +120,16 @@ def test_a_node_that_fails_has_the_name_looked_up_at_once(start, hosts, nodes):
     a, b, c = nodes
     hosts.say(A, B)
     a.status = 200
-    run = start()
+    run = start("--probe-interval", "0.1")
     goes_to(run, a.origin)
-    hosts.say(B, C)
+    ask_again(run)
+    hosts.say(A, C)
+    end(b)
+    probes = a.requests
+    wait_until("the new one to be asked", lambda: c.requests)
+    # The active node's probes are the program's own clock. Lookups are at least 10 of them apart,
+    # and the periodic one would come after 75 or more.
+    assert a.requests - probes < 50
     c.status = 200
     end(a)
     goes_to(run, c.origin)

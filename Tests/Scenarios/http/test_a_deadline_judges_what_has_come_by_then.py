@@ -1,7 +1,8 @@
 """A process that was stopped for longer than its deadlines answers all requests it received."""
 
 import contextlib
-import time
+import datetime
+import select
 
 import pytest
 
@@ -11,6 +12,8 @@ from harness.polling import wait_until
 
 # More than the events that a worker takes at once.
 CLIENTS = 300
+# Longer than a client waits, and shorter than --stale-limit. Only the moved clock gets there.
+SECONDS = 100
 FIRST = b"GET /v1/first HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
@@ -30,49 +33,39 @@ def rest(phase: str, number: int) -> bytes:
     return b"%s%d HTTP/1.1\r\nHost: x\r\n\r\n" % (b"" if phase == "begun" else b"GET /v1/", number)
 
 
-@contextlib.contextmanager
-def arrived(serving, dial, transport: str, phase: str):
-    """A run, all clients in that phase, and the seconds of the run's deadlines.
-
-    The deadlines are longer on a machine on which the clients take longer to connect.
-    """
-    for seconds in (10, 20, 40):
-        run = serving(
-            "--head-timeout", seconds, "--keep-alive-timeout", seconds, "--workers", "1",
-            tls=transport == "tls")
-        with contextlib.ExitStack() as stack:
-            began = time.monotonic()
-            connections = [stack.enter_context(dial(run, seconds=60)) for _ in range(CLIENTS)]
-            prepare(connections, phase)
-            if time.monotonic() - began < seconds / 2:
-                yield run, connections, seconds
-                return
-        run.kill()
-    raise AssertionError("its clients take too long to come")
+def pass_deadlines(clock):
+    clock.move(datetime.timedelta(), passed=datetime.timedelta(seconds=SECONDS + 1))
 
 
 @pytest.mark.parametrize("phase", ["due", "begun", "idle"])
-def test_requests_that_arrived_meanwhile(serving, dial, transport, phase, many_descriptors):
-    with arrived(serving, dial, transport, phase) as (run, connections, seconds):
-        wait_for_count(run, "connections_active", CLIENTS + 1)
+def test_requests_that_arrived_meanwhile(serving, dial, clock, transport, phase, many_descriptors):
+    run = serving(
+        "--head-timeout", SECONDS, "--keep-alive-timeout", SECONDS, "--workers", "1",
+        tls=transport == "tls", environment=clock.environment)
+    with contextlib.ExitStack() as stack:
+        silent, *connections = [stack.enter_context(dial(run)) for _ in range(1 + CLIENTS)]
+        prepare(connections, phase)
+        prepare([silent], "idle")
+        wait_for_count(run, "connections_active", CLIENTS + 2)
+        wait_for_count(run, "tls_handshakes_in_progress", 0)
         with standing_still(run):
             for number, connection in enumerate(connections):
                 connection.send(rest(phase, number))
             wait_for_delivery(run, connections[-1].socket)
-            # The test is about deadlines, and a stopped process reports no event when they pass:
-            # the test must sleep.
-            time.sleep(seconds + 0.5)
+            pass_deadlines(clock)
+        assert silent.read_to_end() == b"", "the deadlines have passed"
         for number, connection in enumerate(connections):
             response = connection.response()
             assert (response.status, response["Location"].rpartition("/")[2]) == (307, str(number))
     metrics = wait_for_count(run, "connections_active", 1)
     assert metrics("http_requests_total", code="408") == 0
-    # An answered connection may be closed for being idle since: reading 300 answers can take long.
     assert metrics.closed("head_timeout") == 0
 
 
-def test_more_records_than_a_turn_reads(serving, dial):
-    run = serving("--workers", "1", "--head-timeout", "5", "--body-timeout", "5")
+def test_more_records_than_a_turn_reads(serving, dial, clock):
+    run = serving(
+        "--workers", "1", "--head-timeout", SECONDS, "--body-timeout", SECONDS,
+        environment=clock.environment)
     count, size = 40, 500
     with dial(run) as head, dial(run) as body:
         head.send(b"GET /v1/head HTTP/1.1\r\n")
@@ -86,28 +79,24 @@ def test_more_records_than_a_turn_reads(serving, dial):
             body.send(b"GET /v1/next HTTP/1.1\r\nHost: x\r\n\r\n")
             wait_for_delivery(run, head.socket)
             wait_for_delivery(run, body.socket)
-            # As above.
-            time.sleep(5.5)
+            pass_deadlines(clock)
         assert head.response().status == 307
         assert body.response()["Location"].endswith("/v1/next")
 
 
-def test_answers_that_clients_have_made_room_for(serving, many_descriptors):
-    run = serving("--workers", "1", "--write-timeout", "3", tls=False)
+def test_answers_that_clients_have_made_room_for(serving, clock, many_descriptors):
+    run = serving(
+        "--workers", "1", "--write-timeout", SECONDS, tls=False, environment=clock.environment)
     count = 1500
     clients = [Narrow(run, receive_buffer=8192) for _ in range(10)]
     for client in clients:
         client.send(count * FIRST)
     wait_until("answers to wait", lambda: all(server_end(run, c.socket).unsent for c in clients))
     with standing_still(run):
-        end = time.monotonic() + 3.5
-        # As above. The clients read all the time.
-        while time.monotonic() < end:
-            for client in clients:
-                client.socket.setblocking(False)
-                with contextlib.suppress(BlockingIOError):
+        for client in clients:
+            while server_end(run, client.socket).unsent:
+                while select.select([client.socket], [], [], 0.02)[0]:
                     client.leftover += client.socket.recv(1 << 20)
-            time.sleep(0.01)
+        pass_deadlines(clock)
     for client in clients:
-        client.socket.setblocking(True)
         assert [client.response().status for _ in range(count)] == count * [307]

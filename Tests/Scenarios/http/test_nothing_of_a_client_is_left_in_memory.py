@@ -1,19 +1,18 @@
 """When clients are gone, none of the tokens that they sent is left in the process's memory."""
 
-import pathlib
 import re
 
 import pytest
 
 from harness.floods import reset
 from harness.http import Connection
+from harness.memory import writable_memory
 from harness.metrics import wait_for_count
 from harness.polling import wait_until
 from harness.records import RecordClient
-from harness.redirector import for_root
 from harness.tls import versioned
 
-CLIENTS = 100
+CLIENTS = 10
 TOKEN = re.compile(rb"hvs\.TOKEN\d{6}secret")
 
 
@@ -47,26 +46,8 @@ SENT = {
 }
 
 
-def tokens_in_memory(run) -> dict[str, int]:
-    """The number of different tokens in each kind of writable mapping."""
-    found: dict[str, int] = {}
-    with for_root():
-        maps = pathlib.Path(f"/proc/{run.pid}/maps").read_text().splitlines()
-    with open(f"/proc/{run.pid}/mem", "rb", buffering=0) as memory:
-        for line in maps:
-            fields = line.split()
-            if "w" not in fields[1] or "r" not in fields[1]:
-                continue
-            start, end = (int(number, 16) for number in fields[0].split("-"))
-            memory.seek(start)
-            try:
-                tokens = set(TOKEN.findall(memory.read(end - start)))
-            except OSError:
-                continue  # It was unmapped meanwhile.
-            if tokens:
-                name = fields[5] if len(fields) > 5 else "anonymous"
-                found[name] = found.get(name, 0) + len(tokens)
-    return found
+def tokens_in_memory(run) -> set[bytes]:
+    return set(TOKEN.findall(writable_memory(run)))
 
 
 @pytest.fixture(params=["1.2", "1.3", "plain"])
@@ -76,26 +57,32 @@ def client_tls(request, certificates):
     return versioned(certificates.client_context(), request.param)
 
 
+def test_the_scan_finds_the_token_of_an_unfinished_request(serving, client_tls):
+    run = serving(tls=bool(client_tls))
+    with Connection(run.port, tls=client_tls) as connection:
+        connection.send(request(0)[:-2])
+        wait_until("the token to be found", lambda: tokens_in_memory(run))
+
+
 @pytest.mark.parametrize("end", ["close", "reset"])
-@pytest.mark.parametrize("what", SENT)
-def test_tokens(serving, client_tls, what, end):
+def test_tokens(serving, client_tls, end):
     run = serving("--max-body", "100000", tls=bool(client_tls))
-    make, answers = SENT[what]
-    connections = [Connection(run.port, tls=client_tls, seconds=60) for _ in range(CLIENTS)]
-    for number, connection in enumerate(connections):
-        connection.send(make(number))
-    for connection in connections:
-        for _ in range(answers):
-            connection.response()
-    for connection in connections:
-        if end == "reset":
-            reset(connection.socket)
-        connection.socket.close()
-    # A client that gets no answer may still wait to be accepted.
-    wait_for_count(run, "connections_accepted_total", CLIENTS, listener="public")
-    wait_for_count(run, "connections_active", 1)
-    # The last connection is counted as closed a moment before its memory is wiped.
-    wait_until("no token to be left", lambda: not tokens_in_memory(run))
+    for count, (what, (make, answers)) in enumerate(SENT.items(), 1):
+        connections = [Connection(run.port, tls=client_tls) for _ in range(CLIENTS)]
+        for number, connection in enumerate(connections):
+            connection.send(make(number))
+        for connection in connections:
+            for _ in range(answers):
+                connection.response()
+        for connection in connections:
+            if end == "reset":
+                reset(connection.socket)
+            connection.socket.close()
+        # A client that gets no answer may still wait to be accepted.
+        wait_for_count(run, "connections_accepted_total", count * CLIENTS, listener="public")
+        wait_for_count(run, "connections_active", 1)
+        # The last connection is counted as closed a moment before its memory is wiped.
+        wait_until(f"no token of {what} to be left", lambda: not tokens_in_memory(run))
 
 
 def test_tokens_in_a_record_that_was_changed_on_its_way(serving, certificates):

@@ -1,65 +1,76 @@
 """SIGTERM while clients keep connecting: the process takes only some of them, and ends."""
 
-import signal
 import socket
-import threading
 
 import pytest
 
+from harness.background import repeating
 from harness.floods import reset
 from harness.metrics import scrape
 from harness.polling import wait_until
+from harness.preload import preload
 
-THREADS = 8
+# Far longer than a test waits, so that the timeout cannot be what ends the process.
+NO_TIMEOUT = ("--shutdown-timeout", "3600")
 REQUEST = b"GET /v1/x HTTP/1.1\r\nHost: x\r\n\r\n"
-LAST_WORDS = {
-    "nothing": b"", "a request": REQUEST, "half a head": REQUEST[:-2], "no TLS": b"\x16\x03\x01"}
+LAST_WORDS = (b"", REQUEST, REQUEST[:-2], b"\x16\x03\x01")
+
+# Before each accept on the first listener that gets a client, another client connects to it. No
+# flood from outside is sure to be faster than the program.
+REFILL = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <netinet/in.h>
+#include <unistd.h>
+
+int accept4(int listener, struct sockaddr *peer, socklen_t *length, int flags) {
+    static _Atomic int port;
+    struct sockaddr_in address;
+    socklen_t size = sizeof address;
+    if (getsockname(listener, &address, &size) == 0 && (!port || port == address.sin_port)) {
+        port = address.sin_port;
+        int client = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+        connect(client, &address, size);
+        close(client);
+    }
+    int (*next)(int, struct sockaddr *, socklen_t *, int) = dlsym(RTLD_NEXT, "accept4");
+    return next(listener, peer, length, flags);
+}
+"""
 
 
-class Connecting:
-    """Threads that connect, send some bytes and reset the connection, until `with` ends."""
+def wait_for_flood(run):
+    wait_until(
+        "the flood", lambda: scrape(run)("connections_accepted_total", listener="public") > 500)
 
-    def __init__(self, port: int, words: bytes):
-        self.connected = self.refused = 0
-        self._port, self._words = port, words
-        self._over = threading.Event()
-        self._threads = [threading.Thread(target=self._run, daemon=True) for _ in range(THREADS)]
 
-    def __enter__(self) -> "Connecting":
-        for thread in self._threads:
-            thread.start()
-        return self
+@pytest.mark.parametrize("workers", [1, 2])
+def test_it_ends_though_the_backlog_is_never_empty(serving, dial, tmp_path, workers):
+    run = serving(
+        "--workers", workers, *NO_TIMEOUT, tls=False, environment=preload(tmp_path, REFILL))
+    with dial(run) as first:
+        assert first.request("GET", "/v1/x").status == 307
+    wait_for_flood(run)
+    assert run.stop() == 0
 
-    def __exit__(self, *_):
-        self._over.set()
-        for thread in self._threads:
-            thread.join(60)
 
-    def _run(self):
-        while not self._over.is_set():
+@pytest.mark.parametrize("workers", [1, 2])
+def test_it_ends_though_clients_send_and_reset(serving, workers, transport):
+    run = serving("--workers", workers, *NO_TIMEOUT, tls=transport == "tls")
+    port = run.port
+
+    def visit():
+        for words in LAST_WORDS:
             connection = socket.socket()
             connection.settimeout(60)
             try:
-                connection.connect(("127.0.0.1", self._port))
-                self.connected += 1
-                connection.sendall(self._words)
-            except OSError:
-                self.refused += 1
+                connection.connect(("127.0.0.1", port))
+                connection.sendall(words)
+            except ConnectionError:
+                pass  # The port has closed.
             finally:
                 reset(connection)
 
-
-@pytest.mark.parametrize("words", LAST_WORDS)
-@pytest.mark.parametrize("workers", [1, 2])
-def test_it_ends(serving, words, workers, transport):
-    run = serving(
-        "--workers", workers, "--shutdown-timeout", "5", "--head-timeout", "2",
-        "--handshake-timeout", "2", tls=transport == "tls")
-    accepted = lambda: scrape(run)("connections_accepted_total", listener="public")
-    with Connecting(run.port, LAST_WORDS[words]) as clients:
-        wait_until("the flood", lambda: accepted() > 500)
-        connected = clients.connected
-        run.signal(signal.SIGTERM)
-        assert run.wait(60) == 0
-        wait_until("those that are refused", lambda: clients.refused > THREADS)
-    assert clients.connected >= connected
+    with repeating(*4 * [visit]):
+        wait_for_flood(run)
+        assert run.stop() == 0

@@ -170,14 +170,16 @@ def test_a_head_that_is_no_text_is_little_work(checked, listener):
         used = lambda: sum(int(task.read_text().split()[0]) for task in tasks)
         before = used()
         with Connection(run.listeners[listener].port) as client:
-            for _ in range(100):
+            for _ in range(30):
                 client.send(
                     b"GET %s HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n"
                     % (path, 32000 * b"\xff"))
                 client.response()
         return used() - before
 
-    assert any(work(b"/x") < 10 * work(b"/vault-redirector-health") for _ in range(3))
+    # Alternating spreads a busy moment of the machine over both sums.
+    other, health = zip(*((work(b"/x"), work(b"/vault-redirector-health")) for _ in range(10)))
+    assert sum(other) < 10 * sum(health)
 
 
 def test_the_table_of_descriptors_need_not_grow_in_a_storm(checked):

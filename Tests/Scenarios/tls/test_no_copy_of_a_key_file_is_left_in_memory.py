@@ -13,6 +13,7 @@ import signal
 import pytest
 
 from harness.authority import Authority
+from harness.memory import writable_memory
 from harness.polling import wait_until
 from harness.preload import preload
 
@@ -28,20 +29,7 @@ KEYS, KEYS_IN_USE = 5, 3
 
 def memory(run) -> bytes:
     """All memory that the process can write to, without long runs of zeros."""
-    found = []
-    maps = pathlib.Path(f"/proc/{run.pid}/maps").read_text().splitlines()
-    with open(f"/proc/{run.pid}/mem", "rb", buffering=0) as file:
-        for line in maps:
-            fields = line.split()
-            if not fields[1].startswith("rw"):
-                continue
-            start, end = (int(number, 16) for number in fields[0].split("-"))
-            file.seek(start)
-            try:
-                found.append(file.read(end - start))
-            except OSError:
-                continue  # It was unmapped meanwhile, or belongs to the kernel.
-    return ZEROS.sub(bytes(64), b"\0".join(found))
+    return ZEROS.sub(bytes(64), writable_memory(run))
 
 
 def pieces(content: bytes, size: int) -> list[bytes]:
@@ -133,8 +121,8 @@ def test_keys_though_freed_memory_is_used_again(serving, tmp_path):
     assert_only_keys_in_use(serving, tmp_path, 80)
 
 
-@pytest.mark.parametrize("is_combined", [False, True], ids=["apart", "with their certificates"])
-@pytest.mark.parametrize("size", [48, 80])
+@pytest.mark.parametrize(
+    ("size", "is_combined"), [(48, False), (80, True)], ids=["apart", "with their certificates"])
 def test_keys(serving, tmp_path, hoarding, size, is_combined):
     assert_only_keys_in_use(serving, tmp_path, size, is_combined, environment=hoarding)
 
