@@ -1,6 +1,7 @@
 """Lets promtool play the series of a scrape to the rules of scripts/deploy/prometheus/prometheus-alerts.yml."""
 
 import json
+import os
 import pathlib
 import subprocess
 
@@ -28,16 +29,17 @@ def written(name: str, labels: Labels) -> str:
     return f"{name}{{{pairs}}}"
 
 
-def play(directory: pathlib.Path, seconds: int, group: dict) -> str:
+def play(directory: pathlib.Path, seconds: int, *groups: dict) -> str:
     """Lets promtool evaluate the rules each `seconds`, and test them.
 
     Returns its complaints, or nothing.
 
-    - group: the series and the expectations, as one of `tests` in promtool's files.
+    - groups: series and expectations, as the `tests` in promtool's files.
     """
     path = directory / "rules.json"
     path.write_text(json.dumps({
-        "rule_files": [str(ALERTS)], "evaluation_interval": f"{seconds}s", "tests": [group]}))
+        "rule_files": [str(ALERTS)], "evaluation_interval": f"{seconds}s", "tests": groups}))
     done = subprocess.run(
-        ["promtool", "test", "rules", path], capture_output=True, text=True, timeout=300)
+        ["promtool", "test", "rules", path], capture_output=True, text=True, timeout=300,
+        env=os.environ | {"GOGC": "800", "GOMAXPROCS": "1"})  # A fifth less CPU time.
     return "" if done.returncode == 0 else done.stdout + done.stderr

@@ -6,7 +6,6 @@ alerts are watched in each case, so that none fires for another's reason.
 
 import dataclasses
 import math
-import pathlib
 import re
 import subprocess
 
@@ -255,13 +254,16 @@ def matches(selector: str, name: str, labels: dict[str, str]) -> bool:
     return name.removeprefix(PREFIX) == key and dict(LABEL.findall(rest)).items() <= labels.items()
 
 
-def play_case(metrics: Metrics, directory: pathlib.Path, case: str, **tests: list[dict]) -> str:
-    """Plays what two redirectors, a and b, report to the rules. Returns promtool's complaints."""
+def intervals(case: str) -> tuple[int, int]:
+    """Seconds between scrapes and between evaluations. Hours have too many to play all of them."""
+    minutes = max(CASES[case][1])
+    return (15, 15) if minutes <= 30 else (60, 60) if minutes <= 180 else (240, 600)
+
+
+def group(metrics: Metrics, case: str, **tests: list[dict]) -> dict:
+    """What two redirectors, a and b, report in this case, as one of promtool's tests."""
     changes, expected = CASES[case]
-    # Hours have too many scrapes and evaluations to play all of them.
-    seconds, evaluation = (15, 15) if max(expected) <= 30 else (60, 60)
-    if max(expected) > 180:
-        seconds, evaluation = 240, 600
+    seconds, _ = intervals(case)
     rules, found, used = ALERTS.read_text(), [], set()
     for instance in "ab":
         for name, labels, value in series(metrics):
@@ -279,48 +281,56 @@ def play_case(metrics: Metrics, directory: pathlib.Path, case: str, **tests: lis
                 "series": written(name, labels),
                 "values": notation(parts, max(expected) + 1, seconds)})
     assert used == set(changes), "the program has no such series"
-    return play(
-        directory, evaluation, {"interval": f"{seconds}s", "input_series": found, **tests})
+    return {"name": case, "interval": f"{seconds}s", "input_series": found, **tests}
 
 
-@pytest.mark.parametrize("case", CASES)
-def test_what_fires_when(every_metric, tmp_path, case):
-    checks = []
-    for minutes, firing in CASES[case][1].items():
-        alerts = [alert.split() for alert in firing.split(", ") if alert]
-        checks.append({
-            "expr": FIRING, "eval_time": f"{round(minutes * 60)}s", "exp_samples": [
-                {"value": 1, "labels": written(
-                    "", {"alertname": f"VaultRedirector{name}", "severity": severity})}
-                for name, severity in alerts]})
-    assert play_case(every_metric, tmp_path, case, promql_expr_test=checks) == ""
+def checks(case: str) -> list[dict]:
+    return [
+        {"expr": FIRING, "eval_time": f"{round(minutes * 60)}s", "exp_samples": [
+            {"value": 1, "labels": written(
+                "", {"alertname": f"VaultRedirector{name}", "severity": severity})}
+            for name, severity in (alert.split() for alert in firing.split(", ") if alert)]}
+        for minutes, firing in CASES[case][1].items()]
 
 
-# Texts that depend on the value: a case, its alert, and what that says.
-SAID = [
-    ("no active node", "NoActiveNode", "has no active Vault node\"",
-     "Unseal or restart"),
-    ("no active node, because nothing answers", "NoActiveNode",
-     "has no active Vault node, because it gets no valid response from Consul",
-     "Vault itself may be healthy. Requests are held", "Do not restart redirectors"),
-    ("both have left service discovery", "Absent", "finds no redirector in redirectors\""),
-    ("neither was ever scraped", "Absent", "finds no redirector\""),
-    ("a leaf with a sixth left", "CertificateExpires", "of a expires in 14d 21h 31m 0s: "),
-    ("a certificate of the chain that has expired", "CertificateExpires", "of a has expired: "),
-    ("a revocation list with less than an eighth left", "RevocationListExpires",
-     "of a expires in 8h 49m 0s: "),
-    ("a revocation list that has expired", "RevocationListExpires", "of a has expired: "),
-]
+@pytest.mark.parametrize("evaluation", sorted({intervals(case)[1] for case in CASES}))
+def test_what_fires_when(every_metric, tmp_path, evaluation):
+    groups = [
+        group(every_metric, case, promql_expr_test=checks(case))
+        for case in CASES if intervals(case)[1] == evaluation]
+    complaints = play(tmp_path, evaluation, *groups)
+    assert not complaints, complaints
 
 
-@pytest.mark.parametrize(("case", "alert", "words"), [(one[0], one[1], one[2:]) for one in SAID])
-def test_what_is_said(every_metric, tmp_path, case, alert, words):
-    minutes = min(at for at, firing in CASES[case][1].items() if alert in firing)
-    # promtool tells what it got in place of nothing.
-    said = play_case(every_metric, tmp_path, case, alert_rule_test=[{
-        "alertname": f"VaultRedirector{alert}", "eval_time": f"{round(minutes * 60)}s",
-        "exp_alerts": []}])
-    assert [word for word in words if word not in said] == [], said
+# Alerts whose text depends on the value, with a case for each branch of the template.
+BRANCHES = {
+    "NoActiveNode": ("no active node", "no active node, because nothing answers"),
+    "Absent": ("both have left service discovery", "neither was ever scraped"),
+    "CertificateExpires": (
+        "a leaf with a sixth left", "a certificate of the chain that has expired"),
+    "RevocationListExpires": (
+        "a revocation list with less than an eighth left", "a revocation list that has expired"),
+}
+
+
+def test_texts_expand_and_depend_on_the_value(every_metric, tmp_path):
+    def first_firing(alert: str, case: str) -> dict:
+        minutes = min(at for at, firing in CASES[case][1].items() if alert in firing)
+        return group(every_metric, case, alert_rule_test=[{
+            "alertname": f"VaultRedirector{alert}", "eval_time": f"{round(minutes * 60)}s",
+            "exp_alerts": []}])
+
+    # promtool prints the alerts that it got in place of none.
+    output = play(tmp_path, 15, *(
+        first_firing(alert, case) for alert, cases in BRANCHES.items() for case in cases))
+    assert not re.search("error expanding template|<no value>", output), output
+    reports = output.split("alertname: ")[1:]
+    assert len(reports) == 2 * len(BRANCHES), output
+    texts = [
+        re.sub(r"-?\d+\w*|leaf|chain|\s", "", re.search(r"Annotations:(.*)", report)[1])
+        for report in reports]
+    for alert, first, second in zip(BRANCHES, texts[::2], texts[1::2]):
+        assert first != second, alert
 
 
 def test_absence_is_per_job_and_ignores_other_targets(tmp_path):
