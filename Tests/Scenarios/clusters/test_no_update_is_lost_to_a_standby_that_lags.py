@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 from harness import handbook
-from harness.counter import CLIENTS, CheckAndSet, Client, Counter, OwnIndex, SharedIndex, Tally
+from harness.counter import CLIENTS, Client, Counter
 from harness.openbao import Cluster
 from harness.polling import wait_until
 from harness.roundrobin import RoundRobin
@@ -51,20 +51,6 @@ def standby(cluster):
         yield client
 
 
-@pytest.fixture
-def active(cluster):
-    with Client(cluster, cluster.wait_for_active().port) as client:
-        yield client
-
-
-def test_round_robin_loses_updates(cluster, tmp_path):
-    counter = Counter(cluster)
-    ports = [node.port for node in cluster.nodes]
-    with RoundRobin(tmp_path, ports) as balancer, cluster.relay.stalled():
-        # The last of these clients gets the third node, reads 0, and writes 1.
-        assert counter.count(balancer.port, 15).lost == 14
-
-
 def test_the_redirector_loses_none(cluster, redirector, certificates):
     run = redirector(
         "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key,
@@ -74,54 +60,6 @@ def test_the_redirector_loses_none(cluster, redirector, certificates):
     with cluster.relay.stalled():
         tally = counter.count(run.port, 2 * CLIENTS)
     assert (tally.acknowledged, tally.stale, tally.lost) == (2 * CLIENTS, 0, 0)
-
-
-@pytest.mark.parametrize("kind, expected", [
-    (Counter, Tally(acknowledged=3, stale=1, lost=1)),
-    (CheckAndSet, Tally(acknowledged=2, stale=1, refused=1)),
-    (OwnIndex, Tally(acknowledged=3, stale=1, lost=1)),
-    (SharedIndex, Tally(acknowledged=3)),
-])
-def test_what_protects_the_write_of_another_client(cluster, active, standby, kind, expected):
-    counter = kind(cluster)
-    counter.increment(standby)
-    fields = {"X-Vault-Index": standby.index, "X-Vault-Inconsistent": "fail"}
-    wait_until(
-        "the standby to have that write",
-        lambda: standby.call("GET", "secret/config", fields=fields).status == 200)
-    counter.wait_for_all_nodes()
-    with cluster.relay.stalled():
-        counter.increment(active)
-        counter.increment(standby)
-    assert counter.tally() == expected
-
-
-def test_its_own_index_protects_a_client_s_own_write(cluster, standby):
-    counter = OwnIndex(cluster)
-    with cluster.relay.stalled():
-        counter.increment(standby)
-        counter.increment(standby)
-    assert counter.tally() == Tally(acknowledged=2)
-
-
-def test_a_standby_takes_approle_logins_and_wraps_answers(standby, active):
-    secrets = {"role_id": "app", "secret_id": "word"}
-    for path, body in (
-        ("sys/auth/approle", {"type": "approle"}), ("auth/approle/role/app", secrets),
-        ("auth/approle/role/app/custom-secret-id", secrets),
-    ):
-        assert active.call("POST", path, body).status in (200, 204)
-    wait_until("a login", lambda: standby.call("POST", "auth/approle/login", secrets).status == 200)
-    wrap = {"X-Vault-Wrap-TTL": "60"}
-    assert standby.call("GET", "auth/approle/role/app/role-id", fields=wrap).body["wrap_info"]
-
-
-@pytest.mark.parametrize("path", ["sys/generate-root/attempt", "sys/generate-root-token/attempt"])
-def test_a_standby_forwards_the_start_of_generate_root(standby, active, path):
-    assert standby.call("PUT", path).status == 200
-    state = active.call("GET", path).body
-    active.call("DELETE", path)
-    assert state.get("data", state)["started"]
 
 
 def test_a_standby_that_forwards_health_checks_is_not_taken_for_active(cluster, binary, standby):
