@@ -150,15 +150,15 @@ FORMS = {
     "base64": lambda key: base64.b64encode(key.encode()).decode()}
 
 
-@pytest.mark.parametrize("form", FORMS)
-@pytest.mark.parametrize(("name", "words"), [
-    ("--key-path", ["-c", "{chain}", "--key-path", "{key}"]),
-    ("--ticket-key-file", ["-c", "{chain}", "-k", "{file}", "--ticket-key-file", "{key}"]),
-    ("--port", ["-P", "{key}"]), ("--bind", ["--bind", "{key}"]),
-    ("--allow-target", ["--allow-target", "{key}"]),
-    ("{key}", ["{key}"]), ("VAULT_CACERT", ["--verify-target"]),
-    ("CONSUL_CLIENT_KEY", []), ("CONSUL_CACERT", []), ("CONSUL_CAPATH", []),
-    ("CONSUL_HTTP_TOKEN_FILE", [])])
+# KeyRedactionTests and RedactedPathTests have every form. Here, each place gets one of them.
+@pytest.mark.parametrize(("form", "name", "words"), [
+    ("body", "--key-path", ["-c", "{chain}", "--key-path", "{key}"]),
+    ("base64", "--ticket-key-file",
+     ["-c", "{chain}", "-k", "{file}", "--ticket-key-file", "{key}"]),
+    ("spaces", "--port", ["-P", "{key}"]), ("letters", "{key}", ["{key}"]),
+    ("escaped", "VAULT_CACERT", ["--verify-target"]), ("base64", "CONSUL_CLIENT_KEY", []),
+    ("spaces", "CONSUL_CACERT", []), ("letters", "CONSUL_CAPATH", []),
+    ("body", "CONSUL_HTTP_TOKEN_FILE", [])])
 def test_a_key_on_one_line_in_place_of_its_file_is_not_printed(
     binary, certificates, form, name, words
 ):

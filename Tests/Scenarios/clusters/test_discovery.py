@@ -9,10 +9,11 @@ from harness.openbao import Cluster, Node
 from harness.polling import wait_until
 from harness.watching import Watching
 
+OPENBAO = pytest.param("openbao", marks=pytest.mark.slow)
 VAULT = pytest.param("vault", marks=pytest.mark.vault)
 
 
-@pytest.fixture(scope="module", params=["openbao", VAULT])
+@pytest.fixture(scope="module", params=[OPENBAO, VAULT])
 def new_cluster(request, tmp_path_factory, certificates):
     """Makes a cluster that has not been started yet."""
     options = {}
@@ -95,8 +96,6 @@ def test_http_to_a_tls_node_is_explained(probing, cluster):
     wait_for_reason(run, "https://")
 
 
-@pytest.mark.parametrize(
-    "new_cluster", [pytest.param("openbao", marks=pytest.mark.slow), VAULT], indirect=True)
 def test_a_seed_survives_the_replacement_of_every_node(probing, new_cluster):
     with new_cluster(3) as cluster:
         cluster.serve()

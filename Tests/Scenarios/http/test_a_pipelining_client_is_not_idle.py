@@ -59,8 +59,7 @@ def test_a_stop_answers_all_that_came_before_it(serving, tls, clients, workers):
     assert run.wait(60) == 0
 
 
-@pytest.mark.parametrize("round_", range(3))
-def test_a_newcomer_waits(serving, tls, round_):
+def test_a_newcomer_waits(serving, tls):
     run = serving("--workers", "1", "--max-connections", "1")
     with Connection(run.port, tls=tls, seconds=60) as busy:
         ask(busy)

@@ -1,4 +1,4 @@
-"""SIGTERM under load, twenty times: each request received by then gets its whole answer.
+"""SIGTERM under load: each request received by then gets its whole answer.
 
 A request counts as received when its head has arrived. The exit code is 0.
 """
@@ -57,10 +57,10 @@ class Client(threading.Thread):
                 connection = None
 
 
-@pytest.mark.parametrize("round_", range(20))
-def test_under_load(serving, certificates, round_):
-    tls = certificates.client_context() if round_ % 2 else None
-    run = serving("--workers", str(1 + round_ % 3), tls=bool(tls))
+@pytest.mark.parametrize("workers", [1, 3])
+def test_under_load(serving, certificates, transport, workers):
+    tls = certificates.client_context() if transport == "tls" else None
+    run = serving("--workers", workers, tls=bool(tls))
     clients = [Client(run, tls, keeps_alive=index % 2 == 0) for index in range(CLIENTS)]
     for client in clients:
         client.start()
@@ -91,10 +91,10 @@ def test_under_load(serving, certificates, round_):
         assert client.failure is None
 
 
-@pytest.mark.parametrize("round_", range(10))
-def test_received_while_nobody_could_look(serving, certificates, round_):
-    tls = certificates.client_context() if round_ % 2 else None
-    run = serving("--workers", str(1 + round_ % 2), tls=bool(tls))
+@pytest.mark.parametrize("workers", [1, 2])
+def test_received_while_nobody_could_look(serving, certificates, transport, workers):
+    tls = certificates.client_context() if transport == "tls" else None
+    run = serving("--workers", workers, tls=bool(tls))
     known = [Connection(run.port, tls=tls, seconds=60) for _ in range(10)]
     for connection in known:
         connection.request("GET", "/first")

@@ -149,11 +149,12 @@ def ask_until(stopping: threading.Event, connect, failures: list[str]):
         failures.append(repr(error))
 
 
-@pytest.mark.parametrize("round_", range(20))
-def test_nobody_fails_before_the_load_balancer_knows(serving, dial, healthy, clock, round_):
-    workers = str(1 + round_ % 3)
+@pytest.mark.parametrize("workers", [1, 3])
+def test_nobody_fails_before_the_load_balancer_knows(
+    serving, dial, healthy, clock, transport, workers
+):
     run = serving(
-        "--drain-delay", "600", "--workers", workers, tls=round_ % 2 == 0,
+        "--drain-delay", "600", "--workers", workers, tls=transport == "tls",
         environment=clock.environment)
     failures: list[str] = []
     balanced = threading.Event()

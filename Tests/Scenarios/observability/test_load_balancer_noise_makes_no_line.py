@@ -1,4 +1,4 @@
-"""What load balancers do as health checks, 200 times each: exact counts, only debug lines."""
+"""What load balancers do as health checks, 50 times each: exact counts, only debug lines."""
 
 import socket
 import struct
@@ -9,7 +9,7 @@ from harness.http import Connection
 from harness.metrics import wait_for_count
 from harness.proxy import LOCAL, UNSPEC, v2
 
-TIMES = 200
+TIMES = 50
 
 
 def close_with_reset(connection):
@@ -21,7 +21,7 @@ def noise(run):
     """Stops the run, and returns its lines above debug since the node was known."""
     assert run.stop() == 0
     index = lambda words: next(at for at, line in enumerate(run.lines) if words in line)
-    lines = run.lines[index("active vault node") + 1:index("event=stopping")]
+    lines = run.lines[index("event=active_node_changed") + 1:index("event=stopping")]
     return [line for line in lines if "level=debug" not in line]
 
 

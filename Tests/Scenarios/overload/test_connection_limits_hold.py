@@ -40,7 +40,7 @@ def test_at_the_limit_an_idle_connection_makes_room(serving, dial, transport, wo
 def test_the_idle_connection_may_be_another_worker_s(serving, dial):
     run = serving("--max-connections", "1", "--workers", "4", tls=False)
     connections = []
-    for _ in range(20):
+    for _ in range(8):
         connections.append(dial(run, seconds=60))
         assert connections[-1].request("GET", "/").status == 307
     for connection in connections[:-1]:

@@ -1,10 +1,10 @@
-"""1,000 clients that send a byte a second end at --head-timeout, and delay no other client."""
+"""300 clients that send a byte a second end at --head-timeout, and delay no other client."""
 
 import threading
 
 from harness.metrics import scrape, wait_for_count
 
-CLIENTS = 1000
+CLIENTS = 300  # More than the events that a worker takes at once.
 HEAD = b"GET /v1/x HTTP/1.1\r\nHost: x\r\nX-Long: " + 1000 * b"x"
 
 

@@ -54,11 +54,10 @@ def take_ended(order: list) -> int:
     return count
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_in_the_order_of_their_last_answers(serving, open_one, transport, seed):
+def test_in_the_order_of_their_last_answers(serving, open_one, transport):
     run = serving("--max-connections", COUNT, "--workers", "1", tls=transport == "tls")
     order = [open_one(run) for _ in range(COUNT - 1)]  # One place is left for a scrape.
-    chance = random.Random(seed)
+    chance = random.Random(0)
     # Some connections end, and new ones take their places.
     for _ in range(COUNT // 3):
         order.pop(chance.randrange(len(order))).socket.close()

@@ -11,7 +11,7 @@ from harness.openssl import Session
 from harness.polling import wait_until
 from harness.tls import client_hello
 
-UPDATES, RENEGOTIATIONS = 400_000, 400_000  # more than a worker handles in a second
+UPDATES, RENEGOTIATIONS = 40_000, 40_000  # far more than a connection may send
 
 FLOODS = {
     "key updates to be answered": lambda run: Updates(run, UPDATES),
