@@ -3,6 +3,7 @@
 import concurrent.futures
 
 from harness.http import Connection
+from harness.log import event
 from harness.polling import wait_until
 
 
@@ -22,7 +23,7 @@ def test_a_request_waits_for_the_election(redirector, cluster, certificates):
     wait_until("the first node", lambda: get("/v1/x")["Location"] == f"{old.api}/v1/x")
     seen = len(run.lines)
     cluster.kill(old)
-    run.wait_for_line("to=none", after=seen)
+    run.wait_for_line(event("active_node_changed", "to=none"), after=seen)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         held = pool.submit(get, "/v1/x")
         assert get("/vault-redirector-health").status == 200  # --health-grace

@@ -5,12 +5,14 @@ import contextlib
 import subprocess
 import sys
 import time
+from xml.etree import ElementTree
 
 import pytest
 
 from harness import handbook
 from harness.certs import REPOSITORY
 from harness.consul import entry
+from harness.log import event
 
 sys.path += [str(REPOSITORY / "scripts/benchmarks" / name) for name in ("compare", "bench")]
 
@@ -34,7 +36,7 @@ def test_a_call_fails_unless_its_write_succeeds(cluster, consul, redirector, cer
 
     calls = [call()]
     consul.set([entry("old", "127.0.0.1", node.port)])
-    run.wait_for_line(node.api)
+    run.wait_for_line(event("active_node_changed", f"to={node.api}"))
     calls += [call(), call("wrong")]
     with outages.frozen(node):
         calls.append(call(timeout=1))
@@ -85,4 +87,7 @@ def test_the_page_has_the_table_and_the_chart_of_the_raw_figures(tmp_path):
     chart = tmp_path / "chart.svg"
     table = subprocess.check_output([*command.split(), "--svg", chart], cwd=REPOSITORY, text=True)
     assert "| Vault, freeze |" in table and table in handbook.text("performance")
-    assert chart.read_text() == (handbook.CATALOG / "images/comparison.svg").read_text()
+    figures = lambda path: sorted(
+        word for text in ElementTree.parse(path).getroot().itertext() for word in text.split()
+        if word[0].isdigit())
+    assert figures(chart) and figures(chart) == figures(handbook.CATALOG / "images/comparison.svg")

@@ -12,6 +12,7 @@ import pytest
 
 from harness import agent, openbao, real
 from harness.http import Connection
+from harness.log import event
 from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.ports import Port
@@ -194,7 +195,7 @@ def test_a_refusal_is_not_held_and_is_reported(redirector):
             for _ in range(3):
                 response = client.request("GET", SNAPSHOT, **CLI)
                 assert (response.status, response.reason) == (421, "Misdirected Request")
-        line = run.wait_for_line("reason=snapshot_save")
+        line = run.wait_for_line(event("unsafe_redirect_refused", "reason=snapshot_save"))
         assert "level=warning" in line and "client=127.0.0.7:" in line
         assert status(run)["unsafe_redirects_refused"] == {
             "agent_body": 0, "snapshot_save": 3, "snapshot_restore": 0}

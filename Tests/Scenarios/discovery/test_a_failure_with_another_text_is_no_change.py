@@ -4,6 +4,7 @@ import contextlib
 import socket
 import struct
 
+from harness.log import event
 from harness.polling import wait_until
 from harness.ports import Port
 from harness.vault import StandInVault
@@ -20,7 +21,7 @@ def test_a_node_that_resets_and_then_refuses(redirector, certificates):
             connection.recv(4096)
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             connection.close()  # With a reset.
-            run.wait_for_line('to="refusing: ')
+            run.wait_for_line(event("node_state_changed", 'to="refusing: '))
         # From now on the port refuses connections.
         seen = standby.requests
         wait_until("more probes", lambda: standby.requests >= seen + 10)

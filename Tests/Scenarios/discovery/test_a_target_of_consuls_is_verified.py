@@ -4,6 +4,7 @@ import pytest
 
 from harness.certs import Certificates
 from harness.consul import entry
+from harness.log import event
 from harness.polling import wait_until
 from harness.vault import StandInVault
 
@@ -57,8 +58,7 @@ def test_only_over_tls_that_is_verified(watch, consul, certificates, a, tmp_path
     other = Certificates.make(tmp_path / "other")
     consul.set([at(a, "vault-a")])
     watching = watch("-v", "-I", "--verify-target", "--vault-cacert", other.ca)
-    watching.run.wait_for_line(
-        lambda line: "event=node_state_changed" in line and "untrusted" in line)
+    watching.run.wait_for_line(event("node_state_changed", "untrusted"))
     assert watching.origin() is None
     assert a.requests == 0
 

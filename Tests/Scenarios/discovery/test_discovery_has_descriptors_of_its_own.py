@@ -10,6 +10,7 @@ import subprocess
 import pytest
 
 from harness.http import Connection
+from harness.log import event
 from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.vault import StandInVault
@@ -55,14 +56,14 @@ def test_a_new_active_node_is_found_with_every_place_taken(binary, redirector, c
     words = words_for(nodes, certificates)
     limit = least_limit(binary, words) + 4
     run = redirector(*words, prefix=("prlimit", f"--nofile={limit}:{limit}"), listeners=2)
-    run.wait_for_line(f"to={nodes[0].origin}")
+    run.wait_for_line(event("active_node_changed", f"to={nodes[0].origin}"))
     busy = [Connection(run.port, seconds=60) for _ in range(limit + 20)]
     for connection in busy:
         connection.send(HALF)
     wait_until("every place to be taken", lambda: is_full(run))
 
     nodes[0].status, nodes[1].status = 429, 200
-    run.wait_for_line(f"to={nodes[1].origin}", seconds=60)
+    run.wait_for_line(event("active_node_changed", f"to={nodes[1].origin}"), seconds=60)
     # No health check, no accepted client and no scrape was without a descriptor.
     assert not any("unreachable" in line for line in run.lines)
     assert scrape(run)("accept_errors_total") == 0

@@ -11,6 +11,7 @@ import pytest
 from harness.certs import Certificates
 from harness.consul import entry
 from harness.hosts import NAME
+from harness.log import event
 from harness.vault import StandInVault
 
 A = "127.0.1.21"
@@ -57,4 +58,4 @@ def test_the_node_is_found(redirector, consul, hosts, name_server, tmp_path, loo
                 for word in ("--vault-addr", address)]
         run = redirector(
             "--bind", "127.0.0.1", "--vault-cacert", certificates.ca, *source, prefix=hosts.prefix)
-        run.wait_for_line(f"to=https://{NAME}:{vault.port}")
+        run.wait_for_line(event("active_node_changed", f"to=https://{NAME}:{vault.port}"))

@@ -9,6 +9,8 @@ from harness.consul import entry
 
 SEALED = (("serfHealth", "passing"), ("sealed-check", "critical"))
 STANDBY = ("standby", "initialized")
+# By default, a node that leaves the catalog stays the target for five more seconds.
+NO_GRACE = ("--vanish-grace", "0.05")
 
 
 @pytest.mark.parametrize("newer_first", [True, False])
@@ -22,14 +24,14 @@ def test_of_two_active_nodes_the_newer(watch, consul, newer_first):
 
     # The same state is not logged again.
     watching.hear(consul.set, entries)
-    assert sum("several nodes" in line for line in watching.run.lines) == 1
+    assert sum("event=multiple_active_nodes" in line for line in watching.run.lines) == 1
 
 
 @pytest.mark.parametrize("check", ["serfHealth", "_node_maintenance", "sealed-check"])
 def test_never_one_with_a_critical_check(watch, consul, check):
     dead = entry("vault-dead", modify_index=99, checks=((check, "critical"),))
     consul.set([dead, entry("vault-well", modify_index=1)])
-    watching = watch()
+    watching = watch(*NO_GRACE)
     watching.follow("vault-well")
 
     consul.set([dead])
@@ -46,7 +48,7 @@ def test_a_warning_is_no_reason(watch, consul):
 def test_never_a_port_that_is_none(watch, consul, port, newest):
     unusable = entry("vault-unix", port=port, modify_index=99 if newest else 1)
     consul.set([unusable, entry("vault-a", modify_index=50)])
-    watching = watch()
+    watching = watch(*NO_GRACE)
     watching.follow("vault-a")
     consul.set([unusable])
     watching.follow(None)
@@ -55,7 +57,7 @@ def test_never_a_port_that_is_none(watch, consul, port, newest):
 @pytest.mark.parametrize("name", ["", "a b", "a/b", "a@b", "a\r\nX: y", "é", "[::1]", "a?b", "a#b"])
 def test_never_a_host_that_is_none(watch, consul, name):
     consul.set([entry(name, modify_index=99), entry("vault-a")])
-    watching = watch()
+    watching = watch(*NO_GRACE)
     watching.follow("vault-a")
     consul.set([entry(name)])
     watching.follow(None)
@@ -78,11 +80,11 @@ def test_null_and_unknown_where_consul_may_have_it(watch, consul):
 
 def test_nobody_visible_may_be_the_tokens_fault_and_nobody_there_is_a_fact(watch, consul):
     consul.set([entry("vault-a")])
-    watching = watch("--vanish-grace", "0.05")
+    watching = watch(*NO_GRACE)
     watching.follow("vault-a")
     watching.hear(consul.set, [], X_Consul_Default_Acl_Policy="deny")
     words = "set CONSUL_HTTP_TOKEN to one with service:read and node:read"
-    watching.run.wait_for_line(words)
+    assert words in watching.run.wait_for_event("consul_response_partial")
     assert words in watching.health()[1]["discovery"]["last_error"]
     assert watching.node() == "vault-a"
 

@@ -15,6 +15,7 @@ import pytest
 from harness.certs import Certificates
 from harness.consul import entry
 from harness.http import Connection
+from harness.log import event
 from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.vault import StandInVault
@@ -284,7 +285,7 @@ def test_a_200_that_is_not_vaults_is_nobody(asking, a, b, body):
     wait_until("probes", lambda: b.requests >= seen + 5)
     assert not [line for line in run.lines if "to=https" in line]
     b.status = 200
-    run.wait_for_line(lambda line: f"to={b.origin}" in line)
+    run.wait_for_line(event("active_node_changed", f"to={b.origin}"))
 
 
 def test_a_reload_verifies_certificates_again(asking, a):

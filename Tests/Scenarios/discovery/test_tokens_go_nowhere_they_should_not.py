@@ -90,10 +90,11 @@ def test_a_request_that_came_back_is_a_loop(watch, consul, dial):
 
 def test_an_argument_that_takes_tls_from_consul_is_warned_of(redirector):
     variables = {"CONSUL_HTTP_ADDR": "https://127.0.0.1:2"}
-    redirector("127.0.0.1:1", environment=variables).wait_for_line("is queried without TLS")
+    run = redirector("127.0.0.1:1", environment=variables)
+    assert "is queried without TLS" in run.wait_for_event("config_warning")
 
 
 def test_one_name_for_all_targets_is_warned_of(redirector):
     variables = {"VAULT_TLS_SERVER_NAME": "vault.example.com"}
     run = redirector("-S", "--verify-target", "127.0.0.1:1", environment=variables)
-    run.wait_for_line("any host passes that relays the probe")
+    assert "any host passes that relays the probe" in run.wait_for_event("config_warning")

@@ -6,6 +6,7 @@ Health shows how old the last answer is. The redirect is back when Consul is.
 import pytest
 
 from harness.consul import entry
+from harness.log import event
 from harness.polling import wait_until
 
 
@@ -39,7 +40,8 @@ def test_until_the_limit(watch, consul):
     consul.start()
     watching.follow("vault-b")
     assert watching.health()[1]["discovery"]["state"] == "current"
-    watching.run.wait_for_line("to=https://vault-b")  # Logged after "event=discovery_recovered".
+    # Logged after "event=discovery_recovered".
+    watching.run.wait_for_line(event("active_node_changed", "to=https://vault-b"))
     assert sum("event=discovery_recovered" in line for line in watching.run.lines) == 1
 
 

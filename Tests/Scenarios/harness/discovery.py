@@ -5,6 +5,10 @@ from .redirector import event_of
 from .vault import StandInVault
 from .watching import Watching
 
+REASON_EVENTS = {
+    "active_node_changed", "discovery_failed", "discovery_warning", "no_active_node",
+    "node_state_changed", "node_unusable", "target_refused"}
+
 
 def wait_for_target(run: Watching, origin: str | None):
     """Waits until clients are redirected to `origin`, or get 503 for None."""
@@ -48,7 +52,7 @@ def wait_for_reason(run: Watching, text: str):
         return str([found["last_error"], *(node.get("reason") for node in found["nodes"])])
 
     wait_until(f"{text!r} in health", lambda: text in reasons())
-    run.run.wait_for_line(text)
+    run.run.wait_for_line(lambda line: event_of(line) in REASON_EVENTS and text in line)
 
 
 def logged(run: Watching, event: str) -> list[str]:

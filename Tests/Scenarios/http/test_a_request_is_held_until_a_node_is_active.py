@@ -13,6 +13,7 @@ import pytest
 from harness.floods import reset
 from harness.http import ConnectionEnded
 from harness.late import finish
+from harness.log import event
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
 from harness.vault import StandInVault
@@ -145,7 +146,7 @@ def test_the_hold_goes_on_through_a_node_that_was_active_for_a_moment(holding, d
         wait_until("a redirect", lambda: connection.request("GET", "/v1/x").status == 307)
         standby.status = 503
         for _ in range(3):
-            run.wait_for_line("to=none")
+            run.wait_for_line(event("active_node_changed", "to=none"))
             connection.send(REQUEST)
             wait_for_count(run, "http_requests_held", 1)
             standby.status = 200

@@ -84,7 +84,7 @@ def test_a_stranger_is_refused_whatever_it_sends(serving, transport):
             assert closed_without_answer(connection)
         wait_for_count(run, "connections_rejected_total", number, reason="proxy_source")
     assert not scrape(run).nonzero("proxy_protocol_headers_total", "result")
-    assert "peer=127.0.0.1:" in run.wait_for_line("--proxy-protocol-from")
+    assert "peer=127.0.0.1:" in run.wait_for_event("proxy_source_refused")
 
 
 def test_a_second_header_is_no_request(serving):

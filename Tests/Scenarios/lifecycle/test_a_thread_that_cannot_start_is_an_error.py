@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from harness.log import event
 from harness.preload import preload
 
 CONSUL = "127.0.0.1:8500"
@@ -59,4 +60,4 @@ def test_a_lookup_is_tried_again(redirector, refusing, certificates, vault):
         environment={**refusing, "REFUSED": "-1", "REFUSED_TO": "discovery"})
     line = run.wait_for_event("dns_failed")
     assert "localhost: pthread_create: Resource temporarily unavailable" in line
-    run.wait_for_line(f"to=https://localhost:{vault.port}")
+    run.wait_for_line(event("active_node_changed", f"to=https://localhost:{vault.port}"))

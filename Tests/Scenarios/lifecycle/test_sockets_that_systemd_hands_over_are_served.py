@@ -76,7 +76,8 @@ def test_a_redirect_to_one_is_noticed(redirector, consul):
         port = port_of(handed.sockets[0])
         consul.set([entry("vault-a", address="127.0.0.1", port=port)])
         run = redirector("--target", "service", consul.address, **handed.options)
-        run.wait_for_line(f"127.0.0.1:{port} is this redirector's own listener")
+        line = run.wait_for_event("target_refused")
+        assert f"127.0.0.1:{port} is this redirector's own listener" in line
 
 
 def udp() -> socket.socket:

@@ -6,6 +6,7 @@ Redirects do not depend on this.
 import pathlib
 import signal
 
+from harness.log import event
 from harness.polling import wait_until
 
 
@@ -38,7 +39,7 @@ def test_a_log_disabled_from_the_start(redirector, dial, vault, certificates):
     run.signal(signal.SIGUSR1)
     run.wait_for_event("logging_enabled")
     answered(dial, run, "/heard")
-    run.wait_for_line("path=/heard")
+    run.wait_for_line(event("access", "path=/heard"))
 
     run.signal(signal.SIGUSR2)
     run.wait_for_event("logging_disabled")
@@ -49,7 +50,7 @@ def test_a_log_disabled_from_the_start(redirector, dial, vault, certificates):
     run.signal(signal.SIGUSR1)
     run.wait_for_event("logging_enabled", after=said)
     answered(dial, run, "/heard-again")
-    run.wait_for_line("path=/heard-again")
+    run.wait_for_line(event("access", "path=/heard-again"))
     assert not [line for line in run.lines if "silent" in line]
 
 
@@ -58,5 +59,5 @@ def test_sigusr1_before_anything_was_disabled_is_harmless(serving, dial):
     run.signal(signal.SIGUSR1)
     run.wait_for_event("logging_enabled")
     answered(dial, run, "/heard")
-    run.wait_for_line("path=/heard")
+    run.wait_for_line(event("access", "path=/heard"))
     assert run.stop() == 0

@@ -165,7 +165,8 @@ WARNING = "--max-connections: 100 connections can take more memory than there is
 def test_more_than_fit_are_a_warning(redirector, binary):
     prefix = ("prlimit", f"--data={64 * MIB}:{64 * MIB}")
     run = redirector(*NODE, "--max-connections", "100", prefix=prefix)
-    line = run.wait_for_line(WARNING)
+    line = run.wait_for_event("config_warning")
+    assert WARNING in line
     assert "level=warning" in line and f" fit, at {208 << 10} bytes each" in line
     assert limit_of(run)[:2] == (100, "--max-connections")
     done = subprocess.run(
@@ -176,7 +177,8 @@ def test_more_than_fit_are_a_warning(redirector, binary):
 
 def test_so_is_a_memory_that_is_too_small_for_the_fewest(redirector):
     run = redirector(*NODE, "--workers", "2", prefix=("prlimit", f"--data={64 * MIB}"))
-    assert limit_of(run)[0] == 64 and run.wait_for_line("64 connections can take more memory")
+    assert limit_of(run)[0] == 64
+    assert "64 connections can take more memory" in run.wait_for_event("config_warning")
 
 
 def test_as_many_as_fit_are_none(redirector):

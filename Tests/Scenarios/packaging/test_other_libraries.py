@@ -11,6 +11,7 @@ from harness.authority import Authority
 from harness.consul import entry
 from harness.handbook import REPOSITORY
 from harness.http import Connection
+from harness.log import event
 from harness.polling import wait_until
 
 pytestmark = pytest.mark.packaging
@@ -65,7 +66,7 @@ def test_redirect_and_passthrough_follow_a_failover(
         "--probe-timeout", 60, "--probe-interval", 0.1, "--hold", 60, prefix=loader, listeners=2)
     for active, standby in (nodes, nodes[::-1]):
         standby.status, active.status = 429, 200
-        run.wait_for_line(f"to={active.origin}")
+        run.wait_for_line(event("active_node_changed", f"to={active.origin}"))
         with dial(run) as client:
             response = client.request("GET", "/v1/secret/a")
         assert (response.status, response["Location"]) == (307, f"{active.origin}/v1/secret/a")
@@ -88,7 +89,7 @@ def test_consul_is_watched(loader, redirector, consul, dial):
     run = redirector("--bind", "127.0.0.1", "-IS", consul.address, prefix=loader)
     for port in (8201, 8202):
         consul.set([entry("vault-a", "127.0.0.1", port)])
-        run.wait_for_line(f"to=https://127.0.0.1:{port}")
+        run.wait_for_line(event("active_node_changed", f"to=https://127.0.0.1:{port}"))
         with dial(run) as client:
             assert client.request("GET", "/v1/a")["Location"] == f"https://127.0.0.1:{port}/v1/a"
 

@@ -44,6 +44,7 @@ def test_the_file_of_options_is_read(systemd):
     (systemd.files / "options").write_text(options)
     (systemd.files / "options").chmod(0o644)
     start(systemd, quoted("OPTIONS=@", "configuration"))
-    systemd.wait_for_line("my tag")
+    systemd.wait_for_event("starting")
+    assert "my tag" in systemd.journal()
     with Connection(8443) as connection:  # No node has that tag.
         assert connection.request("GET", "/vault-redirector-health").status == 503

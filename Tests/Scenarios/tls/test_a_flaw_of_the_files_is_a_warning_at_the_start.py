@@ -8,6 +8,7 @@ import datetime
 import pytest
 
 from harness.authority import CLIENT, NAMELESS, Authority, join
+from harness.log import event
 from harness.tls import leaf, leaf_of, client_context
 
 DAYS = datetime.timedelta(days=1)
@@ -51,8 +52,8 @@ def test_a_flaw(serving, pki, tmp_path, flaw):
     pair.key.chmod(mode)
     run = serving("-c", chain, "-k", pair.key, tls=False)
     path = pair.key if flaw == "key" else chain
-    line = run.wait_for_line(lambda line: f"{path}: " in line and words in line)
-    assert "level=warning" in line
+    line = run.wait_for_line(event("tls_file_warning", f"{path}: "))
+    assert "level=warning" in line and words in line
     # No other line names these files.
     told = [line for line in run.lines if f"{tmp_path}" in line or f"{pair.key}" in line]
     assert told == [line]

@@ -40,6 +40,6 @@ def test_in_a_reload(serving, dial, certificates, unknown, tmp_path):
     run = serving("--client-ca", path, "--client-verify", "optional", "--cert-watch", "off")
     path.write_text(certificates.ca.read_text() + unknown)
     run.signal(signal.SIGHUP)
-    run.wait_for_line("unable to decode issuer public key")
+    assert "unable to decode issuer public key" in run.wait_for_event("tls_file_warning")
     with dial(run) as client:
         assert client.request("GET", "/v1/x").status == 307

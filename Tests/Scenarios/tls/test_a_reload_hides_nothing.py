@@ -8,6 +8,7 @@ import pytest
 
 from harness.authority import CLIENT, Authority, join
 from harness.certs import Certificates
+from harness.log import event
 from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.tls import leaf, leaf_of
@@ -24,7 +25,8 @@ def test_a_revocation_list_that_is_gone(serving, staff, tmp_path):
     lists = join(tmp_path / "lists.pem", first, staff.revocation_list())
     run = serving("--client-ca", staff.certificate, "--client-crl", lists)
     join(lists, first)
-    line = run.wait_for_line("a revocation list of `CN=Staff` was removed")
+    line = run.wait_for_line(event("tls_file_warning", "`CN=Staff`"))
+    assert "was removed" in line
     assert "level=warning" in line and f"{lists}: " in line
     # The certificate did not change, and nobody said that it would.
     assert not [line for line in run.lines if "event=certificate_reloaded" in line]
@@ -53,7 +55,7 @@ def test_a_file_that_is_always_written_keeps_no_other_back(serving, certificates
         context = new.client_context()
         context.check_hostname, context.verify_mode = False, 0
         wait_until("the new certificate", lambda: leaf(run, context) == leaf_of(new.chain))
-        run.wait_for_line(f"{lists}: keeps changing")
+        assert "keeps changing" in run.wait_for_line(event("tls_reload_failed", f"{lists}: "))
     finally:
         ends.set()
         writer.join()

@@ -11,6 +11,7 @@ import pytest
 
 from harness.authority import AUTHORITY, CLIENT, Authority, Pair, join
 from harness.http import Connection, ConnectionEnded
+from harness.log import event
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
 from harness.tls import client_context, versioned
@@ -155,9 +156,11 @@ def test_although_the_authorities_cannot_be_taken(asking, authorities, files, jo
         wait_for_count(run, "tls_reloads_total", 1, result="failure")
         assert leaving.request("GET", "/v1/second").status == 403
         assert staying.request("GET", "/v1/second").status == 307
-    run.wait_for_line(f"{files[0]}: cannot be used: its CA names take")
+    line = run.wait_for_event("tls_reload_failed")
+    assert f"{files[0]}: cannot be used: its CA names take" in line
 
 
+@pytest.mark.slow
 def test_lists_of_20_mebibytes(asking, files, join_as, tmp_path_factory, certificates):
     staff = Authority(tmp_path_factory.mktemp("many") / "staff", "Staff")
     staff.revoke_many(MANY)
@@ -191,8 +194,8 @@ def test_a_long_list_that_nobody_known_has_signed(
     stranger = other.revocation_list()
     join(files[1], stranger, staff.revocation_list(), guests.revocation_list())
     run = asking()
-    run.wait_for_line(
-        lambda line: f"{files[1]}: the revocation list of `CN=Strangers` is not signed by" in line)
+    line = run.wait_for_line(event("tls_file_warning", files[1], "`CN=Strangers`"))
+    assert "is not signed by" in line
     leaving = staff.issue("leaving", extensions=CLIENT)
     with join_as(run, leaving) as connection:
         staff.revoke(leaving)
@@ -207,7 +210,7 @@ def test_one_whose_request_is_held(asking, authorities, files, join_as, vault_th
     run = asking("--hold", "60")
     with join_as(run, pairs[0]) as leaving, join_as(run, pairs[1]) as staying:
         vault_that_rests.status = 429
-        run.wait_for_line("to=none")
+        run.wait_for_line(event("active_node_changed", "to=none"))
         for one in (leaving, staying):
             one.send(b"GET /v1/held HTTP/1.1\r\nHost: x\r\n\r\n")
         wait_for_count(run, "http_requests_held", 2)
@@ -273,5 +276,4 @@ def test_a_list_that_is_not_complete(redirector, authorities, certificates, exte
         "--vault-addr", "https://127.0.0.1:1", "-c", certificates.chain, "-k", certificates.key,
         "--client-ca", authorities[0].certificate, "--client-crl", crl, listeners=0)
     assert run.process.wait(60) == 78
-    run.wait_for_line(
-        lambda line: f"{crl}: cannot be used: the list of `CN=Staff` is {kind}" in line)
+    assert f"{crl}: cannot be used: the list of `CN=Staff` is {kind}" in run.log.read_text()

@@ -4,7 +4,6 @@ Each is judged in a full handshake and in a resumption.
 """
 
 import datetime
-import re
 import shutil
 import signal
 import ssl
@@ -12,7 +11,9 @@ import ssl
 import pytest
 
 from harness.authority import Authority, join
+from harness.log import event
 from harness.metrics import scrape, wait_for_count
+from harness.polling import wait_until
 from harness.tls import client_context, fetch, versioned
 
 DAYS = datetime.timedelta(days=1)
@@ -98,10 +99,11 @@ def test_each_refusal_has_its_reason(asking, connect, version):
         wait_for_count(run, "tls_handshake_failures_total", before + 1, reason=reason)
         # Nothing else was counted.
         assert scrape(run)("tls_handshake_failures_total") == count
-        run.wait_for_line(lambda line: "event=tls_failed" in line and words in line)
+        failures = lambda: list(filter(event("tls_failed"), run.lines))[count - 1:]
+        assert words in wait_until("the failure's line", failures)[0]
     response, _, _ = fetch(run, connect("right", version))
     assert response.status == 307
-    assert run.wait_for_line("client_cert=").count("CN=alice") == 1
+    assert run.wait_for_line(event("access", "client_cert=")).count("CN=alice") == 1
     assert scrape(run)("tls_handshake_failures_total") == len(REFUSALS)
 
 
@@ -128,7 +130,7 @@ def test_optional_takes_none_but_not_a_wrong_one(asking, connect, version):
     assert fetch(run, connect("nothing", version))[0].status == 307
     assert "client_cert=" not in run.wait_for_event("access")
     assert fetch(run, connect("right", version))[0].status == 307
-    run.wait_for_line(re.compile(r"client_cert=\S*CN=alice").search)
+    assert "CN=alice" in run.wait_for_line(event("access", "client_cert="))
     for shown in ("of another CA", "expired", "revoked"):
         assert is_refused(run, connect(shown, version)), shown
 
@@ -141,7 +143,7 @@ def test_a_resumed_session_keeps_its_subject(asking, connect, version):
     assert not resumed
     _, _, resumed = fetch(run, context, session)
     assert resumed
-    run.wait_for_line(lambda _: sum("CN=alice" in line for line in run.lines) == 2)
+    wait_until("both lines", lambda: sum(map(event("access", "CN=alice"), run.lines)) == 2)
 
 
 @pytest.mark.parametrize("version", VERSIONS)

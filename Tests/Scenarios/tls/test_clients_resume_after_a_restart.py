@@ -105,7 +105,7 @@ def test_keys_age_between_two_processes(serving, context, kept, clock, hours, is
     run = start(serving, kept, environment=clock.environment)
     assert fetch(run, context, session)[2] == is_resumed
     if words:
-        run.wait_for_line(lambda line: f"{FLAG}: {kept}: {words}" in line)
+        assert f"{FLAG}: {kept}: {words}" in run.wait_for_event("ticket_state_failed")
     assert len(warnings(run)) == (1 if words else 0)
 
 
@@ -147,7 +147,8 @@ def test_a_file_that_cannot_be_used_is_replaced(serving, context, kept, damage):
     run = start(serving, kept)
     response, session, resumed = fetch(run, context, session)
     assert (response.status, resumed) == (307, False)
-    run.wait_for_line(lambda line: f"{FLAG}: {kept}: " in line and "new keys replace it" in line)
+    line = run.wait_for_event("ticket_state_failed")
+    assert f"{FLAG}: {kept}: " in line and "new keys replace it" in line
     assert len(warnings(run)) == 1 and kept.stat().st_mode & 0o777 == 0o600
     run.stop()
     run = start(serving, kept)
@@ -184,7 +185,7 @@ def test_what_is_in_the_way_stays_and_stops_nothing(serving, context, kept, cloc
     make(kept)
     before = state(kept)
     run = serving(FLAG, kept, environment=clock.environment)
-    run.wait_for_line(lambda line: f"{FLAG}: {kept}: {words}" in line)
+    assert f"{FLAG}: {kept}: {words}" in run.wait_for_event("ticket_state_failed")
     _, session, _ = fetch(run, context)
     assert fetch(run, context, session)[2]
     assert state(kept) == before
@@ -204,7 +205,8 @@ def test_what_is_in_the_way_stays_and_stops_nothing(serving, context, kept, cloc
 def test_a_full_disk_stops_nothing(serving, context, kept):
     fill = 'mount -t tmpfs -o size=4k tmpfs "$0"; head -c 4096 /dev/zero >"$0/full"; exec "$@"'
     run = serving(FLAG, kept, prefix=(*OWN_MOUNTS, "sh", "-c", fill, str(kept.parent)))
-    run.wait_for_line(lambda line: f"{FLAG}: {kept}: cannot be written: No space left" in line)
+    line = run.wait_for_event("ticket_state_failed")
+    assert f"{FLAG}: {kept}: cannot be written: No space left" in line
     _, session, _ = fetch(run, context)
     assert fetch(run, context, session)[2]
 

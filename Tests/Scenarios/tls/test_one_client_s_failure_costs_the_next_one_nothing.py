@@ -107,8 +107,8 @@ def test_a_failed_handshake_has_its_reason_in_words(run, certificates, reason):
     act(run.port, certificates)
     metrics = wait_for_count(run, "tls_handshake_failures_total", 1, reason=reason)
     assert metrics("tls_handshake_failures_total") == 1
-    line = run.wait_for_line(lambda line: "event=tls_failed" in line and words in line)
-    assert "level=debug" in line
+    line = run.wait_for_event("tls_failed")
+    assert "level=debug" in line and words in line
 
 
 def test_an_alert_is_heard_though_a_reset_follows_it(run, certificates):

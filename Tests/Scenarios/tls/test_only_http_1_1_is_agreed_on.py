@@ -42,7 +42,7 @@ def test_refused(serving, certificates, version, offered):
         run, "tls_handshake_failures_total", 1, reason="no_application_protocol")
     assert metrics("tls_handshake_failures_total") == 1
     assert metrics("tls_handshakes_total") == 0
-    run.wait_for_line("client does not offer http/1.1 (ALPN)")
+    assert "client does not offer http/1.1 (ALPN)" in run.wait_for_event("tls_failed")
 
 
 def test_the_alert_is_number_120(serving):

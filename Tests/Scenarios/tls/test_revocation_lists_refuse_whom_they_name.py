@@ -10,6 +10,7 @@ import pytest
 
 from harness.authority import AUTHORITY, CLIENT, RSA, Authority, join
 from harness.http import Connection, ConnectionEnded
+from harness.log import event
 from harness.tls import client_context
 
 DAYS = datetime.timedelta(days=1)
@@ -297,7 +298,7 @@ def test_a_list_for_a_part_of_the_clients_is_no_warning(is_served, root, tmp_pat
 def test_what_refuses_all_clients_of_a_ca_is_a_warning(is_served, root, team, tmp_path, flaw):
     run, ask = is_served([flawed(root, team, flaw)], [team.revocation_list()])
     assert not ask(team.issue("member", extensions=CLIENT))
-    line = run.wait_for_line("certificates issued by `CN=Team`")
+    line = run.wait_for_line(event("tls_file_warning", "`CN=Team`"))
     assert FLAWS[flaw] in line and f"{tmp_path}/ca.pem: " in line and "level=warning" in line
 
 
@@ -309,7 +310,8 @@ def test_the_warning_names_the_certificate_whose_clients_are_refused(
     run, ask = is_served([root.certificate, team.certificate], [new.revocation_list()])
     assert ask(new.issue("member", extensions=CLIENT), new.certificate)
     assert not ask(team.issue("member", extensions=CLIENT))
-    run.wait_for_line(f"certificates issued by `CN=Team` (serial {team.pair.serial}) are rejected")
+    line = run.wait_for_line(event("tls_file_warning", team.pair.serial))
+    assert "`CN=Team`" in line and "are rejected" in line
 
 
 def test_a_sound_ca_of_each_key_is_no_warning(is_served, root, tmp_path):
@@ -338,4 +340,4 @@ def test_a_block_with_text_before_it(
         "--vault-addr", "https://127.0.0.1:1", "-c", certificates.chain, "-k", certificates.key,
         "--client-ca", tmp_path / "ca", "--client-crl", tmp_path / "crl", listeners=0)
     assert run.process.wait(60) == 78
-    run.wait_for_line(f"{tmp_path / prefixed}: is damaged: line ")
+    assert f"{tmp_path / prefixed}: is damaged: line " in run.log.read_text()

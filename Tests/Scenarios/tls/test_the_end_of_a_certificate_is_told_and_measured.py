@@ -14,6 +14,7 @@ import time
 import pytest
 
 from harness.authority import RSA, Authority, Pair
+from harness.log import event
 from harness.metrics import check_format, scrape, wait_for_count
 from harness.status import status
 
@@ -146,9 +147,10 @@ def test_a_serial_number_of_any_length_is_measured(serving, authority, tmp_path)
 def test_its_beginning_is_told_if_the_clock_is_set_back(serving, authority, clock):
     pair = authority.issue()
     run = serving("-c", pair.certificate, "-k", pair.key, tls=False, environment=clock.environment)
+    seen = len(run.lines)
     clock.move(datetime.timedelta(days=-2), passed=datetime.timedelta(minutes=1))
-    line = run.wait_for_line(f"{pair.certificate}: `CN=localhost` is not valid before ")
-    assert "level=warning" in line
+    line = run.wait_for_line(event("tls_file_warning", pair.certificate), after=seen)
+    assert "level=warning" in line and "`CN=localhost` is not valid before " in line
 
 
 @pytest.mark.parametrize("tls", [True, False])

@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+from harness.log import event
 from harness.metrics import wait_for_count
 from harness.openssl import HAS_POST_QUANTUM
 from harness.tls import fetch, s_client, versioned
@@ -75,7 +76,9 @@ def test_check_config_says_who_cannot_connect(
 @pytest.mark.parametrize(("groups", "version"), [
     ("X448", "1.3"), pytest.param(HYBRID, "1.2", marks=post_quantum)])
 def test_groups_that_lock_clients_out_are_warned_of(serving, groups, version):
-    serving("--tls-groups", groups).wait_for_line(f"most clients with TLS {version} offer none")
+    run = serving("--tls-groups", groups)
+    run.stop()  # The log is complete now.
+    assert any(map(event("tls_file_warning", "--tls-groups", f"TLS {version} "), run.lines))
 
 
 def test_the_key_exchange_of_rsa_has_no_group(serving, certificates):
