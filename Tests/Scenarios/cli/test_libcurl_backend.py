@@ -53,6 +53,7 @@ def run(binary, vault, certificates):
     return run
 
 
+@pytest.mark.packaging
 @pytest.mark.parametrize("command", [(), ("--print-target",), ("--diagnose",), ("--check-config",)])
 def test_gnutls_is_a_one_line_error(run, gnutls, command):
     result = run(gnutls, *command)
@@ -61,6 +62,7 @@ def test_gnutls_is_a_one_line_error(run, gnutls, command):
     assert "libcurl uses GnuTLS/" in line and "built on OpenSSL 3" in line
 
 
+@pytest.mark.packaging
 @pytest.mark.parametrize("flag", ["--help", "--version"])
 def test_help_and_version_work_with_gnutls(run, gnutls, flag):
     assert run(gnutls, flag).returncode == 0
