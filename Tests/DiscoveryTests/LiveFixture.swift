@@ -1,5 +1,6 @@
 @testable import Discovery
 import Redirect
+import Synchronization
 import Sys
 
 /// A watcher with its thread and libcurl, and the nodes that it publishes, in order.
@@ -15,7 +16,13 @@ final class LiveFixture {
   ) {
     let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: time)
     let (stream, continuation) = AsyncStream.makeStream(of: String?.self)
-    cell.observe { continuation.yield(cell.load().node?.target.authority) }
+    // Observers also hear of suspicions and of the nodes' states.
+    let last = Mutex<ActiveNodeSnapshot.Change?>(nil)
+    cell.observe {
+      let change = cell.load().changes.last
+      guard last.withLock({ exchange(&$0, with: change) }) != change else { return }
+      continuation.yield(change?.node?.target.authority)
+    }
     self.cell = cell
     changes = stream.makeAsyncIterator()
     watcher = DiscoveryThread(
