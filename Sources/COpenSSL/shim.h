@@ -78,6 +78,24 @@ static inline void copenssl_set_behaviour(SSL_CTX *context) {
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
 }
 
+/// SSL_read_ex(3), without its cost of wiping all 16 KiB of the read buffer when it is released.
+///
+/// SSL_OP_CLEANSE_PLAINTEXT also wipes each byte as it is read, so a buffer whose records were all
+/// read holds no plaintext. From 3.2 on, changing options costs more than it saves.
+static inline int copenssl_read(SSL *ssl, void *buffer, size_t room, size_t *count) {
+  if (OpenSSL_version_num() >= 0x30200000) return SSL_read_ex(ssl, buffer, room, count);
+  SSL_clear_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
+  int result = SSL_read_ex(ssl, buffer, room, count);
+  SSL_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
+  // Before 3.0.14, SSL_free_buffers does not notice a partial record itself (CVE-2024-4741).
+  if (SSL_has_pending(ssl) || SSL_rstate_string(ssl)[1] == 'B') return result;
+  // After a failure, the buffer may hold a record that was decrypted and rejected.
+  if (result > 0) SSL_clear_options(ssl, SSL_OP_CLEANSE_PLAINTEXT);
+  SSL_free_buffers(ssl);
+  SSL_set_options(ssl, SSL_OP_CLEANSE_PLAINTEXT);
+  return result;
+}
+
 /// Rejects compressed certificates (RFC 8879), which OpenSSL 3.2 and newer accept by default.
 /// Nobody could look into them before OpenSSL parses them.
 static inline void copenssl_refuse_compressed_certificates(SSL_CTX *context) {

@@ -92,7 +92,7 @@ extension TLSSession {
     let waiting = unsafe output.withUnsafeMutableBufferPointer { buffer, count in
       let free = unsafe buffer.baseAddress.map { unsafe $0 + count }
       let room = buffer.count - count
-      let waiting = unsafe attempt { ssl in unsafe SSL_read_ex(ssl, free, room, &bytesRead) }
+      let waiting = unsafe attempt { ssl in unsafe copenssl_read(ssl, free, room, &bytesRead) }
       count += bytesRead
       return waiting
     }
