@@ -8,8 +8,8 @@ enum Routing: Equatable {
   case pending
   case impossible(String)
 
-  /// The addresses at which the member is probed, or else those of its URL's name. If that name does
-  /// not resolve here, as is common for Consul's node names, it is the registered address.
+  /// The addresses at which the member is probed, or else those of its URL's name, and then its
+  /// registered address. Consul's node names often do not resolve here, or to a loopback address.
   ///
   /// - Parameter hasLookedUp: whether a lookup of a name has ended.
   init(_ member: Member, _ targets: TargetGuard, hasLookedUp: (String) -> Bool) {
@@ -18,15 +18,15 @@ enum Routing: Equatable {
     let hosts = url.isNumeric ? [url.host] : endpoint.addresses
     let resolved = hosts.isEmpty ? (targets.found[url.host] ?? []).map(\.host) : hosts
     var addresses = resolved.compactMap { SocketAddress(numeric: $0, port: url.port) }
-    var name: String? = url.host
-    if addresses.isEmpty {
-      guard hasLookedUp(url.host) else {
-        self = .pending
-        return
-      }
-      (addresses, name) = ([member.registeredAddress].compactMap(\.self), nil)
+    guard !addresses.isEmpty || hasLookedUp(url.host) else {
+      self = .pending
+      return
     }
-    let rejections = addresses.map { targets.rejection(ofDialing: $0, named: name) }
+    var rejections = addresses.map { targets.rejection(ofDialing: $0, named: url.host) }
+    if let registered = member.registeredAddress, !addresses.contains(registered) {
+      addresses.append(registered)
+      rejections.append(targets.rejection(ofDialing: registered, named: nil))
+    }
     let permitted = zip(addresses, rejections).filter { $1 == nil }.map(\.0)
     let reason = rejections.compactMap(\.self).first ?? "\(url.host) does not resolve on this host"
     self = permitted.isEmpty ? .impossible(reason) : .found(permitted)

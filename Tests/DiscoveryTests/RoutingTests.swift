@@ -23,10 +23,12 @@ struct RoutingTests {
     return Routing(member, targets) { _ in resolved != nil }
   }
 
-  @Test("The name comes first, and the registered address only if it does not resolve")
+  @Test("The name comes first, and then the registered address")
   func order() throws {
     #expect(try routing(resolved: nil) == .pending)
-    #expect(try routing(resolved: ["10.0.0.2"]) == .found([address("10.0.0.2")]))
+    #expect(
+      try routing(resolved: ["127.0.1.1"]) == .found([address("127.0.1.1"), address("10.0.0.1")]))
+    #expect(try routing(resolved: ["10.0.0.1"]) == .found([address("10.0.0.1")]))
     #expect(try routing(resolved: []) == .found([address("10.0.0.1")]))
   }
 
@@ -43,6 +45,6 @@ struct RoutingTests {
   func own(host: String) throws {
     #expect(
       try routing(resolved: [host, "10.0.0.2"], listener: "0.0.0.0")
-        == .found([address("10.0.0.2")]))
+        == .found([address("10.0.0.2"), address("10.0.0.1")]))
   }
 }
