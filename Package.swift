@@ -3,11 +3,16 @@ import PackageDescription
 
 // Each target's dependency list says what it may import. `scripts/check` has SwiftPM enforce that.
 
+let isSimulation = Context.environment["REDIRECTOR_SIMULATION"] != nil
+
 let safety: [SwiftSetting] = [
   .strictMemorySafety(),
   .treatAllWarnings(as: .error),
   .enableUpcomingFeature("ExistentialAny"),
   .enableUpcomingFeature("InternalImportsByDefault"),
+  // Run-time exclusivity checks cost a tenth of a redirect. Unit tests and simulators keep them.
+  .unsafeFlags(
+    isSimulation ? [] : ["-enforce-exclusivity=unchecked"], .when(configuration: .release)),
 ]
 
 let package = Package(
@@ -32,16 +37,19 @@ let package = Package(
       swiftSettings: safety),
 
     // Layer 2
+    .target(name: "Serving", dependencies: ["Sys", "Telemetry"], swiftSettings: safety),
     .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
     .target(name: "ProxyProtocol", dependencies: ["Sys"], swiftSettings: safety),
     .target(name: "Redirect", dependencies: ["HTTP1", "Sys"], swiftSettings: safety),
 
     // Layer 3
     .target(
-      name: "Frontend", dependencies: ["Sys", "TLS", "ProxyProtocol", "HTTP1", "Telemetry"],
+      name: "Frontend",
+      dependencies: ["Serving", "Sys", "TLS", "ProxyProtocol", "HTTP1", "Telemetry"],
       swiftSettings: safety),
     .target(
-      name: "Passthrough", dependencies: ["Sys", "ProxyProtocol", "Redirect", "Telemetry"],
+      name: "Passthrough",
+      dependencies: ["Serving", "Sys", "ProxyProtocol", "Redirect", "Telemetry"],
       swiftSettings: safety),
     .target(
       name: "Discovery", dependencies: ["CCurl", "TLS", "Redirect", "Telemetry", "Sys"],
@@ -63,8 +71,7 @@ let package = Package(
       name: "Daemon",
       dependencies: [
         "Configuration", "Frontend", "Passthrough", "Discovery", "Status", "TLS", "Redirect", "Sys",
-        "HTTP1",
-        "Telemetry",
+        "HTTP1", "Serving", "Telemetry",
       ],
       swiftSettings: safety),
     .executableTarget(
@@ -86,7 +93,12 @@ let package = Package(
       name: "RedirectTests", dependencies: ["Redirect", "HTTP1", "Sys"], swiftSettings: safety),
     .testTarget(
       name: "FrontendTests",
-      dependencies: ["Frontend", "HTTP1", "ProxyProtocol", "Sys", "TLS", "Telemetry"],
+      dependencies: ["Frontend", "HTTP1", "ProxyProtocol", "Serving", "Sys", "TLS", "Telemetry"],
+      swiftSettings: safety),
+    .testTarget(
+      name: "ServingTests", dependencies: ["Serving", "Sys", "Telemetry"], swiftSettings: safety),
+    .testTarget(
+      name: "PassthroughTests", dependencies: ["Passthrough", "Redirect", "Sys"],
       swiftSettings: safety),
     .testTarget(
       name: "DiscoveryTests", dependencies: ["Discovery", "Redirect", "Sys", "Telemetry"],
@@ -100,7 +112,7 @@ let package = Package(
       swiftSettings: safety),
     .testTarget(
       name: "DaemonTests",
-      dependencies: ["Daemon", "HTTP1", "Redirect", "Status", "Sys", "Telemetry"],
+      dependencies: ["Daemon", "HTTP1", "Redirect", "Serving", "Status", "Sys", "Telemetry"],
       swiftSettings: safety),
   ],
   swiftLanguageModes: [.v6]
@@ -108,13 +120,13 @@ let package = Package(
 
 // The seeded simulators reach into modules with `@testable import`, which a plain release build
 // does not allow. `scripts/simulate` sets this variable, and the flags that they need.
-if Context.environment["REDIRECTOR_SIMULATION"] != nil {
+if isSimulation {
   package.targets.append(
     .executableTarget(
       name: "Simulation",
       dependencies: [
         "Frontend", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys", "HTTP1", "Telemetry",
-        "COpenSSL", .product(name: "Logging", package: "swift-log"),
+        "Serving", "COpenSSL", .product(name: "Logging", package: "swift-log"),
       ],
       path: "Tests/Simulation", exclude: ["defects", "Clusters/defects"], swiftSettings: safety))
 }

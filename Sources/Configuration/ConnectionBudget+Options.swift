@@ -48,7 +48,7 @@ extension ConnectionBudget {
     let bytes = limits.connectionBytesMax(hasClientCertificates: options.tls.clientCa != nil)
     self.init(
       descriptors: available, memory: .current(threads: loops + Self.otherThreads),
-      bytesEach: relays ? max(bytes, (bytes + PassthroughSettings.connectionBytesMax) / 2) : bytes,
+      bytesEach: relays ? max(bytes, (bytes + PassthroughSettings.connectionBytes) / 2) : bytes,
       requested: requested)
   }
 }

@@ -49,7 +49,6 @@ package struct DaemonConfiguration {
     proxyProtocol = try options.listeners.proxyPolicy()
     allowsUnsafeRedirects = options.redirect.allowUnsafeRedirects
     let relays = endpoints.contains { $0.name == .passthrough }
-    passthrough = relays ? PassthroughSettings(options, inbound: proxyProtocol) : nil
     hasClientCA = options.tls.clientCa != nil
     var discovery = try DiscoveryConfiguration(options, environment: environment)
     discovery.findsRoutes = relays
@@ -83,6 +82,7 @@ package struct DaemonConfiguration {
     limits.capacity.heldRequests = min(
       options.failover.holdMax.value, max(1, connections.connections / 2))
     self.limits = limits
+    passthrough = relays ? PassthroughSettings(options, inbound: proxyProtocol, connections) : nil
     drainDelay = options.shutdown.drainDelay.value
     accessLog = options.logging.accessLogMode
     logLevel = options.logging.level

@@ -2,8 +2,8 @@ import Configuration
 import Frontend
 import Glibc
 import HTTP1
-import Passthrough
 import Redirect
+import Serving
 import Status
 import Sys
 import TLS
@@ -18,11 +18,10 @@ extension DaemonConfiguration {
   ///   - contexts: the TLS contexts for clients; nil where they use plain HTTP.
   ///   - outboundCertificates: the client certificates for Consul and Vault.
   ///   - pulse: process health, for the admin listener.
-  ///   - wantsDrain: set by `POST /drain` and `POST /undrain`.
   func httpListeners(
     _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
     outboundCertificates: OutboundCertificates,
-    pulse: Published<Pulse>, wantsDrain: Published<Bool>, metrics: MetricsRegistry, log: Log
+    pulse: Published<Pulse>, lifecycle: Lifecycle, metrics: MetricsRegistry, log: Log
   ) -> [Listener] {
     var settings = redirectSettings(log: log)
     settings.passthroughPort =
@@ -32,7 +31,7 @@ extension DaemonConfiguration {
     }
     let unsafeRedirects = UnsafeRedirectReporter(log: log, metrics: metrics)
     let sources = AdminResponder.Sources(
-      metrics: metrics, pulse: pulse, wantsDrain: wantsDrain, contexts: contexts,
+      metrics: metrics, pulse: pulse, lifecycle: lifecycle, contexts: contexts,
       outboundCertificates: outboundCertificates, unsafeRedirects: unsafeRedirects,
       setup: StatusReport.Setup(
         version: Version.number, started: TimeSource.system.now(),
@@ -76,8 +75,7 @@ extension DaemonConfiguration {
 
   private func bind(_ endpoint: Endpoint) throws(StartupError) -> ListeningSocket {
     let backlog = limits.capacity.backlog
-    let buffers =
-      endpoint.name == .passthrough ? PassthroughSettings.socketBuffers : limits.buffers.socket
+    let buffers = endpoint.name == .passthrough ? nil : limits.buffers.socket
     func bind(_ address: SocketAddress, isDualStack: Bool = false) throws(SystemError)
       -> ListeningSocket
     {

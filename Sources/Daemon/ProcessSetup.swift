@@ -11,7 +11,7 @@ package func prepareProcess() throws(StartupError) {
   openStandardStreams()
   // No other signal may end the process during startup.
   SignalReader.block([
-    SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain, SignalReader.drainRequest,
+    SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain, SignalReader.ignored,
   ])
   do {
     try forbidDumps()

@@ -4,6 +4,7 @@ import Frontend
 import Glibc
 import Passthrough
 import Redirect
+import Serving
 import Status
 import Sys
 import TLS
@@ -35,11 +36,10 @@ package func serve(_ configuration: DaemonConfiguration) throws(StartupError) ->
 /// log             LogWriter
 /// ```
 final class Supervisor {
-  // The poller's tokens: signals, the end of all workers, and the end of a reload.
+  // The poller's tokens: signals, the end of a loop, and the end of a reload.
   private static let signalsToken: UInt64 = 1
   private static let finishedToken: UInt64 = 2
   private static let reloadedToken: UInt64 = 3
-  private static let relayFinishedToken: UInt64 = 4
   /// The longest time from the end of a drain to that of the process. It takes six seconds to know
   /// that a worker hangs.
   private static let endTimeMax = Duration.seconds(8)
@@ -53,22 +53,15 @@ final class Supervisor {
   private let cell: ActiveNodeCell
   /// Process health, for the admin listener.
   private let pulse = Published(Pulse(since: .now()))
-  /// The last drain request over `--admin`, for `SignalReader.drainRequest`.
-  private let wantsDrain = Published(false)
+  private let lifecycle: Lifecycle
   private let discovery: DiscoveryThread
-  private let pool: WorkerPool
-  private let passthrough: PassthroughServer?
+  private let servers: [any Server]
+  private let loopEnded: Wakeup
   /// Keeps the TLS files up to date; nil if the public listeners serve plain HTTP.
   private let credentials: CredentialThread?
   /// Nil without `NOTIFY_SOCKET`.
   private let service: SystemdNotifier?
-  /// When health checks began to fail for a drain; nil if none is in progress.
-  private var drainingSince: MonotonicTime?
-  /// A signal has stopped the process.
-  private var isStopping = false
-  /// When connections that are still open are closed; nil until the workers drain.
-  private var shutdownDeadline: MonotonicTime?
-  private var isForceClosing = false
+  private var memory = MemoryTrim()
   /// When to check again whether another thread hangs.
   private var nextCheck = MonotonicTime.now()
 
@@ -90,6 +83,7 @@ final class Supervisor {
     logWriter.write(configuration.startupLine)
     log = Log.lines(logWriter, level: configuration.logLevel)
     lifecycleLog = Log.lines(logWriter, level: .info)
+    lifecycle = Lifecycle(log: log)
     service = SystemdNotifier(environment: environment, log: log)
     cell = ActiveNodeCell(status: configuration.discovery.initialStatus, time: .system)
     let metrics = MetricsRegistry()
@@ -104,7 +98,7 @@ final class Supervisor {
     signals = try Self.orSystemError("signals") { () throws(SystemError) in
       try SignalReader([
         SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain,
-        SignalReader.drainRequest,
+        SignalReader.ignored,
       ])
     }
     var discoveryConfiguration = configuration.discovery
@@ -113,8 +107,7 @@ final class Supervisor {
     let sockets = try configuration.bindSockets()
     let listeners = configuration.httpListeners(
       sockets, cell: cell, contexts: credentials?.contexts, outboundCertificates: outbound,
-      pulse: pulse,
-      wantsDrain: wantsDrain, metrics: metrics, log: log)
+      pulse: pulse, lifecycle: lifecycle, metrics: metrics, log: log)
     for (endpoint, socket) in sockets {
       let address = endpoint.unixAddress.map { "unix:\($0)" } ?? "\(socket.address)"
       let isTLS = endpoint.name == .public && credentials != nil
@@ -135,22 +128,22 @@ final class Supervisor {
     let frontend = FrontendConfiguration(
       listeners: listeners, workers: configuration.workers, limits: configuration.limits,
       accessLog: configuration.accessLog, log: log, logWriter: logWriter)
-    let pool = try Self.orSystemError("workers") { () throws(SystemError) in
-      try WorkerPool(frontend)
-    }
-    self.pool = pool
-    metrics.register { [pool] in pool.metrics() }
-    cell.observe { [pool] in pool.wake() }
-    passthrough = try Self.orSystemError("passthrough") {
-      [cell, log, logWriter] () throws(SystemError) in
-      guard let settings = configuration.passthrough else { return nil }
-      return try PassthroughServer(
+    loopEnded = try Self.orSystemError("workers") { () throws(SystemError) in try Wakeup() }
+    servers = try Self.orSystemError("workers") {
+      [cell, lifecycle, log, logWriter] () throws(SystemError) in
+      let pool = try WorkerPool(frontend, lifecycle: lifecycle)
+      guard let settings = configuration.passthrough else { return [pool] }
+      let passthrough = try PassthroughServer(
         settings, listeners: sockets.filter { $0.endpoint.name == .passthrough }.map(\.socket),
-        threads: configuration.workers, cell: cell, limits: pool.sharedLimits,
-        requestSlot: pool.requestEviction, log: log, accessLog: logWriter)
+        beside: pool.groups[0], limits: pool.sharedLimits, cell: cell, log: log,
+        accessLog: logWriter)
+      return [pool, passthrough]
     }
-    if let passthrough { metrics.register { passthrough.metrics } }
+    metrics.register { [servers, groups] in servers.flatMap(\.metrics) + groups.metrics }
+    cell.observe { [servers] in for server in servers { server.groups[0].announce() } }
   }
+
+  private var groups: [LoopGroup] { servers.flatMap(\.groups) }
 
   /// Serves until a signal stops the process.
   ///
@@ -162,13 +155,12 @@ final class Supervisor {
       // Discovery first, because it waits for others.
       try discovery.start()
       try credentials?.start()
-      try pool.start()
-      try passthrough?.start()
+      for server in servers { try server.start(ended: loopEnded) }
     }
     service?.ready()
     disableLogIfAsked()
     try Self.orSystemError("signals") { () throws(SystemError) in try handleSignals() }
-    pool.join()
+    for group in groups { group.join() }
     // Nobody reads signals from here on, so a second one ends the process by itself.
     SignalReader.unblock([SIGTERM, SIGINT])
     if !discovery.stop(within: joinTimeout) {
@@ -176,10 +168,12 @@ final class Supervisor {
     }
     // A journal may pause for a while, and the last lines are often the most useful ones.
     defer { logWriter.stop(within: joinTimeout) }
-    if let failure = pool.startFailure {
+    if let failure = groups.compactMap(\.error).first {
       throw StartupError(exitCode: .osError, message: "workers: \(failure)")
     }
-    let forceClosed = pool.forceClosedConnections + (passthrough?.forceClosedConnections ?? 0)
+    let forceClosed = servers.reduce(0) {
+      $0 + $1.forceClosedConnections + $1.groups[0].shutdown.unaccepted
+    }
     if forceClosed > 0 {
       log.warning(
         .requestsDropped, "stopped before all requests were finished",
@@ -212,66 +206,64 @@ final class Supervisor {
   private func handleSignals() throws(SystemError) {
     let poller = try Poller()
     try poller.add(signals.fileDescriptor, .read, token: Self.signalsToken)
-    try poller.add(pool.finished.fileDescriptor, .read, token: Self.finishedToken)
+    try poller.add(loopEnded.fileDescriptor, .read, token: Self.finishedToken)
     if let credentials {
       try poller.add(credentials.reloaded.fileDescriptor, .read, token: Self.reloadedToken)
     }
-    if let passthrough {
-      try poller.add(passthrough.finished.fileDescriptor, .read, token: Self.relayFinishedToken)
-    }
-    var running = passthrough == nil ? 1 : 2
-    var areWorkersAlive = true
-    while true {
-      let times = [
-        nextCheck, service?.nextWatchdog, drainDelayEnd, isForceClosing ? nil : shutdownDeadline,
-      ]
-      .compactMap(\.self)
+    while !groups.allSatisfy(\.hasEnded) {
+      let times = [nextCheck, service?.nextWatchdog, stageEnd].compactMap(\.self)
       let count = try poller.wait(until: times.min() ?? nextCheck)
       for index in 0..<count {
         switch poller.event(index).token {
         case Self.finishedToken:
-          pool.finished.clear()
-          running -= 1
-          // The workers may have ended because one could not start.
-          if shutdownDeadline == nil { passthrough?.forceClose() }
-        case Self.relayFinishedToken:
-          passthrough?.finished.clear()
-          running -= 1
+          loopEnded.clear()
+          // The process does not run with only some of its loops.
+          if groups.contains(where: { $0.error != nil }) { enter(.forceClosing) }
         case Self.reloadedToken: endReload()
         default: handle(try signals.next())
         }
       }
-      if running == 0 { return }
+      if groups.allSatisfy(\.hasEnded) { return }
       advanceShutdown()
-      if MonotonicTime.now() >= nextCheck {
-        nextCheck = .now() + .seconds(1)
-        let isDiscoveryAlive = discovery.check()
-        credentials?.check()
-        pool.check()
-        areWorkersAlive = passthrough?.checkHeartbeats() != false && pool.isAlive
-        if isForceClosing, !areWorkersAlive {
-          exitWithoutWorkers(
-            .threadAbandoned, "a worker is stuck; exiting without it",
-            code: ExitCode.requestsDropped.rawValue)
-        }
-        var traffic = pool.traffic
-        traffic.passthrough = passthrough?.traffic
-        traffic.lostLines = logWriter.droppedLines
-        pulse.update { [traffic] in
-          $0.renew(
-            areThreadsAlive: areWorkersAlive && isDiscoveryAlive,
-            hasFailedReload: credentials?.metrics.hasFailed ?? false,
-            flaws: credentials?.metrics.warnings ?? [], traffic, at: .now())
-        }
-      }
-      service?.tick(readiness, connections: pool.traffic.connections, isAlive: areWorkersAlive)
+      if MonotonicTime.now() >= nextCheck { checkThreads() }
+      service?.tick(readiness, connections: traffic.connections, isAlive: areLoopsAlive)
     }
+  }
+
+  private func checkThreads() {
+    nextCheck = .now() + .seconds(1)
+    let isDiscoveryAlive = discovery.check()
+    credentials?.check()
+    for group in groups { group.checkHeartbeats() }
+    lifecycle.setStalled(
+      servers.map { $0.groups[0] }.contains { $0.stuckLoops == $0.controls.count })
+    if lifecycle.stage == .forceClosing, !areLoopsAlive {
+      exitWithoutWorkers(
+        .threadAbandoned, "a worker is stuck; exiting without it",
+        code: ExitCode.requestsDropped.rawValue)
+    }
+    memory.trimIfDue(connections: groups[0].slots.inUse)
+    pulse.update { [traffic] in
+      $0.renew(
+        areThreadsAlive: areLoopsAlive && isDiscoveryAlive,
+        hasFailedReload: credentials?.metrics.hasFailed ?? false,
+        flaws: credentials?.metrics.warnings ?? [], traffic, at: .now())
+    }
+  }
+
+  private var areLoopsAlive: Bool { groups.allSatisfy { $0.stuckLoops == 0 } }
+
+  private var traffic: Traffic {
+    var traffic = Traffic()
+    for server in servers { server.report(into: &traffic) }
+    traffic.lostLines = logWriter.droppedLines
+    return traffic
   }
 
   private var readiness: Readiness {
     Readiness(
       cell.load(), settings: configuration.redirectSettings(log: log), now: cell.time.now(),
-      isDraining: drainingSince != nil)
+      isDraining: lifecycle.stage != .running)
   }
 
   private func handle(_ signal: Int32) {
@@ -284,15 +276,12 @@ final class Supervisor {
     case SIGUSR1, SIGUSR2:
       switchLog(isEnabled: signal == SIGUSR1)
     case SignalReader.drain, SignalReader.undrain:
-      if !isStopping { switchDrain(isOn: signal == SignalReader.drain) }
-    case SignalReader.drainRequest:
-      if !isStopping { switchDrain(isOn: wantsDrain.load()) }
+      lifecycle.setDraining(signal == SignalReader.drain, now: .now())
+    case SignalReader.ignored: break
     default:
-      if isStopping { exitAtOnce(signal) }
-      isStopping = true
-      // An earlier drain counts towards --drain-delay. Health checks fail before systemd is notified.
-      if drainingSince == nil { setDraining(true) }
-      pulse.update { $0.isStopping = true }
+      if lifecycle.stage.isFinal { exitAtOnce(signal) }
+      // Health checks fail before systemd is notified.
+      lifecycle.shutDown(now: .now())
       log.info(.stopping, "stopping: finishing in-flight requests")
       let drainTime = Duration.nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds)
       service?.stopping(within: configuration.drainDelay + drainTime + Self.endTimeMax)
@@ -300,54 +289,38 @@ final class Supervisor {
     }
   }
 
-  // MARK: Drain and shutdown
+  // MARK: Shutdown
 
-  private func switchDrain(isOn: Bool) {
-    guard isOn != (drainingSince != nil) else { return }
-    setDraining(isOn)
-    if isOn {
-      log.warning(
-        .drainStarted,
-        "draining: health checks fail, so that load balancers send new clients to other servers")
-    } else {
-      log.warning(.drainEnded, "drain cancelled: health checks pass again")
+  /// When the next stage of the shutdown is due.
+  private var stageEnd: MonotonicTime? {
+    switch lifecycle.stage {
+    case .draining(let since, isFinal: true): since + configuration.drainDelay
+    case .stopping(let deadline): deadline
+    case .running, .draining, .forceClosing: nil
     }
-  }
-
-  private func setDraining(_ isDraining: Bool) {
-    drainingSince = isDraining ? .now() : nil
-    pool.setDraining(isDraining)
-    passthrough?.setDraining(isDraining)
-  }
-
-  /// When the workers begin to drain; nil until a signal has stopped the process, and after that
-  /// time.
-  private var drainDelayEnd: MonotonicTime? {
-    guard isStopping, shutdownDeadline == nil, let drainingSince else { return nil }
-    return drainingSince + configuration.drainDelay
   }
 
   /// How long the end waits for another thread: a second, if `--shutdown-timeout` has that left,
   /// and always long enough for one that does not hang.
   private var joinTimeout: Duration {
-    max(.milliseconds(100), min(.seconds(1), shutdownDeadline.map { $0 - .now() } ?? .seconds(1)))
+    max(.milliseconds(100), min(.seconds(1), stageEnd.map { $0 - .now() } ?? .zero))
   }
 
-  /// Moves on to the next phase of the shutdown if its time has come.
   private func advanceShutdown() {
     let now = MonotonicTime.now()
-    if let end = drainDelayEnd, now >= end {
-      pool.stop()
-      passthrough?.stop()
-      shutdownDeadline = now + configuration.limits.timeouts.shutdown
-    } else if let end = shutdownDeadline, now >= end, !isForceClosing {
-      log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
-      pool.forceClose()
-      passthrough?.forceClose()
-      isForceClosing = true
-      // Workers that do not hang have until then to respond to their held requests.
-      nextCheck = now + .seconds(1)
+    guard let end = stageEnd, now >= end else { return }
+    guard case .stopping = lifecycle.stage else {
+      return enter(.stopping(deadline: now + configuration.limits.timeouts.shutdown))
     }
+    log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
+    enter(.forceClosing)
+    // Workers that do not hang have until then to respond to their held requests.
+    nextCheck = now + .seconds(1)
+  }
+
+  private func enter(_ stage: Lifecycle.Stage) {
+    lifecycle.enter(stage)
+    for group in groups { group.wake() }
   }
 
   /// Notifies systemd once no reload is in progress.

@@ -241,7 +241,7 @@ final class Publisher {
       metadata: ["reason": "\(error)"])
   }
 
-  var route: Route? { cell.route }
+  var route: Route? { cell.routes.route }
 
   /// Why there is no target.
   var reason: String {

@@ -12,7 +12,6 @@ struct Flow {
     case reading
     /// The destination's send buffer is full.
     case blocked
-    /// The end of the stream has been passed on.
     case finished
   }
 
@@ -21,24 +20,32 @@ struct Flow {
 
   private(set) var state = State.reading
   private(set) var bytes = 0
+  var tuning = BufferTuning()
+  /// The stream ends once `bytes` has reached this.
+  var limit = Int.max
+
+  mutating func finish() { state = .finished }
 
   /// Relays what has arrived. The poller reports the source again if more is left.
+  /// The caller passes the end of the stream on.
   ///
-  /// - Parameter passesEnd: false if the source was reset, which its end must not hide.
-  mutating func pump(
-    from source: Peer, to destination: Peer, _ pool: BufferPool, passesEnd: Bool
-  ) -> Failure? {
+  /// - Parameter isBroken: the source was reset, which its end must not hide.
+  mutating func pump(from source: Peer, to destination: Peer, _ pool: BufferPool, isBroken: Bool)
+    -> Failure?
+  {
     if state == .finished { return nil }
     state = .reading
     for _ in 0..<Self.blocksMax {
-      let (peeked, sent) = pool.withScratch(atLeast: BufferPool.blockBytes) { block in
-        let peeked = source.socket.peek(into: &block)
-        return (peeked, block.isEmpty ? .wouldBlock : destination.socket.send(block.span))
-      }
+      let (peeked, sent): (TransferResult, TransferResult) =
+        bytes >= limit
+        ? (.endOfStream, .wouldBlock)
+        : pool.withScratch(atLeast: BufferPool.blockBytes) { block in
+          let peeked = source.socket.peek(into: &block)
+          return (peeked, block.isEmpty ? .wouldBlock : destination.socket.send(block.span))
+        }
       switch (peeked, sent) {
       case (.wouldBlock, _): return nil
-      case (.endOfStream, _) where passesEnd:
-        destination.socket.shutdownWriting()
+      case (.endOfStream, _) where !isBroken:
         state = .finished
         return nil
       case (.endOfStream, _), (.failed, _): return .source
@@ -46,7 +53,7 @@ struct Flow {
         bytes += taken
         guard source.socket.discard(taken) == .bytes(taken) else { return .source }
         if taken < available { state = .blocked }
-        if taken < BufferPool.blockBytes { return nil }
+        if state == .blocked || (taken < BufferPool.blockBytes && bytes < limit) { return nil }
       case (.bytes, .wouldBlock):
         state = .blocked
         return nil

@@ -17,7 +17,7 @@ extension PassthroughSettings {
   package func tryNode(at address: SocketAddress, usesTLS: Bool) -> NodeTrial {
     do throws(SystemError) {
       let (poller, end) = (try Poller(), MonotonicTime.now() + connectTimeout)
-      let socket = try StreamSocket(connectingTo: address, buffers: Self.socketBuffers)
+      let socket = try StreamSocket(connectingTo: address)
       try poller.add(socket.fileDescriptor, .write, token: 0)
       guard try poller.wait(until: end) > 0, try socket.hasConnected() else {
         throw SystemError("connect", code: ETIMEDOUT)

@@ -9,55 +9,48 @@ import Sys
 /// | phase | ends with | at its deadline |
 /// |---|---|---|
 /// | `proxyHeader` | the load balancer's header | closed |
-/// | `connecting` | the node accepts, or fails | held |
+/// | `firstByte` | the client sends something | closed |
+/// | `duplicate` | – | tries again; closed as a loop after `--handshake-timeout` |
+/// | `connecting` | the node accepts, or fails | tries the next address, or is held |
 /// | `held` | another route is published | connects again; closed after `--hold` |
-/// | `relaying` | both sides have closed, or one resets | closed |
+/// | `relaying` | both sides have closed, or one resets | closed, or `flushing` if it is retired |
+/// | `flushing` | the client has what the node had sent | closed |
 final class Relay {
-  enum Side: UInt64 {
-    case client, node
-
-    var other: Side { self == .client ? .node : .client }
-  }
+  typealias Side = Conversation.Side
 
   enum Phase: Equatable {
-    case proxyHeader, connecting, held, relaying
-    case closed(RelayEnd)
+    case proxyHeader, firstByte, duplicate, connecting, held, relaying
+    case flushing(RelayEnd)
+    case closed
   }
 
   private(set) var phase = Phase.proxyHeader
   let client: Peer
-  private(set) var node: Peer?
   let peerAddress: SocketAddress
   /// From the PROXY header, if there is one.
   private(set) var clientAddress: SocketAddress
-  private(set) var nodeAddress: SocketAddress?
   private(set) var toNode = Flow()
   private(set) var toClient = Flow()
   let openedAt: MonotonicTime
 
   private let context: RelayContext
   private var headerReader = ProxyHeaderReader()
-  /// The start of the phase; while relaying, the time of the last traffic.
+  private var dialer: Dialer
+  private var conversation: Conversation
+  /// The start of the phase.
   private var since: MonotonicTime
-  /// `host:port` of the node as discovery lists it.
-  private var target: String?
-  private var lastSpeaker: Side?
-  private var failedConnects = 0
-  /// When it was first held.
-  private var heldSince: MonotonicTime?
-  private var hasHoldPermit = false
+  /// The node, as discovery lists it.
+  private var target: RedirectTarget?
+  /// Set while that node is known not to be active.
+  private var failover: Retirement?
+  /// Its key in `RelayState.unanswered`, while it is counted there.
+  private var fingerprint: Int?
   private var hasClientPermit = false
-  /// The client has closed its side before the relaying began.
-  private var hasClientFinished = false
-  /// Since when its node has not been the active one, and since when a drain or stop has applied.
-  private var outdatedAt: MonotonicTime?
-  private var drainingAt: MonotonicTime?
 
   init(_ socket: consuming StreamSocket, from address: SocketAddress, _ context: RelayContext) {
-    client = Peer(socket)
-    (peerAddress, clientAddress) = (address, address)
-    self.context = context
-    (openedAt, since) = (context.now, context.now)
+    (client, peerAddress, clientAddress) = (Peer(socket), address, address)
+    (self.context, dialer, openedAt, since) = (context, Dialer(context), context.now, context.now)
+    conversation = Conversation(isTLS: false, now: context.now)
     if context.settings.inbound.isOff {
       admit()
     } else if context.settings.inbound.refuses(address) {
@@ -66,7 +59,30 @@ final class Relay {
     }
   }
 
-  // MARK: What it waits for
+  // MARK: What its loop reads
+
+  var node: Peer? { dialer.node }
+  var nodeAddress: SocketAddress? { dialer.address }
+  var hasInput: Bool { client.socket.unreadBytes > 0 || node?.socket.unreadBytes ?? 0 > 0 }
+  private var isBlocked: Bool { toNode.state == .blocked || toClient.state == .blocked }
+  private var retirement: Retirement? { failover ?? (context.isStopping ? .stop : nil) }
+
+  /// Nil once it is closed.
+  var countedState: RelayCounts.State? {
+    switch phase {
+    case .proxyHeader, .firstByte, .duplicate, .connecting: .connecting
+    case .held: .held
+    case .relaying, .flushing: .relaying
+    case .closed: nil
+    }
+  }
+
+  /// Since when it has only been waiting for its client; nil if it is not.
+  var idleSince: MonotonicTime? {
+    if phase == .proxyHeader || phase == .firstByte { return since }
+    let isIdle = phase == .relaying && conversation.lastSpeaker == .node && !isBlocked
+    return isIdle ? conversation.lastTraffic : nil
+  }
 
   var interests: (client: Interest?, node: Interest?) {
     func interest(reading: Flow, writing: Flow) -> Interest? {
@@ -78,59 +94,39 @@ final class Relay {
     }
     return switch phase {
     case .proxyHeader: ([.read, .hangup], nil)
-    case .connecting, .held: (hasClientFinished ? [] : .hangup, .write)
+    case .firstByte: (.read, nil)
+    case .duplicate, .connecting, .held: ([], .write)
     case .relaying:
       (interest(reading: toNode, writing: toClient), interest(reading: toClient, writing: toNode))
+    case .flushing:
+      ([toNode.state == .finished ? [] : .read, toClient.state == .finished ? [] : .write], nil)
     case .closed: (nil, nil)
     }
   }
 
-  var deadline: MonotonicTime { retirement.map { min($0.at, phaseEnd) } ?? phaseEnd }
+  var deadline: MonotonicTime {
+    guard phase == .relaying else { return phaseEnd }
+    let tuning = min(toNode.tuning.deadline ?? phaseEnd, toClient.tuning.deadline ?? phaseEnd)
+    return min(
+      phaseEnd, tuning, retirement?.closeTime(conversation, isBlocked: isBlocked) ?? tuning)
+  }
 
   private var phaseEnd: MonotonicTime {
-    let settings = context.settings
     switch phase {
-    case .proxyHeader, .closed: return since + settings.proxyHeaderTimeout
-    case .connecting: return since + settings.connectTimeout
-    case .held:
-      let mayRetry = context.route != nil && !context.destination.isSuspect
-      return mayRetry ? min(holdEnd, since + settings.retryInterval) : holdEnd
-    case .relaying:
-      let isLingering = toClient.state == .finished
-      return since
-        + (isLingering ? min(settings.lingerTimeout, settings.idleTimeout) : settings.idleTimeout)
+    case .proxyHeader, .closed: since + context.settings.proxyHeaderTimeout
+    case .firstByte:
+      since + (context.isStopping ? Retirement.grace : context.settings.handshakeTimeout)
+    case .duplicate: since + Dialer.retryInterval
+    case .connecting: since + context.settings.connectTimeout
+    case .held where context.routes.route == nil || context.routes.destination.isSuspect:
+      dialer.holdEnd
+    case .held: min(dialer.holdEnd, since + Dialer.retryInterval)
+    case .relaying where toClient.state != .finished:
+      conversation.lastTraffic + context.settings.idleTimeout
+    case .relaying, .flushing:
+      max(since, conversation.lastTraffic)
+        + min(context.settings.lingerTimeout, context.settings.idleTimeout)
     }
-  }
-
-  private var holdEnd: MonotonicTime {
-    let electionEnd = context.destination.electionEnd(after: context.settings.electionTime)
-    return max((heldSince ?? context.now) + context.settings.hold, electionEnd ?? .zero)
-  }
-
-  /// Both directions are open, and neither has bytes that wait. A close then cuts no stream short.
-  private var isAtRest: Bool { toNode.state == .reading && toClient.state == .reading }
-
-  /// Nothing has been relayed, so the client cannot tell if it gets another connection to a node.
-  private var isUntouched: Bool {
-    lastSpeaker == nil && toNode.state != .finished && toClient.state != .finished
-  }
-
-  /// When it is closed because of a failover, a drain or a stop; nil if there is none.
-  private var retirement: (at: MonotonicTime, isQuiet: Bool)? {
-    guard let first = outdatedAt ?? drainingAt else { return nil }
-    let start = min(first, drainingAt ?? first)
-    let settings = context.settings
-    let limit = start + settings.retireTime
-    guard phase == .relaying, lastSpeaker != .client, isAtRest else { return (limit, false) }
-    let quiet = since + quietTime
-    return quiet < limit ? (quiet, true) : (limit, false)
-  }
-
-  /// The less the node can still do for the client, the sooner the client should reconnect.
-  private var quietTime: Duration {
-    if lastSpeaker == nil { return context.settings.firstByteTime }
-    if let target, context.sealedNodes.contains(target) { return .zero }
-    return context.route == nil ? context.settings.electionQuietTime : context.settings.quietTime
   }
 
   // MARK: Events
@@ -138,59 +134,65 @@ final class Relay {
   func handle(_ event: PollEvent, on side: Side) {
     switch (phase, side) {
     case (.proxyHeader, _): readProxyHeader(isLast: event.isHangup)
+    case (.firstByte, _): readFirstBytes()
     case (.connecting, .node): finishConnect()
-    case (.connecting, .client), (.held, .client):
-      guard event.isHangup || event.isBroken else { return }
-      // After a half-close, a client can still read the response to what it has sent.
-      hasClientFinished = true
-      if client.socket.unreadBytes == 0 { return close(.noData) }
-      if event.isBroken { close(.clientReset) }
+    case (.duplicate, .client), (.connecting, .client), (.held, .client), (.flushing, .client):
+      if event.isBroken { close(.clientReset) } else { flush() }
     case (.relaying, _):
+      if side == .client, let retirement, isNextRequest {
+        return retire(retirement == .stop ? .requestRefused : .nodeChanged)
+      }
       if event.isReadable || event.isBroken { pump(from: side, isBroken: event.isBroken) }
       if event.isWritable { pump(from: side.other) }
-      retireIfDue()
-    case (.held, .node), (.closed, _): break
+    case (_, .node), (.closed, _): break
     }
   }
 
+  private var isNextRequest: Bool {
+    !isBlocked && node?.socket.unreadBytes == 0
+      && conversation.isNextRequest(bytes: client.socket.unreadBytes, now: context.now)
+  }
+
   func expire() {
-    // Bytes that have just arrived mean that it is not quiet after all.
-    if phase == .relaying { for side in [Side.client, .node] { pump(from: side) } }
-    retireIfDue()
+    if phase == .relaying {
+      // Bytes that have just arrived mean that it is not quiet after all.
+      for side in retirement != nil && isNextRequest ? [.node] : [Side.client, .node] {
+        pump(from: side)
+      }
+      retireIfDue()
+    }
     guard phaseEnd <= context.now else { return }
     switch phase {
     case .proxyHeader: close(.proxyHeader)
-    case .connecting: connectFailed(SystemError("connect", code: ETIMEDOUT))
-    case .held where holdEnd <= context.now && !context.destination.isSuspect: holdOrClose()
-    case .held: connect()
-    case .relaying: close(.idleTimeout, resets: !isAtRest)
+    case .firstByte: close(context.isStopping ? .shutdown : .handshakeTimeout)
+    case .duplicate: readFirstBytes()
+    case .connecting: follow(dialer.fail(SystemError("connect", code: ETIMEDOUT)))
+    case .held: follow(dialer.start())
+    case .relaying: close(.idleTimeout, resets: isBlocked || toNode.state != toClient.state)
+    case .flushing(let end): close(end, resets: true)
     case .closed: break
     }
   }
 
-  private func retireIfDue() {
-    guard let retirement, retirement.at <= context.now else { return }
-    // A stop that cuts a transfer short has dropped a request, and the exit code says so.
-    let shutdown: RelayEnd =
-      context.isStopping && !retirement.isQuiet ? .shutdownTimeout : .shutdown
-    close(outdatedAt == nil ? shutdown : .nodeChanged, resets: !retirement.isQuiet)
-  }
-
-  func routeChanged() {
-    let isCurrent = nodeAddress.flatMap { context.route?.addresses.contains($0) } ?? false
+  func routesChanged() {
+    let routes = context.routes
+    let isCurrent = nodeAddress.flatMap { routes.route?.addresses.contains($0) } ?? false
     switch phase {
-    case .proxyHeader, .closed: break
-    case .connecting where isCurrent: break
-    case .relaying where isCurrent: outdatedAt = nil
-    case .relaying where !isUntouched: outdatedAt = outdatedAt ?? context.now
-    case .connecting, .held, .relaying:
-      failedConnects = 0
-      connect()
+    case .connecting where !isCurrent, .held: follow(dialer.start())
+    case .relaying where isCurrent: (target, failover) = (routes.route?.target, nil)
+    case .relaying:
+      let hasSuccessor = routes.route != nil || routes.destination.node?.target ?? target != target
+      let state = target.flatMap { routes.states[$0.authority] }
+      let new = Retirement(state, hasSuccessor: hasSuccessor, conversation, now: context.now)
+      if failover == nil || new == .immediate { failover = new }
+      retireIfDue()
+    default: break
     }
   }
 
-  func setDraining(_ isDraining: Bool) {
-    drainingAt = isDraining ? drainingAt ?? context.now : nil
+  func forceClose() {
+    let isUnused = (phase == .proxyHeader || phase == .firstByte) && !hasInput
+    close(isUnused ? .shutdown : .shutdownTimeout, resets: !isUnused)
   }
 
   // MARK: Reaching the node
@@ -211,72 +213,49 @@ final class Relay {
   }
 
   private func admit() {
-    hasClientPermit = context.limits.connectionsPerClient.tryAcquire(clientAddress)
-    if hasClientPermit { connect() } else { close(.addressLimit) }
+    hasClientPermit = context.shared.limits.connectionsPerClient.tryAcquire(clientAddress)
+    guard hasClientPermit else { return close(.addressLimit) }
+    enter(.firstByte)
+    readFirstBytes()
   }
 
-  private func connect() {
-    (node, nodeAddress) = (nil, nil)
-    guard let addresses = context.route?.addresses else { return holdOrClose() }
-    if context.destination.isSuspect, hold() { return }
-    let address = addresses[failedConnects % addresses.count]
-    (nodeAddress, target) = (address, context.route?.target.authority)
-    do {
-      node = Peer(
-        try StreamSocket(connectingTo: address, buffers: PassthroughSettings.socketBuffers))
-      enter(.connecting)
-    } catch {
-      connectFailed(error)
+  /// The node gets no connection before this, so a TCP health check never reaches it.
+  private func readFirstBytes() {
+    let (result, opening) = context.buffers.withScratch(atLeast: 64) { block in
+      (client.socket.peek(into: &block), Opening(block.span))
+    }
+    guard case .bytes = result else { return result == .wouldBlock ? () : close(.noData) }
+    if context.shared.unanswered.tryAcquire(opening.fingerprint) {
+      fingerprint = opening.fingerprint
+      conversation = Conversation(isTLS: opening.isTLS, now: context.now)
+      return follow(dialer.start())
+    }
+    guard context.now - openedAt >= context.settings.handshakeTimeout else {
+      return enter(.duplicate)
+    }
+    context.warn(
+      .passthroughLoop, "the active node's address seems to lead back to the passthrough port",
+      ["address": "\(context.routes.route?.target.authority ?? "")"])
+    close(.loop, resets: true)
+  }
+
+  private func follow(_ progress: Dialer.Progress) {
+    switch progress {
+    case .connecting: enter(.connecting)
+    case .held: enter(.held)
+    case .failed(let end): close(end)
     }
   }
 
   private func finishConnect() {
-    guard let node else { return }
-    do throws(SystemError) {
-      // The event may be one of an earlier attempt.
-      guard try node.socket.hasConnected() else { return }
-      if let version = context.settings.outbound {
-        let header = version.header(from: clientAddress, to: client.socket.localAddress)
-        // An empty send buffer takes it whole.
-        guard node.socket.send(header.span) == .bytes(header.count) else {
-          throw SystemError("send", code: ECONNRESET)
-        }
-      }
-    } catch {
-      return connectFailed(error)
+    let header = context.settings.outbound?.header(
+      from: clientAddress, to: client.socket.localAddress)
+    do { guard try dialer.finish(header: header) else { return } } catch {
+      return follow(dialer.fail(error))
     }
-    releaseHold()
+    target = context.routes.route?.target
     enter(.relaying)
     pump(from: .client)
-  }
-
-  private func connectFailed(_ error: SystemError) {
-    if let nodeAddress { context.connectFailed(to: nodeAddress, error) }
-    node = nil
-    failedConnects += 1
-    // Each of the node's addresses is tried once before the connection waits.
-    if failedConnects < context.route?.addresses.count ?? 0 { connect() } else { holdOrClose() }
-  }
-
-  private func holdOrClose() {
-    if hold() { return }
-    close(
-      holdEnd > context.now ? .holdLimit : context.route == nil ? .noActiveNode : .connectFailed)
-  }
-
-  /// - Returns: false if the hold is over or full.
-  private func hold() -> Bool {
-    guard holdEnd > context.now else { return false }
-    hasHoldPermit = hasHoldPermit || context.limits.holds.tryAcquire()
-    guard hasHoldPermit else { return false }
-    if heldSince == nil { context.counts.events.add(.held) }
-    heldSince = heldSince ?? context.now
-    enter(.held)
-    return true
-  }
-
-  private func releaseHold() {
-    if exchange(&hasHoldPermit, with: false) { context.limits.holds.release() }
   }
 
   // MARK: Relaying
@@ -285,27 +264,76 @@ final class Relay {
   ///   relayed, since that may be an error response.
   private func pump(from side: Side, isBroken: Bool = false) {
     guard phase == .relaying, let node else { return }
+    let (failure, hasEnded) = transfer(from: side, node, isBroken: isBroken)
+    if isBroken || failure == .source {
+      if side == .node, toNode.bytes + toClient.bytes == 0 {
+        (toNode, toClient) = (Flow(), Flow())
+        return follow(dialer.fail(SystemError("recv", code: ECONNRESET)))
+      }
+      return close(side == .client ? .clientReset : .nodeReset, resets: true)
+    }
+    if failure == .destination { return pump(from: side.other, isBroken: true) }
+    if toNode.state == .finished, toClient.state == .finished { return close(.completed) }
+    guard hasEnded else { return }
+    // Whoever sends the first FIN keeps its port for a minute, in TIME_WAIT.
+    if side == .client, conversation.isBetweenRequests, !isBlocked, !hasInput, node.socket.isFlushed
+    {
+      node.socket.resetOnClose()
+      return close(.completed)
+    }
+    (side == .client ? node : client).socket.shutdownWriting()
+  }
+
+  /// - Returns: with whether the stream has ended in this call.
+  private func transfer(from side: Side, _ node: Peer, isBroken: Bool = false) -> (
+    Flow.Failure?, hasEnded: Bool
+  ) {
+    let (source, destination) = side == .client ? (client, node) : (node, client)
     let before = side == .client ? toNode : toClient
     var flow = before
-    let (source, destination) = side == .client ? (client, node) : (node, client)
-    let failure = flow.pump(from: source, to: destination, context.buffers, passesEnd: !isBroken)
-    if side == .client { toNode = flow } else { toClient = flow }
+    let failure = flow.pump(from: source, to: destination, context.buffers, isBroken: isBroken)
     let count = flow.bytes - before.bytes
-    if count > 0 {
-      context.counts.events.add(side == .client ? .bytesToNode : .bytesToClient, count)
-      lastSpeaker = side
+    if flow.tuning.update(
+      bytes: count, isBlocked: flow.state == .blocked, permits: context.shared.autotuned,
+      now: context.now)
+    {
+      let sizes = flow.tuning.mode == .fixed ? PassthroughSettings.fixedBuffers : nil
+      source.socket.setReceiveBuffer(sizes?.receiveBytes)
+      destination.socket.setSendBuffer(sizes?.sendBytes)
     }
-    if count > 0 || flow.state != before.state { since = context.now }
-    if isBroken || failure == .source {
-      if side == .node, isUntouched {
-        toNode = Flow()
-        return connectFailed(SystemError("recv", code: ECONNRESET))
-      }
-      close(side == .client ? .clientReset : .nodeReset, resets: true)
-    } else if failure == .destination {
-      pump(from: side.other, isBroken: true)
-    } else if toNode.state == .finished, toClient.state == .finished {
-      close(lastSpeaker == nil ? .noData : .completed)
+    if side == .client { toNode = flow } else { toClient = flow }
+    let hasEnded = flow.state == .finished && before.state != .finished
+    if count > 0 || (hasEnded && side == .node) {
+      context.counts.events.add(side == .client ? .bytesToNode : .bytesToClient, count)
+      conversation.record(bytes: count, from: side, now: context.now)
+      if side == .node, let key = fingerprint.take() { context.shared.unanswered.release(key) }
+    }
+    return (failure, hasEnded)
+  }
+
+  private func retireIfDue() {
+    guard phase == .relaying, let time = retirement?.closeTime(conversation, isBlocked: isBlocked),
+      time <= context.now
+    else { return }
+    retire(failover == nil ? .shutdown : .nodeChanged)
+  }
+
+  /// Forwards nothing more to the node, and ends after what the node has sent so far.
+  private func retire(_ end: RelayEnd) {
+    toClient.limit = toClient.bytes + (node?.socket.unreadBytes ?? 0)
+    enter(.flushing(end))
+    flush()
+  }
+
+  /// It lingers while the kernel has unsent bytes: input after a close would make it drop them.
+  private func flush() {
+    guard case .flushing(let end) = phase, let node else { return }
+    let (failure, hasEnded) = transfer(from: .node, node)
+    if failure != nil { return close(end, resets: true) }
+    if hasEnded { client.socket.shutdownWriting() }
+    if client.socket.discard(1 << 20) == .endOfStream { toNode.finish() }
+    if toClient.state == .finished, toNode.state == .finished || client.socket.isFlushed {
+      close(end)
     }
   }
 
@@ -315,10 +343,13 @@ final class Relay {
   ///
   /// - Parameter resets: the streams are cut short, which an orderly close would hide from the peers.
   func close(_ end: RelayEnd, resets: Bool = false) {
-    if case .closed = phase { return }
-    phase = .closed(end)
-    releaseHold()
-    if hasClientPermit { context.limits.connectionsPerClient.release(clientAddress) }
+    guard exchange(&phase, with: .closed) != .closed else { return }
+    let shared = context.shared
+    dialer.releaseHold()
+    toNode.tuning.release(shared.autotuned)
+    toClient.tuning.release(shared.autotuned)
+    if let fingerprint { shared.unanswered.release(fingerprint) }
+    if hasClientPermit { shared.limits.connectionsPerClient.release(clientAddress) }
     for (peer, incoming) in [(client, toClient), (node, toNode)] {
       // A reset would discard the rest of a complete stream. The kernel sends that, but not for ever.
       if resets, incoming.state != .finished {
@@ -328,5 +359,19 @@ final class Relay {
       }
     }
     context.closed(self, end)
+  }
+}
+
+/// What the first bytes of a connection show.
+private struct Opening {
+  let isTLS: Bool
+  /// The same each time that these bytes pass. A ClientHello has random bytes among its first 64.
+  /// Of a PROXY header only the signature counts, because each hop adds another one.
+  let fingerprint: Int
+
+  init(_ bytes: Span<UInt8>) {
+    let start = bytes.indices.prefix(64).map { bytes[$0] }
+    let isProxied = start.starts(with: "PROXY ".utf8) || start.starts(with: "\r\n\r\n\0".utf8)
+    (isTLS, fingerprint) = (start.first == 0x16, isProxied ? 0 : start.hashValue)
   }
 }

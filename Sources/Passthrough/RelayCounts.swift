@@ -9,6 +9,11 @@ enum RelayEnd: String, CaseIterable, Sendable {
   case noData = "no_data"
   case clientReset = "client_reset"
   case nodeReset = "node_reset"
+  case handshakeTimeout = "handshake_timeout"
+  /// Idle, and a new connection needed its slot.
+  case evicted
+  /// The node's address seems to lead back to this port.
+  case loop
   case idleTimeout = "idle_timeout"
   /// `--hold` has passed without an active node, or with one that accepts no connection.
   case noActiveNode = "no_active_node"
@@ -19,8 +24,10 @@ enum RelayEnd: String, CaseIterable, Sendable {
   case proxyHeader = "proxy_header"
   /// Retired, because its node is no longer the active one.
   case nodeChanged = "node_changed"
-  /// Retired by a drain or a stop.
+  /// Retired by a stop.
   case shutdown
+  /// Closed by a stop as the client began its next request, which was not forwarded.
+  case requestRefused = "request_refused"
   case shutdownTimeout = "shutdown_timeout"
   case internalError = "internal_error"
 }
@@ -60,11 +67,12 @@ extension [RelayCounts] {
     ]
   }
 
-  var traffic: Traffic.Passthrough {
+  func traffic(limit: Int) -> Traffic.Passthrough {
     let (open, closed) = (map(\.open), map(\.closed))
     return Traffic.Passthrough(
       connections: Int(RelayCounts.State.allCases.map(open.sum).reduce(0, +)),
-      held: Int(open.sum(.held)), accepted: UInt64(map(\.events).sum(.accepted)),
-      unserved: UInt64([.noActiveNode, .connectFailed, .holdLimit].map(closed.sum).reduce(0, +)))
+      held: Int(open.sum(.held)), limit: limit, accepted: UInt64(map(\.events).sum(.accepted)),
+      unserved: UInt64(
+        [.noActiveNode, .connectFailed, .holdLimit, .loop].map(closed.sum).reduce(0, +)))
   }
 }

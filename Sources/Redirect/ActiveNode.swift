@@ -27,6 +27,15 @@ package struct Route: Equatable, Sendable {
   }
 }
 
+/// All that the passthrough port needs to know, at one moment.
+package struct RouteTable: Sendable {
+  package let destination: Destination
+  /// Nil while no node is active, or its addresses are unknown.
+  package let route: Route?
+  /// By `host:port`.
+  package let states: [String: NodeState]
+}
+
 /// Where clients are sent. Scheme, host and port are valid, and can be written into a response as
 /// they are.
 package struct RedirectTarget: Hashable, Sendable {
@@ -120,8 +129,6 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var routeError: String?
   /// Whether a node is probed before it becomes the target.
   package let isVerified: Bool
-
-  var sealedNodes: Set<String> { Set(nodes.filter { $0.state == .sealed }.map(\.address)) }
 
   /// The most bytes of `lastError`.
   package static let errorBytesMax = 256

@@ -81,11 +81,15 @@ package final class ActiveNodeCell: Sendable {
     return isNew
   }
 
-  /// Nil while no node is active.
-  package var route: Route? { snapshots.withLock { $0.current.node == nil ? nil : $0.route } }
-
-  /// As `host:port`.
-  package var sealedNodes: Set<String> { snapshots.withLock { $0.said.status }.sealedNodes }
+  package var routes: RouteTable {
+    snapshots.withLock { snapshots in
+      let states = snapshots.said.status.nodes.map { ($0.address, $0.state) }
+      return RouteTable(
+        destination: snapshots.destination,
+        route: snapshots.current.node == nil ? nil : snapshots.route,
+        states: Dictionary(states) { first, _ in first })
+    }
+  }
 
   /// Updates the status of discovery. The active node stays as it is.
   package func report(_ status: DiscoveryStatus) {
@@ -94,7 +98,7 @@ package final class ActiveNodeCell: Sendable {
       snapshots.shown?.status.lastKnown = status.lastKnown
       return exchange(&snapshots.said.status, with: status)
     }
-    if old.nodes != status.nodes, old.sealedNodes != status.sealedNodes { wakeObservers() }
+    if !old.nodes.elementsEqual(status.nodes, by: { $0.state == $1.state }) { wakeObservers() }
   }
 
   /// Overrides the status while its thread hangs and cannot do so itself. It does nothing if that
@@ -136,8 +140,8 @@ package final class ActiveNodeCell: Sendable {
     }
   }
 
-  /// Calls `observer` after each change of the destination, its route or `sealedNodes`, on the
-  /// publisher's thread and without any lock held. It is meant for wakeups.
+  /// Calls `observer` after each change of `routes`, on the publisher's thread and without any lock
+  /// held. It is meant for wakeups.
   package func observe(_ observer: @escaping @Sendable () -> Void) {
     observers.withLock { $0.append(observer) }
   }

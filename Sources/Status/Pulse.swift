@@ -13,8 +13,6 @@ package struct Pulse: Sendable {
   private(set) var hasFailedReload = false
   /// Warnings about the TLS files in use.
   private(set) var flaws: [TLSWarning] = []
-  /// Shutdown has begun. Unlike a drain, it cannot be cancelled.
-  package var isStopping = false
   /// Client traffic over the last minute.
   private(set) var traffic: TrafficHistory
 

@@ -91,6 +91,7 @@ extension StatusReport {
       json.open("{", key: "passthrough")
       json.member("open", Int64(relay.connections))
       json.member("held", Int64(relay.held))
+      json.member("max", Int64(relay.limit))
       json.member("total", Int64(clamping: relay.accepted))
       json.close("}")
     }

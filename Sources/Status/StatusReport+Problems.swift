@@ -69,6 +69,12 @@ extension StatusReport {
     if open * 10 >= setup.connectionsMax * 9 {
       let text = "Near the connection limit: \(open) of \(setup.connectionsMax)"
       found.append(Problem(severity: .warning, text: text))
+    } else if let relay = pulse.traffic.latest.passthrough,
+      relay.connections * 10 >= relay.limit * 9
+    {
+      let text =
+        "Near the passthrough port's connection limit: \(relay.connections) of \(relay.limit)"
+      found.append(Problem(severity: .warning, text: text))
     }
     return found
   }

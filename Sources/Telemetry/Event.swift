@@ -26,6 +26,7 @@ package enum Event: String, CaseIterable, Sendable {
   case access
   case passthrough
   case passthroughConnectFailed = "passthrough_connect_failed"
+  case passthroughLoop = "passthrough_loop"
   case passthroughUnroutable = "passthrough_unroutable"
   case connectionClosed = "connection_closed"
   case tlsFailed = "tls_failed"
@@ -34,6 +35,7 @@ package enum Event: String, CaseIterable, Sendable {
   case proxyHeaderRefused = "proxy_header_refused"
   case proxySourceRefused = "proxy_source_refused"
   case acceptFailed = "accept_failed"
+  case connectionLimitReached = "connection_limit_reached"
   case connectionFailed = "connection_failed"
   case listenerFailed = "listener_failed"
   case overloadStarted = "overload_started"

@@ -26,14 +26,14 @@ package struct Traffic: Equatable, Sendable {
     /// Open now, and of these the ones that wait for an active node.
     package let connections: Int
     package let held: Int
+    package let limit: Int
     /// Since the start: all connections, and those that were closed without reaching a node.
     package let accepted: UInt64
     package let unserved: UInt64
 
-    package init(connections: Int, held: Int, accepted: UInt64, unserved: UInt64) {
-      (self.connections, self.held, self.accepted, self.unserved) = (
-        connections, held, accepted, unserved
-      )
+    package init(connections: Int, held: Int, limit: Int, accepted: UInt64, unserved: UInt64) {
+      (self.connections, self.held, self.limit) = (connections, held, limit)
+      (self.accepted, self.unserved) = (accepted, unserved)
     }
   }
 

@@ -1,5 +1,6 @@
 import HTTP1
 import Redirect
+import Serving
 import Status
 import Sys
 import Telemetry
@@ -8,6 +9,8 @@ import Testing
 @testable import Daemon
 
 struct AdminResponderTests {
+  private let lifecycle = Lifecycle(log: .silent)
+
   /// The status of the response to one request, while no node is active.
   private func status(
     _ request: String, fields: String = "Host: localhost", on host: String = "127.0.0.1",
@@ -15,7 +18,7 @@ struct AdminResponderTests {
   ) throws -> Int? {
     let metrics = MetricsRegistry()
     let sources = AdminResponder.Sources(
-      metrics: metrics, pulse: Published(Pulse(since: .now())), wantsDrain: Published(false),
+      metrics: metrics, pulse: Published(Pulse(since: .now())), lifecycle: lifecycle,
       contexts: nil,
       outboundCertificates: OutboundCertificates(
         [], log: .silent, logWriter: try LogWriter(descriptor: 2, style: .plain, format: .logfmt),
@@ -56,6 +59,13 @@ struct AdminResponderTests {
   @Test(arguments: [("example.com", 421), ("LOCALHOST:1", 200), ("[::1]:1", 200)])
   func aLoopbackListenerRejectsDNSRebinding(host: String, expected: Int) throws {
     #expect(try status("GET /livez", fields: "Host: \(host)") == expected)
+  }
+
+  @Test func aDrainAppliesBeforeItsResponse() throws {
+    #expect(try status("POST /drain") == 200 && lifecycle.isDraining)
+    #expect(try status("POST /undrain") == 200 && !lifecycle.isDraining)
+    lifecycle.shutDown(now: .now())
+    #expect(try status("POST /undrain") == 409 && lifecycle.isDraining)
   }
 
   @Test func aDrainNeedsLoopbackAndNoBrowser() throws {

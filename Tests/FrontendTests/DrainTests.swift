@@ -4,6 +4,7 @@ import Synchronization
 import Testing
 
 @testable import Frontend
+@testable import Serving
 
 /// Tests over which time a drain closes idle connections.
 struct DrainTests {
@@ -21,7 +22,7 @@ struct DrainTests {
     for client in clients { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
     #expect(fixture.worker.connections.count(.idle) == 10)
     for _ in 0..<200 { fixture.worker.context.drain.noteFullHandshake(cost: handshakeCost) }
-    fixture.state.stage = .stopping
+    fixture.lifecycle.enter(.stopping(deadline: .zero))
     fixture.control.wakeup.signal()
     try fixture.worker.iterate(waiting: 60_000)
     return (fixture, clients)
@@ -32,7 +33,7 @@ struct DrainTests {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let client = try Client(fixture)
     for isDraining in [false, true] {
-      fixture.state.setDraining(isDraining)
+      fixture.lifecycle.setDraining(isDraining, now: .zero)
       #expect(try client.ask().hasPrefix("HTTP/1.1 200"))
       #expect(fixture.worker.connections.count(.idle) == (isDraining ? 0 : 1))
     }
@@ -45,7 +46,7 @@ struct DrainTests {
     let clients = try (0..<10).map { _ in try Client(fixture) }
     for client in clients { _ = try client.ask() }
     worker.context.drain.noteFullHandshake(cost: .milliseconds(20))
-    fixture.state.setDraining(true)
+    fixture.lifecycle.setDraining(true, now: .zero)
     for client in clients { _ = try client.ask() }
     #expect(worker.connections.count(.idle) == 7)
     clock.advance(.milliseconds(81))
@@ -126,7 +127,7 @@ struct DrainTests {
   @Test func aRequestThatALateWorkerHasNotSeenIsAnswered() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let (worker, client) = (fixture.worker, try Greeter(fixture))
-    fixture.state.stage = .forceClosing
+    fixture.lifecycle.enter(.forceClosing)
     fixture.control.wakeup.signal()
     try client.send(Array("GET /ok HTTP/1.1\r\nHost: a\r\n\r\n".utf8))
     while !client.connection.transport.hasUnreadBytes { sched_yield() }
@@ -137,11 +138,11 @@ struct DrainTests {
   @Test func whenTheTimeIsOverThePortClosesThoughAnotherWorkerHangs() throws {
     let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
     let worker = fixture.worker
-    fixture.state.stage = .forceClosing
+    fixture.lifecycle.enter(.forceClosing)
     fixture.control.wakeup.signal()
     try worker.iterate(waiting: 60_000)
     // A socket that no longer listens is readable.
-    #expect(fixture.listener.isReadable && fixture.group.shutdown.unaccepted == 0)
+    #expect(fixture.listener.isReadable && fixture.group.loops.shutdown.unaccepted == 0)
   }
 
   /// - Parameter isInTime: a place comes free before the drain is over.
@@ -153,10 +154,10 @@ struct DrainTests {
     let slow = try Greeter(fixture)
     try slow.send(Array("G".utf8))
     let waiting = try Client(fixture)
-    while !worker.context.capacity.isSaturated { try worker.iterate(waiting: 60_000) }
-    for stage in [FrontendState.Stage.stopping] + (isInTime ? [] : [.forceClosing]) {
+    while !worker.context.capacity.slots.isSaturated { try worker.iterate(waiting: 60_000) }
+    for stage in [Lifecycle.Stage.stopping(deadline: .zero)] + (isInTime ? [] : [.forceClosing]) {
       #expect(!worker.acceptor.isStopped)
-      fixture.state.stage = stage
+      fixture.lifecycle.enter(stage)
       fixture.control.wakeup.signal()
       try worker.iterate(waiting: 60_000)
     }
@@ -166,7 +167,8 @@ struct DrainTests {
       clock.advance(.milliseconds(100))
       try worker.iterate(waiting: 0)
     }
-    #expect(worker.acceptor.isStopped && fixture.group.shutdown.unaccepted == (isInTime ? 0 : 1))
+    #expect(
+      worker.acceptor.isStopped && fixture.group.loops.shutdown.unaccepted == (isInTime ? 0 : 1))
   }
 
   @Test func noRequestIsClosedForRoomWhenNobodyIsAcceptedAnyMore() throws {
@@ -174,11 +176,11 @@ struct DrainTests {
     let worker = fixture.worker
     let slow = try Greeter(fixture)
     try slow.send(Array("G".utf8))
-    fixture.state.stage = .stopping
+    fixture.lifecycle.enter(.stopping(deadline: .zero))
     fixture.control.wakeup.signal()
     try worker.iterate(waiting: 60_000)
     clock.advance(.seconds(2))
-    worker.context.capacity.beginSaturation()
+    worker.context.capacity.slots.beginSaturation()
     try worker.iterate(waiting: 60_000)
     #expect(worker.acceptor.isStopped && slow.end == nil)
   }
@@ -186,13 +188,13 @@ struct DrainTests {
   @Test(arguments: [true, false]) func onlyTheLastWorkerClosesThePort(isLast: Bool) throws {
     let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
     let worker = fixture.worker
-    if isLast { fixture.group.shutdown.workerIsReady(backlog: 0) }
+    if isLast { fixture.group.loops.shutdown.loopIsReady(backlog: 0) }
     worker.acceptor.stop(into: worker)
     // A socket that no longer listens is readable.
     #expect(worker.acceptor.isStopped == isLast && fixture.listener.isReadable == isLast)
     if isLast { return }
     // The other worker has closed it, and this one does not wait for its next look.
-    #expect(fixture.group.shutdown.close(backlog: 0))
+    #expect(fixture.group.loops.shutdown.close(backlog: 0))
     try worker.iterate(waiting: 0)
     #expect(worker.acceptor.isStopped)
   }

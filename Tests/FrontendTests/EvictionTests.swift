@@ -3,6 +3,7 @@ import Sys
 import Testing
 
 @testable import Frontend
+@testable import Serving
 
 struct EvictionPolicyTests {
   @Test(arguments: [
@@ -41,11 +42,12 @@ struct EvictionTests {
     let fixture = try fixture()
     let clients = try fill(fixture)
     let new = try fixture.connect()
-    while !fixture.group.capacity.isSaturated { try fixture.worker.iterate(waiting: 60_000) }
+    while !fixture.group.capacity.slots.isSaturated { try fixture.worker.iterate(waiting: 60_000) }
     #expect(clients.allSatisfy { $0.end == nil })
     clock.advance(.seconds(1))
     #expect(try fixture.ask(new, "/ok").hasPrefix("HTTP/1.1 200"))
-    #expect(clients.map(\.end) == [.evicted, nil, nil] && !fixture.group.capacity.isSaturated)
+    #expect(
+      clients.map(\.end) == [.evicted, nil, nil] && !fixture.group.capacity.slots.isSaturated)
   }
 
   @Test func aConnectionWithUnreadInputIsNotStalled() throws {

@@ -3,6 +3,7 @@ import Sys
 import Testing
 
 @testable import Frontend
+@testable import Serving
 
 /// Tests that a broken invariant closes only the connection on which it occurs.
 struct FaultTests {

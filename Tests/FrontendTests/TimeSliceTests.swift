@@ -4,6 +4,7 @@ import Sys
 import Testing
 
 @testable import Frontend
+@testable import Serving
 
 /// Tests how much one connection may do in a turn of the loop, and when a held request is tried
 /// again.

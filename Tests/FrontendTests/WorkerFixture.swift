@@ -6,6 +6,7 @@ import Telemetry
 import Testing
 
 @testable import Frontend
+@testable import Serving
 
 /// A worker with one listener, by default for plain HTTP, and its clients. The test runs its turns.
 final class WorkerFixture {
@@ -17,9 +18,10 @@ final class WorkerFixture {
   let writer: LogWriter
   let listener: ListeningSocket
   let group: WorkerGroup
-  let state = FrontendState()
+  let lifecycle = Lifecycle(log: .silent)
+  var state: FrontendState { group.state }
   let responder: any Responder
-  var control: WorkerControl { group.controls[0] }
+  var control: LoopControl { group.loops.controls[0] }
 
   /// - Parameters:
   ///   - faults: must not trap if the test checks what happens after a fault.
@@ -46,8 +48,8 @@ final class WorkerFixture {
       ],
       workers: workers, limits: limits, accessLog: .off,
       log: .lines(writer, level: .error), logWriter: writer)
-    group = try WorkerGroup(configuration)
-    worker = try Worker(group, control: group.controls[0], state: state, time: time, faults: faults)
+    group = try WorkerGroup(configuration, FrontendState(lifecycle))
+    worker = try Worker(group, index: 0, time: time, faults: faults)
   }
 
   /// Connects a client, from any address of the loopback interface.

@@ -5,25 +5,24 @@ import Telemetry
 import Testing
 
 @testable import Frontend
+@testable import Serving
 
 struct WorkerPoolTests {
-  @Test func aWorkerThatCannotStartEndsThemAll() throws {
-    let socket = try ListeningSocket(
-      binding: SocketAddress(ipv4: 0x7F00_0001, port: 0), dualStack: false, backlog: 1)
-    let listener = Listener(name: .public, socket: socket, security: .plain) { Mute() }
-    let writer = try LogWriter(descriptor: 2, style: .plain)
+  @Test func aWorkerThatCannotStartReportsWhy() throws {
+    let (listener, ended) = (try listener(.public), try Wakeup())
     // The second listener has the same socket, which a poller refuses.
-    let pool = try WorkerPool(
+    let pool = try pool([listener, listener])
+    #expect(pool.groups[0].error == nil)
+    try pool.start(ended: ended)
+    pool.groups[0].join()
+    #expect(pool.groups[0].hasEnded && pool.groups[0].error?.code == EEXIST)
+  }
+
+  private func pool(_ listeners: [Listener]) throws -> WorkerPool {
+    try WorkerPool(
       FrontendConfiguration(
-        listeners: [listener, listener], workers: 2, limits: FrontendLimits(), accessLog: .off,
-        log: .lines(writer, level: .critical), logWriter: writer))
-    #expect(pool.startFailure == nil)
-    try pool.start()
-    let poller = try Poller()
-    try poller.add(pool.finished.fileDescriptor, .read, token: 1)
-    #expect(try poller.wait(milliseconds: 60_000) == 1)
-    pool.join()
-    #expect(pool.startFailure?.code == EEXIST)
+        listeners: listeners, workers: 2, limits: FrontendLimits(), accessLog: .off, log: .silent,
+        logWriter: LogWriter(descriptor: 2, style: .plain)), lifecycle: Lifecycle(log: .silent))
   }
 
   private func listener(_ name: Listener.Name) throws -> Listener {
@@ -33,14 +32,12 @@ struct WorkerPoolTests {
   }
 
   @Test func eachWorkerTellsHowBusyItIs() throws {
-    let pool = try WorkerPool(
-      FrontendConfiguration(
-        listeners: [listener(.public)], workers: 2, limits: FrontendLimits(), accessLog: .off,
-        log: .silent, logWriter: LogWriter(descriptor: 2, style: .plain)))
-    try pool.start()
-    let families = pool.metrics()
-    pool.stop()
-    pool.join()
+    let pool = try pool([listener(.public)])
+    try pool.start(ended: Wakeup())
+    let (group, families) = (pool.groups[0], pool.groups.metrics)
+    group.lifecycle.enter(.forceClosing)
+    group.wake()
+    group.join()
     let busy = try #require(families.first { $0.name == "event_loop_busy_ratio" }).samples
     #expect(busy.map { $0.labels[0].value } == ["worker-0", "worker-1"])
     #expect(busy.allSatisfy { (0...1).contains($0.value) })

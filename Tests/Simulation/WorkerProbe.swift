@@ -1,5 +1,6 @@
 import Glibc
 import ProxyProtocol
+import Serving
 import Sys
 import Telemetry
 
@@ -8,17 +9,17 @@ import Telemetry
 /// Runs a worker turn by turn and reads its state. Only this file uses internals of the frontend.
 final class WorkerProbe {
   private let worker: Worker
-  private let state: FrontendState
-  private let control: WorkerControl
+  private let lifecycle = Lifecycle(log: .silent)
+  private let control: LoopControl
   private let capacity: ConnectionLimits
   private let listeners: [Listener]
   private var lastID: UInt64 = 0
 
   init(_ configuration: FrontendConfiguration, _ clock: HandClock) throws {
     listeners = configuration.listeners
-    let group = try WorkerGroup(configuration)
-    (control, capacity, state) = (group.controls[0], group.capacity, FrontendState())
-    worker = try Worker(group, control: control, state: state, time: clock.source)
+    let group = try WorkerGroup(configuration, FrontendState(lifecycle))
+    (control, capacity) = (group.loops.controls[0], group.capacity)
+    worker = try Worker(group, index: 0, time: clock.source)
   }
 
   /// Sets the buffer sizes that accepted sockets inherit from the listener.
@@ -39,14 +40,14 @@ final class WorkerProbe {
   var isFinished: Bool { worker.isFinished }
   var isDraining: Bool { worker.context.drain.isStopping }
   func drain() {
-    state.stage = .stopping
+    lifecycle.enter(.stopping(deadline: .zero))
     control.wakeup.signal()
   }
   func stop() {
-    state.stage = .forceClosing
+    lifecycle.enter(.forceClosing)
     control.wakeup.signal()
   }
-  func askForRoom() { capacity.beginSaturation() }
+  func askForRoom() { capacity.slots.beginSaturation() }
 
   // MARK: Budgets
 
@@ -70,15 +71,15 @@ final class WorkerProbe {
   var handshakesCounted: Int { capacity.handshakesPerClient.inUse }
   var deadlines: Int { worker.deadlines.count }
 
-  var countedActive: Int { Int(control.counts.levels[.connections]) }
-  var countedHeld: Int { Int(control.counts.levels[.heldRequests]) }
-  var countedAccepted: Int { sum(control.counts.accepted) }
-  var countedClosed: Int { sum(control.counts.closed) }
+  var countedActive: Int { Int(worker.context.counts.levels[.connections]) }
+  var countedHeld: Int { Int(worker.context.counts.levels[.heldRequests]) }
+  var countedAccepted: Int { sum(worker.context.counts.accepted) }
+  var countedClosed: Int { sum(worker.context.counts.closed) }
   var countedRequests: Int {
-    sum(control.counts.redirects) + sum(control.counts.otherResponses)
-      + control.counts.responses.values.reduce(0) { $0 + sum($1) }
+    sum(worker.context.counts.redirects) + sum(worker.context.counts.otherResponses)
+      + worker.context.counts.responses.values.reduce(0) { $0 + sum($1) }
   }
-  var countedFaults: Int { Int(control.counts.events[.internalError]) }
+  var countedFaults: Int { Int(worker.context.counts.events[.internalError]) }
 
   private func sum<Label: CaseIterable>(_ counts: Counters<Label>) -> Int {
     Label.allCases.reduce(0) { $0 + Int(counts[$1]) }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Frontend
 import Passthrough
 import ProxyProtocol
 
@@ -20,12 +21,15 @@ struct PassthroughOptions: ParsableArguments {
 }
 
 extension PassthroughSettings {
-  init(_ options: Options, inbound: ProxyPolicy) {
+  init(_ options: Options, inbound: ProxyPolicy, _ budget: ConnectionBudget) {
     self.init()
+    let spareSlots = max(0, (budget.byMemory ?? 0) - budget.connections)
+    setBudget(connections: budget.connections, spareBytes: spareSlots * budget.bytesEach)
     self.inbound = inbound
     outbound = [.v1: .v1, .v2: .v2][options.passthrough.passthroughProxyProtocol.value]
     idleTimeout = options.passthrough.passthroughIdleTimeout.value
     proxyHeaderTimeout = options.timeouts.proxyHeaderTimeout.value
+    handshakeTimeout = options.timeouts.handshakeTimeout.value
     lingerTimeout = options.timeouts.lingerTimeout.value
     hold = options.failover.effectiveHold.value
     electionTime = options.failover.electionTime

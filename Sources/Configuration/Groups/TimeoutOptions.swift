@@ -7,7 +7,9 @@ struct TimeoutOptions: ParsableArguments {
   @Option("Timeout for a PROXY protocol header.")
   var proxyHeaderTimeout = TimeLimit(defaults.proxyHeader)
 
-  @Option("Timeout for a TLS handshake; it may be queued for six times as long.")
+  @Option(
+    "Timeout for a TLS handshake, which may be queued for six times as long, and for the first "
+      + "byte on the passthrough port.")
   var handshakeTimeout = TimeLimit(defaults.handshake)
 
   @Option("Queueing delay of TLS handshakes above which the newest are served first.")

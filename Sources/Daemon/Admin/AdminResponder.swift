@@ -1,6 +1,7 @@
 import Configuration
 import HTTP1
 import Redirect
+import Serving
 import Status
 import Sys
 import TLS
@@ -13,8 +14,7 @@ final class AdminResponder: Responder {
   struct Sources {
     let metrics: MetricsRegistry
     let pulse: Published<Pulse>
-    /// Written here, for the main thread.
-    let wantsDrain: Published<Bool>
+    let lifecycle: Lifecycle
     /// The TLS contexts for clients; nil where they use plain HTTP.
     let contexts: Published<TLSContext>?
     let outboundCertificates: OutboundCertificates
@@ -128,11 +128,9 @@ final class AdminResponder: Responder {
     guard fields.values(of: "origin").isEmpty else {
       return .error(403, "web pages may not do this")
     }
-    guard path == "/drain" || sources?.pulse.load().isStopping != true else {
+    guard sources?.lifecycle.setDraining(path == "/drain", now: .now()) == true else {
       return .error(409, "the process stops: this drain cannot be ended any more")
     }
-    sources?.wantsDrain.publish(path == "/drain")
-    SignalReader.send(SignalReader.drainRequest)
     return Response(status: 200, body: Array("{}\n".utf8))
   }
 

@@ -1,4 +1,5 @@
 import HTTP1
+import Serving
 import Sys
 
 /// What the connections of one worker may use: the time, limits, buffers and counters. It gives no
@@ -55,7 +56,7 @@ final class ConnectionContext {
   }
 
   /// New clients are waiting, in the handshake queue or in the kernel's backlog.
-  var isOverloaded: Bool { isCongested || capacity.isSaturated }
+  var isOverloaded: Bool { isCongested || capacity.slots.isSaturated }
 }
 
 /// A listener, with one worker's responder for it.

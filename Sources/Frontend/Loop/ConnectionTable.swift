@@ -1,3 +1,4 @@
+import Serving
 import Sys
 
 /// The connections of one worker, by slot and by state.
@@ -25,7 +26,7 @@ final class ConnectionTable {
 
   private var slots: [Slot] = []
   private var freeSlots: [Int] = []
-  private var lists = SlotLists<List>()
+  private var lists = SlotLists(lists: List.allCases.count)
   private(set) var count = 0
 
   /// Adds the connection that `make` creates for a free slot and its poller token.
@@ -63,9 +64,11 @@ final class ConnectionTable {
   var all: [Connection] { slots.compactMap(\.connection) }
 
   /// The tokens of a list, the oldest first.
-  func tokens(_ list: List) -> [UInt64] { lists.slots(list).compactMap { find(slot: $0)?.token } }
+  func tokens(_ list: List) -> [UInt64] {
+    lists.slots(list.rawValue).compactMap { find(slot: $0)?.token }
+  }
 
-  func count(_ list: List) -> Int { lists.count(list) }
+  func count(_ list: List) -> Int { lists.count(list.rawValue) }
   var heldCount: Int { count(.held) + count(.heldHalfClosed) }
 
   /// Moves a connection to the list and position that its state calls for.
@@ -74,13 +77,9 @@ final class ConnectionTable {
   ///   that a ClientHello sent byte by byte cannot hide behind newer connections.
   func update(_ connection: Connection, stalledBefore: MonotonicTime) {
     let (slot, time) = (connection.slot, connection.lastProgress)
-    guard let list = Self.list(of: connection) else { return lists.remove(slot) }
+    guard let list = Self.list(of: connection)?.rawValue else { return lists.remove(slot) }
     if lists.list(of: slot) == list, lists.time(of: slot) == time { return }
-    if time < stalledBefore {
-      lists.prepend(slot, to: list, time: time)
-    } else {
-      lists.append(slot, to: list, time: time)
-    }
+    lists.move(slot, to: list, time: time, asOldest: time < stalledBefore)
   }
 
   static func list(of connection: Connection) -> List? {
@@ -97,7 +96,7 @@ final class ConnectionTable {
   /// the worker is late.
   var longestStalled: Connection? {
     [List.idle, .handshaking, .active].compactMap { list in
-      lists.slots(list).prefix(Self.searchLength).compactMap(find(slot:))
+      lists.slots(list.rawValue).prefix(Self.searchLength).compactMap(find(slot:))
         .first { !$0.hasPendingInput }
     }.min { $0.lastProgress < $1.lastProgress }
   }

@@ -1,4 +1,5 @@
 import HTTP1
+import Serving
 import Sys
 
 /// An event loop on its own thread: it polls, dispatches events to connections, and runs timers.
@@ -21,22 +22,19 @@ final class Worker: ConnectionSink {
 
   private let endpoints: [Endpoint]
   private let state: FrontendState
-  private let control: WorkerControl
+  private let control: LoopControl
   private let time: TimeSource
   private var overloadLog: OverloadLog
   private var expired: [Int] = []
 
   /// - Throws: the error of epoll if a listener cannot be polled.
   init(
-    _ group: WorkerGroup, control: WorkerControl, state: FrontendState, time: TimeSource = .system,
-    faults: Faults = Faults()
+    _ group: WorkerGroup, index: Int, time: TimeSource = .system, faults: Faults = Faults()
   ) throws(SystemError) {
     let configuration = group.configuration
-    self.state = state
-    self.control = control
-    self.time = time
+    (state, control, self.time) = (group.state, group.loops.controls[index], time)
     context = ConnectionContext(
-      configuration, capacity: group.capacity, counts: control.counts, state: state,
+      configuration, capacity: group.capacity, counts: group.counts[index], state: state,
       faults: faults, now: time.now())
     endpoints = configuration.listeners.map { Endpoint($0) }
     deadlines = DeadlineQueue(now: context.now)
@@ -45,22 +43,21 @@ final class Worker: ConnectionSink {
     poller = try Poller()
     try poller.add(control.wakeup.fileDescriptor, .read, token: Self.wakeupToken)
     acceptor = try Acceptor(
-      configuration.listeners, poller: poller, shutdown: group.shutdown, context: context)
+      group.loops, control: control, poller: poller, batch: configuration.limits.budget.accepts,
+      pausesAtLimit: configuration.limits.timeouts.evictionGrace > .zero)
   }
 
   // MARK: The loop
 
   /// Runs the loop until the worker has stopped and its last connection is closed.
-  func run() {
-    do {
-      while !isFinished { try iterate(waiting: waitMilliseconds) }
-    } catch {
-      // epoll_wait fails only because of a bug: a wrong descriptor or a wrong pointer.
-      preconditionFailure("a worker cannot wait for events: \(error)")
+  func run() throws(SystemError) {
+    while !isFinished {
+      try iterate(waiting: hasWork ? 0 : acceptor.sleepMilliseconds(deadlines, now: now))
     }
     overloadLog.finish(shed: context.counts.shedHandshakes)
   }
 
+  var now: MonotonicTime { context.now }
   var isFinished: Bool { acceptor.isStopped && connections.count == 0 }
 
   /// There is work that no event will report.
@@ -86,15 +83,6 @@ final class Worker: ConnectionSink {
     publishCounts()
   }
 
-  private var waitMilliseconds: Int32 {
-    if hasWork { return 0 }
-    let sleep = deadlines.sleepMilliseconds(now: context.now)
-    guard let timer = acceptor.nextTimer.map({ ($0 - context.now).pollMilliseconds }) else {
-      return sleep
-    }
-    return sleep < 0 ? timer : min(sleep, timer)
-  }
-
   private func dispatch(_ event: PollEvent) {
     if event.token == Self.wakeupToken {
       wake()
@@ -107,14 +95,11 @@ final class Worker: ConnectionSink {
   }
 
   private func wake() {
-    control.wakeup.clear()
-    control.beat()
-    if control.takePublication() {
+    if control.acknowledge() {
       retries = (connections.tokens(.held) + connections.tokens(.heldHalfClosed))[...]
     }
     acceptor.relieveSaturation(into: self)
-    context.capacity.serveEvictionRequest(evict)
-    switch state.stage {
+    switch state.lifecycle.stage {
     case .running, .draining: break
     case .stopping: beginStop()
     case .forceClosing: forceClose()
@@ -269,7 +254,6 @@ final class Worker: ConnectionSink {
   private func remove(_ connection: Connection) {
     guard connections.remove(connection) else { return }
     deadlines.clear(connection.slot)
-    context.capacity.slots.release()
     acceptor.connectionClosed()
   }
 

@@ -1,4 +1,3 @@
-import Glibc
 import ProxyProtocol
 import Sys
 import TLS
@@ -11,7 +10,6 @@ final class ConnectionLog {
   /// Asking `log` for its level would copy its handler, for each connection.
   private let isDebug: Bool
   private var proxyLimiter = LogLimiter()
-  private var listenerLimiter = LogLimiter()
   private(set) var reportedFaults: Set<String> = []
 
   init(_ log: Log) {
@@ -33,23 +31,6 @@ final class ConnectionLog {
     log.warning(
       .proxySourceRefused, "connection refused: its address is not in --proxy-protocol-from",
       metadata: ["peer": "\(peer.address)", "suppressed": "\(suppressed)"])
-  }
-
-  func acceptFailed(_ error: SystemError, now: MonotonicTime) {
-    guard let suppressed = listenerLimiter.permit(now) else { return }
-    log.warning(
-      .acceptFailed,
-      error.code == EMFILE
-        ? "cannot accept connections; raise LimitNOFILE or lower --max-connections"
-        : "cannot accept connections; retrying",
-      metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
-  }
-
-  func listenerFailed(_ error: SystemError, now: MonotonicTime) {
-    guard let suppressed = listenerLimiter.permit(now) else { return }
-    log.error(
-      .listenerFailed, "cannot poll a listening socket; retrying",
-      metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
   }
 
   func connectionFailed(_ message: Log.Message, _ error: some Error) {

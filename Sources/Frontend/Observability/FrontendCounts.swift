@@ -7,10 +7,6 @@ import Telemetry
 final class FrontendCounts: Sendable {
   /// Events that are counted without a further label.
   enum Event: CaseIterable {
-    /// A connection arrived when the limit of connections was reached.
-    case limitReached
-    case acceptPause
-    case acceptError
     /// A connection came from an address that may not send a PROXY header.
     case refusedProxySource
     /// A request began to wait for an active node.

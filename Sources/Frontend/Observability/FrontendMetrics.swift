@@ -9,8 +9,7 @@ extension Counters where Label: CaseIterable {
 
 extension [FrontendCounts] {
   /// The sums for the status page.
-  var traffic: Traffic {
-    var traffic = Traffic()
+  func add(to traffic: inout Traffic) {
     for counts in self {
       traffic.connections += Int(counts.levels[.connections])
       traffic.heldRequests += Int(counts.levels[.heldRequests])
@@ -22,7 +21,6 @@ extension [FrontendCounts] {
       traffic.handshakes += counts.handshakes.total
       traffic.shed += counts.shedHandshakes
     }
-    return traffic
   }
 
   /// The open connections of a listener's workers, by state.
@@ -43,7 +41,7 @@ extension [FrontendCounts] {
   /// All metric families, summed over the workers.
   ///
   /// - Parameter listeners: the names that are in use.
-  func families(listeners: Set<Listener.Name>, log: LogWriter) -> [MetricFamily] {
+  func families(listeners: [Listener.Name], log: LogWriter) -> [MetricFamily] {
     connectionFamilies(listeners) + requestFamilies + handshakeFamilies + [
       MetricFamily(
         "proxy_protocol_headers_total", .counter,
@@ -77,33 +75,24 @@ extension [FrontendCounts] {
     MetricSample(map(\.levels).sum(level))
   }
 
-  private func connectionFamilies(_ listeners: Set<Listener.Name>) -> [MetricFamily] {
+  private func connectionFamilies(_ listeners: [Listener.Name]) -> [MetricFamily] {
     let closed = map(\.closed)
     return [
       MetricFamily(
         "connections_accepted_total", .counter, help: "Connections accepted.",
-        Listener.Name.allCases.filter(listeners.contains).map { name in
+        listeners.map { name in
           MetricSample(map(\.accepted).sum(name), [("listener", name.rawValue)])
         }),
       MetricFamily(
         "connections_rejected_total", .counter,
         help: "Connections refused, by reason; for the limit, how often none could be accepted.",
         [
-          sample(.limitReached, [("reason", "limit")]),
           sample(.refusedProxySource, [("reason", "proxy_source")]),
           MetricSample(closed.sum(.addressLimit), [("reason", "address_limit")]),
         ]),
       MetricFamily(
         "connections_closed_total", .counter, help: "Connections closed, by reason.",
         closed.samples { [("reason", $0.rawValue)] }),
-      MetricFamily(
-        "accept_pauses_total", .counter,
-        help: "Times that a worker paused accepting, at the connection limit or after an error.",
-        [sample(.acceptPause)]),
-      MetricFamily(
-        "accept_errors_total", .counter,
-        help: "Times that accept(2) failed, as when file descriptors or memory ran out.",
-        [sample(.acceptError)]),
     ]
   }
 

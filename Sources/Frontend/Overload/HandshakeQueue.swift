@@ -1,3 +1,4 @@
+import Serving
 import Sys
 
 /// The TLS handshakes of one worker that have input and wait for CPU time, by connection slot.
@@ -21,7 +22,7 @@ struct HandshakeQueue {
   }
 
   private let delayTarget: Duration
-  private var lanes = SlotLists<Lane>()
+  private var lanes = SlotLists(lists: Lane.allCases.count)
   private var turn = 0
   /// Since when the order is LIFO; nil while it is FIFO.
   private(set) var congestedSince: MonotonicTime?
@@ -45,7 +46,7 @@ struct HandshakeQueue {
       case (.healthChecker, true), (.light, true): .lightStarted
       case (.heavy, true): .heavyStarted
       }
-    lanes.append(slot, to: lane, time: now)
+    lanes.move(slot, to: lane.rawValue, time: now)
   }
 
   mutating func remove(_ slot: Int) {
@@ -59,19 +60,22 @@ struct HandshakeQueue {
       congestedSince = now
     }
     turn = (turn + 1) % (Self.lightTurnsPerHeavy + 1)
-    let light = lanes.oldest(.lightStarted) ?? next(in: .healthChecker) ?? next(in: .light)
-    let heavy = lanes.oldest(.heavyStarted) ?? next(in: .heavy)
+    let light = oldest(.lightStarted) ?? next(in: .healthChecker) ?? next(in: .light)
+    let heavy = oldest(.heavyStarted) ?? next(in: .heavy)
     guard let slot = turn == 0 ? heavy ?? light : light ?? heavy else { return nil }
     remove(slot)
     return slot
   }
 
   /// The ClientHello that is least likely to be served: the oldest, of a heavy client if possible.
-  var leastPromising: Int? { lanes.oldest(.heavy) ?? lanes.oldest(.light) }
+  var leastPromising: Int? { oldest(.heavy) ?? oldest(.light) }
 
-  private func next(in lane: Lane) -> Int? { isCongested ? lanes.newest(lane) : lanes.oldest(lane) }
+  private func next(in lane: Lane) -> Int? {
+    isCongested ? lanes.newest(lane.rawValue) : oldest(lane)
+  }
+  private func oldest(_ lane: Lane) -> Int? { lanes.oldest(lane.rawValue) }
 
   private func isLate(_ lane: Lane, _ now: MonotonicTime) -> Bool {
-    lanes.oldest(lane).map { now - lanes.time(of: $0) > delayTarget } ?? false
+    oldest(lane).map { now - lanes.time(of: $0) > delayTarget } ?? false
   }
 }

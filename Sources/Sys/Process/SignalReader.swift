@@ -56,15 +56,8 @@ package final class SignalReader: Sendable {
   /// library keeps the first real-time signals for itself (signal(7)).
   package static let drain = __libc_current_sigrtmin() + 1
   package static let undrain = __libc_current_sigrtmin() + 2
-  /// Notifies the main thread of a request to drain or undrain. The two signals above would not
-  /// keep their order: of those that wait, the kernel delivers the lower one first.
-  package static let drainRequest = __libc_current_sigrtmin() + 3
-
-  /// Sends a signal to this process, as kill(2) in another one does.
-  package static func send(_ signal: Int32) {
-    // This cannot fail: the signal is valid, and a process may signal itself.
-    _ = kill(getpid(), signal)
-  }
+  /// SIGRTMIN+3 has no effect. Earlier releases used it internally, so it must not end the process.
+  package static let ignored = __libc_current_sigrtmin() + 3
 
   /// Waits for the next signal and returns its number.
   ///

@@ -65,7 +65,7 @@ package final class ListeningSocket: Sendable {
     let flags = try systemCall("fcntl") { fcntl(descriptor.rawValue, F_GETFL) }
     _ = try systemCall("fcntl") { fcntl(descriptor.rawValue, F_SETFL, flags | O_NONBLOCK) }
     if activated.address?.family != .unix {
-      try Self.prepareConnections(of: descriptor.rawValue, buffers)
+      try Self.prepareConnections(of: descriptor.rawValue, buffers, isNew: false)
       // A socket filter outlives the process that attached it, and would drop our connections.
       try? setOption(descriptor.rawValue, SOL_SOCKET, SO_DETACH_FILTER, 0)
     }
@@ -82,16 +82,14 @@ package final class ListeningSocket: Sendable {
   /// Sets the options that accepted sockets inherit: responses are sent at once, and the kernel
   /// finds dead peers.
   static func prepareConnections(
-    of fd: Int32, _ buffers: SocketBuffers?
+    of fd: Int32, _ buffers: SocketBuffers?, isNew: Bool = true
   ) throws(SystemError) {
     try setOption(fd, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
     try setOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1)
     // Treats a byte that was sent as urgent like any other byte of the stream.
     try setOption(fd, SOL_SOCKET, SO_OOBINLINE, 1)
     try setOption(fd, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 60)
-    guard let buffers else { return }
-    try setOption(fd, SOL_SOCKET, SO_SNDBUF, Int32(clamping: buffers.sendBytes / 2))
-    try setOption(fd, SOL_SOCKET, SO_RCVBUF, Int32(clamping: buffers.receiveBytes / 2))
+    try buffers.apply(to: fd, isNew: isNew)
   }
 
   /// Borrowed, for a poller.

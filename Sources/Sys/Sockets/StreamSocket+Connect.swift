@@ -6,11 +6,11 @@ extension StreamSocket {
   /// or failed.
   ///
   /// - Throws: the error of the call that failed, such as connect(2) with ENETUNREACH.
-  package init(connectingTo address: SocketAddress, buffers: SocketBuffers) throws(SystemError) {
+  package init(connectingTo address: SocketAddress) throws(SystemError) {
     let domain = address.family == .ipv4 ? AF_INET : AF_INET6
     let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
     let descriptor = FileDescriptor(owning: try systemCall("socket") { socket(domain, type, 0) })
-    try ListeningSocket.prepareConnections(of: descriptor.rawValue, buffers)
+    try ListeningSocket.prepareConnections(of: descriptor.rawValue, nil)
     // The pointer is used only during the call.
     unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
       if unsafe connect(descriptor.rawValue, pointer, length) == 0 { return }

@@ -1,21 +1,6 @@
 import CLinux
 import Glibc
 
-/// What the kernel may buffer for one connection, in bytes as the kernel counts them, with its own
-/// overhead (socket(7)). It doubles the values of SO_SNDBUF and SO_RCVBUF, and does not tune
-/// buffers that were set.
-package struct SocketBuffers: Sendable, Equatable {
-  /// Bytes that wait to be sent or acknowledged.
-  package var sendBytes: Int
-  /// Bytes that have arrived and are not read yet.
-  package var receiveBytes: Int
-
-  package init(sendBytes: Int, receiveBytes: Int) {
-    self.sendBytes = sendBytes
-    self.receiveBytes = receiveBytes
-  }
-}
-
 /// A connected stream socket, non-blocking. Confined to one thread. What is said of the kernel's
 /// buffers is for TCP: a Unix socket has none between its two ends.
 package struct StreamSocket: ~Copyable {

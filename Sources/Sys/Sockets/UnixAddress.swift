@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 
 /// Where a Unix socket is (unix(7)): at a path, or at a name in the abstract namespace, which is

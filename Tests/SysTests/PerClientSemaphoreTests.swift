@@ -1,26 +1,9 @@
 import Sys
 import Testing
 
-@testable import Frontend
-
-struct ConnectionLimitsTests {
-  private func limits(_ change: (inout FrontendLimits) -> Void) -> ConnectionLimits {
-    var limits = FrontendLimits()
-    limits.capacity.connections = 2
-    limits.capacity.heldRequests = 1
-    change(&limits)
-    return ConnectionLimits(limits.capacity, hasTLS: false, workers: [])
-  }
-
-  @Test func slotsAreLimited() {
-    let slots = limits { _ in }.slots
-    #expect(slots.tryAcquire() && slots.tryAcquire() && !slots.tryAcquire())
-    slots.release()
-    #expect(slots.tryAcquire() && slots.inUse == 2)
-  }
-
+struct PerClientSemaphoreTests {
   @Test func anIPv6ClientIsItsWholeNetwork() throws {
-    let connections = limits { $0.capacity.connectionsPerClient = 1 }.connectionsPerClient
+    let connections = PerClientSemaphore(1)
     func take(_ text: String) throws -> Bool {
       connections.tryAcquire(try #require(SocketAddress(numeric: text, port: 1)))
     }
@@ -33,7 +16,7 @@ struct ConnectionLimitsTests {
   }
 
   @Test func withoutALimitNobodyIsCounted() {
-    let connections = limits { _ in }.connectionsPerClient
+    let connections = PerClientSemaphore(0)
     let address = SocketAddress(ipv4: 1, port: 1)
     #expect(
       connections.tryAcquire(address) && connections.tryAcquire(address) && connections.inUse == 0)

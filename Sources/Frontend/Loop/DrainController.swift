@@ -1,3 +1,4 @@
+import Serving
 import Sys
 
 /// Decides when a worker closes each connection during a drain and a stop.
@@ -41,7 +42,7 @@ final class DrainController {
 
   /// Health checks fail, and responses may close their connections. This holds for all workers
   /// from the same moment, and throughout a stop.
-  var isDraining: Bool { state.stage != .running }
+  var isDraining: Bool { state.lifecycle.isDraining }
 
   func noteFullHandshake(cost: Duration) {
     handshakeCost = handshakeCost.map { $0 + (cost - $0) / 8 } ?? cost

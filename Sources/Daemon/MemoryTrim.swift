@@ -1,3 +1,5 @@
+import Sys
+
 /// Decides when to return memory that malloc would keep to the system: after a quarter of the
 /// connections have closed, and whenever the process has grown by a quarter. Each worker's arena
 /// keeps its own peak, and each worker may have had every connection slot.
@@ -9,6 +11,13 @@ struct MemoryTrim {
 
   private var peakConnections = 0
   private var lowestResident = UInt64.max
+
+  /// Call it once a second.
+  mutating func trimIfDue(connections: Int) {
+    guard isDue(connections: connections, residentBytes: MemoryLimit.residentBytes) else { return }
+    MemoryLimit.returnFreeMemory()
+    didTrim(connections: connections, residentBytes: MemoryLimit.residentBytes)
+  }
 
   mutating func isDue(connections: Int, residentBytes: UInt64) -> Bool {
     peakConnections = max(peakConnections, connections)

@@ -2,12 +2,10 @@ import Synchronization
 
 /// The limits that redirects and the passthrough port count against together.
 package struct SharedLimits: Sendable {
-  package let slots: Semaphore
   package let holds: Semaphore
   package let connectionsPerClient: PerClientSemaphore
 
-  package init(slots: Semaphore, holds: Semaphore, connectionsPerClient: PerClientSemaphore) {
-    self.slots = slots
+  package init(holds: Semaphore, connectionsPerClient: PerClientSemaphore) {
     self.holds = holds
     self.connectionsPerClient = connectionsPerClient
   }
@@ -33,10 +31,10 @@ package final class Semaphore: Sendable {
   package func release() { count.wrappingSubtract(1, ordering: .relaxed) }
 }
 
-/// A semaphore for each client. With a limit of 0, it counts nothing and refuses nobody.
-package final class PerClientSemaphore: Sendable {
+/// A semaphore for each key. With a limit of 0, it counts nothing and refuses nobody.
+package final class KeyedSemaphore<Key: Hashable & Sendable>: Sendable {
   private let limit: Int
-  private let counts = Mutex<[ClientKey: Int]>([:])
+  private let counts = Mutex<[Key: Int]>([:])
 
   package init(_ limit: Int) {
     self.limit = limit
@@ -44,29 +42,36 @@ package final class PerClientSemaphore: Sendable {
 
   package var inUse: Int { counts.withLock { $0.values.reduce(0, +) } }
 
-  package func tryAcquire(_ address: SocketAddress) -> Bool {
+  @specialized(where Key == Int) @specialized(where Key == ClientKey)
+  package func tryAcquire(_ key: Key) -> Bool {
     guard limit > 0 else { return true }
-    let client = ClientKey(address)
     return counts.withLock { counts in
-      guard counts[client, default: 0] < limit else { return false }
-      counts[client, default: 0] += 1
+      guard counts[key, default: 0] < limit else { return false }
+      counts[key, default: 0] += 1
       return true
     }
   }
 
-  package func release(_ address: SocketAddress) {
+  @specialized(where Key == Int) @specialized(where Key == ClientKey)
+  package func release(_ key: Key) {
     guard limit > 0 else { return }
-    let client = ClientKey(address)
     counts.withLock { counts in
-      let left = counts[client, default: 0] - 1
-      counts[client] = left > 0 ? left : nil
+      let left = counts[key, default: 0] - 1
+      counts[key] = left > 0 ? left : nil
     }
   }
 }
 
+package typealias PerClientSemaphore = KeyedSemaphore<ClientKey>
+
+extension PerClientSemaphore {
+  package func tryAcquire(_ address: SocketAddress) -> Bool { tryAcquire(ClientKey(address)) }
+  package func release(_ address: SocketAddress) { release(ClientKey(address)) }
+}
+
 /// What per-client limits apply to: an IPv4 address, or the /64 of an IPv6 address, because one
 /// host commonly has a whole /64 (RFC 6177).
-package struct ClientKey: Hashable {
+package struct ClientKey: Hashable, Sendable {
   private let bits: UInt64
   private let family: SocketAddress.Family
 

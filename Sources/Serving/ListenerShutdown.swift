@@ -1,12 +1,12 @@
 import Synchronization
 
-/// Decides when the workers that share listeners close them: once every worker is ready to, and the
+/// Decides when the loops that share listeners close them: once every loop is ready to, and the
 /// connections that were in the backlog at that moment are accepted. Later ones do not count, or
 /// clients that keep connecting could prolong a stop.
-final class ListenerShutdown: Sendable {
+package final class ListenerShutdown: Sendable {
   private struct State {
-    var workersNotReady: Int
-    /// Connections that must still be accepted; nil until every worker is ready.
+    var loopsNotReady: Int
+    /// Connections that must still be accepted; nil until every loop is ready.
     var owed: Int?
     var unaccepted = 0
   }
@@ -14,20 +14,20 @@ final class ListenerShutdown: Sendable {
   private let state: Mutex<State>
   private let closed = Atomic(false)
 
-  init(workers: Int) {
-    state = Mutex(State(workersNotReady: workers))
+  init(loops: Int) {
+    state = Mutex(State(loopsNotReady: loops))
   }
 
   var isClosed: Bool { closed.load(ordering: .acquiring) }
 
   /// How many of the owed connections were reset when the listeners closed.
-  var unaccepted: Int { state.withLock { $0.unaccepted } }
+  package var unaccepted: Int { state.withLock { $0.unaccepted } }
 
-  /// Each worker calls this once.
-  func workerIsReady(backlog: Int) {
+  /// Each loop calls this once.
+  func loopIsReady(backlog: Int) {
     state.withLock { state in
-      state.workersNotReady -= 1
-      if state.workersNotReady == 0 { state.owed = backlog }
+      state.loopsNotReady -= 1
+      if state.loopsNotReady == 0 { state.owed = backlog }
     }
   }
 
@@ -39,7 +39,7 @@ final class ListenerShutdown: Sendable {
     isClosed || state.withLock { $0.owed.map { min($0, backlog) == 0 } ?? false }
   }
 
-  /// - Returns: true for the one worker that must shut the sockets down.
+  /// - Returns: true for the one loop that must shut the sockets down.
   func close(backlog: Int) -> Bool {
     if closed.exchange(true, ordering: .acquiringAndReleasing) { return false }
     state.withLock { $0.unaccepted = min($0.owed ?? backlog, backlog) }

@@ -1,23 +1,22 @@
+import Serving
 import Sys
 import Testing
 
-@testable import Frontend
-
 struct SlotListsTests {
   @Test func randomOperationsMatchAModel() {
-    let all = ConnectionTable.List.allCases
-    var lists = SlotLists<ConnectionTable.List>()
+    let all = Array(0..<5)
+    var lists = SlotLists(lists: all.count)
     var model = all.map { _ in [Int]() }
     for _ in 0..<5000 {
       let (slot, list) = (Int.random(in: 0..<20), all[Int.random(in: all.indices)])
       for index in model.indices { model[index].removeAll { $0 == slot } }
       switch Int.random(in: 0..<3) {
       case 0:
-        lists.append(slot, to: list, time: .zero)
-        model[list.rawValue].append(slot)
+        lists.move(slot, to: list, time: .zero)
+        model[list].append(slot)
       case 1:
-        lists.prepend(slot, to: list, time: .zero)
-        model[list.rawValue].insert(slot, at: 0)
+        lists.move(slot, to: list, time: .zero, asOldest: true)
+        model[list].insert(slot, at: 0)
       default: lists.remove(slot)
       }
       for (list, slots) in zip(all, model) {

@@ -1,0 +1,60 @@
+import Sys
+
+/// What a relay infers about requests and responses from the size and timing of writes. It cannot
+/// see where one ends, so each doubt is decided for keeping the connection.
+struct Conversation {
+  enum Side: UInt64 {
+    case client, node
+
+    var other: Side { self == .client ? .node : .client }
+  }
+
+  /// Two TLS records with an HTTP/2 WINDOW_UPDATE each. A PING or a SETTINGS ack is smaller.
+  static let controlBytesMax = 72
+  /// From this size, flow control may pause an exchange, and its frames may arrive in batches.
+  static let transferBytes = 16 << 10
+  /// A client's write after less silence may belong to what the node is still sending.
+  static let pause = Duration.milliseconds(2)
+  /// Within this time, a control frame from the client only acknowledges the node's bytes.
+  static let acknowledgementTime = Duration.milliseconds(250)
+
+  private(set) var lastSpeaker = Side.client
+  private(set) var lastTraffic: MonotonicTime
+  private let isTLS: Bool
+  /// How often the client may still take the word for the handshake and its first request.
+  private var openingTurns: Int
+  /// The node has sent more than control frames since the client last spoke.
+  private var hasResponse = false
+  /// In both directions, since the last request began.
+  private var exchangeBytes = 0
+
+  init(isTLS: Bool, now: MonotonicTime) {
+    (self.isTLS, openingTurns, lastTraffic) = (isTLS, isTLS ? 2 : 0, now)
+  }
+
+  /// The node has spoken last, and not in a transfer that may only be pausing.
+  var isBetweenRequests: Bool { lastSpeaker == .node && exchangeBytes < Self.transferBytes }
+
+  /// Whether a write of the client's begins a request, after an earlier one is complete.
+  func isNextRequest(bytes: Int, now: MonotonicTime) -> Bool {
+    isBetweenRequests && openingTurns == 0 && followsResponse(bytes, now)
+  }
+
+  private func followsResponse(_ bytes: Int, _ now: MonotonicTime) -> Bool {
+    hasResponse && bytes > Self.controlBytesMax && now - lastTraffic >= Self.pause
+  }
+
+  mutating func record(bytes: Int, from side: Side, now: MonotonicTime) {
+    defer { (lastTraffic, exchangeBytes) = (now, exchangeBytes + bytes) }
+    let isSmall = bytes <= Self.controlBytesMax
+    guard side == .client else {
+      return (lastSpeaker, hasResponse) = (.node, hasResponse || !isSmall)
+    }
+    if isTLS, isSmall, hasResponse, openingTurns < 2, now - lastTraffic < Self.acknowledgementTime {
+      return
+    }
+    if followsResponse(bytes, now) { exchangeBytes = 0 }
+    if lastSpeaker == .node { openingTurns = max(0, openingTurns - 1) }
+    (lastSpeaker, hasResponse) = (.client, false)
+  }
+}

@@ -1,0 +1,92 @@
+import Glibc
+import ProxyProtocol
+import Redirect
+import Sys
+import Telemetry
+
+/// Gets one client a connection to the active node, and holds it while that is not possible.
+struct Dialer {
+  enum Progress {
+    case connecting, held
+    case failed(RelayEnd)
+  }
+
+  /// The pause between two attempts to connect while the same node stays active.
+  static let retryInterval = Duration.milliseconds(100)
+
+  private let context: RelayContext
+  private(set) var node: Peer?
+  private(set) var address: SocketAddress?
+  /// The addresses of the route that have failed in this attempt.
+  private var failed: [SocketAddress] = []
+  private var heldSince: MonotonicTime?
+  private var hasHoldPermit = false
+
+  init(_ context: RelayContext) {
+    self.context = context
+  }
+
+  var holdEnd: MonotonicTime {
+    let electionEnd = context.routes.destination.electionEnd(after: context.settings.electionTime)
+    return max((heldSince ?? context.now) + context.settings.hold, electionEnd ?? .zero)
+  }
+
+  /// Tries each address of the route once.
+  mutating func start() -> Progress {
+    (node, address, failed) = (nil, nil, [])
+    return context.routes.destination.isSuspect && hold() ? .held : connect()
+  }
+
+  mutating func fail(_ error: SystemError) -> Progress {
+    node = nil
+    guard let address else { return connect() }
+    failed.append(address)
+    context.counts.events.add(.connectFailed)
+    context.warn(
+      .passthroughConnectFailed, "cannot connect to an address of the active node",
+      ["address": "\(address)", "reason": "\(error)"])
+    return connect()
+  }
+
+  private mutating func connect() -> Progress {
+    let untried = (context.routes.route?.addresses ?? []).filter { !failed.contains($0) }
+    let lastGood = context.shared.lastGood.withLock { $0 }
+    guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
+      if hold() { return .held }
+      let cause: RelayEnd = context.routes.route == nil ? .noActiveNode : .connectFailed
+      return .failed(holdEnd > context.now ? .holdLimit : cause)
+    }
+    address = next
+    do { node = Peer(try StreamSocket(connectingTo: next)) } catch { return fail(error) }
+    return .connecting
+  }
+
+  /// Sends the PROXY header once the node has accepted.
+  ///
+  /// - Returns: false if it is still connecting: the event may be one of an earlier attempt.
+  mutating func finish(header: [UInt8]?) throws(SystemError) -> Bool {
+    guard let node, try node.socket.hasConnected() else { return false }
+    // An empty send buffer takes it whole.
+    if let header, node.socket.send(header.span) != .bytes(header.count) {
+      throw SystemError("send", code: ECONNRESET)
+    }
+    context.shared.lastGood.withLock { $0 = address }
+    releaseHold()
+    return true
+  }
+
+  /// - Returns: false if the hold is over or full.
+  private mutating func hold() -> Bool {
+    guard holdEnd > context.now else { return false }
+    hasHoldPermit = hasHoldPermit || context.shared.limits.holds.tryAcquire()
+    if hasHoldPermit, heldSince == nil {
+      heldSince = context.now
+      context.counts.events.add(.held)
+    }
+    return hasHoldPermit
+  }
+
+  mutating func releaseHold() {
+    if exchange(&hasHoldPermit, with: false) { context.shared.limits.holds.release() }
+  }
+}

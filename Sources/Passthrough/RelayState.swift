@@ -1,0 +1,29 @@
+import Redirect
+import Synchronization
+import Sys
+import Telemetry
+
+/// What all loops of the passthrough port share.
+final class RelayState: Sendable {
+  let settings: PassthroughSettings
+  let cell: ActiveNodeCell
+  let limits: SharedLimits
+  let autotuned: Semaphore
+  /// Counts, by their first bytes, the connections to which the node has not sent anything yet. If
+  /// the node's address leads back here, one client makes such connections without end.
+  let unanswered: KeyedSemaphore<Int>
+  /// The address that last accepted a connection. It is tried first.
+  let lastGood = Mutex<SocketAddress?>(nil)
+  let log: Log
+  let accessLog: LogWriter
+
+  init(
+    _ settings: PassthroughSettings, cell: ActiveNodeCell, limits: SharedLimits, log: Log,
+    accessLog: LogWriter
+  ) {
+    (self.settings, self.cell, self.limits) = (settings, cell, limits)
+    (self.log, self.accessLog) = (log, accessLog)
+    autotuned = Semaphore(settings.autotunedMax)
+    unanswered = KeyedSemaphore(min(64, max(4, settings.connectionsMax / 4)))
+  }
+}

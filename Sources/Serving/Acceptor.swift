@@ -1,0 +1,218 @@
+import Glibc
+package import Sys
+import Telemetry
+
+/// Takes the connections that an `Acceptor` accepts.
+package protocol ConnectionSink: AnyObject {
+  /// The time at the start of this loop iteration.
+  var now: MonotonicTime { get }
+  func open(_ socket: consuming StreamSocket, from address: SocketAddress, listener: Int)
+  /// Closes one connection for a new one; false if none can be spared.
+  func evict() -> Bool
+}
+
+/// Accepts connections for one loop while there are slots for them.
+///
+/// Loops share each listening socket, and the kernel wakes one of them (EPOLLEXCLUSIVE). If no slot
+/// can be freed, or accept(2) fails, the loop stops polling the listener until one of its
+/// connections closes or a back-off is over. New connections wait in the kernel's backlog.
+package final class Acceptor {
+  enum Count: CaseIterable { case limitReached, pause, error }
+
+  /// Short against a client's connect timeout, and long enough that the loop does not spin.
+  private static let backOff: Duration = .milliseconds(100)
+  /// The back-off while another group's loop evicts a connection for this one.
+  private static let evictionTime: Duration = .milliseconds(10)
+  private static let tokenMark: UInt64 = 1 << 63
+
+  private enum Mode: Equatable {
+    case polling
+    case paused(until: MonotonicTime)
+    case stopped
+  }
+
+  private let group: LoopGroup
+  private let counts: Counters<Count>
+  private let poller: Poller
+  private let batch: Int
+  private let pausesAtLimit: Bool
+  private var modes: [Mode]
+  private var pausedCount = 0
+  /// The listener of the last connection.
+  private var lastServed = 0
+  /// When to stop accepting, or to check again whether the listeners can close.
+  private var stopTime: MonotonicTime?
+  private var isReadyToStop = false
+  private var limiters = (errors: LogLimiter(), limit: LogLimiter(interval: .seconds(60)))
+  package private(set) var isStopped = false
+
+  /// - Parameters:
+  ///   - batch: the most connections that it accepts from a listener in one iteration.
+  ///   - pausesAtLimit: false if the next iteration can always evict a connection.
+  package init(
+    _ group: LoopGroup, control: LoopControl, poller: Poller, batch: Int, pausesAtLimit: Bool = true
+  ) throws(SystemError) {
+    (self.group, counts, self.poller) = (group, control.accepts, poller)
+    (self.batch, self.pausesAtLimit) = (batch, pausesAtLimit)
+    modes = group.sockets.map { _ in .stopped }
+    for index in modes.indices { try poll(index) }
+  }
+
+  /// The listener that an event belongs to; nil if it belongs to a connection.
+  @inline(__always)
+  package static func listenerIndex(of token: UInt64) -> Int? {
+    token & tokenMark == 0 ? nil : Int(token & ~tokenMark)
+  }
+
+  /// Accepts or evicts for another loop, which has no connection to evict. Call it after a wakeup.
+  package func relieveSaturation(into sink: any ConnectionSink) {
+    for index in modes.indices where group.slots.isSaturated { accept(from: index, into: sink) }
+    group.slots.serveEvictionRequest(sink.evict)
+  }
+
+  /// Accepts a batch from one listener. The poller reports it again if more connections wait.
+  package func accept(from index: Int, count: Int? = nil, into sink: any ConnectionSink) {
+    let (socket, slots) = (group.sockets[index], group.slots)
+    // A failed accept(2) costs ten times as much as asking for the length of the backlog.
+    for _ in 0..<min(count ?? batch, max(1, socket.connectionsWaiting)) {
+      guard modes[index] == .polling else { return }
+      if !slots.tryAcquire() {
+        // Another loop may have taken the connection. A socket that is shut down is readable too.
+        guard socket.isReadable, !group.shutdown.isClosed else { break }
+        if slots.requestEvictionByParent() {
+          return enter(.paused(until: sink.now + Self.evictionTime), index)
+        }
+        guard sink.evict() else { return waitForSlot(index, now: sink.now) }
+        guard slots.tryAcquire() else { return }
+      }
+      switch socket.accept() {
+      case .connection(let accepted, let address):
+        lastServed = index
+        sink.open(accepted, from: address, listener: index)
+        group.shutdown.noteAccepted()
+      case .aborted: slots.release()
+      case .none: slots.release()
+      case .failed(let error):
+        slots.release()
+        if group.shutdown.isClosed { return pause(index, now: sink.now) }
+        report(error, now: sink.now)
+        // Only EMFILE is about this process. Closing connections would not cure the others.
+        if error.code != EMFILE || !sink.evict() { return pause(index, now: sink.now) }
+      }
+    }
+    if slots.isSaturated, !group.sockets.contains(where: \.isReadable) { slots.endSaturation() }
+  }
+
+  private func report(_ error: SystemError, now: MonotonicTime) {
+    counts.add(.error)
+    guard let suppressed = limiters.errors.permit(now) else { return }
+    let remedy = error.code == EMFILE ? "raise LimitNOFILE or lower --max-connections" : "retrying"
+    group.log.warning(
+      .acceptFailed, "cannot accept connections; \(remedy)",
+      metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
+  }
+
+  // MARK: Pausing
+
+  private func waitForSlot(_ index: Int, now: MonotonicTime) {
+    counts.add(.limitReached)
+    guard pausesAtLimit else { return }
+    pause(index, now: now)
+    guard limiters.limit.permit(now) != nil else { return }
+    group.log.warning(
+      .connectionLimitReached, "no connection is idle, and new ones wait; raise --max-connections",
+      metadata: ["listener": "\(group.name)", "connections": "\(group.slots.limit)"])
+  }
+
+  private func pause(_ index: Int, now: MonotonicTime) {
+    enter(.paused(until: now + Self.backOff), index)
+    counts.add(.pause)
+    group.slots.beginSaturation()
+  }
+
+  /// Frees the connection's slot, and ends all pauses.
+  package func connectionClosed() {
+    group.slots.release()
+    guard pausedCount > 0 else { return }
+    for index in modes.indices {
+      if case .paused = modes[index] { modes[index] = .paused(until: .zero) }
+    }
+  }
+
+  /// Resumes the listeners whose pause is over, and stops when it is time.
+  package func runTimers(into sink: any ConnectionSink) {
+    if let stopTime, stopTime <= sink.now || group.shutdown.isClosed { stop(into: sink) }
+    guard pausedCount > 0 else { return }
+    // The first one to be polled again gets the next free slot, so they take turns.
+    for index in modes.indices.map({ ($0 + lastServed + 1) % modes.count }) {
+      if case .paused(let time) = modes[index], time <= sink.now { resume(index, now: sink.now) }
+    }
+  }
+
+  /// How long the loop may sleep until `runTimers` or one of `deadlines` is due; -1: no limit.
+  package func sleepMilliseconds(_ deadlines: DeadlineQueue, now: MonotonicTime) -> Int32 {
+    let sleep = deadlines.sleepMilliseconds(now: now)
+    guard pausedCount > 0 || stopTime != nil else { return sleep }
+    let ends = modes.map { mode in if case .paused(let time) = mode { time } else { stopTime } }
+    let timer = ((ends + [stopTime]).compactMap(\.self).min().map { $0 - now } ?? .zero)
+    return sleep < 0 ? timer.pollMilliseconds : min(sleep, timer.pollMilliseconds)
+  }
+
+  private func resume(_ index: Int, now: MonotonicTime) {
+    do {
+      try poll(index)
+    } catch {
+      modes[index] = .paused(until: now + Self.backOff)
+      guard let suppressed = limiters.errors.permit(now) else { return }
+      group.log.error(
+        .listenerFailed, "cannot poll a listening socket; retrying",
+        metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
+    }
+  }
+
+  private func poll(_ index: Int) throws(SystemError) {
+    let token = Self.tokenMark | UInt64(index)
+    try poller.add(group.sockets[index].fileDescriptor, [.read, .exclusive], token: token)
+    enter(.polling, index)
+  }
+
+  private func enter(_ mode: Mode, _ index: Int) {
+    switch modes[index] {
+    // This cannot fail, because the descriptor is registered.
+    case .polling: try? poller.remove(group.sockets[index].fileDescriptor)
+    case .paused: pausedCount -= 1
+    case .stopped: break
+    }
+    modes[index] = mode
+    if case .paused = mode { pausedCount += 1 }
+  }
+
+  // MARK: Stopping
+
+  package func stop(at time: MonotonicTime) {
+    if !isStopped { stopTime = time }
+  }
+
+  /// Closing a listener resets the connections in its backlog, so those are accepted first. A
+  /// socket of systemd's stays open, and keeps its backlog for the next process.
+  ///
+  /// - Parameter isForced: the shutdown timeout is over: stop without waiting for anything.
+  package func stop(isForced: Bool = false, into sink: any ConnectionSink) {
+    if isStopped { return }
+    let (sockets, shutdown) = (group.sockets, group.shutdown)
+    let own = sockets.indices.filter { !sockets[$0].isSocketActivated }
+    var backlog: Int { own.reduce(0) { $0 + sockets[$1].connectionsWaiting } }
+    if !exchange(&isReadyToStop, with: true) { shutdown.loopIsReady(backlog: backlog) }
+    for index in own where !isForced && !shutdown.isClosed {
+      if case .paused = modes[index] { resume(index, now: sink.now) }
+      accept(from: index, count: .max, into: sink)
+    }
+    // All loops go on together: each can only fill the slots that it frees itself.
+    guard isForced || own.isEmpty || shutdown.mayClose(backlog: backlog) else {
+      return stopTime = sink.now + Self.backOff
+    }
+    (isStopped, stopTime) = (true, nil)
+    for index in modes.indices { enter(.stopped, index) }
+    if shutdown.close(backlog: backlog) { for socket in sockets { socket.stop() } }
+  }
+}

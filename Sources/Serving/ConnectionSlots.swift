@@ -1,0 +1,57 @@
+import Synchronization
+import Sys
+
+/// The connection limit of one `LoopGroup`.
+package final class ConnectionSlots: Sendable {
+  private let semaphore: Semaphore
+  private let parent: ConnectionSlots?
+  private let loops: [Wakeup]
+  private let saturated = Atomic(false)
+  private let wantsEviction = Atomic(false)
+
+  init(_ limit: Int, within parent: ConnectionSlots?, loops: [Wakeup]) {
+    (semaphore, self.parent, self.loops) = (Semaphore(limit), parent, loops)
+  }
+
+  package var limit: Int { semaphore.limit }
+  package var inUse: Int { semaphore.inUse }
+
+  func tryAcquire() -> Bool {
+    guard semaphore.tryAcquire() else { return false }
+    if parent?.tryAcquire() != false { return true }
+    semaphore.release()
+    return false
+  }
+
+  func release() {
+    parent?.release()
+    semaphore.release()
+  }
+
+  /// Asks the parent's loops for an eviction, if it is their limit that leaves no slot.
+  func requestEvictionByParent() -> Bool {
+    guard let parent, inUse < limit else { return false }
+    parent.wantsEviction.store(true, ordering: .releasing)
+    for loop in parent.loops { loop.signal() }
+    return true
+  }
+
+  /// - Parameter evict: false if this loop has nothing to evict. The request then stays for others.
+  func serveEvictionRequest(_ evict: () -> Bool) {
+    guard wantsEviction.exchange(false, ordering: .acquiringAndReleasing), inUse >= limit, !evict()
+    else { return }
+    wantsEviction.store(true, ordering: .releasing)
+  }
+
+  /// New connections wait in the kernel's backlog for a slot.
+  package var isSaturated: Bool { saturated.load(ordering: .acquiring) }
+
+  /// The kernel reports a new connection to one loop only. If that one has nothing to evict, the
+  /// others are woken, so that they try.
+  package func beginSaturation() {
+    if saturated.exchange(true, ordering: .acquiringAndReleasing) { return }
+    for loop in loops { loop.signal() }
+  }
+
+  func endSaturation() { saturated.store(false, ordering: .releasing) }
+}

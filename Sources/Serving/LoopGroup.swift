@@ -1,0 +1,107 @@
+import Synchronization
+package import Sys
+package import Telemetry
+
+/// The event loops that serve the same listeners, each on its own thread, and what they share.
+package final class LoopGroup: Sendable {
+  /// The listener's name in metrics and logs.
+  package let name: String
+  package let sockets: [ListeningSocket]
+  package let controls: [LoopControl]
+  package let slots: ConnectionSlots
+  package let shutdown: ListenerShutdown
+  package let lifecycle: Lifecycle
+  let log: Log
+  let threads = Mutex<[NamedThread]>([])
+  let load = LoopLoad()
+  private let failure = Mutex<SystemError?>(nil)
+  private let stuckCount = Atomic(0)
+
+  /// - Parameter parent: slots that each connection takes one of as well.
+  package init(
+    _ name: String, sockets: [ListeningSocket], loops: Int, slots: Int,
+    within parent: ConnectionSlots? = nil, lifecycle: Lifecycle, log: Log
+  ) throws(SystemError) {
+    (self.name, self.sockets, self.lifecycle, self.log) = (name, sockets, lifecycle, log)
+    controls = try (0..<loops).map { _ throws(SystemError) in try LoopControl() }
+    self.slots = ConnectionSlots(slots, within: parent, loops: controls.map(\.wakeup))
+    shutdown = ListenerShutdown(loops: loops)
+  }
+
+  /// Runs `loop` on a thread for each index of `controls`, and signals `ended` when one returns.
+  package func start(
+    named name: (Int) -> String, ended: Wakeup,
+    _ loop: @escaping @Sendable (Int) throws(SystemError) -> Void
+  ) throws(SystemError) {
+    for (index, control) in controls.enumerated() {
+      let thread = try NamedThread(named: name(index)) { [self] in
+        do throws(SystemError) { try loop(index) } catch { failure.withLock { $0 = error } }
+        control.hasEnded.store(true, ordering: .releasing)
+        ended.signal()
+      }
+      threads.withLock { $0.append(thread) }
+    }
+  }
+
+  /// Why a loop has ended before its time.
+  package var error: SystemError? { failure.withLock { $0 } }
+  package var hasEnded: Bool { controls.allSatisfy { $0.hasEnded.load(ordering: .acquiring) } }
+  package var stuckLoops: Int { stuckCount.load(ordering: .relaxed) }
+
+  package func join() { for thread in threads.withLock({ $0 }) { thread.join() } }
+  package func wake() { for control in controls { control.wakeup.signal() } }
+  package func announce() { for control in controls { control.announce() } }
+
+  /// Updates `stuckLoops`. Call it once a second: it wakes the loops, so that an idle one beats too.
+  package func checkHeartbeats() {
+    let count = controls.count { !$0.hasEnded.load(ordering: .relaxed) && $0.heartbeat.check() }
+    wake()
+    guard (stuckCount.exchange(count, ordering: .relaxed) > 0) != (count > 0) else { return }
+    let metadata: Log.Metadata = ["listener": "\(name)"]
+    guard count > 0 else {
+      return log.warning(.workerRecovered, "all workers run again", metadata: metadata)
+    }
+    log.error(
+      .workerStuck, "a worker is stuck; health checks fail while no worker serves a client port",
+      metadata: metadata)
+  }
+}
+
+/// The link between one loop and other threads.
+package final class LoopControl: Sendable {
+  package let wakeup: Wakeup
+  let accepts = Counters<Acceptor.Count>()
+  fileprivate let heartbeat = Heartbeat(missedMax: 5)
+  fileprivate let hasEnded = Atomic(false)
+  private let hasPublication = Atomic(false)
+
+  init() throws(SystemError) {
+    wakeup = try Wakeup()
+  }
+
+  /// Notifies the loop of a publication that its connections may be waiting for.
+  package func announce() {
+    hasPublication.store(true, ordering: .releasing)
+    wakeup.signal()
+  }
+
+  /// The loop calls this for each event of `wakeup`.
+  ///
+  /// - Returns: whether something was published since the last call.
+  package func acknowledge() -> Bool {
+    wakeup.clear()
+    heartbeat.beat()
+    return hasPublication.exchange(false, ordering: .acquiringAndReleasing)
+  }
+}
+
+/// The redirects or the passthrough port, as the supervisor sees them.
+package protocol Server: Sendable {
+  /// The first one serves clients.
+  var groups: [LoopGroup] { get }
+  /// Connections that were in use when the shutdown timeout closed them.
+  var forceClosedConnections: Int { get }
+  var metrics: [MetricFamily] { get }
+  func start(ended: Wakeup) throws(SystemError)
+  func report(into traffic: inout Traffic)
+}

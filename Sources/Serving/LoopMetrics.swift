@@ -1,0 +1,69 @@
+import Sys
+import Synchronization
+package import Telemetry
+
+/// How much of its time each event loop has work to do, also while it waits for a processor. The
+/// kernel knows this of its thread, so the loop itself measures nothing.
+final class LoopLoad: Sendable {
+  /// A scrape that comes sooner gets the ratios of the one before.
+  private static let interval: Duration = .seconds(1)
+
+  private struct State {
+    var since = MonotonicTime.now()
+    var used: [Duration] = []
+    var ratios: [Double] = []
+  }
+
+  private let state = Mutex(State())
+
+  /// The ratio of each thread, from 0 to 1, since the last call.
+  func samples(_ threads: [NamedThread]) -> [MetricSample] {
+    let used = threads.map { $0.busyTime ?? .zero }
+    let ratios = state.withLock { state in
+      let now = MonotonicTime.now()
+      if state.ratios.count < used.count || now - state.since >= Self.interval {
+        let time = max(now - state.since, .nanoseconds(1))
+        state.ratios = used.enumerated().map { index, used in
+          let before = index < state.used.count ? state.used[index] : .zero
+          return min(1, max(0, (used - before) / time))
+        }
+        (state.since, state.used) = (now, used)
+      }
+      return state.ratios
+    }
+    return zip(threads, ratios).map { thread, ratio in
+      MetricSample(ratio, [("thread", thread.name)])
+    }
+  }
+}
+
+extension [LoopGroup] {
+  package var metrics: [MetricFamily] {
+    let accepts = flatMap(\.controls).map(\.accepts)
+    return [
+      MetricFamily(
+        "connections_rejected_total", .counter,
+        help: "Connections refused, by reason; for the limit, how often none could be accepted.",
+        [MetricSample(accepts.sum(.limitReached), [("reason", "limit")])]),
+      MetricFamily(
+        "accept_pauses_total", .counter,
+        help: "Times that a worker paused accepting, at the connection limit or after an error.",
+        [MetricSample(accepts.sum(.pause))]),
+      MetricFamily(
+        "accept_errors_total", .counter,
+        help: "Times that accept(2) failed, as when file descriptors or memory ran out.",
+        [MetricSample(accepts.sum(.error))]),
+      MetricFamily(
+        "listen_drops_total", .counter,
+        help: "Segments that the kernel dropped at the listeners, as when a backlog was full.",
+        [MetricSample(flatMap(\.sockets).reduce(0) { $0 + Double($1.drops) })]),
+      MetricFamily(
+        "draining", .gauge, help: "1 during a drain or a stop.",
+        [MetricSample(contains(where: \.lifecycle.isDraining) ? 1 : 0)]),
+      MetricFamily(
+        "event_loop_busy_ratio", .gauge,
+        help: "How much of the time since the last scrape an event loop was busy, from 0 to 1.",
+        flatMap { $0.load.samples($0.threads.withLock { $0 }) }),
+    ]
+  }
+}

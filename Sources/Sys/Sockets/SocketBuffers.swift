@@ -1,0 +1,70 @@
+import CLinux
+import Glibc
+
+/// What the kernel may buffer for one connection, in bytes as the kernel counts them, with its own
+/// overhead (socket(7)). It doubles the values of SO_SNDBUF and SO_RCVBUF, and does not tune
+/// buffers that were set.
+package struct SocketBuffers: Sendable, Equatable {
+  /// Bytes that wait to be sent or acknowledged.
+  package var sendBytes: Int
+  /// Bytes that have arrived and are not read yet.
+  package var receiveBytes: Int
+
+  package init(sendBytes: Int, receiveBytes: Int) {
+    self.sendBytes = sendBytes
+    self.receiveBytes = receiveBytes
+  }
+
+  /// The sizes up to which the kernel tunes buffers. Where a sandbox hides them, they are the
+  /// defaults of Linux 6.16 and later, which are the highest so far.
+  package static var autotuningMax: SocketBuffers {
+    func largest(_ name: String) -> Int? {
+      kernelNumbers(in: "/proc/sys/net/ipv4/\(name)").last.map { Int(clamping: max(1, $0)) }
+    }
+    return SocketBuffers(
+      sendBytes: largest("tcp_wmem") ?? 4 << 20, receiveBytes: largest("tcp_rmem") ?? 32 << 20)
+  }
+}
+
+/// One of a socket's two buffers. The raw value is its bit in SO_BUF_LOCK.
+private enum Buffer: Int32 {
+  case send = 1
+  case receive = 2
+
+  /// SO_BUF_LOCK, which older headers lack. Before Linux 5.14, a fixed buffer stays fixed.
+  static let lockOption: Int32 = 72
+
+  /// - Parameter bytes: nil lets the kernel tune it.
+  func set(_ bytes: Int?, of fd: Int32) throws(SystemError) {
+    if let bytes {
+      let name = self == .send ? SO_SNDBUF : SO_RCVBUF
+      return try setOption(fd, SOL_SOCKET, name, Int32(clamping: bytes / 2))
+    }
+    var (locks, length) = (Int32(0), socklen_t(MemoryLayout<Int32>.size))
+    // The kernel writes at most `length` bytes.
+    _ = unsafe getsockopt(fd, SOL_SOCKET, Self.lockOption, &locks, &length)
+    if locks & rawValue != 0 { try setOption(fd, SOL_SOCKET, Self.lockOption, locks & ~rawValue) }
+  }
+}
+
+extension SocketBuffers? {
+  /// Nil lets the kernel tune both buffers. It then bounds the bytes that are not sent yet, so that
+  /// the send buffer holds little more than the path does.
+  func apply(to fd: Int32, isNew: Bool) throws(SystemError) {
+    if self == nil { try setOption(fd, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, 128 << 10) }
+    guard self != nil || !isNew else { return }
+    try Buffer.send.set(self?.sendBytes, of: fd)
+    try Buffer.receive.set(self?.receiveBytes, of: fd)
+  }
+}
+
+// These fail only on a broken connection, which the next read or write reports.
+extension StreamSocket {
+  /// - Parameter bytes: nil lets the kernel tune it.
+  package func setSendBuffer(_ bytes: Int?) { try? Buffer.send.set(bytes, of: fileDescriptor) }
+
+  /// - Parameter bytes: nil lets the kernel tune it.
+  package func setReceiveBuffer(_ bytes: Int?) {
+    try? Buffer.receive.set(bytes, of: fileDescriptor)
+  }
+}

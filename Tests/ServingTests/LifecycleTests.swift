@@ -1,0 +1,46 @@
+import Sys
+import Telemetry
+import Testing
+
+@testable import Serving
+
+struct LifecycleTests {
+  private let lifecycle = Lifecycle(log: .silent)
+
+  @Test func aShutdownKeepsTheTimeOfAnEarlierDrainAndCannotBeCancelled() {
+    lifecycle.setDraining(true, now: .zero)
+    lifecycle.shutDown(now: .zero + .seconds(5))
+    #expect(!lifecycle.setDraining(false, now: .zero) && lifecycle.setDraining(true, now: .zero))
+    #expect(lifecycle.stage == .draining(since: .zero, isFinal: true) && lifecycle.isDraining)
+  }
+
+  @Test func theEndOfAStallDoesNotEndADrain() {
+    lifecycle.setStalled(true)
+    #expect(lifecycle.isDraining && lifecycle.stage == .running)
+    lifecycle.setDraining(true, now: .zero)
+    lifecycle.setStalled(false)
+    #expect(lifecycle.isDraining)
+    lifecycle.setDraining(false, now: .zero)
+    #expect(!lifecycle.isDraining)
+  }
+}
+
+struct ConnectionSlotsTests {
+  @Test func aConnectionTakesASlotOfTheParentToo() {
+    let parent = ConnectionSlots(3, within: nil, loops: [])
+    let child = ConnectionSlots(2, within: parent, loops: [])
+    #expect(child.tryAcquire() && child.tryAcquire() && !child.tryAcquire())
+    #expect(parent.inUse == 2 && !child.requestEvictionByParent())
+    child.release()
+    #expect(parent.tryAcquire() && parent.tryAcquire() && !child.tryAcquire() && child.inUse == 1)
+    #expect(child.requestEvictionByParent())
+    var evictions = 0
+    for _ in 0..<3 {
+      parent.serveEvictionRequest {
+        evictions += 1
+        return evictions == 2
+      }
+    }
+    #expect(evictions == 2)
+  }
+}
