@@ -16,6 +16,7 @@ import chart
 import failover
 import figures
 import passthrough
+import relay_elections
 import seed
 import servers
 import starting
@@ -53,10 +54,13 @@ SCENARIOS = {
     "failover-vault": failover.RealFailover("Vault"),
     "storm": storm.Storms(),
     "passthrough": passthrough.Passthrough(),
+    "passthrough-openbao": relay_elections.RelayFailover("OpenBao"),
+    "passthrough-vault": relay_elections.RelayFailover("Vault"),
 }
 if not HAS_POST_QUANTUM:
     del SCENARIOS["new13-hybrid"]
-ON_REQUEST = ("storm", "failover-openbao", "failover-vault", "passthrough")  # they take long
+# They take long.
+ON_REQUEST = [name for name in SCENARIOS if name.startswith(("storm", "failover", "passthrough"))]
 BY_DEFAULT = [name for name in SCENARIOS if name not in ON_REQUEST]
 
 
@@ -182,7 +186,7 @@ def main() -> int:
         signal.signal(number, lambda *_: sys.exit(1))
     options = parse_options()
     allow_descriptors(65536)
-    if "ours" in options.servers or "passthrough" in options.scenarios:
+    if "ours" in options.servers or any("passthrough" in name for name in options.scenarios):
         build_ours()
     machine = Machine()
     os.sched_setaffinity(0, {machine.client_core})

@@ -44,7 +44,7 @@ class Clients:
         self.request.write_bytes("\r\n".join([*lines, "", ""]).encode())
         lines.append("Connection: close")
         self._last_request.write_bytes("\r\n".join([*lines, "", ""]).encode())
-        for program in ("floor", "gauge", "connect", "idle", "probe", "storm"):
+        for program in ("floor", "gauge", "connect", "idle", "probe", "storm", "delay"):
             source = servers.HERE / f"{program}.c"
             command = ["gcc", "-O2", "-o", scratch / program, source, "-lssl", "-lcrypto", "-lm"]
             subprocess.run(command, check=True)

@@ -1,21 +1,23 @@
-"""The passthrough port beside HAProxy in TCP mode: CPU, memory, and failed calls per election."""
+"""The passthrough port beside HAProxy in TCP mode: CPU, memory, and speed on a long path."""
 
 import contextlib
 import functools
 import json
+import os
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 
 import clients
-import relay_elections
+import long_path
 import relays
 import servers
 from figures import Row
 from relays import GIB, MIB, Relay
 from scenarios import Bench
 
-ROUNDS_MAX = 3  # A round has three elections, and takes about a minute.
+ROUNDS_MAX = 3
 IDLE_COUNTS = (500, 5000)
 READER_RATE = 200 * MIB  # bytes a second, a fraction of what either relay can deliver
 
@@ -49,31 +51,38 @@ class Measurement:
         with node:
             setting = bench.setting(target=f"http://127.0.0.1:{node.port}", tls_only=True)
             both: list[Relay] = [kind(setting) for kind in relays.ALL]
+            with both[0], both[1]:
+                for title in LOADS:
+                    for relay in both:  # in this order, whichever finishes first
+                        self._row(title, relay.name, "µs")
+                    cpu = functools.partial(self._cpu, title)
+                    bench.rounds_of_cpu(title, [both], cpu, self._rounds)
             # Each measurement starts a new process, whose heap has no free memory from the last.
             idle = [functools.partial(self._idle, count) for count in IDLE_COUNTS]
-            measures: list[Callable[[Relay], None]] = [self._cpu, *idle, self._slow_reader]
+            measures: list[Callable[[Relay], None]] = [*idle, self._slow_reader]
             for measure in measures:
                 bench.alternate(Passthrough.title, both, measure, self._rounds)
-        for title, name, failures in relay_elections.measure(bench, self._rounds):
-            self._row(title, name, "failed calls").values.append(failures)
+        if os.geteuid() == 0:
+            for title, name, rate in long_path.measure(bench, self._rounds):
+                self._row(title, name, "MB/s").values.append(rate)
+        else:
+            print("without the long path: its network namespaces need root", file=sys.stderr)
         return [row for rows in self._rows.values() for row in rows.values()]
 
     def _row(self, title: str, name: str, unit: str) -> Row:
         return self._rows.setdefault(title, {}).setdefault(name, Row(title, name, unit))
 
-    def _cpu(self, relay: Relay) -> None:
-        with relay:
-            for title, (path, fields, connections) in LOADS.items():
-                options, before = self._bench.options, relay.cpu_ns()
-                counts = _wrk(
-                    relay, path, fields, connections or options.connections, options.seconds)
-                spent = relay.cpu_ns() - before
-                if not counts["answered"]:
-                    raise RuntimeError(f"{title}: no response through {relay.name}: {counts}")
-                row = self._row(title, relay.name, "µs")
-                row.values.append(spent / counts["answered"] / 1000)
-                row.rates.append(counts["answered"] / counts["seconds"])
-                row.failed += int(counts["failed"])
+    def _cpu(self, title: str, relay: Relay) -> None:
+        path, fields, connections = LOADS[title]
+        options, before = self._bench.options, relay.cpu_ns()
+        counts = _wrk(relay, path, fields, connections or options.connections, options.seconds)
+        spent = relay.cpu_ns() - before
+        if not counts["answered"]:
+            raise RuntimeError(f"{title}: no response through {relay.name}: {counts}")
+        row = self._row(title, relay.name, "µs")
+        row.values.append(spent / counts["answered"] / 1000)
+        row.rates.append(counts["answered"] / counts["seconds"])
+        row.failed += int(counts["failed"])
 
     def _idle(self, count: int, relay: Relay) -> None:
         """Resident memory per connection that has had one request; the kernel's is not counted."""
@@ -95,15 +104,19 @@ class Measurement:
             before = peak = relay.memory("Rss")
             client.request("GET", "/files/gib")
             response, block = client.getresponse(), bytearray(4 * MIB)
-            received, began = 0, time.monotonic()
+            received, queued, began = 0, 0, time.monotonic()
             while count := response.readinto(block):
                 received += count
                 time.sleep(max(0.002, began + received / READER_RATE - time.monotonic()))
                 peak = max(peak, relay.memory("Rss"))
+                if received % (128 * MIB) == 0:
+                    queued = max(queued, relay.kernel_memory())
         if received != GIB:
             raise RuntimeError(f"{relay.name} has relayed {received} bytes of {GIB}")
         row = self._row("1 GiB to a slow reader, memory growth", relay.name, "KiB")
         row.values.append((peak - before) / 1024)
+        row = self._row("1 GiB to a slow reader, socket buffers", relay.name, "KiB")
+        row.values.append(queued / 1024)
 
 
 def _wrk(

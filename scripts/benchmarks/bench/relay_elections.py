@@ -1,32 +1,27 @@
-"""Failed client calls per election of a real OpenBao cluster, through each TCP relay."""
+"""Failed calls of busy clients per election of a real cluster, through each TCP relay."""
 
 import contextlib
+import dataclasses
 import http.client
 import json
 import os
-import random
 import select
 import tempfile
 import threading
 import time
 from collections.abc import Iterator
 
+import outages
 import relays
-from harness.elections import (  # type: ignore[import-not-found]
-    KINDS,
-    Prober,
-    lose_and_replace,
-    recover,
-)
+from figures import Row
+from harness.elections import recover  # type: ignore[import-not-found]
 from harness.openbao import Cluster  # type: ignore[import-not-found]
-from harness.polling import wait_until  # type: ignore[import-not-found]
+from load import Call
 from scenarios import Bench
 
-# Clients, and the seconds between the calls of each. A connection of the second group is never
-# quiet for long enough to be closed between two calls.
-GROUPS = {"20 clients at 1/s": (20, 1.0), "4 clients at 10/s": (4, 0.1)}
-AFTERMATH = 2  # seconds after an election that still count as part of it
-RETIREMENT = 11  # seconds after which ours has closed all connections to the former leader
+ROUNDS_MAX = 3  # A round has four elections, and takes over two minutes.
+# Clients, and the seconds between the calls of each.
+GROUPS = {"4 clients at 10/s": (4, 0.1), "1 client at 200/s": (1, 0.005)}
 
 
 class Application(threading.Thread):
@@ -41,7 +36,7 @@ class Application(threading.Thread):
         self._connection, self._token = relay.connect(), token
         self._period, self._phase, self._writes = period, phase, writes
         self._path = f"/v1/secret/data/{self.name.lower()}"
-        self._calls: list[tuple[float, float, str]] = []  # start, end, error
+        self.calls: list[Call] = []
         if error := self._call(writes=True):
             log = (relay.directory / "log").read_text()[-2000:]
             raise RuntimeError(f"cannot write a secret through {relay.name}: {error}\n{log}")
@@ -51,12 +46,7 @@ class Application(threading.Thread):
             while not self.stopping.wait((self._phase - time.time()) % self._period):
                 began = time.time()
                 error = self._call(self._writes)
-                self._calls.append((began, time.time(), error))
-
-    def failures(self, begin: float, end: float) -> int:
-        """Counts the failed calls that overlap this period, once they have ended."""
-        wait_until("a later call", lambda: self._calls and self._calls[-1][1] > end)
-        return sum(ended > begin and began < end for began, ended, error in self._calls if error)
+                self.calls.append(Call(time.time() - began, error))
 
     def _call(self, writes: bool) -> str:
         """Returns the error, which is empty for a success."""
@@ -81,7 +71,7 @@ def _applications(
 ) -> Iterator[list[Application]]:
     """Every fourth one writes. Their calls are spread evenly, and alike for each relay."""
     applications = [
-        Application(relay, token, period, period * number / count, writes=number % 4 == 0)
+        Application(relay, token, period, period * number / count, writes=number % 4 == 3)
         for number in range(count)]
     for each in applications:
         each.start()
@@ -94,35 +84,69 @@ def _applications(
             each.join()
 
 
-def measure(bench: Bench, rounds: int) -> Iterator[tuple[str, str, int]]:
-    """Yields a title, a relay's name and its failed calls. All relays see the same elections."""
-    base = bench.setting()
-    with contextlib.ExitStack() as stack:
+@dataclasses.dataclass(frozen=True)
+class RelayFailover:
+    """Both relays are loaded through the same elections, with Raft's default timing."""
+
+    server: str  # of outages.SERVERS
+
+    @property
+    def title(self) -> str:
+        return f"passthrough, {self.server}"
+
+    def run(self, bench: Bench) -> list[Row]:
+        rows: dict[tuple[str, ...], Row] = {}
+        with contextlib.ExitStack() as stack:
+            cluster, both = self._start(bench, stack)
+            settle = outages.SETTLE_UNSEALED
+            for fault in outages.FAULTS * min(bench.options.rounds, ROUNDS_MAX):
+                time.sleep(settle)
+                for (group, name), calls in _fail_over(cluster, fault, both).items():
+                    title = f"{self.server}, {fault}, {group}"
+                    for column, unit, value in (
+                        ("failed", "calls", sum(bool(call.error) for call in calls)),
+                        ("longest call", "s", max(call.seconds for call in calls)),
+                    ):
+                        row = Row(title, name, unit, column=column)
+                        rows.setdefault((title, name, column), row).values.append(value)
+                is_unsealed = fault in ("seal", "kill -9")
+                settle = outages.SETTLE_UNSEALED if is_unsealed else outages.SETTLE
+        return list(rows.values())
+
+    def _start(
+        self, bench: Bench, stack: contextlib.ExitStack
+    ) -> tuple[Cluster, list[relays.Relay]]:
+        base = bench.setting()
         # The cluster inherits the affinity, and three nodes need more than the client's core.
         stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
         os.sched_setaffinity(0, bench.machine.cores)
-        cluster = stack.enter_context(
-            Cluster(tempfile.mkdtemp(dir=base.scratch), base.certificates))
+        cluster = stack.enter_context(Cluster(
+            tempfile.mkdtemp(dir=base.scratch), base.certificates,
+            program=outages.program(self.server), tuned=False,
+            settings="disable_mlock = true\n" if self.server == "Vault" else ""))
         cluster.serve()
         cluster.wait_until_whole()
         cluster.mount_kv()
         first, *others = (node.api for node in cluster.nodes)
         setting = bench.setting(
             target=first, standbys=tuple(others), cores=tuple(bench.machine.cores), tls_only=True)
-        clients = {}
-        for kind in relays.ALL:
-            relay = kind(setting)
+        both: list[relays.Relay] = [kind(setting) for kind in relays.ALL]
+        for relay in both:
             stack.enter_context(relay)
-            for group, (count, period) in GROUPS.items():
-                clients[group, relay.name] = stack.enter_context(
-                    _applications(relay, cluster.root_token, count, period))
-        prober = stack.enter_context(Prober(cluster, interval=0.02))
-        for way in KINDS * rounds:
-            time.sleep(random.uniform(1, 2))  # Each relay is at some point between two checks.
-            active = cluster.wait_for_active()
-            began, elected, _ = lose_and_replace(cluster, prober, way, active)
-            end = max(elected + AFTERMATH, began + (0 if way == "kill -9" else RETIREMENT))
-            for (group, name), applications in clients.items():
-                failures = sum(each.failures(began, end) for each in applications)
-                yield f"{way}, {group}", name, failures
-            recover(cluster, way, active)
+        return cluster, both
+
+
+def _fail_over(
+    cluster: Cluster, fault: str, both: list[relays.Relay]
+) -> dict[tuple[str, str], list[Call]]:
+    """Returns the calls of one election, by group of clients and relay."""
+    active = cluster.wait_for_active()
+    # The clients end first, so a frozen node stays frozen until their calls have ended.
+    with contextlib.ExitStack() as undo, contextlib.ExitStack() as running:
+        clients = {
+            (group, relay.name): running.enter_context(
+                _applications(relay, cluster.root_token, count, period))
+            for group, (count, period) in GROUPS.items() for relay in both}
+        outages.replace_active(cluster, fault, active, undo)
+    recover(cluster, fault, active)
+    return {key: [call for each in group for call in each.calls] for key, group in clients.items()}

@@ -3,8 +3,10 @@
 import contextlib
 import http.client
 import os
+import re
 import shutil
 import string
+import subprocess
 
 import servers
 
@@ -14,6 +16,8 @@ MIB, GIB = 1 << 20, 1 << 30
 
 class SinglePortServer(servers.Server):
     """Serves on `port` alone. It is ready when a health request there gets 200."""
+
+    host = "127.0.0.1"  # what it listens on
 
     @property
     def port(self) -> int:
@@ -50,7 +54,7 @@ class FastNode(SinglePortServer):
         for name, size in ("mib", MIB), ("gib", GIB):
             with (files / name).open("wb") as file:
                 file.truncate(size)
-        path = self.fill("nginx-node.conf")
+        path = self.fill("nginx-node.conf", host=self.host)
         return [["nginx", "-p", self.directory, "-c", path, "-e", self.directory / "error.log"]]
 
 
@@ -61,6 +65,13 @@ class Relay(SinglePortServer):
     def nodes(self) -> list[str]:
         return [self.setting.target, *self.setting.standbys]
 
+    def kernel_memory(self) -> int:
+        """The bytes that the kernel has charged to the queues of its connections."""
+        sockets = subprocess.check_output(["ss", "-tmnpOH"], text=True, timeout=10)
+        queues = re.findall(
+            rf"pid={self.processes[0].pid},.*skmem:\(r(\d+),.*,w(\d+),", sockets)
+        return sum(int(received) + int(unsent) for received, unsent in queues)
+
 
 class Ours(Relay):
     name = "ours"
@@ -70,7 +81,7 @@ class Ours(Relay):
         return [[
             *servers.WITHOUT_CAPABILITIES, os.environ["REDIRECTOR_BINARY"], "--workers", 1,
             "--bind", "127.0.0.1", "-P", self.plain_port,
-            "--passthrough-listen", f"127.0.0.1:{self.port}",
+            "--passthrough-listen", f"{self.host}:{self.port}",
             *(["--vault-cacert", self.setting.certificates.ca] if has_tls else []),
             *(f"--vault-addr={node}" for node in self.nodes)]]
 
@@ -90,7 +101,8 @@ class HAProxy(Relay):
             checks.append(server + (tls if scheme == "https" else ""))
         template = string.Template((servers.HERE / "haproxy-passthrough.cfg").read_text())
         (self.directory / "haproxy.cfg").write_text(template.substitute(
-            LISTEN=f"127.0.0.1:{self.port}", SERVERS="\n".join(tracking), CHECKS="\n".join(checks)))
+            LISTEN=f"{self.host}:{self.port}", SERVERS="\n".join(tracking),
+            CHECKS="\n".join(checks)))
         shutil.copy(servers.HERE / "haproxy-passthrough.lua", self.directory)
         loader = next(RIVALS.glob("lib/*/ld-linux*"))
         return [[

@@ -11,6 +11,7 @@ RATIO_GOALS = {
     "TLS keep-alive": {"nginx": 1.1},
     "new TLS 1.3 connection": {"nginx": 1.1},
     "relayed request": {"haproxy": 1.1},
+    "relayed connection": {"haproxy": 1.1},
     "relayed MiB": {"haproxy": 1.1},
 }
 
