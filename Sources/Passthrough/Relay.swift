@@ -43,7 +43,7 @@ final class Relay {
   private var target: RedirectTarget?
   /// Set while that node is known not to be active.
   private var failover: Retirement?
-  /// Its key in `RelayState.unanswered`, while it is counted there.
+  /// Its key in `RelayState.unanswered`, until the node responds or it is held.
   private var fingerprint: Int?
   private var hasClientPermit = false
 
@@ -242,9 +242,15 @@ final class Relay {
   private func follow(_ progress: Dialer.Progress) {
     switch progress {
     case .connecting: enter(.connecting)
-    case .held: enter(.held)
+    case .held:
+      releaseFingerprint()
+      enter(.held)
     case .failed(let end): close(end)
     }
+  }
+
+  private func releaseFingerprint() {
+    if let key = fingerprint.take() { context.shared.unanswered.release(key) }
   }
 
   private func finishConnect() {
@@ -306,7 +312,7 @@ final class Relay {
     if count > 0 || (hasEnded && side == .node) {
       context.counts.events.add(side == .client ? .bytesToNode : .bytesToClient, count)
       conversation.record(bytes: count, from: side, now: context.now)
-      if side == .node, let key = fingerprint.take() { context.shared.unanswered.release(key) }
+      if side == .node { releaseFingerprint() }
     }
     return (failure, hasEnded)
   }
@@ -348,7 +354,7 @@ final class Relay {
     dialer.releaseHold()
     toNode.tuning.release(shared.autotuned)
     toClient.tuning.release(shared.autotuned)
-    if let fingerprint { shared.unanswered.release(fingerprint) }
+    releaseFingerprint()
     if hasClientPermit { shared.limits.connectionsPerClient.release(clientAddress) }
     for (peer, incoming) in [(client, toClient), (node, toNode)] {
       // A reset would discard the rest of a complete stream. The kernel sends that, but not for ever.
