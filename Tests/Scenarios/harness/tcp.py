@@ -9,6 +9,8 @@ from .consul import entry
 from .ports import Port
 
 TIMEOUT = 30
+# Both are longer than an HTTP/2 control frame, so the relay takes them for what they are.
+REQUEST, RESPONSE = b"request".ljust(100), b"response".ljust(200)
 
 
 class TCPNode:
@@ -33,6 +35,18 @@ class TCPNode:
         connection = self._stack.enter_context(self._listener.accept()[0])
         connection.settimeout(TIMEOUT)
         return connection
+
+    def accept_request(self) -> socket.socket:
+        """Accepts a connection that begins with REQUEST, and reads that."""
+        server = self.accept()
+        assert receive(server, len(REQUEST)) == REQUEST
+        return server
+
+    def serve(self, client: socket.socket) -> socket.socket:
+        """Responds to the request with which `client` began, and returns the node's end."""
+        server = self.accept_request()
+        transfer(server, client, RESPONSE)
+        return server
 
     def is_untouched(self) -> bool:
         """Whether no connection waits to be accepted."""
@@ -65,8 +79,8 @@ def transfer(sender: socket.socket, receiver: socket.socket, data: bytes):
 
 def exchange(client: socket.socket, server: socket.socket):
     """A request and its response, after which the node has spoken last."""
-    transfer(client, server, b"request")
-    transfer(server, client, b"response")
+    transfer(client, server, REQUEST)
+    transfer(server, client, RESPONSE)
 
 
 def is_silent(connection: socket.socket) -> bool:
@@ -74,6 +88,11 @@ def is_silent(connection: socket.socket) -> bool:
     poller = select.poll()
     poller.register(connection, select.POLLIN)
     return not poller.poll(0)
+
+
+def stays_open(connection: socket.socket) -> bool:
+    """Whether nothing arrives for longer than the second that the relay grants a quiet peer."""
+    return not select.select([connection], [], [], 1.3)[0]
 
 
 def is_dropped(connection: socket.socket) -> bool:

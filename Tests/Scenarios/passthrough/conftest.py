@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from harness.tcp import TIMEOUT, TCPNode
+from harness.tcp import REQUEST, TIMEOUT, TCPNode
 
 
 @pytest.fixture
@@ -59,10 +59,35 @@ def relaying(passthrough, consul):
 
 @pytest.fixture
 def connect(stack):
-    """Connects to a run's passthrough port."""
+    """Connects to a run's passthrough port, and sends `data`."""
 
-    def start(run, host="127.0.0.1", source="") -> socket.socket:
-        return stack.enter_context(socket.create_connection(
+    def start(run, host="127.0.0.1", source="", data=REQUEST) -> socket.socket:
+        client = stack.enter_context(socket.create_connection(
             (host, run.passthrough_port), TIMEOUT, (source, 0) if source else None))
+        with contextlib.suppress(ConnectionError):  # A refused client may be closed already.
+            client.sendall(data)
+        return client
+
+    return start
+
+
+@pytest.fixture
+def served(connect, node):
+    """The client's and the node's end of a new connection, after one request and its response."""
+
+    def start(run) -> tuple[socket.socket, socket.socket]:
+        client = connect(run)
+        return client, node.serve(client)
+
+    return start
+
+
+@pytest.fixture
+def black_hole(stack):
+    """Listens with a full backlog, so that the kernel drops each SYN."""
+
+    def start(host: str, port: int):
+        stack.enter_context(socket.create_server((host, port), backlog=0))
+        stack.enter_context(socket.create_connection((host, port)))
 
     return start

@@ -1,14 +1,19 @@
 """Connections wait for an active node, and those to a former one are closed."""
 
-import select
+import contextlib
 import socket
+import time
 
 import pytest
 
+from harness.consul import entry
 from harness.http import Connection, ConnectionEnded
+from harness.log import event
 from harness.metrics import scrape, wait_for_count, wait_for_passthrough_closes
 from harness.polling import wait_until
-from harness.tcp import exchange, is_dropped, is_silent, read_to_end, receive, reset, transfer
+from harness.tcp import (
+    REQUEST, RESPONSE, exchange, is_dropped, is_silent, read_to_end, receive, reset, stays_open,
+    transfer)
 
 HOLD = ("--hold", 60)
 
@@ -20,12 +25,11 @@ def wait_for_held(run, count):
 def test_a_held_connection_goes_to_the_next_active_node(relaying, consul, node, connect):
     run = relaying(None, *HOLD)
     client = connect(run)
-    client.sendall(b"request")
     client.shutdown(socket.SHUT_WR)
     wait_for_held(run, 1)
     consul.set([node.entry()])
     server = node.accept()
-    assert read_to_end(server) == b"request"
+    assert read_to_end(server) == REQUEST
     transfer(server, client, b"response")
     assert wait_for_held(run, 0)("passthrough_holds_total") == 1
 
@@ -37,17 +41,24 @@ def test_it_is_closed_after_the_hold(relaying, connect, hold, holds):
     assert wait_for_passthrough_closes(run, no_active_node=1)("passthrough_holds_total") == holds
 
 
-@pytest.mark.parametrize("data, leave, reason", [
-    (b"", socket.socket.close, "no_data"), (b"request", reset, "client_reset")])
-def test_a_client_that_leaves_frees_its_hold(relaying, connect, data, leave, reason):
+def test_a_client_that_resets_frees_its_hold(relaying, connect):
     run = relaying(None, *HOLD, "--hold-max", 1)
     client = connect(run)
-    client.sendall(data)
     wait_for_held(run, 1)
-    leave(client)
-    wait_for_passthrough_closes(run, **{reason: 1})
+    reset(client)
+    wait_for_passthrough_closes(run, client_reset=1)
     connect(run)
     wait_for_count(run, "passthrough_holds_total", 2)
+
+
+def test_held_connections_with_the_same_request_are_no_loop(relaying, consul, node, connect):
+    run = relaying(None, *HOLD, "--max-connections", 32, "--handshake-timeout", "200ms")
+    for _ in range(12):
+        connect(run)
+    wait_for_held(run, 12)
+    consul.set([node.entry()])
+    for _ in range(12):
+        node.accept_request()
 
 
 def test_hold_max_is_shared_with_redirects(relaying, consul, node, connect):
@@ -62,7 +73,7 @@ def test_hold_max_is_shared_with_redirects(relaying, consul, node, connect):
         assert surplus.request("GET", "/v1/x").status == 503
         consul.set([node.entry()])
         assert redirected.response().status == 307
-    exchange(client, node.accept())
+    node.serve(client)
 
 
 @pytest.mark.parametrize("recovery", ["restart", "successor"])
@@ -70,16 +81,13 @@ def test_a_refused_dial_is_held(relaying, consul, tcp_node, connect, recovery):
     node = tcp_node(listens=False)
     run = relaying(node, *HOLD)
     client = connect(run)
-    client.sendall(b"early")
     assert node.address in run.wait_for_event("passthrough_connect_failed")
     if recovery == "restart":
         node.listen()
     else:
         node = tcp_node()
         consul.set([node.entry()])
-    server = node.accept()
-    assert receive(server, 5) == b"early"
-    exchange(client, server)
+    node.serve(client)
     metrics = scrape(run)
     assert metrics("passthrough_holds_total") == 1
     assert metrics("passthrough_connect_failures_total") >= 1
@@ -92,133 +100,147 @@ def test_a_dial_that_keeps_failing_ends_with_the_hold(relaying, tcp_node, connec
 
 
 @pytest.fixture
-def black_hole(tcp_node, stack):
-    """A node whose backlog is full, so that its kernel drops each SYN."""
+def dead_node(tcp_node, black_hole):
     node = tcp_node(listens=False)
-    node.listen(backlog=0)
-    stack.enter_context(socket.create_connection((node.host, node.port)))
+    black_hole(node.host, node.port)
     return node
 
 
-def test_a_dial_times_out(relaying, black_hole, connect):
-    run = relaying(black_hole)
+def test_a_dial_times_out(relaying, dead_node, connect):
+    run = relaying(dead_node)
     assert is_dropped(connect(run))
     wait_for_passthrough_closes(run, connect_failed=1)
 
 
-def test_a_pending_dial_moves_to_the_successor(relaying, consul, black_hole, node, connect):
-    run = relaying(black_hole, *HOLD)
+def test_a_pending_dial_moves_to_the_successor(relaying, consul, dead_node, node, connect):
+    run = relaying(dead_node, *HOLD)
     client = connect(run)
     wait_for_count(run, "passthrough_connections_active", 1, state="connecting")
     consul.set([node.entry()])
-    exchange(client, node.accept())
+    node.serve(client)
 
 
-def test_an_unused_connection_moves_to_the_successor(relaying, consul, tcp_node, connect):
+def test_an_unused_connection_goes_to_the_successor(relaying, consul, tcp_node, connect):
     old, new = tcp_node(), tcp_node()
     run = relaying(old, *HOLD)
-    client, server = connect(run), old.accept()
-    consul.set([old.entry("standby")])
-    assert is_dropped(server)
-    wait_for_held(run, 1)
+    client = connect(run, data=b"")
+    wait_for_count(run, "passthrough_connections_active", 1)
     consul.set([old.entry("standby"), new.entry()])
-    exchange(client, new.accept())
-
-
-@pytest.mark.slow  # Queries to Consul are rate-limited.
-def test_a_direct_change_leaves_no_gap_without_a_node(relaying, consul, tcp_node, connect):
-    nodes = tcp_node(), tcp_node()
-    run = relaying(nodes[0], *HOLD)
-    client, server = connect(run), nodes[0].accept()
-    for node in 15 * nodes[::-1]:
-        consul.set([node.entry()])
-        server = node.accept()
-    exchange(client, server)
-    assert scrape(run)("passthrough_holds_total") == 0
+    run.wait_for_line(event("active_node_changed", f"to=http://{new.address}"))
+    new.serve(connect(run))
+    client.sendall(REQUEST)
+    new.serve(client)
+    assert old.is_untouched()
 
 
 @pytest.mark.parametrize("has_successor", [True, False])
-def test_a_quiet_connection_to_the_old_node_is_closed(
-    relaying, consul, tcp_node, connect, has_successor
+def test_an_idle_connection_to_the_old_node_is_closed(
+    relaying, consul, tcp_node, node, served, has_successor
 ):
-    old, new = tcp_node(), tcp_node()
-    run = relaying(old)
-    client, server = connect(run), old.accept()
-    exchange(client, server)
-    consul.set([old.entry("standby"), new.entry("active" if has_successor else "standby")])
+    run, new = relaying(node), tcp_node()
+    client, server = served(run)
+    consul.set([node.entry("standby"), new.entry("active" if has_successor else "standby")])
     assert (read_to_end(client), read_to_end(server)) == (b"", b"")
     wait_for_passthrough_closes(run, node_changed=1)
     assert new.is_untouched()
 
 
-@pytest.fixture
-def in_flight(relaying, consul, tcp_node, node, connect):
-    """A run whose node has changed, and both ends of a request that the old node still has."""
+def test_a_busy_connection_to_the_old_node_is_closed(relaying, consul, tcp_node, node, served):
     run = relaying(node, "--workers", 1)
-    client, server = connect(run), node.accept()
-    transfer(client, server, b"request")
-    quiet = connect(run)
-    exchange(quiet, node.accept())
-    consul.set([tcp_node().entry()])
-    assert read_to_end(quiet) == b""
-    return run, client, server
-
-
-def test_a_request_in_flight_gets_its_response(in_flight):
-    run, client, server = in_flight
-    assert is_silent(client)
-    server.sendall(b"response")
-    assert read_to_end(client) == b"response"
+    (client, server), (idle, _) = served(run), served(run)
+    consul.set([node.entry("standby"), tcp_node().entry()])
+    late_requests = 0
+    with contextlib.suppress(ConnectionError):
+        while not late_requests:
+            # The idle connection's end shows that the relay knows of the change.
+            is_late = not is_silent(idle)
+            client.sendall(REQUEST)
+            if not receive(server, len(REQUEST)):
+                break
+            late_requests += is_late
+            server.sendall(RESPONSE)
+            receive(client, len(RESPONSE))
+            time.sleep(0.005)
+    assert late_requests == 0
     wait_for_passthrough_closes(run, node_changed=2)
 
 
-def test_a_node_that_is_active_again_keeps_its_connections(in_flight, consul, node, connect):
-    run, client, server = in_flight
-    seen = len(run.lines)
+def flapping(node) -> dict:
+    """Its registration while Consul has lost sight of its host."""
+    return entry(
+        f"vault-{node.port}", node.host, node.port, checks=(("serfHealth", "critical"),))
+
+
+def test_a_flap_of_serf_health_closes_nothing(relaying, consul, node, served):
+    run = relaying(node)
+    client, server = served(run)
+    consul.set([flapping(node)])
+    run.wait_for_line(event("active_node_changed", "to=none"))
+    assert stays_open(client)
     consul.set([node.entry()])
-    run.wait_for_line(f"to=http://{node.address}", after=seen)
-    exchange(connect(run), node.accept())
-    transfer(server, client, b"response")
-    # Longer than the quiet time, in which a retired connection would be closed.
-    assert not select.select([client], [], [], 0.5)[0]
+    consul.wait_until_heard()
     exchange(client, server)
 
 
-@pytest.mark.slow
-def test_a_request_without_a_response_is_reset(in_flight):
+def test_a_successor_frees_the_clients_of_a_frozen_node(relaying, consul, tcp_node, node, connect):
+    run = relaying(node)
+    client, _ = connect(run), node.accept_request()
+    consul.set([flapping(node), tcp_node().entry()])
+    assert read_to_end(client) == b""
+    wait_for_passthrough_closes(run, node_changed=1)
+
+
+@pytest.fixture
+def in_flight(relaying, consul, tcp_node, node, connect, served):
+    """A run whose node is now a standby, and both ends of a request that it still has."""
+    run = relaying(node, "--workers", 1)
+    client, server = connect(run), node.accept_request()
+    idle, _ = served(run)
+    consul.set([node.entry("standby"), tcp_node().entry()])
+    assert read_to_end(idle) == b""
+    return run, client, server
+
+
+def test_a_standby_may_still_respond(in_flight):
     run, client, server = in_flight
-    for end in (client, server):
-        with pytest.raises(ConnectionResetError):
-            end.recv(1)
+    server.sendall(RESPONSE)
+    assert read_to_end(client) == RESPONSE
     wait_for_passthrough_closes(run, node_changed=2)
 
 
-@pytest.mark.slow
-def test_a_connection_that_is_never_quiet_is_reset(in_flight):
+def test_a_standby_that_does_not_respond_is_closed(in_flight):
     run, client, server = in_flight
-    with pytest.raises(ConnectionError):
-        wait_until("a reset", lambda: client.sendall(b".") or not server.recv(1), 30)
+    assert (read_to_end(client), read_to_end(server)) == (b"", b"")
     wait_for_passthrough_closes(run, node_changed=2)
+
+
+def test_what_the_old_node_has_sent_reaches_a_slow_reader(relaying, consul, tcp_node, node, stack):
+    run = relaying(node)
+    client = stack.enter_context(socket.socket())
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    client.settimeout(30)
+    client.connect(("127.0.0.1", run.passthrough_port))
+    client.sendall(REQUEST)
+    node.accept_request().sendall(bytes(20_000))
+    wait_for_count(run, "passthrough_bytes_total", 20_000, direction="to_client")
+    new = tcp_node()
+    consul.set([node.entry("standby"), new.entry()])
+    consul.wait_until_heard()
+    assert read_to_end(client) == bytes(20_000)
+    client.close()
+    wait_for_passthrough_closes(run, node_changed=1)
 
 
 def test_a_node_that_dies_mid_request_is_not_replaced(relaying, consul, tcp_node, connect):
     old, new = tcp_node(), tcp_node()
     run = relaying(old, *HOLD)
-    client, server = connect(run), old.accept()
-    transfer(client, server, b"request")
-    reset(server)
+    client = connect(run)
+    reset(old.accept_request())
+    assert is_dropped(client)
     consul.set([new.entry()])
     consul.wait_until_heard()
-    assert is_dropped(client) and new.is_untouched()
+    assert new.is_untouched()
     wait_for_passthrough_closes(run, node_reset=1)
-
-
-def test_a_reset_before_the_first_byte_is_a_failed_dial(relaying, node, connect):
-    run = relaying(node, *HOLD)
-    client, server = connect(run), node.accept()
-    wait_for_count(run, "passthrough_connections_active", 1, state="relaying")
-    reset(server)
-    exchange(client, node.accept())
 
 
 def test_a_busy_connection_to_a_sealed_node_is_closed(passthrough, fake_node):
@@ -228,6 +250,5 @@ def test_a_busy_connection_to_a_sealed_node_is_closed(passthrough, fake_node):
         assert client.request("GET", "/v1/sys/health").status == 200
         node.status = 503
         with pytest.raises((ConnectionEnded, ConnectionError)):
-            # Less than the ten seconds after which any retired connection is reset.
-            wait_until("a close", lambda: not client.request("GET", "/v1/x"), 8, interval=0)
+            wait_until("a close", lambda: not client.request("GET", "/v1/x"), 30, interval=0)
     wait_for_passthrough_closes(run, node_changed=1)

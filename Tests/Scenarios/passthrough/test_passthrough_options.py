@@ -7,7 +7,6 @@ import pytest
 
 from harness.authority import Authority
 from harness.http import Connection
-from harness.tcp import exchange
 
 LISTEN = ("--passthrough-listen", "127.0.0.1:0")
 
@@ -58,7 +57,7 @@ def test_client_ca_does_not_apply(relaying, node, connect, certificates, tmp_pat
         node, "-S", "-c", certificates.chain, "-k", certificates.key, "--client-ca",
         Authority(tmp_path / "clients").certificate, "--passthrough-proxy-protocol", "off")
     assert any("--client-ca" in line for line in warnings(run))
-    exchange(connect(run), node.accept())
+    node.serve(connect(run))
 
 
 def test_options_come_from_variables(redirector, vault, certificates):

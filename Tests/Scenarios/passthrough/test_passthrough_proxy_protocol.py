@@ -7,7 +7,7 @@ import pytest
 
 from harness import proxy
 from harness.metrics import wait_for_count, wait_for_passthrough_closes
-from harness.tcp import exchange, is_dropped, receive
+from harness.tcp import REQUEST, exchange, is_dropped, receive
 
 BALANCED = ("--proxy-protocol", "any", "--proxy-protocol-from", "127.0.0.1")
 each_version = pytest.mark.parametrize("version", ["v1", "v2"])
@@ -46,6 +46,7 @@ def test_the_header_has_both_addresses(
     run = relaying(node, "--passthrough-proxy-protocol", version, listen=listen)
     client, server = connect(run, host, source), node.accept()
     assert read_header(server, version) == (client.getsockname()[:2], client.getpeername()[:2])
+    assert receive(server, len(REQUEST)) == REQUEST
     exchange(client, server)
 
 
@@ -58,8 +59,7 @@ def test_the_original_client_is_passed_on(relaying, node, connect, version):
         ("192.0.2.7", proxy.v2(tlvs=proxy.tlv(0xEA, b"vpce"), checksum=True)),
         ("2001:db8::7", proxy.v2(family=proxy.TCP6, source="2001:db8::7")),
     ]:
-        client = connect(run)
-        client.sendall(header + b"hello")
+        client = connect(run, data=header + b"hello")
         server = node.accept()
         assert read_header(server, version)[0] == (source, 5678)
         assert receive(server, 5) == b"hello"
@@ -68,19 +68,19 @@ def test_the_original_client_is_passed_on(relaying, node, connect, version):
 
 @pytest.mark.parametrize("header", [b"PROXY UNKNOWN\r\n", proxy.v2(proxy.LOCAL, proxy.UNSPEC)])
 def test_a_header_without_an_address_means_the_peer(relaying, node, connect, header):
-    client = connect(relaying(node, *BALANCED, "--passthrough-proxy-protocol", "v2"))
-    client.sendall(header)
+    run = relaying(node, *BALANCED, "--passthrough-proxy-protocol", "v2")
+    client = connect(run, data=header + REQUEST)
     assert read_header(node.accept(), "v2")[0] == client.getsockname()
 
 
 def test_a_split_header_is_consumed_and_not_relayed(relaying, node, connect):
     run = relaying(node, *BALANCED)
-    client, header = connect(run), proxy.v2()
-    client.sendall(header[:14])
+    header = proxy.v2()
+    client = connect(run, data=header[:14])
     wait_for_count(run, "passthrough_connections_active", 1)
     assert node.is_untouched()
-    client.sendall(header[14:])
-    exchange(client, node.accept())
+    client.sendall(header[14:] + REQUEST)
+    node.serve(client)
 
 
 @pytest.mark.parametrize("source, data, timeout, event", [
@@ -91,19 +91,15 @@ def test_a_split_header_is_consumed_and_not_relayed(relaying, node, connect):
 ], ids=["untrusted", "missing", "checksum", "incomplete"])
 def test_a_bad_header_reaches_no_node(relaying, node, connect, source, data, timeout, event):
     run = relaying(node, *BALANCED, "--proxy-header-timeout", timeout)
-    client = connect(run, source=source)
-    client.sendall(data)
+    client = connect(run, source=source, data=data)
     assert is_dropped(client) and node.is_untouched()
     wait_for_passthrough_closes(run, proxy_header=1)
     if event:
         run.wait_for_event(event)
 
 
-def test_the_successor_gets_a_header_of_its_own(relaying, consul, tcp_node, connect):
-    old, new = tcp_node(), tcp_node()
-    client = connect(relaying(old, "--passthrough-proxy-protocol", "v2"))
-    header = read_header(old.accept(), "v2")
-    consul.set([new.entry()])
-    server = new.accept()
-    assert read_header(server, "v2") == header
-    exchange(client, server)
+def test_a_header_alone_reaches_no_node(relaying, node, connect):
+    run = relaying(node, *BALANCED, "--passthrough-proxy-protocol", "v2")
+    connect(run, data=proxy.v2()).close()
+    wait_for_passthrough_closes(run, no_data=1)
+    assert node.is_untouched()

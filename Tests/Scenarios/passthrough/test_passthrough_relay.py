@@ -1,4 +1,4 @@
-"""Bytes, half-closes and resets pass in both directions, within fixed buffers."""
+"""Bytes, half-closes and resets pass in both directions, within bounded buffers."""
 
 import concurrent.futures
 import os
@@ -9,17 +9,17 @@ import pytest
 
 from harness.metrics import scrape, wait_for_count, wait_for_passthrough_closes
 from harness.polling import wait_until
-from harness.tcp import exchange, is_dropped, read_to_end, reset, transfer
+from harness.tcp import REQUEST, exchange, is_dropped, read_to_end, reset, transfer
 
 both_directions = pytest.mark.parametrize("side", ["client", "node"])
 
 
 @pytest.fixture
 def ends(connect, node):
-    """The two ends of a new connection, that of `first` first."""
+    """The two ends of a new connection, that of `first` first. The client has spoken last."""
 
     def start(run, first="client"):
-        pair = connect(run), node.accept()
+        pair = connect(run), node.accept_request()
         return pair if first == "client" else pair[::-1]
 
     return start
@@ -40,7 +40,7 @@ def test_large_streams_cross_unchanged(relaying, node, ends):
         assert list(pool.map(read_to_end, (server, client))) == [up, down]
     metrics = wait_for_passthrough_closes(run, completed=1)
     assert metrics.nonzero("passthrough_bytes_total", "direction") == {
-        "to_node": len(up), "to_client": len(down)}
+        "to_node": len(REQUEST + up), "to_client": len(down)}
 
 
 @both_directions
@@ -75,10 +75,16 @@ def test_a_stalled_reader_stops_its_sender_and_no_one_else(relaying, node, ends,
     data, sent = memoryview(os.urandom(16 << 20)), 0
     while select.select([], [sender], [], 0.2)[1]:
         sent += sender.send(data[sent:sent + (1 << 14)])
-        assert sent < 4 << 20
+        assert sent < 4 << 20, "a reader that never reads needs no large buffers"
     exchange(*ends(run))
     sender.shutdown(socket.SHUT_WR)
     assert read_to_end(reader) == data[:sent]
+
+
+def test_a_silent_client_gets_the_handshake_timeout(relaying, node, connect):
+    run = relaying(node, "--handshake-timeout", "200ms")
+    assert is_dropped(connect(run, data=b"")) and node.is_untouched()
+    wait_for_passthrough_closes(run, handshake_timeout=1)
 
 
 def test_an_idle_connection_is_closed(relaying, node, ends):
@@ -117,7 +123,8 @@ def test_a_complete_response_survives_the_linger_timeout(relaying, node, stack):
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
     client.settimeout(30)
     client.connect(("127.0.0.1", run.passthrough_port))
-    with node.accept() as server:
+    client.sendall(REQUEST)
+    with node.accept_request() as server:
         server.sendall(bytes(20_000))
     wait_for_passthrough_closes(run, idle_timeout=1)
     assert read_to_end(client) == bytes(20_000)

@@ -1,6 +1,8 @@
 """The passthrough port dials the active node in every discovery mode, and only a permitted one."""
 
+import contextlib
 import socket
+import threading
 
 import pytest
 
@@ -8,10 +10,11 @@ from harness.consul import entry
 from harness.handing import Handed, listening
 from harness.hosts import NAME
 from harness.http import Connection
-from harness.metrics import wait_for_passthrough_closes
+from harness.log import event
+from harness.metrics import scrape, wait_for_passthrough_closes
 from harness.ports import Port
 from harness.status import Page
-from harness.tcp import exchange, is_dropped
+from harness.tcp import REQUEST, is_dropped, receive
 
 HOLD = ("--hold", 60)
 
@@ -32,7 +35,7 @@ def test_each_discovery_mode_follows_a_failover(passthrough, consul, fake_node, 
         consul.set([
             entry(node.headers["X-Node"], port=node.port, tags=(tag,))
             for node, tag in ((active, "active"), (standby, "standby"))])
-        run.wait_for_line(f"to={active.origin}")
+        run.wait_for_line(event("active_node_changed", f"to={active.origin}"))
         with Connection(run.passthrough_port, tls=certificates.client_context()) as client:
             assert client.request("GET", "/v1/sys/health")["X-Node"] == active.headers["X-Node"]
 
@@ -44,7 +47,7 @@ def test_a_node_name_is_resolved(passthrough, consul, tcp_node, connect, hosts, 
     consul.set([entry(f"a.{NAME}", "127.0.0.3", node.port)])
     words = [word for each in allowed for word in ("--allow-target", each)]
     run = passthrough(*HOLD, *words, consul.address, prefix=hosts.prefix)
-    exchange(connect(run), node.accept())
+    node.serve(connect(run))
 
 
 def test_each_address_of_a_name_is_tried(passthrough, consul, connect, hosts, stack):
@@ -56,7 +59,29 @@ def test_each_address_of_a_name_is_tried(passthrough, consul, connect, hosts, st
     for host in ("127.0.0.2", "127.0.0.3"):
         with socket.create_server((host, port.number)) as listener:
             listener.settimeout(30)
-            exchange(connect(run), stack.enter_context(listener.accept()[0]))
+            connect(run)
+            assert receive(stack.enter_context(listener.accept()[0]), len(REQUEST)) == REQUEST
+
+
+def test_the_last_good_address_is_tried_first(passthrough, consul, tcp_node, connect, hosts):
+    node = tcp_node("127.0.0.3")
+    hosts.say("127.0.0.2", node.host)
+    consul.set([node.entry(name=NAME)])
+    run = passthrough(*HOLD, consul.address, prefix=hosts.prefix)
+    for _ in range(4):
+        node.serve(connect(run))
+    assert scrape(run)("passthrough_connect_failures_total") == 1
+
+
+def test_the_registered_address_follows_those_of_the_name(
+    passthrough, consul, tcp_node, connect, hosts
+):
+    node = tcp_node("127.0.0.3")
+    hosts.say("127.0.1.1")  # As Debian does for the host's own name.
+    consul.set([node.entry(name=NAME)])
+    run = passthrough(*HOLD, consul.address, prefix=hosts.prefix)
+    node.serve(connect(run))
+    run.wait_for_line(event("passthrough_connect_failed", "127.0.1.1"))
 
 
 # A label has at most 63 bytes, so the lookup fails without querying any name server.
@@ -66,7 +91,7 @@ UNRESOLVABLE = 64 * "a"
 def test_without_dns_the_registered_address_is_dialed(passthrough, consul, tcp_node, connect):
     node = tcp_node("127.0.0.2")
     consul.set([node.entry(name=UNRESOLVABLE)])
-    exchange(connect(passthrough(*HOLD, consul.address)), node.accept())
+    node.serve(connect(passthrough(*HOLD, consul.address)))
 
 
 def test_an_allowed_name_does_not_allow_the_registered_address(passthrough, consul, node, connect):
@@ -86,7 +111,7 @@ def test_a_node_outside_allow_target_is_not_dialed(relaying, consul, tcp_node, c
     consul.set([outside.entry()])
     consul.wait_until_heard()
     consul.set([inside.entry()])
-    exchange(client, inside.accept())
+    inside.serve(client)
     assert outside.is_untouched()
 
 
@@ -102,15 +127,44 @@ def test_its_own_listeners_are_not_dialed(passthrough, consul, connect, name, li
     assert metrics("connections_accepted_total", listener="public") == 0
 
 
+def forward(source, destination):
+    with contextlib.suppress(OSError):
+        while data := source.recv(4096):
+            destination.sendall(data)
+    with contextlib.suppress(OSError):
+        destination.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.mark.parametrize("version", ["off", "v2"])
+def test_a_loop_through_a_balancer_is_bounded(relaying, node, connect, version):
+    run = relaying(
+        node, "--max-connections", 64, "--handshake-timeout", "300ms",
+        "--passthrough-proxy-protocol", version)
+
+    def balance():
+        with contextlib.suppress(OSError):
+            while True:
+                ends = node.accept(), connect(run, data=b"")
+                for pair in (ends, ends[::-1]):
+                    threading.Thread(target=forward, args=pair, daemon=True).start()
+
+    threading.Thread(target=balance, daemon=True).start()
+    assert is_dropped(connect(run))
+    run.wait_for_line(event("passthrough_loop", node.address))
+    metrics = scrape(run)
+    assert metrics("passthrough_connections_closed_total", reason="loop") == 1
+    assert metrics("passthrough_connections_total") <= 10  # Of 32 slots.
+
+
 def test_socket_activation(redirector, consul, node, connect):
     consul.set([node.entry()])
     with Handed(("http", listening()), ("passthrough", listening())) as handed:
         address = handed.sockets[1].getsockname()
         first = redirector("-I", *HOLD, consul.address, listeners=2, **handed.options)
         assert first.passthrough_port == address[1]
-        exchange(connect(first), node.accept())
+        node.serve(connect(first))
         assert first.stop() == 0
         # The socket's backlog keeps this client for the next process.
         client = connect(first)
         redirector("-I", *HOLD, consul.address, listeners=2, **handed.options)
-        exchange(client, node.accept())
+        node.serve(client)

@@ -149,15 +149,31 @@ class Exchange:
         node.sends_after = len(client.payload)
         return cls(number, "keep-alive", client, node)
 
+    def _may_have_left(self, logged: dict) -> bool:
+        """Whether the client half-closed after a short response, which is taken for its end.
+
+        The node then gets a reset, and each side has still got all that was relayed until then.
+        """
+        relayed = self.node.payload[:int(logged["bytes_to_client"])]
+        return (
+            self.client.sent_fin and bool(relayed)
+            and not (self.node.saw_eof and not self.node.saw_reset and self.node.sent_fin)
+            and int(logged["bytes_to_node"]) == TAG_BYTES + len(self.client.payload)
+            and all(
+                peer.received == sent or "reset" in peer.ending and sent.startswith(peer.received)
+                for peer, sent in [(self.client, relayed), (self.node, self.client.payload)]))
+
     def check(self, logged: dict):
         context = f"STREAMS_SEED={SEED}: {self}, {logged}"
         is_retired = logged["reason"] == "node_changed"
+        if logged["reason"] == "completed" and self._may_have_left(logged):
+            return
         for sender, receiver in (self.client, self.node), (self.node, self.client):
             is_prefix = sender.payload.startswith(receiver.received)
             is_whole = len(receiver.received) == len(sender.payload)
             is_orderly = receiver.saw_eof and not receiver.saw_reset
             assert is_prefix, f"bytes that the peer has not sent: {context}"
-            # A quiet connection to a former leader is closed in order, wherever its streams are.
+            # A connection to a former leader is closed in order, wherever its streams are.
             if is_retired:
                 continue
             if self.kind != "reset":
@@ -340,7 +356,6 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig):
         return [Exchange.generate(rng, next(numbers), size_max, stall) for _ in range(count)]
 
     def mixture() -> list[Exchange]:
-        # The longest stalls exceed the quiet time after which a failover closes a connection.
         mixed = exchanges(6, 6 * MIB, 0.1) + exchanges(100, 100 * KIB, 0.3)
         return rng.sample(mixed, len(mixed))
 
@@ -364,6 +379,8 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig):
     rig.call(rig.play(mixture() + exchanges(300, 200, 0)))
     rig.check()
     assert rig.scrape()("passthrough_connections_closed_total", reason="node_changed") == 0
+    # The first count may have missed a probe's connection.
+    descriptors = max(descriptors, rig.run.descriptors())
     memory = rig.run.memory()["Anonymous"]
 
     staying = [Exchange.keep_alive(rng, next(numbers)) for _ in range(8)]
