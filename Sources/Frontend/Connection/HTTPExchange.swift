@@ -35,7 +35,8 @@ struct HTTPExchange {
   private var closer: Closer { Closer(transport, context) }
 
   mutating func beginSlice() { requestsLeftInSlice = context.limits.budget.sliceRequests }
-  func endSlice() { input.returnBlock(spare: Transport.readBytesMin) }
+  /// Mutating, or the caller would copy this whole structure for each request.
+  mutating func endSlice() { input.returnBlock(spare: Transport.readBytesMin) }
   func dropInput() { input.removeAll() }
 
   // MARK: Requests
