@@ -29,11 +29,13 @@ package final class ConnectionSlots: Sendable {
   }
 
   /// Asks the parent's loops for an eviction, if it is their limit that leaves no slot.
+  ///
+  /// - Returns: whether to wait for that. False if they have not met the last request either.
   func requestEvictionByParent() -> Bool {
     guard let parent, inUse < limit else { return false }
-    parent.wantsEviction.store(true, ordering: .releasing)
+    let wasUnmet = parent.wantsEviction.exchange(true, ordering: .acquiringAndReleasing)
     for loop in parent.loops { loop.signal() }
-    return true
+    return !wasUnmet
   }
 
   /// - Parameter evict: false if this loop has nothing to evict. The request then stays for others.

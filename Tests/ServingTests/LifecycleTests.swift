@@ -34,6 +34,8 @@ struct ConnectionSlotsTests {
     child.release()
     #expect(parent.tryAcquire() && parent.tryAcquire() && !child.tryAcquire() && child.inUse == 1)
     #expect(child.requestEvictionByParent())
+    // The child then evicts a connection of its own, or reports the limit.
+    #expect(!child.requestEvictionByParent())
     var evictions = 0
     for _ in 0..<3 {
       parent.serveEvictionRequest {
