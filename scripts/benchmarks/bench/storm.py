@@ -9,6 +9,7 @@ import servers
 from clients import Gauge
 from figures import Row
 from harness.certs import Certificates
+from harness.vault import StandInVault
 from machine import Noise
 from scenarios import Bench
 
@@ -79,7 +80,12 @@ class Storms:
     title = "storms"
 
     def run(self, bench: Bench) -> list[Row]:
-        settings, rows = self._settings(bench), {}
+        strong = Certificates.make(bench.setting().scratch / "rsa4096", rsa_bits=4096)
+        with StandInVault(strong) as node:
+            return self._run(bench, self._settings(bench, strong, node.origin))
+
+    def _run(self, bench: Bench, settings: dict[str, servers.Setting]) -> list[Row]:
+        rows = {}
         for name in bench.options.storms:
             places = UNIT_PLACES if STORMS[name].lasts else None
             setting = dataclasses.replace(settings[STORMS[name].key], places=places)
@@ -109,12 +115,10 @@ class Storms:
                 ("at equal speed", "%"): [100 * answered.for_speed / steady] * is_whole} | found
 
     @staticmethod
-    def _settings(bench: Bench) -> dict[str, servers.Setting]:
+    def _settings(bench: Bench, strong: Certificates, node: str) -> dict[str, servers.Setting]:
         """By type of key. RSA-4096 has certificates of its own, and so a node of its own."""
         ecdsa = bench.setting(tls_only=True, health=True)
-        strong = Certificates.make(ecdsa.scratch / "rsa4096", rsa_bits=4096)
-        rsa = dataclasses.replace(
-            ecdsa, certificates=strong, key_type="rsa", target=servers.StandInNode(strong).address)
+        rsa = dataclasses.replace(ecdsa, certificates=strong, key_type="rsa", target=node)
         return {"p256": ecdsa, "rsa4096": rsa}
 
     def _storm(self, bench: Bench, *arguments, warm_up: float, **named) -> tuple[dict, float]:
