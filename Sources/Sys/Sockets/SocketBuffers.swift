@@ -60,11 +60,24 @@ extension SocketBuffers? {
 
 // These fail only on a broken connection, which the next read or write reports.
 extension StreamSocket {
+  /// What a bulk transfer may leave unsent, and the receive window that it starts with.
+  private static let bulkBytes: Int32 = 1 << 20
+
   /// - Parameter bytes: nil lets the kernel tune it.
-  package func setSendBuffer(_ bytes: Int?) { try? Buffer.send.set(bytes, of: fileDescriptor) }
+  package func setSendBuffer(_ bytes: Int?) {
+    try? Buffer.send.set(bytes, of: fileDescriptor)
+    guard bytes == nil else { return }
+    // With less, a fast path runs dry while this thread waits for a core.
+    try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, Self.bulkBytes)
+  }
 
   /// - Parameter bytes: nil lets the kernel tune it.
   package func setReceiveBuffer(_ bytes: Int?) {
     try? Buffer.receive.set(bytes, of: fileDescriptor)
+    guard bytes == nil else { return }
+    // A window that lags behind the sender can end its slow start. SO_RCVLOWAT grows the buffer
+    // and, unlike SO_RCVBUF, leaves autotuning on (tcp_set_rcvlowat in the kernel).
+    try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, Self.bulkBytes)
+    try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, 1)
   }
 }
