@@ -106,9 +106,11 @@ package final class Acceptor {
   private func report(_ error: SystemError, now: MonotonicTime) {
     counts.add(.error)
     guard let suppressed = limiters.errors.permit(now) else { return }
-    let remedy = error.code == EMFILE ? "raise LimitNOFILE or lower --max-connections" : "retrying"
     group.log.warning(
-      .acceptFailed, "cannot accept connections; \(remedy)",
+      .acceptFailed,
+      error.code == EMFILE
+        ? "cannot accept connections; raise LimitNOFILE or lower --max-connections"
+        : "cannot accept connections; retrying",
       metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])
   }
 
