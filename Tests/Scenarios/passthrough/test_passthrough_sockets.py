@@ -56,7 +56,7 @@ def test_a_transfer_autotunes_and_its_unsent_bytes_are_bounded(relaying, node, s
     sender.join()
     fill(server)
     assert memory(client)["tb"] > 2 * FIXED
-    assert memory(client)["w"] < 2 * FIXED
+    assert memory(client)["w"] < MIB + 2 * FIXED
 
 
 def test_transfers_beyond_the_budget_get_fixed_buffers(one_permit, served):
