@@ -15,7 +15,7 @@ from harness import handbook
 from harness.consul import StandInConsul, entry
 from harness.systemd import FreshSystem, obstacle
 from harness.tls import fetch
-from test_a_real_systemd_runs_the_unit import Load
+from test_a_real_systemd_runs_the_unit import UnitClients
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
 UNITS = ("vault-redirector.socket", "vault-redirector.service")
@@ -116,7 +116,7 @@ def start(system: FreshSystem, certificates, hook: str):
 def assert_upgrade_is_unnoticed(system: FreshSystem, certificates, upgrade):
     tls = certificates.client_context()
     before, session, _ = fetch(system, tls)
-    load = Load(system, tls, keep_alive=0)
+    load = UnitClients(system, tls, keep_alive=0)
     replaced = system.show("MainPID")
     upgrade()
     assert system.show("MainPID") != replaced
@@ -200,7 +200,7 @@ def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
     print("redirects to", location)
     print_sizes(system)
 
-    load = Load(system, tls, keep_alive=0)
+    load = UnitClients(system, tls, keep_alive=0)
     replaced = system.show("MainPID")
     install(system, PACKAGE)
     assert system.show("MainPID") != replaced
