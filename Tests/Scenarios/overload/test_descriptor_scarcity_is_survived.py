@@ -63,7 +63,8 @@ def scarce(run):
 
 
 def test_a_limit_that_falls_while_it_runs(serving, dial, vault):
-    run = serving("--head-timeout", "60", tls=False)
+    # Each worker evicts its own connections, so only one worker closes them in order.
+    run = serving("--head-timeout", "60", "--workers", "1", tls=False)
     idle = [dial(run, seconds=60) for _ in range(4)]
     for connection in idle:
         assert connection.request("GET", "/").status == 307
