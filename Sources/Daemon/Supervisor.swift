@@ -62,6 +62,8 @@ final class Supervisor {
   /// Nil without `NOTIFY_SOCKET`.
   private let service: SystemdNotifier?
   private var memory = MemoryTrim()
+  /// systemd knows of a reload, and not yet of its end.
+  private var owesReady = false
   /// When to check again whether another thread hangs.
   private var nextCheck = MonotonicTime.now()
 
@@ -270,6 +272,7 @@ final class Supervisor {
     switch signal {
     case SIGHUP:
       service?.reloading()
+      owesReady = true
       discovery.reload()
       credentials?.reload()
       endReload()
@@ -326,7 +329,7 @@ final class Supervisor {
   /// Notifies systemd once no reload is in progress.
   private func endReload() {
     credentials?.reloaded.clear()
-    if credentials?.isReloading != true { service?.ready() }
+    if credentials?.isReloading != true, exchange(&owesReady, with: false) { service?.ready() }
   }
 
   private func switchLog(isEnabled: Bool) {
