@@ -4,6 +4,7 @@ The redirector dials from 127.0.0.1. Clients that cannot bind an address connect
 """
 
 import base64
+import contextlib
 import hashlib
 import http.server
 import json
@@ -35,8 +36,13 @@ def program(name):
 
 
 def single_node(scratch, certificates):
-    return openbao.Cluster(
+    cluster = openbao.Cluster(
         scratch, certificates, size=1, program=program("vault"), settings="disable_mlock = true")
+    # Vault 2.0.1 deadlocks if it stops autopilot during a tick, as a restore may: StopAutopilot
+    # holds the Raft backend's lock and waits for the tick, which needs it. One node needs no ticks.
+    for setting in ("autopilot_reconcile_interval", "autopilot_update_interval   "):
+        cluster.nodes[0].configure(f'{setting} = "200ms"', f'{setting} = "24h"')
+    return cluster
 
 
 def output(*words, **options) -> str:
@@ -47,9 +53,10 @@ def output(*words, **options) -> str:
     return done.stdout
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory, certificates):
-    with single_node(tmp_path_factory.mktemp("vault"), certificates) as cluster:
+@contextlib.contextmanager
+def audited_node(scratch, certificates):
+    """A serving node that accepts the PROXY protocol, with an audit log and the tests' mounts."""
+    with single_node(scratch, certificates) as cluster:
         cluster.nodes[0].configure('listener "tcp" {\n', PROXY_PROTOCOL)
         node = cluster.serve()
         audit = {"file_path": str(node.directory / "audit.log")}
@@ -62,6 +69,12 @@ def cluster(tmp_path_factory, certificates):
             "auth/approle/role/app": {"token_policies": "app", "token_ttl": "1h"},
         }.items():
             assert cluster.call(node, "POST", path, body).status in (200, 204)
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, certificates):
+    with audited_node(tmp_path_factory.mktemp("vault"), certificates) as cluster:
         yield cluster
 
 
@@ -148,17 +161,36 @@ def test_a_write_through_vault_agent_or_proxy(
     assert audited("update", "auth/approle/login") == {"::1"}
 
 
-@pytest.mark.vault
-@each_cli
-def test_a_snapshot_is_saved_and_restored(address, api, cli, audited, secret, name):
-    api("POST", secret, {"value": "saved"})
-    cli(name, address, "operator raft snapshot save snapshot")
-    assert api("POST", secret, {"value": "later"}).status == 204
-    cli(name, address, "operator raft snapshot restore snapshot")
-    wait_until(
-        "the saved value", lambda: api("GET", secret).body.get("data") == {"value": "saved"})
-    for operation in ("read", "update"):
-        assert audited(operation, "sys/storage/raft/snapshot") == {"::1"}
+def wait_for_restore(node):
+    """Vault responds to a restore first, and then applies the snapshot in the background."""
+
+    def has_ended():
+        _, _, since = node.log.read_text().partition("applying snapshot")
+        return "post-unseal setup complete" in since
+
+    wait_until("the restore to end", has_ended)
+
+
+class TestSnapshots:
+    @pytest.fixture
+    def cluster(self, tmp_path, certificates):
+        """A node for each test, because a restore that fails leaves it unusable."""
+        with audited_node(tmp_path, certificates) as cluster:
+            yield cluster
+
+    @pytest.mark.vault
+    @each_cli
+    def test_a_snapshot_is_saved_and_restored(
+        self, cluster, address, api, cli, audited, secret, name
+    ):
+        assert api("POST", secret, {"value": "saved"}).status == 204
+        cli(name, address, "operator raft snapshot save snapshot")
+        assert api("POST", secret, {"value": "later"}).status == 204
+        cli(name, address, "operator raft snapshot restore snapshot")
+        wait_for_restore(cluster.nodes[0])
+        assert api("GET", secret).body["data"] == {"value": "saved"}
+        for operation in ("read", "update"):
+            assert audited(operation, "sys/storage/raft/snapshot") == {"::1"}
 
 
 @pytest.mark.vault
