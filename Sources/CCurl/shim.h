@@ -57,16 +57,6 @@ static inline CURLcode ccurl_get_long(CURL *handle, CURLINFO info, long *value) 
   return curl_easy_getinfo(handle, info, value);
 }
 
-/// Whether the name of the server was looked up, or needed no lookup: 1 or 0.
-static inline int ccurl_knows_address(CURL *handle) {
-  // Newer versions report no lookup time for a reused connection.
-  long sent = 0;
-  if (curl_easy_getinfo(handle, CURLINFO_REQUEST_SIZE, &sent) == CURLE_OK && sent > 0) return 1;
-  curl_off_t microseconds = 0;
-  return curl_easy_getinfo(handle, CURLINFO_NAMELOOKUP_TIME_T, &microseconds) == CURLE_OK &&
-         microseconds > 0;
-}
-
 /// The socket of the connection that stays open after a finished transfer; -1 for none.
 static inline int ccurl_kept_socket(CURL *handle) {
   curl_socket_t descriptor = CURL_SOCKET_BAD;
@@ -74,17 +64,6 @@ static inline int ccurl_kept_socket(CURL *handle) {
     return -1;
   }
   return descriptor == CURL_SOCKET_BAD ? -1 : (int)descriptor;
-}
-
-/// Sets the age after which a connection is not used again. Returns 0 before libcurl 7.80.
-static inline int ccurl_limit_age(CURL *handle, long seconds) {
-#if LIBCURL_VERSION_NUM >= 0x075000
-  return curl_easy_setopt(handle, CURLOPT_MAXLIFETIME_CONN, seconds) == CURLE_OK;
-#else
-  (void)handle;
-  (void)seconds;
-  return 0;
-#endif
 }
 
 /// Allows HTTP and HTTPS only, so that no URL can name a local file.
@@ -98,15 +77,6 @@ static inline CURLcode ccurl_allow_http_only(CURL *handle) {
 #pragma clang diagnostic ignored "-Wdeprecated-declarations"
   return curl_easy_setopt(handle, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
 #pragma clang diagnostic pop
-}
-
-/// Frees a handle without waiting for its name lookup (libcurl 7.87 or newer).
-static inline void ccurl_allow_quick_exit(CURL *handle) {
-#if LIBCURL_VERSION_NUM >= 0x075700
-  curl_easy_setopt(handle, CURLOPT_QUICK_EXIT, 1L);
-#else
-  (void)handle;
-#endif
 }
 
 /// Has the system's CAs read for each handshake. Since version 7.87 libcurl would keep old ones for

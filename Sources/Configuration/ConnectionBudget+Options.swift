@@ -7,8 +7,8 @@ extension ConnectionBudget {
   /// those that the C library opens.
   private static let descriptorsReserved = 16
 
-  /// The threads other than workers: credentials, discovery, the log, and one that looks up names.
-  private static let otherThreads = 4
+  /// The threads other than workers: credentials, discovery, the log, the state file, and lookups.
+  private static let otherThreads = 5
 
   /// Calculates how many connections the descriptors and the memory allow, or takes the number of
   /// `--max-connections`.

@@ -21,6 +21,7 @@ package struct DaemonConfiguration {
   private let hasClientCA: Bool
   package let allowsUnsafeRedirects: Bool
   package let discovery: DiscoveryConfiguration
+  package let stateFile: String?
   /// How long the health check passes without an active node.
   package let healthGrace: Duration
   /// How long it passes while Consul and Vault are unreachable; zero: as long as a node is in use.
@@ -52,7 +53,11 @@ package struct DaemonConfiguration {
     hasClientCA = options.tls.clientCa != nil
     var discovery = try DiscoveryConfiguration(options, environment: environment)
     discovery.findsRoutes = relays
+    discovery.saved = SavedState(options: settings.discoveryDigest(options, environment))
     self.discovery = discovery
+    // systemd separates several directories by colons.
+    let directory = environment["STATE_DIRECTORY"]?.split(separator: ":").first
+    stateFile = options.failover.stateFile?.path ?? directory.map { "\($0)/state.json" }
     healthGrace = options.failover.healthGrace.value
     healthStale = options.failover.healthStale.value
     electionTime = options.failover.electionTime

@@ -42,3 +42,29 @@ extension DiscoveryConfiguration {
     }
   }
 }
+
+extension Settings {
+  /// Identifies the options that decide which nodes are found, and by which URLs. A saved state from
+  /// other ones would lead to another cluster. This is part of a stored format: FNV-1a, of 64 bits.
+  func discoveryDigest(_ options: Options, _ environment: Environment) -> String {
+    let flags = [
+      FlagSpec.consulAddress.name, "--vault-addr", "--vault-seed", "--service", "--datacenter",
+      "--namespace", "--partition", "--require-tag", "--target", "--target-template", "--ip",
+      "--https",
+    ]
+    var lines = all.filter { flags.contains($0.flag) && !$0.isOff }.map {
+      "\($0.flag)=\($0.value ?? "")"
+    }
+    let variables = [
+      (FlagSpec.consulAddress.name, "CONSUL_HTTP_ADDR"), ("--namespace", "CONSUL_NAMESPACE"),
+      ("--partition", "CONSUL_PARTITION"),
+    ]
+    for (flag, name) in variables where options.probes.direct == nil && self[flag] == nil {
+      if let value = environment[name] { lines.append("\(flag)=\(value)") }
+    }
+    let digest = lines.sorted().joined(separator: "\n").utf8.reduce(UInt64(0xcbf2_9ce4_8422_2325)) {
+      ($0 ^ UInt64($1)) &* 0x100_0000_01b3
+    }
+    return String(digest, radix: 16)
+  }
+}

@@ -32,7 +32,7 @@ struct Options: ParsableCommand {
     Redirects every request to the active node of a Vault or OpenBao cluster.
 
       vault-redirector -S --target service --verify-target 127.0.0.1:8500  # Consul
-      vault-redirector -c chain.pem -k key.pem --vault-seed https://vault-1:8200
+      vault-redirector -c chain.pem -k key.pem --vault-seed https://vault-lb:8200
 
       -P, --port <number>     Port to listen on (default: 8080)
       --bind <address>        Addresses to listen on (default: all)

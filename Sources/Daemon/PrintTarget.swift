@@ -18,6 +18,9 @@ func discoverOnce(_ configuration: DaemonConfiguration) -> NodeTable {
   var discovery = configuration.discovery
   // Nothing is bound here, but a daemon with these options would not redirect to itself.
   discovery.targets.listeners = configuration.endpoints.map(\.address)
+  if let path = configuration.stateFile {
+    discovery.saved = StateFile.read(path, or: discovery.saved, log: .silent).withoutTarget
+  }
   // Many nodes need many descriptors. If this fails, the table names the nodes that were not probed.
   try? FileDescriptor.raiseLimit()
   return NodeTable.ask(discovery, log: .silent)

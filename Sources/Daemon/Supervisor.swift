@@ -33,6 +33,7 @@ package func serve(_ configuration: DaemonConfiguration) throws(StartupError) ->
 /// worker-0…n      Worker: connections, RedirectResponder ── loads from ──► ActiveNodeCell
 /// relay-0…n       RelayLoop: passthrough connections ── loads from ──► ActiveNodeCell
 /// admin, health   Worker: AdminResponder, for --admin and --health-listen
+/// state           StateFile
 /// log             LogWriter
 /// ```
 final class Supervisor {
@@ -55,6 +56,7 @@ final class Supervisor {
   private let pulse = Published(Pulse(since: .now()))
   private let lifecycle: Lifecycle
   private let discovery: DiscoveryThread
+  private let stateFile: StateFile?
   private let servers: [any Server]
   private let loopEnded: Wakeup
   /// Keeps the TLS files up to date; nil if the public listeners serve plain HTTP.
@@ -95,6 +97,11 @@ final class Supervisor {
         tls, watchesFiles: configuration.watchesCredentials, log: log, logWriter: logWriter,
         metrics: metrics)
     }
+    var discoveryConfiguration = configuration.discovery
+    if let path = configuration.stateFile {
+      discoveryConfiguration.saved = StateFile.read(
+        path, or: discoveryConfiguration.saved, log: log)
+    }
     // Until here, SIGTERM ends the process at once, because reading a file may take long. No thread
     // has started yet: each one inherits the blocked signals.
     signals = try Self.orSystemError("signals") { () throws(SystemError) in
@@ -103,7 +110,6 @@ final class Supervisor {
         SignalReader.ignored,
       ])
     }
-    var discoveryConfiguration = configuration.discovery
     let outbound = OutboundCertificates(
       discoveryConfiguration.certificateFiles, log: log, logWriter: logWriter, metrics: metrics)
     let sockets = try configuration.bindSockets()
@@ -121,11 +127,18 @@ final class Supervisor {
         ])
     }
     discoveryConfiguration.targets.listeners = sockets.map(\.socket.address)
-    // Discovery looks for its own addresses every minute.
-    discovery = DiscoveryThread(discoveryConfiguration, cell: cell, log: log) {
-      outbound.check()
-      return LocalHosts.current()
+    stateFile = try Self.orSystemError("--state-file") { [log] () throws(SystemError) in
+      try configuration.stateFile.map { path throws(SystemError) in
+        try StateFile(path: path, log: log)
+      }
     }
+    // Discovery looks for its own addresses every minute.
+    discovery = DiscoveryThread(
+      discoveryConfiguration, cell: cell, log: log, save: { [stateFile] in stateFile?.update($0) },
+      findHosts: {
+        outbound.check()
+        return LocalHosts.current()
+      })
     discovery.register(in: metrics)
     let frontend = FrontendConfiguration(
       listeners: listeners, workers: configuration.workers, limits: configuration.limits,
@@ -156,6 +169,7 @@ final class Supervisor {
     try Self.orSystemError("threads") { () throws(SystemError) in
       // Discovery first, because it waits for others.
       try discovery.start()
+      try stateFile?.start()
       try credentials?.start()
       for server in servers { try server.start(ended: loopEnded) }
     }
@@ -168,6 +182,7 @@ final class Supervisor {
     if !discovery.stop(within: joinTimeout) {
       log.warning(.threadAbandoned, "discovery is stuck; exiting without it")
     }
+    stateFile?.stop(within: joinTimeout)
     // A journal may pause for a while, and the last lines are often the most useful ones.
     defer { logWriter.stop(within: joinTimeout) }
     if let failure = groups.compactMap(\.error).first {

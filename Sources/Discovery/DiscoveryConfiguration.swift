@@ -21,6 +21,8 @@ package struct DiscoveryConfiguration: Sendable {
   package var targets: TargetGuard
   /// Whether to publish a `Route`, for the passthrough port.
   package var findsRoutes = false
+  /// What the last process knew.
+  package var saved = SavedState(options: "")
   /// This program's version, for `User-Agent`.
   package var version: String
 
@@ -36,11 +38,22 @@ package struct DiscoveryConfiguration: Sendable {
     self.version = version
   }
 
-  func makeSource(_ context: SourceContext) -> any MemberSource {
+  func makeSource(_ context: SourceContext, now: MonotonicTime) -> any MemberSource {
     switch source {
     case .consul(let settings): ConsulSource(settings.bounded(by: staleLimit), context)
-    case .nodes(let urls): StaticSource(urls, context)
-    case .seeds(let urls, let https): SeedSource(urls, requiresHTTPS: https, context)
+    case .nodes(let urls): StaticSource(settings: urls)
+    case .seeds(let urls, let https):
+      SeedSource(
+        urls, requiresHTTPS: https, leaders: saved.leaders.compactMap(RedirectTarget.init), now: now
+      )
+    }
+  }
+
+  /// Nil with Consul.
+  var urls: NodeURLs? {
+    switch source {
+    case .consul: nil
+    case .nodes(let urls), .seeds(let urls, _): urls
     }
   }
 
@@ -60,8 +73,10 @@ package struct DiscoveryConfiguration: Sendable {
     switch source {
     case .consul(let source):
       let hosts = 1 + (source.verification == nil ? 0 : Self.reckonedNodes)
-      let lookups = findsRoutes ? Self.descriptorsOfALookup * Resolver.threadsMax : 0
-      return Self.ownDescriptors + Self.descriptorsOfAName * hosts + lookups
+      let lookups =
+        findsRoutes || hosts > 1 ? Resolver.threadsMax : source.access.endpoints.count + 1
+      return Self.ownDescriptors + Self.descriptorsOfANode * hosts + Self.descriptorsOfALookup
+        * lookups
     case .nodes(let urls): return Self.descriptors(for: urls, learned: 0)
     case .seeds(let urls, _): return Self.descriptors(for: urls, learned: SeedSource.leadersMax)
     }
@@ -76,11 +91,6 @@ package struct DiscoveryConfiguration: Sendable {
 
   /// For libcurl's wakeup, and for the certificate files that a new connection reads.
   private static let ownDescriptors = 4
-  /// For a host that libcurl resolves: a connection to each of two addresses (RFC 8305), or the
-  /// lookup. libcurl cannot stop a lookup that it has given up: its thread keeps two descriptors
-  /// until the timeout of resolver(5). With the defaults of libc and of this program there are up
-  /// to four such lookups while a name server does not respond.
-  private static let descriptorsOfAName = 9
   /// For a node that is probed at known addresses: a connection to each of two.
   private static let descriptorsOfANode = 2
   /// For getaddrinfo(3), which runs once at a time for each name: its sockets and a file.

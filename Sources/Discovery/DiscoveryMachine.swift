@@ -2,31 +2,34 @@ import Redirect
 import Sys
 import Telemetry
 
-/// Discovery without thread, sockets and clock: it returns requests, takes their results, and
-/// publishes the target. Not thread-safe.
+/// Discovery without thread, sockets and clock: it returns requests and lookups, and is given their
+/// results. Each event updates the inputs, and then one pass decides and publishes. Not thread-safe.
 ///
 /// ```
-/// MemberSource ─► Membership ─► Prober ─► ClusterAffinity ─► Selection ─► Publisher
+/// MemberSource ─► Membership ─┐
+/// DNSCache ───────────────────┼─► [Node] ─► ClusterAffinity ─► LeaderVote ─► Selection ─► Publisher
+/// Prober ─────────────────────┘
 /// ```
 final class DiscoveryMachine {
   let publisher: Publisher
   private(set) var membership: Membership
   /// Nil if probes are off.
   private(set) var prober: Prober?
-  private(set) var selection = Selection(nodes: [], published: nil)
   private var source: any MemberSource
+  private var dns: DNSCache
   private var affinity: ClusterAffinity
+  private var vote: LeaderVote
   private var targets: TargetGuard
-  private var targetHosts = TargetHosts()
-  private let probes: ProbeSettings?
-  private let staleLimit: Duration
-  private let findsRoutes: Bool
-  /// The last description of the target, for its route. It outlives a deregistration.
-  private var routed: Member?
+  private let configuration: DiscoveryConfiguration
   private let context: SourceContext
+  /// The members have to be listed anew before the next decision.
+  private var needsMembers = true
+  /// The last process's target. It is used if the first query or probes fail.
+  private var savedTarget: (member: Member, confirmed: Moment)?
   /// When each open request was sent.
   private var sentAt: [Query: MonotonicTime] = [:]
-  private var openLookups: Set<DNSQuery> = []
+  /// The source's request, while its server's name is being resolved.
+  private var unresolved: (request: OutboundRequest, deadline: MonotonicTime)?
   /// A server that closes idle connections must not cause a probe each time.
   private var connectionEnds = TokenBucket(capacity: 1, refill: .seconds(1))
 
@@ -35,75 +38,123 @@ final class DiscoveryMachine {
     _ configuration: DiscoveryConfiguration, cell: ActiveNodeCell, log: Log,
     metrics: DiscoveryMetrics, random: @escaping () -> Double = { .random(in: 0..<1) }
   ) {
+    let (now, saved, probes) = (cell.time.now(), configuration.saved, configuration.probeSettings)
+    (self.configuration, targets) = (configuration, configuration.targets)
     context = SourceContext(
       log: DiscoveryLog(log, time: cell.time), metrics: metrics,
       userAgent: "vault-redirector/\(configuration.version)", random: random)
-    source = configuration.makeSource(context)
-    probes = configuration.probeSettings
-    staleLimit = configuration.staleLimit
-    findsRoutes = configuration.findsRoutes
-    targets = configuration.targets
+    source = configuration.makeSource(context, now: now.monotonic)
+    dns = DNSCache(wantsNames: configuration.urls?.template?.usesNode == true, context)
     membership = Membership(
       isRegistry: source.isRegistry, isProbed: probes != nil, grace: configuration.vanishGrace)
-    let configured = source.initialList?.members.count ?? 0
-    prober = probes.map { Prober(interval: $0.interval, configured: configured) }
-    affinity = ClusterAffinity(pinned: probes?.clusterID)
+    prober = probes.map {
+      Prober(
+        interval: $0.interval, configured: configuration.urls?.addresses.count ?? 0,
+        followsLeaders: configuration.initialStatus.source == .seed)
+    }
+    affinity = ClusterAffinity(pinned: probes?.clusterID, current: saved.cluster)
+    vote = LeaderVote(disowned: Set(saved.disowned.compactMap(RedirectTarget.init)))
     publisher = Publisher(configuration.initialStatus, cell: cell, context)
-    apply(source.initialList.map { .members($0) }, now: cell.time.now())
+    if (probes?.clusterID?.lowercased()).map({ $0 == saved.cluster?.id }) ?? true {
+      savedTarget = saved.target?.restored(now: now, staleLimit: configuration.staleLimit)
+    }
+    _ = listMembers(current: nil)
   }
 
   /// This machine's names and addresses, by which a redirect to ourselves is recognized.
   var localHosts: Set<String> { targets.localHosts }
 
-  func setLocalHosts(_ hosts: Set<String>, now: Moment) {
-    guard hosts != localHosts else { return }
-    targets.localHosts = hosts
-    updateProbes(now: now)
-    decide(now: now)
-  }
-
   /// Everything has responded or failed once, so that one round cannot find out more.
   var isComplete: Bool {
-    source.isComplete && prober?.isComplete != false && targetHosts.isComplete
+    source.isComplete(dns) && dns.isComplete && prober?.isComplete != false
+      && prober?.nodes.contains { $0.samplesLeft > 0 } != true
+  }
+
+  var savedState: SavedState {
+    var state = SavedState(options: configuration.saved.options)
+    state.target = savedTarget.map(SavedState.Target.init)
+    if let member = publisher.decision.target, let time = publisher.status.lastKnown {
+      state.target = SavedState.Target(member, confirmed: time)
+    }
+    (state.cluster, state.leaders) = (affinity.current, source.leaders.map(\.origin))
+    state.disowned = vote.disowned.map(\.origin).sorted()
+    return state
   }
 
   // MARK: Requests
 
   /// When to call `due` and `lookupsDue` again if no result comes before.
   var nextAt: MonotonicTime? {
-    [source.nextAt, prober?.nextAt, targetHosts.nextAt, expiry, graceEnd].compactMap(\.self).min()
+    let times = [source.nextAt, prober?.nextAt, dns.nextAt, unresolved?.deadline, expiry, graceEnd]
+    return needsMembers ? .zero : times.compactMap(\.self).min()
   }
 
-  /// The requests to send now. The caller passes each result to `take`, and then calls this again.
+  /// The requests to send now. The caller passes each result to `handle`.
   func due(now: Moment) -> [(query: Query, request: OutboundRequest)] {
+    var due = sourceRequest(now: now).map { [(query: Query.source, request: $0)] } ?? []
+    var hasChanged = prober?.advance(to: now.monotonic) ?? false
     if let expiry, expiry <= now.monotonic {
       membership.expire()
       prober?.markAllOverdue()
       publisher.expire()
+      hasChanged = true
     }
     if let graceEnd, graceEnd <= now.monotonic {
       membership.endGrace()
-      decide(now: now)
+      hasChanged = true
     }
-    var due = source.requests(now: now.monotonic).map { (query: Query.source($0), request: $1) }
+    if hasChanged || needsMembers { update(now: now) }
     // A node can leave the list and return while a probe is open. It then gets that probe's result.
     for probe in prober?.due(now: now.monotonic) ?? [] where sentAt[.probe(probe)] == nil {
-      let usual = publisher.published == nil ? Probe.searchConnectionAgeMax : Probe.connectionAgeMax
-      let moved = prober?.node(at: probe.endpoint)?.connectionAgeMax(now: now.monotonic)
-      let request = probes?.request(
-        probe, userAgent: context.userAgent, connectionAgeMax: min(usual, moved ?? usual))
+      let age = prober?.connectionAgeMax(at: probe.endpoint, hasTarget: publisher.published != nil)
+      let request = configuration.probeSettings?.request(
+        probe, userAgent: context.userAgent, connectionAgeMax: age ?? .zero)
       if let request { due.append((.probe(probe), request)) }
     }
     for (query, _) in due { sentAt[query] = now.monotonic }
-    publisher.setSuspect(publisher.published.flatMap { prober?.isSuspect($0.target) } ?? false)
     context.log.catchUp()
     return due
   }
 
-  /// The names to resolve now. The caller passes the results to `take`.
-  func lookupsDue(now: Moment) -> [DNSQuery] {
-    (source.lookups(now: now.monotonic) + targetHosts.due(now: now.monotonic))
-      .filter { openLookups.insert($0).inserted }
+  /// The source's request with its server's addresses. It fails if they do not come in time.
+  private func sourceRequest(now: Moment) -> OutboundRequest? {
+    let new = source.request(now: now.monotonic).map { ($0, now.monotonic + $0.connectTimeout) }
+    guard case (var request, let deadline)? = unresolved.take() ?? new else { return nil }
+    guard source.hosts(dns).contains(request.host) else { return request }
+    request.addresses = dns.pinned(request.host)
+    if !request.addresses.isEmpty { return request }
+    let timeout = deadline <= now.monotonic ? "\(request.host): the lookup timed out" : nil
+    if let reason = dns[request.host].failure ?? timeout {
+      handle(.failure(OutboundFailure(kind: .unresolved, reason: reason)), of: .source, now: now)
+    } else {
+      unresolved = (request, deadline)
+    }
+    return nil
+  }
+
+  /// The names to resolve now. The caller passes the results to `handle`.
+  func lookupsDue(now: Moment) -> [DNSQuery] { dns.due(now: now.monotonic) }
+
+  /// When the known state becomes too old to use. The time also runs while the source seems to
+  /// respond, since a hanging query is noticed late.
+  private var expiry: MonotonicTime? {
+    let status = publisher.status
+    guard configuration.staleLimit > .zero, let last = status.lastKnown,
+      publisher.published != nil || status.state == .silent
+    else { return nil }
+    return last.monotonic + configuration.staleLimit
+  }
+
+  private var graceEnd: MonotonicTime? {
+    publisher.status.state == .current ? membership.graceEnd : nil
+  }
+
+  // MARK: Events
+
+  func setLocalHosts(_ hosts: Set<String>, now: Moment) {
+    guard exchange(&targets.localHosts, with: hosts) != hosts else { return }
+    needsMembers = true
+    update(now: now)
   }
 
   /// An open request has found no connection to reuse.
@@ -114,218 +165,192 @@ final class DiscoveryMachine {
   /// Probes all nodes at once if the idle connection to one has ended: it may have failed.
   func connectionEnded(_ query: Query, now: Moment) {
     guard case .probe = query, connectionEnds.take(now: now.monotonic) == nil else { return }
-    prober?.hurry(now: now.monotonic)
+    prober?.scheduleNow(now.monotonic)
   }
 
   /// Rereads the token, and makes all requests and lookups due. The caller has cancelled the open
   /// requests.
   func reload(now: Moment) {
-    sentAt = [:]
+    (sentAt, unresolved, needsMembers) = ([:], nil, true)
     prober?.restart(now: now.monotonic)
-    targetHosts.resolveAgain(now: now.monotonic)
+    dns.resolveAll()
     source.reload(now: now.monotonic)
   }
 
-  /// When the known state becomes too old to use. The time also runs while the source seems to
-  /// respond, since a hanging query is noticed late.
-  private var expiry: MonotonicTime? {
-    let status = publisher.status
-    guard staleLimit > .zero, let last = status.lastKnown,
-      publisher.published != nil || status.state == .silent
-    else { return nil }
-    return last.monotonic + staleLimit
-  }
-
-  private var graceEnd: MonotonicTime? {
-    publisher.status.state == .current ? membership.graceEnd : nil
-  }
-
-  // MARK: Results
-
-  func take(_ result: OutboundResult, of query: Query, now: Moment) {
+  func handle(_ result: OutboundResult, of query: Query, now: Moment) {
     let sent = sentAt.removeValue(forKey: query) ?? now.monotonic
-    let peer =
-      if case .source = query { publisher.status.source } else { DiscoveryStatus.Source.probe }
-    context.metrics.count(result, of: peer, took: now.monotonic - sent)
+    var peer = publisher.status.source
     switch query {
-    case .source(let id): apply(source.take(result, id: id, now: now.monotonic), now: now)
+    case .source: handleSource(result, now: now)
     case .probe(.health(let endpoint)):
-      take(HealthReport(result), at: endpoint, sent: sent, now: now)
+      peer = .probe
+      handleHealth(HealthReport(result), at: endpoint, sent: sent, now: now)
     case .probe(.leader(let endpoint)):
-      prober?.take(activeSince: LeaderReport(result)?.activeSince, at: endpoint)
+      if peer != .seed { peer = .probe }
+      guard prober?.node(at: endpoint) != nil else { break }
+      prober?.record(leader: result, at: endpoint, now: now.monotonic)
+      if source.observe(leader: result, from: endpoint, now: now.monotonic) { needsMembers = true }
     }
-    decide(now: now)
-    if case .probe(.health(let endpoint)) = query, let node = prober?.node(at: endpoint),
-      node.member.target == publisher.published?.target, node.result.isActive
-    {
-      publisher.targetReportedActive(at: now)
-    }
+    context.metrics.count(result, of: peer, took: now.monotonic - sent)
+    update(now: now)
   }
 
-  /// Takes several lookups at once, because each decision looks at all members.
-  func take(_ lookups: [Resolver.Finished], now: Moment) {
+  /// Handles several lookups at once, because each decision looks at all members.
+  func handle(_ lookups: [Resolver.Finished], now: Moment) {
     guard !lookups.isEmpty else { return }
-    var update: SourceUpdate?
     for (query, result) in lookups {
-      openLookups.remove(query)
       context.metrics.count(result)
-      if case .success(let list) = result { targets.found[query.host] = list.map(\.address) }
-      targetHosts.take(query, now: now.monotonic)
-      update = source.take(result, of: query, now: now.monotonic) ?? update
+      dns.update(result, of: query.host, now: now.monotonic)
     }
-    if update == nil { updateProbes(now: now) } else { apply(update, now: now) }
-    reportSilence()
-    decide(now: now)
+    needsMembers = true
+    update(now: now)
   }
 
-  private func take(
+  private func handleHealth(
     _ report: HealthReport, at endpoint: NodeEndpoint, sent: MonotonicTime, now: Moment
   ) {
     guard let old = prober?.node(at: endpoint) else { return }
     publisher.probed(old, report.state, now: now.monotonic)
-    prober?.take(report, at: endpoint, sent: sent, now: now.monotonic, random: context.random())
-    let current = publisher.published.flatMap { prober?.node(at: $0.target)?.member.knownEndpoint }
+    prober?.record(report, at: endpoint, sent: sent, now: now.monotonic, random: context.random())
+    let current = publisher.decision.target?.knownEndpoint
     let outcome = ProbeOutcome(endpoint: endpoint, report: report, current: current)
-    apply(source.observe(outcome, now: now.monotonic), now: now)
+    if dns.observe(outcome, now: now.monotonic) { needsMembers = true }
+    if source.observe(outcome, now: now.monotonic) { needsMembers = true }
     if !source.isRegistry, report.state.isReported {
       // Another node's response does not confirm the target.
       publisher.succeed(at: now, membership.list?.warning, confirms: publisher.published == nil)
     }
-    reportSilence()
   }
 
-  /// Without a registry, discovery has failed when no node responds.
-  private func reportSilence() {
-    guard !source.isRegistry, let prober, prober.isComplete, !prober.hasResponse else { return }
-    publisher.fail(prober.failures)
-  }
-
-  private func apply(_ update: SourceUpdate?, now: Moment) {
-    switch update {
+  private func handleSource(_ result: OutboundResult, now: Moment) {
+    switch source.handle(result, now: now.monotonic) {
     case nil: break
-    case .failure(let reason): publisher.fail(reason)
+    case .failure(let reason):
+      publisher.fail(reason)
+      for host in source.hosts(dns) { dns.resolveSoon(host, now: now.monotonic) }
     case .members(let list):
-      if source.isRegistry { reportFreshness(of: list, now: now) }
-      guard membership.take(list, hasTarget: publisher.published != nil) else { return }
-      updateProbes(now: now)
-      if source.isRegistry { prober?.hurry(now: now.monotonic) }
-    }
-  }
-
-  private func reportFreshness(of list: MemberList, now: Moment) {
-    let listsTarget = publisher.published.map { node in
-      list.members.contains { $0.target == node.target && $0.claim == .active }
-    }
-    switch list.completeness {
-    case .partial where !list.hasActive:
-      publisher.fail(list.warning ?? "the registry is being rebuilt", as: .partial)
-    case .complete, .partial:
-      // With probes, the target can be a node that the registry lists as a standby.
-      publisher.succeed(at: now, list.warning, confirms: prober == nil || listsTarget ?? true)
-    case .stale:
-      publisher.fail(list.warning ?? "the response is stale", as: .stale)
-      // That no node is active may be stale, too.
-      let isAllWeKnow = membership.list.map { $0.completeness == .stale } ?? true
-      if listsTarget ?? isAllWeKnow { publisher.confirm(at: now) }
-    }
-  }
-
-  // MARK: Selection
-
-  /// Gives the prober the members that may be probed, and the current target even if it is no longer
-  /// listed.
-  private func updateProbes(now: Moment) {
-    defer { watchHosts() }
-    guard let old = prober else { return }
-    var members = membership.probeable
-    var current: (old: Member, new: Member)?
-    if let node = publisher.published {
-      let before = old.node(at: node.target)?.member ?? Member(node)
-      let index =
-        members.firstIndex { $0.target == node.target }
-        ?? members.firstIndex { $0.isSame(as: before) }
-      var member = index.map { members.remove(at: $0) } ?? source.renewed(before)
-      member.isListed = index != nil || source.isRegistry
-      // First, since only the first members are probed.
-      members.insert(member, at: 0)
-      current = (before, targets.applied(to: member))
-    }
-    members = members.map(targets.applied).filter { $0.isConfigured || $0.claim.exclusion == nil }
-    prober?.replace(members, now: now.monotonic)
-    guard let current else { return }
-    if !current.new.isSame(as: current.old) {
-      // The target leads to another address now, and the node there has not responded yet.
-      publish(nil, now: now)
-    } else if current.new.node != current.old.node {
-      // The same node, but clients reach it by another name now.
-      publish(current.new.claim.exclusion == nil ? current.new.node : nil, now: now)
-    }
-  }
-
-  /// Has the names resolved that could be this redirector's own, or that a route may need.
-  private func watchHosts() {
-    let members = (membership.list?.members ?? []) + (prober?.nodes.map(\.member) ?? [])
-    let urls = members.map(\.target) + members.compactMap(\.knownEndpoint?.peer)
-    var hosts = Set(urls.filter(targets.wantsAddresses).map(\.host))
-    if findsRoutes {
-      // Those of the standbys too, so that a failover waits for no lookup.
-      let likely = members.prefix(Resolver.threadsMax) + [routed].compactMap(\.self)
-      hosts.formUnion(likely.compactMap(Routing.name))
-    }
-    targetHosts.replace(hosts)
-    targets.found = targets.found.filter { hosts.contains($0.key) }
-  }
-
-  private func publish(_ node: ActiveNode?, now: Moment) {
-    guard findsRoutes else { return publisher.publish(node) }
-    let member = node.map { node in
-      prober?.node(at: node.target)?.member ?? membership.member(at: node.target)
-        ?? (routed?.target == node.target ? routed : nil) ?? Member(node)
-    }
-    if exchange(&routed, with: member)?.endpoint != member?.endpoint {
-      watchHosts()
+      publisher.listed(list, after: membership.list, isProbed: prober != nil, at: now)
+      let old = membership.list?.members
+      guard membership.update(list, hasTarget: publisher.published != nil) else { return }
+      needsMembers = true
+      prober?.scheduleNow(now.monotonic)
       // A node that was replaced has its old name at a new address.
-      if let name = member.flatMap(Routing.name) {
-        targetHosts.resolveAgain(name, now: now.monotonic)
+      for member in list.members where old != list.members {
+        dns.resolveSoon(member.target.host, now: now.monotonic)
       }
     }
-    publisher.publish(
-      node, routing: member.map { Routing($0, targets, hasLookedUp: targetHosts.hasTried) })
   }
 
-  private func decide(now: Moment) {
-    membership.track(publisher.published?.target, now: now.monotonic)
-    var nodes = Selection.Node.all(membership, prober, targets, published: publisher.published)
-    if let probed = prober {
-      prober?.foreign = affinity.apply(
-        to: &nodes, probed, published: publisher.published, expectsMore: !source.isComplete,
-        now: now.monotonic)
+  // MARK: The pass
+
+  private func update(now: Moment) {
+    var current = publisher.hasExpired ? nil : publisher.decision.target
+    if needsMembers { current = listMembers(current: current) }
+    // Without a registry, discovery has failed when no node responds.
+    if !source.isRegistry, let prober, prober.isComplete, !prober.hasResponse {
+      publisher.fail(prober.failures)
     }
-    selection = Selection(
-      nodes: nodes, published: publisher.published,
-      isIncomplete: membership.isUnknown || !source.isComplete || prober?.isComplete == false)
-    publisher.show(selection, membership.list, affinity)
-    guard case .publish(let node) = selection.decision else {
-      // The target stays, but its route may have changed.
-      if let node = publisher.published { publish(node, now: now) }
-      return
-    }
-    if let probed = node.flatMap({ prober?.node(at: $0.target) }),
-      let old = affinity.follow(probed.clusterID)
+    if publisher.status.state != .starting, let saved = savedTarget.take(),
+      publisher.status.state == .silent,
+      current == nil
     {
-      publisher.clusterChanged(from: old, to: probed)
+      publisher.restore(confirmed: saved.confirmed)
+      current = listMembers(current: prober?.node(at: saved.member.target)?.member ?? saved.member)
     }
-    let isNew = node != publisher.published
-    publish(node, now: now)
-    guard isNew else { return }
-    membership.track(nil, now: now.monotonic)
-    updateProbes(now: now)
+    let decision = decide(current: current, now: now.monotonic)
+    let activeAt = decision.target.flatMap { prober?.node(at: $0.target)?.activeAt }
+    needsMembers = decision.target?.node != current?.node
+    publisher.publish(decision, activeAt: activeAt, now: now)
+    // What the next pass learns from this one.
+    if needsMembers {
+      membership.track(nil, now: now.monotonic)
+      if let host = decision.target?.target.host { dns.resolveSoon(host, now: now.monotonic) }
+    }
+    for node in decision.disowned where node.isLearned {
+      let url = prober?.node(at: node.target)?.member.knownEndpoint?.target
+      if source.forget(url ?? node.target) { needsMembers = true }
+    }
+  }
+
+  /// The member with its addresses, and excluded if it is forbidden.
+  private func prepared(_ member: Member) -> Member {
+    targets.applied(to: prober == nil ? member : dns.pinned(member))
+  }
+
+  /// Tells the prober whom to probe, and the DNS cache which names to resolve.
+  ///
+  /// - Returns: the current target as it is described now; nil if it leads to another host now.
+  private func listMembers(current old: Member?) -> Member? {
+    needsMembers = false
+    targets.found = dns.addresses
+    if let list = source.list(dns) { _ = membership.update(list, hasTarget: old != nil) }
+    var members = membership.probeable.map(prepared)
+    var current = old.map { old in membership.member(at: old.target) ?? old }
+    if let old = old.map(prepared), prober != nil {
+      let index =
+        members.firstIndex { $0.target == old.target } ?? members.firstIndex { $0.isSame(as: old) }
+      var member = index.map { members.remove(at: $0) } ?? prepared(source.renewed(old, dns))
+      member.isListed = index != nil || source.isRegistry
+      // It is probed even if it is no longer listed, and first, since only the first members are.
+      members.insert(member, at: 0)
+      let isSame = member.isSame(as: old) || old.knownEndpoint == nil
+      current = isSame && (member.node == old.node || member.claim.exclusion == nil) ? member : nil
+    }
+    prober?.replace(members.filter { $0.isConfigured || $0.claim.exclusion == nil })
+    let probed = prober?.nodes.map(\.member) ?? []
+    let dialed = probed.map { $0.knownEndpoint?.target ?? $0.target }.filter { !$0.isNumeric }.map(
+      \.host)
+    // A target may be this redirector itself. Routes of standbys too, so that a failover waits for
+    // no lookup.
+    let all = [current].compactMap(\.self) + (membership.list?.members ?? []) + probed
+    let routed =
+      configuration.findsRoutes ? all.prefix(Resolver.threadsMax + 1).compactMap(Routing.name) : []
+    let checked = all.map(\.target).filter(targets.wantsAddresses).map(\.host)
+    dns.replace(dialed: Set(source.hosts(dns) + dialed), others: Set(checked + routed))
+    return current
+  }
+
+  private func decide(current: Member?, now: MonotonicTime) -> Decision {
+    membership.track(current?.target, now: now)
+    let members = membership.members(
+      and: (prober?.nodes.map(\.member) ?? []) + [current].compactMap(\.self))
+    var nodes = members.map { member in
+      var node = Node(prepared(member), prober)
+      node.isClaiming = member.claim == .active || node.health == .active
+      return node
+    }
+    var decision = Decision(list: membership.list)
+    if let probed = prober {
+      let expectsMore = !source.isComplete(dns) || nodes.contains(where: \.awaitsLeader)
+      prober?.foreign = affinity.apply(
+        to: &nodes, probed, current: current?.node, expectsMore: expectsMore, now: now)
+      vote.apply(to: &nodes, now: now)
+      prober?.disowned = vote.disowned
+    }
+    decision.selection = Selection(
+      nodes: nodes, published: current?.node,
+      isIncomplete: membership.isUnknown || !source.isComplete(dns) || prober?.isComplete == false)
+    decision.target = current
+    if case .publish(let node) = decision.selection.outcome {
+      decision.isConclusive = true
+      decision.target = members.first { $0.target == node?.target }.map(prepared)
+      let chosen = nodes.first { $0.target == node?.target }
+      decision.replacedCluster = affinity.follow(chosen?.clusterID, nodes)
+    }
+    (decision.clusters, decision.otherClusters) = (affinity.clusters, affinity.others)
+    decision.disowned = nodes.filter { $0.health == .active && vote.disowned.contains($0.target) }
+    guard let target = decision.target else { return decision }
+    decision.isSuspect = prober?.isSuspect(target.target) ?? false
+    decision.isLastKnownNode = prober?.isLastKnownNode(target.target) ?? false
+    if configuration.findsRoutes {
+      decision.routing = Routing(target, targets) { dns[$0].isComplete }
+    }
+    return decision
   }
 }
 
 /// Identifies an open request.
 enum Query: Hashable, Sendable {
-  /// With the source's own `id`.
-  case source(Int)
+  case source
   case probe(Probe)
 }

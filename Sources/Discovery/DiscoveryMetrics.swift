@@ -163,6 +163,11 @@ final class DiscoveryMetrics: Sendable {
         help: "1 while discovery is stuck or gets no valid response from Consul or any node.",
         [MetricSample(isStale ? 1 : 0)]),
     ]
+    families.append(
+      MetricFamily(
+        "discovery_last_known_node", .gauge,
+        help: "1 while no seed or past leader responds that could name the leader's successor.",
+        [MetricSample(status.isLastKnownNode ? 1 : 0)]))
     guard status.source == .consul else { return families }
     families += [
       MetricFamily(

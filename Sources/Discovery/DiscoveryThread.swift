@@ -9,8 +9,7 @@ package import Telemetry
 // this object. All other properties are constants that are Sendable themselves.
 package final class DiscoveryThread: @unchecked Sendable {
   /// The shortest time between two reloads. A reload cancels all open requests. If reloads came
-  /// faster than responses, no response would ever arrive, and each reload would leave behind a lookup
-  /// that libcurl cannot stop.
+  /// faster than responses, no response would ever arrive.
   static let reloadInterval = Duration.seconds(2)
   /// The longest wait of the thread, also if there is nothing to do: so it is soon known to hang.
   private static let waitMax = Duration.seconds(1)
@@ -22,6 +21,7 @@ package final class DiscoveryThread: @unchecked Sendable {
   private let log: Log
   private let time: TimeSource
   private let findHosts: @Sendable () -> LocalHosts
+  private let save: @Sendable (SavedState) -> Void
   private let driver: Driver
   private let metrics = DiscoveryMetrics()
   private var hasWarnedOfHosts = false
@@ -33,17 +33,20 @@ package final class DiscoveryThread: @unchecked Sendable {
 
   /// Calls curl_global_init(3), so create it before any other thread can do that.
   ///
-  /// - Parameter findHosts: returns this machine's names and addresses; called at the start, every
-  ///   minute, and after `reload`.
+  /// - Parameters:
+  ///   - save: gets the state after each event, and must not block.
+  ///   - findHosts: returns this machine's names and addresses; called at the start, every minute,
+  ///     and after `reload`.
   package init(
     _ configuration: DiscoveryConfiguration, cell: ActiveNodeCell, log: Log,
-    time: TimeSource = .system, findHosts: @escaping @Sendable () -> LocalHosts = LocalHosts.current
+    time: TimeSource = .system, save: @escaping @Sendable (SavedState) -> Void = { _ in },
+    findHosts: @escaping @Sendable () -> LocalHosts = LocalHosts.current
   ) {
     self.configuration = configuration
     self.cell = cell
     self.log = log
     self.time = time
-    self.findHosts = findHosts
+    (self.save, self.findHosts) = (save, findHosts)
     driver = Driver(time: time)
   }
 
@@ -118,9 +121,7 @@ package final class DiscoveryThread: @unchecked Sendable {
         nextHostsUpdate = start + LocalHosts.interval
         // If this machine has a new address, the published node could be this redirector itself.
         let isMoved = updateLocalHosts(machine)
-        // Certificates must be verified again once a minute, also if libcurl does not see to that.
-        let renews = !CurlLibrary.limitsConnectionAge && configuration.probeSettings != nil
-        if isRequested || isMoved || renews {
+        if isRequested || isMoved {
           nextReload = start + Self.reloadInterval
           driver.loop.forgetConnections()
           machine.reload(now: time.now())
@@ -133,6 +134,7 @@ package final class DiscoveryThread: @unchecked Sendable {
       if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }
       driver.receive(machine, until: deadline)
       warnOfFailure()
+      save(machine.savedState)
     }
     driver.loop.cancelAll()
   }

@@ -28,7 +28,7 @@ struct Driver {
     let events = loop.turn(timeout: max(.zero, next - time.now().monotonic))
     for query in events.connecting { machine.beganConnecting(query) }
     for query in events.ended { machine.connectionEnded(query, now: time.now()) }
-    for (query, result) in events.finished { machine.take(result, of: query, now: time.now()) }
-    machine.take(resolver.takeFinished(), now: time.now())
+    for (query, result) in events.finished { machine.handle(result, of: query, now: time.now()) }
+    machine.handle(resolver.takeFinished(), now: time.now())
   }
 }

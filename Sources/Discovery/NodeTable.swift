@@ -110,7 +110,9 @@ extension NodeTable {
     reason = node == nil ? publisher.reason : nil
     status = publisher.status
     route = publisher.route
-    rows = publisher.views.map { Row($0, machine.selection, chosen: publisher.published) }
+    rows = publisher.views.map {
+      Row($0, publisher.decision.selection, chosen: publisher.published)
+    }
   }
 }
 

@@ -8,7 +8,7 @@ struct NodeView {
   /// The registry's view; nil if it does not list the node, or there is none.
   let entry: MemberList.Entry?
   /// Nil for an entry that is no member.
-  let node: Selection.Node?
+  let node: Node?
   let rejection: Rejection?
 
   /// What the node reports if it is probed, else what the registry says.
@@ -21,7 +21,7 @@ struct NodeView {
   /// The nodes in the registry's order, and then those that it does not list.
   static func all(_ selection: Selection, _ list: MemberList?) -> [NodeView] {
     var rest = Dictionary(selection.nodes.map { ($0.node.target, $0) }) { first, _ in first }
-    func view(_ name: String, _ entry: MemberList.Entry?, _ node: Selection.Node) -> NodeView {
+    func view(_ name: String, _ entry: MemberList.Entry?, _ node: Node) -> NodeView {
       NodeView(
         name: name, address: node.node.target.authority, entry: entry, node: node,
         rejection: selection.rejection(of: node))

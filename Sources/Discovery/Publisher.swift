@@ -15,14 +15,15 @@ final class Publisher {
   private let log: DiscoveryLog
   private let metrics: DiscoveryMetrics
   private(set) var status: DiscoveryStatus
-  /// The current target.
-  private(set) var published: ActiveNode?
+  /// The last one that was published.
+  private(set) var decision = Decision()
   /// When the target itself last reported being active; nil without probes.
-  private var reportedActiveAt: Moment?
+  private var activeAt: MonotonicTime?
+  /// The stale limit has ended the target, and no decision has followed yet.
+  private(set) var hasExpired = false
   private(set) var views: [NodeView] = []
   /// The source's last error, or what was wrong with its last list.
   private var sourceError: String?
-  private var shown: (selection: Selection, list: MemberList?)?
   private var rejections: [RedirectTarget: Rejection.Reason] = [:]
   private var hasFoundTarget = false
   /// What the last logged reason for having no target came from; nil while there is a target.
@@ -35,7 +36,28 @@ final class Publisher {
     metrics = context.metrics
   }
 
+  /// The current target.
+  var published: ActiveNode? { decision.target?.node }
+
   // MARK: The source
+
+  /// A registry has responded with `list`.
+  func listed(_ list: MemberList, after old: MemberList?, isProbed: Bool, at now: Moment) {
+    let listsTarget = published.map { node in
+      list.members.contains { $0.target == node.target && $0.claim == .active }
+    }
+    switch list.completeness {
+    case .partial where !list.hasActive:
+      fail(list.warning ?? "the registry is being rebuilt", as: .partial)
+    case .complete, .partial:
+      // With probes, the target can be a node that the registry lists as a standby.
+      succeed(at: now, list.warning, confirms: !isProbed || listsTarget ?? true)
+    case .stale:
+      fail(list.warning ?? "the response is stale", as: .stale)
+      // That no node is active may be stale, too.
+      if listsTarget ?? old.map({ $0.completeness == .stale }) ?? true { confirm(at: now) }
+    }
+  }
 
   /// - Parameter confirms: whether the response says anything about the target.
   func succeed(at time: Moment, _ warning: String?, confirms: Bool) {
@@ -50,15 +72,13 @@ final class Publisher {
   }
 
   /// The published state was confirmed at `time`, although the source may be failing.
-  func confirm(at time: Moment) {
+  private func confirm(at time: Moment) {
     status.lastKnown = time
     cell.report(status)
   }
 
-  func targetReportedActive(at time: Moment) {
-    reportedActiveAt = time
-    confirm(at: time)
-  }
+  /// The last process's target is used, and ages from its confirmation.
+  func restore(confirmed time: Moment) { (status.lastSuccess, status.lastKnown) = (time, time) }
 
   /// What was known before stays in use.
   func fail(_ reason: String, as failure: Failure = .noResponse) {
@@ -94,7 +114,7 @@ final class Publisher {
         "no response for longer than --stale-limit; clients are no longer redirected",
         metadata: ["source": "\(status.source.rawValue)", "reason": "\(status.lastError ?? "")"])
     }
-    publish(nil)
+    hasExpired = true
   }
 
   // MARK: The nodes
@@ -117,28 +137,80 @@ final class Publisher {
       metadata: node.merging(["reason": "\(new.text)"]) { $1 })
   }
 
-  /// Updates the nodes in health and metrics, and logs what is newly wrong with them.
-  func show(_ selection: Selection, _ list: MemberList?, _ affinity: ClusterAffinity) {
-    defer { report() }
-    metrics.update { $0.clusters = affinity.clusters.count }
-    let others = exchange(&status.otherClusters, with: affinity.others)
-    if others != status.otherClusters, !status.otherClusters.isEmpty {
+  // MARK: Decisions
+
+  /// Compares a decision with the last one, and publishes, logs and counts the difference.
+  ///
+  /// - Parameter activeAt: when its target last reported being active.
+  func publish(_ new: Decision, activeAt newActiveAt: MonotonicTime?, now: Moment) {
+    let old = exchange(&decision, with: new)
+    let lastActive = exchange(&activeAt, with: newActiveAt) ?? status.lastKnown?.monotonic
+    if newActiveAt == now.monotonic { status.lastKnown = now }
+    hasExpired = false
+    showClusters(after: old)
+    // Most results repeat the previous one.
+    if new.selection != old.selection || new.list != old.list { showNodes(after: old) }
+    let (route, routeError) = (new.routing?.route(to: published?.target), new.routing?.error)
+    let oldRouteError = exchange(&status.routeError, with: routeError)
+    report()
+    if let routeError, routeError != oldRouteError {
+      log.error(
+        .passthroughUnroutable, "the passthrough port has no address for the active node",
+        metadata: ["reason": "\(routeError)"])
+    }
+    guard new.isConclusive || published != nil || old.target != nil else { return }
+    cell.publish(published, route: route, lastActive: lastActive)
+    if cell.setSuspect(new.isSuspect), new.isSuspect {
+      metrics.update { $0.suspicions += 1 }
+      log.debug(
+        .activeNodeSuspect, "a probe of the active node is overdue; holding new clients",
+        metadata: ["node": "\(published?.name ?? "")"])
+    }
+    logTarget(after: old.target?.node)
+  }
+
+  private func showClusters(after old: Decision) {
+    metrics.update { $0.clusters = decision.clusters.count }
+    status.otherClusters = decision.otherClusters
+    status.disownedNodes = decision.disowned.map(\.node.name)
+    status.isLastKnownNode = decision.isLastKnownNode
+    if status.otherClusters != old.otherClusters, !status.otherClusters.isEmpty {
       log.warning(
         .multipleClusters, "some nodes belong to another cluster, and get no clients",
         metadata: ["clusters": "\(abridged(status.otherClusters))"])
     }
-    // Most results repeat the previous one.
-    guard selection != shown?.selection || list != shown?.list else { return }
-    let old = exchange(&shown, with: (selection, list))
+    let name = published?.name ?? "none"
+    if let replaced = decision.replacedCluster {
+      let id = decision.selection.nodes.first { $0.node == published }?.clusterID
+      log.warning(
+        .clusterChanged, "no node of the previous cluster is serving; following another cluster",
+        metadata: ["from": "\(replaced)", "to": "\(id ?? "")", "node": "\(name)"])
+    }
+    if decision.disowned.count > old.disowned.count {
+      log.warning(
+        .multipleActiveNodes, "an active node is not its cluster's leader, and gets no clients",
+        metadata: ["nodes": "\(abridged(status.disownedNodes))", "first": "\(name)"])
+    }
+    if decision.isLastKnownNode, !old.isLastKnownNode {
+      log.warning(
+        .lastKnownNode,
+        "no seed could name this leader's successor; use a DNS name or a load balancer",
+        metadata: ["node": "\(name)"])
+    }
+  }
+
+  /// Updates the nodes in health and metrics, and logs what is newly wrong with them.
+  private func showNodes(after old: Decision) {
+    let (selection, list) = (decision.selection, decision.list)
     views = NodeView.all(selection, list)
     (status.nodes, status.index) = (views.map(\.report), list?.index ?? status.index)
     metrics.update { values in
-      values.candidates = selection.candidates.count
+      values.candidates = selection.candidates.count + decision.disowned.count
       values.probeStatus = selection.nodes.filter { $0.health != .probesOff }
         .map { ($0.node.target.origin, $0.state?.status ?? 0) }
     }
     let forbidden = selection.forbidden
-    if !forbidden.isEmpty, forbidden != old?.selection.forbidden {
+    if !forbidden.isEmpty, forbidden != old.selection.forbidden {
       metrics.update { $0.refusedTargets += UInt64(forbidden.count) }
       log.error(
         .targetRefused, "an active node is refused as target",
@@ -146,7 +218,7 @@ final class Publisher {
     }
     countRejections()
     let active = Self.registeredAsActive(list)
-    if active.count > 1, Self.registeredAsActive(old?.list).count <= 1 {
+    if active.count > 1, Self.registeredAsActive(old.list).count <= 1 {
       log.warning(
         .multipleActiveNodes,
         "several nodes are active in consul; preferring the newest registration",
@@ -178,33 +250,19 @@ final class Publisher {
     }
   }
 
-  func clusterChanged(from old: String, to node: ProbedNode) {
-    log.warning(
-      .clusterChanged, "no node of the previous cluster is serving; following another cluster",
-      metadata: [
-        "from": "\(old)", "to": "\(node.clusterID ?? "")", "node": "\(node.member.node.name)",
-      ])
-  }
-
-  // MARK: The target
-
-  /// - Parameter routing: nil without a node, or without a passthrough port.
-  func publish(_ node: ActiveNode?, routing: Routing? = nil) {
-    let old = exchange(&published, with: node)
-    if node != old { report() }
-    publishRoute(routing)
+  private func logTarget(after old: ActiveNode?) {
+    let node = published
     // Without the texts of failures, which may differ each time.
     let cause =
       node != nil
       ? nil
-      : [shown?.list?.hint ?? ""]
+      : [decision.list?.hint ?? ""]
         + Set(views.map { "\($0.state) \($0.rejection?.reason.rawValue ?? "")" }).sorted()
     let isNewCause = exchange(&loggedCause, with: cause) != cause
     guard node != old else {
       guard isNewCause else { return }
       return log.change(.noActiveNode, "no active vault node", metadata: ["reason": "\(reason)"])
     }
-    reportedActiveAt = nil
     metrics.update { $0.changes += 1 }
     var metadata: Log.Metadata = [
       "from": "\(old?.target.origin ?? "none")", "to": "\(node?.target.origin ?? "none")",
@@ -215,38 +273,14 @@ final class Publisher {
     write(.activeNodeChanged, "active vault node changed", metadata)
   }
 
-  func setSuspect(_ isSuspect: Bool) {
-    guard cell.setSuspect(isSuspect), isSuspect, let published else { return }
-    metrics.update { $0.suspicions += 1 }
-    log.debug(
-      .activeNodeSuspect, "a probe of the active node is overdue; holding new clients",
-      metadata: ["node": "\(published.name)"])
-  }
-
-  /// Publishes the target together with its route, so that no relay sees one without the other.
-  private func publishRoute(_ routing: Routing?) {
-    var (route, error) = (Route?.none, String?.none)
-    switch (routing, published) {
-    case (.found(let addresses), let node?): route = Route(to: node.target, at: addresses)
-    case (.impossible(let reason), _): error = reason
-    default: break
-    }
-    cell.publish(
-      published, route: route, lastActive: (reportedActiveAt ?? status.lastKnown)?.monotonic)
-    guard exchange(&status.routeError, with: error) != error else { return }
-    cell.report(status)
-    guard let error else { return }
-    log.error(
-      .passthroughUnroutable, "the passthrough port has no address for the active node",
-      metadata: ["reason": "\(error)"])
-  }
-
   var route: Route? { cell.routes.route }
 
   /// Why there is no target.
   var reason: String {
     if status.state != .current, let sourceError { return sourceError }
-    let causes = [sourceError ?? shown?.list?.hint, views.isEmpty ? nil : NodeView.summary(views)]
+    let causes = [
+      sourceError ?? decision.list?.hint, views.isEmpty ? nil : NodeView.summary(views),
+    ]
     let text = causes.compactMap(\.self).joined(separator: "; ")
     return text.isEmpty ? "no response from \(status.source.peer)" : text
   }
@@ -263,7 +297,7 @@ final class Publisher {
       return state.flatMap { $0.isTurnedAway ? "\(published.name) is \($0.text)" : nil }
     }
     let rejections = views.compactMap { $0.node == nil ? nil : $0.rejection }
-    return shown?.list?.hint
+    return decision.list?.hint
       ?? rejections.filter { !$0.reason.isRoutine }.map { "no node can be used: \($0.text)" }.min()
   }
 }

@@ -32,6 +32,16 @@ enum Routing: Equatable {
     self = permitted.isEmpty ? .impossible(reason) : .found(permitted)
   }
 
+  func route(to target: RedirectTarget?) -> Route? {
+    if let target, case .found(let addresses) = self {
+      Route(to: target, at: addresses)
+    } else {
+      nil
+    }
+  }
+
+  var error: String? { if case .impossible(let reason) = self { reason } else { nil } }
+
   /// The name that has to be resolved for `member`; nil if its addresses are known.
   static func name(of member: Member) -> String? {
     guard let endpoint = member.knownEndpoint, endpoint.addresses.isEmpty,

@@ -125,6 +125,10 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var nodes: [NodeReport] = []
   /// The IDs of clusters that are among the nodes, and get no clients.
   package var otherClusters: [String] = []
+  /// The names of active nodes that their own cluster does not take for its leader.
+  package var disownedNodes: [String] = []
+  /// With seeds: nothing else responds that could name the target's successor.
+  package var isLastKnownNode = false
   /// Why there is no `Route` to the target.
   package var routeError: String?
   /// Whether a node is probed before it becomes the target.

@@ -119,7 +119,15 @@ extension StatusReport {
     let foreign = Problem(
       severity: .warning,
       text: "Some nodes belong to another cluster, and get no clients: \(others)")
+    var texts = snapshot.status.disownedNodes.prefix(5).map {
+      "\(label($0)) is active, but not its cluster's leader: it may be a clone or a restored copy"
+    }
+    if snapshot.status.isLastKnownNode {
+      texts.append(
+        "The leader is the only known node: use a DNS name or a load balancer as the seed")
+    }
     return (active.count > 1 ? [several] : []) + (others.isEmpty ? [] : [foreign])
+      + texts.map { Problem(severity: .warning, text: $0) }
       + unwellProblems(nodes.filter { !$0.isWell })
   }
 

@@ -13,12 +13,12 @@ struct CatalogTests {
       list = MemberList(entries, rules: rules)
       selection = Selection(
         nodes: list.members.map {
-          Selection.Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
+          Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
         }, published: nil)
     }
 
     var chosen: ActiveNode? {
-      if case .publish(let node) = selection.decision { node } else { nil }
+      if case .publish(let node) = selection.outcome { node } else { nil }
     }
     var candidates: Int { selection.candidates.count }
 
@@ -29,7 +29,7 @@ struct CatalogTests {
 
     var probeable: [Member] {
       var membership = Membership(isRegistry: true, isProbed: true, grace: .zero)
-      _ = membership.take(list, hasTarget: false)
+      _ = membership.update(list, hasTarget: false)
       return membership.probeable
     }
   }

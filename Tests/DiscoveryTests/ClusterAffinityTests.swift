@@ -80,16 +80,43 @@ struct ClusterAffinityTests {
   @Test(
     "A replacement or a DR promotion is followed, with a warning", arguments: [nil, 503, 472])
   func replaced(status: Int?) throws {
-    let cluster = try cluster()
+    let cluster = try FakeCluster(["x", "y", "a", "b", "c"])
+    cluster.nodes = try self.cluster().nodes
+    cluster.nodes["y"] = .standby(of: "x", cluster: "stray")
     cluster.run()
+    let old = cluster.nodes
     for host in ["a", "b", "c"] { cluster.nodes[host] = status.map { .init(status: $0) } }
     cluster.run()
     #expect(cluster.target == "x")
     #expect(cluster.logged("warning cluster_changed from=ours").count == 1)
-    // The old cluster's return changes nothing.
-    cluster.nodes.merge(["a": .active("a"), "b": .standby(of: "a")]) { $1 }
+    // The old cluster's return changes nothing, although it is larger.
+    cluster.nodes = old
     cluster.run()
     #expect(cluster.target == "x")
+  }
+
+  @Test("A listed node that served beside the cluster never replaces it")
+  func stray() throws {
+    let cluster = try cluster()
+    cluster.run()
+    for host in ["a", "b", "c"] { cluster.nodes[host] = .sealed }
+    cluster.run(for: .seconds(35))
+    #expect(cluster.targets == ["a"] && cluster.target == nil)
+    #expect(cluster.fixture.status.lastError?.contains("set --cluster-id") == true)
+  }
+
+  @Test(
+    "A new lone node is followed at once at an old address, and elsewhere after 30 s",
+    arguments: ["b", "x"])
+  func loneNode(host: String) throws {
+    let cluster = try cluster()
+    cluster.nodes["x"] = nil
+    cluster.run()
+    cluster.nodes = [host: .active(host, cluster: "new")]
+    cluster.run(for: .seconds(29))
+    #expect(cluster.target == (host == "b" ? "b" : nil))
+    cluster.run(for: .seconds(2))
+    #expect(cluster.target == host)
   }
 
   @Test("DR secondaries do not outvote the primary, and are no second cluster")

@@ -53,7 +53,7 @@ struct ConfirmationTests {
         if case .probe(let probe) = query {
           response = vaultResponse(probe.endpoint.target.host == "b" ? 429 : isLate ? status : 200)
         }
-        fixture.machine.take(.success(response), of: query, now: now)
+        fixture.machine.handle(.success(response), of: query, now: now)
       }
       open.removeAll { $0.end <= now.monotonic }
     }

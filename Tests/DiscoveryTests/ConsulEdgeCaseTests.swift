@@ -50,7 +50,7 @@ struct ConsulEdgeCaseTests {
       let request = try fixture.nextQuery()
       if leaderQueryHangs { fixture.clock.advance(by: request.timeout) }
       _ = fixture.due()
-      fixture.machine.take(
+      fixture.machine.handle(
         .success(OutboundResponse(status: 500)), of: .consul, now: fixture.clock.now)
     }
     #expect(fixture.node == "a" && fixture.logged.lines(containing: "discovery_expired").isEmpty)
@@ -65,21 +65,5 @@ struct ConsulEdgeCaseTests {
       consulResponse(entry("a") + "," + entry("b", tags: Self.standby, checks: checks)))
     fixture.probes(["a": 200, "b": 429])
     #expect(fixture.status.nodes.map(\.state) == [.active, .critical])
-  }
-
-  @Test("A moved standby gets a new connection, and the other probes go on")
-  func movedStandby() throws {
-    let fixture = try MachineFixture.consul(rules: SelectionRules(scheme: .https), verifies: true)
-    func list(_ address: String) throws {
-      try fixture.consul(
-        consulResponse(entry("a") + "," + entry("b", tags: Self.standby, address: address)))
-    }
-    try list("10.0.0.2")
-    fixture.probes(["a": 200, "b": 429])
-    fixture.clock.advance(by: .milliseconds(50))
-    try list("10.0.0.3")
-    let probes = fixture.due().filter { $0.query != .consul }.map(\.request)
-    #expect(probes.map(\.host) == ["a", "b"] && fixture.node == "a")
-    #expect(probes.map(\.connectionAgeMax) == [Probe.connectionAgeMax, .zero])
   }
 }

@@ -70,7 +70,7 @@ final class FakeCluster {
         let result =
           nodes[request.host]?.respond(to: request.path)
           ?? .failure(OutboundFailure(kind: .refused, reason: "refused"))
-        fixture.machine.take(result, of: query, now: fixture.clock.now)
+        fixture.machine.handle(result, of: query, now: fixture.clock.now)
         if let target { targets.insert(target) }
       }
       let next = min(fixture.machine.nextAt ?? end, end)

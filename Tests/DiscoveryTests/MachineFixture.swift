@@ -113,14 +113,18 @@ final class MachineFixture {
   func lookUp() {
     for query in machine.lookupsDue(now: clock.now) {
       lookups += 1
-      let number = targets.firstIndex { $0.host == query.host } ?? 0
+      if !others.contains(query.host) { others.append(query.host) }
+      let number = (targets.map(\.host) + others).firstIndex(of: query.host) ?? 0
       let list = (names[query.host] ?? ["192.0.2.\(number + 1)"]).compactMap {
         SocketAddress(numeric: $0, port: 0).map { ResolvedAddress(address: $0, name: nil) }
       }
       let failure = query.failure("Name or service not known")
-      machine.take([(query, list.isEmpty ? failure : .success(list))], now: clock.now)
+      machine.handle([(query, list.isEmpty ? failure : .success(list))], now: clock.now)
     }
   }
+
+  /// The names that were looked up, in that order.
+  private var others: [String] = []
 
   /// How many lookups were completed.
   var lookups = 0
@@ -158,14 +162,14 @@ final class MachineFixture {
   @discardableResult
   func consul(_ response: OutboundResponse) throws -> OutboundRequest {
     let request = try nextQuery()
-    machine.take(.success(response), of: .consul, now: clock.now)
+    machine.handle(.success(response), of: .consul, now: clock.now)
     return request
   }
 
   @discardableResult
   func consulFails(_ reason: String = "Connection refused") throws -> OutboundRequest {
     let request = try nextQuery()
-    machine.take(
+    machine.handle(
       .failure(OutboundFailure(kind: .unreachable, reason: reason)), of: .consul, now: clock.now)
     return request
   }
@@ -177,11 +181,14 @@ final class MachineFixture {
     let queries = probesOut
     probesOut = []
     for query in queries {
-      guard case .probe(.health(let endpoint)) = query else { continue }
+      guard case .probe(.health(let endpoint)) = query else {
+        machine.handle(.success(OutboundResponse(status: 404)), of: query, now: clock.now)
+        continue
+      }
       let result: Result<OutboundResponse, OutboundFailure> =
         states[endpoint.target.host].map { .success(vaultResponse($0)) }
         ?? .failure(OutboundFailure(kind: .unreachable, reason: "refused"))
-      machine.take(result, of: query, now: clock.now)
+      machine.handle(result, of: query, now: clock.now)
     }
   }
 
@@ -198,7 +205,7 @@ final class MachineFixture {
       ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
     let query = health(of: index)
     probesOut.removeAll { $0 == query }
-    machine.take(result, of: query, now: clock.now)
+    machine.handle(result, of: query, now: clock.now)
   }
 }
 
@@ -248,7 +255,7 @@ extension MonotonicTime {
 
 extension Query {
   /// The only request of `ConsulSource`.
-  static let consul = Query.source(0)
+  static let consul = Query.source
 }
 
 extension DiscoveryMachine {

@@ -9,7 +9,10 @@ struct NamesTests {
 
   /// One name and its lookups.
   private struct Fixture {
-    var names: NameTable
+    var dns: DNSCache
+    private let urls: [RedirectTarget]
+    private let template: TargetTemplate?
+    var names: NameTable { NameTable(urls: urls, template: template, dns: dns) }
     var now = MonotonicTime.seconds(100)
 
     let logged = LogCapture()
@@ -18,23 +21,26 @@ struct NamesTests {
       let context = SourceContext(
         log: DiscoveryLog(logged.log, time: ManualClock().source), metrics: DiscoveryMetrics(),
         userAgent: "", random: { 0.5 })
-      names = NameTable(
-        try (urls.isEmpty ? ["https://\(name):8200"] : urls).map { try VaultAddress($0) },
-        template: try template.map { try TargetTemplate($0) }, context)
+      self.urls = try (urls.isEmpty ? ["https://\(name):8200"] : urls).map {
+        try VaultAddress($0).target
+      }
+      self.template = try template.map { try TargetTemplate($0) }
+      dns = DNSCache(wantsNames: template != nil, context)
+      dns.replace(dialed: Set(names.hosts), others: [])
     }
 
     /// Waits until a lookup is due and responds to it with these addresses and their names. An empty
     /// list is a failure. Returns the lines that this logs.
     @discardableResult
     mutating func find(_ list: [(String, String?)]) throws -> [String] {
-      now = max(now, try #require(names.nextAt))
-      let query = try #require(names.due(now: now).first)
+      now = max(now, try #require(dns.nextAt))
+      let query = try #require(dns.due(now: now).first)
       let found = try list.map { host, name in
         ResolvedAddress(address: try #require(SocketAddress(numeric: host, port: 0)), name: name)
       }
       let failure = OutboundFailure(kind: .unresolved, reason: "no response")
       let before = logged.lines.count
-      _ = names.take(found.isEmpty ? .failure(failure) : .success(found), of: query, now: now)
+      dns.update(found.isEmpty ? .failure(failure) : .success(found), of: query.host, now: now)
       return logged.lines[before...].map { String($0.split(separator: " msg=")[0]) }
     }
 
@@ -63,7 +69,7 @@ struct NamesTests {
       }
       let response = found.map { .success([$0]) } ?? query.failure("no such name")
       fixture.now = fixture.now + .seconds(1)
-      _ = fixture.names.take(response, of: query, now: fixture.now)
+      fixture.dns.update(response, of: query.host, now: fixture.now)
     }
     say("a", 0x0A00_0001)
     say("b", 0x0A00_0002)
@@ -76,7 +82,7 @@ struct NamesTests {
   @Test("An IP address is not looked up", arguments: ["10.0.0.1", "[2001:db8::1]"])
   func literal(host: String) throws {
     let fixture = try Fixture("https://\(host):8200")
-    #expect(fixture.names.nextAt == nil)
+    #expect(fixture.dns.nextAt == nil)
     #expect(fixture.names.isComplete)
     #expect(fixture.names.members.map(\.node.target.authority) == ["\(host):8200"])
   }
@@ -169,11 +175,11 @@ struct NamesTests {
   )
   func pace() throws {
     var fixture = try Fixture()
-    #expect(fixture.names.nextAt == .zero)
+    #expect(fixture.dns.nextAt == .zero)
     try fixture.find()
-    #expect(fixture.names.nextAt == fixture.now + .seconds(1))
+    #expect(fixture.dns.nextAt == fixture.now + .seconds(1))
     try fixture.find("10.0.0.1")
-    #expect(fixture.names.nextAt == fixture.now + .seconds(10))
+    #expect(fixture.dns.nextAt == fixture.now + .seconds(10))
     guard case .known(let endpoint) = fixture.names.members[0].endpoint else {
       Issue.record("the node has no address")
       return
@@ -182,21 +188,21 @@ struct NamesTests {
       endpoint: endpoint,
       report: HealthReport(.failure(OutboundFailure(kind: .refused, reason: ""))), current: endpoint
     )
-    _ = fixture.names.observe(failed, now: fixture.now)
-    #expect(fixture.names.nextAt == fixture.now + .seconds(1))
+    _ = fixture.dns.observe(failed, now: fixture.now)
+    #expect(fixture.dns.nextAt == fixture.now + .seconds(1))
     fixture.now = fixture.now + .seconds(5)
-    _ = fixture.names.observe(failed, now: fixture.now)
-    #expect(fixture.names.nextAt == fixture.now + .seconds(1) - .seconds(5))
+    _ = fixture.dns.observe(failed, now: fixture.now)
+    #expect(fixture.dns.nextAt == fixture.now + .seconds(1) - .seconds(5))
     try fixture.find("10.0.0.1")
-    fixture.names.resolveAgain(now: fixture.now)
-    #expect(fixture.names.nextAt == fixture.now)
+    fixture.dns.resolveAll()
+    #expect(fixture.dns.nextAt == .zero)
     // If a lookup is open, another one follows it.
-    let query = try #require(fixture.names.due(now: fixture.now).first)
-    #expect(fixture.names.nextAt == nil)
-    fixture.names.resolveAgain(now: fixture.now)
+    let query = try #require(fixture.dns.due(now: fixture.now).first)
+    #expect(fixture.dns.nextAt == nil)
+    fixture.dns.resolveAll()
     let failure = OutboundFailure(kind: .unresolved, reason: "no response")
-    _ = fixture.names.take(.failure(failure), of: query, now: fixture.now)
-    #expect(fixture.names.nextAt == fixture.now)
+    fixture.dns.update(.failure(failure), of: query.host, now: fixture.now)
+    #expect(fixture.dns.nextAt == .zero)
   }
 
   @Test("In a template, {node} is the first label of the address's name in reverse DNS")
@@ -255,7 +261,7 @@ struct NamesTests {
     fixture.lookUp()
     #expect(fixture.node == nil)
     // A response from the old address does not count for the new one.
-    fixture.machine.take(.success(vaultResponse(200)), of: old, now: fixture.clock.now)
+    fixture.machine.handle(.success(vaultResponse(200)), of: old, now: fixture.clock.now)
     #expect(fixture.node == nil)
     fixture.probe(0, 200)
     #expect(fixture.cell.load().node?.target.host == "vault")
@@ -266,7 +272,7 @@ struct NamesTests {
     let fixture = try MachineFixture.probes(["vault"])
     fixture.names["vault"] = ["192.0.2.1", "192.0.2.2"]
     fixture.clock.advance(by: .seconds(13))
-    fixture.probes(["vault": 200])
+    for _ in 0..<2 { fixture.probes(["vault": 200]) }
     let old = fixture.cell.load().node?.target.host
     fixture.names["vault"] = ["192.0.2.8", "192.0.2.9"]
     for second in 0..<80 {
@@ -311,7 +317,7 @@ struct NamesTests {
     var fixture = try Fixture()
     try fixture.find((0..<300).map { ("10.0.\($0 / 250).\($0 % 250)", nil) })
     var nodes = Prober(interval: .seconds(1))
-    nodes.replace(fixture.names.members, now: fixture.now)
+    nodes.replace(fixture.names.members)
     #expect(nodes.nodes.count == Prober.nodesMax)
   }
 

@@ -55,7 +55,8 @@ struct OutageTests {
     #expect(fixture.node == nil)
     #expect(fixture.status.state == .expired)
     #expect(fixture.logged.lines(containing: "error discovery_expired").count == 1)
-    fixture.machine.take(.success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
+    fixture.machine.handle(
+      .success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
     #expect(fixture.node == "a")
   }
 
@@ -172,7 +173,7 @@ struct OutageTests {
       #expect(!query.url.hasSuffix("/vault"), "the leader must not be requests")
       fixture.clock.advance(by: query.url.contains("index=") ? .seconds(10) : .milliseconds(1))
       isPlain.append(!query.url.contains("index="))
-      fixture.machine.take(
+      fixture.machine.handle(
         .success(query.url.contains("index=") ? streamed : consulResponse(entry("a"))), of: .consul,
         now: fixture.clock.now)
       #expect(fixture.node == "a")
@@ -320,7 +321,7 @@ struct OutageTests {
         // The first agent hangs. If it is only being tried, it is given up soon.
         guard request.host == "first", request.timeout <= ConsulWatch.returnTimeout else { break }
         fixture.clock.advance(by: request.timeout)
-        fixture.machine.take(
+        fixture.machine.handle(
           .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), of: .consul,
           now: fixture.clock.now)
       }
@@ -358,7 +359,7 @@ struct OutageTests {
     let fixture = try MachineFixture.probes(["a"])
     for milliseconds in 0..<10 {
       let reason = "Failed to connect after \(milliseconds) ms"
-      fixture.machine.take(
+      fixture.machine.handle(
         .failure(OutboundFailure(kind: .refused, reason: reason)), of: fixture.health(of: 0),
         now: fixture.clock.now)
     }

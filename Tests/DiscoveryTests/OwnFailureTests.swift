@@ -39,7 +39,7 @@ struct OwnFailureTests {
   func notSent(kind: OutboundFailure.Kind) throws {
     let fixture = try fixture()
     for other in [429, 429, 429, 474] {
-      fixture.machine.take(
+      fixture.machine.handle(
         .failure(OutboundFailure(kind: kind, reason: "no route")), of: fixture.health(of: 0),
         now: fixture.clock.now)
       _ = fixture.due()
@@ -59,7 +59,7 @@ struct OwnFailureTests {
     let requests = fixture.due()
     #expect(requests.count == 3)
     for (query, _) in requests {
-      fixture.machine.take(
+      fixture.machine.handle(
         .failure(OutboundFailure(kind: .local, reason: "no memory")), of: query,
         now: fixture.clock.now)
     }

@@ -88,12 +88,12 @@ struct PacingTests {
     for _ in 0..<20 {
       _ = watch.request(now: now)
       let failure = OutboundFailure(kind: kind, reason: "no response")
-      _ = watch.take(.failure(failure), now: now, random: 0.999)
+      _ = watch.handle(.failure(failure), now: now, random: 0.999)
       now = max(now, watch.nextAt)
     }
     let before = now
     _ = watch.request(now: now)
-    _ = watch.take(
+    _ = watch.handle(
       .failure(OutboundFailure(kind: kind, reason: "no response")), now: now, random: 0.999)
     let pause = watch.nextAt - before
     #expect(pause < .seconds(seconds) && pause > .seconds(seconds) * 0.9)
@@ -114,11 +114,11 @@ struct PacingTests {
       if query.host == "one" {
         tried.append(now.monotonic - start)
         #expect(query.timeout == .seconds(2))
-        fixture.machine.take(
+        fixture.machine.handle(
           .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), of: .consul, now: now)
       } else {
         fixture.clock.advance(by: query.url.contains("index=") ? .seconds(10) : .zero)
-        fixture.machine.take(
+        fixture.machine.handle(
           .success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
       }
       #expect(fixture.status.state == .current)
@@ -128,10 +128,11 @@ struct PacingTests {
     // The first agent responds again, and is used from now on.
     while try fixture.nextQuery().host != "one" {
       fixture.clock.advance(by: .seconds(10))
-      fixture.machine.take(
+      fixture.machine.handle(
         .success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
     }
-    fixture.machine.take(.success(consulResponse(entry("b"))), of: .consul, now: fixture.clock.now)
+    fixture.machine.handle(
+      .success(consulResponse(entry("b"))), of: .consul, now: fixture.clock.now)
     #expect(fixture.node == "b")
     #expect(try fixture.nextQuery().host == "one")
   }
@@ -183,12 +184,12 @@ struct PacingTests {
           response.body = Array(#"{"is_self":true,"active_time":"\#(date.time)"}"#.utf8)
           late.append((fixture.clock.now.monotonic + date.latency, query, response))
         } else {
-          fixture.machine.take(.success(vaultResponse(200)), of: query, now: fixture.clock.now)
+          fixture.machine.handle(.success(vaultResponse(200)), of: query, now: fixture.clock.now)
         }
       }
       fixture.clock.advance(by: .milliseconds(5))
       for each in late where each.at <= fixture.clock.now.monotonic {
-        fixture.machine.take(.success(each.response), of: each.query, now: fixture.clock.now)
+        fixture.machine.handle(.success(each.response), of: each.query, now: fixture.clock.now)
       }
       late.removeAll { $0.at <= fixture.clock.now.monotonic }
     }

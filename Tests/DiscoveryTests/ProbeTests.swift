@@ -21,7 +21,7 @@ struct ProbeTests {
   func states(status: Int, name: String, result: String) {
     let state = HealthState(vaultResponse(status))
     #expect(state.reported.rawValue == name)
-    #expect("\(ProbeResult(state, after: .pending))".hasPrefix("\(result)("))
+    #expect("\(ProbeResult(state, after: .pending))".hasPrefix(result))
     // Without Vault's body, the same status may come from any program.
     #expect(HealthState(OutboundResponse(status: status)).reported == .unexpected)
     #expect(HealthState(OutboundResponse(status: status)).status == status)
@@ -107,7 +107,7 @@ struct ProbeTests {
     arguments: [.refused, .reset] as [OutboundFailure.Kind])
   func refused(kind: OutboundFailure.Kind) throws {
     let fixture = try fixture()
-    fixture.machine.take(
+    fixture.machine.handle(
       .failure(OutboundFailure(kind: kind, reason: "it is")),
       of: fixture.health(of: 0), now: fixture.clock.now)
     #expect(fixture.node == nil)
@@ -211,7 +211,7 @@ struct ProbeTests {
           if let last { pauses.insert((fixture.clock.now.monotonic - last).wholeMilliseconds) }
           last = fixture.clock.now.monotonic
         }
-        fixture.machine.take(
+        fixture.machine.handle(
           .success(vaultResponse(states[request.host] ?? 429)), of: query, now: fixture.clock.now
         )
       }
@@ -259,7 +259,7 @@ struct ProbeTests {
       for (query, _) in due {
         count[query, default: 0] += 1
         let response = vaultResponse(statuses[count[query, default: 0] % 2])
-        fixture.machine.take(.success(response), of: query, now: fixture.clock.now)
+        fixture.machine.handle(.success(response), of: query, now: fixture.clock.now)
       }
       // Until the next request, the thread must sleep.
       if due.isEmpty {
@@ -282,7 +282,7 @@ struct ProbeTests {
         for (query, _) in fixture.due() {
           count[query, default: 0] += 1
           let response = vaultResponse([200, 429][count[query, default: 0] % 2])
-          fixture.machine.take(.success(response), of: query, now: fixture.clock.now)
+          fixture.machine.handle(.success(response), of: query, now: fixture.clock.now)
         }
         fixture.clock.advance(by: .milliseconds(25))
       }
@@ -357,7 +357,7 @@ struct ProbeTests {
       var response = OutboundResponse(status: 200)
       let member = time.map { #","active_time":"\#($0)""# } ?? ""
       response.body = Array(#"{"ha_enabled":true,"is_self":true\#(member)}"#.utf8)
-      fixture.machine.take(
+      fixture.machine.handle(
         .success(response), of: .probe(.leader(fixture.endpoint(of: index))),
         now: fixture.clock.now)
     }
@@ -381,7 +381,7 @@ struct ProbeTests {
             let time = times[request.host] ?? ""
             response.body = Array(#"{"is_self":true,"active_time":"\#(time)"}"#.utf8)
           }
-          fixture.machine.take(.success(response), of: query, now: fixture.clock.now)
+          fixture.machine.handle(.success(response), of: query, now: fixture.clock.now)
         }
         fixture.clock.advance(by: .milliseconds(5))
       }

@@ -55,16 +55,16 @@ struct SelectionTests {
   private func known(
     _ name: String, _ claim: Claim, _ health: Selection.Health,
     modifyIndex: UInt64 = 0, since: String? = nil
-  ) throws -> Selection.Node {
-    Selection.Node(
+  ) throws -> Node {
+    Node(
       node: try node(name), claim: claim, health: health, revision: modifyIndex,
       activeSince: try since.map { try Date.ISO8601FormatStyle().parse($0) },
       isListed: claim != .deregistered(isRecent: false))
   }
 
-  private func chosen(_ known: [Selection.Node], published: String? = nil) throws -> String {
+  private func chosen(_ known: [Node], published: String? = nil) throws -> String {
     let selection = Selection(nodes: known, published: try published.map(node))
-    return switch selection.decision {
+    return switch selection.outcome {
     case .publish(let node): node?.name ?? "none"
     case .keep: "keep"
     }
@@ -121,15 +121,15 @@ struct SelectionTests {
     let old = "2026-11-21T22:49:37Z"
     let new = "2026-11-21T22:49:38Z"
     var third = try known("c", .active, .active)
-    third.isActiveTimeAwaited = true
+    third.awaitsLeader = true
     let nodes = try [
       known("a", .active, .active, since: old), known("b", .unhealthy(""), .active, since: new),
       third,
     ]
     #expect(try chosen(nodes, published: "b") == "b")
-    #expect(try chosen(nodes) == "a")
+    #expect(try chosen(nodes) == "keep")
     #expect(try chosen(nodes.dropLast(), published: "b") == "b")
-    third.isActiveTimeAwaited = false
+    third.awaitsLeader = false
     #expect(try chosen(nodes.dropLast() + [third], published: "b") == "a")
   }
 

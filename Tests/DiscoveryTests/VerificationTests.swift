@@ -132,7 +132,7 @@ struct VerificationTests {
     for _ in 0..<3 {
       for (query, request) in fixture.due() where query != .consul {
         let isA = request.host == "a"
-        fixture.machine.take(
+        fixture.machine.handle(
           isA
             ? .failure(OutboundFailure(kind: .tls, reason: "self-signed certificate"))
             : .success(vaultResponse(429)), of: query, now: fixture.clock.now)
@@ -204,7 +204,7 @@ struct VerificationTests {
     #expect(fixture.node == nil)
   }
 
-  @Test("If Consul gives a target another address, the host there has to respond first")
+  @Test("If a target moves to another address, the host there has to respond first")
   func moved() throws {
     let fixture = try fixture()
     try fixture.consul(consulResponse(entry("a", address: "10.0.0.1")))
@@ -213,10 +213,11 @@ struct VerificationTests {
     #expect(fixture.node == "a")
     let old = try #require(fixture.machine.prober?.nodes.first?.member.knownEndpoint)
     try fixture.consul(consulResponse(entry("a", address: "10.0.0.2", modifyIndex: 12)))
+    fixture.names["a"] = ["10.0.0.2"]
+    fixture.clock.advance(by: .seconds(1))
+    #expect(fixture.due().filter { $0.query != .consul }.map(\.request.addresses) == [["10.0.0.2"]])
     #expect(fixture.node == nil)
-    // No connection to the old host is reused.
-    #expect(fixture.due().filter { $0.query != .consul }.map(\.request.connectionAgeMax) == [.zero])
-    fixture.machine.take(
+    fixture.machine.handle(
       .success(vaultResponse(200)), of: .probe(.health(old)), now: fixture.clock.now)
     #expect(fixture.node == nil)
     fixture.probes(["a": 200])

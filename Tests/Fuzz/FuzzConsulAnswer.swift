@@ -47,7 +47,7 @@ private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) 
     selection(MemberList(entries.reversed(), rules: rules)).candidates.count
       == made.candidates.count,
     "the order of the entries does not change the number of candidates")
-  guard case .publish(let chosen) = made.decision else {
+  guard case .publish(let chosen) = made.outcome else {
     check(false, "a response leads to a decision")
     return
   }
@@ -79,7 +79,7 @@ private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) 
 /// The selection from a response without probes.
 private func selection(_ list: MemberList) -> Selection {
   let nodes = list.members.map {
-    Selection.Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
+    Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
   }
   return Selection(nodes: nodes, published: nil)
 }

@@ -27,6 +27,11 @@ struct FailoverOptions: ParsableArguments {
       + "until a registered node reports itself active.")
   var vanishGrace = Delay(seconds: 5)
 
+  @Option(
+    "File in which the last target, the cluster and past leaders survive a restart. (default: "
+      + "state.json in STATE_DIRECTORY, if that is set)")
+  var stateFile: OutputFile?
+
   var effectiveHold: Delay { hold ?? Delay(seconds: 10) }
 
   /// With Raft's default timing, an election takes up to 21 s. hvac gives up after 30 s.

@@ -23,11 +23,7 @@ extension MemberList {
         continue
       }
       (owners[target], links[index]) = (index, .member(target))
-      // Members outlive their response, and no host is longer (RFC 1035 §2.3.4).
-      let address = TargetRule.service.address(of: instances[index]).host.clipped(to: 255)
-      var member = Member(
-        ActiveNode(target: target, name: names[index]),
-        .known(NodeEndpoint(target, registered: address)), claim: claims[index])
+      var member = Member(ActiveNode(target: target, name: names[index]), claim: claims[index])
       member.revision = instances[index].modifyIndex
       member.registeredAddress = instances[index].ipAddress
       members.append(member)

@@ -16,15 +16,19 @@ struct ConsulSource: MemberSource {
   }
 
   var isRegistry: Bool { true }
-  var isComplete: Bool { untried == 0 }
   var nextAt: MonotonicTime? { watch.isOpen ? nil : watch.nextAt }
 
-  mutating func requests(now: MonotonicTime) -> [(id: Int, request: OutboundRequest)] {
-    watch.request(now: now).map { [(0, $0)] } ?? []
+  func hosts(_ dns: DNSCache) -> [String] {
+    settings.access.endpoints.filter { $0.unixSocket == nil }.map(\.host)
+      .filter { SocketAddress(numeric: $0, port: 0) == nil }
   }
 
-  mutating func take(_ result: OutboundResult, id: Int, now: MonotonicTime) -> SourceUpdate? {
-    let outcome = watch.take(result, now: now, random: context.random())
+  func isComplete(_ dns: DNSCache) -> Bool { untried == 0 }
+
+  mutating func request(now: MonotonicTime) -> OutboundRequest? { watch.request(now: now) }
+
+  mutating func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate? {
+    let outcome = watch.handle(result, now: now, random: context.random())
     context.metrics.update { [watch] in
       $0.knowsLeader = watch.freshness?.knowsLeader
       $0.lastContact = watch.freshness?.lastContact

@@ -50,7 +50,7 @@ struct ConsulWatch {
   /// When agents that asked for a pause may be queried again (Retry-After, RFC 9110 §10.2.3).
   private var restUntil: [Int: MonotonicTime] = [:]
 
-  /// A query is open: the next step is `take`.
+  /// A query is open: the next step is `handle`.
   private(set) var isOpen = false
   /// When the next query is due, unless one is open.
   private(set) var nextAt = MonotonicTime.zero
@@ -123,7 +123,7 @@ struct ConsulWatch {
   /// Takes the response to the query, or its failure.
   ///
   /// - Parameter random: a number in 0..<1, for the back-off.
-  mutating func take(
+  mutating func handle(
     _ result: OutboundResult, now: MonotonicTime, random: Double
   ) -> Outcome {
     isOpen = false
@@ -152,7 +152,7 @@ struct ConsulWatch {
         break
       }
       do {
-        return take(response, try ServiceEntry.list(from: response.body), now: now)
+        return handle(response, try ServiceEntry.list(from: response.body), now: now)
       } catch {
         reason = safe(error.reason)
       }
@@ -163,7 +163,7 @@ struct ConsulWatch {
     return fail(reason, isRefused: isRefused, retryAfter: retryAfter, now: now, random: random)
   }
 
-  private mutating func take(
+  private mutating func handle(
     _ response: OutboundResponse, _ entries: [ServiceEntry], now: MonotonicTime
   ) -> Outcome {
     let freshness = ConsulFreshness(response)

@@ -6,7 +6,7 @@ struct Member: Equatable, Sendable {
   /// Its name, and the redirect target, which identifies it within a list.
   let node: ActiveNode
   /// Where it is probed.
-  let endpoint: Endpoint
+  var endpoint: Endpoint
   var claim = Claim.none
   /// Higher for a newer claim.
   var revision: UInt64 = 0
@@ -16,6 +16,10 @@ struct Member: Equatable, Sendable {
   var isConfigured = false
   /// False for the current target once its source no longer lists it.
   var isListed = true
+  /// It is known only because a node has named it as leader.
+  var isLearned = false
+  /// A standby has named it as leader.
+  var hasStandby = false
 
   enum Endpoint: Equatable, Sendable {
     case known(NodeEndpoint)
@@ -48,15 +52,12 @@ struct Member: Equatable, Sendable {
 struct NodeEndpoint: Hashable, Sendable {
   /// The URL. The certificate must be valid for its host.
   let target: RedirectTarget
-  /// The addresses of the host. Empty if the host is an address, or if libcurl resolves it.
+  /// The addresses of the host. Empty if the host is an address, or is not resolved yet.
   let addresses: [String]
-  /// The node's address in a registry. If it changes, the URL leads to another host.
-  let registered: String?
 
-  init(_ target: RedirectTarget, addresses: [String] = [], registered: String? = nil) {
+  init(_ target: RedirectTarget, addresses: [String] = []) {
     self.target = target
     self.addresses = addresses
-    self.registered = registered
   }
 
   /// The URL with the node's own address, if that is known: its host may stand for other nodes, too.
@@ -67,7 +68,7 @@ struct NodeEndpoint: Hashable, Sendable {
 
   /// Whether both are one node: a shared address is enough, since a name server may omit some.
   func isSame(as other: NodeEndpoint) -> Bool {
-    target == other.target && registered == other.registered
+    target == other.target
       && (addresses == other.addresses || addresses.contains { other.addresses.contains($0) })
   }
 }

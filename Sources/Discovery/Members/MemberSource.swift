@@ -1,42 +1,54 @@
 import Redirect
 import Sys
 
-/// Finds the members of a cluster. It does no I/O: it returns requests and lookups, and is given
-/// their results.
+/// Finds the members of a cluster. It does no I/O: it returns requests, and is given their results.
 protocol MemberSource {
   /// Whether it tracks the members' state itself, as Consul does. Its responses then confirm the
   /// target, its list expires, and a missing member has been deregistered. Otherwise only probes
   /// tell whether discovery works.
   var isRegistry: Bool { get }
-  /// The members that are known before any request.
-  var initialList: MemberList? { get }
-  /// Whether everything has been tried once.
-  var isComplete: Bool { get }
-  /// When to call `requests` and `lookups` again if no result comes before.
+  /// The leaders that it has learned, for the saved state.
+  var leaders: [RedirectTarget] { get }
+  /// When to call `request` again if no result comes before.
   var nextAt: MonotonicTime? { get }
 
-  /// The requests that are due. `take` gets each result with the same `id`.
-  mutating func requests(now: MonotonicTime) -> [(id: Int, request: OutboundRequest)]
-  mutating func take(_ result: OutboundResult, id: Int, now: MonotonicTime) -> SourceUpdate?
-  mutating func lookups(now: MonotonicTime) -> [DNSQuery]
-  mutating func take(_ result: DNSResult, of query: DNSQuery, now: MonotonicTime) -> SourceUpdate?
-  /// Learns from the probe of a member.
-  mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> SourceUpdate?
+  /// The names that it needs resolved.
+  func hosts(_ dns: DNSCache) -> [String]
+  /// Whether everything has been tried once.
+  func isComplete(_ dns: DNSCache) -> Bool
+  /// Nil for a registry, whose lists come from `handle`.
+  func list(_ dns: DNSCache) -> MemberList?
   /// Describes the current target anew when the list no longer has it.
-  func renewed(_ member: Member) -> Member
-  /// Starts over. Open requests have been cancelled.
+  func renewed(_ member: Member, _ dns: DNSCache) -> Member
+
+  /// The request that is due. It has one open request at most.
+  mutating func request(now: MonotonicTime) -> OutboundRequest?
+  mutating func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate?
+  /// Starts over. Its open request has been cancelled.
   mutating func reload(now: MonotonicTime)
+
+  /// Learns from a health probe. This and the next two return whether `list` may have changed.
+  mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool
+  mutating func observe(leader: OutboundResult, from endpoint: NodeEndpoint, now: MonotonicTime)
+    -> Bool
+  /// Forgets a past leader that the other nodes have disowned.
+  mutating func forget(_ url: RedirectTarget) -> Bool
 }
 
 extension MemberSource {
   var isRegistry: Bool { false }
-  var initialList: MemberList? { nil }
-  func requests(now: MonotonicTime) -> [(id: Int, request: OutboundRequest)] { [] }
-  func take(_ result: OutboundResult, id: Int, now: MonotonicTime) -> SourceUpdate? { nil }
-  func lookups(now: MonotonicTime) -> [DNSQuery] { [] }
-  func take(_ result: DNSResult, of query: DNSQuery, now: MonotonicTime) -> SourceUpdate? { nil }
-  func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> SourceUpdate? { nil }
-  func renewed(_ member: Member) -> Member { member }
+  var leaders: [RedirectTarget] { [] }
+  var nextAt: MonotonicTime? { nil }
+  func list(_ dns: DNSCache) -> MemberList? { nil }
+  func renewed(_ member: Member, _ dns: DNSCache) -> Member { member }
+  func request(now: MonotonicTime) -> OutboundRequest? { nil }
+  func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate? { nil }
+  func reload(now: MonotonicTime) {}
+  func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool { false }
+  func observe(leader: OutboundResult, from endpoint: NodeEndpoint, now: MonotonicTime) -> Bool {
+    false
+  }
+  func forget(_ url: RedirectTarget) -> Bool { false }
 }
 
 typealias OutboundResult = Result<OutboundResponse, OutboundFailure>

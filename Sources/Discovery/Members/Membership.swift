@@ -39,15 +39,26 @@ struct Membership {
     indices[target].flatMap { list?.members[$0] }
   }
 
-  /// The claim for a node that is not in the list.
-  var claimOfUnlisted: Claim {
+  /// The listed members, and then those of `others` that are not listed.
+  func members(and others: [Member]) -> [Member] {
+    var members = list?.members ?? []
+    var seen = Set(indices.keys)
+    for var member in others where seen.insert(member.target).inserted {
+      if member.claim.exclusion == nil { member.claim = claimOfUnlisted }
+      member.revision = 0
+      members.append(member)
+    }
+    return members
+  }
+
+  private var claimOfUnlisted: Claim {
     guard isRegistry else { return .none }
     return list?.completeness == .complete
       ? .deregistered(isRecent: absence != .pastGrace) : .unknown
   }
 
   /// - Returns: false if the list is ignored: a stale one is used only if there is no better one.
-  mutating func take(_ new: MemberList, hasTarget: Bool) -> Bool {
+  mutating func update(_ new: MemberList, hasTarget: Bool) -> Bool {
     switch new.completeness {
     case .complete:
       replace(with: new)

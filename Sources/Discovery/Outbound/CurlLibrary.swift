@@ -6,14 +6,6 @@ package enum CurlLibrary {
   /// The result of curl_global_init(3), which the first use calls. It is never torn down.
   static let setUpCode = curl_global_init(Int(CURL_GLOBAL_DEFAULT))
 
-  /// Whether it can limit the age of connections, which RHEL 9's cannot.
-  static let limitsConnectionAge: Bool = {
-    // The handle is used only here, and cleaned up once.
-    guard let handle = unsafe curl_easy_init() else { return false }
-    defer { unsafe curl_easy_cleanup(handle) }
-    return unsafe ccurl_limit_age(handle, 1) != 0
-  }()
-
   /// Why this libcurl cannot be used; nil if it can. Read it before any other thread starts.
   package static var incompatibility: String? {
     // A libcurl with several TLS backends selects one in its setup.

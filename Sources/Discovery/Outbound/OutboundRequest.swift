@@ -7,7 +7,7 @@ struct OutboundRequest: Sendable {
   /// A name, or an address without brackets.
   var host: String
   var port: UInt16
-  /// The addresses of `host`; if empty, libcurl looks it up for each connection.
+  /// The addresses of `host`; empty if that is an address.
   var addresses: [String] = []
   /// The Unix socket to connect to instead of the host.
   var unixSocket: String?
@@ -22,8 +22,7 @@ struct OutboundRequest: Sendable {
   var connectTimeout: Duration
   var bodyBytesMax: Int
   var security: OutboundSecurity
-  /// An older connection is not reused. In whole seconds; below one, the request gets a connection
-  /// of its own. Nil: no limit.
+  /// An older connection is closed after this request. Zero: it gets one of its own. Nil: no limit.
   var connectionAgeMax: Duration?
   /// Whether to report when the connection that stays open after the response ends.
   var watchesConnection = false

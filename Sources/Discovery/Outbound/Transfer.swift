@@ -22,8 +22,8 @@ final class Transfer {
   /// `CURL_ERROR_SIZE` bytes, as CURLOPT_ERRORBUFFER requires.
   private let errorText: UnsafeMutablePointer<CChar>
 
-  /// Set when libcurl opens a socket; the loop clears it.
-  var hasOpenedSocket = false
+  /// The sockets that libcurl has opened since the loop last looked.
+  var newSockets: [Int32] = []
   private var response = OutboundResponse(status: 0)
   private var fieldBytes = 0
   private var overflowed: String?
@@ -58,7 +58,6 @@ final class Transfer {
     set(CURLOPT_URL, request.urlByServerName)
     if let path = request.unixSocket { set(CURLOPT_UNIX_SOCKET_PATH, path) }
     unsafe check(ccurl_allow_http_only(handle))
-    unsafe ccurl_allow_quick_exit(handle)
     unsafe ccurl_reread_authorities(handle)
     set(CURLOPT_NOSIGNAL, 1)
     set(CURLOPT_FOLLOWLOCATION, 0)
@@ -76,15 +75,7 @@ final class Transfer {
     set(CURLOPT_TCP_KEEPALIVE, 1)
     set(CURLOPT_TCP_KEEPIDLE, 15)
     set(CURLOPT_TCP_KEEPINTVL, 5)
-    // libcurl remembers addresses for a minute. A node that was replaced has a new one at once.
-    if request.addresses.isEmpty { set(CURLOPT_DNS_CACHE_TIMEOUT, 1) }
-    if let age = request.connectionAgeMax {
-      let seconds = Int(age.components.seconds)
-      let isLimited = unsafe seconds > 0 && ccurl_limit_age(handle, seconds) != 0
-      // With an old libcurl, `DiscoveryThread` enforces the usual limit, but no shorter one.
-      if !isLimited, age < Probe.connectionAgeMax { set(CURLOPT_FORBID_REUSE, 1) }
-      if seconds == 0 { set(CURLOPT_FRESH_CONNECT, 1) }
-    }
+    if request.connectionAgeMax == .zero { set(CURLOPT_FRESH_CONNECT, 1) }
     if let credentials = request.credentials {
       set(CURLOPT_HTTPAUTH, Int(CCURL_BASIC))
       set(CURLOPT_USERPWD, credentials)
@@ -173,7 +164,8 @@ final class Transfer {
       ccurl_set_socket_callback(handle) { context, socket, _ in
         ccurl_set_user_timeout(socket, 15_000)
         guard let context = unsafe context else { return CURL_SOCKOPT_ERROR }
-        unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue().hasOpenedSocket = true
+        unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue().newSockets.append(
+          socket)
         return CURL_SOCKOPT_OK
       })
     unsafe check(
@@ -243,10 +235,8 @@ final class Transfer {
     return .success(response)
   }
 
-  /// The socket of the connection that stays open after this transfer and has to be watched; nil
-  /// for none.
+  /// The socket of the connection that stays open after this transfer; nil for none.
   var keptSocket: Int32? {
-    guard request.watchesConnection else { return nil }
     let descriptor = unsafe ccurl_kept_socket(handle)
     return descriptor < 0 ? nil : descriptor
   }
@@ -264,8 +254,7 @@ final class Transfer {
     }
     return TransferError(
       code: code, systemError: Int32(truncatingIfNeeded: error), message: text,
-      handshake: handshake?.stage ?? .notStarted,
-      isResolved: unsafe ccurl_knows_address(handle) != 0
+      handshake: handshake?.stage ?? .notStarted
     ).failure(of: request)
   }
 

@@ -10,8 +10,6 @@ struct TransferError {
   let message: String
   /// `.notStarted` without TLS, and on a reused connection.
   let handshake: OutboundHandshake.Stage
-  /// False if the transfer ended during the DNS lookup.
-  let isResolved: Bool
 
   // TLS alerts (RFC 8446 §6).
   private static let certificateExpired: UInt8 = 45
@@ -94,7 +92,7 @@ struct TransferError {
     case CURLE_COULDNT_CONNECT:
       systemError == ECONNREFUSED || systemError == ENOENT ? .refused : .unreachable
     case CURLE_COULDNT_RESOLVE_HOST: .unresolved
-    case CURLE_OPERATION_TIMEDOUT: isResolved ? .timedOut : .unresolved
+    case CURLE_OPERATION_TIMEDOUT: .timedOut
     case CURLE_SSL_CONNECT_ERROR, CURLE_PEER_FAILED_VERIFICATION: .tls
     case CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_OUT_OF_MEMORY: .local
     case CURLE_FILESIZE_EXCEEDED: .tooLarge

@@ -1,6 +1,7 @@
 import CCurl
 import Glibc
 import Synchronization
+import Sys
 
 /// Runs any number of transfers in parallel on one thread (libcurl's multi interface).
 ///
@@ -21,6 +22,8 @@ final class TransferLoop {
   private var running: [UInt: (query: Query, transfer: Transfer)] = [:]
   /// The sockets of idle connections that are watched.
   private var idle: [Query: (socket: Int32, server: String)] = [:]
+  /// When each socket was opened. libcurl can limit the age of connections only from 7.80 on.
+  private var openedAt: [Int32: MonotonicTime] = [:]
   /// libcurl could not wait in the last iteration.
   private(set) var isFailing = false
 
@@ -120,8 +123,11 @@ final class TransferLoop {
     var count: Int32 = 0
     let code = unsafe curl_multi_perform(multi, &count)
     precondition(code == CURLM_OK, "libcurl's multi handle is unusable")
-    return running.values.filter { exchange(&$0.transfer.hasOpenedSocket, with: false) }.map(
-      \.query)
+    let connecting = running.values.filter { !$0.transfer.newSockets.isEmpty }
+    for socket in connecting.flatMap({ exchange(&$0.transfer.newSockets, with: []) }) {
+      openedAt[socket] = .now()
+    }
+    return connecting.map(\.query)
   }
 
   private func takeFinished() -> [Finished] {
@@ -130,8 +136,15 @@ final class TransferLoop {
     while let handle = unsafe ccurl_finished(multi, &code) {
       guard let (query, transfer) = running[UInt(bitPattern: handle)] else { continue }
       let result = transfer.finish(code)
-      if case .success = result {
-        idle[query] = transfer.keptSocket.map { ($0, transfer.request.server) }
+      if case .success = result, let socket = transfer.keptSocket {
+        let request = transfer.request
+        if let limit = request.connectionAgeMax, .now() - (openedAt[socket] ?? .zero) >= limit {
+          // libcurl finds it dead before its next use, and closes it.
+          shutdown(socket, Int32(SHUT_RDWR))
+          idle = idle.filter { $0.value.socket != socket }
+        } else if request.watchesConnection {
+          idle[query] = (socket, request.server)
+        }
       }
       remove(transfer)
       finished.append((query, result))

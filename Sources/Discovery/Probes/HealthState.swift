@@ -171,7 +171,7 @@ extension OutboundResponse {
 }
 
 /// The response to `/v1/sys/leader`. OpenBao omits empty values.
-struct LeaderReport: Decodable {
+struct LeaderReport: Decodable, Equatable {
   let ha_enabled: Bool?
   let is_self: Bool?
   let leader_address: String?

@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Redirect
 import Sys
 
@@ -6,33 +5,43 @@ import Sys
 struct ProbedNode {
   /// An active node's response is late after this time.
   static let lateAfter = Duration.milliseconds(250)
+  /// So many probes, each on a new connection, show which nodes are behind a load balancer.
+  static let samples = 6
+  /// A slow address gets no longer than this for them.
+  private static let samplingTime = Duration.seconds(2)
   /// How long probes stay slow after a rate limit. The quota refills in between, and fast probes
   /// would use it up again.
   private static let throttleTime = Duration.seconds(60)
-  /// The pause between two requests for the active time.
-  private static let activeTimeInterval = Duration.milliseconds(500)
 
   private(set) var member: Member
   private(set) var result = ProbeResult.pending
   /// The cluster that it last reported; nil once it is known not to serve.
   private(set) var clusterID: String?
-  /// When the last probe ended.
-  private(set) var probedAt: MonotonicTime?
+  /// Its last response to `/v1/sys/leader`, since its state last changed.
+  private(set) var leader: LeaderReport?
+  /// The first such response is still to come.
+  var awaitsLeader: Bool { !hasLeaderResult && leaderQuery != .idle && result.state.isServing }
+  /// When the last probes ended, the newest last.
+  private var probeTimes: [MonotonicTime] = []
+  var samplesLeft = 0
   /// When the last probe was sent to which Vault responded.
   private(set) var respondedAt = MonotonicTime.zero
   /// When the last probe was sent that has ended.
   private(set) var lastSentAt = MonotonicTime.zero
   var timer = ResponseTimer()
+  /// When it last reported itself active.
+  private(set) var activeAt: MonotonicTime?
   /// When its misses began.
   private(set) var failingSince = MonotonicTime.zero
   /// It was active, and has at most turned probes away since.
   private(set) var isPresumedActive = false
   private(set) var throttledUntil = MonotonicTime.zero
-  /// When its URL began to lead to another host.
-  private var movedAt: MonotonicTime?
   private var schedule = Schedule.due(.zero)
+  private var leaderQuery = LeaderQuery.idle
+  private var leaderSentAt: MonotonicTime?
+  private var hasLeaderResult = false
   /// Nothing is sent before these times, even if another node's result calls for it.
-  private var earliest = (health: MonotonicTime.zero, activeTime: MonotonicTime.zero)
+  private var earliest = (health: MonotonicTime.zero, leader: MonotonicTime.zero)
 
   /// A node has one open health probe at most.
   private enum Schedule: Equatable {
@@ -42,12 +51,13 @@ struct ProbedNode {
     case never
   }
 
-  init(_ member: Member, movedAt: MonotonicTime? = nil) {
-    self.member = member
-    self.movedAt = movedAt
+  private enum LeaderQuery { case idle, due, open }
+
+  init(_ member: Member, samples: Int) {
+    (self.member, samplesLeft) = (member, samples)
     guard case .unresolved(let failure) = member.endpoint else { return }
-    schedule = .never
-    if let failure { result = .failed(.unreachable(failure), misses: 1) }
+    (schedule, samplesLeft) = (.never, 0)
+    if let failure { result = .failed(.notSent(failure), misses: 1) }
   }
 
   /// Keeps the results, although the member's target or addresses may have changed.
@@ -59,11 +69,11 @@ struct ProbedNode {
 
   /// When the next request is due, or a response is late.
   var nextAt: MonotonicTime? {
-    [healthDueAt, activeTimeDueAt, lateAt, timer.deadline].compactMap(\.self).min()
+    [healthDueAt, leaderDueAt, lateAt, timer.deadline].compactMap(\.self).min()
   }
 
   var lateAt: MonotonicTime? {
-    guard case .open(let time) = schedule, result.isActive else { return nil }
+    guard case .open(let time) = schedule, result == .active else { return nil }
     return time + Self.lateAfter
   }
 
@@ -71,14 +81,16 @@ struct ProbedNode {
     if case .due(let time) = schedule { max(time, earliest.health) } else { nil }
   }
 
-  private var activeTimeDueAt: MonotonicTime? {
-    result.activeTime?.request == .due ? earliest.activeTime : nil
-  }
+  private var leaderDueAt: MonotonicTime? { leaderQuery == .due ? earliest.leader : nil }
 
-  /// The age of the oldest connection that cannot lead to its old host; nil if it has not moved.
-  /// libcurl compares whole seconds, hence one less.
-  func connectionAgeMax(now: MonotonicTime) -> Duration? {
-    movedAt.map { max(.zero, now - $0 - .seconds(1)) }
+  /// A seed may be a load balancer, and one response then says little about the nodes behind it.
+  var mayBeBalancer: Bool { member.claim.exclusion?.reason == .seed && result.state.isReported }
+
+  /// Whether all that serves at its address has been probed since `time`.
+  func isProbed(since time: MonotonicTime) -> Bool {
+    guard let last = probeTimes.last else { return schedule == .never && result != .pending }
+    guard mayBeBalancer else { return last >= time }
+    return probeTimes.count { $0 >= time } == Self.samples || last >= time + Self.samplingTime
   }
 
   /// The requests that are due.
@@ -88,63 +100,68 @@ struct ProbedNode {
     guard let endpoint = member.knownEndpoint else { return [] }
     let next = now + (now < throttledUntil ? Probe.backoff(retryAfter: nil) : gap)
     var probes: [Probe] = []
-    timer.advance(to: now)
     if let time = healthDueAt, time <= now {
       (schedule, earliest.health) = (.open(since: now), next)
       timer.start(now: now)
       probes.append(.health(endpoint))
     }
-    if let time = activeTimeDueAt, time <= now {
-      earliest.activeTime = next
-      result.activeTime?.request = .open
+    if let time = leaderDueAt, time <= now {
+      (leaderQuery, leaderSentAt, earliest.leader) = (.open, now, next)
       probes.append(.leader(endpoint))
     }
     return probes
   }
 
   /// - Parameter counts: whether a missing response counts against the node.
-  mutating func take(_ report: HealthReport, sent: MonotonicTime, now: MonotonicTime, counts: Bool)
-  {
-    let state = report.state
-    (probedAt, lastSentAt) = (now, sent)
+  mutating func record(
+    _ report: HealthReport, sent: MonotonicTime, now: MonotonicTime, counts: Bool
+  ) {
+    let (state, old) = (report.state, (result.state, clusterID))
+    (probeTimes, lastSentAt) = (probeTimes.suffix(Self.samples - 1) + [now], sent)
+    samplesLeft = state.isReported ? max(0, samplesLeft - 1) : 0
     timer.stop(hasResponse: state.status != 0, now: now)
     if state.isReported { respondedAt = sent }
+    if state == .active { activeAt = now }
     if result.misses == 0 { failingSince = now }
     result = ProbeResult(state, after: result, counts: counts)
     if case .failed = result {} else { clusterID = report.clusterID }
+    if old != (state, clusterID) { (leader, hasLeaderResult, leaderSentAt) = (nil, false, nil) }
+    if !state.isServing, leaderQuery == .due { leaderQuery = .idle }
     guard state.isTurnedAway else { return isPresumedActive = state == .active }
     earliest.health = now + Probe.backoff(retryAfter: report.retryAfter)
     if case .rateLimited = state { throttledUntil = now + Self.throttleTime }
   }
 
-  mutating func take(activeSince: Date?) {
-    result.activeTime = .init(hasResponse: true, since: activeSince)
+  mutating func record(leader result: OutboundResult, now: MonotonicTime) {
+    (leader, hasLeaderResult, leaderQuery) = (LeaderReport(result), true, .idle)
+    if case .success(let response) = result, response.status == 429 {
+      earliest.leader = now + Probe.backoff(retryAfter: response.retryAfter)
+    }
+  }
+
+  /// Asks a serving node for its leader, unless that was done within `interval`.
+  mutating func queryLeader(every interval: Duration, now: MonotonicTime) {
+    guard leaderQuery == .idle, result.state.isServing,
+      leaderSentAt.map({ $0 + interval <= now }) ?? true
+    else { return }
+    leaderQuery = .due
   }
 
   mutating func scheduleProbe(at time: MonotonicTime) { schedule = .due(time) }
 
-  mutating func hurry(now: MonotonicTime) {
+  mutating func scheduleNow(_ now: MonotonicTime) {
     if case .due(let time) = schedule { schedule = .due(min(time, now)) }
   }
 
   /// Forgets its open requests, and makes them due.
   mutating func restart(now: MonotonicTime) {
     if schedule != .never { schedule = .due(now) }
-    result.activeTime?.retry()
+    if leaderQuery == .open { leaderQuery = .due }
   }
 
   /// It counts as active again only after its next response.
   mutating func markOverdue() {
-    if case .active(let time) = result { result = .overdue(time) }
+    if result == .active { result = .overdue }
     isPresumedActive = false
-  }
-
-  mutating func requestActiveTime() { result.activeTime?.request = .due }
-
-  /// Requests the active time again after a while: it may be re-elected between two probes.
-  mutating func refreshActiveTime(now: MonotonicTime) {
-    if result.activeTime?.request == .idle, now >= earliest.activeTime + Self.activeTimeInterval {
-      requestActiveTime()
-    }
   }
 }

@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Redirect
 import Sys
 
@@ -24,27 +23,29 @@ struct Prober {
   private(set) var nodes: [ProbedNode] = []
   /// The index of each target in `nodes`.
   private var indices: [RedirectTarget: Int] = [:]
-  /// Nodes of other clusters. The search goes on although one of them is active.
+  /// Whether every node is asked for its leader, as with seeds. Otherwise only a dispute causes that.
+  private let followsLeaders: Bool
+  /// From the last decision: nodes of other clusters, and leaders that their own cluster disowns.
+  /// The search goes on although one of them is active.
   var foreign: Set<RedirectTarget> = []
+  var disowned: Set<RedirectTarget> = []
   /// When the search for an active node began, or last saw a change. Nil while a node is active.
   private var searchingSince: MonotonicTime? = .zero
 
   /// - Parameter configured: the number of URLs in the options, which add to `nodesMax`.
-  init(interval: Duration, configured: Int = 0) {
-    self.interval = interval
+  init(interval: Duration, configured: Int = 0, followsLeaders: Bool = false) {
+    (self.interval, self.followsLeaders) = (interval, followsLeaders)
     limit = Self.nodesMax + configured
   }
 
   /// Sets the members to probe. Those that stay at their endpoint keep their results.
-  mutating func replace(_ members: [Member], now: MonotonicTime) {
+  mutating func replace(_ members: [Member]) {
     nodes = members.prefix(limit).map { [self] member in
       if var old = nodes.first(where: { $0.member.isSame(as: member) }) {
         old.update(member)
         return old
       }
-      let old = node(at: member.target)?.member.knownEndpoint?.registered
-      let hasMoved = old != nil && old != member.knownEndpoint?.registered
-      return ProbedNode(member, movedAt: hasMoved ? now : nil)
+      return ProbedNode(member, samples: followsLeaders ? ProbedNode.samples : 0)
     }
     indices = Dictionary(zip(nodes.map(\.member.target), 0...)) { first, _ in first }
   }
@@ -61,13 +62,30 @@ struct Prober {
 
   var nextAt: MonotonicTime? { nodes.lazy.compactMap(\.nextAt).min() }
 
-  /// The requests that are due. The caller passes each result to `take`.
-  mutating func due(now: MonotonicTime) -> [Probe] {
+  /// Notes the responses that have become late.
+  ///
+  /// - Returns: whether there are any.
+  mutating func advance(to now: MonotonicTime) -> Bool {
+    let late = nodes.indices.filter { nodes[$0].timer.deadline.map { $0 <= now } ?? false }
+    for index in late { nodes[index].timer.expire() }
     // An overdue node stays the target, but yields to any other that reports itself active.
-    for index in nodes.indices where nodes[index].lateAt.map({ $0 <= now }) ?? false {
-      nodes[index].markOverdue()
-      search(now: now)
-    }
+    let overdue = nodes.indices.filter { nodes[$0].lateAt.map { $0 <= now } ?? false }
+    for index in overdue { nodes[index].markOverdue() }
+    if !overdue.isEmpty { search(now: now) }
+    return !late.isEmpty || !overdue.isEmpty
+  }
+
+  /// The age up to which a probe of the node may reuse a connection.
+  func connectionAgeMax(at endpoint: NodeEndpoint, hasTarget: Bool) -> Duration {
+    let node = node(at: endpoint)
+    if node?.samplesLeft ?? 0 > 0 { return .zero }
+    if hasTarget { return Probe.connectionAgeMax }
+    // Before another cluster is chosen, the old one must be missing from several samples.
+    return node?.mayBeBalancer == true && !foreign.isEmpty ? .zero : Probe.searchConnectionAgeMax
+  }
+
+  /// The requests that are due. The caller passes each result to `record`.
+  mutating func due(now: MonotonicTime) -> [Probe] {
     // The active node may also have left the list.
     if searchingSince == nil, !hasActive { search(now: now) }
     // Without a gap, two nodes that change their state each time would be probed without a pause.
@@ -75,8 +93,8 @@ struct Prober {
     return nodes.indices.flatMap { nodes[$0].due(now: now, gap: gap) }
   }
 
-  mutating func hurry(now: MonotonicTime) {
-    for index in nodes.indices { nodes[index].hurry(now: now) }
+  mutating func scheduleNow(_ now: MonotonicTime) {
+    for index in nodes.indices { nodes[index].scheduleNow(now) }
   }
 
   mutating func beganConnecting(to endpoint: NodeEndpoint) {
@@ -96,14 +114,14 @@ struct Prober {
   /// Probes all nodes now, and then often for a while unless one is active.
   private mutating func search(now: MonotonicTime) {
     searchingSince = hasActive ? nil : now
-    hurry(now: now)
+    scheduleNow(now)
   }
 
   private var hasActive: Bool { nodes.contains(where: isUsableActive) }
 
   private func isUsableActive(_ node: ProbedNode) -> Bool {
     node.isPresumedActive && node.member.claim.exclusion == nil
-      && !foreign.contains(node.member.target)
+      && !foreign.contains(node.member.target) && !disowned.contains(node.member.target)
   }
 
   private var searchPause: Duration {
@@ -111,6 +129,7 @@ struct Prober {
   }
 
   private func pause(for node: ProbedNode, now: MonotonicTime) -> Duration {
+    if node.samplesLeft > 0 { return .zero }
     guard let searchingSince else {
       return isUsableActive(node) ? min(interval, Self.activeInterval) : interval
     }
@@ -121,7 +140,7 @@ struct Prober {
   // MARK: Results
 
   /// - Parameter random: a number in 0..<1, for jitter.
-  mutating func take(
+  mutating func record(
     _ report: HealthReport, at endpoint: NodeEndpoint, sent: MonotonicTime, now: MonotonicTime,
     random: Double
   ) {
@@ -131,7 +150,12 @@ struct Prober {
     // A further miss counts only if another node has responded since the first one: otherwise the
     // fault could be on our side.
     let counts = old.misses == 0 || !states(since: nodes[index].failingSince).isEmpty
-    nodes[index].take(report, sent: sent, now: now, counts: counts)
+    nodes[index].record(report, sent: sent, now: now, counts: counts)
+    // The leader's address may be a load balancer's.
+    if followsLeaders, state == .active, old.state != .active, !nodes[index].mayBeBalancer {
+      nodes[index].samplesLeft = max(
+        nodes[index].samplesLeft, old == .pending ? 0 : ProbedNode.samples)
+    }
     // When one node's state changes, others have often changed too.
     let isChange = old != .pending && old.state.reported != state.reported
     if isChange, !state.isTurnedAway, !old.state.isTurnedAway {
@@ -142,26 +166,33 @@ struct Prober {
     // A quarter more or less, so that neither several redirectors nor all probes of one coincide.
     let pause = pause(for: nodes[index], now: now) * (0.75 + 0.5 * random)
     nodes[index].scheduleProbe(at: now + pause)
-    if state == .active { resolveSplit(index, isNew: !old.isActive, now: now) }
+    queryLeaders(after: index, isNew: old != .active, now: now)
   }
 
-  mutating func take(activeSince: Date?, at endpoint: NodeEndpoint) {
-    if let index = index(of: endpoint) { nodes[index].take(activeSince: activeSince) }
+  mutating func record(leader result: OutboundResult, at endpoint: NodeEndpoint, now: MonotonicTime)
+  {
+    if let index = index(of: endpoint) { nodes[index].record(leader: result, now: now) }
   }
 
   /// If several nodes of one cluster report themselves active, the older reports may be out of
-  /// date. So those nodes are probed again, and all are asked when they became active.
-  private mutating func resolveSplit(_ index: Int, isNew: Bool, now: MonotonicTime) {
-    let rivals = nodes.indices.filter {
-      nodes[$0].result.isActive && nodes[$0].member.claim.exclusion == nil
-        && nodes[$0].clusterID == nodes[index].clusterID
+  /// date. So those nodes are probed again, and the whole cluster is asked for its leader.
+  private mutating func queryLeaders(after index: Int, isNew: Bool, now: MonotonicTime) {
+    let node = nodes[index]
+    let cluster = nodes.indices.filter { nodes[$0].clusterID == node.clusterID }
+    let claimants = cluster.filter {
+      nodes[$0].result == .active && nodes[$0].member.claim.exclusion == nil
     }
-    guard rivals.count > 1, rivals.contains(index) else { return }
-    guard isNew else { return nodes[index].refreshActiveTime(now: now) }
-    for rival in rivals {
-      nodes[rival].requestActiveTime()
-      if rival != index { nodes[rival].hurry(now: now) }
+    if claimants.count > 1, claimants.contains(index), isNew {
+      for other in cluster { nodes[other].queryLeader(every: .zero, now: now) }
+      for other in claimants where other != index { nodes[other].scheduleNow(now) }
     }
+    let isDisputed =
+      claimants.count > 1 || claimants.contains { disowned.contains(nodes[$0].member.target) }
+    guard followsLeaders || isDisputed else { return }
+    // The active node is probed much more often than the others.
+    let isFrequent = isUsableActive(node) && node.samplesLeft == 0
+    let interval = !isFrequent ? .zero : isDisputed ? Duration.milliseconds(500) : .seconds(10)
+    nodes[index].queryLeader(every: interval, now: now)
   }
 
   /// The node's column in the selection table.
@@ -187,6 +218,16 @@ struct Prober {
     return !states(since: node.lastSentAt).isEmpty
   }
 
+  /// With seeds: whether nothing else responds that could name a successor of this node.
+  func isLastKnownNode(_ target: RedirectTarget) -> Bool {
+    guard followsLeaders, node(at: target)?.leader?.ha_enabled == true else { return false }
+    return !nodes.contains { node in
+      let state = node.result.state
+      return node.member.target != target && !foreign.contains(node.member.target)
+        && (state.isReported || state.isTurnedAway || state == .unknown)
+    }
+  }
+
   /// The states that nodes have reported to probes sent since `time`.
   private func states(since time: MonotonicTime) -> [HealthState] {
     nodes.filter { $0.respondedAt >= time }.map(\.result.state).filter(\.isReported)
@@ -194,7 +235,7 @@ struct Prober {
 
   /// Whether every node has responded or failed once.
   var isComplete: Bool {
-    nodes.allSatisfy { $0.result != .pending && $0.result.activeTime?.isAwaited != true }
+    nodes.allSatisfy { $0.result != .pending && !$0.awaitsLeader }
   }
 
   /// Whether any node reports its state.

@@ -23,9 +23,7 @@ struct ResponseTimer {
 
   mutating func allowForConnecting() { open?.roundTrips = Self.connectingRoundTrips }
 
-  mutating func advance(to now: MonotonicTime) {
-    if let deadline, deadline <= now { hasExpired = true }
-  }
+  mutating func expire() { hasExpired = true }
 
   mutating func stop(hasResponse: Bool, now: MonotonicTime) {
     hasExpired = false

@@ -10,8 +10,8 @@ struct LeaderHint: Equatable {
   private(set) var problem: String?
   /// The address is blank, as during an election.
   private(set) var isBlank = false
-
-  init() {}
+  /// The node is the leader itself, as one without high availability is.
+  private(set) var isSelf = false
 
   init(_ result: OutboundResult, from node: RedirectTarget, requiresHTTPS: Bool) {
     guard let report = LeaderReport(result) else {
@@ -23,23 +23,32 @@ struct LeaderHint: Equatable {
     }
     let text = (report.leader_address ?? "").clipped(to: 300)
     if report.ha_enabled == false {
-      problem = "\(node.authority) runs without high availability; list it in --vault-addr"
+      (leader, isSelf) = (node, true)
+      guard node.scheme == .http, requiresHTTPS else { return }
+      (leader, problem) = (nil, "\(node.origin) is its own leader, and https never leads to http")
     } else if text.isEmpty {
       isBlank = true
       guard report.is_self == true else { return }
       problem = "\(node.authority) hides the leader's address: turn redact_addresses off"
-    } else if let url = try? VaultAddress(text).target {
+    } else if let url = try? VaultAddress(Self.origin(of: text)).target {
       guard url.scheme == .https || (node.scheme == .http && !requiresHTTPS) else {
         problem = "\(node.authority) names \(url.origin) as leader, and https never leads to http"
         return
       }
-      leader = url
-      guard url == node, report.is_self != true else { return }
-      problem =
-        "\(url.authority) is the leader's address, but a standby responds there: " + Self.fix
+      (leader, isSelf) = (url, report.is_self == true)
+      if url == node, !isSelf { problem = Self.balancerProblem(url) }
     } else {
       problem = "\(node.authority) names \(quotedAddress(text)) as leader, which is no usable URL"
     }
+  }
+
+  /// Like Vault's own redirects, it ignores a path.
+  private static func origin(of url: String) -> String {
+    url.split(separator: "/", omittingEmptySubsequences: false).prefix(3).joined(separator: "/")
+  }
+
+  static func balancerProblem(_ url: RedirectTarget) -> String {
+    "\(url.authority) is the leader's address, but a standby responds there: \(fix)"
   }
 
   static let fix = "api_addr must be each node's own address, not a load balancer's"

@@ -3,168 +3,121 @@ import Sys
 
 /// `--vault-seed`: the members are the seeds, and the nodes that members have named as leader. Only
 /// the latter can become the target. Past leaders stay members, so every seed can be replaced.
-///
-/// A request for `/v1/sys/leader` follows each probe that finds a node serving. So it has the
-/// prober's pace: slow while there is a target, and fast during an election.
 struct SeedSource: MemberSource {
   static let leadersMax = 16
   /// A past leader is forgotten if it has not responded for this time, while others do.
   static let memory = Duration.seconds(600)
-  /// The pause between two requests to the current target, which is probed much more often.
-  private static let targetInterval = Duration.seconds(10)
 
   private struct Leader {
     let url: RedirectTarget
     /// When it was last named, or responded.
     var seenAt: MonotonicTime
     var clusterID: String?
+    var hasStandby = false
+    var wasActive = false
+    /// How often a standby has responded right after the active node, while this URL stayed the
+    /// leader's. A real node that steps down can look like that once or twice.
+    var alternations = 0
+
+    var isBalancer: Bool { alternations >= 3 }
   }
 
-  /// A member that is asked for its leader.
-  private struct Contact {
-    enum Request: Equatable { case idle, due, open(id: Int) }
-
-    let endpoint: NodeEndpoint
-    var request = Request.idle
-    var sentAt: MonotonicTime?
-    /// The end of the back-off after a rate limit.
-    var earliest = MonotonicTime.zero
-    /// Nil before its first result.
-    var hint: LeaderHint?
-  }
-
-  private let probes: ProbeSettings
+  private let settings: NodeURLs
   private let requiresHTTPS: Bool
-  private let context: SourceContext
-  private var seedNames: NameTable
-  private var leaderNames: NameTable
-  private var leaders: [Leader] = []
-  private var contacts: [Contact] = []
+  private var known: [Leader]
+  /// What each serving member last said about its leader.
+  private var hints: [(from: NodeEndpoint, hint: LeaderHint)] = []
   /// The endpoint of the current target.
   private var current: NodeEndpoint?
-  private var lastID = 0
 
-  init(_ seeds: NodeURLs, requiresHTTPS: Bool, _ context: SourceContext) {
-    probes = seeds.probes
-    self.requiresHTTPS = requiresHTTPS
-    self.context = context
-    seedNames = NameTable(seeds.addresses, template: nil, context)
-    leaderNames = NameTable([], template: seeds.template, context)
+  init(_ settings: NodeURLs, requiresHTTPS: Bool, leaders: [RedirectTarget], now: MonotonicTime) {
+    (self.settings, self.requiresHTTPS) = (settings, requiresHTTPS)
+    known = leaders.filter { $0.scheme == .https || !requiresHTTPS }.suffix(Self.leadersMax)
+      .map { Leader(url: $0, seenAt: now) }
   }
 
-  var initialList: MemberList? { list }
-  var isComplete: Bool { contacts.allSatisfy { $0.hint != nil } }
+  var leaders: [RedirectTarget] { known.map(\.url) }
 
-  var nextAt: MonotonicTime? {
-    let request = contacts.contains { $0.request == .due } ? MonotonicTime.zero : nil
-    return [request, seedNames.nextAt, leaderNames.nextAt].compactMap(\.self).min()
+  private func names(_ dns: DNSCache) -> (seeds: NameTable, leaders: NameTable) {
+    (
+      NameTable(urls: settings.addresses.map(\.target), template: nil, dns: dns),
+      NameTable(urls: leaders, template: settings.template, dns: dns)
+    )
   }
 
-  mutating func requests(now: MonotonicTime) -> [(id: Int, request: OutboundRequest)] {
-    let age = current == nil ? Probe.searchConnectionAgeMax : Probe.connectionAgeMax
-    return contacts.indices.filter { contacts[$0].request == .due }.map { index in
-      lastID += 1
-      (contacts[index].request, contacts[index].sentAt) = (.open(id: lastID), now)
-      let probe = Probe.leader(contacts[index].endpoint)
-      return (lastID, probes.request(probe, userAgent: context.userAgent, connectionAgeMax: age))
-    }
-  }
+  func hosts(_ dns: DNSCache) -> [String] { names(dns).seeds.hosts + names(dns).leaders.hosts }
+  func isComplete(_ dns: DNSCache) -> Bool { true }
 
-  mutating func take(_ result: OutboundResult, id: Int, now: MonotonicTime) -> SourceUpdate? {
-    guard let index = contacts.firstIndex(where: { $0.request == .open(id: id) }) else {
-      return nil
-    }
-    let hint = LeaderHint(
-      result, from: contacts[index].endpoint.target, requiresHTTPS: requiresHTTPS)
-    let old = (contacts[index].hint, leaders.map(\.url))
-    (contacts[index].request, contacts[index].hint) = (.idle, hint)
-    if case .success(let response) = result, response.status == 429 {
-      contacts[index].earliest = now + Probe.backoff(retryAfter: response.retryAfter)
-    }
-    if let url = hint.leader { remember(url, now: now) }
-    return old == (hint, leaders.map(\.url)) ? nil : update()
-  }
-
-  mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> SourceUpdate? {
-    current = probe.current
-    let changes = [seedNames.observe(probe, now: now), leaderNames.observe(probe, now: now)]
-    let state = probe.report.state
-    if let index = leaders.firstIndex(where: { $0.url == probe.endpoint.target }) {
-      if state.isReported || state.isTurnedAway { leaders[index].seenAt = now }
-      if let id = probe.report.clusterID, exchange(&leaders[index].clusterID, with: id) ?? id != id
+  mutating func observe(
+    leader result: OutboundResult, from endpoint: NodeEndpoint, now: MonotonicTime
+  ) -> Bool {
+    let hint = LeaderHint(result, from: endpoint.target, requiresHTTPS: requiresHTTPS)
+    let old = (hints.first { $0.from == endpoint }?.hint, leaders)
+    hints.removeAll { $0.from == endpoint }
+    hints = hints.suffix(Prober.nodesMax) + [(endpoint, hint)]
+    if let url = hint.leader { remember(url, isStandby: !hint.isSelf, now: now) }
+    if let index = known.firstIndex(where: { $0.url == endpoint.target }), !known[index].isBalancer
+    {
+      if hint.leader != endpoint.target { known[index].alternations = 0 }
+      if exchange(&known[index].wasActive, with: hint.isSelf), hint.leader == endpoint.target,
+        !hint.isSelf
       {
-        // Another cluster's node has got the address. It was never named to us.
-        leaders.remove(at: index)
-        return update()
+        known[index].alternations += 1
+        return true
       }
     }
-    let index = contacts.firstIndex { $0.endpoint == probe.endpoint }
-    guard state.isServing else {
-      if let index, !state.isTurnedAway {
-        contacts.remove(at: index)
-        return update()
-      }
-      return changes.contains(true) ? update() : nil
-    }
-    if let index {
-      let isTarget = probe.endpoint == current && state == .active
-      let next = contacts[index].sentAt.map { isTarget ? $0 + Self.targetInterval : $0 } ?? .zero
-      if contacts[index].request == .idle, now >= max(next, contacts[index].earliest) {
-        contacts[index].request = .due
-      }
-    } else {
-      contacts.append(Contact(endpoint: probe.endpoint, request: .due))
-    }
-    return nil
+    return old != (hint, leaders)
   }
 
-  mutating func lookups(now: MonotonicTime) -> [DNSQuery] {
-    seedNames.due(now: now) + leaderNames.due(now: now)
+  mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool {
+    current = probe.current
+    let (state, count) = (probe.report.state, hints.count)
+    if !state.isServing, !state.isTurnedAway { hints.removeAll { $0.from == probe.endpoint } }
+    guard let index = known.firstIndex(where: { $0.url == probe.endpoint.target }) else {
+      return hints.count != count
+    }
+    if state.isReported || state.isTurnedAway { known[index].seenAt = now }
+    if state == .active { known[index].wasActive = true }
+    guard let id = probe.report.clusterID, exchange(&known[index].clusterID, with: id) ?? id != id
+    else { return hints.count != count }
+    known[index].hasStandby = false
+    return true
   }
 
-  mutating func take(_ result: DNSResult, of query: DNSQuery, now: MonotonicTime) -> SourceUpdate? {
-    let isSeed = seedNames.take(result, of: query, now: now)
-    return leaderNames.take(result, of: query, now: now) || isSeed ? update() : nil
+  /// The past leaders that follow it go too, or they would name it again.
+  mutating func forget(_ url: RedirectTarget) -> Bool {
+    let (followers, count) = (
+      hints.filter { $0.hint.leader == url }.map(\.from.target), known.count
+    )
+    known.removeAll { $0.url == url || followers.contains($0.url) }
+    return known.count < count
   }
 
   mutating func reload(now: MonotonicTime) {
-    seedNames.resolveAgain(now: now)
-    leaderNames.resolveAgain(now: now)
-    for index in contacts.indices { contacts[index].request = .due }
+    for index in known.indices { known[index].alternations = 0 }
   }
 
-  private mutating func remember(_ url: RedirectTarget, now: MonotonicTime) {
-    if let index = leaders.firstIndex(where: { $0.url == url }) {
-      leaders[index].seenAt = now
-    } else {
-      leaders.append(Leader(url: url, seenAt: now))
+  private mutating func remember(_ url: RedirectTarget, isStandby: Bool, now: MonotonicTime) {
+    if !leaders.contains(url) { known.append(Leader(url: url, seenAt: now)) }
+    for index in known.indices where known[index].url == url {
+      (known[index].seenAt, known[index].hasStandby) = (now, known[index].hasStandby || isStandby)
     }
-    let others = leaders.filter { $0.url != current?.target && $0.url != url }
+    let others = known.filter { $0.url != current?.target && $0.url != url }
     let excess = others.sorted { $0.seenAt < $1.seenAt }.prefix(
-      max(0, leaders.count - Self.leadersMax))
+      max(0, known.count - Self.leadersMax))
     let gone = (excess + others.filter { $0.seenAt + Self.memory <= now }).map(\.url)
-    leaders.removeAll { gone.contains($0.url) }
+    known.removeAll { gone.contains($0.url) }
   }
 
-  private mutating func update() -> SourceUpdate {
-    leaderNames.replace(leaders.map(\.url), known: seedNames.names)
-    let endpoints = list.members.compactMap(\.knownEndpoint)
-    contacts.removeAll { !endpoints.contains($0.endpoint) }
-    return .members(list)
-  }
-
-  private var list: MemberList {
-    let hints = contacts.compactMap(\.hint)
-    let seeds = seedNames.members
+  func list(_ dns: DNSCache) -> MemberList? {
+    let (names, seeds) = (names(dns).leaders, names(dns).seeds.members)
     var members: [Member] = []
-    for name in leaderNames.names {
-      guard var member = member(of: name).flatMap({ NameTable.distinct($0, from: members) }) else {
-        continue
-      }
-      if member.claim == .none, hints.contains(where: { $0.leader == name.url }) {
-        member.claim = .active
-      }
+    for leader in known {
+      guard
+        var member = member(of: leader, names).flatMap({ NameTable.distinct($0, from: members) })
+      else { continue }
       member.isConfigured = seeds.contains { $0.isSame(as: member) || $0.target == member.target }
+      (member.isLearned, member.hasStandby) = (!member.isConfigured, leader.hasStandby)
       members.append(member)
     }
     for var seed in seeds
@@ -173,18 +126,32 @@ struct SeedSource: MemberSource {
       seed.isConfigured = true
       members.append(seed)
     }
-    let isBlank = leaders.isEmpty && hints.contains(where: \.isBlank)
+    let probed = members.filter { $0.isConfigured || $0.claim.exclusion == nil }.map(
+      \.knownEndpoint)
+    let hints = hints.filter { probed.contains($0.from) }.map(\.hint)
+    let named = known.filter { leader in hints.contains { $0.leader == leader.url } }
+    for index in members.indices where members[index].claim == .none {
+      let url = members[index].knownEndpoint?.target ?? members[index].target
+      if named.contains(where: { $0.url == url }) { members[index].claim = .active }
+    }
+    let balancer = named.first(where: \.isBalancer).map { LeaderHint.balancerProblem($0.url) }
+    let isBlank = named.isEmpty && hints.contains(where: \.isBlank)
     return MemberList(
-      members: members, warning: hints.lazy.compactMap(\.problem).first ?? leaderNames.warning,
-      hint: isBlank
+      members: members, warning: balancer ?? hints.compactMap(\.problem).min() ?? names.warning,
+      hint: isBlank && known.allSatisfy { $0.clusterID == nil }
         ? "no seed names a leader: an election is in progress, or redact_addresses is on" : nil)
   }
 
-  private func member(of leader: ResolvedName) -> Member? {
-    guard leader.isShared else { return leaderNames.members(of: leader).first }
-    let reason = "\(leader.url.host) has several addresses: \(LeaderHint.fix)"
-    return Member(
-      ActiveNode(target: leader.url, name: leader.url.origin),
-      claim: .excluded(Rejection(.address, reason)))
+  private func member(of leader: Leader, _ names: NameTable) -> Member? {
+    let url = leader.url
+    guard leader.isBalancer || names.dns[url.host].isShared else {
+      return names.members(of: url).first
+    }
+    let reason =
+      leader.isBalancer
+      ? LeaderHint.balancerProblem(url) : "\(url.host) has several addresses: \(LeaderHint.fix)"
+    let member = Member(
+      ActiveNode(target: url, name: url.origin), claim: .excluded(Rejection(.address, reason)))
+    return names.dns.pinned(member)
   }
 }

@@ -4,124 +4,186 @@ import Sys
 /// Keeps clients, and their tokens, with one cluster when the members belong to several: a node
 /// that was initialized by mistake, an old primary after a DR promotion, a performance secondary.
 ///
-/// The cluster of the last target stays the only eligible one while any of its listed nodes serves.
-/// Otherwise, and at the start, the one with most serving nodes is.
+/// The cluster in use stays the only eligible one while any of its nodes serves. When none does, the
+/// largest other cluster of several nodes follows it. A lone node is more likely a stray: see
+/// `objection`. At the first start, the largest cluster is chosen.
 struct ClusterAffinity {
-  /// A listed node.
-  struct Vote {
-    /// Nil if it is not serving, or reports none.
-    let clusterID: String?
-    /// Nil before its first result.
-    let probedAt: MonotonicTime?
-  }
+  /// Longer than an election, in which a load balancer may hide all nodes of the old cluster.
+  static let loneNodeDelay = Duration.seconds(30)
+  /// The most addresses and other clusters that are remembered.
+  private static let memoryMax = 64
 
-  enum Standing: Equatable {
-    case eligible
-    /// The results that are still to come may decide for another cluster.
-    case undecided
-    case excluded(String)
+  /// What is remembered of the cluster in use. It is part of the saved state.
+  struct Memory: Codable, Equatable, Sendable {
+    let id: String
+    var addresses: [String] = []
+    /// It has never been more than one configured node.
+    var single = true
+    /// The clusters that were seen serving at the same time.
+    var beside: [String] = []
   }
 
   private enum Choice: Equatable {
     case cluster(String)
+    /// The results that are still to come may decide.
     case undecided
-    case tie
+    /// No cluster is eligible; with the reason for each.
+    case none([String: String])
   }
 
   private let pinned: String?
-  /// The cluster of the last target.
-  private(set) var current: String?
-  /// Since when no listed node of `current` has been serving.
-  private var lostAt: MonotonicTime?
+  private(set) var current: Memory?
+  /// Since when no node of `current` has been serving; at the first start, since then.
+  private var openSince: MonotonicTime?
   private var choice = Choice.undecided
-  /// The clusters that have serving nodes, sorted.
-  private(set) var clusters: [String] = []
+  /// Since when each cluster has had serving nodes.
+  private var servingSince: [String: MonotonicTime] = [:]
 
-  init(pinned: String?) {
-    self.pinned = pinned?.lowercased()
+  init(pinned: String?, current: Memory?) {
+    (self.pinned, self.current) = (pinned?.lowercased(), current)
   }
+
+  var clusters: [String] { servingSince.keys.sorted() }
 
   /// The serving clusters that get no clients.
-  var others: [String] { choice == .undecided ? [] : clusters.filter { choice != .cluster($0) } }
-
-  /// - Parameter expectsMore: the source may be about to list another node.
-  mutating func update(_ votes: [Vote], expectsMore: Bool, now: MonotonicTime) {
-    let counts = Dictionary(votes.compactMap(\.clusterID).map { ($0, 1) }, uniquingKeysWith: +)
-    clusters = counts.keys.sorted()
-    if let id = pinned ?? current, pinned != nil || counts[id] != nil {
-      (choice, lostAt) = (.cluster(id), nil)
-      return
+  var others: [String] {
+    clusters.filter {
+      choice == .undecided ? current?.beside.contains($0) == true : choice != .cluster($0)
     }
-    if current != nil, lostAt == nil { lostAt = now }
-    // A node that was sealed or down at its last probe may be serving the lost cluster by now.
-    let awaited = votes.count { vote in
-      vote.clusterID == nil && vote.probedAt.map { $0 < lostAt ?? .zero } ?? true
-    }
-    let pending = awaited + (expectsMore ? 1 : 0)
-    let ranked = counts.sorted { $0.value > $1.value }
-    guard let first = ranked.first, current == nil || awaited == 0 else {
-      return choice = .undecided
-    }
-    let lead = first.value - (ranked.dropFirst().first?.value ?? 0)
-    choice = lead > pending ? .cluster(first.key) : pending > 0 ? .undecided : .tie
   }
 
-  /// The standing of a serving node. One that reports no cluster cannot be told from the others.
-  func standing(of id: String?) -> Standing {
+  /// Excludes the nodes of other clusters.
+  ///
+  /// - Parameter expectsMore: the source may be about to list another node.
+  /// - Returns: the targets of the excluded nodes, and of those whose cluster is undecided.
+  mutating func apply(
+    to nodes: inout [Node], _ prober: Prober, current target: ActiveNode?, expectsMore: Bool,
+    now: MonotonicTime
+  ) -> Set<RedirectTarget> {
+    let voters = nodes.filter(\.mayVote)
+    let serving = Dictionary(grouping: voters.filter { $0.clusterID != nil }) { $0.clusterID ?? "" }
+    servingSince = Dictionary(
+      uniqueKeysWithValues: serving.keys.map { ($0, servingSince[$0] ?? now) })
+    if let own = current.flatMap({ serving[$0.id] }) {
+      openSince = nil
+      // Older results may be of nodes that have gone since.
+      let confirmed = own.compactMap { prober.node(at: $0.target)?.respondedAt }.max() ?? .zero
+      remember(own, beside: servingSince.filter { $0.value < confirmed }.map(\.key))
+      choice = .cluster(pinned ?? current?.id ?? "")
+    } else {
+      let since = openSince ?? now
+      openSince = since
+      // A node that was sealed or down at its last probe may be serving the old cluster by now.
+      let awaited = voters.compactMap { prober.node(at: $0.target) }.filter {
+        ($0.clusterID == nil || $0.mayBeBalancer)
+          && !$0.isProbed(since: current == nil && !$0.mayBeBalancer ? .zero : since)
+      }
+      choice = choose(among: serving, awaited, expectsMore: expectsMore, waited: now - since)
+    }
+    var foreign: Set<RedirectTarget> = []
+    for index in nodes.indices
+    where nodes[index].state?.isServing == true
+      && (nodes[index].claim.exclusion?.reason ?? .seed) == .seed
+    {
+      let id = nodes[index].clusterID
+      if let reason = exclusion(of: id) {
+        nodes[index].claim = .excluded(Rejection(.cluster, reason))
+      } else if choice != .undecided || id == nil || id == current?.id {
+        continue
+      } else if nodes[index].target == target?.target {
+        nodes[index].claim = .excluded(Rejection(.cluster, "its cluster has changed"))
+      } else {
+        nodes[index].health = .notProbed
+      }
+      foreign.insert(nodes[index].target)
+    }
+    return foreign
+  }
+
+  private func choose(
+    among serving: [String: [Node]], _ awaited: [ProbedNode], expectsMore: Bool, waited: Duration
+  ) -> Choice {
+    // Only a node that hangs or is far away does not delay the first choice.
+    let isImminent = awaited.contains { $0.mayBeBalancer || $0.timer.deadline != nil }
+    if let pinned { return current == nil && isImminent ? .undecided : .cluster(pinned) }
+    let pending = awaited.count + (expectsMore ? 1 : 0)
+    guard !serving.isEmpty, !isImminent, current == nil || pending == 0 else { return .undecided }
+    let objections = serving.compactMapValues { objection(to: $0, waited: waited) }
+    // At the first start, all members come from the options.
+    let ranked = serving.filter { objections[$0.key] == nil }.map { id, nodes in
+      (
+        id: id,
+        score: Self.size(of: nodes)
+          + (current != nil && nodes.contains { !$0.isLearned } ? 1000 : 0)
+      )
+    }.sorted { $0.score > $1.score }
+    guard let first = ranked.first else { return .none(objections) }
+    let lead = first.score - (ranked.dropFirst().first?.score ?? 0)
+    if lead > pending { return .cluster(first.id) }
+    return pending > 0 ? .undecided : .none(objections)
+  }
+
+  /// Why these nodes may not replace the cluster in use; nil if they may.
+  private func objection(to nodes: [Node], waited: Duration) -> String? {
+    guard let current, Self.size(of: nodes) == 1 else { return nil }
+    let wasBeside = nodes.contains { current.beside.contains($0.clusterID ?? "") }
+    // A seed's address may be a load balancer's, and then says nothing about the node.
+    let hasOldAddress = nodes.filter { $0.claim.exclusion == nil }.flatMap(\.addresses).contains(
+      where: current.addresses.contains)
+    if current.single || (hasOldAddress && !wasBeside) { return nil }
+    // A load balancer shows only the active node of a cluster that really replaces the old one.
+    let isBehindSeed =
+      nodes.allSatisfy { $0.isLearned || $0.claim.exclusion != nil }
+      && nodes.contains { !$0.isLearned }
+    if wasBeside, !isBehindSeed { return "is one node that served beside the old cluster" }
+    return waited < Self.loneNodeDelay ? "is one node, and gets clients only after 30 s" : nil
+  }
+
+  /// All active members count as one node, which may have several addresses. A node that a standby
+  /// names is not alone.
+  private static func size(of nodes: [Node]) -> Int {
+    let active = nodes.contains { $0.state == .active } ? 1 : 0
+    let count = active + nodes.distinct.count { $0.state != .active }
+    return max(count, nodes.contains(where: \.hasStandby) ? 2 : 1)
+  }
+
+  /// Nil if a serving node of this cluster is not excluded. One that reports no cluster cannot be
+  /// told from the others.
+  private func exclusion(of id: String?) -> String? {
     if let pinned, id != pinned {
-      return .excluded("it belongs to another cluster (\(id ?? "no cluster_id")) than --cluster-id")
+      return "it belongs to another cluster (\(id ?? "no cluster_id")) than --cluster-id"
     }
-    guard let id, id != current else { return .eligible }
+    guard let id, id != current?.id else { return nil }
     return switch choice {
-    case .cluster(id): .eligible
-    case .cluster: .excluded("it belongs to another cluster (\(id))")
-    case .undecided: .undecided
-    case .tie:
-      .excluded("its cluster (\(id)) has no more unsealed nodes than another; set --cluster-id")
+    case .cluster(id), .undecided: nil
+    case .cluster: "it belongs to another cluster (\(id))"
+    case .none(let objections):
+      "set --cluster-id to use its cluster (\(id)), which "
+        + (objections[id] ?? "has no more unsealed nodes than another")
     }
+  }
+
+  private mutating func remember(_ nodes: [Node], beside: [String] = []) {
+    guard var memory = current else { return }
+    func merged(_ old: [String], _ new: [String]) -> [String] {
+      let all = Set(old + new)
+      return Array((all.count > Self.memoryMax ? Set(new) : all).sorted().prefix(Self.memoryMax))
+    }
+    memory.addresses = merged(memory.addresses, nodes.flatMap(\.addresses))
+    memory.single =
+      memory.single && Self.size(of: nodes) == 1 && !nodes.contains(where: \.isLearned)
+    memory.beside = merged(memory.beside, beside.filter { $0 != memory.id })
+    current = memory
   }
 
   /// Adopts the cluster of the target.
   ///
   /// - Returns: the cluster that it replaces, if any.
-  mutating func follow(_ id: String?) -> String? {
-    guard let id, id != current else { return nil }
-    defer { (current, lostAt) = (id, nil) }
-    return current
-  }
-
-  /// Excludes the nodes of other clusters.
-  ///
-  /// - Returns: the targets of those, and of the nodes that are undecided.
-  mutating func apply(
-    to nodes: inout [Selection.Node], _ prober: Prober, published: ActiveNode?, expectsMore: Bool,
-    now: MonotonicTime
-  ) -> Set<RedirectTarget> {
-    let voters = nodes.indices.compactMap { index -> (index: Int, probed: ProbedNode)? in
-      // A seed is a node of its cluster, although it is no target.
-      guard (nodes[index].claim.exclusion?.reason ?? .seed) == .seed else { return nil }
-      return prober.node(at: nodes[index].node.target).map { (index, $0) }
-    }
-    let votes = voters.filter { nodes[$0.index].isListed }.map { index, probed in
-      // A member whose name does not resolve has no probe to wait for.
-      let isUnresolved = probed.member.knownEndpoint == nil && probed.result != .pending
-      return Vote(
-        clusterID: nodes[index].health == .down ? nil : probed.clusterID,
-        probedAt: isUnresolved ? now : probed.probedAt)
-    }
-    update(votes, expectsMore: expectsMore, now: now)
-    var foreign: Set<RedirectTarget> = []
-    for (index, probed) in voters where probed.result.state.isServing {
-      let target = probed.member.target
-      switch standing(of: probed.clusterID) {
-      case .eligible: continue
-      case .undecided where target != published?.target: nodes[index].health = .notProbed
-      case .undecided:
-        nodes[index].claim = .excluded(Rejection(.cluster, "its cluster has changed"))
-      case .excluded(let reason): nodes[index].claim = .excluded(Rejection(.cluster, reason))
-      }
-      foreign.insert(target)
-    }
-    return foreign
+  mutating func follow(_ id: String?, _ nodes: [Node]) -> String? {
+    guard let id, id != current?.id else { return nil }
+    let old = exchange(&current, with: Memory(id: id))
+    openSince = nil
+    remember(nodes.filter { $0.clusterID == id })
+    return old?.id
   }
 }

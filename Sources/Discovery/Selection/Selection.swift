@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Redirect
 
 /// Chooses the target from all that is known. The core is one table, `verdict`, which is shown in
@@ -7,21 +6,6 @@ import Redirect
 /// With probes, a node that reports itself active is the active one, and the source's claims only
 /// break ties. Without them only the claims count.
 struct Selection: Equatable {
-  struct Node: Equatable {
-    let node: ActiveNode
-    var claim: Claim
-    var health: Health
-    /// The source or the node itself says that it is active, even if it is excluded.
-    var isClaiming = false
-    /// The result of its last probe; nil if it is not probed.
-    var state: HealthState?
-    var revision: UInt64 = 0
-    /// Nil if that was not requested, or the node does not say.
-    var activeSince: Date?
-    var isActiveTimeAwaited = false
-    var isListed = true
-  }
-
   /// A node's probe results, judged together with the other nodes'.
   enum Health: Equatable, CaseIterable {
     case probesOff
@@ -48,7 +32,7 @@ struct Selection: Equatable {
     case unknown
   }
 
-  enum Decision: Equatable {
+  enum Outcome: Equatable {
     /// This node is active, or (nil) none is.
     case publish(ActiveNode?)
     /// Nothing new is known: what is published stays.
@@ -121,10 +105,11 @@ struct Selection: Equatable {
       .map(\.text)
   }
 
-  var decision: Decision {
+  var outcome: Outcome {
     if let best { return .publish(best.node) }
     guard let published else {
-      let isUnknown = isIncomplete || nodes.contains { verdict(of: $0) == .unknown }
+      let isUnknown =
+        isIncomplete || !candidates.isEmpty || nodes.contains { verdict(of: $0) == .unknown }
       let isBlind = !nodes.isEmpty && nodes.allSatisfy { $0.health == .unreachable }
       return isUnknown || isBlind ? .keep : .publish(nil)
     }
@@ -134,18 +119,18 @@ struct Selection: Equatable {
 
   /// The best candidate, by the first of these rules that decides:
   ///
-  /// - the current target, while a candidate's active time is awaited;
+  /// - the current target or none, while the nodes are being asked for their leader;
+  /// - the leader that most nodes name;
   /// - the node that became active last, if all candidates have said when;
   /// - the current target, if it was probed and the source reports nothing against it;
   /// - the newest claim to be active;
   /// - the first by name, so that all redirectors agree.
   private var best: Node? {
-    let candidates = candidates
-    if candidates.contains(where: \.isActiveTimeAwaited),
-      let current = candidates.first(where: { $0.node.target == published?.target })
-    {
-      return current
+    var candidates = candidates
+    if candidates.count > 1, nodes.contains(where: \.awaitsLeader) {
+      return candidates.first { $0.node.target == published?.target }
     }
+    if candidates.contains(where: { !$0.isOutvoted }) { candidates.removeAll(where: \.isOutvoted) }
     let times = candidates.compactMap(\.activeSince)
     if times.count == candidates.count, Set(times).count > 1, let latest = times.max() {
       return candidates.first { $0.activeSince == latest }

@@ -3,34 +3,20 @@ import Sys
 
 /// `--vault-addr`: the members are URLs that the operator has listed.
 struct StaticSource: MemberSource {
-  private var names: NameTable
+  let settings: NodeURLs
 
-  init(_ settings: NodeURLs, _ context: SourceContext) {
-    names = NameTable(settings.addresses, template: settings.template, context)
+  func names(_ dns: DNSCache) -> NameTable {
+    NameTable(urls: settings.addresses.map(\.target), template: settings.template, dns: dns)
   }
 
-  var initialList: MemberList? { list }
-  var isComplete: Bool { names.isComplete }
-  var nextAt: MonotonicTime? { names.nextAt }
+  func hosts(_ dns: DNSCache) -> [String] { names(dns).hosts }
+  func isComplete(_ dns: DNSCache) -> Bool { names(dns).isComplete }
+  func renewed(_ member: Member, _ dns: DNSCache) -> Member { names(dns).renewed(member) }
 
-  mutating func lookups(now: MonotonicTime) -> [DNSQuery] { names.due(now: now) }
-
-  mutating func take(_ result: DNSResult, of query: DNSQuery, now: MonotonicTime) -> SourceUpdate? {
-    names.take(result, of: query, now: now) ? .members(list) : nil
-  }
-
-  mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> SourceUpdate? {
-    names.observe(probe, now: now) ? .members(list) : nil
-  }
-
-  func renewed(_ member: Member) -> Member { names.renewed(member) }
-
-  mutating func reload(now: MonotonicTime) { names.resolveAgain(now: now) }
-
-  private var list: MemberList {
-    var members = names.members
+  func list(_ dns: DNSCache) -> MemberList? {
+    var members = names(dns).members
     for index in members.indices { members[index].isConfigured = true }
-    return MemberList(members: members, warning: names.warning)
+    return MemberList(members: members, warning: names(dns).warning)
   }
 }
 

@@ -1,8 +1,9 @@
 import COpenSSL
+import Synchronization
 import Sys
 
 /// The CAs by which this program verifies Consul or Vault. Files are read again for each
-/// connection, so that a rotated CA takes effect without a reload.
+/// connection, so that a rotated CA takes effect without a reload, and parsed if they have changed.
 package enum ServerAuthorities: Hashable, Sendable {
   case file(String)
   /// All files in and below a directory, whatever their names, as the Vault CLI reads
@@ -12,6 +13,10 @@ package enum ServerAuthorities: Hashable, Sendable {
 
   /// The maximum number of directory entries in a tree.
   private static let entriesMax = 4096
+
+  /// Parsing a directory of public CAs takes 40 ms, and reading it 2 ms.
+  private static let stores = Mutex<[ServerAuthorities: (digest: Int, store: CertificateStore)]>([:]
+  )
 
   /// - Parameter now: Unix time.
   /// - Returns: warnings about what is skipped, and about each CA if all of them have expired. Old
@@ -30,10 +35,37 @@ package enum ServerAuthorities: Hashable, Sendable {
   /// They go into a store of their own. libcurl fills the context's default store, before or after
   /// this call, and some versions add the system's CAs to it whatever their options say.
   package func install(in context: UnsafeMutableRawPointer) throws(TLSError) {
-    // As with libcurl's own store, an intermediate CA is a trust anchor too.
-    let store = try CertificateStore(trusting: read().0, flags: X509_V_FLAG_PARTIAL_CHAIN)
+    let store = try store()
     // The caller's context is valid.
     try unsafe store.install(in: OpaquePointer(context))
+  }
+
+  func store() throws(TLSError) -> CertificateStore {
+    var hasher = Hasher()
+    for path in try paths() {
+      hasher.combine(path)
+      let file = try? FileContents(path: path, bytesMax: PEMFile.bytesMax)
+      hasher.combine(file?.count)
+      // The hasher only reads the bytes, during the call.
+      file?.withBytes { unsafe $0.withUnsafeBytes { unsafe hasher.combine(bytes: $0) } }
+    }
+    let digest = hasher.finalize()
+    if let known = Self.stores.withLock({ $0[self] }), known.digest == digest { return known.store }
+    // As with libcurl's own store, an intermediate CA is a trust anchor too.
+    let store = try CertificateStore(trusting: read().0, flags: X509_V_FLAG_PARTIAL_CHAIN)
+    Self.stores.withLock { $0[self] = (digest, store) }
+    return store
+  }
+
+  private func paths() throws(TLSError) -> [String] {
+    switch self {
+    case .pem: return []
+    case .tree(let root) where FileContents.isSpecial(root):
+      do { return try files(below: root, entriesMax: Self.entriesMax) } catch {
+        throw .unreadable(path: root, errno: error.code)
+      }
+    case .file(let path), .tree(let path): return [path]
+    }
   }
 
   private var name: String {
@@ -56,13 +88,7 @@ package enum ServerAuthorities: Hashable, Sendable {
       scanner.scan(text: bytes.span)
       try add(PEMFile(path: name, scanner))
     case .tree(let root) where FileContents.isSpecial(root):
-      let paths: [String]
-      do {
-        paths = try files(below: root, entriesMax: Self.entriesMax)
-      } catch {
-        throw .unreadable(path: root, errno: error.code)
-      }
-      for path in paths {
+      for path in try paths() {
         do { try add(PEMFile(path: path)) } catch { warnings.append(.skippedFile("\(error)")) }
       }
     case .file(let path), .tree(let path): try add(PEMFile(path: path))

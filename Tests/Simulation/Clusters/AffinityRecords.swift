@@ -9,9 +9,13 @@ struct AffinityRecords {
   /// A probe has been slow, so the count of nodes may have had to wait for it.
   private var hasStalled = false
 
+  init(current: String? = nil) { self.current = current }
+
   /// The time in which every node is probed anew: an open probe's timeout or `Retry-After`, and the
   /// next probe's timeout.
   private static let roundTime: Int64 = 5000
+
+  var restarted: AffinityRecords { AffinityRecords(current: current) }
 
   mutating func keep(_ keys: [String]) { reported = reported.filter { keys.contains($0.key) } }
 
@@ -21,7 +25,12 @@ struct AffinityRecords {
   func mustAccept(_ node: ClusterNode, _ world: ClusterWorld, isDown: (String) -> Bool) -> Bool {
     if world.settings.pinsCluster { return node.clusterID == ClusterNode.firstCluster }
     if node.clusterID == current { return true }
-    return !world.isWaitingForNames
+    // `ClusterHistory` checks when a lone node is followed.
+    let hasStandby = world.nodes.contains {
+      $0.state != .active && $0.isServing && reported[world.key(of: $0)] == node.clusterID
+        && !isDown(world.key(of: $0))
+    }
+    return !world.isWaitingForNames && (current == nil || hasStandby)
       && !reported.contains { $0.value != node.clusterID && !isDown($0.key) }
   }
 
@@ -55,8 +64,11 @@ struct AffinityRecords {
           "\(key) serves, but published is \(target)")
       }
     }
-    let rivals = voters.count { reported[$0] != id }
-    if rivals > 0, rivals >= reported.values.count(where: { $0 == id }) {
+    // With seeds, nodes count that were only named.
+    let others = voters.count { reported[$0] != id }
+    if world.settings.mode != .seed, others > 0,
+      others >= reported.values.count(where: { $0 == id })
+    {
       throw Violation("the cluster with most unsealed nodes is chosen", target)
     }
   }

@@ -3,11 +3,13 @@ struct ClusterBalancer {
   static let name = "vault-balancer"
   static let address = "10.0.255.1"
 
-  private var requests = 0
+  /// The indices of the nodes behind it; nil for all.
+  var pool: [Int]?
+  var requests = 0
 
   /// The index of the node that gets the next request; nil if none serves.
   mutating func pick(_ nodes: [ClusterNode]) -> Int? {
-    let backends = nodes.indices.filter { nodes[$0].isServing }
+    let backends = (pool ?? Array(nodes.indices)).filter { nodes[$0].isServing }
     requests += 1
     // Two requests each, so that a probe and the request after it do not always split the nodes
     // between them.

@@ -35,6 +35,8 @@ struct ClusterNode {
   var clusterID = Self.firstCluster
   /// The name of the node that it takes for the leader while it is a standby. That node may be dead.
   var leader: String?
+  /// The host in every `api_addr`, if that is not each node's own.
+  var leaderAlias: String?
   var reach = Reach.well
   var requests = 0
   /// The round-trip time in milliseconds.
@@ -67,7 +69,7 @@ struct ClusterNode {
   /// The node responds, and reports itself as active.
   var reportsActive: Bool { isServing && state == .active }
 
-  var namedLeader: String? { state == .active ? name : leader }
+  var namedLeader: String? { leaderAlias ?? (state == .active ? name : leader) }
 
   /// The response to `/v1/sys/health` or `/v1/sys/leader`; nil if the node does not respond.
   mutating func respond(to path: String) -> Result<OutboundResponse, OutboundFailure>? {

@@ -49,6 +49,8 @@ struct ClusterRecords {
   private var foundAt: [String: Int64] = [:]
   private var severalAt: Int64?
   private var lastFound: [String: Set<String>] = [:]
+  /// The URL in the state file, until a response has confirmed it.
+  private var savedTarget: String?
   private var published: String?
   /// The host that clients are sent to.
   private var publishedHost: String?
@@ -67,8 +69,7 @@ struct ClusterRecords {
   mutating func sent(_ flight: ClusterWorld.Flight, now: Int64) throws {
     guard let key = flight.key else { return try count("consul", now: now) }
     switch flight.query {
-    case .source: try count(key + " leader", now: now)
-    case .probe(.leader): try count(key + " active time", now: now)
+    case .source, .probe(.leader): try count(key + " leader", now: now)
     case .probe(.health):
       try count(key, now: now)
       try backoff.probed(key, now: now)
@@ -80,6 +81,13 @@ struct ClusterRecords {
   mutating func restartDeadlines() {
     (readySince, nameableSince) = ([:], [:])
     affinity.restartDeadlines()
+  }
+
+  /// Keeps what a restart must not lose: the cluster, the past leaders and the target.
+  mutating func restarted(with target: String?) {
+    let old = exchange(&self, with: ClusterRecords())
+    (seeds, haveBeenActive, lastKnown) = (old.seeds, old.haveBeenActive, old.lastKnown)
+    (affinity, savedTarget) = (old.affinity.restarted, target)
   }
 
   /// A reload cancels the probes whose results or timeouts the choice of a cluster waits for.
@@ -127,8 +135,7 @@ struct ClusterRecords {
       return try receivedFromConsul(result, flight.listing, in: world)
     }
     switch flight.query {
-    case .probe(.leader): break
-    case .source:
+    case .source, .probe(.leader):
       seeds.received(result, now: world.now)
       backoff.received(result, from: key, isHealth: false, now: world.now)
     case .probe(.health):
@@ -181,9 +188,6 @@ struct ClusterRecords {
         health[name] = .unexpected
       }
       affinity.reported[name] = result.string("cluster_id")
-      if let id = affinity.reported[name], let host = world.hostNames[name] {
-        seeds.reported(id, by: host)
-      }
     }
   }
 
@@ -265,7 +269,9 @@ struct ClusterRecords {
       named = [:]
     }
     let name = world.publishedKey
-    try checkPublished(name, world)
+    if let name, health[name] == .active { savedTarget = nil }
+    let isSaved = savedTarget != nil && savedTarget == world.published?.target.origin
+    if !isSaved { try checkPublished(name, world) }
     try checkChange(to: name, world)
     // What the redirector knew of a node ends when it stops probing it.
     let probed = world.probedKeys
@@ -345,6 +351,7 @@ struct ClusterRecords {
     guard let old = published, old != name, world.settings.mode != .consul, !isExcluded(old, world),
       health[old] == .active || (health[old] == .turnedAway && !unhealthy.contains(old))
     else { return }
+    if let node = world.node(withKey: old), world.isDisowned(node) { return }
     // It has joined another cluster.
     if let id = affinity.reported[old], id != affinity.current { return }
     let invariant =
@@ -371,7 +378,7 @@ struct ClusterRecords {
     var (ready, nameable): ([String: Int64], [String: Int64]) = ([:], [:])
     for node in world.nodes where node.reportsActive {
       let key = world.key(of: node)
-      guard isPrompt(node, world), !doubtful.contains(key),
+      guard isPrompt(node, world), !doubtful.contains(key), !world.isDisowned(node),
         affinity.mustAccept(node, world, isDown: isDown)
       else { continue }
       if isListed(key, world) { ready[key] = readySince[key] ?? world.now }
@@ -403,6 +410,7 @@ struct ClusterRecords {
   private func isPrompt(_ node: ClusterNode, _ world: ClusterWorld) -> Bool {
     let key = world.key(of: node)
     return node.isServing && node.latency + node.jitter <= 30 && !isExcluded(key, world)
+      && !(world.settings.usesConsul && world.isUnresolved(node))
       && !world.isWaiting(for: key) && !backoff.isBackingOff(key, now: world.now)
   }
 
@@ -443,7 +451,7 @@ struct ClusterRecords {
   }
 
   /// If two nodes have reported themselves as active for a while, the one that became active last
-  /// must be published.
+  /// must be published, unless a standby names the other.
   private func checkSplit(_ name: String?, _ world: ClusterWorld) throws {
     let active = world.nodes.filter { node in
       let key = world.key(of: node)
@@ -451,6 +459,7 @@ struct ClusterRecords {
         && health[key] == .active
     }
     guard let served = active.first(where: { world.key(of: $0) == name }),
+      !world.nodes.contains(where: { $0.leader == served.name && $0.state != .active }),
       let later = active.first(where: {
         $0.clusterID == served.clusterID && $0.activeSince > served.activeSince
       })

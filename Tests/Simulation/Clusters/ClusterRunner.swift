@@ -22,6 +22,17 @@ struct ClusterRunner {
         Main.say("  repeat it with: --clusters --seed \(seed) --scripts 1\n")
         return 1
       }
+      // The histories are long, so only every fourth seed has one.
+      let history = ClusterHistory.allCases[Int(seed / 4 % UInt64(ClusterHistory.allCases.count))]
+      do {
+        if seed % 4 == 0 { try history.run(seed: seed, isTracing: options.isTracing) }
+      } catch {
+        let violation = error as? Violation ?? Violation("set-up", "\(error)")
+        Main.say("FOUND after \(processorSeconds() - start) s, seed \(seed)\n")
+        Main.say("  invariant: \(violation.invariant)\n  \(history): \(violation.detail)\n")
+        Main.say("  repeat it with: --clusters --seed \(seed) --scripts 1\n")
+        return 1
+      }
       histories += 1
       seed &+= 1
     }

@@ -36,6 +36,8 @@ struct ClusterScript: Equatable {
 struct ClusterSettings: Equatable {
   static let bytes = 7
   let encoded: [UInt8]
+  /// How many nodes `Seeds.first` stands for.
+  var seedCount = 1
 
   init(_ bytes: [UInt8]) {
     encoded = (0..<Self.bytes).map { $0 < bytes.count ? bytes[$0] : 0 }
@@ -110,7 +112,7 @@ struct ClusterEvent: Equatable {
     case syncTags, deregister, register, failSerf, failCheck, passChecks, maintain, unmaintain
     case agentDown, agentHung, agentUp, loseLeader, findLeader, hide, show, rebuild, reload, move
     case failNames, fewNames, findNames, renumber
-    case rateLimit, rejectCertificate, reinitialize, replace, isolate, jitter
+    case rateLimit, rejectCertificate, reinitialize, replace, isolate, jitter, restart
 
     /// Whether a redirector with these settings can notice the event.
     func matters(with settings: ClusterSettings) -> Bool {
@@ -119,6 +121,7 @@ struct ClusterEvent: Equatable {
         .rejectCertificate, .isolate, .jitter:
         settings.mode != .consul
       case .reinitialize: settings.hasSecondCluster
+      case .renumber: settings.mode != .verified
       case .replace: settings.mode == .seed
       case .syncTags, .deregister, .register, .failSerf, .failCheck, .passChecks, .maintain,
         .unmaintain, .agentDown, .agentHung, .agentUp, .loseLeader, .findLeader, .hide, .show,

@@ -15,10 +15,11 @@ extension ClusterWorld {
     records.reloaded(in: self)
   }
 
-  func happen(_ event: ClusterEvent) {
+  func happen(_ event: ClusterEvent) throws {
     let index = Int(event.a) % nodes.count
     switch event.kind {
     case .reinitialize where !event.kind.matters(with: settings),
+      .renumber where !event.kind.matters(with: settings),
       .replace where !event.kind.matters(with: settings):
       break
     case .advance: break
@@ -85,6 +86,7 @@ extension ClusterWorld {
     case .passChecks: change({ ($0.serfFails, $0.checkFails) = (false, false) }, index)
     case .maintain: change({ $0.isMaintained = true }, index)
     case .unmaintain: change({ $0.isMaintained = false }, index)
+    case .restart: try restart()
     case .reload:
       reload()
     case .move:

@@ -8,8 +8,9 @@ import Telemetry
 /// and the clock moves by hand.
 final class ClusterWorld {
   let settings: ClusterSettings
-  let machine: DiscoveryMachine
-  let cell: ActiveNodeCell
+  private(set) var machine: DiscoveryMachine
+  private(set) var cell: ActiveNodeCell
+  private var configuration: DiscoveryConfiguration
   let clock = HandClock()
   var nodes: [ClusterNode]
   var consul = ClusterConsul()
@@ -28,6 +29,9 @@ final class ClusterWorld {
   var records = ClusterRecords()
   var electionCount = 0
   private var delays = SplitMix(seed: 1)
+  /// In a `ClusterHistory`, which knows the truth: the names of the nodes that must get no client.
+  var wrongNodes: Set<String>?
+  var checksRecords = true
   /// Prints every response.
   var isTracing = false
 
@@ -70,19 +74,36 @@ final class ClusterWorld {
     seedHosts =
       switch settings.seeds {
       case _ where settings.mode != .seed: []
-      case .first: [nodes[0].name]
+      case .first: nodes.prefix(settings.seedCount).map(\.name)
       case .last: [nodes[nodes.count - 1].name]
       case .all: nodes.map(\.name)
       case .balancer: [ClusterBalancer.name]
       }
     if settings.requiresTag, nodes.count > 1 { nodes[1].isForeign = true }
     if settings.startsWithOne { names.state = .only(0) }
-    let configuration = try Self.configuration(settings, nodes, seeds: seedHosts)
-    cell = ActiveNodeCell(status: configuration.initialStatus, time: clock.source)
-    var random = SplitMix(seed: settings.randomSeed)
-    machine = DiscoveryMachine(
+    configuration = try Self.configuration(settings, nodes, seeds: seedHosts)
+    (cell, machine) = Self.start(configuration, clock, seed: settings.randomSeed)
+  }
+
+  private static func start(
+    _ configuration: DiscoveryConfiguration, _ clock: HandClock, seed: UInt64
+  ) -> (ActiveNodeCell, DiscoveryMachine) {
+    let cell = ActiveNodeCell(status: configuration.initialStatus, time: clock.source)
+    var random = SplitMix(seed: seed)
+    let machine = DiscoveryMachine(
       configuration, cell: cell, log: .silent, metrics: DiscoveryMetrics()
     ) { Double(random.next() >> 11) / Double(1 << 53) }
+    return (cell, machine)
+  }
+
+  /// Replaces the redirector by a process that knows only what the state file holds.
+  func restart() throws {
+    let (saved, hosts) = (machine.savedState, machine.localHosts)
+    configuration.saved = try SavedState(json: saved.json, options: saved.options)
+    (cell, machine) = Self.start(configuration, clock, seed: settings.randomSeed)
+    (flights, lookups) = ([], [])
+    machine.setLocalHosts(hosts, now: moment)
+    records.restarted(with: saved.target?.url)
   }
 
   private static func configuration(
@@ -126,11 +147,12 @@ final class ClusterWorld {
     "10.\(isAllowed ? 0 : 9).\(generation % 250).\(index + 1)"
   }
 
-  /// What the redirector tells nodes apart by: the address if it looks up names itself, else the
-  /// name.
+  /// What the redirector tells nodes apart by: the name that Consul lists, or else the address.
   func key(of node: ClusterNode) -> String { settings.usesConsul ? node.name : node.address }
 
-  func key(of endpoint: NodeEndpoint) -> String { endpoint.addresses.first ?? endpoint.target.host }
+  func key(of endpoint: NodeEndpoint) -> String {
+    settings.usesConsul ? endpoint.target.host : endpoint.addresses.first ?? endpoint.target.host
+  }
 
   func node(withKey key: String) -> ClusterNode? {
     settings.usesConsul ? nodes.first { $0.name == key } : owners[key].map { nodes[$0] }
@@ -157,14 +179,14 @@ final class ClusterWorld {
       if event.kind == .advance {
         try advance(event.milliseconds)
       } else {
-        happen(event)
+        try happen(event)
         try settle()
       }
     }
   }
 
   /// Moves the clock from one event to the next, until `milliseconds` have passed.
-  private func advance(_ milliseconds: Int64) throws {
+  func advance(_ milliseconds: Int64) throws {
     let end = now + milliseconds
     var spins = 0
     while true {
@@ -194,7 +216,7 @@ final class ClusterWorld {
     while try deliver() || deliverLookups() || rounds == 0 {
       for query in machine.lookupsDue(now: moment) { try lookUp(query) }
       for (query, request) in machine.due(now: moment) { try depart(query, request) }
-      try records.check(self)
+      try check()
       rounds += 1
       if rounds > 200 {
         throw Violation("nothing runs in a busy loop", "200 rounds without a pause")
@@ -202,6 +224,17 @@ final class ClusterWorld {
     }
     if flights.isEmpty, lookups.isEmpty, machine.nextAt == nil {
       throw Violation("something is always due or open", "\(published?.name ?? "none")")
+    }
+  }
+
+  private func check() throws {
+    if checksRecords { try records.check(self) }
+    guard let wrongNodes else { return }
+    // The balancer's address belongs to no node.
+    if let key = publishedKey,
+      node(withKey: key).map({ wrongNodes.contains($0.name) }) ?? (key != "nowhere")
+    {
+      throw Violation("no history leads to the wrong cluster", key)
     }
   }
 
@@ -218,7 +251,7 @@ final class ClusterWorld {
   private func deliverLookups() throws -> Bool {
     guard let index = lookups.firstIndex(where: { $0.at <= now }) else { return false }
     let lookup = lookups.remove(at: index)
-    machine.take([(lookup.query, lookup.response)], now: moment)
+    machine.handle([(lookup.query, lookup.response)], now: moment)
     if isTracing { Main.say("\(now) names: \(lookup) -> \(published?.target.origin ?? "none")\n") }
     if !settings.sharesName || lookup.query.host == ClusterNames.shared {
       records.found(lookup.response, of: lookup.query, now: now, in: self)
@@ -228,7 +261,8 @@ final class ClusterWorld {
 
   private func depart(_ query: Query, _ request: OutboundRequest) throws {
     let isConsul = if case .source = query { settings.usesConsul } else { false }
-    let key = isConsul ? nil : request.addresses.first ?? request.host
+    let key =
+      isConsul ? nil : settings.usesConsul ? request.host : request.addresses.first ?? request.host
     if case .probe = query, flights.contains(where: { $0.query == query }) {
       throw Violation("a node has one open probe at most", "\(query)")
     }
@@ -251,6 +285,20 @@ final class ClusterWorld {
     let endpoint = published.flatMap { machine.prober?.node(at: $0.target)?.member.knownEndpoint }
     return flights.first { $0.key == key && $0.query == endpoint.map { .probe(.health($0)) } }?
       .sentAt
+  }
+
+  /// The node has been outvoted, like a clone.
+  func isDisowned(_ node: ClusterNode) -> Bool {
+    machine.savedState.disowned.contains {
+      $0.contains("/\(node.name):") || $0.contains("/\(node.address):")
+    }
+  }
+
+  /// Consul lists the node by a name that has no address yet.
+  func isUnresolved(_ node: ClusterNode) -> Bool {
+    machine.prober?.nodes.contains {
+      $0.member.target.host == node.name && $0.member.knownEndpoint == nil
+    } ?? false
   }
 
   var isWaitingForNames: Bool { lookups.contains { $0.at > now + 2 } }
@@ -289,7 +337,7 @@ final class ClusterWorld {
     let result =
       flight.result ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
     let wasExpired = machine.publisher.status.state == .expired
-    machine.take(result, of: flight.query, now: moment)
+    machine.handle(result, of: flight.query, now: moment)
     if isTracing { trace(flight, result) }
     try records.received(result, of: flight, in: self)
     if !wasExpired, machine.publisher.status.state == .expired {

@@ -5,7 +5,6 @@ struct SeedRecords {
   private var everNamed: Set<String> = []
   /// The hosts that it must remember, and when each was first and last named.
   private var leaders: [String: (first: Int64, last: Int64)] = [:]
-  private var clusterIDs: [String: String] = [:]
 
   /// Takes a response to `/v1/sys/leader`.
   mutating func received(_ result: OutboundResult, now: Int64) {
@@ -15,14 +14,6 @@ struct SeedRecords {
     let host = String(url.dropFirst("https://".count).prefix { $0 != ":" })
     everNamed.insert(host)
     leaders[host] = (leaders[host]?.first ?? now, now)
-  }
-
-  /// A past leader that turns up in another cluster has to be named again.
-  mutating func reported(_ clusterID: String, by host: String) {
-    guard leaders[host] != nil, let old = clusterIDs.updateValue(clusterID, forKey: host),
-      old != clusterID
-    else { return }
-    (leaders[host], clusterIDs[host]) = (nil, nil)
   }
 
   func wasNamed(_ host: String) -> Bool { everNamed.contains(host) }

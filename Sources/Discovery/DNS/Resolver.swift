@@ -156,25 +156,3 @@ extension DNSQuery {
     return code == 0 ? String(untilNUL: text) : nil
   }
 }
-
-/// When a name is looked up next. Its lookups never overlap.
-enum LookupSchedule: Equatable, Sendable {
-  case due(MonotonicTime)
-  /// A lookup is running; if `again`, the next one follows at once.
-  case running(again: Bool)
-
-  /// Nil while a lookup is running.
-  var dueAt: MonotonicTime? {
-    if case .due(let time) = self { time } else { nil }
-  }
-
-  /// Sets the latest time of the next lookup; a running one is repeated at once.
-  mutating func hurry(to time: MonotonicTime) {
-    self = if let dueAt { .due(min(dueAt, time)) } else { .running(again: true) }
-  }
-
-  /// Ends a lookup.
-  mutating func settle(now: MonotonicTime, next: MonotonicTime) {
-    self = .due(self == .running(again: true) ? now : next)
-  }
-}

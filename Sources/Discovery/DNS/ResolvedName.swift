@@ -1,7 +1,6 @@
-import Redirect
 import Sys
 
-/// The addresses of one URL's host, and when to resolve it again.
+/// The addresses of one host name, and when to resolve it again. Its lookups never overlap.
 struct ResolvedName {
   static let interval = Duration.seconds(10)
   /// The shortest pause between two lookups, while a node fails or none is active.
@@ -10,10 +9,10 @@ struct ResolvedName {
   /// many addresses, and others each time (Consul returns three).
   static let memory = Duration.seconds(60)
 
-  let url: RedirectTarget
-  /// Nil for an address that needs no lookup.
-  let query: DNSQuery?
-  var schedule = LookupSchedule.due(.zero)
+  /// Discovery connects to it. Other names only show where a target is, and may well not resolve.
+  var isDialed = false
+  /// Nil while a lookup is running, unless another one has to follow it.
+  var dueAt: MonotonicTime? = .zero
   /// Why the last lookup failed. The known addresses stay in use; probes show whether they work.
   private(set) var failure: String?
   /// The addresses of the last response come first, in its order.
@@ -24,16 +23,9 @@ struct ResolvedName {
   private var sharedAt: MonotonicTime?
   private var returnedAt: MonotonicTime?
 
-  /// - Parameter known: the same URL in another table, whose addresses serve until a lookup succeeds.
-  init(_ url: RedirectTarget, wantsNames: Bool, known: ResolvedName? = nil) {
-    self.url = url
-    if let known { (found, sharedAt) = (known.found, known.sharedAt) }
-    query = !url.isNumeric || wantsNames ? DNSQuery(host: url.host, wantsNames: wantsNames) : nil
-  }
-
   /// Whether it stands for a node at each address, like a headless service.
   var isShared: Bool { sharedAt != nil }
-  var isComplete: Bool { query == nil || !found.isEmpty || failure != nil }
+  var isComplete: Bool { !found.isEmpty || failure != nil }
   /// The addresses of the last response.
   var current: [ResolvedAddress] { found.filter { $0.at == found.first?.at }.map(\.address) }
 
@@ -48,7 +40,7 @@ struct ResolvedName {
 
   mutating func resolveSoon(now: MonotonicTime) {
     // A lookup that is running is recent enough.
-    if schedule.dueAt != nil { schedule.hurry(to: max(now, earliest)) }
+    dueAt = dueAt.map { min($0, max(now, earliest)) }
   }
 
   /// Forgets these addresses unless the last response has them.
@@ -61,19 +53,19 @@ struct ResolvedName {
   }
 
   /// - Parameter random: a number in 0..<1, for jitter.
-  mutating func take(_ result: DNSResult, now: MonotonicTime, random: Double) {
+  mutating func update(_ result: DNSResult, now: MonotonicTime, random: Double) {
     switch result {
     case .failure(let error): failure = error.reason
     case .success(let list):
       failure = nil
-      take(list, now: now)
+      update(list, now: now)
     }
     earliest = now + Self.shortestInterval
-    let pause = found.isEmpty ? Self.shortestInterval : Self.interval
-    schedule.settle(now: now, next: now + pause * (0.75 + 0.5 * random))
+    let pause = !isDialed ? Self.memory : found.isEmpty ? Self.shortestInterval : Self.interval
+    dueAt = dueAt ?? now + pause * (0.75 + 0.5 * random)
   }
 
-  private mutating func take(_ list: [ResolvedAddress], now: MonotonicTime) {
+  private mutating func update(_ list: [ResolvedAddress], now: MonotonicTime) {
     func isRecent(_ time: MonotonicTime?) -> Bool { time.map { $0 + Self.memory > now } ?? false }
     let (old, new) = (found, Set(list.map(\.address)))
     found = list.map { resolved in

@@ -1,0 +1,84 @@
+import Discovery
+import Glibc
+import Synchronization
+import Sys
+import Telemetry
+
+/// `--state-file`. It is written on a thread of its own, because a disk can hang.
+final class StateFile: Sendable {
+  /// How often it is written while only the time of the confirmation changes.
+  private static let interval = Duration.seconds(60)
+
+  private let path: String
+  private let log: Log
+  private let wakeup: Wakeup
+  /// Nil until discovery has run.
+  private let latest = Mutex<SavedState?>(nil)
+  private let isStopping = Atomic(false)
+  private let thread = Mutex<NamedThread?>(nil)
+
+  init(path: String, log: Log) throws(SystemError) {
+    (self.path, self.log, wakeup) = (path, log, try Wakeup())
+  }
+
+  /// What the last process saved; `empty` if there is no usable file.
+  static func read(_ path: String, or empty: SavedState, log: Log) -> SavedState {
+    let reason: String
+    do {
+      let file = try FileContents(path: path, bytesMax: SavedState.bytesMax)
+      return try SavedState(json: Array(file.text.utf8), options: empty.options)
+    } catch FileContents.Failure.unreadable(let code) {
+      if code == ENOENT { return empty }
+      reason = SystemError.text(of: code)
+    } catch {
+      reason = (error as? SavedState.Invalid)?.reason ?? "it is too large, or not a regular file"
+    }
+    log.warning(
+      .stateFileIgnored, "cannot use --state-file; starting without the saved state",
+      metadata: ["path": "\(redactedPath(path))", "reason": "\(reason)"])
+    return empty
+  }
+
+  func update(_ state: SavedState) {
+    let old = latest.withLock { exchange(&$0, with: state) }
+    if old.map(state.differs) ?? true { wakeup.signal() }
+  }
+
+  func start() throws(SystemError) {
+    // Safe: once the thread has started, no other one uses the poller.
+    nonisolated(unsafe) let poller = try Poller()
+    try unsafe poller.add(wakeup.fileDescriptor, .read, token: 0)
+    var started: NamedThread? = try NamedThread(named: "state") { [self] in run(unsafe poller) }
+    thread.withLock { $0 = started.take() }
+  }
+
+  /// Writes the file once more.
+  func stop(within limit: Duration) {
+    isStopping.store(true, ordering: .releasing)
+    wakeup.signal()
+    _ = thread.withLock { $0.take() }?.join(within: limit)
+  }
+
+  private func run(_ poller: Poller) {
+    var (hasFailed, isLast) = (false, false)
+    while !isLast {
+      _ = try? poller.wait(milliseconds: Self.interval.pollMilliseconds)
+      wakeup.clear()
+      isLast = isStopping.load(ordering: .acquiring)
+      guard let bytes = latest.withLock({ $0 })?.json else { continue }
+      let failure = write(bytes)
+      if !exchange(&hasFailed, with: failure != nil), let failure {
+        log.warning(
+          .stateFileFailed, "cannot write --state-file; a restart will forget the target",
+          metadata: ["path": "\(redactedPath(path))", "reason": "\(failure)"])
+      }
+    }
+  }
+
+  private func write(_ bytes: [UInt8]) -> String? {
+    // A rename would replace a device, such as /dev/null.
+    guard !FileContents.isSpecial(path) else { return "it is not a regular file" }
+    do { try replaceFile(at: path, with: bytes.span) } catch { return "\(error)" }
+    return nil
+  }
+}

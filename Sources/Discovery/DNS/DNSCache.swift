@@ -1,0 +1,128 @@
+import Redirect
+import Sys
+
+/// The addresses of every name that discovery uses. libcurl never resolves one: some versions stop
+/// all transfers while a lookup hangs. The caller does the lookups.
+struct DNSCache {
+  /// A connection tries no more addresses of a name.
+  private static let addressesMax = 4
+
+  private var names: [String: ResolvedName] = [:]
+  private var running: Set<String> = []
+  /// Where the last probe failed, except at the current target.
+  private var failing: Set<NodeEndpoint> = []
+  /// Whether `--target-template` needs the names of the nodes' addresses.
+  private let wantsNames: Bool
+  private let context: SourceContext
+
+  init(wantsNames: Bool, _ context: SourceContext) {
+    (self.wantsNames, self.context) = (wantsNames, context)
+  }
+
+  subscript(host: String) -> ResolvedName { names[host] ?? ResolvedName() }
+
+  var isComplete: Bool { names.values.allSatisfy(\.isComplete) }
+  var addresses: [String: [SocketAddress]] { names.mapValues { $0.current.map(\.address) } }
+  var nextAt: MonotonicTime? {
+    names.lazy.filter { !running.contains($0.key) }.compactMap(\.value.dueAt).min()
+  }
+
+  /// Where to connect to for `host`; empty if that is unknown.
+  func pinned(_ host: String) -> [String] {
+    let hosts = self[host].current.map(\.address.host)
+    // A name server's rotation must not look like a change.
+    return Array((self[host].isShared ? hosts.sorted() : hosts).prefix(Self.addressesMax))
+  }
+
+  /// The member with the addresses of its URL's name.
+  func pinned(_ member: Member) -> Member {
+    guard let url = member.knownEndpoint?.target, member.knownEndpoint?.addresses == [],
+      !url.isNumeric
+    else { return member }
+    var member = member
+    let addresses = pinned(url.host)
+    member.endpoint =
+      addresses.isEmpty
+      ? .unresolved(self[url.host].failure) : .known(NodeEndpoint(url, addresses: addresses))
+    return member
+  }
+
+  /// Sets the names to keep resolved.
+  mutating func replace(dialed: Set<String>, others: Set<String>) {
+    names = Dictionary(
+      uniqueKeysWithValues: dialed.union(others).map { host in
+        var name = self[host]
+        if !exchange(&name.isDialed, with: dialed.contains(host)), name.isDialed {
+          name.dueAt = .zero
+        }
+        return (host, name)
+      })
+    failing = failing.filter { endpoint in
+      self[endpoint.target.host].onePerNode.contains {
+        endpoint.addresses.contains($0.address.host)
+      }
+    }
+  }
+
+  /// The lookups to start now. The caller passes each result to `update`.
+  mutating func due(now: MonotonicTime) -> [DNSQuery] {
+    let due = names.filter {
+      $0.value.dueAt ?? now + .seconds(1) <= now && !running.contains($0.key)
+    }
+    return due.keys.sorted().map { host in
+      running.insert(host)
+      names[host]?.dueAt = nil
+      return DNSQuery(host: host, wantsNames: wantsNames && self[host].isDialed)
+    }
+  }
+
+  mutating func resolveAll() { for host in names.keys { names[host]?.dueAt = .zero } }
+
+  mutating func resolveSoon(_ host: String, now: MonotonicTime) {
+    names[host]?.resolveSoon(now: now)
+  }
+
+  mutating func update(_ result: DNSResult, of host: String, now: MonotonicTime) {
+    running.remove(host)
+    guard let old = names[host] else { return }
+    names[host]?.update(result, now: now, random: context.random())
+    for endpoint in failing where endpoint.target.host == host {
+      _ = names[host]?.forget(endpoint.addresses)
+    }
+    if old.isDialed { log(host, from: old, to: self[host]) }
+  }
+
+  /// An address that has left DNS and has stopped responding is forgotten: it may go to another
+  /// cluster's node next.
+  ///
+  /// - Returns: whether one was.
+  mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool {
+    let (host, state) = (probe.endpoint.target.host, probe.report.state)
+    let hasFailed = !state.isReported && !state.isTurnedAway
+    // The node may have a new address, or the active one may be at an address not yet known.
+    if hasFailed || probe.current == nil { resolveSoon(host, now: now) }
+    // The current target is probed in any case, and may respond again.
+    guard hasFailed, probe.endpoint != probe.current else {
+      failing.remove(probe.endpoint)
+      return false
+    }
+    failing.insert(probe.endpoint)
+    return names[host]?.forget(probe.endpoint.addresses) ?? false
+  }
+
+  private func log(_ host: String, from old: ResolvedName, to new: ResolvedName) {
+    if let failure = new.failure, old.failure == nil {
+      context.log.warning(
+        .dnsFailed, "cannot resolve a name; keeping its known addresses",
+        metadata: ["name": "\(host)", "reason": "\(sanitized(failure))"])
+    } else if new.failure == nil, old.failure != nil {
+      context.log.warning(.dnsRecovered, "a name resolves again", metadata: ["name": "\(host)"])
+    }
+    if Set(new.current.map(\.address)) != Set(old.current.map(\.address)) {
+      let addresses = new.current.map(\.address.host).joined(separator: " ")
+      context.log.info(
+        .dnsChanged, "a name's addresses changed",
+        metadata: ["name": "\(host)", "addresses": "\(addresses)"])
+    }
+  }
+}

@@ -1,0 +1,92 @@
+import FoundationEssentials
+import Redirect
+import Sys
+
+/// What discovery keeps for the next process. The keys are a stored format: see docs/discovery.md.
+package struct SavedState: Codable, Equatable, Sendable {
+  struct Target: Codable, Equatable, Sendable {
+    let url: String
+    let name: String
+    /// Its IP address in a registry.
+    let address: String?
+    /// When it was last confirmed, in Unix time.
+    var confirmed: Int64
+  }
+
+  package struct Invalid: Error {
+    package let reason: String
+  }
+
+  package static let bytesMax = 64 << 10
+  private static let currentVersion = 1
+
+  private var version = currentVersion
+  /// The digest of the options that say where the nodes are found.
+  package let options: String
+  var target: Target?
+  var cluster: ClusterAffinity.Memory?
+  var leaders: [String] = []
+  var disowned: [String] = []
+
+  package init(options: String) {
+    self.options = options
+  }
+
+  package init(json: [UInt8], options: String) throws(Invalid) {
+    struct Header: Decodable { let version: Int }
+    if let header: Header = try? decodeJSON(json), header.version != Self.currentVersion {
+      throw Invalid(reason: "it has version \(header.version), of another release")
+    }
+    guard let state: SavedState = try? decodeJSON(json) else {
+      throw Invalid(reason: "it is damaged")
+    }
+    guard state.options == options else {
+      throw Invalid(reason: "it is from other discovery options")
+    }
+    self = state
+  }
+
+  package var json: [UInt8] { Array(jsonLine(self).utf8) }
+
+  /// Whether they differ in more than the time of the confirmation.
+  package func differs(from other: SavedState) -> Bool {
+    var copy = self
+    if let time = other.target?.confirmed { copy.target?.confirmed = time }
+    return copy != other
+  }
+
+  /// For commands that show what the servers say now.
+  package var withoutTarget: SavedState {
+    var copy = self
+    copy.target = nil
+    return copy
+  }
+}
+
+extension SavedState.Target {
+  init(_ member: Member, confirmed: Moment) {
+    self.init(
+      url: member.target.origin, name: member.node.name, address: member.registeredAddress?.host,
+      confirmed: confirmed.epochSeconds)
+  }
+
+  /// Nil if it is not valid, is from the future, or is older than `staleLimit`.
+  func restored(now: Moment, staleLimit: Duration) -> (member: Member, confirmed: Moment)? {
+    let years = Int64(50 * 365 * 86_400)
+    guard let target = RedirectTarget(origin: url),
+      (now.epochSeconds - years...now.epochSeconds).contains(confirmed)
+    else { return nil }
+    let age = Duration.seconds(now.epochSeconds - confirmed)
+    guard staleLimit == .zero || age < staleLimit else { return nil }
+    var member = Member(ActiveNode(target: target, name: sanitized(name)))
+    member.registeredAddress = address.flatMap { SocketAddress(numeric: $0, port: target.port) }
+    return (member, Moment(monotonic: now.monotonic - age, epochSeconds: confirmed))
+  }
+}
+
+extension RedirectTarget {
+  init?(origin: String) {
+    guard let address = try? VaultAddress(origin) else { return nil }
+    self = address.target
+  }
+}

@@ -1,0 +1,42 @@
+import Glibc
+package import Sys
+
+/// This machine's names and addresses at one moment.
+package struct LocalHosts: Equatable, Sendable {
+  /// How often they are read again, since addresses change.
+  static let interval: Duration = .seconds(60)
+
+  /// The host name in lower case, in full and its first label alone, and the addresses of all
+  /// interfaces as text.
+  package let names: Set<String>
+  /// Why the addresses are missing; nil if they are complete.
+  package let failure: SystemError?
+
+  /// Asks the kernel over netlink, which a sandbox may forbid.
+  package static func current() -> LocalHosts {
+    var hosts: Set<String> = []
+    var name = [CChar](repeating: 0, count: Int(HOST_NAME_MAX) + 1)
+    // gethostname(2) does not write the last byte, which stays 0.
+    if unsafe gethostname(&name, name.count - 1) == 0 {
+      let whole = String(untilNUL: name).lowercased()
+      hosts.insert(whole)
+      hosts.insert(String(whole.prefix { $0 != "." }))
+    }
+    var list: UnsafeMutablePointer<ifaddrs>?
+    guard unsafe getifaddrs(&list) == 0 else {
+      return LocalHosts(names: hosts, failure: SystemError("getifaddrs", code: errno))
+    }
+    defer { unsafe freeifaddrs(list) }
+    var next = unsafe list
+    while let interface = unsafe next {
+      // `ifa_addr` is null or a sockaddr of its family's size (getifaddrs(3)).
+      if let address = unsafe interface.pointee.ifa_addr,
+        let host = unsafe SocketAddress(sockaddr: address)?.host
+      {
+        hosts.insert(host)
+      }
+      unsafe next = interface.pointee.ifa_next
+    }
+    return LocalHosts(names: hosts, failure: nil)
+  }
+}
