@@ -32,7 +32,7 @@ UNIT = UNIT_FILE.read_text()
 USER, KEY_GROUP = 61184, 61185  # The first ID of DynamicUser='s range, and a group next to it.
 STAGE = "/mnt"
 FILES, PROGRAM = f"{STAGE}/etc", f"{STAGE}/bin/vault-redirector"
-RUNTIME = f"{STAGE}/run"
+RUNTIME, STATE = f"{STAGE}/run", f"{STAGE}/state"
 
 NOT_HAD = {
     "RemoveIPC":
@@ -89,7 +89,8 @@ _DIRECTIVES = {
 }
 _VALUES = {  # The only values that the sandbox supports.
     "ProtectSystem": "strict", "ProtectProc": "invisible", "ProcSubset": "pid",
-    "SystemCallArchitectures": "native", "RuntimeDirectory": "vault-redirector"}
+    "SystemCallArchitectures": "native", "RuntimeDirectory": "vault-redirector",
+    "StateDirectory": "vault-redirector"}
 _WRITTEN = {
     "SystemCallFilter", "SystemCallErrorNumber", "RestrictAddressFamilies", "LimitNOFILE",
     "LimitCORE", "UMask", "SupplementaryGroups", "MemoryMax"}
@@ -140,8 +141,9 @@ class Unit:
 class Sandbox:
     """Makes the sandbox's files in `folder`; the unit's user sees only those that are mounted.
 
-    `certificates` is the directory that stands for /etc/vault-redirector, and `runtime` the one for
-    RuntimeDirectory=. With `kills`, a system call that a filter refuses ends the process.
+    `certificates` is the directory that stands for /etc/vault-redirector, `runtime` the one for
+    RuntimeDirectory=, and `state` the one for StateDirectory=. With `kills`, a system call that a
+    filter refuses ends the process.
     """
 
     def __init__(
@@ -155,9 +157,10 @@ class Sandbox:
         self._filters = self._make_filters(kills).write(folder)
         self._groups = folder / "cgroup"
         self._make_groups()
-        self.runtime = folder / "run"
-        self.runtime.mkdir()
-        os.chown(self.runtime, USER, USER)
+        self.runtime, self.state = folder / "run", folder / "state"
+        for directory in (self.runtime, self.state):
+            directory.mkdir()
+            os.chown(directory, USER, USER)
 
     def process(self) -> int:
         """The program's process ID outside the sandbox."""
@@ -181,12 +184,13 @@ class Sandbox:
         lines = [
             "set -e",
             f"mount -t tmpfs -o mode=755 tmpfs {STAGE}",
-            f"mkdir {STAGE}/proc {STAGE}/etc {STAGE}/bin {STAGE}/cgroup {RUNTIME}",
+            f"mkdir {STAGE}/proc {STAGE}/etc {STAGE}/bin {STAGE}/cgroup {RUNTIME} {STATE}",
             f"touch {PROGRAM}",
             f"mount -t proc -o {self._proc_options()} proc {STAGE}/proc",
             f"mount --bind {q(self._certificates)} {STAGE}/etc",
             f"mount --bind {q(self._groups)} {STAGE}/cgroup",
             f"mount --bind {q(self.runtime)} {RUNTIME}",
+            f"mount --bind {q(self.state)} {STATE}",
             f"mount --bind {q(program or self._binary)} {PROGRAM}",
             f"exec 3<{q(self._filters[0])} 4<{q(self._filters[1])} 5>{q(self._info)}",
             f"umask {unit['UMask']}",
@@ -217,6 +221,8 @@ class Sandbox:
         words += ["--ro-bind", f"{STAGE}/cgroup", "/sys/fs/cgroup"]
         if "RuntimeDirectory" in self.unit:
             words += ["--bind", RUNTIME, RUNTIME]
+        if "StateDirectory" in self.unit:
+            words += ["--bind", STATE, STATE, "--setenv", "STATE_DIRECTORY", STATE]
         words += ["--add-seccomp-fd", "3", "--add-seccomp-fd", "4", "--info-fd", "5"]
         return shlex.join(words)
 

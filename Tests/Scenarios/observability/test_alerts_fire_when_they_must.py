@@ -157,6 +157,10 @@ CASES = {
     "a second cluster, and a failed scrape": (
         {"clusters": [Part(5, 1), Part(2, 2), Part(0.25, None), *always(2)]},
         {9.75: "", 10: "MultipleClusters warning"}),
+    "the leader is the only known node": (
+        {"discovery_last_known_node": after(5, 1)}, {14.75: "", 15: "LastKnownNode warning"}),
+    "the only other seed reboots": (
+        {"discovery_last_known_node": [Part(5, 0), Part(8, 1), *always(0)]}, {12.75: "", 15: ""}),
     "four elections in an hour": (
         {"active_node_changes_total": [Part(2, 1), Part(10, 1, 0.8), *always(9)]},
         {12: "", 20: ""}),

@@ -27,7 +27,7 @@ STATUS = "curl -sSL -o /dev/null -w '%{http_code}' --connect-timeout 3"
 JOURNAL = "journalctl -u vault-redirector -o cat"
 TOOLS = "ca-certificates curl dbus haproxy iproute2 jq nftables"
 
-# Only vault-a runs. The addresses of the other two nodes refuse connections.
+# Only vault-a runs, and the seed resolves to it. The other two nodes refuse connections.
 LAB = """
 ip netns add client
 ip netns add nlb
@@ -47,7 +47,7 @@ ip -n client route add default via 198.51.100.1
 for host in 10 11 12; do ip address add 192.0.2.$host/24 dev lab; done
 ip link set lab up
 ip route add 198.51.100.0/24 via 192.0.2.1
-printf '%s %s.example.com\\n' 198.51.100.1 vault \
+printf '%s %s.example.com\\n' 198.51.100.1 vault 192.0.2.10 vault-nodes \
   192.0.2.10 vault-a 192.0.2.11 vault-b 192.0.2.12 vault-c >>/etc/hosts
 
 certificate() {
@@ -55,7 +55,8 @@ certificate() {
     -addext $2 -addext basicConstraints=CA:FALSE -out $3 -keyout $4
 }
 certificate vault.example.com subjectAltName=DNS:vault.example.com chain.pem key.pem
-certificate vault-a.example.com subjectAltName=DNS:vault-a.example.com node.crt node.key
+certificate vault-a.example.com \
+  subjectAltName=DNS:vault-a.example.com,DNS:vault-nodes.example.com node.crt node.key
 certificate app extendedKeyUsage=clientAuth app.crt app.key
 cat chain.pem node.crt >ca.pem
 cp chain.pem /usr/local/share/ca-certificates/redirector.crt

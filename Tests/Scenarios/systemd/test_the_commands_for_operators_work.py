@@ -1,10 +1,11 @@
-"""The commands in operations.md and configuration.md work under a real systemd."""
+"""The commands in operations.md, configuration.md and runbook.md work under a real systemd."""
 
 import re
 
 from harness import handbook
 from harness.http import Connection
 from harness.polling import wait_until
+from harness.tls import fetch
 from test_a_real_systemd_runs_the_unit import pytestmark, systemd, tls
 
 
@@ -37,6 +38,21 @@ def test_metrics_and_settings_are_shown(systemd):
     assert "vault_redirector_" in systemd.run("sh", "-c", quoted("curl --unix-socket"))
     systemd.wait_for_event("active_node_changed")
     assert "command_line=" in systemd.run("sh", "-c", quoted("journalctl -u"))
+
+
+def test_the_state_survives_a_restart_until_it_is_removed(systemd, tls):
+    start(systemd, "VAULT_REDIRECTOR_HOLD=2")
+    assert fetch(systemd, tls)[0].status == 307
+    # Every query fails from now on: the stand-in for Consul does not speak TLS.
+    systemd.add("[Service]\nEnvironment=CONSUL_HTTP_SSL=true\n")
+    systemd.systemctl("restart")
+    systemd.wait_for_event("discovery_failed")
+    assert fetch(systemd, tls)[0]["Location"] == "https://192.0.2.1:8200/v1/sys/health"
+
+    systemd.systemctl("stop")
+    systemd.run("sh", "-c", quoted("rm /var/lib", "runbook"))
+    systemd.systemctl("start")
+    assert fetch(systemd, tls)[0].status == 503
 
 
 def test_the_file_of_options_is_read(systemd):

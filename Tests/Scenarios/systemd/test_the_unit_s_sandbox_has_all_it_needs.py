@@ -150,6 +150,14 @@ def keeps_its_ticket_keys(scenario: Scenario):
     assert (kept.stat().st_uid, kept.stat().st_mode & 0o777) == (USER, 0o600)
 
 
+def saves_its_state(scenario: Scenario):
+    """The target is written to StateDirectory=, without any option."""
+    from harness.polling import wait_until
+
+    saved = scenario.sandbox.state / "state.json"
+    wait_until("the saved target", lambda: saved.exists() and "192.0.2.2" in saved.read_text())
+
+
 def measures_itself(scenario: Scenario):
     """All that Prometheus' client libraries report for a process is there."""
     from harness.metrics import scrape
@@ -207,6 +215,7 @@ def as_it_is(folder: pathlib.Path, binary: str, kills: bool = False):
         serves(scenario)
         rotates(scenario)
         keeps_its_ticket_keys(scenario)
+        saves_its_state(scenario)
         measures_itself(scenario)
         assert refuses_itself(scenario), "it redirects to itself"
         scenario.run.signal(signal.SIGUSR2)

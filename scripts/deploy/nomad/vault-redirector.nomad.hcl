@@ -93,6 +93,7 @@ job "vault-redirector" {
         args = [
           "--verbose",
           "--vault-seed=${var.vault_seed}",
+          "--state-file=${NOMAD_TASK_DIR}/state.json",
           "--vault-cacert=${NOMAD_SECRETS_DIR}/ca.pem",
           "--cert-path=${NOMAD_SECRETS_DIR}/chain.pem",
           "--key-path=${NOMAD_SECRETS_DIR}/key.pem",

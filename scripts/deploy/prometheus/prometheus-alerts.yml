@@ -31,11 +31,11 @@ groups:
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornoactivenode
           runbook: >-
             {{ if $value }}Read last_error in /vault-redirector-health, then fix the Consul agent,
-            its token or the network. Do not restart redirectors: they would forget the last known
-            node.{{ else }}/vault-redirector-health gives each node's rejection reason. Unseal or
-            restart nodes that are down. For a certificate error or --allow-target, fix the options;
-            for a slow node, raise --probe-timeout. If other redirectors have an active node,
-            compare this host's Consul agent, network and options with theirs.{{ end }}
+            its token or the network.{{ else }}/vault-redirector-health gives each node's rejection
+            reason. Unseal or restart nodes that are down. For a certificate error or
+            --allow-target, fix the options; for a slow node, raise --probe-timeout. If other
+            redirectors have an active node, compare this host's Consul agent, network and options
+            with theirs.{{ end }}
 
       - alert: VaultRedirectorDiscoveryStale
         expr: last_over_time(vault_redirector_discovery_stale[5m]) == 1
@@ -50,7 +50,7 @@ groups:
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordiscoverystale
           runbook: >-
             Read last_error in /vault-redirector-health, then fix the Consul agent, its token or the
-            network. Do not restart redirectors: they would forget the last known node.
+            network.
 
       - alert: VaultRedirectorDiscoveryStale
         expr: >-
@@ -67,7 +67,7 @@ groups:
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordiscoverystale
           runbook: >-
             Read last_error in /vault-redirector-health, then fix the Consul agent, its token or the
-            network. Do not restart redirectors: they would forget the last known node.
+            network.
 
       - alert: VaultRedirectorActiveNodeUnconfirmed
         expr: >-
@@ -87,15 +87,15 @@ groups:
             /vault-redirector-health gives each node's state. Check the active node's log and the
             network path from this redirector.
 
-      # Names in --vault-addr are resolved every ten seconds. The threshold catches a missing
-      # record, but not an occasional resolver failure.
+      # Names are resolved every ten seconds. The threshold catches a missing record,
+      # but not an occasional resolver failure.
       - alert: VaultRedirectorNameNotFound
         expr: rate(vault_redirector_discovery_lookups_total{result="error"}[5m]) > 0.02
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} cannot resolve a Vault node's name
+            {{ $labels.instance }} cannot resolve the name of a Vault node or of Consul
           description: >-
             The last known addresses stay in use. Clients may still be redirected to the name, and
             fail if they cannot resolve it either.
@@ -103,6 +103,21 @@ groups:
           runbook: >-
             The dns_failed log event has the name. Fix its DNS record or this host's resolvers. If
             the node is gone, remove its --vault-addr.
+
+      - alert: VaultRedirectorLastKnownNode
+        expr: last_over_time(vault_redirector_discovery_last_known_node[5m]) == 1
+        for: 10m # Outlasts a reboot of the other known nodes.
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} knows no Vault node but the leader
+          description: >-
+            No other seed or past leader responds. If the leader is removed without a step-down,
+            its successor is not found, and clients get 503.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorlastknownnode
+          runbook: >-
+            Set --vault-seed to a DNS name for all nodes, or a load balancer in front of them. Until
+            then, step the leader down before you remove it.
 
       # In a real loop every 307 is followed by a 508. Anyone can provoke a 508 by sending the
       # node's name as Host, so this must not page.
@@ -163,7 +178,7 @@ groups:
             {{ $labels.instance }} sees nodes of {{ $value }} Vault clusters
           description: >-
             Clients stay with the current cluster. Without --cluster-id, they may be redirected to
-            another one if it goes down or the redirector restarts.
+            another one if it goes down.
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectormultipleclusters
           runbook: >-
             The status page shows which nodes belong to another cluster. Remove them from
