@@ -6,15 +6,23 @@ import json
 import os
 import pathlib
 import re
+import string
 import time
 
 import pytest
 
 from harness.certs import REPOSITORY
+from harness.discovery import wait_for_node, wait_for_target
 from harness.interface import interface
 from harness.tls import fetch, versioned
 
 RELEASED = json.loads(pathlib.Path(__file__).with_name("released-interface.json").read_text())
+STATE_1 = string.Template("""{
+  "version": 1, "options": "$options",
+  "target": {"url": "https://$target", "name": "vault-a", "confirmed": $confirmed},
+  "cluster": {"id": "ours", "addresses": ["$target"], "single": false, "beside": ["other"]},
+  "leaders": ["https://$past", "https://$target"], "disowned": []
+}""")
 
 
 @pytest.fixture(scope="module")
@@ -58,3 +66,18 @@ def test_a_ticket_state_file_of_version_1_resumes_sessions(
     run = serving("--ticket-key-state", private("state", state + hashlib.sha256(state).digest()))
     response, _, is_resumed = fetch(run, context, session)
     assert (response.status, is_resumed) == (307, True)
+
+
+def test_a_state_file_of_version_1_gives_target_cluster_and_leaders(probing, fake_node, tmp_path):
+    seed, past, target = (fake_node(is_silent=True) for _ in range(3))
+    option = f"--vault-seed={seed.origin}"
+    digest = 0xCBF29CE484222325  # FNV-1a
+    for byte in option.encode():
+        digest = (digest ^ byte) * 0x100000001B3 % 2**64
+    (tmp_path / "state.json").write_text(STATE_1.substitute(
+        options=f"{digest:x}", confirmed=int(time.time()) - 5, past=f"127.0.0.1:{past.port}",
+        target=f"127.0.0.1:{target.port}"))
+    run = probing(option, "--probe-timeout", "0.5", environment={"STATE_DIRECTORY": str(tmp_path)})
+    wait_for_target(run, target.origin)
+    past.cluster_id, past.leader, past.is_silent = "other", past.origin, False
+    wait_for_node(run, past.origin, reason="served beside the old cluster")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from harness.discovery import wait_for_target
 from harness.http import Connection
 from harness.openbao import Node
 from harness.polling import wait_until
@@ -70,6 +71,36 @@ def test_after_consul_has_forgotten_everything(cluster, agent, follow):
     cluster.step_down()
     agent.start()
     follow()
+
+
+def test_a_restart_during_an_outage_keeps_the_target(watch, cluster, agent, certificates, tmp_path):
+    verified = ["--verify-target", "--vault-cacert", certificates.ca]
+
+    def start():
+        return [
+            watch(
+                "--state-file", tmp_path / name, *words, address=agent.address,
+                environment={"CONSUL_HTTP_TOKEN": agent.master})
+            for name, words in (("by-tag", []), ("verified", verified))]
+
+    def wait_for_active(runs):
+        for run in runs:
+            wait_for_target(run, f"https://localhost:{cluster.wait_for_active().port}")
+
+    runs = start()
+    wait_for_active(runs)
+    agent.stop()
+    try:
+        for run in runs:
+            run.close()
+            assert run.run.stop() == 0
+        runs = start()
+        wait_for_active(runs)
+    finally:
+        agent.start()
+    for run in runs:
+        run.run.wait_for_event("discovery_recovered")
+    wait_for_active(runs)
 
 
 def test_without_a_token_consul_hides_vault(watch, cluster, agent):

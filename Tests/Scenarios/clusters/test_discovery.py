@@ -1,12 +1,17 @@
 """Seeds, cluster loyalty and rate-limit quotas, with real OpenBao and real Vault."""
 
+import contextlib
+
 import pytest
 
 from harness import real
-from harness.discovery import wait_for_node, wait_for_reason, wait_for_target, was_target
+from harness.certs import Certificates
+from harness.discovery import logged, wait_for_node, wait_for_reason, wait_for_target, was_target
+from harness.hosts import NAME
 from harness.metrics import wait_for_count
 from harness.openbao import Cluster, Node
 from harness.polling import wait_until
+from harness.ports import Port
 from harness.watching import Watching
 
 OPENBAO = pytest.param("openbao", marks=pytest.mark.slow)
@@ -19,8 +24,8 @@ def new_cluster(request, tmp_path_factory, certificates):
     options = {}
     if request.param == "vault":
         options = {"program": real.program("vault"), "settings": "disable_mlock = true\n"}
-    return lambda size: Cluster(
-        tmp_path_factory.mktemp(request.param), certificates, size, **options)
+    return lambda size, certificates=certificates, **more: Cluster(
+        tmp_path_factory.mktemp(request.param), certificates, size, **options, **more)
 
 
 @pytest.fixture(scope="module")
@@ -89,6 +94,87 @@ def test_a_stray_cluster_gets_no_request(probing, cluster, new_cluster):
             follow(run, cluster, other_than=old)
         cluster.restart(old)
         assert not any(was_target(run, node.api) for run in runs)
+
+
+def test_a_listed_stray_gets_no_request_during_a_reboot(probing, cluster, new_cluster, clock):
+    cluster.wait_until_whole()
+    with new_cluster(1) as stray:
+        node = stray.serve()
+        urls = ",".join(each.api for each in (node, *cluster.nodes))
+        runs = [
+            probing(flag, urls, environment=clock.environment)
+            for flag in ("--vault-addr", "--vault-seed")]
+        for run in runs:
+            follow(run, cluster)
+            wait_for_count(run.run, "clusters", 2)
+        for each in cluster.nodes:
+            cluster.kill(each)
+            wait_for_node(runs[0], each.api, "refusing")
+        for run in runs:
+            wait_for_node(run, node.api, reason="served beside")
+        clock.skip_to(31)
+        for each in cluster.nodes:
+            cluster.restart(each, unseal=False)
+        assert [run.origin() for run in runs] == [None, None]
+        for each in cluster.nodes:
+            cluster.unseal(each)
+        for run in runs:
+            follow(run, cluster)
+            assert not was_target(run, node.api)
+
+
+def test_a_restored_copy_keeps_its_clients_from_the_source(probing, cluster, new_cluster, tmp_path):
+    cluster.wait_until_whole()
+    with new_cluster(3) as copy:
+        copy.serve()
+        seeds = ",".join(node.api for node in copy.nodes)
+        saving = "--vault-seed", seeds, "--state-file", tmp_path / "state.json"
+        first = probing(*saving)
+        follow(first, copy)
+        # No probe may arrive during the restore.
+        first.close()
+        first.run.stop()
+        copy.restore_from(cluster)
+        # Until its first election, the copy names the leader of the source.
+        copy.unseal(copy.nodes[0])
+        runs = restarted, cold = probing(*saving), probing("--vault-seed", seeds)
+        for run in runs:
+            source = follow(run, cluster)
+        for node in copy.nodes[1:]:
+            copy.unseal(node)
+        for run in runs:
+            old = follow(run, copy)
+            run.run.wait_for_event("multiple_active_nodes")
+        assert logged(restarted, "cluster_changed") and not logged(cold, "cluster_changed")
+        seen = [len(run.run.lines) for run in runs]
+        copy.kill(old)
+        for run, count in zip(runs, seen, strict=True):
+            follow(run, copy, other_than=old)
+            assert not any(f"to={source.api}" in line for line in run.run.lines[count:])
+
+
+def test_a_dns_seed_survives_a_replacement_without_step_down(probing, new_cluster, hosts, tmp_path):
+    named = Certificates.make(tmp_path / "named", NAME)
+    with (
+        contextlib.closing(Port(*(f"127.0.2.{number}" for number in range(1, 6)))) as port,
+        new_cluster(3, named, shared_port=port.number) as cluster,
+    ):
+        leader = cluster.serve()
+        old = standbys(cluster)
+        hosts.say(*(node.own_host for node in cluster.nodes))
+        by_name, by_node = (
+            probing("--vault-seed", seed, "--vault-cacert", named.ca, prefix=hosts.prefix)
+            for seed in (f"https://{NAME}:{port.number}", old[0].api))
+        for run in (by_name, by_node):
+            follow(run, cluster)
+        for node in old:
+            cluster.add()
+            cluster.remove(node)
+            hosts.say(*(each.own_host for each in cluster.nodes))
+        by_node.run.wait_for_event("last_known_node")
+        cluster.kill(leader)
+        hosts.say(*(node.own_host for node in cluster.nodes if node is not leader))
+        follow(by_name, cluster, other_than=leader)
 
 
 def test_http_to_a_tls_node_is_explained(probing, cluster):

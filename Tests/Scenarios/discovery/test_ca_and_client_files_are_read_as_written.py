@@ -51,6 +51,21 @@ def test_rotated_files_take_effect_without_a_signal(redirector, certificates, tm
         run.wait_for_event("active_node_changed")
 
 
+@pytest.mark.parametrize("variable", ["VAULT_CACERT", "VAULT_CAPATH"])
+def test_a_removed_ca_is_no_longer_trusted(redirector, certificates, tmp_path, variable):
+    ca = tmp_path / "cas/ca"
+    ca.parent.mkdir()
+    ca.write_text(certificates.ca.read_text())
+    other = Authority(tmp_path / "other").certificate
+    with StandInVault(certificates, keeps_alive=False) as vault:
+        run = start(redirector, vault, **{variable: ca.parent if "PATH" in variable else ca})
+        run.wait_for_event("active_node_changed")
+        other.replace(ca)
+        assert "certificate" in run.wait_for_event("discovery_failed")
+        ca.write_text(certificates.ca.read_text())
+        run.wait_for_event("discovery_recovered")
+
+
 def test_the_ca_file_completes_the_client_chain(redirector, tmp_path):
     root = Authority(tmp_path / "root")
     team = Authority(tmp_path / "team", "Team", issuer=root)

@@ -17,7 +17,7 @@ EARLIER, LATER = "2026-11-22T01:00:00Z", "2026-11-22T02:00:00Z"
 def start(request, probing, consul):
     """Starts a run that probes these nodes, in each mode that has probes."""
 
-    def start(*nodes, arguments=()):
+    def start(*nodes, arguments=(), **options):
         if request.param == "consul":
             consul.set([
                 entry(f"vault-{node.port}", port=node.port,
@@ -27,7 +27,7 @@ def start(request, probing, consul):
         else:
             flag = "--vault-addr" if request.param == "direct" else "--vault-seed"
             words = [flag, ",".join(node.origin for node in nodes)]
-        return probing(*words, "--probe-interval", "0.1", *arguments)
+        return probing(*words, "--probe-interval", "0.1", *arguments, **options)
 
     return start
 
@@ -132,9 +132,11 @@ def test_a_pinned_cluster_is_never_left(start, cluster_of):
 
 
 def test_a_replacement_is_followed_with_a_warning_and_kept(start, cluster_of):
-    old, [new] = cluster_of(OURS, 200, 429), cluster_of(OTHER, 200)
-    run = start(*old, new)
+    old, (new, standby) = cluster_of(OURS, 200, 429), cluster_of(OTHER, 503, 503)
+    run = start(*old, new, standby)
     wait_for_target(run, old[0].origin)
+    new.status, standby.status = 200, 429
+    assert_target_stays(run, old[0].origin, new, standby)
     for node in old:
         node.status = 503
     wait_for_target(run, new.origin)
@@ -142,6 +144,62 @@ def test_a_replacement_is_followed_with_a_warning_and_kept(start, cluster_of):
     assert "level=warn" in line and OTHER in line
     old[0].status, old[1].status = 200, 429
     assert_target_stays(run, new.origin, *old)
+
+
+def test_a_listed_stray_gets_no_client_during_a_reboot(start, cluster_of, clock):
+    ours, [stray] = cluster_of(OURS, 200, 429, 429), cluster_of(OTHER, 200)
+    run = start(*ours, stray, environment=clock.environment)
+    wait_for_target(run, ours[0].origin)
+    assert_target_stays(run, ours[0].origin, stray, *ours)
+    for node in ours:
+        node.status = 503
+    wait_for_reason(run, "served beside the old cluster")
+    clock.skip_to(31)
+    assert_target_stays(run, None, stray)
+    wait_for_reason(run, "set --cluster-id")
+    ours[0].status = 200
+    wait_for_target(run, ours[0].origin)
+    assert not was_target(run, stray.origin)
+
+
+def test_an_unknown_lone_node_is_followed_after_a_delay(start, cluster_of, clock):
+    old, [new] = cluster_of(OURS, 200, 429), cluster_of(OTHER, 503)
+    run = start(*old, new, environment=clock.environment)
+    wait_for_target(run, old[0].origin)
+    assert_target_stays(run, old[0].origin, *old, count=3)
+    for node in old:
+        node.status = 503
+    wait_for_count(run.run, "clusters", 0)
+    new.status = 200
+    wait_for_reason(run, "after 30 s")
+    assert run.origin() is None
+    clock.skip_to(31)
+    wait_for_target(run, new.origin)
+
+
+@pytest.mark.parametrize("statuses", [[200], [200, 429, 429]], ids=["dev server", "restore"])
+def test_a_new_id_on_all_nodes_is_followed_without_delay(start, cluster_of, statuses):
+    nodes = cluster_of(OURS, *statuses)
+    run = start(*nodes)
+    wait_for_target(run, nodes[0].origin)
+    for node in nodes:
+        node.cluster_id = OTHER
+    run.run.wait_for_event("cluster_changed")
+    wait_for_target(run, nodes[0].origin)
+    assert not any("after 30 s" in line for line in run.run.lines)
+
+
+def test_a_clone_loses_to_the_leader_that_most_nodes_name(start, cluster_of):
+    ours, [clone] = cluster_of(OURS, 200, 429, 429), cluster_of(OURS, 503)
+    clone.active_time = LATER
+    run = start(clone, *ours)
+    wait_for_target(run, ours[0].origin)
+    clone.status = 200
+    assert "level=warn" in run.run.wait_for_event("multiple_active_nodes")
+    assert_target_stays(run, ours[0].origin, clone)
+    cold = start(clone, *ours, arguments=["--cluster-id", OURS])
+    wait_for_target(cold, ours[0].origin)
+    assert not was_target(run, clone.origin) and not was_target(cold, clone.origin)
 
 
 def test_a_dr_promotion_is_followed(start, cluster_of):

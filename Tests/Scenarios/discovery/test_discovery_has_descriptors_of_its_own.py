@@ -85,6 +85,6 @@ def test_the_least_limit_grows_with_the_nodes(binary, certificates):
     assert least_limit(binary, asking(names[0])) == one + 15 * 2 + 3
     assert least_limit(binary, asking(*names)) == one + 15 * 2 + 11 * 3
     assert least_limit(binary, asking("10.0.0.1", names[0])) == one + 16 * 2 + 3
-    assert least_limit(binary, consul) == one + 9 - 2
-    assert least_limit(binary, [*consul, "--verify-target"]) == one + 17 * 9 - 2
+    assert least_limit(binary, consul) == one + 2 * 3
+    assert least_limit(binary, [*consul, "--verify-target"]) == one + 16 * 2 + 16 * 3
     assert least_limit(binary, [*asking("10.0.0.1"), "--bind", "::1"]) == one + 1

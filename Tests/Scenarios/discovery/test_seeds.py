@@ -7,11 +7,13 @@ import pytest
 
 from harness.certs import Certificates
 from harness.discovery import (
-    assert_target_stays, discovery, wait_for_reason, wait_for_target, was_target)
+    assert_target_stays, discovery, logged, wait_for_reason, wait_for_target, was_target)
 from harness.hosts import NAME
+from harness.metrics import wait_for_count
 from harness.polling import wait_until
 from harness.ports import Port
 from harness.roundrobin import RoundRobin
+from harness.status import Page
 from harness.vault import StandInVault
 
 PAST_LEADERS_MAX = 16
@@ -110,10 +112,122 @@ def test_a_round_robin_balancer_is_a_seed(seeded, fake_node, tmp_path):
         assert not was_target(run, url)
 
 
-def test_a_trailing_slash_is_not_part_of_the_target(seeded, fake_node):
+@pytest.mark.parametrize("stray_at", [0, 1, 3])
+def test_a_cold_start_samples_the_pool_of_a_balancer(seeded, fake_node, stray_at):
+    pool, stray = [fake_node(cluster_id="ours") for _ in range(3)], fake_node(cluster_id="stray")
+    elect(*pool)
+    elect(stray)
+    leader = pool[0]
+    pool.insert(stray_at, stray)
+    run = seeded(fake_node(pool=pool))
+    wait_for_target(run, leader.origin)
+    assert not was_target(run, stray.origin)
+
+
+def test_a_tie_in_the_pool_counts_nodes_and_not_samples(seeded, fake_node):
+    a, b = fake_node(cluster_id="a"), fake_node(cluster_id="b")
+    elect(a)
+    elect(b)
+    balancer = fake_node(pool=[a, a, b])
+    run = seeded(balancer)
+    wait_for_reason(run, "--cluster-id")
+    assert_target_stays(run, None, balancer, count=20)
+    assert not was_target(run, a.origin) and not was_target(run, b.origin)
+
+
+def test_a_stray_in_the_pool_does_not_win_an_election_gap(seeded, fake_node):
+    """The balancer passes connections only to active nodes."""
+    old, new, stray = (fake_node(cluster_id=name) for name in ("ours", "ours", "stray"))
+    elect(old, new)
+    elect(stray)
+    balancer = fake_node(pool=[old])
+    run = seeded(balancer)
+    wait_for_target(run, old.origin)
+    balancer.pool = [old, stray]
+    assert_target_stays(run, old.origin, balancer)
+    old.status, balancer.pool = 503, [stray]
+    wait_for_target(run, None)
+    assert_target_stays(run, None, balancer, count=20)
+    elect(new)
+    balancer.pool = [stray, new]
+    wait_for_target(run, new.origin)
+    assert not was_target(run, stray.origin)
+
+
+def test_a_balancer_as_api_addr_stays_rejected(seeded, fake_node, clock):
+    nodes = [fake_node(status, cluster_id="ours") for status in (200, 429, 429)]
+    balancer = fake_node(pool=nodes)
+    for node in nodes:
+        node.leader = balancer.origin
+    seed = fake_node(429, cluster_id="ours", leader=balancer.origin)
+    run = seeded(seed, environment=clock.environment)
+    wait_for_reason(run, "load balancer")
+    wait_for_requests(seed, 20)
+    wait_for_target(run, None)
+    # Connections are renewed each minute, and may all reach the active node.
+    balancer.pool = nodes[:1]
+    for seconds in (35, 70):
+        clock.skip_to(seconds)
+        assert_target_stays(run, None, seed)
+    wait_for_reason(run, "load balancer")
+
+
+def test_a_node_without_ha_is_its_own_leader(seeded, fake_node):
+    node = fake_node(has_ha=False, leader="", cluster_id="dev")
+    run = seeded(node)
+    wait_for_target(run, node.origin)
+    assert not logged(run, "last_known_node")
+
+
+@pytest.mark.parametrize("path", ["/", "/vault/v1"])
+def test_a_path_is_not_part_of_the_target(seeded, fake_node, path):
     leader = fake_node()
-    leader.leader = f"{leader.origin}/"
+    leader.leader = leader.origin + path
     wait_for_target(seeded(fake_node(429, leader=leader.leader)), leader.origin)
+
+
+def test_past_leaders_stay_seeds_when_the_cluster_id_changes(seeded, fake_node):
+    """As after `snapshot restore -force`."""
+    seed, a, b, c = nodes = [fake_node(429, cluster_id="old") for _ in range(4)]
+    elect(a, seed)
+    run = seeded(seed)
+    wait_for_target(run, a.origin)
+    seed.status = 503
+    elect(b, a)
+    wait_for_target(run, b.origin)
+    for node in nodes:
+        node.cluster_id = "new"
+    elect(c, a, b)
+    wait_for_target(run, c.origin)
+
+
+def test_the_last_known_node_is_a_warning(seeded, fake_node, certificates):
+    leader = fake_node()
+    elect(leader)
+    with contextlib.closing(Port()) as port:
+        with StandInVault(certificates, 429, keeps_alive=False, port=port.number) as seed:
+            seed.leader = leader.origin
+            run = seeded(seed)
+            wait_for_target(run, leader.origin)
+            assert not logged(run, "last_known_node")
+        assert "level=warn" in run.run.wait_for_event("last_known_node")
+        wait_for_count(run.run, "discovery_last_known_node", 1)
+        assert "only known node" in Page(run.run).text
+        assert run.origin() == leader.origin
+        with StandInVault(certificates, 429, port=port.number) as seed:
+            seed.leader = leader.origin
+            wait_for_count(run.run, "discovery_last_known_node", 0)
+            assert "only known node" not in Page(run.run).text
+
+
+def test_a_balancer_that_shows_only_the_leader_is_no_warning(seeded, fake_node):
+    leader = fake_node(cluster_id="ours")
+    elect(leader)
+    balancer = fake_node(pool=[leader])
+    run = seeded(balancer)
+    wait_for_target(run, leader.origin)
+    assert_target_stays(run, leader.origin, balancer)
+    assert not logged(run, "last_known_node")
 
 
 def test_a_past_leader_is_a_seed(seeded, fake_node):

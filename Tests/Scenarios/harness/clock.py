@@ -55,3 +55,7 @@ class Clock:
         """Moves the date by `date` from the right one, as if only `passed` had passed."""
         with self._shift.open("r+b") as file:
             file.write(struct.pack("=qq", *(int(one.total_seconds()) for one in (date, passed))))
+
+    def skip_to(self, seconds: int):
+        """Sets both clocks this far ahead of the right ones."""
+        self.move(*2 * [datetime.timedelta(seconds=seconds)])

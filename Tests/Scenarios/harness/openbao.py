@@ -34,6 +34,15 @@ storage "raft" {{
 }}
 """
 
+SHARED_LISTENER = """
+listener "tcp" {{
+  address         = "{host}:{port}"
+  cluster_address = "{host}:{cluster_port}"
+  tls_cert_file   = "{certificates.chain}"
+  tls_key_file    = "{certificates.key}"
+}}
+"""
+
 # Autopilot gives a node its vote after the node has been healthy for this long.
 AUTOPILOT = {"server_stabilization_time": "300ms"}
 
@@ -64,6 +73,11 @@ class Node:
         return f"https://127.0.0.1:{self.port}"
 
     @property
+    def own_host(self) -> str:
+        """Where it listens on its cluster's `shared_port`."""
+        return f"127.0.2.{self.name.removeprefix('bao-')}"
+
+    @property
     def log(self) -> pathlib.Path:
         return self.directory / "log"
 
@@ -79,14 +93,16 @@ class Cluster:
 
     `program` may name a Vault instead. `settings` are added to the configuration of each node.
     A `tuned` cluster has `performance_multiplier = 1`, which makes its elections about five times
-    as fast as by default.
+    as fast as by default. With a `shared_port`, each node also listens on that port of its
+    `own_host`, so that one DNS name can stand for all of them.
     """
 
     def __init__(
         self, scratch: pathlib.Path, certificates: Certificates, size: int = 3,
         program: str | None = None, settings: str = "", tuned: bool = True,
+        shared_port: int | None = None,
     ):
-        self.certificates = certificates
+        self.certificates, self._shared_port = certificates, shared_port
         self._program, self._settings = program or binary(), settings
         self._timing = "performance_multiplier = 1" if tuned else ""
         self.root_token = ""
@@ -153,6 +169,9 @@ class Cluster:
 
     def add(self) -> Node:
         """Joins a new node to the serving cluster; returns when it has a vote."""
+        # Vault rounds AUTOPILOT's time down to 0 s, which means its default of 10 s.
+        path, setting = "sys/storage/raft/autopilot/configuration", "server_stabilization_time"
+        self._expect(self.call(self.wait_for_active(), "POST", path, {setting: "1s"}), 204)
         ports = Port(), Port()
         self._ports += ports
         name = f"bao-{len(self._ports) // 2}"
@@ -199,6 +218,23 @@ class Cluster:
         active = self.wait_for_active()
         self._expect(self.call(active, "PUT", "sys/step-down"), 204)
         return active
+
+    def restore_from(self, source: "Cluster"):
+        """Restores a snapshot of `source` by force. Returns when all nodes have sealed themselves.
+
+        They then need the unseal key of `source`. Vault can hang for good if it gets requests
+        during a restore, so this waits on the nodes' logs.
+        """
+        path, snapshot = "v1/sys/storage/raft/snapshot", None
+        for cluster, suffix in ((source, ""), (self, "-force")):
+            request = urllib.request.Request(
+                f"{cluster.wait_for_active().api}/{path}{suffix}", data=snapshot,
+                headers={"X-Vault-Token": cluster.root_token})
+            with self._opener.open(request, timeout=60) as response:
+                snapshot = response.read()
+        self.root_token, self._unseal_key = source.root_token, source._unseal_key
+        wait_until("the restore to end", lambda: all(
+            "vault is sealed" in node.log.read_text() for node in self.nodes))
 
     def kill(self, node: Node):
         """Kills the node with SIGKILL, as a crash would."""
@@ -297,6 +333,10 @@ class Cluster:
             api=node.api, port=node.port, cluster_port=cluster_port, name=node.name,
             directory=node.directory, certificates=self.certificates, timing=self._timing,
         )
+        if self._shared_port:
+            text += SHARED_LISTENER.format(
+                host=node.own_host, port=self._shared_port, cluster_port=cluster_port,
+                certificates=self.certificates)
         (node.directory / "node.hcl").write_text(text + self._settings)
 
     def _launch(self, node: Node):

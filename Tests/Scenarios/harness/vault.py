@@ -2,6 +2,7 @@
 
 import contextlib
 import http.server
+import itertools
 import json
 import pathlib
 import socket
@@ -27,6 +28,8 @@ def _leader(vault: "StandInVault") -> tuple[int, dict]:
     """The status and body of `/v1/sys/leader`."""
     if vault.status in (501, 503):
         return 503, {"errors": ["Vault is sealed"]}
+    if not vault.has_ha:
+        return 200, {"ha_enabled": False, "is_self": False, "leader_address": ""}
     is_self = vault.status == 200
     # Go's zero time, which Vault sends unless the node is active.
     since = is_self and vault.active_time or "0001-01-01T00:00:00Z"
@@ -46,7 +49,10 @@ class StandInVault:
     `leader` is the address that /v1/sys/leader names; "" is what a redacting listener sends. Each
     response has the extra `headers`, and takes `delay` seconds. While it `is_rate_limited`, every
     request gets the 429 of a rate-limit quota. While `probe_gate` is cleared, requests for
-    /v1/sys/ wait for it; `blocked_probes` counts them.
+    /v1/sys/ wait for it; `blocked_probes` counts them. Without `has_ha`, it is like a dev server.
+
+    With a `pool`, it is a round-robin load balancer: each connection is served by the next node,
+    and ends when that node has left the pool.
 
     `hosts` and `names` are the Host fields and the SNI names received, `fields` the names of all
     fields in lower case. `connections`, `resumed` sessions and `requests`
@@ -67,6 +73,9 @@ class StandInVault:
         self.is_silent = self.is_rate_limited = False
         self.cluster_id: str | None = None
         self.leader: str | None = None
+        self.has_ha = True
+        self.pool: list[StandInVault] = []
+        self._turns = itertools.count()
         self.headers: dict[str, str] = {}
         self.delay = 0.0
         self.probe_gate = threading.Event()
@@ -139,9 +148,19 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     wbufsize = -1  # One write for the whole answer.
     disable_nagle_algorithm = True
 
+    def setup(self):
+        super().setup()
+        front = self.server.vault
+        pool = front.pool or [front]
+        self.vault = pool[next(front._turns) % len(pool)]
+
     def do_GET(self):
-        vault = self.server.vault
-        vault.requests += 1
+        front, vault = self.server.vault, self.vault
+        if vault not in (front.pool or [front]):
+            self.close_connection = True
+            return
+        for each in {front, vault}:
+            each.requests += 1
         if vault.is_silent:
             return
         if self.path.startswith("/v1/sys/") and not vault.probe_gate.is_set():
