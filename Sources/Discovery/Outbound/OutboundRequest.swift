@@ -22,8 +22,10 @@ struct OutboundRequest: Sendable {
   var connectTimeout: Duration
   var bodyBytesMax: Int
   var security: OutboundSecurity
-  /// An older connection is closed after this request. Zero: it gets one of its own. Nil: no limit.
+  /// An older connection is closed after this request. Nil: no limit.
   var connectionAgeMax: Duration?
+  /// After these statuses it stays open all the same, for a request that must reach the same node.
+  var followedStatuses: [Int] = []
   /// Whether to report when the connection that stays open after the response ends.
   var watchesConnection = false
 

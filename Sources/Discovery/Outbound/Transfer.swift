@@ -75,7 +75,6 @@ final class Transfer {
     set(CURLOPT_TCP_KEEPALIVE, 1)
     set(CURLOPT_TCP_KEEPIDLE, 15)
     set(CURLOPT_TCP_KEEPINTVL, 5)
-    if request.connectionAgeMax == .zero { set(CURLOPT_FRESH_CONNECT, 1) }
     if let credentials = request.credentials {
       set(CURLOPT_HTTPAUTH, Int(CCURL_BASIC))
       set(CURLOPT_USERPWD, credentials)

@@ -136,9 +136,11 @@ final class TransferLoop {
     while let handle = unsafe ccurl_finished(multi, &code) {
       guard let (query, transfer) = running[UInt(bitPattern: handle)] else { continue }
       let result = transfer.finish(code)
-      if case .success = result, let socket = transfer.keptSocket {
+      if case .success(let response) = result, let socket = transfer.keptSocket {
         let request = transfer.request
-        if let limit = request.connectionAgeMax, .now() - (openedAt[socket] ?? .zero) >= limit {
+        if let limit = request.connectionAgeMax, .now() - (openedAt[socket] ?? .zero) >= limit,
+          !request.followedStatuses.contains(response.status)
+        {
           // libcurl finds it dead before its next use, and closes it.
           shutdown(socket, Int32(SHUT_RDWR))
           idle = idle.filter { $0.value.socket != socket }

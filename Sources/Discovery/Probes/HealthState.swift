@@ -35,6 +35,8 @@ enum HealthState: Equatable, Sendable {
     (474, .standbyWithoutActive), (501, .uninitialized), (503, .sealed), (530, .removed),
   ]
 
+  static let servingStatuses = statuses.filter(\.state.isServing).map(\.status)
+
   /// The status of the response; 0 for none.
   var status: Int {
     switch self {

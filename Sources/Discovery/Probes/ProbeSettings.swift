@@ -35,7 +35,10 @@ package struct ProbeSettings: Sendable {
         ("X-Vault-Request", "true"),
       ],
       timeout: timeout, connectTimeout: timeout, bodyBytesMax: 64 << 10, security: security,
-      connectionAgeMax: connectionAgeMax, watchesConnection: isHealth)
+      connectionAgeMax: connectionAgeMax,
+      // A sample of a load balancer is a probe and a leader query of the same node.
+      followedStatuses: isHealth && connectionAgeMax == .zero ? HealthState.servingStatuses : [],
+      watchesConnection: isHealth)
   }
 }
 

@@ -223,7 +223,8 @@ struct Prober {
     guard followsLeaders, node(at: target)?.leader?.ha_enabled == true else { return false }
     return !nodes.contains { node in
       let state = node.result.state
-      return node.member.target != target && !foreign.contains(node.member.target)
+      return node.member.target != target
+        && (node.mayBeBalancer || !foreign.contains(node.member.target))
         && (state.isReported || state.isTurnedAway || state == .unknown)
     }
   }

@@ -36,7 +36,7 @@ struct AffinityRecords {
 
   /// How many milliseconds longer it may take to find a node whose cluster has yet to be chosen.
   func allowance(for node: ClusterNode, _ world: ClusterWorld) -> Int64 {
-    if world.settings.pinsCluster || node.clusterID == current { return 0 }
+    if node.clusterID == current { return 0 }
     return hasStalled || current != nil ? Self.roundTime : 0
   }
 
@@ -65,7 +65,10 @@ struct AffinityRecords {
       }
     }
     // With seeds, nodes count that were only named.
-    let others = voters.count { reported[$0] != id }
+    // The active nodes of a cluster count as one, which may have several addresses.
+    let rest = voters.filter { reported[$0] != id }
+    let active = rest.count { world.node(withKey: $0)?.state == .active }
+    let others = rest.count - max(0, active - 1)
     if world.settings.mode != .seed, others > 0,
       others >= reported.values.count(where: { $0 == id })
     {
