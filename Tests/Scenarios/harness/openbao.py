@@ -29,8 +29,8 @@ storage "raft" {{
   node_id                = "{name}"
   {timing}
 
-  autopilot_reconcile_interval = "200ms"
-  autopilot_update_interval    = "200ms"
+  autopilot_reconcile_interval = "{tick}"
+  autopilot_update_interval    = "{tick}"
 }}
 """
 
@@ -105,6 +105,9 @@ class Cluster:
         self.certificates, self._shared_port = certificates, shared_port
         self._program, self._settings = program or binary(), settings
         self._timing = "performance_multiplier = 1" if tuned else ""
+        # Vault 2.0.1 deadlocks if it stops autopilot during a tick, as a restore may: StopAutopilot
+        # holds the Raft backend's lock and waits for the tick, which needs it. One node needs none.
+        self._autopilot_tick = "24h" if size == 1 else "200ms"
         self.root_token = ""
         self._unseal_key = ""
         self._opener = urllib.request.build_opener(
@@ -332,6 +335,7 @@ class Cluster:
         text = NODE_CONFIGURATION.format(
             api=node.api, port=node.port, cluster_port=cluster_port, name=node.name,
             directory=node.directory, certificates=self.certificates, timing=self._timing,
+            tick=self._autopilot_tick,
         )
         if self._shared_port:
             text += SHARED_LISTENER.format(

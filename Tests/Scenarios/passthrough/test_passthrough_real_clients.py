@@ -36,13 +36,8 @@ def program(name):
 
 
 def single_node(scratch, certificates):
-    cluster = openbao.Cluster(
+    return openbao.Cluster(
         scratch, certificates, size=1, program=program("vault"), settings="disable_mlock = true")
-    # Vault 2.0.1 deadlocks if it stops autopilot during a tick, as a restore may: StopAutopilot
-    # holds the Raft backend's lock and waits for the tick, which needs it. One node needs no ticks.
-    for setting in ("autopilot_reconcile_interval", "autopilot_update_interval   "):
-        cluster.nodes[0].configure(f'{setting} = "200ms"', f'{setting} = "24h"')
-    return cluster
 
 
 def output(*words, **options) -> str:
