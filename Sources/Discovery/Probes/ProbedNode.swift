@@ -78,7 +78,11 @@ struct ProbedNode {
   }
 
   private var healthDueAt: MonotonicTime? {
-    if case .due(let time) = schedule { max(time, earliest.health) } else { nil }
+    guard case .due(let time) = schedule else { return nil }
+    guard samplesLeft > 0, leaderQuery != .idle else { return max(time, earliest.health) }
+    // A sample ends with the leader query, on the same connection. A target's probe cannot wait.
+    let latest = (probeTimes.last ?? time) + Prober.activeInterval
+    return mayBeBalancer ? nil : max(time, earliest.health, latest)
   }
 
   private var leaderDueAt: MonotonicTime? { leaderQuery == .due ? earliest.leader : nil }
@@ -90,7 +94,8 @@ struct ProbedNode {
   func isProbed(since time: MonotonicTime) -> Bool {
     guard let last = probeTimes.last else { return schedule == .never && result != .pending }
     guard mayBeBalancer else { return last >= time }
-    return probeTimes.count { $0 >= time } == Self.samples || last >= time + Self.samplingTime
+    return (probeTimes.count { $0 >= time } == Self.samples && leaderQuery == .idle)
+      || last >= time + Self.samplingTime
   }
 
   /// The requests that are due.
