@@ -55,7 +55,7 @@ let package = Package(
       name: "Discovery", dependencies: ["CCurl", "TLS", "Redirect", "Telemetry", "Sys"],
       swiftSettings: safety),
     .target(
-      name: "Status", dependencies: ["Redirect", "TLS", "Telemetry", "Sys"],
+      name: "Status", dependencies: ["Redirect", "Serving", "TLS", "Telemetry", "Sys"],
       swiftSettings: safety),
 
     // Layer 4
@@ -104,7 +104,7 @@ let package = Package(
       name: "DiscoveryTests", dependencies: ["Discovery", "Redirect", "Sys", "Telemetry"],
       exclude: ["Fixtures"], swiftSettings: safety),
     .testTarget(
-      name: "StatusTests", dependencies: ["Status", "Redirect", "TLS", "Telemetry", "Sys"],
+      name: "StatusTests", dependencies: ["Status", "Redirect", "Serving", "TLS", "Telemetry", "Sys"],
       swiftSettings: safety),
     .testTarget(
       name: "ConfigurationTests",

@@ -56,7 +56,9 @@ struct ConfigurationCheck {
       add(error)
     }
     guard let configuration else { return }
-    for endpoint in configuration.endpoints { check(endpoint) }
+    let host = HostCheck(configuration)
+    warnings += host.warnings
+    for error in host.errors { add(error) }
     summary += configuration.discovery.summary(options)
     if let relay = configuration.passthrough {
       summary.append(relay.summary(at: configuration.endpoints))
@@ -77,35 +79,6 @@ struct ConfigurationCheck {
       summary = context.describe()
     } catch {
       for error in [error] + tls.fileErrors { add(StartupError(tls: error, in: tls)) }
-    }
-    if let path = tls.ticketStatePath,
-      let warning = TicketKeyState.check(path: path, at: WallClock.now())
-    {
-      warnings.append("--ticket-key-state: \(warning)")
-    }
-  }
-
-  /// Whether this host has the address, and this user may listen on it.
-  private mutating func check(_ endpoint: Endpoint) {
-    do {
-      switch endpoint.source {
-      case .activated: break
-      case .unix(let path): try path.check()
-      case .address: try endpoint.address.checkBindable()
-      // Every host has IPv4.
-      case .dualStack: try SocketAddress(ipv4: 0, port: endpoint.address.port).checkBindable()
-      }
-    } catch {
-      let failure = endpoint.cannotListen(error)
-      switch (error.code, endpoint.source) {
-      // The service may run as another user, and systemd creates its directory at startup.
-      case (EACCES, .unix), (ENOENT, .unix): warnings.append(failure.message)
-      // The port may belong to the process that is to be replaced.
-      case (EADDRINUSE, .address), (EADDRINUSE, .dualStack): break
-      case (EACCES, _):
-        warnings.append(failure.message + ": a service needs CAP_NET_BIND_SERVICE for this port")
-      default: add(failure)
-      }
     }
   }
 

@@ -48,7 +48,7 @@ struct Options: ParsableCommand {
       -v, --verbose           Log more
       --check-config          Validate the configuration and exit
       --print-target          Print the active node and exit
-      --diagnose              Check what clients would meet, and exit
+      --diagnose              Check what clients would see, and exit
 
     Consul's ACL token comes from CONSUL_HTTP_TOKEN.
     All options: vault-redirector --help, or man vault-redirector.

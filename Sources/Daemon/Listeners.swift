@@ -68,7 +68,7 @@ extension DaemonConfiguration {
       allowsUnsafeRedirects: allowsUnsafeRedirects,
       reportLoop: { node in
         log.warning(
-          .redirectLoop, "request refused: its Host is the active node, so a redirect would loop",
+          .redirectLoop, "request refused: its Host is already the active node",
           metadata: ["node": "\(node.name)", "target": "\(node.target.origin)"])
       })
   }

@@ -10,6 +10,7 @@ package func printTarget(
 ) throws(StartupError) -> ExitCode {
   for warning in configuration.settings.warnings { Console.warning("warning: \(warning)") }
   let table = discoverOnce(configuration)
+  for warning in table.warnings { Console.warning("warning: \(warning)") }
   try Console.print(asJSON ? table.json : table.text)
   return table.target == nil ? .unavailable : .success
 }

@@ -251,7 +251,10 @@ final class Supervisor {
     nextCheck = .now() + .seconds(1)
     let isDiscoveryAlive = discovery.check()
     credentials?.check()
-    for group in groups { group.checkHeartbeats() }
+    for group in groups {
+      group.checkHeartbeats()
+      group.checkOutcomes(now: .now())
+    }
     lifecycle.setStalled(
       servers.map { $0.groups[0] }.contains { $0.stuckLoops == $0.controls.count })
     if lifecycle.stage == .forceClosing, !areLoopsAlive {
@@ -261,6 +264,7 @@ final class Supervisor {
     }
     memory.trimIfDue(connections: groups[0].slots.inUse)
     pulse.update { [traffic] in
+      $0.listenerProblems = groups.compactMap(\.problem)
       $0.renew(
         areThreadsAlive: areLoopsAlive && isDiscoveryAlive,
         hasFailedReload: credentials?.metrics.hasFailed ?? false,

@@ -13,13 +13,12 @@ struct Decision {
   /// Each node, with its verdict.
   var selection = Selection(nodes: [], published: nil)
   var list: MemberList?
-  /// The clusters that have serving nodes, and those of them that get no clients.
+  /// The clusters that have serving nodes.
   var clusters: [String] = []
-  var otherClusters: [String] = []
-  /// The cluster that the target's has just replaced.
+  /// The target's cluster, and the one that it has just replaced.
+  var cluster: String?
   var replacedCluster: String?
   /// The active nodes that their cluster does not name as leader.
   var disowned: [Node] = []
-  /// With seeds: if the target goes, nothing can name its successor.
-  var isLastKnownNode = false
+  var warnings: [DiscoveryWarning] = []
 }

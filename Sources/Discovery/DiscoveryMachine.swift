@@ -68,6 +68,8 @@ final class DiscoveryMachine {
   var isComplete: Bool {
     source.isComplete(dns) && dns.isComplete && prober?.isComplete != false
       && prober?.nodes.contains { $0.samplesLeft > 0 } != true
+      // That is the health of a node whose cluster is undecided.
+      && !publisher.decision.selection.nodes.contains { $0.state != nil && $0.health == .notProbed }
   }
 
   var savedState: SavedState {
@@ -246,6 +248,7 @@ final class DiscoveryMachine {
   private func update(now: Moment) {
     var current = publisher.hasExpired ? nil : publisher.decision.target
     if needsMembers { current = listMembers(current: current) }
+    if !source.isRegistry { publisher.warn(membership.list?.warning) }
     // Without a registry, discovery has failed when no node responds.
     if !source.isRegistry, let prober, prober.isComplete, !prober.hasResponse {
       publisher.fail(prober.failures)
@@ -305,7 +308,9 @@ final class DiscoveryMachine {
     let all = [current].compactMap(\.self) + (membership.list?.members ?? []) + probed
     let routed =
       configuration.findsRoutes ? all.prefix(Resolver.threadsMax + 1).compactMap(Routing.name) : []
-    let checked = all.map(\.target).filter(targets.wantsAddresses).map(\.host)
+    let checked = all.map(\.target).filter {
+      targets.wantsAddresses(of: $0) || (!$0.isNumeric && $0 == current?.target)
+    }.map(\.host)
     dns.replace(dialed: Set(source.hosts(dns) + dialed), others: Set(checked + routed))
     return current
   }
@@ -337,15 +342,31 @@ final class DiscoveryMachine {
       let chosen = nodes.first { $0.target == node?.target }
       decision.replacedCluster = affinity.follow(chosen?.clusterID, nodes)
     }
-    (decision.clusters, decision.otherClusters) = (affinity.clusters, affinity.others)
+    (decision.clusters, decision.cluster) = (affinity.clusters, affinity.current?.id)
     decision.disowned = nodes.filter { $0.health == .active && vote.disowned.contains($0.target) }
+    decision.warnings = warnings(of: decision)
     guard let target = decision.target else { return decision }
     decision.isSuspect = prober?.isSuspect(target.target) ?? false
-    decision.isLastKnownNode = prober?.isLastKnownNode(target.target) ?? false
     if configuration.findsRoutes {
       decision.routing = Routing(target, targets) { dns[$0].isComplete }
     }
     return decision
+  }
+
+  private func warnings(of decision: Decision) -> [DiscoveryWarning] {
+    var warnings: [DiscoveryWarning] =
+      affinity.others.isEmpty ? [] : [.otherClusters(affinity.others)]
+    let (selection, target) = (decision.selection, decision.target?.target)
+    // In a failover, the old leader's last response is out of date until it has been asked again.
+    let isSettled = !selection.nodes.contains(where: \.awaitsLeader)
+    let others = (isSettled ? selection.candidates.distinct : []).filter { $0.target != target }
+    let names = (decision.disowned + (selection.candidates.distinct.count > 1 ? others : [])).map(
+      \.node.name)
+    if !names.isEmpty { warnings.append(.otherActiveNodes(names)) }
+    guard let target else { return warnings }
+    if prober?.isLastKnownNode(target) == true { warnings.append(.lastKnownNode) }
+    if dns[target.host].failure != nil { warnings.append(.unresolvedTarget(target.host)) }
+    return warnings
   }
 }
 

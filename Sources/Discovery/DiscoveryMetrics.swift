@@ -167,7 +167,7 @@ final class DiscoveryMetrics: Sendable {
       MetricFamily(
         "discovery_last_known_node", .gauge,
         help: "1 while no seed or past leader responds that could name the leader's successor.",
-        [MetricSample(status.isLastKnownNode ? 1 : 0)]))
+        [MetricSample(status.warnings.contains(.lastKnownNode) ? 1 : 0)]))
     guard status.source == .consul else { return families }
     families += [
       MetricFamily(

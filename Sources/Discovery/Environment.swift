@@ -85,7 +85,7 @@ func readFile(_ path: String, option: String) throws(DiscoveryError) -> String {
   } catch {
     switch error {
     case .unreadable(let code):
-      throw .unreadable(option: option, path: path, reason: SystemError.text(of: code))
+      throw .unreadable(option: option, path: path, reason: FileContents.reason(unreadable: code))
     case .notRegular(let kind):
       throw .unreadable(option: option, path: path, reason: "it is \(kind), not a regular file")
     case .tooLarge:

@@ -29,6 +29,16 @@ package struct NodeTable: Equatable, Sendable {
   package let reason: String?
   package let status: DiscoveryStatus
   package let route: Route?
+  /// The target's `cluster_id`; nil without probes.
+  package let cluster: String?
+  /// The target's address in Consul.
+  package let registeredAddress: SocketAddress?
+
+  /// What is wrong although there may be a target, with the remedy.
+  package var warnings: [String] {
+    [node == nil ? nil : status.lastError].compactMap(\.self)
+      + status.warnings.map { "\($0.text); \($0.remedy)" }
+  }
 
   /// As `https://host:port`.
   package var target: String? { node?.target.origin }
@@ -108,8 +118,8 @@ extension NodeTable {
     let publisher = machine.publisher
     node = publisher.published
     reason = node == nil ? publisher.reason : nil
-    status = publisher.status
-    route = publisher.route
+    (status, registeredAddress) = (publisher.status, publisher.decision.target?.registeredAddress)
+    (route, cluster) = (publisher.route, publisher.decision.cluster)
     rows = publisher.views.map {
       Row($0, publisher.decision.selection, chosen: publisher.published)
     }

@@ -61,14 +61,21 @@ final class Publisher {
 
   /// - Parameter confirms: whether the response says anything about the target.
   func succeed(at time: Moment, _ warning: String?, confirms: Bool) {
-    let (oldState, oldError) = (status.state, sourceError)
-    (status.state, status.lastSuccess, sourceError) = (.current, time, warning)
+    let oldState = exchange(&status.state, with: .current)
+    status.lastSuccess = time
     if confirms { status.lastKnown = time }
+    warn(warning)
     report()
     if oldState == .silent || oldState == .expired {
       log.warning(.discoveryRecovered, "\(status.source.peer) responds again")
     }
-    if let warning, warning != oldError { log.warning(.discoveryWarning, "\(warning)") }
+  }
+
+  /// Sets what is wrong with the list of a source that responds.
+  func warn(_ warning: String?) {
+    guard status.state == .current, exchange(&sourceError, with: warning) != warning, let warning
+    else { return }
+    log.warning(.discoveryWarning, "\(warning)")
   }
 
   /// The published state was confirmed at `time`, although the source may be failing.
@@ -171,31 +178,26 @@ final class Publisher {
 
   private func showClusters(after old: Decision) {
     metrics.update { $0.clusters = decision.clusters.count }
-    status.otherClusters = decision.otherClusters
-    status.disownedNodes = decision.disowned.map(\.node.name)
-    status.isLastKnownNode = decision.isLastKnownNode
-    if status.otherClusters != old.otherClusters, !status.otherClusters.isEmpty {
-      log.warning(
-        .multipleClusters, "some nodes belong to another cluster, and get no clients",
-        metadata: ["clusters": "\(abridged(status.otherClusters))"])
-    }
+    status.warnings = decision.warnings
     let name = published?.name ?? "none"
     if let replaced = decision.replacedCluster {
-      let id = decision.selection.nodes.first { $0.node == published }?.clusterID
       log.warning(
         .clusterChanged, "no node of the previous cluster is serving; following another cluster",
-        metadata: ["from": "\(replaced)", "to": "\(id ?? "")", "node": "\(name)"])
+        metadata: ["from": "\(replaced)", "to": "\(decision.cluster ?? "")", "node": "\(name)"])
     }
-    if decision.disowned.count > old.disowned.count {
-      log.warning(
-        .multipleActiveNodes, "an active node is not its cluster's leader, and gets no clients",
-        metadata: ["nodes": "\(abridged(status.disownedNodes))", "first": "\(name)"])
-    }
-    if decision.isLastKnownNode, !old.isLastKnownNode {
-      log.warning(
-        .lastKnownNode,
-        "no seed could name this leader's successor; use a DNS name or a load balancer",
-        metadata: ["node": "\(name)"])
+    for warning in decision.warnings where !old.warnings.contains(warning) {
+      let (event, metadata): (Event, Log.Metadata) =
+        switch warning {
+        case .otherClusters(let ids): (.multipleClusters, ["clusters": "\(abridged(ids))"])
+        case .otherActiveNodes(let names):
+          (
+            .multipleActiveNodes,
+            ["nodes": "\(([name] + names).joined(separator: " "))", "first": "\(name)"]
+          )
+        case .lastKnownNode: (.lastKnownNode, ["node": "\(name)"])
+        case .unresolvedTarget(let host): (.targetUnresolved, ["name": "\(host)"])
+        }
+      log.warning(event, "\(warning.text); \(warning.remedy)", metadata: metadata)
     }
   }
 
@@ -217,11 +219,11 @@ final class Publisher {
         metadata: ["reason": "\(abridged(forbidden))"])
     }
     countRejections()
+    // Without probes, that is among the decision's warnings.
     let active = Self.registeredAsActive(list)
-    if active.count > 1, Self.registeredAsActive(old.list).count <= 1 {
+    if status.isVerified, active.count > 1, Self.registeredAsActive(old.list).count <= 1 {
       log.warning(
-        .multipleActiveNodes,
-        "several nodes are active in consul; preferring the newest registration",
+        .multipleActiveNodes, "several nodes are registered as active in consul",
         metadata: ["nodes": "\(active.joined(separator: " "))", "first": "\(active[0])"])
     }
   }

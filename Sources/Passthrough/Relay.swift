@@ -1,6 +1,7 @@
 import Glibc
 import ProxyProtocol
 import Redirect
+import Serving
 import Sys
 
 /// One client's connection, and its connection to the node. It changes only its own state; its loop
@@ -32,6 +33,8 @@ final class Relay {
   private(set) var toNode = Flow()
   private(set) var toClient = Flow()
   let openedAt: MonotonicTime
+  /// Why it may not be served, where the `RelayEnd` is too coarse for that.
+  private(set) var failure: Outcome?
 
   private let context: RelayContext
   private var headerReader = ProxyHeaderReader()
@@ -46,17 +49,14 @@ final class Relay {
   /// Its key in `RelayState.unanswered`, until the node responds or it is held.
   private var fingerprint: Int?
   private var hasClientPermit = false
+  /// The node has closed first, and without a byte.
+  private var isRejectedByNode = false
 
   init(_ socket: consuming StreamSocket, from address: SocketAddress, _ context: RelayContext) {
     (client, peerAddress, clientAddress) = (Peer(socket), address, address)
     (self.context, dialer, openedAt, since) = (context, Dialer(context), context.now, context.now)
     conversation = Conversation(isTLS: false, now: context.now)
-    if context.settings.inbound.isOff {
-      admit()
-    } else if context.settings.inbound.refuses(address) {
-      context.proxyHeaderRefused(nil, from: address)
-      close(.proxyHeader)
-    }
+    if context.settings.inbound.isOff { admit() }
   }
 
   // MARK: What its loop reads
@@ -199,12 +199,20 @@ final class Relay {
 
   private func readProxyHeader(isLast: Bool) {
     guard let parser = context.settings.inbound.parser else { return close(.internalError) }
+    // Only once it has sent something: a TCP health check may come from anywhere.
+    if context.settings.inbound.refuses(peerAddress) {
+      guard hasInput else { return isLast ? close(.noData) : () }
+      context.proxyHeaderRefused(nil, from: peerAddress)
+      failure = .untrustedProxySource
+      return close(.proxyHeader)
+    }
     switch headerReader.read(client.socket, context.buffers, parser) {
     case (_, .complete(let header, _)?):
       clientAddress = header.source ?? peerAddress
       admit()
     case (_, .failed(let error)?):
       context.proxyHeaderRefused(error, from: peerAddress)
+      failure = .missingProxyHeader
       close(.proxyHeader)
     case (.wouldBlock, nil): break
     case (_, .incomplete?): if isLast { close(.proxyHeader) }
@@ -227,6 +235,7 @@ final class Relay {
     guard case .bytes = result else { return result == .wouldBlock ? () : close(.noData) }
     if context.shared.unanswered.tryAcquire(opening.fingerprint) {
       fingerprint = opening.fingerprint
+      if opening.isProxied { failure = .unexpectedProxyHeader }
       conversation = Conversation(isTLS: opening.isTLS, now: context.now)
       return follow(dialer.start())
     }
@@ -276,11 +285,15 @@ final class Relay {
         (toNode, toClient) = (Flow(), Flow())
         return follow(dialer.fail(SystemError("recv", code: ECONNRESET)))
       }
-      return close(side == .client ? .clientReset : .nodeReset, resets: true)
+      return close(
+        side == .node ? .nodeReset : isRejectedByNode ? .nodeClosed : .clientReset, resets: true)
     }
     if failure == .destination { return pump(from: side.other, isBroken: true) }
-    if toNode.state == .finished, toClient.state == .finished { return close(.completed) }
+    if toNode.state == .finished, toClient.state == .finished {
+      return close(isRejectedByNode ? .nodeClosed : .completed)
+    }
     guard hasEnded else { return }
+    if side == .node, toClient.bytes == 0 { isRejectedByNode = true }
     // Whoever sends the first FIN keeps its port for a minute, in TIME_WAIT.
     if side == .client, conversation.isBetweenRequests, !isBlocked, !hasInput, node.socket.isFlushed
     {
@@ -313,6 +326,9 @@ final class Relay {
       context.counts.events.add(side == .client ? .bytesToNode : .bytesToClient, count)
       conversation.record(bytes: count, from: side, now: context.now)
       if side == .node { releaseFingerprint() }
+      if side == .node, count > 0 {
+        context.outcomes.add(before.bytes == 0 ? .served : .servedAgain)
+      }
     }
     return (failure, hasEnded)
   }
@@ -371,13 +387,14 @@ final class Relay {
 /// What the first bytes of a connection show.
 private struct Opening {
   let isTLS: Bool
+  let isProxied: Bool
   /// The same each time that these bytes pass. A ClientHello has random bytes among its first 64.
   /// Of a PROXY header only the signature counts, because each hop adds another one.
   let fingerprint: Int
 
   init(_ bytes: Span<UInt8>) {
     let start = bytes.indices.prefix(64).map { bytes[$0] }
-    let isProxied = start.starts(with: "PROXY ".utf8) || start.starts(with: "\r\n\r\n\0".utf8)
+    isProxied = ProxyHeaderParser.hasSignature(bytes)
     (isTLS, fingerprint) = (start.first == 0x16, isProxied ? 0 : start.hashValue)
   }
 }

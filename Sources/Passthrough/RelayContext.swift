@@ -1,5 +1,6 @@
 import ProxyProtocol
 import Redirect
+import Serving
 import Sys
 import Telemetry
 
@@ -8,6 +9,7 @@ final class RelayContext {
   let shared: RelayState
   let settings: PassthroughSettings
   let counts: RelayCounts
+  let outcomes: Counters<Outcome>
   let buffers = BufferPool(faults: Faults())
   /// The time at the start of this loop iteration.
   var now = MonotonicTime.now()
@@ -15,7 +17,8 @@ final class RelayContext {
   var isStopping = false
   private var limiters: [Event: LogLimiter] = [:]
 
-  init(_ shared: RelayState, counts: RelayCounts) {
+  init(_ shared: RelayState, counts: RelayCounts, outcomes: Counters<Outcome>) {
+    self.outcomes = outcomes
     (self.shared, settings, self.counts, routes) = (
       shared, shared.settings, counts, shared.cell.routes
     )
@@ -37,6 +40,9 @@ final class RelayContext {
 
   func closed(_ relay: Relay, _ end: RelayEnd) {
     counts.closed.add(end)
+    if relay.toClient.bytes == 0, let failure = relay.failure ?? end.outcome {
+      outcomes.add(failure)
+    }
     let accessLog = shared.accessLog
     guard settings.logsConnections, accessLog.isEnabled, end != .noData else { return }
     var line = LogLine(accessLog.format, level: .info, .passthrough, message: "connection")

@@ -1,3 +1,4 @@
+import Serving
 import Sys
 import Telemetry
 
@@ -9,6 +10,8 @@ enum RelayEnd: String, CaseIterable, Sendable {
   case noData = "no_data"
   case clientReset = "client_reset"
   case nodeReset = "node_reset"
+  /// The node closed the connection without having sent a byte.
+  case nodeClosed = "node_closed"
   case handshakeTimeout = "handshake_timeout"
   /// Idle, and a new connection needed its slot.
   case evicted
@@ -30,6 +33,16 @@ enum RelayEnd: String, CaseIterable, Sendable {
   case requestRefused = "request_refused"
   case shutdownTimeout = "shutdown_timeout"
   case internalError = "internal_error"
+
+  /// The outcome of a connection that ends like this before the node has responded.
+  var outcome: Outcome? {
+    switch self {
+    case .nodeReset, .nodeClosed: .nodeClosed
+    case .connectFailed, .loop: .nodeUnreachable
+    case .addressLimit: .addressLimit
+    default: nil
+    }
+  }
 }
 
 /// The counters of one loop. It writes them, and any thread may read them.

@@ -24,7 +24,7 @@ final class RelayLoop: ConnectionSink {
     throws(SystemError)
   {
     (lifecycle, control) = (group.lifecycle, group.controls[index])
-    context = RelayContext(shared, counts: counts)
+    context = RelayContext(shared, counts: counts, outcomes: group.controls[index].outcomes)
     deadlines = DeadlineQueue(now: context.now)
     poller = try Poller()
     try poller.add(control.wakeup.fileDescriptor, .read, token: Self.wakeupToken)

@@ -39,6 +39,11 @@ package struct ProxyHeaderParser: Sendable {
     }
   }
 
+  /// Whether a stream begins like a header of either version.
+  package static func hasSignature(_ bytes: Span<UInt8>) -> Bool {
+    bytes.commonPrefix(with: "PROXY ") == 6 || bytes.commonPrefix(with: "\r\n\r\n\0") == 5
+  }
+
   /// The minimum length of a header in bytes: `PROXY UNKNOWN` with CRLF, or version 2 without
   /// addresses.
   private var bytesMin: Int { acceptsV1 ? lineBytesMin : fixedBytes }

@@ -123,12 +123,7 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var index: UInt64?
   /// The state of each node, in a fixed order.
   package var nodes: [NodeReport] = []
-  /// The IDs of clusters that are among the nodes, and get no clients.
-  package var otherClusters: [String] = []
-  /// The names of active nodes that their own cluster does not take for its leader.
-  package var disownedNodes: [String] = []
-  /// With seeds: nothing else responds that could name the target's successor.
-  package var isLastKnownNode = false
+  package var warnings: [DiscoveryWarning] = []
   /// Why there is no `Route` to the target.
   package var routeError: String?
   /// Whether a node is probed before it becomes the target.
@@ -145,6 +140,39 @@ package struct DiscoveryStatus: Equatable, Sendable {
     self.source = source
     self.state = state
     self.lastError = lastError
+  }
+}
+
+/// What is wrong although discovery works. The log, the status page, `--print-target` and
+/// `--diagnose` all show these.
+package enum DiscoveryWarning: Equatable, Sendable {
+  /// The IDs of clusters that are among the nodes, and get no clients.
+  case otherClusters([String])
+  /// The names of one cluster's active nodes, other than the target.
+  case otherActiveNodes([String])
+  /// With seeds: nothing else responds that could name the target's successor.
+  case lastKnownNode
+  /// The target's host.
+  case unresolvedTarget(String)
+
+  package var text: String {
+    switch self {
+    case .otherClusters(let ids):
+      "some nodes belong to another cluster, and get no clients: \(ids.prefix(5).joined(separator: ", "))"
+    case .otherActiveNodes(let names):
+      "more than one node is active, and these get no clients: \(names.prefix(5).joined(separator: ", "))"
+    case .lastKnownNode: "the leader is the only known node, so nothing could name its successor"
+    case .unresolvedTarget(let host): "the target's name \(host) does not resolve on this host"
+    }
+  }
+
+  package var remedy: String {
+    switch self {
+    case .otherClusters: "remove them, or set --cluster-id if theirs is the right one"
+    case .otherActiveNodes: "look for a clone, a restored copy, or one node under two names"
+    case .lastKnownNode: "use a DNS name for all nodes, or a load balancer, as the seed"
+    case .unresolvedTarget: "check that clients can resolve it"
+    }
   }
 }
 

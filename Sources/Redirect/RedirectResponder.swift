@@ -123,7 +123,7 @@ package final class RedirectResponder: Responder {
     405, "use GET or HEAD to read the health of vault-redirector", fields: "Allow: GET, HEAD\r\n")
   private static let probeLoop = Response.error(508, "this is a vault-redirector, not a Vault node")
   private static let loop = Response.error(
-    508, "this address is also the active Vault node's: a redirect would be an endless loop")
+    508, "the Host of this request is already the active Vault node, so it is not redirected again")
 }
 
 /// The settings of a responder, fixed at the start.

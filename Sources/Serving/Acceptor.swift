@@ -33,6 +33,7 @@ package final class Acceptor {
 
   private let group: LoopGroup
   private let counts: Counters<Count>
+  private let outcomes: Counters<Outcome>
   private let poller: Poller
   private let batch: Int
   private let pausesAtLimit: Bool
@@ -53,7 +54,7 @@ package final class Acceptor {
     _ group: LoopGroup, control: LoopControl, poller: Poller, batch: Int, pausesAtLimit: Bool = true
   ) throws(SystemError) {
     (self.group, counts, self.poller) = (group, control.accepts, poller)
-    (self.batch, self.pausesAtLimit) = (batch, pausesAtLimit)
+    (self.batch, self.pausesAtLimit, outcomes) = (batch, pausesAtLimit, control.outcomes)
     modes = group.sockets.map { _ in .stopped }
     for index in modes.indices { try poll(index) }
   }
@@ -119,6 +120,8 @@ package final class Acceptor {
   private func waitForSlot(_ index: Int, now: MonotonicTime) {
     counts.add(.limitReached)
     guard pausesAtLimit else { return }
+    // The clients in the backlog cannot be seen to give up.
+    outcomes.add(.full)
     pause(index, now: now)
     guard limiters.limit.permit(now) != nil else { return }
     group.log.warning(

@@ -16,6 +16,7 @@ package final class LoopGroup: Sendable {
   let load = LoopLoad()
   private let failure = Mutex<SystemError?>(nil)
   private let stuckCount = Atomic(0)
+  private let health = Mutex((outcomes: Outcomes(), log: OutcomeLog(), cause: Outcome?.none))
 
   /// - Parameter parent: slots that each connection takes one of as well.
   package init(
@@ -52,6 +53,21 @@ package final class LoopGroup: Sendable {
   package func wake() { for control in controls { control.wakeup.signal() } }
   package func announce() { for control in controls { control.announce() } }
 
+  package var problem: ListenerProblem? {
+    health.withLock { $0.cause }.map { ListenerProblem(listener: name, cause: $0) }
+  }
+
+  /// Updates `problem`. Call it once a second.
+  package func checkOutcomes(now: MonotonicTime) {
+    let totals = Outcome.allCases.map { outcome in
+      (outcome, controls.reduce(0) { $0 + $1.outcomes[outcome] })
+    }
+    health.withLock { health in
+      health.cause = health.outcomes.update(Dictionary(uniqueKeysWithValues: totals), now: now)
+      health.log.update(health.cause, listener: name, log: log, now: now)
+    }
+  }
+
   /// Updates `stuckLoops`. Call it once a second: it wakes the loops, so that an idle one beats too.
   package func checkHeartbeats() {
     let count = controls.count { !$0.hasEnded.load(ordering: .relaxed) && $0.heartbeat.check() }
@@ -70,6 +86,7 @@ package final class LoopGroup: Sendable {
 /// The link between one loop and other threads.
 package final class LoopControl: Sendable {
   package let wakeup: Wakeup
+  package let outcomes = Counters<Outcome>()
   let accepts = Counters<Acceptor.Count>()
   fileprivate let heartbeat = Heartbeat(missedMax: 5)
   fileprivate let hasEnded = Atomic(false)

@@ -58,6 +58,15 @@ extension [LoopGroup] {
         help: "Segments that the kernel dropped at the listeners, as when a backlog was full.",
         [MetricSample(flatMap(\.sockets).reduce(0) { $0 + Double($1.drops) })]),
       MetricFamily(
+        "listener_failing", .gauge,
+        help: "1 while nearly all recent connections of a listener fail for this cause.",
+        flatMap { group in
+          let cause = group.problem?.cause
+          return Outcome.failures.map {
+            MetricSample($0 == cause ? 1 : 0, [("listener", group.name), ("cause", $0.rawValue)])
+          }
+        }),
+      MetricFamily(
         "draining", .gauge, help: "1 during a drain or a stop.",
         [MetricSample(contains(where: \.lifecycle.isDraining) ? 1 : 0)]),
       MetricFamily(

@@ -1,3 +1,4 @@
+package import Serving
 package import Sys
 package import TLS
 package import Telemetry
@@ -13,6 +14,7 @@ package struct Pulse: Sendable {
   private(set) var hasFailedReload = false
   /// Warnings about the TLS files in use.
   private(set) var flaws: [TLSWarning] = []
+  package var listenerProblems: [ListenerProblem] = []
   /// Client traffic over the last minute.
   private(set) var traffic: TrafficHistory
 

@@ -13,6 +13,7 @@ extension StatusReport {
     json.open("{")
     json.member("application", "vault-redirector")
     json.member("version", setup.version)
+    json.member("host", setup.host)
     json.member("started", WallClock.text(setup.started.epochSeconds))
     json.member("uptime_seconds", uptime.components.seconds)
     json.member("severity", severity.rawValue)

@@ -19,7 +19,7 @@ extension StatusReport {
     <meta name="color-scheme" content="light dark">
     <meta http-equiv="refresh" content="5">
     <title>\(severity.sign) \(snapshot.node.map { label($0.name) } ?? "no active node") \
-    – vault-redirector</title>
+    – vault-redirector on \(setup.host)</title>
     <style>\(HTML(stringLiteral: Self.style))</style>
     </head>
     <body>
@@ -31,7 +31,7 @@ extension StatusReport {
     \(expiringList)
     </main>
     <footer>
-    <p>vault-redirector \(setup.version), up for \(uptime.words). Times are in UTC.</p>
+    <p>vault-redirector \(setup.version) on <bdi>\(setup.host)</bdi>, up for \(uptime.words). Times are in UTC.</p>
     <p>Refreshes every 5 seconds. Endpoints: <a href="/status">/status</a>,
     <a href="/metrics">/metrics</a>, <a href="/livez">/livez</a>, <a href="/readyz">/readyz</a></p>
     </footer>
@@ -66,9 +66,15 @@ extension StatusReport {
       snapshot.status.isVerified
       ? ""
       : "<br>\n<small>This address is not verified: see --verify-target and --diagnose.</small>"
+    // It may have been active for long before this process first saw it.
+    let isFirst = snapshot.previous == nil && snapshot.changes.count <= 1
+    let tenure: HTML =
+      isFirst
+      ? "is the active node, and was when this redirector started"
+      : "has been the active node \(since)"
     return """
       <h1><bdi>\(label(node.name))</bdi></h1>
-      <p>has been the active node \(since).<br>
+      <p>\(tenure).<br>
       Redirecting to <code>\(node.target.origin)</code>\(caveat)</p>
       """
   }
@@ -108,12 +114,15 @@ extension StatusReport {
     let source = snapshot.status.source == .consul ? "Consul" : "a node"
     let age: HTML =
       answerAge.map { "Last response from \(source): \($0.words) ago." } ?? "No response yet."
+    let scope: HTML =
+      snapshot.status.source == .seed
+      ? " Only seeds and past leaders are known: there may be more nodes." : ""
     return """
       <section aria-labelledby="nodes">
       <h2 id="nodes">Nodes</h2>
       <ul class="nodes">
       \(items)</ul>\(rest(nodes.leftOut))
-      <p class="note">\(age)</p>
+      <p class="note">\(age)\(scope)</p>
       </section>
       """
   }
@@ -158,7 +167,8 @@ extension StatusReport {
     let changes = snapshot.changes
     let ends = changes.dropFirst().map(\.time) + [now]
     let items = zip(changes, ends).reversed().map { change, end -> HTML in
-      let time = (end.monotonic - change.time.monotonic).words
+      let isFirst = change == changes.first && changes.count < ActiveNodeSnapshot.changesMax
+      let time = (isFirst ? "at least " : "") + (end.monotonic - change.time.monotonic).words
       let what: HTML =
         change.node.map { "<bdi>\(label($0.name))</bdi>" } ?? "no active node"
       return """

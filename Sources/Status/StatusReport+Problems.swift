@@ -1,4 +1,5 @@
 import Redirect
+import Serving
 import Sys
 import TLS
 import Telemetry
@@ -32,7 +33,9 @@ extension StatusReport {
   }
 
   private var processProblems: [Problem] {
-    var found: [Problem] = []
+    var found = pulse.listenerProblems.map {
+      Problem(severity: $0.listener == "admin" ? .warning : .alarm, text: $0.text)
+    }
     if !isAlive {
       found.append(Problem(severity: .alarm, text: "A thread is stuck; see the log"))
     }
@@ -41,7 +44,9 @@ extension StatusReport {
       found.append(Problem(severity: .warning, text: text))
     }
     if pulse.traffic.perSecond({ $0.loops }) > 0 {
-      let text = "Redirect loop: the active node's name may point to this redirector"
+      let text =
+        "Requests for the active node's own Host got 508: its name may lead here, or a client "
+        + "repeats a request on the same connection"
       found.append(Problem(severity: .warning, text: text))
     }
     let shed = pulse.traffic.perSecond { $0.shed }
@@ -111,32 +116,16 @@ extension StatusReport {
   }
 
   private var nodeProblems: [Problem] {
-    let nodes = snapshot.status.nodes
-    let active = Set(nodes.filter { $0.state == .active && $0.reason == nil }.map(\.address))
-    let several = Problem(
-      severity: .warning, text: "\(active.count) nodes are active; redirecting to one of them")
-    let others = snapshot.status.otherClusters.prefix(5).joined(separator: ", ")
-    let foreign = Problem(
-      severity: .warning,
-      text: "Some nodes belong to another cluster, and get no clients: \(others)")
-    var texts = snapshot.status.disownedNodes.prefix(5).map {
-      "\(label($0)) is active, but not its cluster's leader: it may be a clone or a restored copy"
+    let warnings = snapshot.status.warnings.map {
+      $0.text.prefix(1).uppercased() + $0.text.dropFirst().prefix(1000) + "; " + $0.remedy
     }
-    if snapshot.status.isLastKnownNode {
-      texts.append(
-        "The leader is the only known node: use a DNS name or a load balancer as the seed")
+    let groups = Dictionary(grouping: snapshot.status.nodes.filter { !$0.isWell }, by: \.state)
+    let unhealthy = groups.sorted { $0.key.rawValue < $1.key.rawValue }.map { state, nodes in
+      nodes.count == 1
+        ? "\(label(nodes[0].name)) \(nodes[0].ailment)"
+        : "\(nodes.count) nodes are \(state == .refusing ? "refusing connections" : state.rawValue)"
     }
-    return (active.count > 1 ? [several] : []) + (others.isEmpty ? [] : [foreign])
-      + texts.map { Problem(severity: .warning, text: $0) }
-      + unwellProblems(nodes.filter { !$0.isWell })
-  }
-
-  private func unwellProblems(_ unwell: [NodeReport]) -> [Problem] {
-    guard let first = unwell.first else { return [] }
-    let text =
-      unwell.count == 1
-      ? "\(label(first.name)) \(first.ailment)" : "\(unwell.count) nodes are unhealthy"
-    return [Problem(severity: .warning, text: text)]
+    return (warnings + unhealthy).map { Problem(severity: .warning, text: $0) }
   }
 
   /// TLS misconfigurations that lock clients out, other than expiry.

@@ -10,6 +10,7 @@ package struct StatusReport: Sendable {
   package struct Setup: Sendable {
     /// The version of this program.
     package var version: String
+    package var host = hostName()
     /// When the process started.
     package var started: Moment
     /// The limit on client connections.

@@ -24,7 +24,8 @@ struct ClusterAffinityTests {
   func coldStart(order: [String]) throws {
     let cluster = try cluster()
     cluster.run(for: .milliseconds(200), order: order)
-    #expect(cluster.targets == ["a"] && cluster.fixture.status.otherClusters == ["stray"])
+    #expect(
+      cluster.targets == ["a"] && cluster.fixture.status.warnings == [.otherClusters(["stray"])])
     #expect(cluster.logged("warning multiple_clusters clusters=stray").count == 1)
     cluster.fixture.metrics.update { #expect($0.clusters == 2) }
   }
@@ -124,6 +125,6 @@ struct ClusterAffinityTests {
     let cluster = try cluster()
     for host in ["a", "b", "c"] { cluster.nodes[host]?.status = 472 }
     cluster.run()
-    #expect(cluster.target == "x" && cluster.fixture.status.otherClusters.isEmpty)
+    #expect(cluster.target == "x" && cluster.fixture.status.warnings.isEmpty)
   }
 }

@@ -287,7 +287,11 @@ struct ProbeTests {
         fixture.clock.advance(by: .milliseconds(25))
       }
     }
-    func lines() -> [String] { fixture.logged.lines.filter { !$0.hasPrefix("debug") } }
+    func lines() -> [String] {
+      fixture.logged.lines.filter {
+        !$0.hasPrefix("debug") && !$0.contains("multiple_active_nodes")
+      }
+    }
     change(for: .seconds(60))
     let notice = "warning log_rate_limited "
     #expect(lines().count { $0.hasPrefix(notice) } == 1)

@@ -29,7 +29,7 @@ struct StatusReportTests {
     cell.publish(ActiveNode(target: target, name: active ?? "vault-a"))
     if active == nil { cell.publish(nil) }
     var status = DiscoveryStatus(source: .consul, state: .current, isVerified: isVerified)
-    status.otherClusters = otherClusters
+    status.warnings = otherClusters.isEmpty ? [] : [.otherClusters(otherClusters)]
     status.lastSuccess = moment(seconds - (silence ?? 0))
     if silence != nil {
       status.state = .silent
@@ -175,18 +175,17 @@ struct StatusReportTests {
   }
 
   @Test(
-    "Several nodes that could be chosen are a warning",
+    "The node that gets the clients is listed first, and no other counts as active",
     arguments: [
-      ("vault-b:8200", "active", nil, true), ("vault-b:8200", "active", "barred", false),
-      ("vault-b:8200", "standby", nil, false), ("vault-a:8200", "active", nil, false),
-    ] as [(String, String, String?, Bool)])
-  func several(address: String, state: String, reason: String?, isProblem: Bool) throws {
+      ("vault-b:8200", "active", nil), ("vault-b:8200", "active", "excluded"),
+      ("vault-b:8200", "standby", nil), ("vault-a:8200", "active", nil),
+    ] as [(String, String, String?)])
+  func several(address: String, state: String, reason: String?) throws {
     let a = NodeReport(name: "vault-a", address: "vault-a:8200", state: .active)
     let b = NodeReport(
       name: "vault-b", address: address, state: try #require(NodeState(rawValue: state)),
       reason: reason)
     let report = try report(nodes: [b, a])
-    #expect(report.problems.map(\.severity) == (isProblem ? [.warning] : []))
     #expect(report.nodes.shown == [a, b])
     #expect(report.isActive(a) && !report.isActive(b))
   }

@@ -17,7 +17,7 @@ struct CommandOptions: ParsableArguments {
 
   @Flag(
     help: """
-      Check the certificate, Consul, the nodes and the redirect target as a client meets it, print \
+      Check the certificate, Consul, the nodes and the redirect target as a client sees it, print \
       OK, WARN or FAIL with a remedy for each, and exit with 0, or 69 on a FAIL.
       """)
   var diagnose = false

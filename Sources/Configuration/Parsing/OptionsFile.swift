@@ -11,7 +11,7 @@ enum OptionsFile {
     } catch {
       let reason =
         switch error {
-        case .unreadable(let code): "cannot be read: \(SystemError.text(of: code))"
+        case .unreadable(let code): "cannot be read: \(FileContents.reason(unreadable: code))"
         case .notRegular(let kind): "is \(kind) and not a regular file"
         case .tooLarge: "is too large: the limit is \(bytesMax) bytes"
         }

@@ -16,8 +16,8 @@ struct CertificateCheck: DiagnosticCheck {
     do {
       context = try tls.load(tickets: TicketKeyRing())
     } catch {
-      let message = StartupError(tls: error, in: tls).description
-      return [.fail(name, message, remedy: "correct the file or the option; see --check-config")]
+      return Set(([error] + tls.fileErrors).map { "\(StartupError(tls: $0, in: tls))" }).sorted()
+        .map { .fail(name, $0, remedy: "correct the file or the option") }
     }
     let problems = context.warnings(at: now).map { result(of: $0, leaves: context.facts) }
     if problems.contains(where: { $0.status == .fail }) { return problems }

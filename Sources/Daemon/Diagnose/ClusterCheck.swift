@@ -26,24 +26,32 @@ struct ClusterCheck: DiagnosticCheck {
     table.status.nodes.map { node in
       let message = "\(node.name) is \(node.state.rawValue)"
       guard let remedy = Self.remedy(for: node.state) else { return .ok("member", message) }
-      let reason = node.reason.flatMap { $0 == node.state.rawValue ? nil : " (\($0))" }
+      let reason = node.reason.map {
+        $0.hasPrefix(node.state.rawValue)
+          ? String($0.dropFirst(node.state.rawValue.count)) : " (\($0))"
+      }
       return .warn("member", message + (reason ?? ""), remedy: remedy)
     }
   }
 
   private var clusters: [CheckResult] {
-    table.status.otherClusters.map {
-      .warn(
-        "cluster", "some nodes belong to the cluster \($0), and get no clients",
-        remedy: "remove them, or set --cluster-id if theirs is the right one")
+    table.status.warnings.compactMap { warning in
+      // `LocationCheck` reports that one.
+      if case .unresolvedTarget = warning { return nil }
+      return .warn("cluster", warning.text, remedy: warning.remedy)
     }
   }
 
   private var activeNode: CheckResult {
     guard let node = table.node else {
+      let hasFaultyMember = members.contains { $0.status != .ok }
       return .fail(
         "active_node", table.reason ?? "no node is active",
-        remedy: "fix the members above; --print-target shows why each node is not selected")
+        remedy: hasFaultyMember
+          ? "fix the members above; --print-target shows why each node is not selected"
+          : table.status.source == .seed
+            ? "check that the seed serves /v1/sys/leader, and that api_addr is each node's own URL"
+            : "--print-target shows why each node is not selected")
     }
     let message = "\(node.name), at \(node.target.origin)"
     guard let warning = table.status.lastError else { return .ok("active_node", message) }

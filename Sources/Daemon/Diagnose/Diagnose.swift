@@ -14,16 +14,17 @@ package func diagnose(
     CertificateCheck(tls: configuration.tls, now: WallClock.now()),
     ClusterCheck(table: table),
     LocationCheck(
-      target: table.node?.target, security: vaultSecurity,
+      table: table, security: vaultSecurity, servesTLS: configuration.tls != nil,
       listensOnLoopback: configuration.endpoints.allSatisfy {
         $0.name != .public || $0.address.isLoopback
       }),
     PassthroughCheck(settings: configuration.passthrough, table: table),
   ]
-  let warnings = configuration.warnings.map {
-    CheckResult.warn("configuration", $0, remedy: "correct the setting; see --check-config")
-  }
-  let report = DiagnosticReport(checks: warnings + checks.flatMap { $0.run() })
+  let (host, remedy) = (HostCheck(configuration), "correct the setting")
+  let settings =
+    host.errors.map { CheckResult.fail("configuration", "\($0)", remedy: remedy) }
+    + (configuration.warnings + host.warnings).map { .warn("configuration", $0, remedy: remedy) }
+  let report = DiagnosticReport(checks: settings + checks.flatMap { $0.run() })
   try Console.print(asJSON ? jsonLine(report) : report.text)
   return report.status == .fail ? .unavailable : .success
 }

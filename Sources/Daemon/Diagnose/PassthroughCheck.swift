@@ -28,6 +28,12 @@ struct PassthroughCheck: DiagnosticCheck {
 
   private func result(_ trial: NodeTrial, _ address: SocketAddress) -> CheckResult {
     switch trial {
+    case .accepted where settings?.outbound != nil:
+      .ok(
+        name,
+        "relays to \(address). Not checked: with allow_authorized, the node ignores the PROXY header "
+          + "unless proxy_protocol_authorized_addrs lists this host. Confirm that remote_address in "
+          + "its audit log is the client's")
     case .accepted: .ok(name, "relays to \(address)")
     case .unreachable(let error):
       .fail(name, "\(address): \(error)", remedy: "check the route and the firewall to the node")

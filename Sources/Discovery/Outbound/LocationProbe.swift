@@ -5,12 +5,14 @@ package import Sys
 /// `VAULT_TLS_SERVER_NAME` and `VAULT_SKIP_VERIFY`. It sends no token, and blocks.
 package struct LocationProbe {
   package enum Outcome {
-    /// The status of `/v1/sys/health`; with https, over a verified connection.
-    case response(status: Int)
+    /// The response to `/v1/sys/health`; with https, over a verified connection.
+    case response(NodeState, text: String, cluster: String?)
     case unreachable(String)
     /// The port speaks TLS and the target is http, or the reverse.
     case wrongScheme
-    case wrongName
+    case wrongName(String)
+    /// The certificate has the host only as its common name, which Go ignores.
+    case commonNameOnly
     case unknownIssuer(String)
     case invalidCertificate(String)
     case clientCertificateRequired(String)
@@ -37,17 +39,28 @@ package struct LocationProbe {
       .map { $0.map(\.address) }.mapError { LookupError(reason: $0.reason) }
   }
 
-  package func connect(to addresses: [SocketAddress]) -> Outcome {
-    var request = OutboundRequest(
-      usesTLS: target.scheme == .https, host: target.host, port: target.port,
-      addresses: addresses.map(\.host), path: "/v1/sys/health",
+  /// The `cluster_id` of the node at this address, whatever its certificate says.
+  package func cluster(at address: SocketAddress) -> String? {
+    var request = request(to: [], port: address.port)
+    (request.host, request.security.verifies) = (address.host, false)
+    return HealthReport(Transfer(request).perform()).clusterID
+  }
+
+  private func request(to addresses: [String], port: UInt16) -> OutboundRequest {
+    OutboundRequest(
+      usesTLS: target.scheme == .https, host: target.host, port: port, addresses: addresses,
+      path: "/v1/sys/health",
       // Without the second header, a standby of OpenBao may forward the request.
       fields: [("X-Vault-Request", "true"), ("X-Vault-Inconsistent", "fail")],
       timeout: Self.timeout, connectTimeout: Self.timeout, bodyBytesMax: 64 << 10,
       security: security)
+  }
+
+  package func connect(to addresses: [SocketAddress]) -> Outcome {
+    var request = request(to: addresses.map(\.host), port: target.port)
     let outcome = Self.outcome(of: Transfer(request))
     switch outcome {
-    case .response(status: 200): return outcome
+    case .response(.active, _, _): return outcome
     case _ where target.scheme == .http:
       // A TLS server responds to plain HTTP with 400, an alert or a reset, so try TLS.
       request.usesTLS = true
@@ -60,19 +73,30 @@ package struct LocationProbe {
       // The name is checked after the chain, and clients that do have the CA would fail on it.
       let transfer = Transfer(request)
       transfer.verifyNameOnly()
-      if case .wrongName = Self.outcome(of: transfer) { return .wrongName }
-      return outcome
+      let second = Self.outcome(of: transfer)
+      return switch second {
+      case .wrongName, .commonNameOnly: second
+      default: outcome
+      }
     default: return outcome
     }
   }
 
   private static func outcome(of transfer: Transfer) -> Outcome {
-    switch transfer.perform() {
-    case .success(let response): .response(status: response.status)
+    let result = transfer.perform()
+    switch result {
+    case .success:
+      if transfer.request.security.verifies, let names = transfer.serverNames,
+        !names.contains(where: { $0.hasPrefix("DNS:") || $0.hasPrefix("IP") })
+      {
+        return .commonNameOnly
+      }
+      let report = HealthReport(result)
+      return .response(report.state.reported, text: report.state.text, cluster: report.clusterID)
     case .failure(let failure):
-      switch failure.tlsFault {
+      return switch failure.tlsFault {
       case .notTLS: .wrongScheme
-      case .wrongName: .wrongName
+      case .wrongName: .wrongName(failure.reason)
       case .unknownIssuer: .unknownIssuer(failure.reason)
       case .invalidCertificate: .invalidCertificate(failure.reason)
       case nil where failure.kind == .clientCertificate: .clientCertificateRequired(failure.reason)

@@ -234,6 +234,9 @@ final class Transfer {
     return .success(response)
   }
 
+  /// The alternative names in the server's certificate; nil unless this transfer received one.
+  var serverNames: [String]? { handshake?.serverNames }
+
   /// The socket of the connection that stays open after this transfer; nil for none.
   var keptSocket: Int32? {
     let descriptor = unsafe ccurl_kept_socket(handle)
@@ -253,7 +256,7 @@ final class Transfer {
     }
     return TransferError(
       code: code, systemError: Int32(truncatingIfNeeded: error), message: text,
-      handshake: handshake?.stage ?? .notStarted
+      handshake: handshake?.stage ?? .notStarted, serverNames: serverNames
     ).failure(of: request)
   }
 

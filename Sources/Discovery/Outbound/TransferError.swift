@@ -10,6 +10,7 @@ struct TransferError {
   let message: String
   /// `.notStarted` without TLS, and on a reused connection.
   let handshake: OutboundHandshake.Stage
+  var serverNames: [String]?
 
   // TLS alerts (RFC 8446 §6).
   private static let certificateExpired: UInt8 = 45
@@ -42,6 +43,12 @@ struct TransferError {
       return failure(.tls, "this may be Vault's cluster port (8201): use the API port (8200)")
     case .helloRejected: return failure(.tls)
     default: break
+    }
+    if tlsFault == .wrongName, let serverNames {
+      let names =
+        serverNames.isEmpty
+        ? "no subject alternative name" : serverNames.joined(separator: ", ").clipped(to: 140)
+      return failure(.tls, "its certificate has \(names)")
     }
     guard isClosed else { return failure(kind) }
     guard code == CURLE_SSL_CONNECT_ERROR else { return failure(.reset, "closed by the peer") }

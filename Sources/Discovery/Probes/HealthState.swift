@@ -153,8 +153,8 @@ struct HealthReport: Equatable, Sendable {
     return switch response.status {
     // Go's and nginx's responses to plain HTTP on a TLS port.
     case 400 where start.contains("HTTPS"): "the port expects TLS; use https://"
-    case 300..<400, 508: "not a Vault node, but a redirector or the load balancer before one"
-    default: "not Vault's response"
+    case 300..<400, 508: "not a Vault node, but a redirector or a load balancer in front of one"
+    default: response.errorText ?? "not Vault's response"
     }
   }
 }
@@ -162,10 +162,15 @@ struct HealthReport: Equatable, Sendable {
 extension OutboundResponse {
   /// The error of a rate-limit quota, with the remedy; nil for any other response.
   var rateLimitText: String? {
+    guard status == 429, let errorText else { return nil }
+    return errorText + "; add sys/health and sys/leader to rate_limit_exempt_paths"
+  }
+
+  /// Vault's own explanation of an error; nil if the body is not Vault's.
+  var errorText: String? {
     struct Body: Decodable { let errors: [String] }
-    guard status == 429, let body: Body = try? decodeJSON(body) else { return nil }
-    return sanitized((body.errors.first ?? "").clipped(to: 120))
-      + "; add sys/health and sys/leader to rate_limit_exempt_paths"
+    guard let body: Body = try? decodeJSON(body) else { return nil }
+    return sanitized(body.errors.joined(separator: "; ").clipped(to: 160))
   }
 
   /// `Retry-After` in seconds (RFC 9110 §10.2.3).

@@ -17,7 +17,9 @@ struct LeaderHint: Equatable {
     guard let report = LeaderReport(result) else {
       // Probes report a node that fails, or has just been sealed (503).
       guard case .success(let response) = result, response.status != 503 else { return }
-      let cause = response.rateLimitText ?? "status \(response.status)"
+      let cause =
+        response.rateLimitText ?? "status \(response.status)"
+        + (response.errorText.map { ": \($0)" } ?? "")
       problem = "\(node.authority) does not serve /v1/sys/leader: \(cause)"
       return
     }
@@ -36,6 +38,9 @@ struct LeaderHint: Equatable {
         return
       }
       (leader, isSelf) = (url, report.is_self == true)
+      if SocketAddress(numeric: url.host, port: 0)?.isUnspecified == true {
+        problem = "the leader's api_addr is \(url.origin), which no other host can reach"
+      }
       if url == node, !isSelf { problem = Self.balancerProblem(url) }
     } else {
       problem = "\(node.authority) names \(quotedAddress(text)) as leader, which is no usable URL"

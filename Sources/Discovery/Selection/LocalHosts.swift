@@ -14,14 +14,8 @@ package struct LocalHosts: Equatable, Sendable {
 
   /// Asks the kernel over netlink, which a sandbox may forbid.
   package static func current() -> LocalHosts {
-    var hosts: Set<String> = []
-    var name = [CChar](repeating: 0, count: Int(HOST_NAME_MAX) + 1)
-    // gethostname(2) does not write the last byte, which stays 0.
-    if unsafe gethostname(&name, name.count - 1) == 0 {
-      let whole = String(untilNUL: name).lowercased()
-      hosts.insert(whole)
-      hosts.insert(String(whole.prefix { $0 != "." }))
-    }
+    let name = hostName().lowercased()
+    var hosts = Set([name, String(name.prefix { $0 != "." })].filter { !$0.isEmpty })
     var list: UnsafeMutablePointer<ifaddrs>?
     guard unsafe getifaddrs(&list) == 0 else {
       return LocalHosts(names: hosts, failure: SystemError("getifaddrs", code: errno))

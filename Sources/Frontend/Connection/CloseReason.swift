@@ -1,3 +1,4 @@
+import Serving
 import TLS
 
 /// Why a connection ended. Each has exactly one reason. The raw value is the label in metrics.
@@ -54,6 +55,35 @@ package enum CloseReason: String, Sendable, CaseIterable {
     case .messageFlood: self = .tlsFlood
     case .sendQueueFull: self = .overflow
     default: self = .tlsError
+    }
+  }
+
+  /// The outcome of a connection that ends like this before its first response.
+  var outcome: Outcome? {
+    switch self {
+    case .proxyHeader: .missingProxyHeader
+    case .handshakeFailed, .tlsError: .handshakeFailed
+    case .clientCertificate: .clientCertificate
+    case .badRequest: .badRequest
+    case .addressLimit: .addressLimit
+    case .overload, .abandonedHandshake: .full
+    default: nil
+    }
+  }
+}
+
+extension TLSFailure {
+  /// Nil for a reset, with which some health checks end.
+  var outcome: Outcome? {
+    switch reason {
+    case .connectionReset: nil
+    case .httpRequest: .plainHTTP
+    case .proxyHeader: .unexpectedProxyHeader
+    case .unknownCA, .certificateExpired, .certificateRefused: .certificateRejected
+    case .clientCertificateMissing, .clientCertificateUntrusted, .clientCertificateExpired,
+      .clientCertificateRevoked, .clientCertificateRefused:
+      .clientCertificate
+    default: .handshakeFailed
     }
   }
 }

@@ -1,3 +1,4 @@
+import Serving
 import Sys
 
 /// One client connection, from `accept` to its `CloseReason`. It owns the phase and its deadline,
@@ -298,6 +299,9 @@ final class Connection {
     exchange.dropInput()
     closer.prepareClose(reason, isBodyFinished: exchange.isBodyFinished)
     context.counts.closed.add(reason)
+    if exchange.requests == 0, let failure = peer.failure ?? reason.outcome {
+      context.outcomes.add(failure)
+    }
     context.log.closed(peer, reason, requests: exchange.requests)
   }
 

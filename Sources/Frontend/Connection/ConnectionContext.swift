@@ -1,6 +1,7 @@
 import HTTP1
 import Serving
 import Sys
+import Telemetry
 
 /// What the connections of one worker may use: the time, limits, buffers and counters. It gives no
 /// access to the worker or to other connections.
@@ -10,6 +11,7 @@ final class ConnectionContext {
   /// Empty blocks, which connections borrow while they have bytes to store.
   let buffers: BufferPool
   let counts: FrontendCounts
+  let outcomes: Counters<Outcome>
   let log: ConnectionLog
   let accessLog: AccessLog
   let drain: DrainController
@@ -25,11 +27,11 @@ final class ConnectionContext {
 
   init(
     _ configuration: FrontendConfiguration, capacity: ConnectionLimits, counts: FrontendCounts,
-    state: FrontendState, faults: Faults, now: Moment
+    outcomes: Counters<Outcome>, state: FrontendState, faults: Faults, now: Moment
   ) {
     limits = configuration.limits
     self.capacity = capacity
-    self.counts = counts
+    (self.counts, self.outcomes) = (counts, outcomes)
     buffers = BufferPool(faults: faults)
     log = ConnectionLog(configuration.log)
     accessLog = AccessLog(mode: configuration.accessLog, writer: configuration.logWriter)
@@ -82,6 +84,8 @@ final class Peer {
   var proxiedClient: SocketAddress?
   var vpcEndpointID: String?
   var clientClass = ClientClass.light
+  /// Why it will not be served, where the `CloseReason` is too coarse for that.
+  var failure: Outcome?
 
   init(id: UInt64, token: UInt64, address: SocketAddress) {
     self.id = id

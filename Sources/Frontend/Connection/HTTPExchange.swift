@@ -1,4 +1,6 @@
 import HTTP1
+import ProxyProtocol
+import Serving
 import Sys
 
 /// The requests and responses of one connection: its input buffer, parser, body and hold.
@@ -59,6 +61,10 @@ struct HTTPExchange {
           continue
         case .failed(let error):
           context.counts.badRequests.add(error)
+          peer.failure = input.withBytes { bytes in
+            ProxyHeaderParser.hasSignature(bytes)
+              ? .unexpectedProxyHeader : bytes[0] == 0x16 ? .unexpectedTLS : nil
+          }
           return refuse(parser.method, error.status, error.message, reason: .badRequest)
         case .incomplete:
           break
@@ -149,8 +155,11 @@ struct HTTPExchange {
     requests += 1
     input.withBytes { bytes in
       context.countResponse(status: status, method: MethodLabel(head, bytes))
-      if locationHost.isEmpty, endpoint.responder.isHealthPath(head.target, in: bytes) {
-        context.capacity.rates.noteHealthCheck(by: peer.client, now: context.now)
+      let isHealthCheck =
+        locationHost.isEmpty && endpoint.responder.isHealthPath(head.target, in: bytes)
+      if isHealthCheck { context.capacity.rates.noteHealthCheck(by: peer.client, now: context.now) }
+      if !isHealthCheck || endpoint.listener.name != .public {
+        context.outcomes.add(requests == 1 ? .served : .servedAgain)
       }
       guard context.accessLog.isEnabled else { return }
       context.accessLog.write(

@@ -1,4 +1,5 @@
 import ProxyProtocol
+import Serving
 import Sys
 import TLS
 
@@ -28,12 +29,8 @@ struct HandshakeStage {
   }
 
   mutating func start() -> Step {
-    if endpoint.listener.proxyProtocol.isOff { return admit() ? .wait : .close(.addressLimit) }
-    // Only the header names the client, so it is admitted after that.
-    guard endpoint.listener.proxyProtocol.refuses(peer.address) else { return .wait }
-    context.counts.events.add(.refusedProxySource)
-    context.log.proxySourceRefused(peer, now: context.now)
-    return .close(.proxyHeader)
+    // With a PROXY header, only that names the client, so it is admitted later.
+    !endpoint.listener.proxyProtocol.isOff || admit() ? .wait : .close(.addressLimit)
   }
 
   private mutating func admit() -> Bool {
@@ -58,6 +55,14 @@ struct HandshakeStage {
     guard let parser = endpoint.listener.proxyProtocol.parser else {
       context.buffers.faults.report("a PROXY header is read where none is expected")
       return .wait
+    }
+    // Only once it has sent something: a TCP health check may come from anywhere.
+    if !transport.hasReceived, endpoint.listener.proxyProtocol.refuses(peer.address) {
+      guard transport.hasUnreadBytes else { return hasPeerFinished ? .close(.noData) : .wait }
+      context.counts.events.add(.refusedProxySource)
+      context.log.proxySourceRefused(peer, now: context.now)
+      peer.failure = .untrustedProxySource
+      return .close(.proxyHeader)
     }
     switch transport.readProxyHeader(parser) {
     case (.endOfStream, nil): return .close(.noData)
@@ -186,6 +191,7 @@ struct HandshakeStage {
     endHandshake()
     context.counts.handshakeFailures.add(failure.reason)
     context.log.tlsFailed(failure, peer)
+    peer.failure = failure.outcome
   }
 
   private mutating func endHandshake() {

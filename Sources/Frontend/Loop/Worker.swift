@@ -34,7 +34,8 @@ final class Worker: ConnectionSink {
     let configuration = group.configuration
     (state, control, self.time) = (group.state, group.loops.controls[index], time)
     context = ConnectionContext(
-      configuration, capacity: group.capacity, counts: group.counts[index], state: state,
+      configuration, capacity: group.capacity, counts: group.counts[index],
+      outcomes: control.outcomes, state: state,
       faults: faults, now: time.now())
     endpoints = configuration.listeners.map { Endpoint($0) }
     deadlines = DeadlineQueue(now: context.now)

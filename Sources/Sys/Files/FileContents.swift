@@ -14,6 +14,11 @@ package final class FileContents {
     case tooLarge
   }
 
+  /// The C library's text for a file that cannot be read, and for EACCES who we are.
+  package static func reason(unreadable code: Int32) -> String {
+    SystemError.text(of: code) + (code == EACCES ? " for \(processIdentity())" : "")
+  }
+
   /// The file's permissions: the last nine bits of the mode in stat(2).
   package let mode: UInt32
   /// When the file was last written, in Unix time.

@@ -74,7 +74,7 @@ extension TLSError: CustomStringConvertible {
   package var description: String {
     switch self {
     case .unreadable(let path, let errno):
-      "\(redactedPath(path)): cannot be read: \(SystemError.text(of: errno))"
+      "\(redactedPath(path)): cannot be read: \(FileContents.reason(unreadable: errno))"
     case .notRegular(let path, let kind): "\(path): is \(kind) and not a regular file"
     case .beingWritten(let path): "\(path): keeps changing"
     case .empty(let path): "\(path): is empty"

@@ -23,6 +23,8 @@ package final class OutboundHandshake {
   }
 
   package private(set) var stage = Stage.notStarted
+  /// The subject alternative names of the server's certificate, as `DNS:name`; nil until it came.
+  package private(set) var serverNames: [String]?
 
   /// The ex_data slot in which an `SSL_CTX` retains its instance: a pooled connection outlives the
   /// transfer that opened it.
@@ -50,14 +52,30 @@ package final class OutboundHandshake {
   ) {
     // The session and the message are valid during the callback; the context retains the instance.
     guard let first = unsafe message.first, let last = unsafe message.last,
-      let pointer = unsafe SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), index)
+      let handshake = unsafe instance(of: ssl)
     else { return }
-    let handshake = unsafe Unmanaged<OutboundHandshake>.fromOpaque(pointer).takeUnretainedValue()
     if isWritten {
       handshake.sent(type, first: Int32(first))
     } else {
       handshake.received(type, first: Int32(first), last: last)
     }
+  }
+
+  /// Takes the `X509_STORE_CTX` of a verify callback, which has the session and its certificate.
+  static func record(verification: OpaquePointer?) {
+    guard
+      let ssl = unsafe X509_STORE_CTX_get_ex_data(
+        verification, SSL_get_ex_data_X509_STORE_CTX_idx()),
+      let leaf = unsafe X509_STORE_CTX_get0_cert(verification)
+    else { return }
+    unsafe instance(of: OpaquePointer(ssl))?.serverNames = CertificateFacts.alternativeNames(
+      of: leaf)
+  }
+
+  private static func instance(of ssl: OpaquePointer) -> OutboundHandshake? {
+    // The session is valid, and its context retains the instance.
+    guard let pointer = unsafe SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), index) else { return nil }
+    return unsafe Unmanaged<OutboundHandshake>.fromOpaque(pointer).takeUnretainedValue()
   }
 
   private func sent(_ type: Int32, first: Int32) {

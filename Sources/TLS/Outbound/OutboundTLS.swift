@@ -26,7 +26,9 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   unsafe SSL_CTX_set_cert_verify_callback(
     OpaquePointer(context),
     { verification, _ in
-      unsafe CertificateMessage.admit(verification) == nil ? 0 : X509_verify_cert(verification)
+      guard unsafe CertificateMessage.admit(verification) != nil else { return 0 }
+      unsafe OutboundHandshake.record(verification: verification)
+      return unsafe X509_verify_cert(verification)
     }, nil)
   // The callback is a C function that captures nothing, and exists as long as the program.
   unsafe SSL_CTX_set_msg_callback(OpaquePointer(context)) {

@@ -34,10 +34,8 @@ struct CertificateChain: Sendable {
   /// its alternative names, or else its subject. Servers of one service often differ in addresses
   /// only.
   var serviceNames: [String] {
-    let index = unsafe X509_get_ext_by_NID(leaf.pointer, NID_subject_alt_name, -1)
-    guard let names = unsafe X509_get_ext(leaf.pointer, index) else { return [leaf.facts.subject] }
-    let all = unsafe CertificateFacts.printed { unsafe X509V3_EXT_print($0, names, 0, 0) == 1 }
-      .lowercased().split { $0 == "," }.map { String($0.drop { $0 == " " }) }
+    let all = unsafe CertificateFacts.alternativeNames(of: leaf.pointer).map { $0.lowercased() }
+    if all.isEmpty { return [leaf.facts.subject] }
     let hosts = all.filter { $0.hasPrefix("dns:") && $0 != "dns:localhost" }
     return hosts.isEmpty ? all : hosts
   }

@@ -45,6 +45,17 @@ package struct CertificateFacts: Hashable, Sendable {
     return unsafe printed { unsafe copenssl_print_name($0, name) >= 0 }
   }
 
+  /// The subject alternative names of a valid certificate, as OpenSSL prints them: `DNS:name`.
+  static func alternativeNames(of certificate: OpaquePointer) -> [String] {
+    // The certificate owns the extension.
+    let index = unsafe X509_get_ext_by_NID(certificate, NID_subject_alt_name, -1)
+    guard let names = unsafe X509_get_ext(certificate, index) else { return [] }
+    return unsafe printed { unsafe X509V3_EXT_print($0, names, 0, 0) == 1 }
+      .utf8.split(separator: UInt8(ascii: ",")).map {
+        String(decoding: $0.drop { $0 == 0x20 }, as: UTF8.self)
+      }
+  }
+
   /// What `print` writes to a BIO, which it must not keep; empty if it returns false.
   static func printed(by print: (OpaquePointer) -> Bool) -> String {
     guard let bio = unsafe BIO_new(BIO_s_mem()) else { return "" }

@@ -87,7 +87,7 @@ def test_an_ip_address_that_the_certificate_lacks(problems, consul, tmp_path, ha
 
 def test_https_is_forgotten(run, problems, consul, vault):
     consul.set([entry("localhost", port=vault.port)])
-    only(problems(consul.address), "location_connection", "fail", "add --https")
+    only(problems(consul.address), "location_connection", "fail", "--https (-S)")
     assert "\nFAIL  location_connection: " in run(consul.address).stdout
 
 

@@ -14,11 +14,11 @@ from harness.vault import StandInVault
 
 @pytest.fixture
 def ask(binary):
-    def run(*arguments: object) -> tuple[int, str]:
+    def run(*arguments: object, warning: str = "") -> tuple[int, str]:
         words = [binary, "--print-target", *map(str, arguments)]
         done = subprocess.run(
             words, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-        assert done.stderr == ""
+        assert warning in done.stderr and bool(warning) == bool(done.stderr)
         return done.returncode, done.stdout
 
     return run
@@ -32,7 +32,7 @@ def test_the_table(ask, consul):
     consul.set([
         entry("vault-a", modify_index=2), entry("vault-b", tags=STANDBY),
         entry("vault-c", modify_index=9, checks=SEALED), entry("vault-d", modify_index=1)])
-    code, text = ask("-S", consul.address)
+    code, text = ask("-S", consul.address, warning="more than one node is active")
     assert code == 0
     header, a, b, c, d, last = text.splitlines()
     assert header.split() == ["NODE", "ADDRESS", "ROLE", "CHECKS", "VERDICT"]

@@ -75,7 +75,7 @@ def test_a_stranger_is_refused_whatever_it_sends(serving, transport):
     run = serving(
         "--proxy-protocol", "any", "--proxy-protocol-from", "10.0.0.0/8,192.0.2.1",
         "--workers", "1", tls=transport == "tls")
-    for number, data in enumerate((v1(), v2(), v2(LOCAL, 0), b""), start=1):
+    for number, data in enumerate((v1(), v2(), v2(LOCAL, 0), b"x"), start=1):
         with Connection(run.port) as connection:
             try:
                 connection.send(data)

@@ -16,7 +16,7 @@ from harness.vault import StandInVault
 ALL = ("/", "/status", "/livez", "/readyz")
 KEYS = {
     "application", "version", "started", "uptime_seconds", "severity", "problems",
-    "problems_left_out", "live", "ready",
+    "problems_left_out", "live", "ready", "host",
     "draining", "active_node", "active_address", "active_since", "discovery", "nodes",
     "nodes_left_out", "changes", "certificates", "certificates_left_out", "client_cas",
     "client_cas_left_out", "revocation_lists", "revocation_lists_left_out", "connections",

@@ -163,10 +163,14 @@ class Exchange:
                 peer.received == sent or "reset" in peer.ending and sent.startswith(peer.received)
                 for peer, sent in [(self.client, relayed), (self.node, self.client.payload)]))
 
+    @property
+    def _orderly_ends(self) -> set[str]:
+        return {"completed"} if self.node.payload else {"completed", "node_closed"}
+
     def check(self, logged: dict):
         context = f"STREAMS_SEED={SEED}: {self}, {logged}"
         is_retired = logged["reason"] == "node_changed"
-        if logged["reason"] == "completed" and self._may_have_left(logged):
+        if logged["reason"] in self._orderly_ends and self._may_have_left(logged):
             return
         for sender, receiver in (self.client, self.node), (self.node, self.client):
             is_prefix = sender.payload.startswith(receiver.received)
@@ -183,7 +187,7 @@ class Exchange:
         if self.kind == "keep-alive":
             assert is_retired, context
         elif self.kind != "reset" and not is_retired:
-            assert logged["reason"] == "completed", context
+            assert logged["reason"] in self._orderly_ends, context
             assert int(logged["bytes_to_node"]) == TAG_BYTES + len(self.client.payload), context
             assert int(logged["bytes_to_client"]) == len(self.node.payload), context
 
@@ -416,7 +420,8 @@ def test_the_loop_sleeps_while_one_direction_is_blocked_and_the_other_closed(rig
         assert rig.scrape()("passthrough_connections_active", state="relaying") == 1
         with receiver.makefile("rb") as stream:
             assert stream.read() == sent
-    wait_for_count(rig.scrape, "passthrough_connections_closed_total", 1, reason="completed")
+    reason = "node_closed" if direction == "to_node" else "completed"
+    wait_for_count(rig.scrape, "passthrough_connections_closed_total", 1, reason=reason)
 
 
 @pytest.mark.parametrize("direction", ["to_node", "to_client"])

@@ -1,0 +1,42 @@
+import Glibc
+import Sys
+import TLS
+
+/// What `--check-config` and `--diagnose` can tell about this host without listening or writing.
+package struct HostCheck {
+  package private(set) var errors: [StartupError] = []
+  package private(set) var warnings: [String] = []
+
+  package init(_ configuration: DaemonConfiguration) {
+    if let path = configuration.tls?.ticketStatePath,
+      let warning = TicketKeyState.check(path: path, at: WallClock.now())
+    {
+      warnings.append("--ticket-key-state: \(warning)")
+    }
+    for endpoint in configuration.endpoints { check(endpoint) }
+  }
+
+  /// Whether this host has the address, and this user may listen on it.
+  private mutating func check(_ endpoint: Endpoint) {
+    do {
+      switch endpoint.source {
+      case .activated: break
+      case .unix(let path): try path.check()
+      case .address: try endpoint.address.checkBindable()
+      // Every host has IPv4.
+      case .dualStack: try SocketAddress(ipv4: 0, port: endpoint.address.port).checkBindable()
+      }
+    } catch {
+      let failure = endpoint.cannotListen(error)
+      switch (error.code, endpoint.source) {
+      // The service may run as another user, and systemd creates its directory at startup.
+      case (EACCES, .unix), (ENOENT, .unix): warnings.append(failure.message)
+      // The port may belong to the running service.
+      case (EADDRINUSE, .address), (EADDRINUSE, .dualStack): break
+      case (EACCES, _):
+        warnings.append(failure.message + ": a service needs CAP_NET_BIND_SERVICE for this port")
+      default: errors.append(failure)
+      }
+    }
+  }
+}

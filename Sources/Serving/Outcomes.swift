@@ -1,0 +1,62 @@
+import Sys
+import Telemetry
+
+/// Judges one listener by its recent connections: those of the last seconds, and at least five.
+struct Outcomes {
+  /// Short enough that an outage, and its end, show within ten seconds.
+  static let window = Duration.seconds(6)
+  static let failuresMin: UInt64 = 5
+  /// "Nearly all" is 95 %, so that scanners beside working clients raise nothing.
+  static let failuresPerSuccess: UInt64 = 19
+  /// Everything is forgotten after this time without a connection.
+  static let memory = Duration.seconds(60)
+
+  private var totals: [Outcome: UInt64] = [:]
+  /// The intervals that had any outcome, the newest last.
+  private var samples: [(time: MonotonicTime, counts: [Outcome: UInt64])] = []
+
+  /// - Parameter new: the counts since the start. Pass them once a second.
+  /// - Returns: the reason for which nearly all recent connections fail, if there is one.
+  mutating func update(_ new: [Outcome: UInt64], now: MonotonicTime) -> Outcome? {
+    var counts = new.merging(totals, uniquingKeysWith: -).filter { $0.value > 0 }
+    totals = new
+    // Established connections show that clients work, but must not outweigh all new ones.
+    if counts.removeValue(forKey: .servedAgain) != nil { counts[.served, default: 0] += 1 }
+    if let last = samples.last, now - last.time >= Self.memory { samples = [] }
+    if !counts.isEmpty { samples.append((now, counts)) }
+    while let first = samples.first, now - first.time >= Self.window,
+      samples.dropFirst().flatMap(\.counts.values).reduce(0, +) >= Self.failuresMin
+    {
+      samples.removeFirst()
+    }
+    func recent(_ outcome: Outcome) -> UInt64 {
+      samples.reduce(0) { $0 + ($1.counts[outcome] ?? 0) }
+    }
+    guard let cause = Outcome.failures.max(by: { recent($0) < recent($1) }),
+      recent(cause) >= max(Self.failuresMin, Self.failuresPerSuccess * recent(.served))
+    else { return nil }
+    return cause
+  }
+}
+
+/// Logs when a listener begins to fail, once a minute while it does, and when that has ended.
+struct OutcomeLog {
+  private var limiter = LogLimiter(burst: 3, interval: .seconds(60))
+  private var logged: (cause: Outcome, at: MonotonicTime)?
+
+  mutating func update(_ cause: Outcome?, listener: String, log: Log, now: MonotonicTime) {
+    guard let cause else {
+      guard logged.take() != nil else { return }
+      return log.warning(
+        .listenerRecovered, "connections no longer fail", metadata: ["listener": "\(listener)"])
+    }
+    if let logged, logged.cause == cause, now - logged.at < .seconds(60) { return }
+    guard limiter.permit(now) != nil else { return }
+    logged = (cause, now)
+    log.warning(
+      .listenerFailing, "nearly all connections fail before they are served",
+      metadata: [
+        "listener": "\(listener)", "cause": "\(cause.rawValue)", "reason": "\(cause.explanation)",
+      ])
+  }
+}

@@ -1,0 +1,60 @@
+@testable import Serving
+import Sys
+import Testing
+
+@Suite("A listener is judged by its recent connections")
+struct OutcomesTests {
+  private final class Listener {
+    private var outcomes = Outcomes()
+    private var totals: [Outcome: UInt64] = [:]
+    private var now = MonotonicTime.zero
+
+    /// Has these outcomes in each second, and returns the last verdict.
+    @discardableResult
+    func run(seconds: Int, _ counts: [Outcome: UInt64] = [:]) -> Outcome? {
+      (0..<seconds).map { _ in
+        totals.merge(counts, uniquingKeysWith: +)
+        now = now + .seconds(1)
+        return outcomes.update(totals, now: now)
+      }.last ?? nil
+    }
+  }
+
+  @Test(
+    "An outage shows within ten seconds, and so does its end", arguments: [1, 1000] as [UInt64])
+  func outage(rate: UInt64) {
+    let listener = Listener()
+    #expect(listener.run(seconds: 30, [.served: 1000]) == nil)
+    #expect(listener.run(seconds: 7, [.plainHTTP: rate]) == .plainHTTP)
+    #expect(listener.run(seconds: 7, [.served: 1]) == nil)
+  }
+
+  @Test("Five failures in a row are enough, however slowly they come")
+  func slow() {
+    let listener = Listener()
+    listener.run(seconds: 1, [.served: 1])
+    for count in 1...5 {
+      listener.run(seconds: 30)
+      #expect(listener.run(seconds: 1, [.full: 1]) == (count == 5 ? .full : nil))
+    }
+  }
+
+  @Test("Scanners beside working clients raise nothing", arguments: [Outcome.served, .servedAgain])
+  func scanners(success: Outcome) {
+    #expect(Listener().run(seconds: 30, [success: 1, .badRequest: 10, .plainHTTP: 10]) == nil)
+  }
+
+  @Test("Busy established connections do not hide that new ones fail")
+  func established() {
+    let counts: [Outcome: UInt64] = [.servedAgain: 5000, .certificateRejected: 20]
+    #expect(Listener().run(seconds: 7, counts) == .certificateRejected)
+  }
+
+  @Test("A problem expires when the traffic stops")
+  func expiry() {
+    let listener = Listener()
+    listener.run(seconds: 1, [.nodeClosed: 5])
+    #expect(listener.run(seconds: 59) == .nodeClosed)
+    #expect(listener.run(seconds: 1) == nil)
+  }
+}
