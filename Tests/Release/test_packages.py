@@ -61,7 +61,7 @@ def test_it_follows_a_failover(prefixes, kind, nodes, certificates, tmp_path):
 
 
 @pytest.mark.parametrize("path", [
-    "bin/vault-redirector", "share/man/man8/vault-redirector.8.gz",
+    "bin/vault-redirector", "bin/vault-redirector-diagnose", "share/man/man8/vault-redirector.8.gz",
     "share/bash-completion/completions/vault-redirector", "share/zsh/*/_vault-redirector",
     "share/fish/vendor_completions.d/vault-redirector.fish"])
 def test_all_have_the_same_file(prefixes, path):

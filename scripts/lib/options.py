@@ -102,6 +102,8 @@ def manual(command: dict) -> str:
         if option.default:
             lines.append(f"Default: {text(option.default)}.")
     lines += [
+        ".SH DIAGNOSIS", f".B {text(name)}\\-diagnose", "[\\fB\\-\\-json\\fR]",
+        text("runs --diagnose with the options, user and sandbox of the systemd service."),
         ".SH SEE ALSO", "Variables, signals and exit codes are described in",
         f"/usr/share/doc/{text(name)}/docs/configuration.md."]
     return "\n".join(lines) + "\n"

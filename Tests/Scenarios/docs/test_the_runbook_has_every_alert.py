@@ -50,7 +50,8 @@ def test_the_log_messages_exist():
     for row in handbook.table("runbook", "Log messages"):
         assert row["Event"].strip("`") in events()
         for message in quoted(r"`([^`]+)`", row["Message"]):
-            assert f'"{message}"' in SOURCES
+            pattern = re.escape(f'"{message}"').replace("…", r"\\\(.+\)")  # An interpolation.
+            assert re.search(pattern, SOURCES), message
 
 
 @pytest.mark.parametrize(

@@ -40,6 +40,7 @@ class Systemd:
         for directory in (self._drop_ins, self.files, usr / "local/bin"):
             directory.mkdir(parents=True)
         shutil.copy(binary, usr / "local/bin/vault-redirector")
+        shutil.copy(FILES / "vault-redirector-diagnose", usr / "local/bin")
         self.install(UNIT)
         (etc / "group").write_text(f"root:x:0:\nssl-cert:x:{KEY_GROUP}:\n")
         (etc / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")

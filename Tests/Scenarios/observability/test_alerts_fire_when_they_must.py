@@ -80,6 +80,10 @@ def shed(*parts: Part) -> dict[str, list[Part]]:
     return {**handshakes(), 'tls_handshakes_shed_total{reason="overload"}': list(parts)}
 
 
+def failing(listener: str, parts: list[Part]) -> dict[str, list[Part]]:
+    return {f'listener_failing{{listener="{listener}",cause="unexpected_proxy_header"}}': parts}
+
+
 GONE = [Part(5, 1), Part(60, None)]
 
 # What differs from two healthy redirectors, and which alerts fire after how many minutes. "*" is
@@ -137,6 +141,12 @@ CASES = {
     "a name that has left DNS": (
         {'discovery_lookups_total{result="error"}': after(5, 0, 6)},
         {10: "", 12: "NameNotFound warning"}),
+    "a failing client port": (
+        failing("public", [Part(5, 0), Part(5, 1), *always(0)]),
+        {7.75: "", 8: "ListenerFailing critical", 10: ""}),
+    "a failing admin port": (failing("admin", after(5, 1)), {8: "ListenerFailing warning"}),
+    "a short scan of an idle port": (
+        failing("public", [Part(5, 0), Part(2, 1), *always(0)]), {6.75: "", 8: ""}),
     "one client that comes back": (
         answers({"307": 100, "508": 10}), {16: ""}),
     "a stranger with the active node's name, and nobody else": (
@@ -337,6 +347,18 @@ def test_texts_expand_and_depend_on_the_value(every_metric, tmp_path):
         assert first != second, alert
 
 
+def test_each_cause_of_a_failing_listener_has_its_own_remedy(every_metric, tmp_path):
+    causes = {labels["cause"] for _, labels, _ in every_metric.samples if "cause" in labels}
+    output = play(tmp_path, 60, {
+        "interval": "1m",
+        "input_series": [
+            {"series": written(f"{PREFIX}listener_failing", {"listener": "public", "cause": cause}),
+             "values": "1x5"} for cause in causes],
+        "alert_rule_test": [
+            {"alertname": "VaultRedirectorListenerFailing", "eval_time": "5m", "exp_alerts": []}]})
+    assert len(set(re.findall(r'runbook="(\w[^"]+\.)"', output))) == len(causes) > 0, output
+
+
 def test_absence_is_per_job_and_ignores_other_targets(tmp_path):
     start, stays, leaves = f"{PREFIX}start_time_seconds", "1x20", "1x4 stale"
     values = {
@@ -353,8 +375,10 @@ def test_absence_is_per_job_and_ignores_other_targets(tmp_path):
 
 
 def test_each_alert_has_a_case():
-    rules = re.findall(
-        r"alert: VaultRedirector(\w+)\n.*?severity: (\w+)", ALERTS.read_text(), re.DOTALL)
+    rules = [
+        (name, severity) for name, line in re.findall(
+            r"alert: VaultRedirector(\w+)\n.*?severity: ([^\n]+)", ALERTS.read_text(), re.DOTALL)
+        for severity in re.findall("warning|critical", line)]
     fired = {alert for _, expected in CASES.values()
              for firing in expected.values() for alert in firing.split(", ") if alert}
     assert {" ".join(rule) for rule in rules} == fired

@@ -236,7 +236,7 @@ DRAIN = "curl -fsS -X POST http://127.0.0.1:9090/drain"
 # What causes the trouble of an entry. The commands of the other entries run while all is well.
 CAUSES = {
     # With one node only: the status page names a single sealed node, but counts several.
-    "Look first":
+    "Read the status":
         restart_with("OPTIONS=--vault-addr https://vault-a.example.com:8200") + f"; {SEAL}",
     "VaultRedirectorNoActiveNode": SEAL,
     "VaultRedirectorDiscoveryStale":

@@ -173,6 +173,7 @@ def test_the_handbook_s_commands_install_the_tarball(system, repacked, certifica
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Tarball")))
     start(system, certificates, HOOK.replace("/usr/", "/usr/local/"))
     assert fetch(system, certificates.client_context())[0].status == 307
+    assert "active_node" in system.run("vault-redirector-diagnose", check=False)
 
 
 def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):

@@ -119,6 +119,49 @@ groups:
             Set --vault-seed to a DNS name for all nodes, or a load balancer in front of them. Until
             then, step the leader down before you remove it.
 
+      # On a port without clients, a scanner alone can set the gauge. It lasts for a minute after the
+      # last connection, so `for` ignores a short scan. As on the status page, `admin` is no outage.
+      - alert: VaultRedirectorListenerFailing
+        expr: last_over_time(vault_redirector_listener_failing[5m]) == 1
+        for: 3m
+        labels:
+          severity: '{{ if eq $labels.listener "admin" }}warning{{ else }}critical{{ end }}'
+        annotations:
+          summary: >-
+            Nearly all connections to the {{ $labels.listener }} port of {{ $labels.instance }}
+            fail: {{ $labels.cause }}
+          description: >-
+            They end for the same reason before they are served. This does not fail the health
+            check, so load balancers may keep sending clients.
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorlistenerfailing
+          runbook: >-
+            {{ $cause := $labels.cause }}
+            {{- if eq $cause "unexpected_proxy_header" }}Turn the PROXY header off at the load
+            balancer, or for a client port set --proxy-protocol and --proxy-protocol-from.
+            {{- else if eq $cause "missing_proxy_header" }}Turn the PROXY header on at the load
+            balancer, in the version of --proxy-protocol, or remove that option.
+            {{- else if eq $cause "untrusted_proxy_source" }}Add the load balancer's subnets to
+            --proxy-protocol-from.
+            {{- else if eq $cause "plain_http" }}Use https:// in clients and health checks.
+            {{- else if eq $cause "unexpected_tls" }}Use http://, or set --cert-path for a client
+            port.
+            {{- else if eq $cause "certificate_rejected" }}Check the certificate's chain, names and
+            dates, and that clients trust its CA.
+            {{- else if eq $cause "client_certificate" }}Check the clients' certificates,
+            --client-ca and --client-crl.
+            {{- else if eq $cause "handshake_failed" }}Check TLS versions and ciphers; -vv logs each
+            failure.
+            {{- else if eq $cause "bad_request" }}Check that clients and the load balancer send
+            HTTP/1.1.
+            {{- else if eq $cause "address_limit" }}Raise the per-IP limits, or use --proxy-protocol
+            behind a load balancer.
+            {{- else if eq $cause "full" }}Raise --max-connections, or add redirectors.
+            {{- else if eq $cause "node_closed" }}Make --passthrough-proxy-protocol agree with
+            proxy_protocol_behavior in Vault's listener.
+            {{- else if eq $cause "node_unreachable" }}Check the active node's address, the route
+            and the firewall.
+            {{- end }}
+
       # In a real loop every 307 is followed by a 508. Anyone can provoke a 508 by sending the
       # node's name as Host, so this must not page.
       - alert: VaultRedirectorRedirectsLoop

@@ -66,13 +66,14 @@ fi
 %dir /etc/%{name}
 %config(noreplace) /etc/sysconfig/%{name}
 /usr/bin/%{name}
+/usr/bin/%{name}-diagnose
 /usr/lib/%{name}
 /usr/lib/systemd/system/%{name}.*
 /usr/share/bash-completion
 /usr/share/fish
 /usr/share/zsh
 %doc /usr/share/doc/%{name}
-%doc /usr/share/man/man8/%{name}.8.gz
+%doc /usr/share/man/man8/%{name}*.8.gz
 %license /usr/share/licenses/%{name}
 
 %changelog

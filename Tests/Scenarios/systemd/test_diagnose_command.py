@@ -1,0 +1,90 @@
+"""vault-redirector-diagnose runs the checks as the service, and leaves the service alone."""
+
+import json
+
+import pytest
+
+from harness.consul import StandInConsul, entry
+from harness.systemd import FILES, Systemd, obstacle
+from harness.tls import fetch
+
+pytestmark = [
+    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+
+SOCKETS = ("vault-redirector.socket", "vault-redirector-passthrough.socket")
+
+
+@pytest.fixture
+def systemd(binary, certificates, tmp_path):
+    """A unit with a drop-in, an environment file, a credential and two sockets."""
+    with Systemd(tmp_path, binary, certificates) as systemd:
+        (systemd.files.parent / "default").mkdir()
+        (systemd.files.parent / "default/vault-redirector").write_text(
+            "OPTIONS=-c /etc/vault-redirector/chain.pem -S 127.0.0.1:8500"
+            " --ticket-key-state /run/vault-redirector/ticket-keys\n")
+        # Credentials need this, and systemd does it itself only outside a container.
+        systemd.run("mount", "--make-rshared", "/run")
+        for socket in SOCKETS:
+            systemd.install(socket)
+        systemd.add((FILES / "socket.conf").read_text())
+        systemd.add(
+            "[Service]\nLoadCredential=key:/etc/%N/key.pem\n"
+            "Environment=VAULT_REDIRECTOR_KEY_PATH=%d/key\n")
+        consul = StandInConsul()
+        consul.port = 8500  # The unit's.
+        with consul:
+            consul.set([entry("localhost", address="127.0.0.1", port=8200)])
+            yield systemd
+
+
+def diagnose(systemd, flag=""):
+    """The output and the exit code."""
+    output = systemd.run("sh", "-c", f"vault-redirector-diagnose {flag}; echo $?")
+    text, _, code = output.rstrip().rpartition("\n")
+    assert "diagnose" not in systemd.run("ls", "/run", "/run/systemd/system")
+    assert "diagnose" not in systemd.run("systemctl", "list-units", "--all")
+    return text, int(code)
+
+
+@pytest.mark.parametrize("preserve", ["restart", "no"])
+def test_running_service_is_undisturbed(systemd, certificates, preserve):
+    def state():
+        return systemd.show("MainPID", "ActiveState", "NeedDaemonReload"), systemd.run(
+            "stat", "--format=%n %F %u %i", "/run/vault-redirector",
+            "/run/vault-redirector/ticket-keys", "/var/lib/vault-redirector/")
+
+    systemd.add(f"[Service]\nRuntimeDirectoryPreserve={preserve}\n")
+    systemd.run("systemctl", "start", *SOCKETS)
+    systemd.systemctl("start")
+    assert fetch(systemd, certificates.client_context())[0].status == 307
+    before = state()
+    text, code = diagnose(systemd, "--json")
+    checks = {check["check"]: check["status"] for check in json.loads(text)["checks"]}
+    assert checks["certificate"] == checks["active_node"] == "ok", text
+    assert "--ticket-key-state" not in text
+    assert (checks["passthrough"], code) == ("fail", 69)  # The node is down.
+    assert state() == before
+    assert fetch(systemd, certificates.client_context())[0].status == 307
+
+
+def test_stopped_or_failed_service_is_diagnosed_and_not_started(systemd):
+    # Root could read this file, but the sandbox hides it.
+    systemd.run("install", "-m", "644", "/etc/vault-redirector/key.pem", "/tmp/key.pem")
+    systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_KEY_PATH=/tmp/key.pem\n")
+    text, code = diagnose(systemd)
+    assert code == 69 and "/tmp/key.pem" in text and "No such file" in text, text
+    assert systemd.show("ActiveState") == ["inactive"]
+    assert systemd.run("systemctl", "is-active", *SOCKETS, check=False).split() == 2 * ["inactive"]
+
+    systemd.add("[Service]\nExecStart=\nExecStart=/usr/local/bin/vault-redirector \\\n  --holt\n")
+    systemd.systemctl("start", check=False)
+    text, code = diagnose(systemd)
+    assert code == 64 and "--holt" in text, text
+    assert systemd.show("ActiveState") == ["failed"]
+
+    systemd.add("[Service]\nEnvironmentFile=/etc/missing\n")
+    text, code = diagnose(systemd)
+    assert code == 71 and "could not run" in text, text
+
+    systemd.add("[Service]\nExecStart=\nExecStart=/usr/bin/env vault-redirector\n")
+    assert diagnose(systemd)[1] == 78
