@@ -22,14 +22,18 @@ listen nodes
 
 
 class RoundRobin:
-    """Takes connections on `port` at once, and until the end of its `with` block."""
+    """Takes connections on `port` at once, and until the end of its `with` block.
 
-    def __init__(self, scratch, ports: list[int]):
+    With an `http_request` rule, such as `deny`, it proxies plain HTTP instead of TCP.
+    """
+
+    def __init__(self, scratch, ports: list[int], http_request: str = ""):
         with socket.create_server(("127.0.0.1", 0)) as listener:
             self.port = listener.getsockname()[1]
             path = scratch / f"haproxy-{self.port}.cfg"
             path.write_text(
                 CONFIGURATION.format(listener=listener.fileno())
+                + (f"  mode http\n  http-request {http_request}\n" if http_request else "")
                 + "".join(f"  server n{port} 127.0.0.1:{port}\n" for port in ports))
             self._process = subprocess.Popen(
                 ["haproxy", "-db", "-f", path], pass_fds=[listener.fileno()])
