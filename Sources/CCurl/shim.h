@@ -14,7 +14,7 @@
 
 #pragma clang assume_nonnull begin
 
-/// The type of both data callbacks: returns how many of the `one * count` bytes it has taken.
+/// The type of both data callbacks: returns how many of the `one * count` bytes it has consumed.
 typedef size_t (*ccurl_data_callback)(char *bytes, size_t one, size_t count,
                                       void *_Nullable context);
 
@@ -79,8 +79,8 @@ static inline CURLcode ccurl_allow_http_only(CURL *handle) {
 #pragma clang diagnostic pop
 }
 
-/// Has the system's CAs read for each handshake. Since version 7.87 libcurl would keep old ones for
-/// a day.
+/// Makes libcurl reload the system's CAs for each handshake. Since version 7.87 it would cache them
+/// for a day.
 static inline void ccurl_reread_authorities(CURL *handle) {
 #if LIBCURL_VERSION_NUM >= 0x075700
   curl_easy_setopt(handle, CURLOPT_CA_CACHE_TIMEOUT, 0L);

@@ -75,9 +75,9 @@ int getaddrinfo(const char *restrict name, const char *restrict service,
                 const struct addrinfo *restrict hints, struct addrinfo **restrict list) {
   int (*original)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
   *(void **)&original = dlsym(RTLD_NEXT, "getaddrinfo");
-  // Reads a changed resolv.conf, which glibc no longer does for a thread with options of its own.
-  // It would take the options of an earlier call for the program's defaults. After a failure, the
-  // resolver's state cannot be used.
+  // Reloads a changed resolv.conf, which glibc no longer does for a thread with options of its own.
+  // They are cleared first, or res_init would keep them as the program's defaults. After a failure,
+  // the resolver's state cannot be used.
   _res.options = 0;
   if (res_init() != 0) return EAI_SYSTEM;
   _res.options |= RES_IGNTC | RES_USE_EDNS0;

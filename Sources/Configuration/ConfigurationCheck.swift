@@ -65,7 +65,7 @@ struct ConfigurationCheck {
     }
     // Only a person waits for the network. `ExecStartPre=` must not.
     guard errors.isEmpty, isatty(STDOUT_FILENO) == 1 else { return }
-    let table = NodeTable.ask(
+    let table = NodeTable.discover(
       configuration.discovery, log: .silent, timeLimit: Self.discoveryTimeout)
     if table.target == nil {
       warnings.append("no active node: \(table.reason ?? ""); see --print-target")

@@ -42,7 +42,7 @@ extension ConsulSettings {
       switch access.token {
       case .none: "none"
       case .text: "from CONSUL_HTTP_TOKEN"
-      case .file(let path): "from \(redactedPath(path))"
+      case .file(let path): "from \(redacted(path))"
       }
     let scopes = [
       ("datacenter", access.datacenter), ("namespace", access.namespace),

@@ -41,7 +41,7 @@ struct Options: ParsableCommand {
       -S, --https             Redirect to https
       -I, --ip                Redirect to the node's IP address, not its name
       --service <name>        Vault's service in Consul (default: vault)
-      --vault-seed <url>      Ask these nodes for the leader instead of Consul
+      --vault-seed <url>      Query these nodes for the leader, not Consul
       --vault-addr <url>      Probe these nodes instead of querying Consul
       --vault-cacert <file>   CA certificates of the nodes
       --admin <address:port>  Serve a status page and /metrics

@@ -54,7 +54,7 @@ struct Requirement {
         isMet: !tls.certPath.isEmpty, otherwise: "without --cert-path",
         warns: [
           "--tls-policy", "--tls-min", "--tls-ciphers", "--tls-ciphersuites", "--tls-groups",
-          "--cert-watch", "--ticket-key-file", "--ticket-key-state",
+          "--cert-watch", "--ticket-key-file", "--ticket-key-state", "--allow-downgrade",
         ], refuses: ["--client-ca"]),
       Requirement(
         isMet: tls.ticketKeyFile == nil, otherwise: "with --ticket-key-file",
@@ -75,6 +75,9 @@ struct Requirement {
           || sockets.contains { $0.name == "passthrough" },
         otherwise: "without --passthrough-listen",
         warns: ["--passthrough-proxy-protocol", "--passthrough-idle-timeout"]),
+      Requirement(
+        isMet: options.failover.effectiveHold.value > .zero, otherwise: "with --hold 0",
+        warns: ["--hold-max"]),
       Requirement(
         isMet: options.logging.accessLog.value, otherwise: "without --access-log",
         warns: ["--log-path"]),

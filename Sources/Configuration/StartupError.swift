@@ -65,7 +65,7 @@ extension StartupError {
       switch error {
       case .invalid(let flag, _): (.usage, flag)
       case .unreadable(let flag, _, _): (.noInput, flag)
-      case .unfit(let flag, _, _): (.configuration, flag)
+      case .invalidContent(let flag, _, _): (.configuration, flag)
       case .credentials(let flag, let error):
         (error.isFileUnreadable ? .noInput : .configuration, flag)
       }

@@ -16,7 +16,7 @@ extension DaemonConfiguration {
     var texts: (commandLine: [String], environment: [String], files: [String]) = ([], [], [])
     var lastFile = ""
     for setting in settings.all {
-      let value = setting.isOff ? "false" : setting.value.map(quoted)
+      let value = setting.isOff ? "false" : setting.value.map(shellQuoted)
       let flag = setting.flag == FlagSpec.consulAddress.name ? nil : setting.flag
       let text = [flag, value].compactMap(\.self).joined(separator: "=")
       switch setting.origin {
@@ -62,13 +62,13 @@ extension DaemonConfiguration {
     return names.compactMap(\.self).sorted().compactMap { name in
       let isHidden =
         ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"].contains(name) || name.hasSuffix("_BYTES")
-      return environment[name].map { "\(name)=\(isHidden ? "***" : quoted($0))" }
+      return environment[name].map { "\(name)=\(isHidden ? "***" : shellQuoted($0))" }
     }
   }
 }
 
 /// Quotes a value with spaces, and masks one that may be a misplaced key.
-private func quoted(_ value: String) -> String {
+private func shellQuoted(_ value: String) -> String {
   if looksLikeKey(value) { return "***" }
   guard value.contains(where: { $0.isWhitespace || $0 == "\"" || $0 == "'" }) else { return value }
   let quote = value.contains("'") ? "\"" : "'"

@@ -24,5 +24,5 @@ func discoverOnce(_ configuration: DaemonConfiguration) -> NodeTable {
   }
   // Many nodes need many descriptors. If this fails, the table names the nodes that were not probed.
   try? FileDescriptor.raiseLimit()
-  return NodeTable.ask(discovery, log: .silent)
+  return NodeTable.discover(discovery, log: .silent)
 }

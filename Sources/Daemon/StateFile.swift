@@ -27,15 +27,14 @@ final class StateFile: Sendable {
     do {
       let file = try FileContents(path: path, bytesMax: SavedState.bytesMax)
       return try SavedState(json: Array(file.text.utf8), options: empty.options)
-    } catch FileContents.Failure.unreadable(let code) {
-      if code == ENOENT { return empty }
-      reason = SystemError.text(of: code)
+    } catch FileContents.Failure.unreadable(ENOENT) {
+      return empty
     } catch {
-      reason = (error as? SavedState.Invalid)?.reason ?? "it is too large, or not a regular file"
+      reason = (error as? SavedState.Invalid)?.reason ?? "it \(error)"
     }
     log.warning(
       .stateFileIgnored, "cannot use --state-file; starting without the saved state",
-      metadata: ["path": "\(redactedPath(path))", "reason": "\(reason)"])
+      metadata: ["path": "\(redacted(path))", "reason": "\(reason)"])
     return empty
   }
 
@@ -70,7 +69,7 @@ final class StateFile: Sendable {
       if !exchange(&hasFailed, with: failure != nil), let failure {
         log.warning(
           .stateFileFailed, "cannot write --state-file; a restart will forget the target",
-          metadata: ["path": "\(redactedPath(path))", "reason": "\(failure)"])
+          metadata: ["path": "\(redacted(path))", "reason": "\(failure)"])
       }
     }
   }

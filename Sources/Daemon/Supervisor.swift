@@ -277,7 +277,7 @@ final class Supervisor {
   private var traffic: Traffic {
     var traffic = Traffic()
     for server in servers { server.report(into: &traffic) }
-    traffic.lostLines = logWriter.droppedLines
+    traffic.droppedLogLines = logWriter.droppedLines
     return traffic
   }
 

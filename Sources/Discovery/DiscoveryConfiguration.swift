@@ -44,7 +44,8 @@ package struct DiscoveryConfiguration: Sendable {
     case .nodes(let urls): StaticSource(settings: urls)
     case .seeds(let urls, let https):
       SeedSource(
-        urls, requiresHTTPS: https, leaders: saved.leaders.compactMap(RedirectTarget.init), now: now
+        urls, requiresHTTPS: https, leaders: saved.leaders.compactMap { URLParts($0).origin },
+        now: now
       )
     }
   }
@@ -68,11 +69,11 @@ package struct DiscoveryConfiguration: Sendable {
 
   /// The most descriptors that discovery has open at once, with all nodes probed in parallel. They
   /// are reserved, so that discovery still works when clients use all others. Nodes beyond
-  /// `reckonedNodes` compete with clients for descriptors.
+  /// `assumedNodes` compete with clients for descriptors.
   package var descriptorsMax: Int {
     switch source {
     case .consul(let source):
-      let hosts = 1 + (source.verification == nil ? 0 : Self.reckonedNodes)
+      let hosts = 1 + (source.verification == nil ? 0 : Self.assumedNodes)
       let lookups =
         findsRoutes || hosts > 1 ? Resolver.threadsMax : source.access.endpoints.count + 1
       return Self.ownDescriptors + Self.descriptorsOfANode * hosts + Self.descriptorsOfALookup
@@ -84,7 +85,7 @@ package struct DiscoveryConfiguration: Sendable {
 
   private static func descriptors(for urls: NodeURLs, learned: Int) -> Int {
     let names = urls.addresses.count { !$0.target.isNumeric }
-    let nodes = urls.addresses.count - names + (names == 0 ? 0 : max(names, reckonedNodes))
+    let nodes = urls.addresses.count - names + (names == 0 ? 0 : max(names, assumedNodes))
     return ownDescriptors + descriptorsOfANode * (nodes + learned)
       + descriptorsOfALookup * min(names + learned, Resolver.threadsMax)
   }
@@ -97,7 +98,7 @@ package struct DiscoveryConfiguration: Sendable {
   private static let descriptorsOfALookup = 3
   /// The nodes, in a catalog or behind a name, that descriptors are reserved for. A cluster
   /// usually has five.
-  private static let reckonedNodes = 16
+  private static let assumedNodes = 16
 
   /// Warnings about TLS towards Consul and the nodes.
   package var warnings: [String] {
@@ -137,7 +138,7 @@ package enum DiscoveryError: Error, Equatable, Sendable {
   /// A file that an option names cannot be read.
   case unreadable(option: String, path: String, reason: String)
   /// A file that an option names has the wrong content.
-  case unfit(option: String, path: String, reason: String)
+  case invalidContent(option: String, path: String, reason: String)
   /// A client certificate or its key cannot be read or used. `options` names the file that the
   /// error is about, or both.
   case credentials(options: String, TLSError)
@@ -145,7 +146,8 @@ package enum DiscoveryError: Error, Equatable, Sendable {
   /// The options or variables that the error is about.
   var options: [String] {
     switch self {
-    case .invalid(let option, _), .unreadable(let option, _, _), .unfit(let option, _, _): [option]
+    case .invalid(let option, _), .unreadable(let option, _, _), .invalidContent(let option, _, _):
+      [option]
     case .credentials(let options, _): options.split(separator: ",").map(trimmed)
     }
   }
@@ -155,8 +157,8 @@ package enum DiscoveryError: Error, Equatable, Sendable {
     switch self {
     case .invalid(let option, let reason): "\(option): \(reason)"
     case .unreadable(let option, let path, let reason):
-      "\(option): cannot read \(redactedPath(path)): \(reason)"
-    case .unfit(let option, let path, let reason): "\(option): \(path): \(reason)"
+      "\(option): \(redacted(path)): \(reason)"
+    case .invalidContent(let option, let path, let reason): "\(option): \(path): \(reason)"
     case .credentials(let options, let error): "\(options): \(error)"
     }
   }

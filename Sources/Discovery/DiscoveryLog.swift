@@ -1,9 +1,9 @@
 import Sys
 import Telemetry
 
-/// Discovery's log, limited because nodes can change as often as they like. Infos, warnings and
-/// changes of the target each have a limiter, so that one kind cannot hide another. A line after a
-/// gap has the number of suppressed ones in `left_out`.
+/// Discovery's log, rate-limited because nodes can flap. Infos, warnings and changes of the target
+/// each have a limiter, so that one kind cannot hide another. A line after a gap has the number of
+/// suppressed ones in `left_out`.
 final class DiscoveryLog {
   /// Enough for a start and several failovers of the largest cluster. After that: one a second.
   static let burst = 200
@@ -49,7 +49,7 @@ final class DiscoveryLog {
     lastChange = isWritten ? nil : (event, message, metadata)
   }
 
-  /// Logs the first target. That is no warning, but it is written at every level.
+  /// Logs the first target as info, whatever the log level.
   func firstTarget(_ event: Event, _ message: Log.Message, metadata: Log.Metadata) {
     var log = log
     log.logLevel = .info

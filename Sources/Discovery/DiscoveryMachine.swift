@@ -53,7 +53,7 @@ final class DiscoveryMachine {
         followsLeaders: configuration.initialStatus.source == .seed)
     }
     affinity = ClusterAffinity(pinned: probes?.clusterID, current: saved.cluster)
-    vote = LeaderVote(disowned: Set(saved.disowned.compactMap(RedirectTarget.init)))
+    vote = LeaderVote(disowned: Set(saved.disowned.compactMap { URLParts($0).origin }))
     publisher = Publisher(configuration.initialStatus, cell: cell, context)
     if (probes?.clusterID?.lowercased()).map({ $0 == saved.cluster?.id }) ?? true {
       savedTarget = saved.target?.restored(now: now, staleLimit: configuration.staleLimit)
@@ -357,7 +357,7 @@ final class DiscoveryMachine {
     var warnings: [DiscoveryWarning] =
       affinity.others.isEmpty ? [] : [.otherClusters(affinity.others)]
     let (selection, target) = (decision.selection, decision.target?.target)
-    // In a failover, the old leader's last response is out of date until it has been asked again.
+    // In a failover, the old leader's last response is out of date until it has been queried again.
     let isSettled = !selection.nodes.contains(where: \.awaitsLeader)
     let others = (isSettled ? selection.candidates.distinct : []).filter { $0.target != target }
     let names = (decision.disowned + (selection.candidates.distinct.count > 1 ? others : [])).map(

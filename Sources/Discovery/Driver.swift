@@ -1,6 +1,6 @@
 import Sys
 
-/// Does the I/O of a `DiscoveryMachine`, for the daemon and for the commands that ask once.
+/// Does the I/O of a `DiscoveryMachine`, for the daemon and for the one-shot commands.
 ///
 /// Confined to one thread, except for `loop.waker`.
 struct Driver {

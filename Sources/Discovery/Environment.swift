@@ -4,7 +4,6 @@ import Sys
 package struct Environment: Sendable {
   private let variables: [String: String]
 
-  /// - Parameter variables: values by name.
   package init(_ variables: [String: String]) {
     self.variables = variables
   }
@@ -57,7 +56,7 @@ package struct Environment: Sendable {
     case "0", "f", "F", "FALSE", "false", "False": return false
     case .some(let value):
       throw .invalid(
-        option: name, reason: "\"\(sanitized(value))\" is neither true nor false; write 1 or 0")
+        option: name, reason: "\(quoted(value)) is neither true nor false; write 1 or 0")
     }
   }
 }
@@ -74,22 +73,14 @@ package func leftoverSyntax(in value: String) -> String? {
   return hasComment ? "the # comment is part of the value: move it to its own line" : nil
 }
 
-/// Reads a small text file that an option names, whole.
-///
-/// - Throws: `.unreadable` with the system's error text, or `.unfit` for a file of more than 1 MiB,
-///   which is also systemd's limit for credentials.
+/// Reads a text file of at most 1 MiB, which is also systemd's limit for credentials.
 func readFile(_ path: String, option: String) throws(DiscoveryError) -> String {
-  let bytesMax = 1 << 20
   do {
-    return try FileContents(path: path, bytesMax: bytesMax).text
+    return try FileContents(path: path, bytesMax: 1 << 20).text
   } catch {
-    switch error {
-    case .unreadable(let code):
-      throw .unreadable(option: option, path: path, reason: FileContents.reason(unreadable: code))
-    case .notRegular(let kind):
-      throw .unreadable(option: option, path: path, reason: "it is \(kind), not a regular file")
-    case .tooLarge:
-      throw .unfit(option: option, path: path, reason: "larger than \(bytesMax) bytes")
+    if case .tooLarge = error {
+      throw .invalidContent(option: option, path: path, reason: "\(error)")
     }
+    throw .unreadable(option: option, path: path, reason: "\(error)")
   }
 }

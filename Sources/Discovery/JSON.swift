@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Sys
 
 /// Why a server's body could not be decoded.
 enum JSONError: Error {

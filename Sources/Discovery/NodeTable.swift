@@ -99,7 +99,7 @@ extension NodeTable: Encodable {
 
 extension NodeTable {
   /// Runs discovery until everything has responded or failed once, or `timeLimit` is over.
-  package static func ask(
+  package static func discover(
     _ configuration: DiscoveryConfiguration, log: Log, timeLimit: Duration = .seconds(15),
     time: TimeSource = .system
   ) -> NodeTable {
@@ -138,7 +138,7 @@ extension NodeTable.Row {
     verdict =
       switch (view.node?.health, view.rejection) {
       case (.active, _) where isChosen, (.overdue, _) where isChosen:
-        "chosen: it says that it is active"
+        "chosen: it reports itself active"
       case (.probesOff, _) where isChosen: "chosen: the newest registration of all candidates"
       case _ where isChosen: "chosen: it was active before"
       case (_, let rejection?): "no: \(rejection.text)"

@@ -129,7 +129,7 @@ final class Publisher {
   func probed(_ old: ProbedNode, _ new: HealthState, now: MonotonicTime) {
     // The text of a failure may have another number in it each time.
     let (from, to) = (old.result.state.reported, new.reported)
-    // A quota refills all the time, so only its first refusal is news.
+    // A quota refills all the time, so only its first rejection is news.
     guard from != to, now >= old.throttledUntil || (from != .rateLimited && to != .rateLimited)
     else { return }
     let node: Log.Metadata = [
@@ -138,9 +138,9 @@ final class Publisher {
     log.info(
       .nodeStateChanged, "vault node changed state",
       metadata: node.merging(["from": "\(from.rawValue)", "to": "\(new.text)"]) { $1 })
-    guard new.isTurnedAway, old.member.target == published?.target else { return }
+    guard new.isProbeRejected, old.member.target == published?.target else { return }
     log.warning(
-      .discoveryWarning, "the active node turns probes away; keeping it for --stale-limit",
+      .discoveryWarning, "the active node rejects probes; keeping it for --stale-limit",
       metadata: node.merging(["reason": "\(new.text)"]) { $1 })
   }
 
@@ -296,7 +296,7 @@ final class Publisher {
   private var nodeError: String? {
     if let published {
       let state = views.first { $0.node?.node == published }?.node?.state
-      return state.flatMap { $0.isTurnedAway ? "\(published.name) is \($0.text)" : nil }
+      return state.flatMap { $0.isProbeRejected ? "\(published.name) is \($0.text)" : nil }
     }
     let rejections = views.compactMap { $0.node == nil ? nil : $0.rejection }
     return decision.list?.hint

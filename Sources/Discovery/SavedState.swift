@@ -73,7 +73,7 @@ extension SavedState.Target {
   /// Nil if it is not valid, is from the future, or is older than `staleLimit`.
   func restored(now: Moment, staleLimit: Duration) -> (member: Member, confirmed: Moment)? {
     let years = Int64(50 * 365 * 86_400)
-    guard let target = RedirectTarget(origin: url),
+    guard let target = URLParts(url).origin,
       (now.epochSeconds - years...now.epochSeconds).contains(confirmed)
     else { return nil }
     let age = Duration.seconds(now.epochSeconds - confirmed)
@@ -81,12 +81,5 @@ extension SavedState.Target {
     var member = Member(ActiveNode(target: target, name: sanitized(name)))
     member.registeredAddress = address.flatMap { SocketAddress(numeric: $0, port: target.port) }
     return (member, Moment(monotonic: now.monotonic - age, epochSeconds: confirmed))
-  }
-}
-
-extension RedirectTarget {
-  init?(origin: String) {
-    guard let address = try? VaultAddress(origin) else { return nil }
-    self = address.target
   }
 }

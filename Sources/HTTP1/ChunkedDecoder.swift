@@ -22,19 +22,16 @@ package struct ChunkedDecoder: Sendable {
   private let limits: MessageLimits
   private var phase = Phase.size
   private var failure = RequestError.invalidChunkSize
-  /// The number of data bytes of this chunk that are still to come.
+  /// Data bytes remaining in this chunk.
   private var dataLeft: UInt64 = 0
   private var sizeDigits = 0
-  /// The number of bytes read so far of this size line, or of the trailer section.
+  /// Bytes read so far of this size line, or of the trailer section.
   private var lineBytes = 0
 
-  /// Creates a decoder for one body.
   package init(limits: MessageLimits = MessageLimits()) {
     self.limits = limits
   }
 
-  /// Reads the next bytes of the body.
-  ///
   /// - Parameter bytes: the bytes that follow those of the last call. Do not call this again after
   ///   `finished`.
   package mutating func decode(_ bytes: Span<UInt8>) -> ChunkedResult {
@@ -167,7 +164,6 @@ package struct ChunkedDecoder: Sendable {
   }
 }
 
-/// The result of decoding some bytes of a chunked body.
 package enum ChunkedResult: Equatable, Sendable {
   /// The body continues. All bytes were read, and `dataBytes` of them were data.
   case needsMore(dataBytes: Int)

@@ -18,27 +18,22 @@ struct FieldSection {
   /// The offsets of the value of Host; nil if there is no such field.
   private(set) var host: Range<Int>?
   private(set) var framing = FramingFields()
-  /// The Connection field contains `close`.
-  private(set) var asksClose = false
-  /// The Connection field contains `keep-alive`.
-  private(set) var asksKeepAlive = false
-  /// The Expect field is `100-continue`.
+  private(set) var hasConnectionClose = false
+  private(set) var hasConnectionKeepAlive = false
   private(set) var expectsContinue = false
-  /// The Upgrade field is `websocket`.
-  private(set) var asksWebSocket = false
+  private(set) var upgradesToWebSocket = false
 
   init(fieldsMax: Int) {
     fieldsLeft = fieldsMax
   }
 
-  /// True if the whole section has been read, with its empty line.
   var isDone: Bool { phase == .done }
 
   /// Reads from `position` to the end of the section or of `bytes`, and moves `position` to the
   /// first byte that it has not read.
   mutating func read(_ bytes: Span<UInt8>, _ position: inout Int) throws(RequestError) {
     while position < bytes.count, phase != .done {
-      // A whole line takes one round.
+      // A complete line takes one iteration.
       if phase == .lineStart { try readLineStart(bytes, &position) }
       if phase == .name { try readName(bytes, &position) }
       if phase == .value { try readValue(bytes, &position) }
@@ -52,7 +47,7 @@ struct FieldSection {
   ) throws(RequestError) {
     guard bytes[position] == UInt8(ascii: "\n") else { throw .bareCarriageReturn }
     if phase == .lineFeed {
-      try takeField(bytes, name: nameStart..<colon, value: (colon &+ 1)..<(position &- 1))
+      try handleField(bytes, name: nameStart..<colon, value: (colon &+ 1)..<(position &- 1))
     }
     position &+= 1
     phase = phase == .lineFeed ? .lineStart : .done
@@ -106,7 +101,7 @@ struct FieldSection {
 
   /// Keeps the value of a field that matters. The names of these fields all have different lengths,
   /// so the length alone excludes almost every other field.
-  private mutating func takeField(
+  private mutating func handleField(
     _ bytes: Span<UInt8>, name: Range<Int>, value: Range<Int>
   ) throws(RequestError) {
     switch name.count {
@@ -120,9 +115,9 @@ struct FieldSection {
       guard bytes.matchesIgnoringCase(value, "100-continue") else { throw .unknownExpectation }
       expectsContinue = true
     case 7 where bytes.matchesIgnoringCase(name, "upgrade"):
-      asksWebSocket = bytes.matchesIgnoringCase(bytes.trimmingWhitespace(value), "websocket")
+      upgradesToWebSocket = bytes.matchesIgnoringCase(bytes.trimmingWhitespace(value), "websocket")
     case 10 where bytes.matchesIgnoringCase(name, "connection"):
-      takeConnectionOptions(bytes, value)
+      handleConnectionOptions(bytes, value)
     case 14 where bytes.matchesIgnoringCase(name, "content-length"):
       try framing.addContentLength(bytes, bytes.trimmingWhitespace(value))
     case 17 where bytes.matchesIgnoringCase(name, "transfer-encoding"):
@@ -132,13 +127,13 @@ struct FieldSection {
     }
   }
 
-  /// Reads `close` and `keep-alive`. Other options name fields that are valid only up to this
-  /// server, which ignores them (RFC 9110 §7.6.1).
-  private mutating func takeConnectionOptions(_ bytes: Span<UInt8>, _ value: Range<Int>) {
+  /// Reads `close` and `keep-alive`. Other options name hop-by-hop fields, which this server
+  /// ignores (RFC 9110 §7.6.1).
+  private mutating func handleConnectionOptions(_ bytes: Span<UInt8>, _ value: Range<Int>) {
     var rest: Range<Int>? = value
     while let option = bytes.nextListElement(&rest) {
-      if bytes.matchesIgnoringCase(option, "close") { asksClose = true }
-      if bytes.matchesIgnoringCase(option, "keep-alive") { asksKeepAlive = true }
+      if bytes.matchesIgnoringCase(option, "close") { hasConnectionClose = true }
+      if bytes.matchesIgnoringCase(option, "keep-alive") { hasConnectionKeepAlive = true }
     }
   }
 }
@@ -193,11 +188,10 @@ struct FramingFields {
     }
   }
 
-  /// The framing of the body. Call this when all fields have been read.
+  /// Call this after all fields have been read.
   func framing(version: HTTPVersion) throws(RequestError) -> BodyFraming {
     if hasTransferEncoding {
-      // HTTP/1.0 has no chunks, so something between client and server has changed this request
-      // (RFC 9112 §6.1).
+      // HTTP/1.0 has no chunks, so an intermediary has changed this request (RFC 9112 §6.1).
       guard version == .http11 else { throw .invalidTransferEncoding }
       return .chunked
     }

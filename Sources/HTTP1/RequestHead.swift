@@ -1,17 +1,13 @@
 /// A valid request head. It consists of offsets into the bytes from which it was parsed, and
 /// allocates nothing.
 package struct RequestHead: Equatable, Sendable {
-  /// The method; for `other`, `methodRange` tells its name.
+  /// For `other`, the name is at `methodRange`.
   package var method: Method
-  /// The offsets of the method's name.
   package var methodRange: Range<Int>
-  /// The part of the target that goes into `Location`.
   package var target: RequestTarget
-  /// The version that the client speaks.
   package var version: HTTPVersion
   /// True if the client wants the connection to stay open after the response (RFC 9112 §9.3).
   package var keepsAlive: Bool
-  /// How the end of the body is found.
   package var framing: BodyFraming
   /// True if the client has sent `Expect: 100-continue` and waits for a response before it sends the
   /// body (RFC 9110 §10.1.1).
@@ -127,10 +123,8 @@ package enum HTTPVersion: UInt8, Sendable {
 
 /// How the end of a request's body is found (RFC 9112 §6.3).
 package enum BodyFraming: Equatable, Sendable {
-  /// There is no body.
   case none
   /// The body has this number of bytes, at least 1.
   case length(UInt64)
-  /// The body comes in chunks (RFC 9112 §7.1).
   case chunked
 }

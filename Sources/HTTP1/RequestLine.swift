@@ -10,7 +10,6 @@ struct RequestLine {
   }
 
   private var phase = Phase.start
-  /// The offset at which the current part begins.
   private var partStart = 0
   /// The offset of the first `?` of the target; nil if there is none.
   private var query: Int?
@@ -21,7 +20,6 @@ struct RequestLine {
   private(set) var target = RequestTarget(range: 0..<0, needsSlash: false, pathEnd: 0)
   private(set) var version = HTTPVersion.http11
 
-  /// True if the whole line has been read, with its CRLF.
   var isDone: Bool { phase == .done }
 
   /// True if a byte of the line itself has been read, not only an empty line before it.

@@ -1,9 +1,8 @@
-/// Parses the heads of requests, one after the other (RFC 9112 §2 to §6). It is stricter wherever
-/// the RFC allows it.
+/// Parses successive request heads (RFC 9112 §2 to §6). Wherever the RFC allows a choice, it is
+/// strict.
 ///
-/// The parser keeps its state between calls. It therefore reads each byte a bounded number of
-/// times, and the result does not depend on how the head was split on its way. It does no I/O and
-/// allocates nothing.
+/// The parser keeps its state between calls, so it reads each byte a bounded number of times, and
+/// the result does not depend on how the head was split. It does no I/O and allocates nothing.
 package struct RequestParser: Sendable {
   private let limits: MessageLimits
   private var position = 0
@@ -11,7 +10,6 @@ package struct RequestParser: Sendable {
   private var fields: FieldSection
   private var failure: RequestError?
 
-  /// Creates a parser for the requests of one connection.
   package init(limits: MessageLimits = MessageLimits()) {
     self.limits = limits
     fields = FieldSection(fieldsMax: limits.fieldsMax)
@@ -25,8 +23,6 @@ package struct RequestParser: Sendable {
   /// one after a body (RFC 9112 §2.2).
   package var hasBegun: Bool { requestLine.hasBegun(position) }
 
-  /// Parses the bytes that are new since the last call.
-  ///
   /// - Parameter bytes: all bytes received since the beginning of the head: those of the last call,
   ///   and more. After a complete head, the next call must begin with the first byte of the next
   ///   head.
@@ -72,18 +68,18 @@ package struct RequestParser: Sendable {
       methodRange: requestLine.methodRange,
       target: requestLine.target,
       version: version,
-      keepsAlive: !fields.asksClose && (version == .http11 || fields.asksKeepAlive),
+      keepsAlive: !fields.hasConnectionClose
+        && (version == .http11 || fields.hasConnectionKeepAlive),
       framing: framing,
       // HTTP/1.0 has no expectations, and without a body the client does not wait (RFC 9110
       // §10.1.1).
       expectsContinue: fields.expectsContinue && version == .http11 && framing != .none,
-      isWebSocket: fields.asksWebSocket,
+      isWebSocket: fields.upgradesToWebSocket,
       host: fields.host,
       headBytes: position)
   }
 }
 
-/// The result of parsing the bytes received so far.
 package enum ParseResult: Equatable, Sendable {
   /// The head is valid so far, but not complete: call again with the same bytes and more.
   case incomplete
@@ -95,22 +91,17 @@ package enum ParseResult: Equatable, Sendable {
 
 /// The limits above which a request is refused. All limits of this module are defined here.
 package struct MessageLimits: Equatable, Sendable {
-  /// The maximum length of the request line in bytes, with its CRLF and an empty line before it.
-  /// Above it: 414.
+  /// Includes the CRLF and an empty line before the request line. Above it: 414.
   package var requestLineBytesMax = 16_384
-  /// The maximum length of the head in bytes, from the request line to the empty line, including
-  /// both. Above it: 431.
+  /// From the request line to the empty line, including both. Above it: 431.
   package var headBytesMax = 32_768
-  /// The maximum number of field lines in a head. Above it: 431.
+  /// Field lines in a head. Above it: 431.
   package var fieldsMax = 100
-  /// The maximum length in bytes of the line before a chunk: its size, its extensions and its CRLF.
-  /// Above it: 400.
+  /// The line before a chunk: its size, its extensions and its CRLF. Above it: 400.
   package var chunkSizeLineBytesMax = 256
-  /// The maximum length in bytes of the trailer section after the last chunk, with its empty line.
-  /// Above it: 400.
+  /// The section after the last chunk, with its empty line. Above it: 400.
   package var trailerBytesMax = 8_192
 
-  /// The default limits.
   package init() {}
 }
 
@@ -159,7 +150,6 @@ package enum RequestError: String, Error, Sendable, CaseIterable {
   case invalidChunkEnd = "invalid_chunk_end"
   case trailerTooLong = "trailer_too_long"
 
-  /// The status code of the response (RFC 9110 §15).
   package var status: Int {
     switch self {
     case .methodNotAllowed: 405

@@ -3,22 +3,19 @@
 /// Each worker owns one instance and calls it only on its own thread, so a responder may keep
 /// prepared bytes in its properties.
 package protocol Responder: AnyObject {
-  /// Responds to one request.
-  ///
   /// - Parameters:
-  ///   - head: the parsed request.
   ///   - bytes: the bytes from which `head` was parsed; its offsets refer to them.
-  ///   - output: has room for `responseBytesMax` bytes and the target's `encodedCount`.
+  ///   - output: has capacity for `responseBytesMax` bytes and the target's `encodedCount`.
   func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome
 
-  /// Responds to a request that the frontend refuses, and tells the client why.
+  /// Responds to a request that the frontend rejects, with the reason in the body.
   ///
   /// - Parameters:
   ///   - message: printable ASCII without `"` and `\`.
-  ///   - output: has room for `responseBytesMax` bytes.
+  ///   - output: has capacity for `responseBytesMax` bytes.
   func refuse(
     status: Int, message: StaticString, context: ResponseContext,
     into output: inout OutputSpan<UInt8>)
@@ -35,34 +32,29 @@ package protocol Responder: AnyObject {
 }
 
 extension Responder {
-  /// False, unless a responder says otherwise.
   package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool { false }
 
   package var minimumHold: Duration { .zero }
 
-  /// 8192 bytes, unless a responder says otherwise.
   package var responseBytesMax: Int { 8192 }
 }
 
-/// What the frontend tells a responder besides the request itself.
+/// The frontend's state that a response depends on.
 package struct ResponseContext: Sendable {
   /// True if the connection stays open after this response. If false, the response must contain
   /// `Connection: close`.
   package var keepsAlive: Bool
-  /// The HTTP version of the client.
   package var version: HTTPVersion
   /// True if the request was HEAD. The response then describes a body but does not contain it (RFC
   /// 9110 §9.3.2).
   package var isHead: Bool
-  /// The time of the response, for the `Date` field.
   package var date: HTTPDate
-  /// True if the responder may return `.hold`. The frontend then asks it again when something
-  /// changes or the hold time is over.
+  /// True if the responder may return `.hold`. The frontend then calls it again when something
+  /// changes or the hold times out.
   package var mayHold: Bool
   /// True if new connections should go to other servers, because the process stops soon.
   package var isDraining: Bool
 
-  /// Creates a context; the properties describe the values.
   package init(
     keepsAlive: Bool, version: HTTPVersion = .http11, isHead: Bool = false, date: HTTPDate,
     mayHold: Bool = false, isDraining: Bool = false
@@ -76,7 +68,6 @@ package struct ResponseContext: Sendable {
   }
 }
 
-/// What a responder did with a request.
 package enum ResponderOutcome: Equatable, Sendable {
   /// The responder has appended a complete response with this status. `locationHost` is the host in
   /// its `Location`, for the access log; empty if it has none. `unsentBytes` is the size of a body

@@ -1,15 +1,11 @@
 /// A response with a body; every response but a redirect is one.
 package struct Response: Sendable {
-  /// The status code.
   package let status: Int
-  /// The value of `Content-Type`.
   package let contentType: StaticString
   /// Additional field lines of this response, each with its CRLF.
   package let fields: StaticString
-  /// The body, without any encoding.
   package let body: [UInt8]
 
-  /// Creates a response; `fields` must contain whole lines, each with its CRLF.
   package init(
     status: Int, contentType: StaticString = "application/json", fields: StaticString = "",
     body: [UInt8]
@@ -84,7 +80,7 @@ extension OutputSpan<UInt8> {
     }
   }
 
-  /// Appends a number in decimal digits; it must not be negative.
+  /// `value` must not be negative.
   mutating func append(decimal value: Int) {
     assert(value >= 0, "a response has no negative numbers")
     var digits = InlineArray<20, UInt8>(repeating: 0)
@@ -101,12 +97,9 @@ extension OutputSpan<UInt8> {
 
   // MARK: Bytes
 
-  /// Appends all of `bytes`.
-  ///
-  /// If they do not fit, this fills the span to its last byte, and traps in debug builds. This is a
-  /// bug of the responder, which announced too small a size for its response. The frontend always
-  /// gives one byte more than announced, so it recognises an incomplete response by a full span, and
-  /// drops it.
+  /// If `bytes` do not fit, this fills the span to its last byte, and traps in debug builds: the
+  /// responder has declared too small a size for its response. The frontend always provides one
+  /// byte more than declared, so it recognises a truncated response by a full span, and drops it.
   @inline(__always)
   package mutating func append(contentsOf bytes: Span<UInt8>) {
     let free = freeCapacity
@@ -128,7 +121,6 @@ extension OutputSpan<UInt8> {
     for index in bytes.indices { append(bytes[index]) }
   }
 
-  /// Appends a string literal.
   @inline(__always)
   package mutating func append(_ literal: StaticString) {
     // A StaticString of several bytes points to constant memory of exactly this length.
@@ -137,7 +129,6 @@ extension OutputSpan<UInt8> {
     append(contentsOf: unsafe Span(_unsafeElements: bytes))
   }
 
-  /// Appends a date in the form of the `Date` field.
   @inline(__always)
   package mutating func append(_ date: HTTPDate) {
     append(contentsOf: date.bytes.span)

@@ -31,7 +31,7 @@ extension UInt8 {
   @inline(__always)
   var isLetter: Bool { (self | 0x20) &- UInt8(ascii: "a") < 26 }
 
-  /// The value of a hexadecimal digit, in upper or lower case; nil for other bytes.
+  /// Nil unless this is a hexadecimal digit, in upper or lower case.
   @inline(__always)
   var hexadecimalValue: UInt8? {
     if isDigit { return self &- UInt8(ascii: "0") }
@@ -48,8 +48,8 @@ extension UInt64 {
   @inline(__always)
   fileprivate static func eight(_ byte: UInt8) -> UInt64 { 0x0101_0101_0101_0101 &* UInt64(byte) }
 
-  /// The bytes from `first` to `last`, both ASCII. Seven bits of a byte are added to, so that the
-  /// sum carries into its eighth, and never into the next byte.
+  /// The bytes from `first` to `last`, both ASCII. Only the low seven bits of each byte enter the
+  /// addition, so a carry reaches its high bit and never the next byte.
   @inline(__always)
   private func bytes(_ first: Unicode.Scalar, _ last: Unicode.Scalar) -> UInt64 {
     let low = self & .eight(0x7F)
@@ -131,7 +131,6 @@ extension Span<UInt8> {
     return index
   }
 
-  /// `range` without the white space at its beginning and end.
   func trimmingWhitespace(_ range: Range<Int>) -> Range<Int> {
     var (lower, upper) = (range.lowerBound, range.upperBound)
     while lower < upper, self[lower].isWhitespace { lower &+= 1 }
@@ -139,7 +138,6 @@ extension Span<UInt8> {
     return lower..<upper
   }
 
-  /// True if the bytes of `range` are exactly `literal`.
   @inline(__always)
   package func matches(_ range: Range<Int>, _ literal: StaticString) -> Bool {
     guard range.count == literal.utf8CodeUnitCount else { return false }
@@ -151,19 +149,16 @@ extension Span<UInt8> {
     return true
   }
 
-  /// True if `range` begins with `literal`.
   package func hasPrefix(_ range: Range<Int>, _ literal: StaticString) -> Bool {
     matches(range.prefix(literal.utf8CodeUnitCount), literal)
   }
 
-  /// True if `range` ends with `literal`.
   @inline(__always)
   package func hasSuffix(_ range: Range<Int>, _ literal: StaticString) -> Bool {
     matches(range.suffix(literal.utf8CodeUnitCount), literal)
   }
 
-  /// True if the bytes of `range` are `literal` in upper or lower case; `literal` must be in lower
-  /// case.
+  /// `literal` must be in lower case.
   func matchesIgnoringCase(_ range: Range<Int>, _ literal: StaticString) -> Bool {
     guard range.count == literal.utf8CodeUnitCount else { return false }
     for index in 0..<range.count {

@@ -27,11 +27,11 @@ extension ProxyHeaderParser {
     guard end <= Self.headerBytesMax else { throw .tooLong }
 
     guard !isLocal, let addressBytes else {
-      return whole(bytes, end, ProxyHeader(version: .v2, command: .local))
+      return result(bytes, end, ProxyHeader(version: .v2, command: .local))
     }
     guard end - fixedBytes >= addressBytes else { throw .shortAddresses }
     guard addressBytes > 0, bytes.count >= end else {
-      return whole(bytes, end, ProxyHeader(version: .v2, command: .unknown))
+      return result(bytes, end, ProxyHeader(version: .v2, command: .unknown))
     }
     var header = addresses(bytes)
     header.vpcEndpointID = try readTLVs(
@@ -40,7 +40,7 @@ extension ProxyHeaderParser {
   }
 
   /// Returns `header` if all its bytes have arrived.
-  private func whole(_ bytes: Span<UInt8>, _ end: Int, _ header: ProxyHeader) -> ProxyParseResult {
+  private func result(_ bytes: Span<UInt8>, _ end: Int, _ header: ProxyHeader) -> ProxyParseResult {
     bytes.count >= end ? .complete(header, consumed: end) : .incomplete(needs: end)
   }
 
@@ -133,12 +133,11 @@ extension ProxyHeaderParser {
 }
 
 extension Span<UInt8> {
-  /// The big-endian number in the bytes of `range`, which has at most 8.
+  /// `range` has at most 8 bytes.
   func bigEndian(_ range: Range<Int>) -> UInt64 {
     range.reduce(0) { $0 << 8 | UInt64(self[$1]) }
   }
 
-  /// The big-endian number in the 2 bytes at `offset`.
   func bigEndian16(at offset: Int) -> UInt16 {
     UInt16(self[offset]) << 8 | UInt16(self[offset + 1])
   }

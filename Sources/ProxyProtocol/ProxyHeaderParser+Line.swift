@@ -1,8 +1,8 @@
 import Sys
 
-/// The minimum length in bytes of a version 1 line: `PROXY UNKNOWN` with CRLF.
+/// `PROXY UNKNOWN` with CRLF.
 let lineBytesMin = 15
-/// The maximum length in bytes of a version 1 line, with its CRLF (§2.1).
+/// The limit for a version 1 line, with its CRLF (§2.1).
 let lineBytesMax = 107
 
 extension ProxyHeaderParser {
@@ -97,8 +97,8 @@ extension ProxyHeaderParser {
     return rest.lowerBound..<end
   }
 
-  /// Parses an address. inet_pton does this in the end; it accepts no leading zeros in IPv4
-  /// addresses, and no IPv6 groups of more than four digits.
+  /// inet_pton(3) does the parsing; it accepts no leading zeros in IPv4 addresses, and no IPv6
+  /// groups of more than four digits.
   private func address(
     _ bytes: Span<UInt8>, _ range: Range<Int>, _ family: SocketAddress.Family, port: UInt16
   ) throws(ProxyHeaderError) -> SocketAddress {

@@ -4,21 +4,19 @@ package import Sys
 /// all bytes of the connection again when there are more.
 package struct ProxyHeaderParser: Sendable {
   /// The maximum size in bytes of a version 2 header. The format allows 65,551 bytes; this limit
-  /// has room for a client certificate.
+  /// fits a client certificate.
   package static let headerBytesMax = 4096
 
   private let acceptsV1: Bool
   private let acceptsV2: Bool
 
-  /// Creates a parser; nil if `mode` is `off`, because there is nothing to parse.
+  /// Nil if `mode` is `off`.
   package init?(mode: ProxyProtocolMode) {
     guard mode != .off else { return nil }
     acceptsV1 = mode != .v2
     acceptsV2 = mode != .v1
   }
 
-  /// Parses the bytes that have arrived so far.
-  ///
   /// - Parameter bytes: all bytes of the connection, from the first one. Reading them again costs
   ///   little: at most 107 bytes of version 1, or 16 of version 2.
   package func parse(_ bytes: Span<UInt8>) -> ProxyParseResult {
@@ -54,14 +52,14 @@ package struct ProxyHeaderParser: Sendable {
       return bytes.count >= 5 ? .v1 : nil
     }
     for index in 0..<min(bytes.count, signature.count) where bytes[index] != signature[index] {
-      throw stranger(bytes)
+      throw unrecognisedSignature(bytes)
     }
     return bytes.count >= signature.count ? .v2 : nil
   }
 
   /// What the client sent instead of a PROXY header. This helps the operator to find the side that
   /// is misconfigured.
-  private func stranger(_ bytes: Span<UInt8>) -> ProxyHeaderError {
+  private func unrecognisedSignature(_ bytes: Span<UInt8>) -> ProxyHeaderError {
     switch bytes[0] {
     case 0x16: .looksLikeTLS
     case UInt8(ascii: "A")...UInt8(ascii: "Z"): .looksLikeHTTP
@@ -70,7 +68,6 @@ package struct ProxyHeaderParser: Sendable {
   }
 }
 
-/// The result of parsing the first bytes of a connection.
 package enum ProxyParseResult: Equatable, Sendable {
   /// The header is valid so far, but not complete. No header ends before `needs` bytes in total, so
   /// waiting for them never waits for bytes after the header. `needs` is greater than the number
@@ -96,7 +93,6 @@ package enum ProxyProtocolMode: String, Sendable, CaseIterable {
 /// The specification is haproxy's doc/proxy-protocol.txt. The section numbers in this module refer
 /// to it.
 package struct ProxyHeader: Equatable, Sendable {
-  /// The version of the PROXY protocol.
   package enum Version: Sendable {
     case v1, v2
   }
@@ -113,9 +109,7 @@ package struct ProxyHeader: Equatable, Sendable {
     case unknown
   }
 
-  /// The version of the header.
   package var version: Version
-  /// Who opened the connection.
   package var command: Command
   /// The address of the client; nil unless `command` is `proxy`.
   package var source: SocketAddress?
@@ -123,7 +117,6 @@ package struct ProxyHeader: Equatable, Sendable {
   /// at most 255 characters; nil if there is none.
   package var vpcEndpointID: String?
 
-  /// Creates a header; the properties describe the values.
   package init(
     version: Version, command: Command, source: SocketAddress? = nil,
     vpcEndpointID: String? = nil
@@ -136,7 +129,7 @@ package struct ProxyHeader: Equatable, Sendable {
 }
 
 /// Why the first bytes of a connection are not the expected PROXY header. The listener closes the
-/// connection without an answer.
+/// connection without a response.
 ///
 /// The raw value is the stable label in metrics, in snake_case.
 package enum ProxyHeaderError: String, Error, Sendable, CaseIterable {
@@ -159,7 +152,6 @@ package enum ProxyHeaderError: String, Error, Sendable, CaseIterable {
   case wrongChecksum = "wrong_checksum"
   case invalidEndpointID = "invalid_endpoint_id"
 
-  /// The message in the log.
   package var message: StaticString {
     switch self {
     case .looksLikeTLS: "no PROXY header: the connection begins with TLS"

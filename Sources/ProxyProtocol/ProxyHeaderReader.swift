@@ -27,7 +27,7 @@ package struct ProxyHeaderReader {
     case .incomplete(let needs):
       // The socket has more bytes than the peek returned. Either they have just arrived, and a
       // second peek shows them, or they follow an urgent byte, which a peek does not pass. In the
-      // second case the header is refused, because the poller would wake the worker without end.
+      // second case the header is refused, because the poller would wake the worker in a busy loop.
       if socket.unreadBytes > count {
         guard count > seen else { return (peeked, .failed(.notProxyHeader)) }
         return read(socket, pool, parser, seen: count)

@@ -54,7 +54,7 @@ extension StatusReport {
       let text = "Overloaded: TLS handshakes are being shed"
       found.append(Problem(severity: .warning, text: text))
     }
-    if pulse.traffic.perSecond({ $0.lostLines }) > 0 {
+    if pulse.traffic.perSecond({ $0.droppedLogLines }) > 0 {
       let text = "Log lines are being dropped: check the log reader and its disk space"
       found.append(Problem(severity: .warning, text: text))
     }

@@ -6,7 +6,6 @@
 /// report, closes that connection, and counts and logs the fault. In debug builds and in the
 /// simulation (`SIMULATOR`), a report traps, so that the cause is found in place.
 package final class Faults {
-  /// Whether a report traps by default.
   package static var trapsByDefault: Bool {
     #if DEBUG || SIMULATOR
       true

@@ -1,6 +1,6 @@
 extension String {
-  /// The text if it has at most `bytesMax` bytes, otherwise its beginning with `…`, in as many. One
-  /// character can have any number of bytes, so that a limit of characters would be none.
+  /// Truncates the text to at most `bytesMax` bytes, ending in `…`. The limit is in bytes because
+  /// one character can have any number of them.
   ///
   /// - Parameter bytesMax: at least 3, for `…`.
   package func clipped(to bytesMax: Int) -> String {

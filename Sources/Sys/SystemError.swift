@@ -7,7 +7,6 @@ package struct SystemError: Error, Hashable, CustomStringConvertible {
   /// The name of the call, as in section 2 of the manual.
   package let call: String
 
-  /// - Parameter code: the errno of the call; not 0.
   package init(_ call: String, code: Int32) {
     self.call = call
     self.code = code
@@ -16,7 +15,6 @@ package struct SystemError: Error, Hashable, CustomStringConvertible {
   /// The call and the reason, such as `bind: Address already in use`.
   package var description: String { "\(call): \(Self.text(of: code))" }
 
-  /// The C library's text for an errno.
   package static func text(of code: Int32) -> String {
     // The buffer is larger than any message of glibc, and strerror_r ends its text with a NUL.
     var buffer = [CChar](repeating: 0, count: 256)
@@ -26,7 +24,6 @@ package struct SystemError: Error, Hashable, CustomStringConvertible {
 }
 
 extension String {
-  /// The text in a C buffer up to its first NUL.
   package init(untilNUL buffer: [CChar]) {
     self.init(
       decoding: buffer.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)

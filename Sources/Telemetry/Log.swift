@@ -20,10 +20,8 @@ package struct Log: Sendable {
     Log(handler: LineHandler(writer: writer, level: level))
   }
 
-  /// A log that writes nothing.
   package static var silent: Log { Log(handler: SwiftLogNoOpLogHandler()) }
 
-  /// The lowest level that is logged.
   package var logLevel: Level {
     get { logger.logLevel }
     set { logger.logLevel = newValue }
@@ -66,17 +64,14 @@ package struct Log: Sendable {
 package struct LineHandler: LogHandler {
   /// Pairs that appear in each line; a record's own values replace them.
   package var metadata: Logging.Logger.Metadata = [:]
-  /// The lowest level that is logged.
   package var logLevel: Logging.Logger.Level
   private let writer: LogWriter
 
-  /// Writes records of `level` and above to `writer`.
   package init(writer: LogWriter, level: Logging.Logger.Level) {
     self.writer = writer
     logLevel = level
   }
 
-  /// A value of `metadata`.
   package subscript(metadataKey key: String) -> Logging.Logger.Metadata.Value? {
     get { metadata[key] }
     set { metadata[key] = newValue }

@@ -1,43 +1,38 @@
 package import Logging
 
-/// One line of the log: pairs of keys and values, as logfmt or as a JSON object. A line never
-/// exceeds its limit: a value that is too long is cut and ends in `...`, and a pair that has no
-/// room is left out.
+/// One line of the log: key-value pairs, as logfmt or as a JSON object. A line never exceeds its
+/// limit: a value that is too long is truncated and ends in `...`, and a pair that does not fit is
+/// omitted.
 ///
 /// No peer can forge a line. Control characters are escaped, and so are Unicode characters that
 /// hide text or change its direction. In logfmt, a value is quoted unless it is printable ASCII
 /// without spaces, quotes, `=` and `\`.
 package struct LogLine {
-  /// How a line is written.
   package enum Format: String, CaseIterable, Sendable {
-    /// `key=value` pairs, separated by spaces.
     case logfmt
-    /// A JSON object (RFC 8259).
     case json
   }
 
-  /// The most bytes in a line, unless it has a limit of its own. With its time and newline it still
-  /// fits into the 4,096 bytes that a pipe takes in one piece (PIPE_BUF, pipe(7)).
+  /// The default limit. With its timestamp and newline, a line is still an atomic write to a pipe
+  /// (PIPE_BUF, 4,096 bytes, pipe(7)).
   package static let bytesMax = 4096 - 64
 
-  /// The keys whose values are whole numbers in each line. In JSON these have no quotes.
+  /// The keys whose values are always integers. In JSON these are unquoted.
   package static let numbers: Set<String> = [
     "bytes_each", "bytes_to_client", "bytes_to_node", "clients_lost", "conn", "connections",
     "dur_us", "left_out", "lines", "pid",
     "requests", "status", "suppressed", "workers",
   ]
 
-  /// The level, from which `LogWriter` makes the journal's priority.
+  /// `LogWriter` derives the journal priority from it.
   package let level: Logging.Logger.Level
   /// The line so far, without its time and newline, and in JSON without its braces.
   package private(set) var bytes: [UInt8] = []
   let format: Format
   private let bytesMax: Int
 
-  /// Starts a line with its level, event and message.
-  ///
-  /// - Parameter bytesMax: the most bytes in the line. Above the default, a line may be torn where
-  ///   other processes write to the same pipe.
+  /// - Parameter bytesMax: above the default, a line may be interleaved with the output of other
+  ///   processes that write to the same pipe.
   package init(
     _ format: Format, level: Logging.Logger.Level, _ event: Event, message: String,
     bytesMax: Int = Self.bytesMax
@@ -55,17 +50,17 @@ package struct LogLine {
   ///
   /// - Parameter clip: the most bytes of the escaped value to show.
   package mutating func append(_ key: String, _ value: String, clip: Int = .max) {
-    // Room for three dots, and in JSON for a comma, a colon and four quotes.
-    let room = min(clip, bytesMax - bytes.count - key.utf8.count - 9)
-    if room < min(value.utf8.count, 8) { return }
+    // Reserves three dots, and in JSON a comma, a colon and four quotes.
+    let capacity = min(clip, bytesMax - bytes.count - key.utf8.count - 9)
+    if capacity < min(value.utf8.count, 8) { return }
     begin(key)
-    let fits = value.utf8.count <= room
-    if fits, isBare(value, key) { return bytes.append(contentsOf: value.utf8) }
+    let fits = value.utf8.count <= capacity
+    if fits, needsNoQuotes(value, key) { return bytes.append(contentsOf: value.utf8) }
     bytes.append(UInt8(ascii: "\""))
-    if fits, value.utf8.allSatisfy(Self.isClear) {
+    if fits, value.utf8.allSatisfy(Self.isVerbatim) {
       bytes.append(contentsOf: value.utf8)
     } else {
-      appendEscaped(value, room: room)
+      appendEscaped(value, capacity: capacity)
     }
     bytes.append(UInt8(ascii: "\""))
   }
@@ -84,13 +79,12 @@ package struct LogLine {
     }
   }
 
-  /// Whether the value needs no quotes.
-  private func isBare(_ value: String, _ key: String) -> Bool {
+  private func needsNoQuotes(_ value: String, _ key: String) -> Bool {
     let value = value.utf8
     return switch format {
     case .logfmt:
       !value.isEmpty
-        && value.allSatisfy { Self.isClear($0) && $0 != 0x20 && $0 != UInt8(ascii: "=") }
+        && value.allSatisfy { Self.isVerbatim($0) && $0 != 0x20 && $0 != UInt8(ascii: "=") }
     case .json:
       // JSON has no number with a leading zero.
       Self.numbers.contains(key) && value.allSatisfy { (0x30...0x39).contains($0) }
@@ -98,19 +92,19 @@ package struct LogLine {
     }
   }
 
-  /// Whether a byte means itself between quotes, in both formats.
-  private static func isClear(_ byte: UInt8) -> Bool {
+  /// Whether a byte needs no escaping between quotes, in both formats.
+  private static func isVerbatim(_ byte: UInt8) -> Bool {
     (0x20...0x7E).contains(byte) && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
   }
 
   // MARK: Escapes
 
-  private mutating func appendEscaped(_ value: String, room: Int) {
+  private mutating func appendEscaped(_ value: String, capacity: Int) {
     let start = bytes.count
     for scalar in value.unicodeScalars {
       let before = bytes.count
       appendEscaped(scalar)
-      if bytes.count - start > room {
+      if bytes.count - start > capacity {
         bytes.removeLast(bytes.count - before)
         return bytes.append(contentsOf: "...".utf8)
       }
@@ -124,7 +118,7 @@ package struct LogLine {
     } else if !Self.isHidden(scalar) {
       bytes.append(contentsOf: UTF8.encode(scalar) ?? UTF8.encodedReplacementCharacter)
     } else {
-      // Above U+FFFF, these are two surrogates (RFC 8259 §7). Readers of logfmt know them, too.
+      // Above U+FFFF, this is a surrogate pair (RFC 8259 §7). logfmt parsers accept those too.
       for unit in String(scalar).utf16 {
         bytes.append(contentsOf: "\\u".utf8)
         appendDigits(UInt8(unit >> 8))

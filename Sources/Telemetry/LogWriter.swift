@@ -7,29 +7,27 @@ package import Sys
 /// neither the workers nor the end of the process.
 ///
 /// Lines wait for that thread in a bounded queue. A line is dropped and counted if the queue is
-/// full, or if the descriptor does not take it. A line in its place tells how many were dropped, as
-/// soon as the descriptor takes lines again.
+/// full or the write fails. As soon as writes succeed again, a line at the gap reports how many
+/// were dropped.
 package final class LogWriter: Sendable {
-  /// The most lines that may wait to be written.
   package static let linesMax = 4096
   /// What each line begins with.
   package enum Style: Sendable {
     /// `ts` and the time in UTC (RFC 3339).
     case plain
-    /// `<N>`, the syslog priority, which journald removes (sd-daemon(3)). The journal adds the time
-    /// itself, so only JSON has it here, too: programs read the same keys wherever it is from.
+    /// `<N>`, the syslog priority, which journald removes (sd-daemon(3)). The journal adds its own
+    /// timestamp, so only JSON keeps `ts`: parsers get the same keys from every destination.
     case journal
   }
 
   private struct Queue {
     var lines: [[UInt8]] = []
-    /// How many lines found no room behind `lines`.
-    var left = 0
-    /// Set by `stop`: how long to wait for a descriptor that takes nothing, in milliseconds.
-    var patience: Int32?
+    /// Lines dropped after `lines`, because the queue was full.
+    var overflow = 0
+    /// Set by `stop`: how long to wait for the descriptor to become writable, in milliseconds.
+    var stopTimeout: Int32?
   }
 
-  /// The format of all lines.
   package let format: LogLine.Format
   private let descriptor: Int32
   private let style: Style
@@ -42,7 +40,6 @@ package final class LogWriter: Sendable {
 
   /// - Parameter descriptor: the caller keeps owning it, and keeps it open as long as the process
   ///   lives.
-  /// - Throws: the error of eventfd(2) where the process has no descriptors left.
   package init(
     descriptor: Int32, style: Style, format: LogLine.Format = .logfmt
   ) throws(SystemError) {
@@ -66,12 +63,10 @@ package final class LogWriter: Sendable {
     set { enabled.store(newValue, ordering: .relaxed) }
   }
 
-  /// The number of dropped lines: the queue was full, or the descriptor did not take them.
+  /// Lines dropped because the queue was full or the write failed.
   package var droppedLines: UInt64 { dropped.load(ordering: .relaxed) }
 
-  /// Starts the writing thread, which also writes the lines that are already in the queue.
-  ///
-  /// - Throws: EAGAIN where the system has no room for another thread.
+  /// Starts the writer thread, which also writes the lines that are already queued.
   package func start() throws(SystemError) {
     let thread = try NamedThread(named: "log") { [self] in run() }
     self.thread.withLock { $0 = thread }
@@ -79,10 +74,10 @@ package final class LogWriter: Sendable {
 
   /// Adds a line to the queue. It never waits for the descriptor.
   package func write(_ line: LogLine) {
-    let bytes = whole(line)
+    let bytes = framed(line)
     let (isQueued, isFirst) = queue.withLock { queue in
       guard queue.lines.count < Self.linesMax else {
-        queue.left += 1
+        queue.overflow += 1
         return (false, false)
       }
       queue.lines.append(bytes)
@@ -94,66 +89,66 @@ package final class LogWriter: Sendable {
 
   /// Writes the lines in the queue and ends the thread.
   ///
-  /// - Parameter patience: how long to wait for a descriptor that takes nothing. `stop` returns
+  /// - Parameter timeout: how long to wait for the descriptor to become writable. `stop` returns
   ///   after twice this time at the latest, even if the kernel blocks the thread. Lines that are
   ///   not written by then are dropped, and the thread ends with the process.
-  package func stop(within patience: Duration) {
-    let milliseconds = Int32(clamping: patience.wholeNanoseconds / 1_000_000)
-    queue.withLock { $0.patience = milliseconds }
+  package func stop(within timeout: Duration) {
+    let milliseconds = Int32(clamping: timeout.wholeNanoseconds / 1_000_000)
+    queue.withLock { $0.stopTimeout = milliseconds }
     pending.signal()
-    _ = thread.withLock { $0.take() }?.join(within: patience * 2)
+    _ = thread.withLock { $0.take() }?.join(within: timeout * 2)
   }
 
   private func run() {
     var lines: [[UInt8]] = []
-    /// How many lines were lost since the last one that tells so.
-    var lost = 0
-    var isGivenUp = false
-    var isCut = false
+    /// Lines dropped since the last report.
+    var unreported = 0
+    var hasGivenUp = false
+    var isTorn = false
     while true {
-      let (isStopping, left) = queue.withLock { queue in
+      let (isStopping, overflow) = queue.withLock { queue in
         swap(&lines, &queue.lines)
-        defer { queue.left = 0 }
-        return (queue.patience != nil, queue.left)
+        defer { queue.overflow = 0 }
+        return (queue.stopTimeout != nil, queue.overflow)
       }
-      if !isGivenUp, !lines.isEmpty { tellLost(&lost, after: &isCut) }
-      let written = isGivenUp || lost > 0 ? 0 : lines.prefix { put($0, after: &isCut) }.count
-      lost += lines.count - written + left
+      if !hasGivenUp, !lines.isEmpty { reportDropped(&unreported, after: &isTorn) }
+      let written =
+        hasGivenUp || unreported > 0 ? 0 : lines.prefix { put($0, after: &isTorn) }.count
+      unreported += lines.count - written + overflow
       if written < lines.count {
         dropped.add(UInt64(lines.count - written), ordering: .relaxed)
         // After `stop`, the thread waits for the descriptor only once, however many lines are left.
-        isGivenUp = queue.withLock { $0.patience != nil }
-      } else if !isGivenUp {
-        tellLost(&lost, after: &isCut)
+        hasGivenUp = queue.withLock { $0.stopTimeout != nil }
+      } else if !hasGivenUp {
+        reportDropped(&unreported, after: &isTorn)
       }
       lines.removeAll(keepingCapacity: lines.count < 64)
       if isStopping { return }
-      if queue.withLock({ $0.lines.isEmpty && $0.patience == nil }) {
+      if queue.withLock({ $0.lines.isEmpty && $0.stopTimeout == nil }) {
         _ = Self.wait(for: pending.fileDescriptor, POLLIN, milliseconds: -1)
       }
       pending.clear()
     }
   }
 
-  /// Writes a line in place of those that were lost here, and sets `lost` to 0 if that succeeds.
-  private func tellLost(_ lost: inout Int, after isCut: inout Bool) {
-    if lost == 0 { return }
+  /// Writes a line that marks the gap, and resets `unreported` if that succeeds.
+  private func reportDropped(_ unreported: inout Int, after isTorn: inout Bool) {
+    if unreported == 0 { return }
     var line = LogLine(
       format, level: .warning, .logLinesDropped, message: "log lines were dropped here")
-    line.append("lines", "\(lost)")
-    if put(whole(line), after: &isCut) { lost = 0 }
+    line.append("lines", "\(unreported)")
+    if put(framed(line), after: &isTorn) { unreported = 0 }
   }
 
-  /// Writes one whole line. Returns false where the descriptor fails, or takes nothing after
-  /// `stop`.
+  /// Writes one line. Returns false if the write fails, or times out after `stop`.
   ///
-  /// - Parameter isCut: whether the last line that was written has no end, because the descriptor
-  ///   failed in the middle of it. This line then begins with that end.
-  private func put(_ line: [UInt8], after isCut: inout Bool) -> Bool {
+  /// - Parameter isTorn: whether the previous write failed in the middle of a line. This line then
+  ///   begins with the missing newline.
+  private func put(_ line: [UInt8], after isTorn: inout Bool) -> Bool {
     let end = UInt8(ascii: "\n")
-    let line = isCut ? [end] + line : line
+    let line = isTorn ? [end] + line : line
     var sent = 0
-    defer { if sent > 0 { isCut = line[sent - 1] != end } }
+    defer { if sent > 0 { isTorn = line[sent - 1] != end } }
     while sent < line.count {
       guard waitUntilWritable() else { return false }
       // The bytes from `sent` on belong to the array, which does not change during the call.
@@ -171,12 +166,11 @@ package final class LogWriter: Sendable {
     return true
   }
 
-  /// Waits until the descriptor takes bytes: without a limit before `stop`, and then as long as
-  /// `stop` permits.
+  /// Waits indefinitely before `stop`, and afterwards for its timeout.
   private func waitUntilWritable() -> Bool {
     while true {
-      if let patience = queue.withLock({ $0.patience }) {
-        return Self.wait(for: descriptor, POLLOUT, milliseconds: patience)
+      if let timeout = queue.withLock({ $0.stopTimeout }) {
+        return Self.wait(for: descriptor, POLLOUT, milliseconds: timeout)
       }
       var waiting = [
         pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0),
@@ -185,14 +179,14 @@ package final class LogWriter: Sendable {
       // The array holds the two entries that poll(2) reads and fills.
       guard unsafe poll(&waiting, 2, -1) > 0 else { continue }
       if waiting[0].revents != 0 { return true }
-      // There are more lines, or `stop` was called. The queue tells which.
+      // There are more lines, or `stop` was called. The queue shows which.
       pending.clear()
     }
   }
 
   /// Waits for one event; false after `milliseconds`.
-  private static func wait(for number: Int32, _ event: Int32, milliseconds: Int32) -> Bool {
-    var waiting = pollfd(fd: number, events: Int16(event), revents: 0)
+  private static func wait(for fd: Int32, _ event: Int32, milliseconds: Int32) -> Bool {
+    var waiting = pollfd(fd: fd, events: Int16(event), revents: 0)
     while true {
       // One entry, which poll(2) reads and fills.
       let ready = unsafe poll(&waiting, 1, milliseconds)
@@ -200,8 +194,8 @@ package final class LogWriter: Sendable {
     }
   }
 
-  /// The line with its priority or its time, and with its end.
-  private func whole(_ line: LogLine) -> [UInt8] {
+  /// The line with its priority or timestamp, and its newline.
+  private func framed(_ line: LogLine) -> [UInt8] {
     var bytes = style == .journal ? Array("<\(line.level.syslogPriority)>".utf8) : []
     switch line.format {
     case .logfmt:

@@ -1,28 +1,27 @@
 public import Synchronization
 import Sys
 
-/// All sources of metrics. They are asked only when the metrics are read.
+/// All metric collectors. They run only on a scrape.
 package final class MetricsRegistry: Sendable {
   private let collectors = Mutex<[@Sendable () -> [MetricFamily]]>([])
 
-  /// A registry without sources.
   package init() {}
 
-  /// Adds a source of metric families. It is called on the thread that reads the metrics, so it may
-  /// only read atomics and state that is locked briefly.
+  /// The collector runs on the thread that serves the scrape, so it may only read atomics and state
+  /// that is locked briefly.
   package func register(_ collector: @escaping @Sendable () -> [MetricFamily]) {
     collectors.withLock { $0.append(collector) }
   }
 
-  /// Returns all families as text. A family may have samples of several sources.
+  /// Samples of the same family from several collectors are merged.
   package func render(as format: MetricsFormat = .prometheus) -> [UInt8] {
     var families: [MetricFamily] = []
-    var places: [String: Int] = [:]
+    var indices: [String: Int] = [:]
     for family in collectors.withLock({ $0 }).flatMap({ $0() }) {
-      if let place = places[family.name] {
-        families[place].samples += family.samples
+      if let index = indices[family.name] {
+        families[index].samples += family.samples
       } else {
-        places[family.name] = families.count
+        indices[family.name] = families.count
         families.append(family)
       }
     }
@@ -30,19 +29,16 @@ package final class MetricsRegistry: Sendable {
   }
 }
 
-/// A metric with its help text and all its samples, when the metrics were read.
+/// A snapshot of a metric with all its samples.
 package struct MetricFamily: Sendable {
   /// The name without its prefix `vault_redirector_`. Names that begin with `process_` get no
   /// prefix, because all programs share them.
   package let name: String
-  /// The text of the `# HELP` line.
   package let help: String
-  /// Whether it is a counter or a gauge.
   package let kind: MetricKind
   /// One sample for each combination of labels.
   package fileprivate(set) var samples: [MetricSample]
 
-  /// A family with the samples that were just read.
   package init(_ name: String, _ kind: MetricKind, help: String, _ samples: [MetricSample]) {
     self.name = name
     self.kind = kind
@@ -56,22 +52,18 @@ package struct MetricFamily: Sendable {
   }
 }
 
-/// The type of a metric family, in Prometheus' terms.
 package enum MetricKind: String, Sendable {
   case counter, gauge, histogram
 }
 
-/// One value of a metric family, with its labels.
 package struct MetricSample: Sendable {
   /// Label names and values in the order in which they are written. Values are escaped when they
   /// are written.
   package let labels: [(name: String, value: String)]
-  /// The value when the metrics were read.
   package let value: Double
   /// Follows the family's name; only the samples of a histogram have one.
   private(set) var suffix = ""
 
-  /// A value with its labels, by default none.
   package init(_ value: Double, _ labels: [(name: String, value: String)] = []) {
     self.labels = labels
     self.value = value
@@ -105,7 +97,7 @@ package final class Counters<Label: Sendable>: Sendable {
       "a label type must be an enum without payloads")
   }
 
-  /// Adds to the counter of `label`; a negative amount only to a gauge. Only the owning thread may call this.
+  /// A negative amount is for gauges only. Only the owning thread may call this.
   @inlinable
   package func add(_ label: Label, _ amount: Int = 1) {
     let index = Self.index(label)
@@ -113,18 +105,18 @@ package final class Counters<Label: Sendable>: Sendable {
     counts[index].store(value &+ UInt64(truncatingIfNeeded: amount), ordering: .relaxed)
   }
 
-  /// Sets the counter of `label`, for a gauge. Only the owning thread may call this.
+  /// For gauges. Only the owning thread may call this.
   @inlinable
   package func set(_ label: Label, to value: Int) {
     counts[Self.index(label)].store(UInt64(value), ordering: .relaxed)
   }
 
-  /// The counter of `label`. Any thread may read it.
+  /// Any thread may read it.
   package subscript(label: Label) -> UInt64 {
     counts[Self.index(label)].load(ordering: .relaxed)
   }
 
-  /// An enum without payloads is stored as the number of its case, which `init` has checked. A
+  /// An enum without payloads is stored as the index of its case, which `init` has checked. A
   /// search in `allCases` would allocate an array for each request.
   @inlinable
   static func index(_ label: Label) -> Int {
@@ -139,8 +131,6 @@ extension Array {
   }
 
   /// One sample for each case of the label, summed over all threads.
-  ///
-  /// - Parameter labels: returns the label names and values for a case.
   package func samples<Label>(
     _ labels: (Label) -> [(name: String, value: String)]
   ) -> [MetricSample] where Element == Counters<Label>, Label: CaseIterable {
@@ -148,10 +138,9 @@ extension Array {
   }
 }
 
-/// Counts durations by their length, from 50 µs to 30 s. One thread adds to it, and any thread may
-/// read it.
+/// Buckets from 50 µs to 30 s. One thread adds to it, and any thread may read it.
 package final class DurationHistogram: Sendable {
-  /// The upper bounds in microseconds. Longer durations have a counter of their own, the last.
+  /// The upper bounds in microseconds. The last counter is for longer durations.
   private static let bounds: [Int64] = [
     50, 100, 250, 500, 1000, 2000, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 5_000_000, 10_000_000, 20_000_000, 30_000_000,
@@ -160,7 +149,6 @@ package final class DurationHistogram: Sendable {
   private let counts: InlineArray<20, Atomic<UInt64>>
   private let nanoseconds = Atomic<UInt64>(0)
 
-  /// Empty.
   package init() {
     counts = InlineArray { _ in Atomic<UInt64>(0) }
   }
@@ -172,9 +160,9 @@ package final class DurationHistogram: Sendable {
 
   /// Adds a duration `times` times. This is faster than with a `Duration`, which has 128 bits.
   package func add(nanoseconds length: Int64, times: UInt64 = 1) {
-    var place = 0
-    while place < Self.bounds.count, length > Self.bounds[place] * 1000 { place += 1 }
-    Self.add(times, to: counts[place])
+    var bucket = 0
+    while bucket < Self.bounds.count, length > Self.bounds[bucket] * 1000 { bucket += 1 }
+    Self.add(times, to: counts[bucket])
     Self.add(UInt64(max(0, length)) &* times, to: nanoseconds)
   }
 
@@ -183,16 +171,15 @@ package final class DurationHistogram: Sendable {
     counter.store(counter.load(ordering: .relaxed) &+ value, ordering: .relaxed)
   }
 
-  /// The samples of a Prometheus histogram: the number of durations up to each bound, their sum in
-  /// seconds, and their number.
+  /// The samples of a Prometheus histogram: cumulative buckets, the sum in seconds, and the count.
   package static func samples(
     _ histograms: [DurationHistogram], _ labels: [(name: String, value: String)] = []
   ) -> [MetricSample] {
     var samples: [MetricSample] = []
     var total = 0.0
-    for place in 0...bounds.count {
-      total += histograms.reduce(0) { $0 + Double($1.counts[place].load(ordering: .relaxed)) }
-      let bound = place < bounds.count ? rendered(Double(bounds[place]) / 1e6) : "+Inf"
+    for bucket in 0...bounds.count {
+      total += histograms.reduce(0) { $0 + Double($1.counts[bucket].load(ordering: .relaxed)) }
+      let bound = bucket < bounds.count ? rendered(Double(bounds[bucket]) / 1e6) : "+Inf"
       samples.append(MetricSample(total, labels + [("le", bound)], suffix: "_bucket"))
     }
     let sum = histograms.reduce(0) { $0 + Double($1.nanoseconds.load(ordering: .relaxed)) }

@@ -1,12 +1,11 @@
-/// The text formats in which metrics are written.
 package enum MetricsFormat: Sendable {
   /// Prometheus' text format, version 0.0.4.
   case prometheus
   /// OpenMetrics 1.0.
   case openMetrics
 
-  /// OpenMetrics if the client prefers it to plain text, or likes both as much (RFC 9110 §12.5.1).
-  /// A client that accepts everything gets Prometheus' format.
+  /// OpenMetrics if the client weights it at least as high as plain text (RFC 9110 §12.5.1). A
+  /// client that accepts everything gets Prometheus' format.
   ///
   /// - Parameter accept: the value of the `Accept` field; empty if there is none.
   package init(accept: String) {
@@ -21,7 +20,6 @@ package enum MetricsFormat: Sendable {
     self = wanted > 0 && wanted >= weights["text/plain"] ?? 0 ? .openMetrics : .prometheus
   }
 
-  /// The value of `Content-Type`.
   package var contentType: StaticString {
     switch self {
     case .prometheus: "text/plain; version=0.0.4"
@@ -34,8 +32,8 @@ package enum MetricsFormat: Sendable {
     let others = Set(families.filter { $0.kind != .counter }.map(\.name))
     for family in families {
       let name = family.name.hasPrefix("process_") ? family.name : "vault_redirector_" + family.name
-      let isPlain = others.contains(String(family.name.dropLast(Self.total.count)))
-      text += header(of: family, named: name, isPlain: isPlain)
+      let collides = others.contains(String(family.name.dropLast(Self.total.count)))
+      text += header(of: family, named: name, collides: collides)
       for sample in family.samples {
         text += name + sample.suffix
         if !sample.labels.isEmpty {
@@ -50,14 +48,14 @@ package enum MetricsFormat: Sendable {
 
   private static let total = "_total"
 
-  /// - Parameter isPlain: the name of a counter without its suffix is that of another family.
-  private func header(of family: MetricFamily, named name: String, isPlain: Bool) -> String {
+  /// - Parameter collides: the name of a counter without its suffix is that of another family.
+  private func header(of family: MetricFamily, named name: String, collides: Bool) -> String {
     guard self == .openMetrics else {
       return "# HELP \(name) \(escaped(family.help))\n# TYPE \(name) \(family.kind.rawValue)\n"
     }
-    // The family of a counter has no suffix there, only its samples have. Where that name is taken,
-    // the type must be left open, so that the samples have the same names in both formats.
-    if family.kind == .counter, isPlain {
+    // In OpenMetrics only a counter's samples have the suffix, not its family. If that name is in
+    // use, the type must be `unknown`, so that the samples have the same names in both formats.
+    if family.kind == .counter, collides {
       return "# TYPE \(name) unknown\n# HELP \(name) \(escaped(family.help, quote: true))\n"
     }
     let name = family.kind == .counter ? String(name.dropLast(Self.total.count)) : name
@@ -68,7 +66,7 @@ package enum MetricsFormat: Sendable {
   }
 
   private func label(_ name: String, _ value: String) -> String {
-    // OpenMetrics wants the bounds of a histogram as numbers with a fraction.
+    // OpenMetrics requires the bounds of a histogram to have a fraction.
     let isWhole = name == "le" && self == .openMetrics && value.utf8.allSatisfy { $0 >= 0x30 }
     return "\(name)=\"\(escaped(value, quote: true))\(isWhole ? ".0" : "")\""
   }

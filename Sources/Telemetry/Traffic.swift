@@ -1,23 +1,20 @@
 package import Sys
 
-/// What clients were served since the start, and what they have open now.
+/// Gauges of what is open now, and counters since the start.
 package struct Traffic: Equatable, Sendable {
-  /// Connections that are open now.
   package var connections = 0
-  /// Requests that wait for an active node now.
+  /// Requests that are waiting for an active node.
   package var heldRequests = 0
-  /// Answers of any status since the start.
   package var requests: UInt64 = 0
-  /// Answers with 307 since the start.
+  /// Responses with status 307.
   package var redirects: UInt64 = 0
-  /// Answers with 508 since the start: requests that a redirect has led back here.
+  /// Responses with status 508: requests that a redirect has led back here.
   package var loops: UInt64 = 0
-  /// Completed TLS handshakes since the start.
+  /// Completed TLS handshakes.
   package var handshakes: UInt64 = 0
-  /// Connections that overload has kept from finishing their TLS handshake, since the start.
+  /// Connections closed under overload before their TLS handshake finished.
   package var shed: UInt64 = 0
-  /// Lines of the log that were lost since the start.
-  package var lostLines: UInt64 = 0
+  package var droppedLogLines: UInt64 = 0
 
   /// Nil without a passthrough port.
   package var passthrough: Passthrough?
@@ -37,33 +34,30 @@ package struct Traffic: Equatable, Sendable {
     }
   }
 
-  /// Nothing yet.
   package init() {}
 }
 
-/// The traffic of the last minute, of which one thread takes a sample once a second.
+/// The traffic of the last minute, which one thread samples once a second.
 package struct TrafficHistory: Sendable {
   private static let span: Duration = .seconds(60)
 
   /// Never empty, the newest last.
   private var samples: [(time: MonotonicTime, traffic: Traffic)]
 
-  /// Begins without traffic at `start`.
   package init(since start: MonotonicTime) {
     samples = [(start, Traffic())]
   }
 
-  /// Adds a sample, and forgets those that no rate needs any more. `now` never goes back.
+  /// Adds a sample and discards those older than a minute. `now` must not go back.
   package mutating func add(_ traffic: Traffic, at now: MonotonicTime) {
     samples.append((now, traffic))
     let old = samples.prefix { now - $0.time > Self.span }
     samples.removeFirst(old.count)
   }
 
-  /// The newest sample.
   package var latest: Traffic { samples[samples.count - 1].traffic }
 
-  /// How much a count rose in each second, on average over the last minute, or since the start.
+  /// The average rate of a counter over the last minute, or since the start.
   package func perSecond(_ count: (Traffic) -> UInt64) -> Double {
     let time = samples[samples.count - 1].time - samples[0].time
     guard time > .zero else { return 0 }

@@ -16,6 +16,8 @@ struct WarningTests {
     ("--vault-cacert a \(consul)", "--vault-cacert: has no effect"),
     ("--log-path off \(consul)", "--log-path: has no effect"),
     ("--proxy-header-timeout 1 \(consul)", "--proxy-header-timeout: has no effect"),
+    ("--hold 0 --hold-max 5 \(consul)", "--hold-max: has no effect"),
+    ("--allow-downgrade \(consul)", "--allow-downgrade: has no effect"),
     ("--json \(consul)", "--json: has no effect"),
     ("--stale-limit 1 \(consul)", "--stale-limit: has no effect below 2s"),
     ("--active-tag a -C b \(consul)", "--active-tag: has no effect"),

@@ -1,5 +1,6 @@
 @testable import Discovery
 import Redirect
+import Sys
 import Testing
 
 @Suite("The operator's settings")
@@ -53,10 +54,10 @@ struct ConfigurationTests {
       ("[::1]:secret", "[::1]:..."), ("http://me:secret?x", "http://me:..."),
       ("http://consul:8500/#secret", "http://consul:8500/#..."),
       ("http://me:secret@consul:8500", "...@consul:8500"), ("http://me:a?b@consul", "..."),
-      ("MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg", "..."),
+      ("MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg", "[redacted: may be a key]"),
     ])
-  func quoted(text: String, shown: String) {
-    #expect(quotedAddress(text) == "\"\(shown)\"")
+  func quoting(text: String, shown: String) {
+    #expect(quoted(text) == "'\(shown)'")
   }
 
   @Test("Consul's variables: an argument goes before them, and a token file before a token")
@@ -179,7 +180,7 @@ struct ConfigurationTests {
     }
     #expect(
       throws: DiscoveryError.unreadable(
-        option: "o", path: "/nowhere", reason: "No such file or directory")
+        option: "o", path: "/nowhere", reason: "cannot be read: No such file or directory")
     ) { try readFile("/nowhere", option: "o") }
     #expect(throws: DiscoveryError.self) { try readFile("/", option: "o") }
     #expect(throws: DiscoveryError.self) { try readFile("/dev/zero", option: "o") }

@@ -130,7 +130,7 @@ struct NamesTests {
     let start = fixture.now
     try fixture.find("10.0.0.3", "10.0.0.4")
     #expect(Set(fixture.targets) == ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"])
-    while fixture.now < start + ResolvedName.memory { try fixture.find("10.0.0.3", "10.0.0.4") }
+    while fixture.now < start + ResolvedName.retention { try fixture.find("10.0.0.3", "10.0.0.4") }
     #expect(Set(fixture.targets) == ["10.0.0.3", "10.0.0.4"])
   }
 
@@ -148,7 +148,7 @@ struct NamesTests {
     #expect(Set(fixture.targets) == ["10.0.0.1", "10.0.0.2"])
     // From now on, only this address comes back.
     let start = fixture.now
-    while fixture.now < start + ResolvedName.memory { try fixture.find("10.0.0.2") }
+    while fixture.now < start + ResolvedName.retention { try fixture.find("10.0.0.2") }
     #expect(fixture.targets == [Self.name])
     #expect(fixture.addresses == [["10.0.0.2"]])
   }

@@ -319,7 +319,7 @@ struct OutageTests {
         let request = try fixture.nextQuery()
         hosts.insert(request.host)
         // The first agent hangs. If it is only being tried, it is given up soon.
-        guard request.host == "first", request.timeout <= ConsulWatch.returnTimeout else { break }
+        guard request.host == "first", request.timeout <= ConsulWatch.failbackTimeout else { break }
         fixture.clock.advance(by: request.timeout)
         fixture.machine.handle(
           .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), of: .consul,

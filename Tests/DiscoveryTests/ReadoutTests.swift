@@ -79,26 +79,26 @@ struct ReadoutTests {
   func ask() throws {
     let log = LogCapture().log
     let consul = try FakeServer([.consul(entry("a"), index: 1)])
-    let found = NodeTable.ask(try configuration(consul.authority), log: log)
+    let found = NodeTable.discover(try configuration(consul.authority), log: log)
     #expect(found.target == "http://a:8200")
     #expect(found.reason == nil)
     let refusing = try FakeServer.refusing().authority
-    let failed = NodeTable.ask(try configuration("\(refusing),\(refusing)"), log: log)
+    let failed = NodeTable.discover(try configuration("\(refusing),\(refusing)"), log: log)
     #expect(failed.target == nil)
     #expect(failed.reason?.hasPrefix("\(refusing): ") == true)
     #expect(failed.text.hasPrefix("no target: \(refusing): "))
     let empty = try FakeServer([.consul("", index: 1)])
     #expect(
-      NodeTable.ask(try configuration(empty.authority), log: log).reason?.hasPrefix(
+      NodeTable.discover(try configuration(empty.authority), log: log).reason?.hasPrefix(
         "consul lists no instance of --service vault") == true)
     let sealed = try FakeServer([.vault(503)])
     let source = try NodeURLs(
       [try VaultAddress("http://\(sealed.authority)")],
       probes: ProbeSettings(security: OutboundSecurity()))
-    let probed = NodeTable.ask(
+    let probed = NodeTable.discover(
       DiscoveryConfiguration(source: .nodes(source), version: "1"), log: log)
     #expect(probed.reason == "all nodes are sealed: http://\(sealed.authority) is sealed")
-    #expect(probed.rows.map(\.verdict) == ["no: it says that it is sealed"])
+    #expect(probed.rows.map(\.verdict) == ["no: sealed"])
   }
 
   private func configuration(_ address: String) throws -> DiscoveryConfiguration {

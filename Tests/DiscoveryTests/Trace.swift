@@ -1,5 +1,6 @@
 @testable import Discovery
 import Redirect
+import Sys
 
 /// A recorded response of a real Consul: `Fixtures/consul/<folder>/<name>.http`.
 struct Trace {

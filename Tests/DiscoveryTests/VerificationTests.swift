@@ -142,7 +142,7 @@ struct VerificationTests {
     #expect(fixture.node == nil)
     let reason = "untrusted: self-signed certificate"
     #expect(fixture.status.lastError == "no node can be used: \(reason)")
-    #expect(fixture.status.nodes.map(\.reason) == [reason, "it says that it is standby"])
+    #expect(fixture.status.nodes.map(\.reason) == [reason, "standby"])
     let lines = fixture.logged.lines(containing: "warning node_unusable")
     #expect(
       lines.map { $0.hasPrefix("warning node_unusable node=a reason=\(reason) msg=") } == [true])

@@ -43,7 +43,7 @@ func headLimit() {
   #expect(RequestError.headTooLong.status == 431)
 }
 
-@Test("As many fields as the limit are accepted; with one more the answer is 431")
+@Test("As many fields as the limit are accepted; with one more the status is 431")
 func fieldLimit() {
   let limit = MessageLimits().fieldsMax
   #expect(limit == 100)

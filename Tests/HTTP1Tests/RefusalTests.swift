@@ -186,17 +186,17 @@ func errorTexts(_ error: RequestError) {
 
 @Test("Whether a byte is valid in a target or a value does not depend on its position")
 func everyByteEverywhere() {
-  for place in 0..<24 {
+  for position in 0..<24 {
     for byte in UInt8.min...UInt8.max {
       var part = [UInt8](repeating: UInt8(ascii: "a"), count: 24)
-      part[place] = byte
+      part[position] = byte
       // A space ends the target, and the text after it is not a valid version.
       let isTargetByte = byte > 0x20 && byte != 0x7F && byte != UInt8(ascii: "#")
       let target = parse(bytes("GET /") + part + bytes(rest))
-      #expect(target.isComplete == isTargetByte, "\(byte) at \(place) of a target")
+      #expect(target.isComplete == isTargetByte, "\(byte) at \(position) of a target")
       let isValueByte = byte >= 0x20 && byte != 0x7F || byte == 0x09
       let value = parse(bytes(host + "X:") + part + bytes("\r\n\r\n"))
-      #expect(value.isComplete == isValueByte, "\(byte) at \(place) of a value")
+      #expect(value.isComplete == isValueByte, "\(byte) at \(position) of a value")
     }
   }
 }

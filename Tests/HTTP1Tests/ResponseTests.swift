@@ -8,9 +8,9 @@ private func written(_ write: (inout OutputSpan<UInt8>) -> Void) -> String {
   String(decoding: [UInt8](capacity: 2048) { write(&$0) }, as: UTF8.self)
 }
 
-private func written(_ answer: Response, _ context: ResponseContext) -> String {
+private func written(_ response: Response, _ context: ResponseContext) -> String {
   let server = Array("vault-redirector/1.2.3".utf8)
-  return written { $0.append(answer, server: server.span, context: context) }
+  return written { $0.append(response, server: server.span, context: context) }
 }
 
 @Test("Every status that a route returns has its reason phrase", arguments: [409, 421, 508])
@@ -18,11 +18,11 @@ func reasonPhrases(status: Int) {
   #expect(!reasonPhrase(for: status).description.isEmpty)
 }
 
-@Test("An answer has all fields and its body; the answer to HEAD has no body")
-func wholeAnswer() {
-  let answer = Response(
+@Test("A response has all fields and its body; the response to HEAD has no body")
+func wholeResponse() {
+  let response = Response(
     status: 503, contentType: "text/plain", fields: "Retry-After: 1\r\n", body: Array("ab".utf8))
-  let whole = written(answer, ResponseContext(keepsAlive: true, date: date))
+  let whole = written(response, ResponseContext(keepsAlive: true, date: date))
   #expect(
     whole == """
       HTTP/1.1 503 Service Unavailable\r
@@ -35,12 +35,12 @@ func wholeAnswer() {
       \r
       ab
       """)
-  let head = written(answer, ResponseContext(keepsAlive: true, isHead: true, date: date))
+  let head = written(response, ResponseContext(keepsAlive: true, isHead: true, date: date))
   #expect(head + "ab" == whole)
 }
 
 @Test(
-  "An answer has a Connection field only if it needs one",
+  "A response has a Connection field only if it needs one",
   arguments: [
     (true, HTTPVersion.http11, ""), (true, .http10, "Connection: keep-alive\r\n"),
     (false, .http11, "Connection: close\r\n"), (false, .http10, "Connection: close\r\n"),

@@ -2,12 +2,12 @@ import Testing
 
 @testable import HTTP1
 
-/// Eight bytes are tested at once, so each byte is tried at each place of a word and of the rest.
-@Test(arguments: 0..<19) func `scanning ends at the first byte that does not belong`(place: Int) {
+/// Eight bytes are tested at once, so each byte is tried at each offset of a word and of the rest.
+@Test(arguments: 0..<19) func `scanning ends at the first byte that does not belong`(offset: Int) {
   let tokenMarks = Array("!#$%&'*+-.^_`|~".utf8)
   for byte in UInt8.min ... .max {
     var bytes = Array("az-AZ.az-AZ.az-AZ.a".utf8)
-    bytes[place] = byte
+    bytes[offset] = byte
     let isAlphanumeric = [0x30...0x39, 0x41...0x5A, 0x61...0x7A].contains { $0.contains(Int(byte)) }
     let belongs = [
       isAlphanumeric || tokenMarks.contains(byte),
@@ -18,6 +18,6 @@ import Testing
     let ends = [
       span.endOfToken(from: 0), span.endOfFieldValue(from: 0), span.endOfTargetPart(from: 0),
     ]
-    #expect(ends == belongs.map { $0 ? 19 : place }, "byte \(byte)")
+    #expect(ends == belongs.map { $0 ? 19 : offset }, "byte \(byte)")
   }
 }

@@ -106,7 +106,7 @@ private func invalidHeader(_ input: [UInt8], _ error: ProxyHeaderError) {
   refuses(input, error, modes: [.v2, .any])
 }
 
-private let strangers: [(String, ProxyHeaderError)] = [
+private let unrecognisedInputs: [(String, ProxyHeaderError)] = [
   ("\u{16}\u{3}\u{1}\u{0}\u{5}", .looksLikeTLS),
   ("GET / HTTP/1.1\r\n", .looksLikeHTTP),
   ("POST / HTTP/1.1\r\n", .looksLikeHTTP),
@@ -122,8 +122,9 @@ private let strangers: [(String, ProxyHeaderError)] = [
 ]
 
 @Test(
-  "TLS, HTTP and other bytes get the error that names them, in every mode", arguments: strangers)
-private func stranger(_ text: String, _ error: ProxyHeaderError) {
+  "TLS, HTTP and other bytes get the error that names them, in every mode",
+  arguments: unrecognisedInputs)
+private func unrecognisedInput(_ text: String, _ error: ProxyHeaderError) {
   refuses(bytes(text), error, modes: [.v1, .v2, .any])
 }
 

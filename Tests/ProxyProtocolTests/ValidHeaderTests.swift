@@ -14,7 +14,7 @@ func validHeader(_ input: [UInt8], _ header: ProxyHeader) {
 }
 
 @Test(
-  "A prefix is incomplete, and the parser never asks for more than the header",
+  "A prefix is incomplete, and the parser never requires more than the header",
   arguments: validHeaders)
 func prefixes(_ input: [UInt8], _ header: ProxyHeader) throws {
   for mode in [header.version == .v1 ? ProxyProtocolMode.v1 : .v2, .any] {

@@ -19,7 +19,7 @@ struct StatusReportTests {
     after seconds: Int64 = 60, active: String? = "vault-a", grace: Duration = .seconds(15),
     nodes: [NodeReport] = [], expiring: [Expiring] = [], isDraining: Bool = false,
     hasFailedReload: Bool = false, flaws: [TLSWarning] = [], loops: UInt64 = 0,
-    lostLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0,
+    droppedLogLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0,
     isVerified: Bool = true, otherClusters: [String] = []
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
@@ -44,7 +44,7 @@ struct StatusReportTests {
     var traffic = Traffic()
     traffic.loops = loops
     traffic.shed = shed
-    traffic.lostLines = lostLines
+    traffic.droppedLogLines = droppedLogLines
     pulse.renew(
       areThreadsAlive: true, hasFailedReload: hasFailedReload, flaws: flaws, traffic,
       at: now.monotonic)
@@ -165,7 +165,7 @@ struct StatusReportTests {
   func warnings() throws {
     #expect(try report(hasFailedReload: true).problems.map(\.severity) == [.warning])
     #expect(try report(loops: 1).problems.map(\.severity) == [.warning])
-    #expect(try report(lostLines: 1).problems.map(\.severity) == [.warning])
+    #expect(try report(droppedLogLines: 1).problems.map(\.severity) == [.warning])
   }
 
   @Test("A storm is a warning, and a few clients that leave are none")

@@ -16,32 +16,32 @@ struct ByteBufferTests {
     buffer.append(bytes.span)
   }
 
-  /// Appends as many of the bytes as there is room for, like a read.
+  /// Appends as many of the bytes as fit, like a read.
   private func fill(_ buffer: ByteBuffer, _ bytes: ArraySlice<UInt8>) -> Int {
     buffer.withFreeSpace(atLeast: 1) { output in
-      let taken = min(bytes.count, output.freeCapacity)
-      for byte in bytes.prefix(taken) { output.append(byte) }
-      return taken
+      let appended = min(bytes.count, output.freeCapacity)
+      for byte in bytes.prefix(appended) { output.append(byte) }
+      return appended
     } ?? 0
   }
 
   @Test(arguments: [1, 7, 100, 2048, 5000, 16_384, 40_000], [0, 100])
-  func bytesStayInOrderThroughEveryMove(turn: Int, spare: Int) {
+  func bytesStayInOrderThroughEveryMove(sliceBytes: Int, spare: Int) {
     let buffer = buffer()
     let input = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
     var offset = 0
     var expected: [UInt8] = []
-    var turns = 0
-    while offset < input.count, turns < 3000 {
-      turns += 1
-      let taken = fill(buffer, input[offset..<min(offset + turn, input.count)])
-      #expect(taken > 0)
-      expected += input[offset..<offset + taken]
-      offset += taken
+    var slices = 0
+    while offset < input.count, slices < 3000 {
+      slices += 1
+      let appended = fill(buffer, input[offset..<min(offset + sliceBytes, input.count)])
+      #expect(appended > 0)
+      expected += input[offset..<offset + appended]
+      offset += appended
       let used = expected.count * 2 / 3
       buffer.consume(used)
       expected.removeFirst(used)
-      if turns % 3 != 0 { buffer.returnBlock(spare: spare) }
+      if slices % 3 != 0 { buffer.returnBlock(spare: spare) }
       #expect(contents(buffer) == expected)
     }
     buffer.removeAll()
@@ -66,7 +66,7 @@ struct ByteBufferTests {
     #expect(pool.blocksLent == 0)
   }
 
-  @Test func aBufferThatGoesGivesItsBlockBack() {
+  @Test func deinitReturnsTheBlock() {
     do {
       let buffer = buffer()
       #expect(append([1, 2, 3], to: buffer))
@@ -74,20 +74,20 @@ struct ByteBufferTests {
     #expect(pool.blocksLent == 0 && pool.isClean)
   }
 
-  @Test func nothingIsTakenBeyondTheBound() {
+  @Test func nothingIsAppendedBeyondTheLimit() {
     let buffer = buffer(bytesMax: 10)
     #expect(append([UInt8](repeating: 1, count: 8), to: buffer))
     #expect(!append([1, 2, 3], to: buffer))
     #expect(buffer.count == 8)
-    let room = buffer.withFreeSpace(atLeast: 1) { $0.freeCapacity }
-    #expect(room == 2)
+    let free = buffer.withFreeSpace(atLeast: 1) { $0.freeCapacity }
+    #expect(free == 2)
     #expect(append([1, 2], to: buffer))
     #expect(buffer.withFreeSpace(atLeast: 1) { _ in } == nil)
     buffer.consume(1)
     #expect(append([1], to: buffer))
   }
 
-  @Test func aWriterMayUseLessThanItAskedFor() {
+  @Test func aWriterMayUseLessThanItReserved() {
     let buffer = buffer()
     buffer.withFreeSpace(atLeast: 100_000) { output in
       #expect(output.freeCapacity >= 100_000)
@@ -108,7 +108,7 @@ struct ByteBufferTests {
     }
   }
 
-  @Test func whatIsShownCannotBeTakenAway() async {
+  @Test func borrowedBytesCannotBeRemoved() async {
     await #expect(processExitsWith: .failure) {
       let buffer = ByteBuffer(pool: BufferPool(faults: Faults()), bytesMax: 10)
       _ = buffer.append([1].span)

@@ -6,11 +6,11 @@ struct ClippedTextTests {
     ("123456", "123456"), ("1234567", "123…"), ("12é4567", "12…"), ("1é34567", "1é…"),
     ("日本語", "日…"), ("🔑🔑", "…"), ("", ""),
   ])
-  func aLongTextIsCutBetweenTwoScalars(text: String, clipped: String) {
+  func aLongTextIsTruncatedBetweenScalars(text: String, clipped: String) {
     #expect(text.clipped(to: 6) == clipped)
   }
 
-  @Test func oneCharacterCanBeCut() {
+  @Test func oneLongCharacterIsTruncated() {
     let text = "e" + String(repeating: "\u{301}", count: 25_000)
     #expect(text.count == 1)
     #expect((94...96).contains(text.clipped(to: 96).utf8.count))

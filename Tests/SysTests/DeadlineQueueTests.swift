@@ -20,7 +20,7 @@ struct DeadlineQueueTests {
   }
 
   @Test(arguments: [75, 600, 86_400])
-  func aDeadlineBeyondOneTurnOfTheWheelWaitsForItsTurn(seconds: Int) {
+  func aDeadlineBeyondOneRotationDoesNotFireEarly(seconds: Int) {
     let queue = DeadlineQueue(now: start)
     queue.set(0, at: start + .seconds(seconds))
     var due: [Int] = []

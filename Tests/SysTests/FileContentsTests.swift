@@ -17,10 +17,10 @@ struct FileContentsTests {
 
     func file(_ name: String, _ bytes: [UInt8]) throws -> String {
       let path = "\(path)/\(name)"
-      let number = unsafe open(path, O_WRONLY | O_CREAT, 0o640)
-      defer { close(number) }
+      let fd = unsafe open(path, O_WRONLY | O_CREAT, 0o640)
+      defer { close(fd) }
       // The array is readable during the call.
-      try #require(unsafe write(number, bytes, bytes.count) == bytes.count)
+      try #require(unsafe write(fd, bytes, bytes.count) == bytes.count)
       return path
     }
 
@@ -62,11 +62,11 @@ struct FileContentsTests {
   @Test func aLargerOneIsRefused() throws {
     let folder = try Folder()
     let path = try folder.file("file", [UInt8](repeating: 1, count: 101))
-    #expect(failure(path) == .tooLarge)
+    #expect(failure(path) == .tooLarge(bytesMax: 100))
     #expect(failure(path, bytesMax: 101) == nil)
   }
 
-  @Test func whatIsNoFileIsRefusedAtOnce() throws {
+  @Test func aNonRegularFileIsRefusedAtOnce() throws {
     let folder = try Folder()
     let fifo = "\(folder.path)/fifo"
     try #require(unsafe mkfifo(fifo, 0o600) == 0)

@@ -97,6 +97,14 @@ struct MemoryLimitTests {
     #expect(limit == MemoryLimit(bytes: 16_777_216, source: "\(groups.path)/a/memory.max"))
   }
 
+  @Test func aHiddenParentOfVersion1Counts() throws {
+    let groups = try Folder([
+      "member": "7:memory:/\n", "memory/memory.limit_in_bytes": "9223372036854771712\n",
+      "memory/memory.stat": "cache 0\nhierarchical_memory_limit 16777216\ntotal_cache 0\n",
+    ])
+    #expect(MemoryLimit.current(groups: groups.groups())?.bytes == 16_777_216)
+  }
+
   @Test func memoryHighIsALimit() throws {
     let groups = try Folder([
       "member": "0::/a/b\n", "a/b/memory.max": "33554432\n", "a/b/memory.high": "max\n",

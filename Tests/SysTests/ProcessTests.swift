@@ -15,7 +15,7 @@ struct ProcessTests {
     }
   }
 
-  @Test func aWriteToAClosedPipeEndsNobody() async {
+  @Test func sigpipeIsIgnored() async {
     await #expect(processExitsWith: .exitCode(7)) {
       SignalReader.block([])
       raise(SIGPIPE)
@@ -23,7 +23,7 @@ struct ProcessTests {
     }
   }
 
-  @Test func aWriteToAFileAtItsLimitEndsNobody() async {
+  @Test func sigxfszIsIgnored() async {
     await #expect(processExitsWith: .exitCode(7)) {
       SignalReader.block([])
       raise(SIGXFSZ)
@@ -40,7 +40,7 @@ struct ProcessTests {
     }
   }
 
-  @Test func theLastWordsAreWrittenWhole() async throws {
+  @Test func aLongFinalMessageIsWrittenWhole() async throws {
     let result = try #require(
       await #expect(processExitsWith: .exitCode(7), observing: [\.standardErrorContent]) {
         writeToStandardError(String(repeating: "word ", count: 5000))

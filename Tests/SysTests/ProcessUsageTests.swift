@@ -10,7 +10,7 @@ import Testing
   #expect((3...usage.descriptorsMax).contains(try #require(usage.descriptors)))
 }
 
-@Test func `the process knows its number and its arguments`() {
+@Test func `the process knows its PID and its arguments`() {
   #expect(kernelText(in: "/proc/self/stat")?.hasPrefix("\(getpid()) ") == true)
   #expect(processArguments() == Array(CommandLine.arguments.dropFirst()))
 }

@@ -8,17 +8,17 @@ struct ServiceManagerTests {
     let name = "@manager-\(UInt64.random(in: 0 ... .max))"
     let manager = try #require(try ServiceManager(environment: ["NOTIFY_SOCKET": name]))
     #expect(throws: SystemError("sendto", code: ECONNREFUSED)) { try manager.notify(["READY=1"]) }
-    let number = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
-    defer { close(number) }
+    let fd = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
+    defer { close(fd) }
     // The pointer is used only during the call.
     _ = unsafe try #require(UnixAddress(name)).withSockaddr {
       (address, length) throws(SystemError) in
-      try systemCall("bind") { unsafe bind(number, address, length) }
+      try systemCall("bind") { unsafe bind(fd, address, length) }
     }
     try manager.notify(["READY=1", "STATUS=well"])
     var message = [CChar](repeating: 0, count: 64)
     // The last byte stays 0.
-    _ = unsafe recv(number, &message, 63, Int32(MSG_DONTWAIT))
+    _ = unsafe recv(fd, &message, 63, Int32(MSG_DONTWAIT))
     #expect(String(untilNUL: message) == "READY=1\nSTATUS=well")
   }
 

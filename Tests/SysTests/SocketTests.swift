@@ -26,9 +26,9 @@ struct SocketTests {
     return client
   }
 
-  private static func waitReadable(_ number: Int32) throws {
+  private static func waitReadable(_ fd: Int32) throws {
     let poller = try Poller()
-    try poller.add(number, .read, token: 9)
+    try poller.add(fd, .read, token: 9)
     try #require(try poller.wait(milliseconds: 60_000) == 1)
     #expect(poller.event(0).token == 9 && poller.event(0).isReadable)
   }
@@ -46,10 +46,10 @@ struct SocketTests {
     let text = Array("hello".utf8)
     #expect(server.send(text.span) == .bytes(5))
 
-    var word = [UInt8](repeating: 0, count: 5)
-    // The array has room for the five bytes that recv(2) writes.
-    #expect(unsafe recv(client.rawValue, &word, 5, Int32(MSG_WAITALL)) == 5)
-    #expect(word == text)
+    var buffer = [UInt8](repeating: 0, count: 5)
+    // The array fits the five bytes that recv(2) writes.
+    #expect(unsafe recv(client.rawValue, &buffer, 5, Int32(MSG_WAITALL)) == 5)
+    #expect(buffer == text)
     #expect(unsafe write(client.rawValue, text, 5) == 5)
     try Self.waitReadable(server.fileDescriptor)
 
@@ -65,7 +65,7 @@ struct SocketTests {
     #expect(block.withFreeSpace(atLeast: 64) { server.receive(into: &$0) } == .endOfStream)
   }
 
-  @Test func acceptSaysThatNobodyWaits() throws {
+  @Test func acceptReportsAnEmptyQueue() throws {
     let listener = try Self.listener()
     guard case .none = listener.accept() else {
       Issue.record("a connection was accepted")

@@ -39,21 +39,21 @@ struct UnixSocketTests {
   @Test(arguments: [
     "", "socket", "./socket", "unix:/socket", "/" + String(repeating: "x", count: 107),
   ])
-  func whatIsNoPlace(text: String) {
+  func anInvalidAddressIsRejected(text: String) {
     #expect(UnixAddress(text) == nil)
   }
 
   @Test(arguments: [
     "/" + String(repeating: "x", count: 106), "@" + String(repeating: "x", count: 106),
   ])
-  func theLongestPlace(text: String) {
+  func theLongestAddressIsAccepted(text: String) {
     #expect(UnixAddress(text)?.description == text)
   }
 
   @Test(arguments: ["path", "abstract"]) func aClientIsServed(kind: String) throws {
-    let place = kind == "path" ? path : "@\(directory)"
-    let listener = try listen(at: place)
-    let client = try connect(to: place)
+    let address = kind == "path" ? path : "@\(directory)"
+    let listener = try listen(at: address)
+    let client = try connect(to: address)
     guard case .connection(let server, let peer) = listener.accept() else {
       Issue.record("no connection was accepted")
       return
@@ -88,21 +88,21 @@ struct UnixSocketTests {
   }
 
   @Test func aCheckLeavesEverythingAsItIs() throws {
-    let place = try #require(UnixAddress(path))
-    try place.check()
+    let address = try #require(UnixAddress(path))
+    try address.check()
     #expect(mode == nil)
     let listener = try listen(at: path)
-    try place.check()
+    try address.check()
     _ = try connect(to: path)
     listener.stop()
     for (text, code) in [(directory, EADDRINUSE), ("\(directory)/none/socket", ENOENT)] {
-      let place = try #require(UnixAddress(text))
-      let error = #expect(throws: SystemError.self) { try place.check() }
+      let address = try #require(UnixAddress(text))
+      let error = #expect(throws: SystemError.self) { try address.check() }
       #expect(error?.code == code)
     }
   }
 
-  @Test func aSocketThatWasLeftIsReplaced() throws {
+  @Test func aStaleSocketIsReplaced() throws {
     let left = FileDescriptor(owning: socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0))
     // As in `connect`.
     _ = unsafe try #require(UnixAddress(path)).withSockaddr {
@@ -126,13 +126,13 @@ struct UnixSocketTests {
     #expect(mode == S_IFREG | 0o600)
   }
 
-  @Test func aSocketThatIsHandedOverGoesOnListening() throws {
+  @Test func anActivatedSocketKeepsListening() throws {
     let manager = try listen(at: path)
     for _ in 0..<2 {
-      let handed = ActivatedSocket(dup(manager.fileDescriptor), name: "admin")
-      #expect(handed.kind == .listening && handed.address == .unix)
+      let activated = ActivatedSocket(dup(manager.fileDescriptor), name: "admin")
+      #expect(activated.kind == .listening && activated.address == .unix)
       let client = try connect(to: path)
-      let listener = try ListeningSocket(handed, backlog: 8)
+      let listener = try ListeningSocket(activated, backlog: 8)
       guard case .connection = listener.accept() else {
         Issue.record("no connection was accepted")
         return
@@ -144,7 +144,7 @@ struct UnixSocketTests {
     #expect(manager.isReadable)
   }
 
-  @Test func onlyAListeningSocketIsGoodForThat() throws {
+  @Test func socketActivationNeedsAListeningSocket() throws {
     let stream = Int32(SOCK_STREAM.rawValue)
     let datagram = Int32(SOCK_DGRAM.rawValue)
     #expect(ActivatedSocket(socket(AF_INET, stream, 0), name: "").kind == .connection)

@@ -3,7 +3,7 @@ import Glibc
 import Telemetry
 import Testing
 
-/// JSON lines, judged by Foundation's parser.
+/// JSON lines, checked by Foundation's parser.
 struct JSONLineTests {
   /// The pairs of a line, all of which must be strings.
   private static func parse(_ line: LogLine) throws -> [String: String] {
@@ -43,7 +43,7 @@ struct JSONLineTests {
     }
   }
 
-  @Test func whateverAPeerSendsIsReadBackAsItWas() throws {
+  @Test func arbitraryBytesRoundTrip() throws {
     var random = Seeded(state: 16)
     for _ in 0..<2000 {
       let values = (0..<3).map { _ in String(decoding: Self.bytes(&random), as: UTF8.self) }
@@ -85,7 +85,7 @@ struct JSONLineTests {
     #expect(String(decoding: line.bytes, as: UTF8.self).hasSuffix(",\"\(key)\":\(written)"))
   }
 
-  @Test func aLongValueIsCutBetweenCharacters() throws {
+  @Test func aLongValueIsTruncatedBetweenCharacters() throws {
     for piece in ["x", "\u{1}", "é", "\"", "\u{E0001}", "😀"] {
       var line = LogLine(.json, level: .info, .access, message: "m")
       line.append("long", String(repeating: piece, count: 5000))
@@ -93,8 +93,8 @@ struct JSONLineTests {
       let parsed = try Self.parse(line)
       #expect(parsed.keys.sorted() == ["event", "level", "long", "msg"])
       #expect(line.bytes.count > LogLine.bytesMax - 24)
-      let shown = try #require(parsed["long"]).dropLast(3)
-      #expect(shown.unicodeScalars.allSatisfy { String($0) == piece })
+      let kept = try #require(parsed["long"]).dropLast(3)
+      #expect(kept.unicodeScalars.allSatisfy { String($0) == piece })
     }
   }
 }

@@ -19,12 +19,12 @@ struct LogTests {
   }
 
   /// Reads a pipe until its end.
-  private static func readAll(_ number: Int32) -> String {
+  private static func readAll(_ fd: Int32) -> String {
     var bytes: [UInt8] = []
     var part = [UInt8](repeating: 0, count: 65_536)
     while true {
       // read(2) writes at most as many bytes as the array has.
-      let count = unsafe read(number, &part, part.count)
+      let count = unsafe read(fd, &part, part.count)
       if count <= 0 { return String(decoding: bytes, as: UTF8.self) }
       bytes += part.prefix(count)
     }
@@ -95,21 +95,21 @@ struct LogTests {
   }
 
   /// Fills a pipe that nobody reads. Returns how many bytes it took.
-  private static func fill(_ number: Int32) -> Int {
-    let flags = fcntl(number, F_GETFL)
-    _ = fcntl(number, F_SETFL, flags | O_NONBLOCK)
-    defer { _ = fcntl(number, F_SETFL, flags) }
+  private static func fill(_ fd: Int32) -> Int {
+    let flags = fcntl(fd, F_GETFL)
+    _ = fcntl(fd, F_SETFL, flags | O_NONBLOCK)
+    defer { _ = fcntl(fd, F_SETFL, flags) }
     let block = [UInt8](repeating: UInt8(ascii: "."), count: 4096)
     var total = 0
     while true {
       // The array is readable during the call.
-      let count = unsafe Glibc.write(number, block, block.count)
+      let count = unsafe Glibc.write(fd, block, block.count)
       if count <= 0 { return total }
       total += count
     }
   }
 
-  @Test func aFullPipeCostsLinesAndKeepsNobody() throws {
+  @Test func aFullPipeDropsLinesWithoutBlocking() throws {
     let ends = try Self.makePipe()
     let filled = Self.fill(ends.writing)
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
@@ -129,7 +129,7 @@ struct LogTests {
     close(ends.reading)
   }
 
-  @Test func linesGoOnOnceThePipeIsRead() throws {
+  @Test func loggingResumesOnceThePipeIsRead() throws {
     let ends = try Self.makePipe()
     let filled = Self.fill(ends.writing)
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
@@ -137,7 +137,7 @@ struct LogTests {
     writer.write(LogLine(.logfmt, level: .info, .access, message: "first"))
     writer.write(LogLine(.logfmt, level: .info, .access, message: "second"))
     var part = [UInt8](repeating: 0, count: filled)
-    // The array has room for the bytes that read(2) writes.
+    // The array fits the bytes that read(2) writes.
     #expect(unsafe read(ends.reading, &part, filled) == filled)
     writer.stop(within: .seconds(60))
     close(ends.writing)
@@ -148,9 +148,9 @@ struct LogTests {
     close(ends.reading)
   }
 
-  @Test func aLineStandsWhereOthersWereLost() throws {
+  @Test func droppedLinesAreReportedAtTheGap() throws {
     let ends = try Self.makePipe()
-    // Room for all lines, so that nobody has to read meanwhile. Glibc's module lacks F_SETPIPE_SZ
+    // The pipe fits all lines, so no reader is needed meanwhile. Glibc's module lacks F_SETPIPE_SZ
     // of fcntl(2).
     try #require(fcntl(ends.writing, 1031, 1 << 20) == 1 << 20)
     let writer = try LogWriter(descriptor: ends.writing, style: .journal)
@@ -171,7 +171,7 @@ struct LogTests {
       ])
   }
 
-  @Test func whatNobodyWillReadIsCounted() throws {
+  @Test func unwritableLinesAreCountedAsDropped() throws {
     signal(SIGPIPE, SIG_IGN)
     let ends = try Self.makePipe()
     close(ends.reading)
@@ -201,7 +201,7 @@ struct LogTests {
     }
   }
 
-  @Test func aValueIsClippedWhereItIsTold() {
+  @Test func aValueIsClippedToTheGivenLength() {
     var line = LogLine(.logfmt, level: .info, .access, message: "m")
     line.append("a", "0123456789", clip: 8)
     line.append("b", "01234567", clip: 8)

@@ -79,7 +79,7 @@ struct MetricsTests {
     #expect(Fruit.allCases.map { counters[$0] } == [42, 0, 7])
   }
 
-  @Test func whatThreadsCountIsAddedUp() {
+  @Test func countersAreSummedOverThreads() {
     let threads = [Counters<Fruit>(), Counters<Fruit>()]
     for thread in [0, 1, 1] { threads[thread].add(.pear) }
     let samples = threads.samples { [("fruit", $0.rawValue)] }

@@ -41,23 +41,22 @@ uint64_t clinux_memory_bytes(void);
 /// Makes malloc use at most so many arenas (mallopt(3)). Call it before the first thread starts.
 void clinux_limit_arenas(int count);
 
-/// Gives all memory that malloc has free back to the system (malloc_trim(3)).
+/// Returns malloc's free memory to the system (malloc_trim(3)).
 void clinux_return_free_memory(void);
 
-/// Joins a thread that ends within so many nanoseconds (pthread_clockjoin_np(3)); otherwise it
-/// returns ETIMEDOUT, and the thread can still be joined or detached.
+/// Joins a thread with a timeout (pthread_clockjoin_np(3)). After ETIMEDOUT, the thread can still
+/// be joined or detached.
 int clinux_join(pthread_t thread, int64_t nanoseconds);
 
-/// The kernel's number of the calling thread (gettid(2)).
+/// The kernel's ID of the calling thread (gettid(2)).
 int32_t clinux_gettid(void);
 
 /// Sets the name of the calling thread for ps and gdb; at most 15 bytes.
 void clinux_name_thread(const char *_Nonnull name);
 
-// CLinux.c also has a getaddrinfo(3) of its own, which the whole process uses, libcurl's threads
-// included. It calls glibc's, which after a truncated answer would ask again over TCP, and wait
-// there without a time limit: each lookup could cost a thread and its sockets for good. This one
-// uses the addresses that have arrived (RES_IGNTC), and allows longer answers over UDP
-// (RES_USE_EDNS0).
+// CLinux.c also interposes getaddrinfo(3) for the whole process, libcurl's threads included. After
+// a truncated response, glibc's would retry over TCP without a timeout: each lookup could leak a
+// thread and its sockets. The wrapper uses the addresses that have arrived (RES_IGNTC), and allows
+// longer responses over UDP (RES_USE_EDNS0).
 
 #endif

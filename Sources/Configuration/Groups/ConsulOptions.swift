@@ -1,6 +1,7 @@
 import ArgumentParser
 import Discovery
 import Redirect
+import Sys
 
 struct ConsulOptions: ParsableArguments {
   enum Selector: String, CaseIterable {

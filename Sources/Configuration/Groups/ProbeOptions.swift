@@ -17,7 +17,7 @@ struct ProbeOptions: ParsableArguments {
 
   @Option(
     "Learn the active node from these URLs instead of querying Consul: any node, or a load balancer "
-      + "before the nodes; a list.", valueName: "url")
+      + "in front of the nodes; a list.", valueName: "url")
   var vaultSeed: [String] = []
 
   @Option(

@@ -9,13 +9,7 @@ enum OptionsFile {
     do {
       return try FileContents(path: path, bytesMax: bytesMax).text
     } catch {
-      let reason =
-        switch error {
-        case .unreadable(let code): "cannot be read: \(FileContents.reason(unreadable: code))"
-        case .notRegular(let kind): "is \(kind) and not a regular file"
-        case .tooLarge: "is too large: the limit is \(bytesMax) bytes"
-        }
-      throw StartupError(exitCode: .noInput, message: "\(redactedPath(path)): \(reason)")
+      throw StartupError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
     }
   }
 
@@ -34,7 +28,7 @@ enum OptionsFile {
       if isVariable { throw invalid("\(name): is a variable; set it in the environment") }
       throw invalid("expected an option, or Consul's address such as 127.0.0.1:8500")
     }
-    let tokens = try Token.take(from: &words)
+    let tokens = try Token.removeFirst(from: &words)
     if let last = tokens.last, !words.isEmpty {
       throw .usage(last.flag.name, "more text follows; write one option per line, and quote spaces")
     }

@@ -40,17 +40,28 @@ struct Setting: Equatable {
     // So may a tag, except in a variable, which has no other way to hold several.
     let keepsCommas =
       if case .variable = origin { isLiteral } else { isLiteral || type is Tag.Type }
+    let syntax = leftoverSyntax(in: text)
+    let isList = if case .list = token.flag.kind { !keepsCommas } else { false }
+    // Addresses and URLs have no white space, so that separates them too.
+    let splitsWords =
+      (isList || flag == FlagSpec.consulAddress.name)
+      && !(type is InputFile.Type || type is Tag.Type) && syntax == nil
     if text.isEmpty || (!keepsCommas && listItems(text).isEmpty) {
       throw .usage(flag, "the value is empty; set it, or leave it out")
     }
-    if hasPEMBlock(text) || text.utf8.contains(where: { $0 < 0x20 && $0 != 0x09 }) {
+    // Other lines may be a secret's, which a later error would quote.
+    let hasOnlyAddresses =
+      splitsWords && listItems(text).allSatisfy { $0.contains(where: ".:".contains) }
+    let spaces: [UInt8] = hasOnlyAddresses ? [0x09, 0x0A, 0x0D] : [0x09]
+    if hasPEMBlock(text) || text.utf8.contains(where: { $0 < 0x20 && !spaces.contains($0) }) {
       throw .usage(flag, "got PEM data or several lines; for a key or certificate, pass its path")
     }
     func invalid(_ item: String, _ expected: String) -> StartupError {
       // A comma in a password would split it into items that look harmless.
-      let shown = quotedForMessage(text.contains("@") ? text : item)
-      let hint = leftoverSyntax(in: text).map { "; \($0)" } ?? ""
-      return .usage(flag, "expected \(expected), got \(shown)\(hint)")
+      let shown = quoted(text.contains("@") ? text : item)
+      let hasPort = type is IPAddress.Type && TCPAddress(argument: item) != nil
+      let hint = syntax ?? (hasPort ? "set the port with --port" : nil)
+      return .usage(flag, "expected \(expected), got \(shown)" + (hint.map { "; \($0)" } ?? ""))
     }
     guard let type else {
       let isCounter = if case .counter = token.flag.kind { true } else { false }
@@ -61,7 +72,7 @@ struct Setting: Equatable {
       let setting = Setting(flag: flag, isOff: count == 0, origin: origin)
       return Array(repeating: setting, count: max(1, count))
     }
-    let items = if case .list = token.flag.kind, !keepsCommas { listItems(text) } else { [text] }
+    let items = isList ? listItems(text, splitsWords: splitsWords) : [text]
     return try items.map { item throws(StartupError) in
       guard type.init(argument: item) != nil else { throw invalid(item, type.expected) }
       let isCredential = type is InputFile.Type && item.hasPrefix("cred:")

@@ -1,5 +1,6 @@
 import Discovery
 import Glibc
+import Sys
 
 /// The environment, `@FILE`s and the command line, merged into settings that know their origin.
 package struct Settings {
@@ -32,7 +33,7 @@ package struct Settings {
       } else if word.hasPrefix("@") {
         addFile(String(words.removeFirst().dropFirst()))
       } else {
-        add(from: .commandLine) { () throws(StartupError) in try Token.take(from: &words) }
+        add(from: .commandLine) { () throws(StartupError) in try Token.removeFirst(from: &words) }
       }
     }
     addVariables()
@@ -73,12 +74,16 @@ package struct Settings {
     if !warnings.contains(warning) { warnings.append(warning) }
   }
 
+  private func parse(_ token: Token, from origin: Origin) throws(StartupError) -> [Setting] {
+    try Setting.parse(
+      token, from: origin, credentialsDirectory: environment["CREDENTIALS_DIRECTORY"],
+      isFile: files.exists)
+  }
+
   private mutating func add(from origin: Origin, _ tokens: () throws(StartupError) -> [Token]) {
     do {
       for token in try tokens() {
-        let settings = try Setting.parse(
-          token, from: origin, credentialsDirectory: environment["CREDENTIALS_DIRECTORY"],
-          isFile: files.exists)
+        let settings = try parse(token, from: origin)
         try replace(token.flag, with: settings[0])
         all += settings
       }
@@ -95,7 +100,7 @@ package struct Settings {
     }
     guard let index = all.firstIndex(where: { $0.flag == flag.name }) else { return }
     if flag.name == FlagSpec.consulAddress.name {
-      let shown = new.origin == .commandLine ? " " + quotedForMessage(new.value ?? "") : ""
+      let shown = new.origin == .commandLine ? " " + quoted(new.value ?? "") : ""
       throw .usage(flag.name, "unexpected second argument\(shown); separate addresses by commas")
     }
     let old = all.remove(at: index)
@@ -134,7 +139,16 @@ package struct Settings {
         environmentError = .usage(name, "unknown variable; \(hint)")
         continue
       }
-      if given.contains(where: { $0.flag == flag.name }) { continue }
+      let overriding = given.filter { $0.flag == flag.name }
+      guard overriding.isEmpty else {
+        let own = try? parse(Token(flag: flag, value: value), from: .variable(name))
+        if own?.elementsEqual(overriding, by: { ($0.value, $0.isOff) == ($1.value, $1.isOff) })
+          != true
+        {
+          warnings.append("\(name): has no effect: \(flag.name) overrides it with another value")
+        }
+        continue
+      }
       let count = errors.count
       add(from: .variable(name)) { [Token(flag: flag, value: value)] }
       if errors.count > count, flag.valueType == nil || listItems(value).isEmpty {

@@ -1,3 +1,5 @@
+import Sys
+
 /// A flag with its value as written. This is the syntax of Python's argparse, which 0.2.0 used and
 /// ArgumentParser does not fully accept: `-SP8443`, `--poll 7`.
 struct Token {
@@ -6,18 +8,19 @@ struct Token {
 
   /// Removes one option with its value, or Consul's address, from the front of `words`. A cluster
   /// of letters gives several tokens.
-  static func take(from words: inout ArraySlice<String>) throws(StartupError) -> [Token] {
+  static func removeFirst(from words: inout ArraySlice<String>) throws(StartupError) -> [Token] {
     guard let word = words.popFirst() else { return [] }
     guard isOption(word) else { return [Token(flag: .consulAddress, value: word)] }
     var tokens: [Token]
     do {
+      try checkTyping(word)
       tokens = word.hasPrefix("--") ? [try long(word)] : try short(word)
     } catch {
       // What follows an unknown option may be its value, and a secret.
       if let next = words.first, !isOption(next) { words.removeFirst() }
       throw error
     }
-    if let last = tokens.last, last.value == nil, let next = words.first, last.takes(next) {
+    if let last = tokens.last, last.value == nil, let next = words.first, last.acceptsValue(next) {
       tokens[tokens.count - 1].value = words.removeFirst()
     }
     return tokens
@@ -25,11 +28,35 @@ struct Token {
 
   /// False for `-1` and `-----BEGIN`, so that their errors name the flag before them.
   static func isOption(_ word: String) -> Bool {
+    if word.prefix(2).contains(where: isTypographicDash) { return true }
     guard word.hasPrefix("-"), word != "-" else { return false }
     return word.dropFirst(word.hasPrefix("--") ? 2 : 1).first?.isLetter != false
   }
 
-  private func takes(_ next: String) -> Bool {
+  /// Hyphens, dashes and the minus sign, which wikis and word processors put in place of `-`.
+  private static func isTypographicDash(_ character: Character) -> Bool {
+    !character.isASCII
+      && character.unicodeScalars.contains {
+        (0x2010...0x2015).contains($0.value) || $0.value == 0x2212
+      }
+  }
+
+  /// Names what happened to an option on its way here. The value may be a secret, and is not shown.
+  private static func checkTyping(_ word: String) throws(StartupError) {
+    let name = String(word.prefix { $0 != "=" && !$0.isWhitespace })
+    if name.prefix(name.hasPrefix("-") && !name.hasPrefix("--") ? 2 : .max).contains(
+      where: isTypographicDash)
+    {
+      throw .usage(
+        redacted(name), "has a typographic dash, as when copied from a page; type - instead")
+    }
+    if FlagSpec.all[name] != nil, word.dropFirst(name.count).first?.isWhitespace == true {
+      throw .usage(
+        name, "is in one argument with what follows it; write \(name)=VALUE, or two arguments")
+    }
+  }
+
+  private func acceptsValue(_ next: String) -> Bool {
     if Self.isOption(next) { return false }
     // A boolean may stand alone, and Consul's address always has a colon.
     return switch flag.kind {

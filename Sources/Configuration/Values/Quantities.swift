@@ -10,7 +10,9 @@ struct Count<let least: Int, let most: Int>: OptionValue {
 
 extension Count {
   init?(argument: String) {
-    guard let value = Int(argument), value >= least, most == 0 || value <= most else { return nil }
+    guard let value = integer(argument), value >= least, most == 0 || value <= most else {
+      return nil
+    }
     self.value = value
   }
 }
@@ -31,7 +33,7 @@ extension ByteSize {
       "g": 0x1p30, "gib": 0x1p30, "gb": 1e9,
     ]
     let bytes =
-      UInt64(argument).map { Int(clamping: $0) }
+      UInt64(argument).map { Int(clamping: $0) } ?? integer(argument)
       ?? sum(argument, units: units).flatMap { Int(exactly: $0.rounded()) }
     guard let bytes, bytes >= least, most == 0 || bytes <= most else { return nil }
     value = bytes
@@ -73,6 +75,12 @@ extension TimeSpan {
 typealias TimeLimit = TimeSpan<50>
 /// A duration that can be zero.
 typealias Delay = TimeSpan<0>
+
+/// Helm prints numbers from a million up in Go's exponent form, `1.048576e+06`.
+private func integer(_ text: String) -> Int? {
+  Int(text)
+    ?? (text.utf8.contains(UInt8(ascii: "+")) ? Double(text).flatMap { Int(exactly: $0) } : nil)
+}
 
 private func bounds(_ least: Int, _ most: Int) -> String {
   most == 0 ? "from \(least) up" : "from \(least) to \(most)"

@@ -54,27 +54,6 @@ struct OpenSSLList: OptionValue {
   init?(argument: String) {
     // OpenSSL's error for an unknown name quotes the value.
     if looksLikeKey(argument) { return nil }
-    value = listItems(argument).joined(separator: ":")
+    value = listItems(argument, splitsWords: false).joined(separator: ":")
   }
-}
-
-/// The items of `a,b` or `a, b,`.
-func listItems(_ text: String) -> [String] {
-  text.split(separator: ",").map(trimmed).filter { !$0.isEmpty }
-}
-
-func trimmed(_ text: some StringProtocol) -> String {
-  var text = Substring(text).drop(while: \.isWhitespace)
-  while text.last?.isWhitespace == true { text.removeLast() }
-  return String(text)
-}
-
-/// A rejected value, for a message. It may be a misplaced secret, so the password and query of a
-/// URL, the value in `NAME=value`, and long text that is no path or host name are left out.
-func quotedForMessage(_ value: String) -> String {
-  let end = value.firstIndex { "?=".contains($0) } ?? value.endIndex
-  let start = value.lastIndex(of: "@") ?? value.startIndex
-  let part = start <= end ? String(value[start..<end]) : ""
-  let shown = part.utf8.count < 20 ? part : redactedPath(part)
-  return "'\(start > value.startIndex ? "..." : "")\(shown)\(end < value.endIndex ? "..." : "")'"
 }

@@ -33,7 +33,6 @@ struct ConsulFreshness: Equatable, Sendable {
     knowsLeader == false || lastContact.map { $0 > Self.lastContactMax } ?? false
   }
 
-  /// Why the response is old.
   var reason: String {
     guard knowsLeader != false, let lastContact else { return "the server has no leader" }
     return "the server last heard from its leader \(lastContact.components.seconds) s ago"
@@ -54,7 +53,7 @@ struct BlockingQuery {
     return next < last
   }
 
-  /// Takes the `X-Consul-Index` of a response.
+  /// Updates the index from the `X-Consul-Index` of a response.
   ///
   /// - Returns: whether the next query can block. If it cannot, since the index is missing or not a
   ///   number, the next query has to wait for the poll interval.

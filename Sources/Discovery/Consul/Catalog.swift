@@ -5,7 +5,7 @@ extension MemberList {
   /// The members in one response of Consul's: those registered as active first, then by the newest
   /// registration, and then by name, so that all redirectors agree.
   init(_ instances: [ServiceEntry], rules: SelectionRules) {
-    let rules = rules.settled(for: instances)
+    let rules = rules.resolvingAuto(for: instances)
     let targets = instances.map { rules.target.resolve($0, scheme: rules.scheme) }
     let claims = instances.map(rules.claim)
     let names = instances.map { sanitized($0.nodeName) }
@@ -54,11 +54,10 @@ extension ServiceEntry {
   }
 }
 
-// How the rules judge one instance.
+// How the rules classify one instance.
 extension SelectionRules {
-  /// The rules for one response, in which the tag or the check takes the place of `auto`: whichever
-  /// decides is the same for all of its instances.
-  fileprivate func settled(for entries: [ServiceEntry]) -> SelectionRules {
+  /// Resolves `auto` to the tag or the check, once for all instances of a response.
+  fileprivate func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
     var rules = self
     // Version 0.2.0 had this default for --checkid, but went by the tag.
     let oldDefault = "service:vault"

@@ -2,7 +2,6 @@ import Sys
 
 /// How to reach Consul: its addresses, the token, TLS, and where to look for the service.
 package struct ConsulAccess: Hashable, Sendable {
-  /// Where the ACL token comes from.
   package enum Token: Hashable, Sendable {
     case none
     case text(String)
@@ -12,19 +11,14 @@ package struct ConsulAccess: Hashable, Sendable {
 
   /// The agents, in the order in which they are tried; at least one.
   package var endpoints: [ConsulEndpoint]
-  /// The ACL token for each query.
   package var token = Token.none
   /// `user:password` for Basic authentication.
   package var credentials: String?
-  /// The service's datacenter; nil: the agent's.
+  /// Where the service is; nil: where the agent is.
   package var datacenter: String?
-  /// The service's namespace; nil: the agent's.
   package var namespace: String?
-  /// The service's admin partition; nil: the agent's.
   package var partition: String?
-  /// TLS towards the agents.
   package var security = OutboundSecurity()
-  /// Warnings about these settings, found at startup.
   private(set) var warnings: [String] = []
 
   /// - Parameter endpoints: at least one.
@@ -34,11 +28,6 @@ package struct ConsulAccess: Hashable, Sendable {
   }
 
   /// Reads the Consul CLI's variables. An argument takes precedence over its variable.
-  ///
-  /// - Parameters:
-  ///   - address: CONSUL_HOST_PORT as given; commas separate several addresses.
-  /// - Throws: an error that names the variable or the argument, or a file that cannot be read or
-  ///   has the wrong content.
   package init(
     address: String?, datacenter: String? = nil, namespace: String? = nil, partition: String? = nil,
     environment: Environment
@@ -61,7 +50,7 @@ package struct ConsulAccess: Hashable, Sendable {
     let text = address ?? environment["CONSUL_HTTP_ADDR"] ?? "127.0.0.1:8500"
     let forcesTLS = try environment.flag("CONSUL_HTTP_SSL") ?? false
     var endpoints: [ConsulEndpoint] = []
-    let addresses = text.split(separator: ",").map(trimmed).filter { !$0.isEmpty }
+    let addresses = listItems(text, splitsWords: leftoverSyntax(in: text) == nil)
     try refusePasswords(in: addresses, option: option)
     for address in addresses.isEmpty ? [text] : addresses {
       endpoints.append(try ConsulEndpoint(address, forcesTLS: forcesTLS, option: option))
@@ -115,10 +104,11 @@ package struct ConsulAccess: Hashable, Sendable {
     let option = "CONSUL_HTTP_TOKEN_FILE"
     let token = trimmed(try readFile(path, option: option)[...])
     guard !token.isEmpty else {
-      throw .unfit(option: option, path: path, reason: "the file is empty; put the token into it")
+      throw .invalidContent(
+        option: option, path: path, reason: "the file is empty; put the token into it")
     }
     if !isFieldValue(token), let mistake = mistake(inToken: token) {
-      throw .unfit(option: option, path: path, reason: mistake)
+      throw .invalidContent(option: option, path: path, reason: mistake)
     }
     return token
   }
@@ -152,7 +142,6 @@ package struct ConsulEndpoint: Hashable, Sendable {
   package let port: UInt16
   /// The absolute path of the Unix socket where the agent listens; nil if it listens on a port.
   package private(set) var unixSocket: String?
-  /// Whether to connect with TLS.
   package let usesTLS: Bool
   /// Comes before every path. It is empty, or begins with `/` and does not end with it.
   package let pathPrefix: String
@@ -171,55 +160,34 @@ package struct ConsulEndpoint: Hashable, Sendable {
   package init(_ text: String, forcesTLS: Bool, option: String) throws(DiscoveryError) {
     func invalid(_ reason: String) -> DiscoveryError { .invalid(option: option, reason: reason) }
     guard text.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }), !text.isEmpty else {
-      throw invalid("\(quotedAddress(text)) is not an address; write host:port")
+      throw invalid("\(quoted(text)) is not an address; write host:port")
     }
-    let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-    guard parts.count == 2, parts[1].hasPrefix("//") else {
-      (host, port, pathPrefix) = try Self.parse(
-        text[...], defaultPort: option == "CONSUL_HOST_PORT" ? nil : Self.defaultPort,
-        invalid: invalid)
-      usesTLS = forcesTLS
-      return
-    }
-    let rest = parts[1].dropFirst(2)
-    switch parts[0].lowercased() {
-    case "unix":
-      guard rest.hasPrefix("/"), rest.utf8.count <= 107 else {
+    let url = URLParts(text)
+    usesTLS = forcesTLS || url.scheme == "https"
+    let schemePort: UInt16 = usesTLS ? 443 : 80
+    if url.scheme == "unix" {
+      guard url.authority.isEmpty, (1...107).contains(url.path.utf8.count) else {
         throw invalid("a Unix socket is written unix:///absolute/path, of at most 107 bytes")
       }
-      unixSocket = String(rest)
-      (host, port, pathPrefix) = ("localhost", forcesTLS ? 443 : 80, "")
-      usesTLS = forcesTLS
-    case "http":
-      (host, port, pathPrefix) = try Self.parse(
-        rest, defaultPort: forcesTLS ? 443 : 80, invalid: invalid)
-      usesTLS = forcesTLS
-    case "https":
-      (host, port, pathPrefix) = try Self.parse(rest, defaultPort: 443, invalid: invalid)
-      usesTLS = true
-    default:
-      throw invalid("unknown scheme \(quotedAddress(parts[0])); use http, https or unix")
+      (unixSocket, host, port, pathPrefix) = (String(url.path), "localhost", schemePort, "")
+      return
     }
-  }
-
-  private static func parse(
-    _ text: Substring, defaultPort: UInt16?, invalid: (String) -> DiscoveryError
-  ) throws(DiscoveryError) -> (String, UInt16, String) {
-    let slash = text.firstIndex(of: "/") ?? text.endIndex
-    guard let (host, port) = hostAndPort(text[..<slash]) else {
+    if let scheme = url.scheme, url.httpScheme == nil {
+      throw invalid("unknown scheme \(quoted(scheme)); use http, https or unix")
+    }
+    guard let (host, port) = hostAndPort(url.authority) else {
       throw invalid(
-        "\(quotedAddress(text)) does not begin with host:port; write an IPv6 address in brackets")
+        "\(quoted(text)) does not begin with host:port; write an IPv6 address in brackets")
     }
-    var prefix = text[slash...]
-    while prefix.hasSuffix("/") { prefix.removeLast() }
-    guard !prefix.contains(where: { $0 == "?" || $0 == "#" }) else {
-      throw invalid(
-        "\(quotedAddress(text)) has a query or a fragment; only a path may follow the address")
+    guard !url.path.contains(where: "?#".contains) else {
+      throw invalid("\(quoted(text)) has a query or a fragment; only a path may follow the address")
     }
-    guard let port = port ?? defaultPort else {
-      throw invalid("\(quotedAddress(text)) has no port; write host:port")
+    let fallback =
+      url.scheme != nil ? schemePort : option == "CONSUL_HOST_PORT" ? nil : Self.defaultPort
+    guard let port = port ?? fallback else {
+      throw invalid("\(quoted(text)) has no port; write host:port")
     }
-    return (host, port, String(prefix))
+    (self.host, self.port, pathPrefix) = (host, port, String(url.path))
   }
 
   /// Names a path that was probably copied from an API call or a browser; nil for any other. It is

@@ -57,7 +57,7 @@ struct ConsulSource: MemberSource {
       metadata: ["reason": "\(error)"])
   }
 
-  /// Before 1.11, Consul does not say that it has hidden something.
+  /// Before 1.11, Consul does not report that ACLs have filtered the result.
   private var emptyHint: String {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
     return "consul lists no instance of --service \(service): check the name"
@@ -77,7 +77,7 @@ package struct ConsulSettings: Sendable {
   package var pollInterval: Duration
   /// How long Consul may hold a query while nothing changes. Consul adds up to a sixteenth of it.
   package var wait: Duration
-  /// `--verify-target`; nil if Consul's word is enough.
+  /// `--verify-target`; nil if Consul's catalog is trusted without a probe.
   package var verification: ProbeSettings?
   /// The longest back-off, and the longest wait for a leader that Consul does not have.
   var retryTimeMax = Backoff.limit

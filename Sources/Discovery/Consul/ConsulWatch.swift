@@ -1,10 +1,9 @@
 import Sys
 
-/// The dialogue with Consul: what to query next and when, and what a response means.
+/// The Consul client's state machine: what to query next and when, and what a response means.
 ///
 /// Pure logic: the caller passes in times, responses and random numbers, and sends the requests.
 struct ConsulWatch {
-  /// The result of a query.
   enum Outcome {
     /// A successful response, and how reliable it is. `warning` says what is unusual about it.
     case instances([ServiceEntry], MemberList.Completeness, warning: String?)
@@ -14,16 +13,15 @@ struct ConsulWatch {
     case repeating
   }
 
-  /// The largest response that is read: 4 MiB.
   static let bodyBytesMax = 4 << 20
   static let connectTimeout = Duration.seconds(5)
-  /// The time limit of a query, in addition to the time that Consul was asked to wait. With a wait
-  /// of ten seconds, an agent that hangs is noticed within twenty.
+  /// The timeout of a query, on top of its `wait` parameter. With a wait of ten seconds, an agent
+  /// that hangs is noticed within twenty.
   static let slack = Duration.seconds(8)
-  /// While another agent responds, the first one is tried again at this interval, with this time
-  /// limit.
-  static let returnInterval = Duration.seconds(60)
-  static let returnTimeout = Duration.seconds(2)
+  /// While a fallback agent is in use, the first one is retried at this interval, with this
+  /// timeout.
+  static let failbackInterval = Duration.seconds(60)
+  static let failbackTimeout = Duration.seconds(2)
 
   private let source: ConsulSettings
   private let userAgent: String
@@ -38,17 +36,17 @@ struct ConsulWatch {
   /// The response that was too old, while the leader is queried instead; else nil.
   private var staleResponse: (entries: [ServiceEntry], reason: String)?
   private var queriesLeader: Bool { staleResponse != nil }
-  /// The agent to return to if the first one, now tried again, fails.
-  private var returnsFrom: Int?
-  private var nextReturn = MonotonicTime.zero
+  /// The agent to fall back to if the retry of the first one fails.
+  private var fallbackAgent: Int?
+  private var nextFailback = MonotonicTime.zero
   /// When a streaming agent next gets a query without an index, once in each wait: only the response
   /// to that says how old the data is.
-  private var nextPlain = MonotonicTime.zero
+  private var nextNonBlocking = MonotonicTime.zero
   /// Until this time Consul may still be rebuilding its catalog, so a missing node may still
   /// exist.
   private var rebuiltUntil = MonotonicTime.zero
-  /// When agents that asked for a pause may be queried again (Retry-After, RFC 9110 §10.2.3).
-  private var restUntil: [Int: MonotonicTime] = [:]
+  /// When each agent's Retry-After ends (RFC 9110 §10.2.3).
+  private var retryAfterEnds: [Int: MonotonicTime] = [:]
 
   /// A query is open: the next step is `handle`.
   private(set) var isOpen = false
@@ -65,7 +63,6 @@ struct ConsulWatch {
     readToken()
   }
 
-  /// The address of the current agent.
   var agentDescription: String { agent.description }
 
   /// The next query if it is due, else nil.
@@ -76,16 +73,16 @@ struct ConsulWatch {
       return nil
     }
     isOpen = true
-    if endpoint != 0, nextReturn <= now {
-      returnsFrom = endpoint
+    if endpoint != 0, nextFailback <= now {
+      fallbackAgent = endpoint
       endpoint = 0
-      nextReturn = now + Self.returnInterval
+      nextFailback = now + Self.failbackInterval
       query.reset()
     }
     var fields = [(name: "User-Agent", value: userAgent)]
     if let token { fields.append((name: "X-Consul-Token", value: token)) }
     return OutboundRequest(
-      peer: .consul, usesTLS: agent.usesTLS, host: agent.host, port: agent.port,
+      service: .consul, usesTLS: agent.usesTLS, host: agent.host, port: agent.port,
       unixSocket: agent.unixSocket,
       path: agent.pathPrefix + path, fields: fields, credentials: source.access.credentials,
       timeout: timeout, connectTimeout: min(timeout, Self.connectTimeout),
@@ -97,7 +94,7 @@ struct ConsulWatch {
   private var isBlocking: Bool { !queriesLeader && query.index != nil }
 
   private var timeout: Duration {
-    if returnsFrom != nil { return Self.returnTimeout }
+    if fallbackAgent != nil { return Self.failbackTimeout }
     if queriesLeader { return min(Self.slack, source.retryTimeMax) }
     return isBlocking ? source.wait + source.wait / 16 + Self.slack : Self.slack
   }
@@ -120,14 +117,12 @@ struct ConsulWatch {
     return "/v1/health/service/\(name)\(query)"
   }
 
-  /// Takes the response to the query, or its failure.
-  ///
   /// - Parameter random: a number in 0..<1, for the back-off.
   mutating func handle(
     _ result: OutboundResult, now: MonotonicTime, random: Double
   ) -> Outcome {
     isOpen = false
-    var reason: SafeText
+    var reason: String
     var (isRefused, retryAfter) = (false, Duration?.none)
     switch result {
     case .failure(let failure):
@@ -144,7 +139,7 @@ struct ConsulWatch {
         let cause = (tokenError ?? token.flatMap(ConsulAccess.mistake)).map { "\($0); " } ?? ""
         let what = token == nil ? "a token is required: set" : "consul rejected the token in"
         let variable = if case .file = source.access.token { "_FILE" } else { "" }
-        reason = safe("\(cause)\(what) CONSUL_HTTP_TOKEN\(variable); \(reason.text)")
+        reason = safe("\(cause)\(what) CONSUL_HTTP_TOKEN\(variable); \(reason)")
       }
     case .success(let response):
       if let coding = response.fields["content-encoding"], coding.lowercased() != "identity" {
@@ -158,7 +153,7 @@ struct ConsulWatch {
       }
     }
     if case .success = result, let cause = agent.pathMistake {
-      reason = safe("\(cause); \(reason.text)")
+      reason = safe("\(cause); \(reason)")
     }
     return fail(reason, isRefused: isRefused, retryAfter: retryAfter, now: now, random: random)
   }
@@ -168,8 +163,8 @@ struct ConsulWatch {
   ) -> Outcome {
     let freshness = ConsulFreshness(response)
     if !freshness.isStreamed { self.freshness = freshness }
-    returnsFrom = nil
-    if endpoint == 0 { nextReturn = now + Self.returnInterval }
+    fallbackAgent = nil
+    if endpoint == 0 { nextFailback = now + Self.failbackInterval }
     if !queriesLeader, freshness.isOld {
       staleResponse = (entries, freshness.reason)
       query.reset()
@@ -178,22 +173,24 @@ struct ConsulWatch {
     }
     staleResponse = nil
     backoff.succeed()
-    follow(response, isStreamed: freshness.isStreamed, now: now)
+    scheduleNext(response, isStreamed: freshness.isStreamed, now: now)
     return outcome(entries, response, now: now)
   }
 
-  /// Plans the next query after a usable response.
-  private mutating func follow(_ response: OutboundResponse, isStreamed: Bool, now: MonotonicTime) {
+  /// Schedules the next query after a usable response.
+  private mutating func scheduleNext(
+    _ response: OutboundResponse, isStreamed: Bool, now: MonotonicTime
+  ) {
     let isEarlier = query.isAfter(response.fields["x-consul-index"])
     if isEarlier { rebuiltUntil = now + source.wait }
     let canBlock = query.receive(response.fields["x-consul-index"])
     index = query.index
     nextAt = canBlock ? now : now + source.pollInterval
     if !isStreamed {
-      nextPlain = now + source.wait
-    } else if nextPlain <= now {
+      nextNonBlocking = now + source.wait
+    } else if nextNonBlocking <= now {
       query.reset()
-      nextPlain = now + source.wait
+      nextNonBlocking = now + source.wait
     }
   }
 
@@ -220,15 +217,15 @@ struct ConsulWatch {
     return .instances(entries, .partial, warning: warning)
   }
 
-  /// Plans the next query if there is no usable response.
+  /// Schedules the next query if there is no usable response.
   ///
   /// - Parameter isRefused: nothing listens at the agent's address.
   private mutating func fail(
-    _ reason: SafeText, isRefused: Bool, retryAfter: Duration?, now: MonotonicTime, random: Double
+    _ reason: String, isRefused: Bool, retryAfter: Duration?, now: MonotonicTime, random: Double
   ) -> Outcome {
-    if let other = returnsFrom {
-      // The first agent was only tried again: continue with the other one.
-      returnsFrom = nil
+    if let other = fallbackAgent {
+      // This was only a retry of the first agent: continue with the fallback.
+      fallbackAgent = nil
       endpoint = other
       query.reset()
       nextAt = now
@@ -238,45 +235,42 @@ struct ConsulWatch {
     staleResponse = nil
     query.reset()
     let limit = min(isRefused ? Backoff.refusedLimit : Backoff.limit, source.retryTimeMax)
-    let reason = "\(agentDescription): \(reason.text)"
-    if let retryAfter { restUntil[endpoint] = now + min(retryAfter, Backoff.limit) }
+    let reason = "\(agentDescription): \(reason)"
+    if let retryAfter { retryAfterEnds[endpoint] = now + min(retryAfter, Backoff.limit) }
     let pause = backoff.fail(random: random, limit: limit)
-    let restEnd = moveOn(now: now)
-    nextAt = max(now + pause, restEnd)
-    nextReturn = now + Self.returnInterval
+    let allowedAt = switchAgent(now: now)
+    nextAt = max(now + pause, allowedAt)
+    nextFailback = now + Self.failbackInterval
     guard let old else { return .failure(reason) }
     return .instances(
       old.entries, .stale, warning: "\(reason); using an old response: \(old.reason)")
   }
 
-  /// Switches to the next agent that has not asked for a pause, or to the one whose pause ends
-  /// first.
+  /// Switches to the next agent without a pending Retry-After, or to the one free soonest.
   ///
-  /// - Returns: when its pause ends; `now` if it has none.
+  /// - Returns: when that agent may be queried.
   @discardableResult
-  private mutating func moveOn(now: MonotonicTime) -> MonotonicTime {
+  private mutating func switchAgent(now: MonotonicTime) -> MonotonicTime {
     let count = source.access.endpoints.count
     let next = (1...count).map { number in
       let index = (endpoint + number) % count
-      return (index, restEnd: max(now, restUntil[index] ?? .zero))
-    }.min { $0.restEnd < $1.restEnd }
+      return (index, allowedAt: max(now, retryAfterEnds[index] ?? .zero))
+    }.min { $0.allowedAt < $1.allowedAt }
     guard let next else { return now }
     endpoint = next.0
-    return next.restEnd
+    return next.allowedAt
   }
 
-  private func safe(_ text: String) -> SafeText { SafeText(text, hiding: secrets.texts) }
+  private func safe(_ text: String) -> String { sanitized(text, hiding: secrets.texts) }
 
-  private func reason(of response: OutboundResponse) -> SafeText {
+  private func reason(of response: OutboundResponse) -> String {
     if (300..<400).contains(response.status) {
       return safe("status \(response.status); redirects are not followed, check the address")
     }
     let start = "status \(response.status)" + (response.body.isEmpty ? "" : ": ")
-    return SafeText(Array(start.utf8) + response.body, hiding: secrets.texts)
+    return safe(start + String(decoding: response.body, as: UTF8.self))
   }
 
-  /// Reads the token file again.
-  ///
   /// - Returns: whether the token has changed. If the file cannot be read, the old token stays in
   ///   use.
   @discardableResult
@@ -304,16 +298,16 @@ struct ConsulWatch {
   mutating func reload(now: MonotonicTime) {
     readToken()
     backoff.succeed()
-    if let other = returnsFrom {
+    if let other = fallbackAgent {
       endpoint = other
     } else if isOpen, query.index == nil {
-      // The agent has not responded yet. If it hangs, and each reload queried it again, it would never
-      // time out.
-      moveOn(now: now)
+      // The agent has not responded yet. If it hangs, and each reload queried it again, it would
+      // never time out.
+      switchAgent(now: now)
     }
     query.reset()
     staleResponse = nil
-    returnsFrom = nil
+    fallbackAgent = nil
     isOpen = false
     nextAt = .zero
   }

@@ -1,20 +1,17 @@
 package import Redirect
+import Sys
 
 /// How to find the active node and its address in Consul's response.
 package struct SelectionRules: Hashable, Sendable {
-  /// What marks the active node.
   package var mode: SelectionMode
-  /// The tag of the active node.
   package var activeTag: String
-  /// Instances without all of these tags are refused, since a secondary cluster may have the same
+  /// Instances without all of these tags are excluded, since a secondary cluster may have the same
   /// service name.
   package var requiredTags: [String]
-  /// Which of the node's addresses clients are sent to.
   package var target: TargetRule
   /// The scheme of targets, unless a template has its own.
   package var scheme: RedirectTarget.Scheme
 
-  /// Each parameter sets the property of its name.
   package init(
     mode: SelectionMode = .auto(id: nil), activeTag: String = "active",
     requiredTags: [String] = [], target: TargetRule = .node, scheme: RedirectTarget.Scheme = .http
@@ -26,7 +23,6 @@ package struct SelectionRules: Hashable, Sendable {
     self.scheme = scheme
   }
 
-  /// Whether all targets are https.
   package var sendsToHTTPS: Bool {
     if case .template(let template) = target { template.scheme == .https } else { scheme == .https }
   }
@@ -39,7 +35,6 @@ package struct SelectionRules: Hashable, Sendable {
 
 /// What marks the active node in Consul.
 package enum SelectionMode: Hashable, Sendable {
-  /// The active tag.
   case tag
   /// The check with this ID passes; without an ID, all checks of the service pass.
   case check(id: String?)
@@ -51,7 +46,6 @@ package enum SelectionMode: Hashable, Sendable {
 package enum TargetRule: Hashable, Sendable {
   /// Consul's node name.
   case node
-  /// The node's address.
   case ip
   /// The service's address, or else the node's. Vault's own redirects use the same.
   case service

@@ -37,7 +37,6 @@ struct ServiceEntry: Equatable, Sendable {
 }
 
 extension ServiceEntry {
-  /// Longer lists are refused.
   static let instancesMax = MemberList.membersMax
   /// Longer lists of an instance's checks or tags are refused.
   fileprivate static let listMax = 500
@@ -112,20 +111,19 @@ extension ServiceEntry.Check: Decodable {
   init(from decoder: any Decoder) throws {
     let fields = try decoder.container(keyedBy: Key.self)
     id = try fields.decodeIfPresent(String.self, forKey: .checkID) ?? ""
-    // A check without a status cannot be judged, and counts as the worst one.
+    // A check without a status counts as critical.
     status = try fields.decodeIfPresent(String.self, forKey: .status) ?? "critical"
     serviceID = try fields.decodeIfPresent(String.self, forKey: .serviceID) ?? ""
-    // Nodes that a response leaves out are kept, and a check's output can be as long as the response.
+    // Clipped, because nodes missing from a response are retained, and a check's output can be as
+    // long as the response.
     output = (try fields.decodeIfPresent(String.self, forKey: .output) ?? "").clipped(to: 256)
   }
 }
 
-/// Why a body is not Consul's list of instances.
 enum ServiceEntryError: Error, Equatable {
   case nestedTooDeep
   case notJSON
   case notEntries
-  /// The number of instances.
   case tooMany(Int)
 
   var reason: String {

@@ -4,12 +4,12 @@ import Sys
 /// The addresses of every name that discovery uses. libcurl never resolves one: some versions stop
 /// all transfers while a lookup hangs. The caller does the lookups.
 struct DNSCache {
-  /// A connection tries no more addresses of a name.
+  /// A connection tries at most this many addresses of a name.
   private static let addressesMax = 4
 
   private var names: [String: ResolvedName] = [:]
   private var running: Set<String> = []
-  /// Where the last probe failed, except at the current target.
+  /// Endpoints whose last probe failed, except the current target.
   private var failing: Set<NodeEndpoint> = []
   /// Whether `--target-template` needs the names of the nodes' addresses.
   private let wantsNames: Bool
@@ -92,13 +92,13 @@ struct DNSCache {
     if old.isDialed { log(host, from: old, to: self[host]) }
   }
 
-  /// An address that has left DNS and has stopped responding is forgotten: it may go to another
-  /// cluster's node next.
+  /// Forgets an address that is no longer in DNS and has stopped responding: it may be reassigned
+  /// to another cluster's node.
   ///
-  /// - Returns: whether one was.
+  /// - Returns: whether an address was forgotten.
   mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool {
     let (host, state) = (probe.endpoint.target.host, probe.report.state)
-    let hasFailed = !state.isReported && !state.isTurnedAway
+    let hasFailed = !state.isReported && !state.isProbeRejected
     // The node may have a new address, or the active one may be at an address not yet known.
     if hasFailed || probe.current == nil { resolveSoon(host, now: now) }
     // The current target is probed in any case, and may respond again.

@@ -5,11 +5,11 @@ struct ResolvedName {
   static let interval = Duration.seconds(10)
   /// The shortest pause between two lookups, while a node fails or none is active.
   static let shortestInterval = Duration.seconds(1)
-  /// How long an address is remembered after it has left DNS. A name server may return only some of
-  /// many addresses, and others each time (Consul returns three).
-  static let memory = Duration.seconds(60)
+  /// How long an address is remembered after DNS stops returning it. A name server may return only
+  /// some of many addresses, and others each time (Consul returns three).
+  static let retention = Duration.seconds(60)
 
-  /// Discovery connects to it. Other names only show where a target is, and may well not resolve.
+  /// Whether discovery connects to it. Other names only locate a target, and need not resolve.
   var isDialed = false
   /// Nil while a lookup is running, unless another one has to follow it.
   var dueAt: MonotonicTime? = .zero
@@ -19,7 +19,7 @@ struct ResolvedName {
   private var found: [(address: ResolvedAddress, at: MonotonicTime)] = []
   private var earliest = MonotonicTime.zero
   /// When it last turned out to stand for several nodes, and when an earlier address last came
-  /// back. Nil once that is longer ago than `memory`.
+  /// back. Nil once that is longer ago than `retention`.
   private var sharedAt: MonotonicTime?
   private var returnedAt: MonotonicTime?
 
@@ -61,12 +61,14 @@ struct ResolvedName {
       update(list, now: now)
     }
     earliest = now + Self.shortestInterval
-    let pause = !isDialed ? Self.memory : found.isEmpty ? Self.shortestInterval : Self.interval
+    let pause = !isDialed ? Self.retention : found.isEmpty ? Self.shortestInterval : Self.interval
     dueAt = dueAt ?? now + pause * (0.75 + 0.5 * random)
   }
 
   private mutating func update(_ list: [ResolvedAddress], now: MonotonicTime) {
-    func isRecent(_ time: MonotonicTime?) -> Bool { time.map { $0 + Self.memory > now } ?? false }
+    func isRecent(_ time: MonotonicTime?) -> Bool {
+      time.map { $0 + Self.retention > now } ?? false
+    }
     let (old, new) = (found, Set(list.map(\.address)))
     found = list.map { resolved in
       // If reverse DNS fails once, the address keeps its known name.

@@ -9,9 +9,8 @@ import Sys
 final class Resolver: Sendable {
   typealias Finished = (query: DNSQuery, result: DNSResult)
 
-  /// The most lookups that run at once.
   static let threadsMax = 16
-  /// The most that wait. Beyond it the oldest fails: it is from a catalog that is long replaced.
+  /// Beyond this queue length the oldest query fails: it is from an outdated catalog.
   static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {
@@ -67,7 +66,6 @@ final class Resolver: Sendable {
     }
   }
 
-  /// All results since the last call.
   func takeFinished() -> [Finished] {
     state.withLock { state in
       defer { state.finished = [] }
@@ -89,7 +87,6 @@ final class Resolver: Sendable {
   }
 }
 
-/// A name to look up.
 struct DNSQuery: Hashable, Sendable {
   /// A name, or an address, which resolves to itself.
   let host: String
@@ -97,10 +94,9 @@ struct DNSQuery: Hashable, Sendable {
   let wantsNames: Bool
 }
 
-/// An address of a name.
 struct ResolvedAddress: Hashable, Sendable {
   let address: SocketAddress
-  /// The name of the address by reverse DNS. Nil if it has none, or none was asked for.
+  /// From reverse DNS. Nil if the address has no name, or none was requested.
   let name: String?
 }
 

@@ -6,7 +6,7 @@ struct Member: Equatable, Sendable {
   /// Its name, and the redirect target, which identifies it within a list.
   let node: ActiveNode
   /// Where it is probed.
-  var endpoint: Endpoint
+  var endpoint: Resolution
   var claim = Claim.none
   /// Higher for a newer claim.
   var revision: UInt64 = 0
@@ -21,13 +21,13 @@ struct Member: Equatable, Sendable {
   /// A standby has named it as leader.
   var hasStandby = false
 
-  enum Endpoint: Equatable, Sendable {
+  enum Resolution: Equatable, Sendable {
     case known(NodeEndpoint)
     /// Its name has no address: with the resolver's error, or nil before the first lookup.
     case unresolved(String?)
   }
 
-  init(_ node: ActiveNode, _ endpoint: Endpoint? = nil, claim: Claim = .none) {
+  init(_ node: ActiveNode, _ endpoint: Resolution? = nil, claim: Claim = .none) {
     self.node = node
     self.endpoint = endpoint ?? .known(NodeEndpoint(node.target))
     self.claim = claim

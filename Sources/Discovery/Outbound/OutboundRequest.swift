@@ -1,8 +1,8 @@
 /// One GET request, with everything that a transfer needs.
 struct OutboundRequest: Sendable {
-  enum Peer { case consul, vault }
+  enum Service { case consul, vault }
 
-  var peer = Peer.vault
+  var service = Service.vault
   var usesTLS: Bool
   /// A name, or an address without brackets.
   var host: String

@@ -116,7 +116,7 @@ final class Transfer {
     // libcurl reuses a connection if its own TLS options match, and does not know the CAs and the
     // certificate that `prepare` sets. Two spellings of the same maximum version keep a connection
     // that was verified as Consul from being used for a node at that address, and vice versa.
-    let newest = request.peer == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
+    let newest = request.service == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // A resumed session shows no certificate: one that has expired, or whose CA is no longer
     // trusted, would go unnoticed. Newer versions of libcurl share sessions among all transfers.
@@ -184,7 +184,7 @@ final class Transfer {
         guard let context = unsafe context else { return 0 }
         let transfer = unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue()
         let line = unsafe UnsafeRawBufferPointer(start: bytes, count: one * count)
-        return unsafe transfer.take(fieldLine: String(decoding: line, as: UTF8.self))
+        return unsafe transfer.appendField(String(decoding: line, as: UTF8.self))
           ? one * count : 0
       })
   }
@@ -198,7 +198,7 @@ final class Transfer {
     return true
   }
 
-  private func take(fieldLine line: String) -> Bool {
+  private func appendField(_ line: String) -> Bool {
     fieldBytes += line.utf8.count
     guard fieldBytes <= Self.fieldBytesMax else {
       overflowed = "the response headers are larger than \(Self.fieldBytesMax) bytes"
@@ -246,8 +246,9 @@ final class Transfer {
   private func failure(_ code: CURLcode) -> OutboundFailure {
     if let overflowed { return OutboundFailure(kind: .tooLarge, reason: overflowed) }
     if let fileError { return OutboundFailure(kind: .local, reason: sanitized("\(fileError)")) }
-    var error = 0
+    var (error, verifyResult) = (0, 0)
     unsafe check(ccurl_get_long(handle, CURLINFO_OS_ERRNO, &error))
+    unsafe check(ccurl_get_long(handle, CURLINFO_SSL_VERIFYRESULT, &verifyResult))
     // libcurl ends its text with NUL, within the buffer that it was given.
     let detail = unsafe String(cString: errorText)
     var text = detail.isEmpty ? unsafe String(cString: curl_easy_strerror(code)) : detail
@@ -256,7 +257,8 @@ final class Transfer {
     }
     return TransferError(
       code: code, systemError: Int32(truncatingIfNeeded: error), message: text,
-      handshake: handshake?.stage ?? .notStarted, serverNames: serverNames
+      handshake: handshake?.stage ?? .notStarted, serverNames: serverNames,
+      verifyResult: verifyResult
     ).failure(of: request)
   }
 

@@ -1,5 +1,6 @@
 import CCurl
 import Glibc
+import Sys
 import TLS
 
 /// What libcurl and OpenSSL report about a failed transfer, and its classification.
@@ -11,6 +12,9 @@ struct TransferError {
   /// `.notStarted` without TLS, and on a reused connection.
   let handshake: OutboundHandshake.Stage
   var serverNames: [String]?
+  /// `X509_V_OK` (0), `X509_V_ERR_UNSPECIFIED` (1) until libcurl has asked, or why the chain failed:
+  /// 2 and 18 to 21 are missing issuers and self-signed certificates (X509_STORE_CTX_get_error(3)).
+  var verifyResult = 0
 
   // TLS alerts (RFC 8446 §6).
   private static let certificateExpired: UInt8 = 45
@@ -23,7 +27,7 @@ struct TransferError {
       let reason = sanitized(hint.map { "\($0) (\(message))" } ?? message)
       return OutboundFailure(kind: kind, reason: reason, tlsFault: kind == .tls ? tlsFault : nil)
     }
-    let isVault = request.peer == .vault
+    let isVault = request.service == .vault
     if isClientCertificateRejected {
       let prefix = isVault ? "VAULT" : "CONSUL"
       let variables = "\(prefix)_CLIENT_CERT and \(prefix)_CLIENT_KEY"
@@ -73,11 +77,12 @@ struct TransferError {
   private var tlsFault: OutboundFailure.TLSFault? {
     if handshake == .notTLS { return .notTLS }
     guard code == CURLE_PEER_FAILED_VERIFICATION else { return nil }
-    // libcurl has one code for all of these; the messages are its own and OpenSSL's.
-    if ["subject name", "common name"].contains(where: message.contains) { return .wrongName }
-    let isUnknown = ["unable to get", "unable to verify", "self-signed"].contains(
-      where: message.contains)
-    return isUnknown ? .unknownIssuer : .invalidCertificate
+    // libcurl has one code for all of these, and checks the name after OpenSSL has checked the chain.
+    return switch verifyResult {
+    case 0, 1: .wrongName
+    case 2, 18...21: .unknownIssuer
+    default: .invalidCertificate
+    }
   }
 
   private var isClosed: Bool {

@@ -37,7 +37,7 @@ enum HealthState: Equatable, Sendable {
 
   static let servingStatuses = statuses.filter(\.state.isServing).map(\.status)
 
-  /// The status of the response; 0 for none.
+  /// 0 for no response.
   var status: Int {
     switch self {
     case .unexpected(let status, _): status
@@ -55,8 +55,8 @@ enum HealthState: Equatable, Sendable {
       || self == .standbyWithoutActive
   }
 
-  /// Whether the node is up, but has turned the probe away. That says nothing about its role.
-  var isTurnedAway: Bool { reported == .rateLimited || reported == .unauthorized }
+  /// Whether the node is up, but has rejected the probe. That says nothing about its role.
+  var isProbeRejected: Bool { reported == .rateLimited || reported == .unauthorized }
 
   /// For health, metrics and the log.
   var reported: NodeState {

@@ -8,7 +8,7 @@ enum ProbeResult: Equatable, Sendable {
   /// The node reports that it is not active, or refuses connections.
   case inactive(HealthState)
   case unexpected(HealthState)
-  /// The last probes have not told its state. `misses` of them count against the node: the fault
+  /// The last probes have not reported its state. `misses` of them count against the node: the fault
   /// was not on our side.
   case failed(HealthState, misses: Int)
 

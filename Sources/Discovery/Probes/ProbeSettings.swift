@@ -53,7 +53,7 @@ enum Probe: Hashable, Sendable {
   /// connection can reach another node.
   static let searchConnectionAgeMax = Duration.seconds(1)
 
-  /// The pause after a node has turned a request away. Probes must not use up the clients' quota.
+  /// The pause after a node has rejected a request. Probes must not use up the clients' quota.
   static func backoff(retryAfter: Duration?) -> Duration {
     min(max(.milliseconds(500), retryAfter ?? .zero), .seconds(60))
   }

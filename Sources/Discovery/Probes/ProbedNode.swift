@@ -33,7 +33,7 @@ struct ProbedNode {
   private(set) var activeAt: MonotonicTime?
   /// When its misses began.
   private(set) var failingSince = MonotonicTime.zero
-  /// It was active, and has at most turned probes away since.
+  /// It was active, and has at most rejected probes since.
   private(set) var isPresumedActive = false
   private(set) var throttledUntil = MonotonicTime.zero
   private var schedule = Schedule.due(.zero)
@@ -132,7 +132,7 @@ struct ProbedNode {
     if case .failed = result {} else { clusterID = report.clusterID }
     if old != (state, clusterID) { (leader, hasLeaderResult, leaderSentAt) = (nil, false, nil) }
     if !state.isServing, leaderQuery == .due { leaderQuery = .idle }
-    guard state.isTurnedAway else { return isPresumedActive = state == .active }
+    guard state.isProbeRejected else { return isPresumedActive = state == .active }
     earliest.health = now + Probe.backoff(retryAfter: report.retryAfter)
     if case .rateLimited = state { throttledUntil = now + Self.throttleTime }
   }
@@ -144,7 +144,7 @@ struct ProbedNode {
     }
   }
 
-  /// Asks a serving node for its leader, unless that was done within `interval`.
+  /// Queries a serving node for its leader, unless that was done within `interval`.
   mutating func queryLeader(every interval: Duration, now: MonotonicTime) {
     guard leaderQuery == .idle, result.state.isServing,
       leaderSentAt.map({ $0 + interval <= now }) ?? true

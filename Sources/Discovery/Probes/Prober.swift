@@ -23,7 +23,7 @@ struct Prober {
   private(set) var nodes: [ProbedNode] = []
   /// The index of each target in `nodes`.
   private var indices: [RedirectTarget: Int] = [:]
-  /// Whether every node is asked for its leader, as with seeds. Otherwise only a dispute causes that.
+  /// Whether every node is queried for its leader, as with seeds. Otherwise only a dispute causes that.
   private let followsLeaders: Bool
   /// From the last decision: nodes of other clusters, and leaders that their own cluster disowns.
   /// The search goes on although one of them is active.
@@ -158,7 +158,7 @@ struct Prober {
     }
     // When one node's state changes, others have often changed too.
     let isChange = old != .pending && old.state.reported != state.reported
-    if isChange, !state.isTurnedAway, !old.state.isTurnedAway {
+    if isChange, !state.isProbeRejected, !old.state.isProbeRejected {
       search(now: now)
     } else if hasActive {
       searchingSince = nil
@@ -175,7 +175,7 @@ struct Prober {
   }
 
   /// If several nodes of one cluster report themselves active, the older reports may be out of
-  /// date. So those nodes are probed again, and the whole cluster is asked for its leader.
+  /// date. So those nodes are probed again, and the whole cluster is queried for its leader.
   private mutating func queryLeaders(after index: Int, isNew: Bool, now: MonotonicTime) {
     let node = nodes[index]
     let cluster = nodes.indices.filter { nodes[$0].clusterID == node.clusterID }
@@ -225,7 +225,7 @@ struct Prober {
       let state = node.result.state
       return node.member.target != target
         && (node.mayBeBalancer || !foreign.contains(node.member.target))
-        && (state.isReported || state.isTurnedAway || state == .unknown)
+        && (state.isReported || state.isProbeRejected || state == .unknown)
     }
   }
 

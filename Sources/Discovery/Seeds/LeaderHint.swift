@@ -32,7 +32,8 @@ struct LeaderHint: Equatable {
       isBlank = true
       guard report.is_self == true else { return }
       problem = "\(node.authority) hides the leader's address: turn redact_addresses off"
-    } else if let url = try? VaultAddress(Self.origin(of: text)).target {
+    } else if let url = URLParts(text).origin {
+      // Like Vault's own redirects, this ignores a path.
       guard url.scheme == .https || (node.scheme == .http && !requiresHTTPS) else {
         problem = "\(node.authority) names \(url.origin) as leader, and https never leads to http"
         return
@@ -43,13 +44,8 @@ struct LeaderHint: Equatable {
       }
       if url == node, !isSelf { problem = Self.balancerProblem(url) }
     } else {
-      problem = "\(node.authority) names \(quotedAddress(text)) as leader, which is no usable URL"
+      problem = "\(node.authority) names \(quoted(text)) as leader, which is no usable URL"
     }
-  }
-
-  /// Like Vault's own redirects, it ignores a path.
-  private static func origin(of url: String) -> String {
-    url.split(separator: "/", omittingEmptySubsequences: false).prefix(3).joined(separator: "/")
   }
 
   static func balancerProblem(_ url: RedirectTarget) -> String {

@@ -72,11 +72,11 @@ struct SeedSource: MemberSource {
   mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool {
     current = probe.current
     let (state, count) = (probe.report.state, hints.count)
-    if !state.isServing, !state.isTurnedAway { hints.removeAll { $0.from == probe.endpoint } }
+    if !state.isServing, !state.isProbeRejected { hints.removeAll { $0.from == probe.endpoint } }
     guard let index = known.firstIndex(where: { $0.url == probe.endpoint.target }) else {
       return hints.count != count
     }
-    if state.isReported || state.isTurnedAway { known[index].seenAt = now }
+    if state.isReported || state.isProbeRejected { known[index].seenAt = now }
     if state == .active { known[index].wasActive = true }
     guard let id = probe.report.clusterID, exchange(&known[index].clusterID, with: id) ?? id != id
     else { return hints.count != count }

@@ -27,7 +27,7 @@ struct LeaderVote {
       node.leader != nil
         && active.contains { votes(for: $0) > votes(for: node) && !disowned.contains($0.target) }
     }.map(\.target)
-    // A vote is missing while its node is asked again.
+    // A vote is missing while its node is queried again.
     if !voters.contains(where: \.awaitsLeader) {
       outvotedSince = Dictionary(outvoted.map { ($0, outvotedSince[$0] ?? now) }) { first, _ in
         first

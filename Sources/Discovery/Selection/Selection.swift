@@ -71,12 +71,12 @@ struct Selection: Equatable {
     guard verdict(of: node) == .rejected else { return nil }
     let state = node.state ?? .unknown
     return switch (node.claim, node.health) {
-    // What matters about a seed is whether it can be asked.
+    // What matters about a seed is whether it responds.
     case (.excluded(let rejection), _)
     where rejection.reason != .seed || state.isReported || state == .unknown:
       rejection
     case (_, .notActive):
-      Rejection(.notActive, state.isReported ? "it says that it is \(state.text)" : state.text)
+      Rejection(.notActive, state.text)
     case (_, .unexpected): Rejection(.unexpected, "it responds with \(state.text)")
     case (_, .down), (_, .unreachable):
       switch state {
@@ -119,7 +119,7 @@ struct Selection: Equatable {
 
   /// The best candidate, by the first of these rules that decides:
   ///
-  /// - the current target or none, while the nodes are being asked for their leader;
+  /// - the current target or none, while the nodes are being queried for their leader;
   /// - the leader that most nodes name;
   /// - the node that became active last, if all candidates have said when;
   /// - the current target, if it was probed and the source reports nothing against it;

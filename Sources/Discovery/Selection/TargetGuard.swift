@@ -14,7 +14,6 @@ package struct TargetGuard: Sendable {
   /// The addresses of names that have been looked up.
   var found: [String: [SocketAddress]] = [:]
 
-  /// Each parameter sets the property of its name.
   package init(
     allowed: [TargetPattern]? = nil, listeners: [SocketAddress] = [], localHosts: Set<String> = []
   ) {
@@ -39,7 +38,7 @@ package struct TargetGuard: Sendable {
   ///
   /// - Parameter name: the host that it was resolved from, which `--allow-target` may permit instead.
   func rejection(ofDialing address: SocketAddress, named name: String?) -> String? {
-    // The kernel takes the unspecified address for this host.
+    // The kernel treats the unspecified address as this host.
     let isOurs = listeners.contains {
       $0.port == address.port && (address.isUnspecified || isAddress(address, of: $0))
     }
@@ -127,7 +126,7 @@ package struct TargetPattern: Hashable, Sendable {
       throw .invalid(
         option: "--allow-target",
         reason:
-          "\(quotedAddress(text)) is neither a host pattern like *.vault.example.com nor a CIDR "
+          "\(quoted(text)) is neither a host pattern like *.vault.example.com nor a CIDR "
           + "range like 10.0.0.0/8")
     }
     let pattern = Array(text.lowercased().utf8)

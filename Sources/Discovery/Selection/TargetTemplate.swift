@@ -1,4 +1,5 @@
 package import Redirect
+import Sys
 
 /// A target with placeholders: `https://{node}.vault.example.com:{port}`.
 package struct TargetTemplate: Hashable, Sendable {
@@ -7,7 +8,6 @@ package struct TargetTemplate: Hashable, Sendable {
     case node, ip, address, port, datacenter
   }
 
-  /// The scheme in the template.
   package let scheme: RedirectTarget.Scheme
   private let host: [Part]
   private let port: [Part]
@@ -20,15 +20,12 @@ package struct TargetTemplate: Hashable, Sendable {
   ///
   /// - Throws: `.invalid`, naming `--target-template`.
   package init(_ text: String) throws(DiscoveryError) {
-    let rest: Substring
-    if text.hasPrefix("https://") {
-      (scheme, rest) = (.https, text.dropFirst("https://".count))
-    } else if text.hasPrefix("http://") {
-      (scheme, rest) = (.http, text.dropFirst("http://".count))
-    } else {
+    let url = URLParts(text)
+    guard let scheme = url.httpScheme else {
       throw Self.invalid("begins with neither https:// nor http://")
     }
-    let parts = rest.split(separator: ":", omittingEmptySubsequences: false)
+    self.scheme = scheme
+    let parts = (url.authority + url.path).split(separator: ":", omittingEmptySubsequences: false)
     guard parts.count <= 2, let first = parts.first, !first.isEmpty else {
       throw Self.invalid("is not scheme://host:port")
     }
@@ -104,7 +101,6 @@ package struct TargetTemplate: Hashable, Sendable {
     return target(node: name ?? "", ip: ip, address: given.host, port: Int(given.port), dc: "")
   }
 
-  /// Whether the template has `{node}`.
   var usesNode: Bool { host.contains(.node) || port.contains(.node) }
 
   /// - Throws: `.invalid`, naming `--target-template`, if the template needs a value that only

@@ -86,7 +86,7 @@ struct NameTable {
     _ target: RedirectTarget, url: RedirectTarget, _ found: [ResolvedAddress]
   ) -> Member {
     let addresses = url.isNumeric ? [] : found.map(\.address.host)
-    let endpoint = Member.Endpoint.known(NodeEndpoint(url, addresses: addresses))
+    let endpoint = Member.Resolution.known(NodeEndpoint(url, addresses: addresses))
     let node = ActiveNode(target: target, name: target.origin)
     guard let template else { return Member(node, endpoint) }
     let name = (target.isNumeric ? found.first?.name : target.host).map {

@@ -56,20 +56,14 @@ package struct VaultAddress: Hashable, Sendable {
   /// - Throws: `.invalid`, naming `option`.
   package init(_ text: String, option: String = "--vault-addr") throws(DiscoveryError) {
     func invalid(_ reason: String) -> DiscoveryError {
-      .invalid(option: option, reason: "\(quotedAddress(text)) \(reason)")
+      .invalid(option: option, reason: "\(quoted(text)) \(reason)")
     }
-    let schemes: [RedirectTarget.Scheme] = [.https, .http]
-    guard let scheme = schemes.first(where: { text.lowercased().hasPrefix("\($0.rawValue)://") })
-    else { throw invalid("is not a URL; write https://host:port") }
-    var rest = text.dropFirst("\(scheme.rawValue)://".count)
-    if rest.hasSuffix("/") { rest.removeLast() }
-    guard !rest.contains(where: { "/?#@".contains($0) }) else {
+    let url = URLParts(text)
+    guard url.httpScheme != nil else { throw invalid("is not a URL; write https://host:port") }
+    guard url.path.isEmpty, !url.authority.contains(where: "?#@".contains) else {
       throw invalid("has more than a host and a port; write https://host:port")
     }
-    guard let (host, port) = hostAndPort(rest),
-      let target = RedirectTarget(
-        scheme: scheme, host: host, port: port ?? (scheme == .https ? 443 : 80))
-    else { throw invalid("has no usable host and port") }
+    guard let target = url.origin else { throw invalid("has no usable host and port") }
     self.target = target
   }
 }

@@ -8,24 +8,21 @@ import Glibc
 /// after its request.
 @safe @usableFromInline
 package final class BufferPool {
-  /// The size of a block in bytes: two TLS records, or the responses to a pipelining client in one
-  /// time slice.
+  /// Fits two TLS records, or the responses to a pipelining client in one time slice.
   package static let blockBytes = 32 << 10
   /// The maximum number of blocks that the pool keeps. More come back only after a time slice that
   /// needed many, and are freed.
   private static let keptMax = 8
 
   package let faults: Faults
-  // Room for `keptMax` pointers, of which the first `keptCount` are initialized. Allocated by hand,
+  // Holds `keptMax` pointers, of which the first `keptCount` are initialized. Allocated by hand,
   // because each access to an array inside a class calls Swift's runtime. Each block is owned by
-  // this object alone while it is here: allocated in `take`, freed in `recycle` or `deinit`.
+  // this object alone while it is here: allocated in `lend`, freed in `recycle` or `deinit`.
   private let kept: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>>
   private var keptCount = 0
   private var lentCount = 0
 
-  /// An empty pool; `take` allocates the blocks.
-  ///
-  /// - Parameter faults: takes reports of misused buffers.
+  /// - Parameter faults: collects reports of misused buffers.
   package init(faults: Faults) {
     self.faults = faults
     unsafe kept = .allocate(capacity: Self.keptMax)
@@ -36,12 +33,11 @@ package final class BufferPool {
     unsafe kept.deallocate()
   }
 
-  /// The number of blocks that buffers have borrowed. Each of them holds bytes.
   package var blocksLent: Int { lentCount }
 
   /// Lends a block of `blockBytes` zeros. `recycle` takes it back.
   @inline(__always)
-  func take() -> UnsafeMutablePointer<UInt8> {
+  func lend() -> UnsafeMutablePointer<UInt8> {
     lentCount += 1
     if keptCount == 0 { return unsafe Self.makeBlock() }
     keptCount -= 1
@@ -78,7 +74,7 @@ package final class BufferPool {
   package func withScratch<Result>(
     atLeast bytes: Int, _ body: (inout OutputSpan<UInt8>) -> Result
   ) -> Result {
-    let free = unsafe takeScratch(bytes)
+    let free = unsafe lendScratch(bytes)
     var output = unsafe OutputSpan(buffer: free, initializedCount: 0)
     let result = body(&output)
     // `finalize` returns how much of the memory `body` has written.
@@ -87,17 +83,17 @@ package final class BufferPool {
   }
 
   @usableFromInline
-  func takeScratch(_ bytes: Int) -> UnsafeMutableBufferPointer<UInt8> {
+  func lendScratch(_ bytes: Int) -> UnsafeMutableBufferPointer<UInt8> {
     if bytes > Self.blockBytes { return .allocate(capacity: bytes) }
-    return unsafe UnsafeMutableBufferPointer(start: take(), count: Self.blockBytes)
+    return unsafe UnsafeMutableBufferPointer(start: lend(), count: Self.blockBytes)
   }
 
-  /// Takes back what `takeScratch` has returned, whose size shows where it came from.
+  /// Recycles what `lendScratch` has returned, whose size shows where it came from.
   @usableFromInline
   func recycleScratch(_ scratch: UnsafeMutableBufferPointer<UInt8>, used: Int) {
     guard let base = scratch.baseAddress else { return }
     if scratch.count == Self.blockBytes { return unsafe recycle(base, used: used) }
-    // `takeScratch` allocated this memory, and `used` is within it.
+    // `lendScratch` allocated this memory, and `used` is within it.
     unsafe explicit_bzero(base, used)
     unsafe base.deallocate()
   }

@@ -27,7 +27,7 @@ package final class ByteBuffer {
   // near 2 GiB.
   private var capacity: Int32 = 0
   private var start: Int32 = 0
-  /// Where the next byte goes. No byte from here on was written since the memory was taken.
+  /// Where the next byte goes. No byte from here on was written since the memory was acquired.
   private var end: Int32 = 0
   private var isLent = false
   private var isBorrowed = false
@@ -45,7 +45,6 @@ package final class ByteBuffer {
     release()
   }
 
-  /// Collects reports of broken invariants from the code that uses this buffer.
   package var faults: Faults { pool.faults }
 
   @inline(__always)
@@ -55,7 +54,6 @@ package final class ByteBuffer {
   @inline(__always)
   package var isEmpty: Bool { end == start }
 
-  /// Lets `body` read the bytes, which stay in the buffer.
   @inlinable @inline(__always)
   package func withBytes<Result>(_ body: (Span<UInt8>) -> Result) -> Result {
     let (bytes, wasBorrowed) = unsafe beginReading()
@@ -110,11 +108,11 @@ package final class ByteBuffer {
   @usableFromInline
   func beginWriting(atLeast bytes: Int) -> UnsafeMutableBufferPointer<UInt8>? {
     let permitted = Int(bytesMax) - count
-    guard bytes <= permitted, room >= bytes || reserve(for: bytes) else { return nil }
+    guard bytes <= permitted, freeBytes >= bytes || reserve(for: bytes) else { return nil }
     isBorrowed = true
     // end..<capacity is owned or lent, and not in use.
     return unsafe UnsafeMutableBufferPointer(
-      start: base.map { unsafe $0 + Int(end) }, count: min(room, permitted))
+      start: base.map { unsafe $0 + Int(end) }, count: min(freeBytes, permitted))
   }
 
   @usableFromInline
@@ -129,7 +127,7 @@ package final class ByteBuffer {
   package func append(_ bytes: Span<UInt8>) -> Bool {
     let appended: Void? = withFreeSpace(atLeast: bytes.count) { output in
       // The destination is this object's memory and `bytes` belongs to the caller, so they cannot
-      // overlap. The span has room for all of `bytes`, as requested.
+      // overlap. The span has capacity for all of `bytes`, as requested.
       unsafe bytes.withUnsafeBufferPointer { source in
         unsafe output.withUnsafeMutableBufferPointer { free, count in
           guard let from = source.baseAddress, let to = free.baseAddress else { return }
@@ -150,9 +148,8 @@ package final class ByteBuffer {
     if isLent { move(toCapacity: count + spare) }
   }
 
-  /// The free space behind the bytes.
   @inline(__always)
-  private var room: Int { Int(capacity &- end) }
+  private var freeBytes: Int { Int(capacity &- end) }
 
   @inline(never)
   private func reserve(for bytes: Int) -> Bool {
@@ -162,7 +159,7 @@ package final class ByteBuffer {
     }
     let needed = count + bytes
     if unsafe base == nil, needed <= BufferPool.blockBytes {
-      unsafe base = unsafe pool.take()
+      unsafe base = unsafe pool.lend()
       capacity = Int32(BufferPool.blockBytes)
       isLent = true
       return true
@@ -181,7 +178,7 @@ package final class ByteBuffer {
     let becomesLent = !isLent && newCapacity <= BufferPool.blockBytes
     // The new memory holds at least `count` bytes. It does not overlap the old memory, which is
     // owned or lent until `release`.
-    let moved = unsafe becomesLent ? pool.take() : .allocate(capacity: newCapacity)
+    let moved = unsafe becomesLent ? pool.lend() : .allocate(capacity: newCapacity)
     if let base = unsafe base { unsafe moved.initialize(from: base + Int(start), count: count) }
     release()
     unsafe base = unsafe moved

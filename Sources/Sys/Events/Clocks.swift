@@ -19,7 +19,7 @@ package struct MonotonicTime: Comparable, Hashable, Sendable {
     left.nanoseconds < right.nanoseconds
   }
 
-  /// Whether `left` is not earlier. Other modules would reach `Comparable`'s through the runtime.
+  /// Explicit, because other modules would call `Comparable`'s through the runtime.
   package static func >= (left: MonotonicTime, right: MonotonicTime) -> Bool { !(left < right) }
 
   package static func + (time: MonotonicTime, duration: Duration) -> MonotonicTime {
@@ -35,7 +35,6 @@ package struct MonotonicTime: Comparable, Hashable, Sendable {
     MonotonicTime(nanoseconds: time.nanoseconds - duration.wholeNanoseconds)
   }
 
-  /// The duration from `earlier` to `later`; negative if they are the other way round.
   package static func - (later: MonotonicTime, earlier: MonotonicTime) -> Duration {
     Duration(attoseconds: Int128(later.nanoseconds - earlier.nanoseconds) &* 1_000_000_000)
   }
@@ -51,14 +50,14 @@ package struct Timeout: Comparable, Hashable, Sendable {
     nanoseconds = duration.wholeNanoseconds
   }
 
-  /// A duration in whole seconds; at most 292 years.
+  /// At most 292 years.
   package init(seconds: Int64) {
     self.init(.seconds(seconds))
   }
 
   package static let zero = Timeout(.zero)
 
-  /// Whether `left` is longer. Other modules would reach `Comparable`'s through the runtime.
+  /// Explicit, because other modules would call `Comparable`'s through the runtime.
   package static func > (left: Timeout, right: Timeout) -> Bool { right < left }
 
   @inline(__always)
@@ -68,14 +67,13 @@ package struct Timeout: Comparable, Hashable, Sendable {
 }
 
 extension Duration {
-  /// The duration in whole nanoseconds; at most 292 years.
+  /// At most 292 years.
   package var wholeNanoseconds: Int64 {
-    // Up to 9 seconds, it takes no division of 128 bits.
+    // Up to 9 seconds, this avoids a 128-bit division.
     if let short = Int64(exactly: attoseconds) { return short / 1_000_000_000 }
     return Int64(attoseconds / 1_000_000_000)
   }
 
-  /// The duration as a decimal number of seconds.
   package var decimalSeconds: Double {
     Double(wholeNanoseconds) / 1_000_000_000
   }
@@ -129,21 +127,18 @@ package struct Moment: Equatable, Sendable {
   /// Unix time.
   package let epochSeconds: Int64
 
-  /// Both values must be from the same moment.
   package init(monotonic: MonotonicTime, epochSeconds: Int64) {
     self.monotonic = monotonic
     self.epochSeconds = epochSeconds
   }
 }
 
-/// Reads the clocks. A test can replace it, to let ten minutes pass at once.
+/// Reads the clocks. Tests replace it with a fake.
 package struct TimeSource: Sendable {
-  /// Reads both clocks. May be called from any thread.
+  /// May be called from any thread, like `monotonic`.
   package let now: @Sendable () -> Moment
-  /// Reads only the clock for durations. May be called from any thread.
   package let monotonic: @Sendable () -> MonotonicTime
 
-  /// Uses `now` in place of the system's clocks.
   package init(now: @escaping @Sendable () -> Moment) {
     self.now = now
     monotonic = { now().monotonic }
@@ -157,7 +152,6 @@ package struct TimeSource: Sendable {
   package static let system = TimeSource()
 }
 
-/// Reads a clock of clock_gettime(2), in nanoseconds.
 func nanosecondsNow(_ clock: clockid_t) -> Int64 {
   var time = timespec()
   // This cannot fail: the pointer is valid, and every Linux has the clocks that are used here.

@@ -5,8 +5,7 @@
 /// grown to the largest slot. A deadline fires in the tick after it is due: up to
 /// `tickMilliseconds` late, never early.
 package final class DeadlineQueue {
-  /// The length of a tick. By default, every deadline of a connection is 1 s or more; options allow
-  /// 50 ms.
+  /// By default, every deadline of a connection is 1 s or more; options allow 50 ms.
   package static let tickMilliseconds: Int64 = 32
   private static let bucketCount = 1024
   private static let nothing: Int32 = -1
@@ -51,7 +50,6 @@ package final class DeadlineQueue {
     nextTick = min(nextTick, currentTick + 1 + (tick - currentTick - 1) % Int64(Self.bucketCount))
   }
 
-  /// Removes the deadline of `slot`, if it has one.
   package func clear(_ slot: Int) {
     guard slot < entries.count, entries[slot].tick != 0 else { return }
     let entry = entries[slot]

@@ -9,9 +9,9 @@ package struct Interest: OptionSet, Hashable, Sendable {
     self.rawValue = rawValue
   }
 
-  /// There is something to read (EPOLLIN).
+  /// EPOLLIN.
   package static let read = Interest(rawValue: 1)
-  /// There is room to write (EPOLLOUT).
+  /// EPOLLOUT.
   package static let write = Interest(rawValue: 2)
   /// The peer has shut down its sending side (EPOLLRDHUP). Received bytes alone cause no event.
   package static let hangup = Interest(rawValue: 4)
@@ -28,12 +28,11 @@ package struct Interest: OptionSet, Hashable, Sendable {
   }
 }
 
-/// An event on a registered descriptor.
 package struct PollEvent: Sendable {
   package let token: UInt64
   /// There is something to read, or both directions are closed (EPOLLIN, EPOLLHUP).
   package let isReadable: Bool
-  /// There is room to write (EPOLLOUT).
+  /// EPOLLOUT.
   package let isWritable: Bool
   /// The socket has an error (EPOLLERR): the peer reset the connection or is unreachable.
   package let isBroken: Bool
@@ -44,7 +43,7 @@ package struct PollEvent: Sendable {
 }
 
 extension Duration {
-  /// The duration for `Poller.wait`, up to one millisecond longer; 0 for one that is over.
+  /// A timeout for `Poller.wait`, up to one millisecond longer; 0 if it has expired.
   package var pollMilliseconds: Int32 {
     Int32(clamping: max(0, wholeNanoseconds / 1_000_000 + 1))
   }
@@ -61,7 +60,6 @@ package final class Poller {
   private let events: UnsafeMutablePointer<epoll_event>
   private var count = 0
 
-  /// - Throws: the error of epoll_create1(2) if the process has no descriptors left.
   package init() throws(SystemError) {
     let fd = try systemCall("epoll_create1") { epoll_create1(Int32(EPOLL_CLOEXEC)) }
     descriptor = FileDescriptor(owning: fd)
@@ -73,22 +71,15 @@ package final class Poller {
   }
 
   /// Registers a descriptor, which stays owned by the caller. Its events carry `token`.
-  ///
-  /// - Throws: the error of epoll_ctl(2), such as EEXIST if it is registered already.
   package func add(_ fd: Int32, _ interest: Interest, token: UInt64) throws(SystemError) {
     try control(EPOLL_CTL_ADD, fd, interest, token)
   }
 
-  /// Changes the events that a registered descriptor waits for.
-  ///
-  /// - Throws: the error of epoll_ctl(2), such as ENOENT if it is not registered.
   package func modify(_ fd: Int32, _ interest: Interest, token: UInt64) throws(SystemError) {
     try control(EPOLL_CTL_MOD, fd, interest, token)
   }
 
   /// Removes a descriptor, which must still be open.
-  ///
-  /// - Throws: the error of epoll_ctl(2), such as ENOENT if it is not registered.
   package func remove(_ fd: Int32) throws(SystemError) {
     try control(EPOLL_CTL_DEL, fd, [], 0)
   }
@@ -105,8 +96,6 @@ package final class Poller {
     }
   }
 
-  /// Waits for events.
-  ///
   /// - Parameter milliseconds: the longest wait; -1: no limit, 0: do not wait.
   /// - Returns: the number of events, which `event` returns; 0 after a time-out or a signal.
   /// - Throws: the error of epoll_wait(2), which only a bug can cause.
@@ -124,13 +113,12 @@ package final class Poller {
     return count
   }
 
-  /// Waits for events until `end`, but returns up to one millisecond later. Otherwise it is like
-  /// the other `wait`.
+  /// May return up to one millisecond after `end`.
   package func wait(until end: MonotonicTime) throws(SystemError) -> Int {
     try wait(milliseconds: (end - .now()).pollMilliseconds)
   }
 
-  /// Returns an event of the last `wait`. `index` is from 0 to one less than what `wait` returned.
+  /// `index` must be less than the result of the last `wait`.
   @inline(__always)
   package func event(_ index: Int) -> PollEvent {
     precondition(index < count, "the last wait did not report this event")

@@ -10,8 +10,6 @@ package struct TokenBucket: Sendable {
     self.refill = refill
   }
 
-  /// Takes a token if there is one.
-  ///
   /// - Returns: nil if a token was taken, else when there will be one.
   package mutating func take(now: MonotonicTime) -> MonotonicTime? {
     let next = max(fullAt, now) + refill

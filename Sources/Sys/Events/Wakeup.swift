@@ -5,7 +5,6 @@ import Glibc
 package final class Wakeup: Sendable {
   private let descriptor: FileDescriptor
 
-  /// - Throws: the error of eventfd(2) if the process has no descriptors left.
   package init() throws(SystemError) {
     let fd = try systemCall("eventfd") {
       eventfd(0, Int32(EFD_CLOEXEC | EFD_NONBLOCK))
@@ -16,15 +15,14 @@ package final class Wakeup: Sendable {
   /// Borrowed, for a poller.
   package var fileDescriptor: Int32 { descriptor.rawValue }
 
-  /// Wakes the thread. May be called from any thread. Several signals before the next `clear` count
-  /// as one.
+  /// Several signals before the next `clear` count as one.
   package func signal() {
     var one: UInt64 = 1
     // This fails only when the counter is full, and then the thread is woken anyway.
     _ = unsafe write(descriptor.rawValue, &one, 8)
   }
 
-  /// Resets the signal. The woken thread calls this before it checks why it was woken.
+  /// The woken thread must call this before it checks why it was woken.
   package func clear() {
     var count: UInt64 = 0
     // EAGAIN means that there was no signal since the last call.

@@ -5,13 +5,21 @@ import Glibc
 @safe
 package final class FileContents {
   /// Why a file could not be read.
-  package enum Failure: Error, Equatable, Sendable {
+  package enum Failure: Error, Equatable, Sendable, CustomStringConvertible {
     /// A system call failed with this errno.
     case unreadable(Int32)
     /// It is a directory, a FIFO, a device or a socket, as `kind` says.
     case notRegular(kind: String)
-    /// It has more than `bytesMax` bytes.
-    case tooLarge
+    case tooLarge(bytesMax: Int)
+
+    /// It follows the path and a colon.
+    package var description: String {
+      switch self {
+      case .unreadable(let code): "cannot be read: \(FileContents.reason(unreadable: code))"
+      case .notRegular(let kind): "is \(kind) and not a regular file"
+      case .tooLarge(let bytesMax): "is too large: the limit is \(bytesMax) bytes"
+      }
+    }
   }
 
   /// The C library's text for a file that cannot be read, and for EACCES who we are.
@@ -46,7 +54,7 @@ package final class FileContents {
     // The descriptor is open, and fstat fills `status` if it returns 0.
     if unsafe fstat(descriptor.rawValue, &status) != 0 { throw .unreadable(errno) }
     if let kind = Self.kind(ofSpecial: status.st_mode) { throw .notRegular(kind: kind) }
-    if status.st_size > bytesMax { throw .tooLarge }
+    if status.st_size > bytesMax { throw .tooLarge(bytesMax: bytesMax) }
     // One byte more than the file has now, to notice if it grows meanwhile. The kernel's own files
     // claim to have none.
     let capacity = (status.st_size > 0 ? Int(status.st_size) : min(bytesMax, 64 << 10)) + 1

@@ -40,6 +40,13 @@ package struct MemoryLimit: Equatable, Sendable {
           limits.append(.init(bytes: bytes, source: file))
         }
       }
+      // In version 1 this includes the parents that a container cannot see, such as an ECS task.
+      let file = "\(directory)/memory.stat"
+      let words = (kernelText(in: file) ?? "").split(whereSeparator: \.isWhitespace)
+      let value = words.drop { $0 != "hierarchical_memory_limit" }.dropFirst().first
+      if let bytes = value.flatMap({ UInt64($0) }) {
+        limits.append(.init(bytes: bytes, source: file))
+      }
     }
     return limits.min { $0.bytes < $1.bytes }
   }

@@ -14,7 +14,7 @@ package func processEnvironment() -> [String: String] {
   return variables
 }
 
-/// The arguments after the program's name. Swift's `CommandLine` looks for them by means of /proc,
+/// The arguments after the program's name. Swift's `CommandLine` reads them from /proc,
 /// and silently has none if that is not mounted.
 package func processArguments() -> [String] {
   // argv ends with a null pointer, and never changes.
@@ -39,18 +39,16 @@ package func forbidDumps() throws(SystemError) {
   _ = try systemCall("prctl") { clinux_forbid_dumps() }
 }
 
-/// Opens /dev/null for each standard stream that is closed. Call it before anything else opens a
-/// descriptor: it would get the number of such a stream, and the log would be written into it.
+/// Opens /dev/null for each standard stream that is closed. Call it before anything else is opened:
+/// that would reuse the stream's file descriptor, and the log would be written into it.
 package func openStandardStreams() {
   var fd: Int32
-  // open(2) returns the lowest number that is free, or -1 if a sandbox hides /dev/null.
+  // open(2) returns the lowest free file descriptor, or -1 if a sandbox hides /dev/null.
   repeat { fd = unsafe open("/dev/null", O_RDWR) } while (0...STDERR_FILENO).contains(fd)
   if fd >= 0 { _ = close(fd) }
 }
 
-/// Writes `text` to standard output, and waits as long as that takes.
-///
-/// - Throws: the error of write(2), such as ENOSPC.
+/// Blocks until all of `text` is written.
 package func writeToStandardOutput(_ text: String) throws(SystemError) {
   var rest = Array(text.utf8)[...]
   while !rest.isEmpty {
@@ -67,15 +65,15 @@ package func writeToStandardOutput(_ text: String) throws(SystemError) {
   }
 }
 
-/// Writes a last message to standard error before the process exits. It gives up when standard
-/// error takes nothing for one second.
+/// Writes a final message before the process exits. Gives up if standard error stays unwritable for
+/// one second.
 package func writeToStandardError(_ text: String) {
   var rest = Array(text.utf8)[...]
   while !rest.isEmpty {
     var waiting = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
     // One entry, which poll(2) reads and fills.
     guard unsafe poll(&waiting, 1, 1000) > 0 else { return }
-    // A writable pipe has room for 4,096 bytes (PIPE_BUF, pipe(7)). The bytes stay in place during
+    // A writable pipe accepts 4,096 bytes (PIPE_BUF, pipe(7)). The bytes stay in place during
     // the call. An error ends the loop, because there is nowhere else to report it.
     let count = unsafe rest.prefix(4096).withUnsafeBytes { bytes in
       unsafe write(STDERR_FILENO, bytes.baseAddress, bytes.count)

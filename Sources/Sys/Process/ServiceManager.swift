@@ -5,8 +5,9 @@ import Glibc
 package final class ServiceManager: Sendable {
   private let socket: FileDescriptor
   private let address: UnixAddress
-  /// How long it waits for the next `WATCHDOG=1` before it ends the process; nil if it does not
-  /// (sd_watchdog_enabled(3)). A longer time counts as a day, so that clocks can add it.
+  /// How long it waits for the next `WATCHDOG=1` before it kills the process; nil without a
+  /// watchdog (sd_watchdog_enabled(3)). Capped at a day, so that adding it to a time cannot
+  /// overflow.
   package let watchdogTimeout: Duration?
 
   /// Reads `NOTIFY_SOCKET`: a path, or `@` and a name in the abstract namespace (unix(7)).

@@ -8,8 +8,6 @@ package final class SignalReader: Sendable {
 
   /// Blocks `signals` for this thread and all threads that it starts later, and ignores SIGPIPE,
   /// SIGXFSZ and SIGTTOU. Call it before the first thread starts.
-  ///
-  /// - Throws: the error of signalfd(2).
   package init(_ signals: [Int32]) throws(SystemError) {
     Self.block(signals)
     var set = Self.set(of: signals)
@@ -27,13 +25,13 @@ package final class SignalReader: Sendable {
     // EFBIG to a log file at the limit of its size (RLIMIT_FSIZE).
     Glibc.signal(SIGPIPE, SIG_IGN)
     Glibc.signal(SIGXFSZ, SIG_IGN)
-    // A line for a terminal that belongs to another job would stop all threads (`stty tostop`).
+    // Writing to the terminal from a background job would stop all threads (`stty tostop`).
     Glibc.signal(SIGTTOU, SIG_IGN)
     change(SIG_BLOCK, signals)
   }
 
-  /// Lets `signals` end the process by themselves. Call it on a thread that has blocked them, when
-  /// nobody reads them any more.
+  /// Restores the effect of `signals`, so that they can end the process. Call it on a thread that
+  /// has blocked them, once they are no longer read.
   package static func unblock(_ signals: [Int32]) {
     change(SIG_UNBLOCK, signals)
   }
@@ -52,16 +50,13 @@ package final class SignalReader: Sendable {
     return set
   }
 
-  /// The signals that stop and start sending new clients here: SIGRTMIN+1 and SIGRTMIN+2. The C
-  /// library keeps the first real-time signals for itself (signal(7)).
+  /// SIGRTMIN+1 and SIGRTMIN+2. The C library reserves the first real-time signals (signal(7)).
   package static let drain = __libc_current_sigrtmin() + 1
   package static let undrain = __libc_current_sigrtmin() + 2
   /// SIGRTMIN+3 has no effect. Earlier releases used it internally, so it must not end the process.
   package static let ignored = __libc_current_sigrtmin() + 3
 
-  /// Waits for the next signal and returns its number.
-  ///
-  /// - Throws: the error of read(2).
+  /// Blocks until the next signal arrives.
   package func next() throws(SystemError) -> Int32 {
     var info = signalfd_siginfo()
     // The kernel writes at most one structure.

@@ -3,13 +3,11 @@ import Glibc
 /// A socket passed to this process by socket activation (sd_listen_fds(3)). The manager keeps it
 /// open: while no process serves it, clients wait.
 package struct ActivatedSocket: Sendable {
-  /// What the descriptor turned out to be.
   package enum Kind: Sendable {
-    /// It accepts connections.
     case listening
-    /// It is a connection, or not yet listening.
+    /// A connection, or a socket that is not yet listening.
     case connection
-    /// It is no stream socket, or of a family other than IPv4, IPv6 and Unix.
+    /// Not a stream socket, or of a family other than IPv4, IPv6 and Unix.
     case other
   }
 
@@ -24,8 +22,8 @@ package struct ActivatedSocket: Sendable {
   private static let firstDescriptor: Int32 = 3
   private static let variables = ["LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"]
 
-  /// The sockets for this process. No program that it may start gets them: they close at execve(2),
-  /// and the variables are removed. Call it before the first thread starts.
+  /// The sockets passed to this process. Child processes do not inherit them: they close at
+  /// execve(2), and the variables are removed. Call it before the first thread starts.
   ///
   /// - Parameter environment: as it was at the start.
   package static func all(environment: [String: String]) -> [ActivatedSocket] {
@@ -45,7 +43,7 @@ package struct ActivatedSocket: Sendable {
     }
   }
 
-  /// Looks at a descriptor, which need not be open. `ListeningSocket` takes ownership of it.
+  /// Inspects a descriptor, which need not be open. `ListeningSocket` takes ownership of it.
   init(_ fileDescriptor: Int32, name: String) {
     self.fileDescriptor = fileDescriptor
     self.name = name
@@ -59,7 +57,7 @@ package struct ActivatedSocket: Sendable {
     }
   }
 
-  /// - Returns: nil if this is no socket.
+  /// - Returns: nil if this is not a socket.
   private static func option(_ name: Int32, of fileDescriptor: Int32) -> Int32? {
     var value: Int32 = 0
     var length = socklen_t(MemoryLayout<Int32>.size)

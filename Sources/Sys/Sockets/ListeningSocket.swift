@@ -5,7 +5,7 @@ import Glibc
 /// safe from any thread.
 package final class ListeningSocket: Sendable {
   private let descriptor: FileDescriptor
-  /// The address it listens on. If port 0 was asked for, this has the port that the kernel chose.
+  /// If port 0 was requested, this has the port that the kernel chose.
   package let address: SocketAddress
   /// The service manager keeps the socket open for the next process. Connections that nobody
   /// accepts wait there.
@@ -52,12 +52,9 @@ package final class ListeningSocket: Sendable {
     self.file = file
   }
 
-  /// Listens on a socket from socket activation.
-  ///
   /// - Parameters:
   ///   - activated: a listening socket. Use each one once.
   ///   - backlog, buffers: as above. They replace what the socket's unit sets.
-  /// - Throws: the error of the call that failed.
   package init(
     _ activated: ActivatedSocket, backlog: Int32, buffers: SocketBuffers? = nil
   ) throws(SystemError) {
@@ -138,7 +135,6 @@ package final class ListeningSocket: Sendable {
 
   package enum Accepted: ~Copyable {
     case connection(StreamSocket, SocketAddress)
-    /// No connection is waiting.
     case none
     /// The connection ended before it was accepted: try the next one.
     case aborted
@@ -147,11 +143,11 @@ package final class ListeningSocket: Sendable {
     case failed(SystemError)
   }
 
-  /// Accepts the next connection without blocking. May be called from any thread.
+  /// Never blocks. May be called from any thread.
   package func accept() -> Accepted {
     var storage = sockaddr_storage()
     var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
-    // The kernel writes at most `length` bytes into the storage, which has room for any address.
+    // The kernel writes at most `length` bytes into the storage, which fits any address.
     let fd = unsafe withUnsafeMutablePointer(to: &storage) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
         unsafe clinux_accept4(descriptor.rawValue, address, &length)

@@ -7,8 +7,8 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     case ipv4, ipv6, unix
   }
 
-  /// Stands for every Unix socket (unix(7)): the other end is a process on this machine, and most
-  /// have no name. Its port is 0, which no IP socket has.
+  /// Stands for every Unix socket (unix(7)): the peer is a local process, and usually unnamed. Its
+  /// port is 0, which no IP socket has.
   package static let unix = SocketAddress(family: .unix, high: 0, low: 0, port: 0, scope: 0)
 
   package let family: Family
@@ -21,7 +21,7 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
   /// The interface of a link-local IPv6 address; otherwise 0.
   package let scope: UInt32
 
-  /// An IPv4 address from its 4 bytes, the first byte in the highest place.
+  /// The first octet is the most significant byte of `address`.
   package init(ipv4 address: UInt32, port: UInt16) {
     self.init(family: .ipv4, high: UInt64(address) << 32, low: 0, port: port, scope: 0)
   }
@@ -87,7 +87,7 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
   /// The address as RFC 5952 writes it: `192.0.2.1` or `2001:db8::1`; `unix` for a Unix socket.
   package var host: String {
     var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
-    // The buffer has room for the longest text of either family with its NUL, so neither call can
+    // The buffer fits the longest text of either family with its NUL, so neither call can
     // fail.
     switch family {
     case .ipv4:
@@ -120,7 +120,6 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Whether the address is `0.0.0.0` or `::`.
   package var isUnspecified: Bool { family != .unix && high == 0 && low == 0 }
 
   /// Passes the address to `body` in the form that system calls take; a Unix socket without a name.
@@ -165,8 +164,8 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     return try result.get()
   }
 
-  /// Finds out whether a process of this user could listen here. It does not listen, so nobody
-  /// notices.
+  /// Checks whether a process of this user could listen here. It binds without listening, so
+  /// clients see nothing.
   ///
   /// - Throws: the error of bind(2), such as EADDRINUSE, EACCES or EADDRNOTAVAIL.
   package func checkBindable() throws(SystemError) {
@@ -227,7 +226,7 @@ package struct AddressBlock: Hashable, Sendable {
     self.prefix = prefix
   }
 
-  /// Whether `address` is in the range. Its port does not matter.
+  /// The port is ignored.
   package func contains(_ address: SocketAddress) -> Bool {
     guard address.family == base.family else { return false }
     let highMask = Self.mask(min(prefix, 64))

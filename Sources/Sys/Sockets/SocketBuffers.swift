@@ -5,9 +5,7 @@ import Glibc
 /// overhead (socket(7)). It doubles the values of SO_SNDBUF and SO_RCVBUF, and does not tune
 /// buffers that were set.
 package struct SocketBuffers: Sendable, Equatable {
-  /// Bytes that wait to be sent or acknowledged.
   package var sendBytes: Int
-  /// Bytes that have arrived and are not read yet.
   package var receiveBytes: Int
 
   package init(sendBytes: Int, receiveBytes: Int) {
@@ -67,7 +65,7 @@ extension StreamSocket {
   package func setSendBuffer(_ bytes: Int?) {
     try? Buffer.send.set(bytes, of: fileDescriptor)
     guard bytes == nil else { return }
-    // With less, a fast path runs dry while this thread waits for a core.
+    // With less, the send queue of a fast path empties while this thread waits for a core.
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, Self.bulkBytes)
   }
 

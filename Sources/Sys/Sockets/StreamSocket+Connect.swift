@@ -4,8 +4,6 @@ import Glibc
 extension StreamSocket {
   /// Begins a TCP connection, with the options of accepted ones. It is writable when it has connected
   /// or failed.
-  ///
-  /// - Throws: the error of the call that failed, such as connect(2) with ENETUNREACH.
   package init(connectingTo address: SocketAddress) throws(SystemError) {
     let domain = address.family == .ipv4 ? AF_INET : AF_INET6
     let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)

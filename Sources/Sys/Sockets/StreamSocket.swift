@@ -1,12 +1,11 @@
 import CLinux
 import Glibc
 
-/// A connected stream socket, non-blocking. Confined to one thread. What is said of the kernel's
-/// buffers is for TCP: a Unix socket has none between its two ends.
+/// A connected stream socket, non-blocking. Confined to one thread. Comments about the kernel's
+/// buffers apply to TCP: a Unix socket has none between its two ends.
 package struct StreamSocket: ~Copyable {
   private let descriptor: FileDescriptor
 
-  /// Takes ownership of a connected, non-blocking socket.
   package init(descriptor: consuming FileDescriptor) {
     self.descriptor = descriptor
   }
@@ -17,8 +16,6 @@ package struct StreamSocket: ~Copyable {
 
   /// Sets how many bytes must have arrived before a poller reports them (SO_RCVLOWAT); the default
   /// is 1.
-  ///
-  /// - Throws: the error of setsockopt(2).
   package func setReceiveLowWater(_ bytes: Int) throws(SystemError) {
     try setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, Int32(clamping: bytes))
   }
@@ -34,7 +31,6 @@ package struct StreamSocket: ~Copyable {
     receive(into: &output, flags: Int32(MSG_PEEK))
   }
 
-  /// The number of bytes that have arrived and are not read yet.
   package var unreadBytes: Int { max(0, Int(clinux_unread(fileDescriptor))) }
 
   /// Whether a read would return something now: a byte, the end of the stream, or an error.
@@ -48,9 +44,9 @@ package struct StreamSocket: ~Copyable {
   /// Whether the peer has closed or reset its side, even if its bytes are still unread.
   package var hasPeerFinished: Bool { isReadingShutDown(fileDescriptor) }
 
-  /// Whether the kernel has sent all bytes, so that none wait for room on the peer's side. Waiting
-  /// bytes would be lost if the socket closed and the peer sent more, because the kernel would
-  /// respond with RST.
+  /// Whether the kernel has sent all bytes, so that none wait for the peer's receive window. Those
+  /// would be lost if the socket closed and the peer sent more, because the kernel would respond
+  /// with RST.
   package var isFlushed: Bool {
     // This fails only for a Unix socket, whose bytes are on the peer's side at once.
     clinux_unsent(fileDescriptor) <= 0
@@ -92,7 +88,7 @@ package struct StreamSocket: ~Copyable {
       return .failed(SystemError("recv", code: EINVAL))
     }
     while true {
-      // recv(2) initializes as many bytes as it returns, and never more than there is room for.
+      // recv(2) initializes as many bytes as it returns, and never more than the free capacity.
       let result = unsafe output.withUnsafeMutableBufferPointer { storage, count in
         guard let base = storage.baseAddress else { return -1 }
         let received = unsafe recv(fileDescriptor, base + count, storage.count - count, flags)
@@ -107,7 +103,7 @@ package struct StreamSocket: ~Copyable {
     }
   }
 
-  /// Sends as much of `bytes` as the kernel takes now. `bytes` must not be empty.
+  /// Sends as much of `bytes` as the kernel accepts now. `bytes` must not be empty.
   ///
   /// - Parameter withEnd: `shutdownWriting` follows at once. The kernel then keeps bytes that do
   ///   not fill a segment, and sends them together with the end of the stream (MSG_MORE, send(2)).
@@ -133,17 +129,16 @@ package struct StreamSocket: ~Copyable {
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_CORK, 1)
   }
 
-  /// Sends the bytes that the kernel holds.
   package func uncork() {
     // As in `cork`.
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_CORK, 0)
   }
 
-  /// Limits how long the kernel keeps unsent bytes for a peer that takes none, when the socket is
-  /// closed. Without it, the kernel tries for minutes. Call it just before the close.
+  /// Limits how long the kernel keeps unsent bytes of a closed socket for a peer that does not
+  /// read. Without it, the kernel tries for minutes. Call it just before the close.
   ///
-  /// - Parameter timeout: counts from when the peer had no room (TCP_USER_TIMEOUT, tcp(7)); zero to
-  ///   discard the bytes at once, with a reset (SO_LINGER, socket(7)).
+  /// - Parameter timeout: counts from the peer's zero window (TCP_USER_TIMEOUT, tcp(7)); zero
+  ///   to discard the bytes at once, with a reset (SO_LINGER, socket(7)).
   package func limitLinger(to timeout: Timeout) {
     if isFlushed { return }
     if timeout > .zero {
@@ -171,7 +166,6 @@ package struct StreamSocket: ~Copyable {
   }
 }
 
-/// The result of a read or a write on a non-blocking socket.
 package enum TransferResult: Equatable, Sendable {
   /// The number of bytes moved; at least 1.
   case bytes(Int)
@@ -190,7 +184,6 @@ func isReadingShutDown(_ fileDescriptor: Int32) -> Bool {
   return unsafe poll(&event, 1, 0) > 0
 }
 
-/// Sets an integer option of a socket.
 func setOption(
   _ fileDescriptor: Int32, _ level: Int32, _ name: Int32, _ value: Int32
 ) throws(SystemError) {

@@ -1,16 +1,13 @@
 import CLinux
 import Glibc
 
-/// Where a Unix socket is (unix(7)): at a path, or at a name in the abstract namespace, which is
-/// written with `@` before it.
+/// The address of a Unix socket (unix(7)): a path, or `@` and a name in the abstract namespace.
 package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
-  /// The path or the name, as it was written.
   package let description: String
-  /// As the kernel wants it: a name in the abstract namespace begins with a null byte.
+  /// In the kernel's form: a name in the abstract namespace begins with a null byte.
   private let bytes: [UInt8]
 
-  /// Reads `/path` or `@name` with at most 107 bytes, for which the kernel has room; nil for
-  /// anything else.
+  /// Parses `/path` or `@name` of at most 107 bytes, the kernel's limit; nil for anything else.
   package init?(_ text: some StringProtocol) {
     let isAbstract = text.hasPrefix("@")
     guard isAbstract || text.hasPrefix("/"), (2..<Self.bytesMax).contains(text.utf8.count) else {
@@ -20,16 +17,16 @@ package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
     bytes = (isAbstract ? [0] : []) + Array(text.utf8.dropFirst(isAbstract ? 1 : 0))
   }
 
-  /// The size of `sun_path`, of which a path leaves one byte for its end.
+  /// The size of `sun_path`, including a path's terminating NUL.
   private static let bytesMax = MemoryLayout.size(ofValue: sockaddr_un().sun_path)
 
   /// The path; nil for a name in the abstract namespace.
   fileprivate var path: String? { bytes.first == 0 ? nil : description }
 
-  /// Finds out whether a process of this user could listen here, and changes no file. A socket that
-  /// is here already is no error, because it may be that of the process to be replaced.
+  /// Checks whether a process of this user could listen here, without changing any file. An
+  /// existing socket is not an error, because it may belong to the process being replaced.
   ///
-  /// - Throws: EADDRINUSE if there is another kind of file, or why the directory takes no new one.
+  /// - Throws: EADDRINUSE if there is another kind of file, or why the directory is not writable.
   package func check() throws(SystemError) {
     guard let path, SocketFile(path: path) == nil, let slash = path.utf8.lastIndex(of: 0x2F) else {
       return
@@ -79,7 +76,7 @@ extension ListeningSocket {
     self.init(descriptor, at: file)
   }
 
-  /// A socket at the address, on which nobody can connect yet. One that was left there is replaced.
+  /// A bound socket that does not listen yet. A stale socket file is replaced.
   private static func bind(_ address: UnixAddress) throws(SystemError) -> FileDescriptor {
     let descriptor = try unixSocket()
     do throws(SystemError) {
@@ -141,7 +138,7 @@ struct SocketFile: Sendable {
     inode = status.st_ino
   }
 
-  /// Removes the file, unless another one has taken its place.
+  /// Removes the file, unless another one has replaced it.
   func remove() {
     guard let now = SocketFile(path: path), now.device == device, now.inode == inode else {
       return

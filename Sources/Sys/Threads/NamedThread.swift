@@ -8,10 +8,8 @@ package final class NamedThread: Sendable {
   private let id = ThreadID()
   package let name: String
 
-  /// Starts `body` on a new thread.
-  ///
   /// - Parameter name: the name in ps and gdb, which show its first 15 bytes.
-  /// - Throws: EAGAIN if the system has no room for another thread.
+  /// - Throws: EAGAIN if the system is out of threads or memory.
   package init(
     named name: String, _ body: sending @escaping () -> Void
   ) throws(SystemError) {
@@ -46,14 +44,14 @@ package final class NamedThread: Sendable {
     return times.count > 1 ? .nanoseconds(times[0] &+ times[1]) : nil
   }
 
-  /// Waits until the thread has ended. A second call returns at once.
+  /// A second call returns at once.
   package func join() {
     guard let thread = thread.withLock({ $0.take() }) else { return }
     // The thread is joinable, and its id was just removed from `thread`, so it is joined only once.
     _ = pthread_join(thread, nil)
   }
 
-  /// Waits until the thread has ended, but not for longer than `limit`: then it is detached.
+  /// Detaches the thread if it has not ended within `limit`.
   ///
   /// - Returns: whether the thread has ended. A second call returns true at once.
   package func join(within limit: Duration) -> Bool {
@@ -65,7 +63,6 @@ package final class NamedThread: Sendable {
     return false
   }
 
-  /// Lets the thread end without being joined. The system then frees its resources.
   package func detach() {
     guard let thread = thread.withLock({ $0.take() }) else { return }
     // The thread is joinable, and its id was just removed from `thread`, so nothing joins or

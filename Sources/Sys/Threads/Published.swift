@@ -1,14 +1,13 @@
 public import Synchronization
 
-/// A value that one thread publishes and other threads use. With `Latest`, they compare a number at
-/// each use, and take the lock only after a change.
+/// A value that one thread publishes and other threads use. With `Latest`, they compare the
+/// generation at each use, and lock only after a change.
 @usableFromInline
 package final class Published<Value: Sendable>: Sendable {
   // Declared before `current`, so that its offset does not depend on `Value`.
   private let count = Atomic<UInt64>(1)
   @usableFromInline let current: Mutex<Value>
 
-  /// Starts with `value` as generation 1.
   package init(_ value: Value) {
     current = Mutex(value)
   }
@@ -34,9 +33,6 @@ package final class Published<Value: Sendable>: Sendable {
     }
   }
 
-  /// Changes the value in place and publishes it.
-  ///
-  /// - Returns: the result of `change`.
   package func update<Result>(_ change: (inout Value) -> Result) -> Result {
     defer { count.add(1, ordering: .releasing) }
     return current.withLock { change(&$0) }

@@ -74,7 +74,7 @@ extension TLSError: CustomStringConvertible {
   package var description: String {
     switch self {
     case .unreadable(let path, let errno):
-      "\(redactedPath(path)): cannot be read: \(FileContents.reason(unreadable: errno))"
+      "\(redacted(path)): cannot be read: \(FileContents.reason(unreadable: errno))"
     case .notRegular(let path, let kind): "\(path): is \(kind) and not a regular file"
     case .beingWritten(let path): "\(path): keeps changing"
     case .empty(let path): "\(path): is empty"
@@ -89,7 +89,7 @@ extension TLSError: CustomStringConvertible {
       "\(key): is not the key of the first certificate in \(certificate)"
     case .sameKeyType(let first, let second, let key):
       "\(second): has a key of the same type as \(first) (\(key)): use one pair for each type"
-    case .ticketKeys(let path, let reason): "\(redactedPath(path)): \(reason)"
+    case .ticketKeys(let path, let reason): "\(redacted(path)): \(reason)"
     case .tooWeak(let path, let reason): "\(path): is too weak: \(reason)"
     case .unusable(let path, let reason): "\(path): cannot be used: \(reason)"
     case .notValidNow(let warning): "\(warning)"

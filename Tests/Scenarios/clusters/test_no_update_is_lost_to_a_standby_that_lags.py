@@ -71,7 +71,7 @@ def test_a_standby_that_forwards_health_checks_is_not_taken_for_active(cluster, 
     found = subprocess.run(
         [binary, "--print-target", "--vault-addr", third.api, "--probe-timeout", "60",
          "--vault-cacert", cluster.certificates.ca], capture_output=True, text=True, timeout=120)
-    assert "it says that it is standby" in found.stdout
+    assert "no: standby" in found.stdout
 
 
 def lost_in(section: str, *options: str) -> dict[str, str]:

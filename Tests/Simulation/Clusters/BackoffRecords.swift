@@ -15,7 +15,7 @@ struct BackoffRecords {
   private var slowUntil: Int64 = -1
 
   mutating func received(_ result: OutboundResult, from key: String, isHealth: Bool, now: Int64) {
-    guard result.isTurnedAway else { return }
+    guard result.isProbeRejected else { return }
     var node = nodes[key] ?? Node()
     let response = try? result.get()
     let seconds = response?.fields["retry-after"].flatMap { Int64($0) } ?? 0
@@ -30,7 +30,7 @@ struct BackoffRecords {
     guard var node = nodes[key] else { return }
     if now < node.retryAt.health {
       throw Violation(
-        "a node that turns a probe away is left alone for a while",
+        "a node that rejects a probe is left alone for a while",
         "\(key) is probed \(node.retryAt.health - now) ms early")
     }
     guard now < node.throttledUntil else { return }

@@ -10,7 +10,7 @@ struct ClusterRecords {
     /// since then.
     case unreachable(misses: Int)
     /// By a rate limit, or for our client certificate.
-    case turnedAway
+    case probeRejected
   }
 
   private var affinity = AffinityRecords()
@@ -155,8 +155,8 @@ struct ClusterRecords {
   ) {
     failed.insert(name)
     switch result {
-    case _ where result.isTurnedAway:
-      health[name] = .turnedAway
+    case _ where result.isProbeRejected:
+      health[name] = .probeRejected
       failed.remove(name)
     case .failure(let failure) where failure.kind == .refused || failure.kind == .reset:
       health[name] = .inactive
@@ -349,7 +349,7 @@ struct ClusterRecords {
 
   private func checkChange(to name: String?, _ world: ClusterWorld) throws {
     guard let old = published, old != name, world.settings.mode != .consul, !isExcluded(old, world),
-      health[old] == .active || (health[old] == .turnedAway && !unhealthy.contains(old))
+      health[old] == .active || (health[old] == .probeRejected && !unhealthy.contains(old))
     else { return }
     if let node = world.node(withKey: old), world.isDisowned(node) { return }
     // It has joined another cluster.
@@ -357,7 +357,7 @@ struct ClusterRecords {
     let invariant =
       health[old] == .active
       ? "a node that reports itself as active stays published"
-      : "a node that turns probes away stays published"
+      : "a node that rejects probes stays published"
     // The node has moved. Its name leads to its new address, or to no node that clients may be sent
     // to.
     if let node = world.node(withKey: old), world.key(of: node) != old { return }
@@ -514,7 +514,7 @@ extension OutboundResult {
   }
 
   /// The node has refused the request, for a quota or for our client certificate.
-  var isTurnedAway: Bool {
+  var isProbeRejected: Bool {
     switch self {
     case .success(let response): response.body.starts(with: #"{"errors""#.utf8)
     case .failure(let failure): failure.kind == .clientCertificate

@@ -1,38 +1,5 @@
 import FoundationEssentials
 
-/// External text with every secret masked. Consul's error messages reach logs, health and errors
-/// only in this form.
-struct SafeText: Equatable, Sendable {
-  /// As `sanitized` returns it.
-  let text: String
-
-  /// Masks before clipping, which could leave an unrecognisable part of a secret.
-  init(_ raw: some Sequence<UInt8>, hiding secrets: [String]) {
-    // Longest first: one secret may begin with another.
-    let secrets = secrets.map(\.utf8).filter { !$0.isEmpty }.sorted { $0.count > $1.count }
-    var rest = Array(raw)[...]
-    var masked: [UInt8] = []
-    while !rest.isEmpty, masked.count < sanitizedInputMax {
-      if let secret = secrets.first(where: { rest.starts(with: $0, by: Self.matches) }) {
-        masked += "[token]".utf8
-        rest.removeFirst(secret.count)
-      } else {
-        masked.append(rest.removeFirst())
-      }
-    }
-    text = sanitized(String(decoding: masked, as: UTF8.self))
-  }
-
-  init(_ raw: String, hiding secrets: [String]) {
-    self.init(raw.utf8, hiding: secrets)
-  }
-
-  /// Ignores ASCII case: Consul accepts a UUID in either.
-  private static func matches(_ left: UInt8, _ right: UInt8) -> Bool {
-    left == right || (left ^ right == 0x20 && (0x61...0x7a).contains(left | 0x20))
-  }
-}
-
 /// The texts that must never be shown: the password, and the current and earlier tokens, in plain
 /// and as sent.
 struct ConsulSecrets: Equatable, Sendable {

@@ -1,13 +1,14 @@
 @testable import Discovery
 import Redirect
+import Sys
 import Testing
 
 @Suite("Secrets are masked, and external text is harmless")
-struct SafeTextTests {
+struct SanitizedTests {
   private static let token = "3f2b8c1a-77d0-4e6f-9b15-c0ffee00beef"
 
   private func shown(_ text: String, _ secrets: [String] = [token]) -> String {
-    SafeText(text, hiding: secrets).text
+    sanitized(text, hiding: secrets)
   }
 
   @Test("A complete token is hidden each time, in any letter case")

@@ -1,0 +1,62 @@
+/// A path or another value of the operator's, for a message. It is shown unless it can be a key or a
+/// token that was passed by mistake.
+package func redacted(_ text: String) -> String {
+  let isPath = ["/", "./", "../"].contains { text.hasPrefix($0) }
+  let words = text.split(separator: " ").map(String.init)
+  let mayBeSecret =
+    text.utf8.contains { $0 < 0x20 } || hasPEMBlock(text) || words.contains(where: looksLikeKey)
+    || (!isPath && words.contains(where: looksLikeToken))
+  return mayBeSecret ? "[redacted: may be a key]" : text
+}
+
+/// The same in quotes, for a value that may be a URL: its user and password, its query and the value
+/// in `NAME=value` are left out too. With both `@` and a query, it is unclear where each part ends.
+package func quoted(_ value: some StringProtocol) -> String {
+  var text = String(value)
+  let query = text.firstIndex { "?#=".contains($0) }.map { text.index(after: $0) }
+  if let at = text.lastIndex(of: "@") {
+    text = query == nil ? "..." + text[at...] : "..."
+  } else if !looksLikeKey(text),
+    let end = [query, passwordStart(in: text)].compactMap(\.self).min()
+  {
+    text = text[..<end].hasSuffix("?") ? String(text[..<end].dropLast()) : text[..<end] + "..."
+  }
+  return "'\(sanitized(redacted(text)))'"
+}
+
+/// Where a password could begin in an address without `@`: after the colon behind the host, unless
+/// a port is there.
+private func passwordStart(in text: String) -> String.Index? {
+  let start = text.firstRange(of: "://")?.upperBound ?? text.startIndex
+  let authority = text[start...].prefix { !"/?# ,".contains($0) }
+  // An IPv6 address has colons of its own, with or without brackets.
+  guard SocketAddress(numeric: authority, port: 0) == nil else { return nil }
+  let host = authority.hasPrefix("[") ? authority.firstIndex(of: "]") ?? start : start
+  guard let colon = authority[host...].firstIndex(of: ":") else { return nil }
+  let port = authority[colon...].dropFirst()
+  return port.utf8.allSatisfy { (0x30...0x39).contains($0) } ? nil : port.startIndex
+}
+
+/// Whether a text is 40 or more digits of base64 that look random. A path has fewer capitals.
+package func looksLikeKey(_ text: String) -> Bool {
+  let bytes = text.utf8
+  func count(_ range: ClosedRange<Unicode.Scalar>) -> Int {
+    bytes.count { range.contains(Unicode.Scalar($0)) }
+  }
+  let (capitals, small, digits) = (count("A"..."Z"), count("a"..."z"), count("0"..."9"))
+  return bytes.count >= 40 && capitals > bytes.count / 10 && small > 0
+    && capitals + small + digits + bytes.count(where: "+/=".utf8.contains) == bytes.count
+}
+
+/// Vault's tokens, Consul's UUIDs, and anything with a run of letters and digits longer than words.
+private func looksLikeToken(_ text: String) -> Bool {
+  let runs = text.split { !$0.isLetter && !$0.isNumber }.map(\.count)
+  return ["hvs.", "hvb.", "hvr."].contains(where: text.hasPrefix) || runs.contains { $0 >= 20 }
+    || runs.suffix(5) == [8, 4, 4, 4, 12]
+}
+
+/// Whether a PEM block begins anywhere in `text` (RFC 7468 §2).
+package func hasPEMBlock(_ text: String) -> Bool {
+  // By bytes: `contains` would load the library of regular expressions at each start.
+  text.utf8.indices.contains { text.utf8[$0...].starts(with: "-----BEGIN".utf8) }
+}
