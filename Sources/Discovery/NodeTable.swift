@@ -63,7 +63,21 @@ package struct NodeTable: Equatable, Sendable {
   }
 
   /// For a program: one JSON object on one line.
-  package var json: String { jsonLine(self) }
+  package var json: String {
+    let json = JSONText { json in
+      json.list("nodes", rows) { json, row in
+        json.member("address", row.address == "-" ? nil : row.address)
+        json.member("checks", row.checks)
+        json.member("chosen", row.isChosen)
+        json.member("name", row.name)
+        json.member("role", row.role)
+        json.member("verdict", row.verdict)
+      }
+      json.member("reason", reason)
+      json.member("target", target)
+    }
+    return String(decoding: json.bytes, as: UTF8.self) + "\n"
+  }
 }
 
 /// `value` as JSON on one line.
@@ -72,29 +86,6 @@ package func jsonLine(_ value: some Encodable) -> String {
   encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
   // Encoding fails only for numbers that are not finite.
   return String(decoding: (try? encoder.encode(value)) ?? Data(), as: UTF8.self) + "\n"
-}
-
-// Written out, because a synthesized encoder omits a key whose value is nil.
-extension NodeTable: Encodable {
-  fileprivate enum Key: CodingKey {
-    case target, reason, nodes, name, address, role, checks, verdict, chosen
-  }
-
-  package func encode(to encoder: any Encoder) throws {
-    var object = encoder.container(keyedBy: Key.self)
-    try object.encode(target, forKey: .target)
-    try object.encode(reason, forKey: .reason)
-    var nodes = object.nestedUnkeyedContainer(forKey: .nodes)
-    for row in rows {
-      var node = nodes.nestedContainer(keyedBy: Key.self)
-      try node.encode(row.name, forKey: .name)
-      try node.encode(row.address == "-" ? nil : row.address, forKey: .address)
-      try node.encode(row.role, forKey: .role)
-      try node.encode(row.checks, forKey: .checks)
-      try node.encode(row.verdict, forKey: .verdict)
-      try node.encode(row.isChosen, forKey: .chosen)
-    }
-  }
 }
 
 extension NodeTable {

@@ -23,9 +23,13 @@ package struct RequestHead: Equatable, Sendable {
   /// The offsets of the value of the first field called `name`, which must be in lower case.
   ///
   /// This scans the head again, so it is for fields that few requests need.
-  package func field(_ name: StaticString, in bytes: Span<UInt8>) -> Range<Int>? {
+  ///
+  /// - Parameter previous: an earlier result, to find the next field of that name.
+  package func field(
+    _ name: StaticString, in bytes: Span<UInt8>, after previous: Range<Int>? = nil
+  ) -> Range<Int>? {
     // The parser has checked that each line ends in CRLF, and has no other control byte but HTAB.
-    var start = bytes.endOfFieldValue(from: target.range.upperBound) + 2
+    var start = bytes.endOfFieldValue(from: (previous ?? target.range).upperBound) + 2
     while start < headBytes - 2 {
       let (colon, end) = (bytes.endOfToken(from: start), bytes.endOfFieldValue(from: start))
       if bytes.matchesIgnoringCase(start..<colon, name) {

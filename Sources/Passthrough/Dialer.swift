@@ -15,7 +15,7 @@ struct Dialer {
   static let retryInterval = Duration.milliseconds(100)
 
   private let context: RelayContext
-  private(set) var node: Peer?
+  private(set) var node: RelaySocket?
   private(set) var address: SocketAddress?
   /// The addresses of the route that have failed in this attempt.
   private var failed: [SocketAddress] = []
@@ -57,7 +57,7 @@ struct Dialer {
       return .failed(holdEnd > context.now ? .holdLimit : cause)
     }
     address = next
-    do { node = Peer(try StreamSocket(connectingTo: next)) } catch { return fail(error) }
+    do { node = RelaySocket(try StreamSocket(connectingTo: next)) } catch { return fail(error) }
     return .connecting
   }
 

@@ -30,7 +30,9 @@ struct Flow {
   /// The caller passes the end of the stream on.
   ///
   /// - Parameter isBroken: the source was reset, which its end must not hide.
-  mutating func pump(from source: Peer, to destination: Peer, _ pool: BufferPool, isBroken: Bool)
+  mutating func pump(
+    from source: RelaySocket, to destination: RelaySocket, _ pool: BufferPool, isBroken: Bool
+  )
     -> Failure?
   {
     if state == .finished { return nil }
@@ -65,7 +67,7 @@ struct Flow {
 }
 
 /// One socket of a relayed connection. Releasing it closes the socket, which also ends its polling.
-final class Peer {
+final class RelaySocket {
   let socket: StreamSocket
   private var registered: Interest?
 

@@ -26,7 +26,7 @@ final class Relay {
   }
 
   private(set) var phase = Phase.proxyHeader
-  let client: Peer
+  let client: RelaySocket
   let peerAddress: SocketAddress
   /// From the PROXY header, if there is one.
   private(set) var clientAddress: SocketAddress
@@ -53,7 +53,7 @@ final class Relay {
   private var isRejectedByNode = false
 
   init(_ socket: consuming StreamSocket, from address: SocketAddress, _ context: RelayContext) {
-    (client, peerAddress, clientAddress) = (Peer(socket), address, address)
+    (client, peerAddress, clientAddress) = (RelaySocket(socket), address, address)
     (self.context, dialer, openedAt, since) = (context, Dialer(context), context.now, context.now)
     conversation = Conversation(isTLS: false, now: context.now)
     if context.settings.inbound.isOff { admit() }
@@ -61,7 +61,7 @@ final class Relay {
 
   // MARK: What its loop reads
 
-  var node: Peer? { dialer.node }
+  var node: RelaySocket? { dialer.node }
   var nodeAddress: SocketAddress? { dialer.address }
   var hasInput: Bool { client.socket.unreadBytes > 0 || node?.socket.unreadBytes ?? 0 > 0 }
   private var isBlocked: Bool { toNode.state == .blocked || toClient.state == .blocked }
@@ -304,7 +304,7 @@ final class Relay {
   }
 
   /// - Returns: with whether the stream has ended in this call.
-  private func transfer(from side: Side, _ node: Peer, isBroken: Bool = false) -> (
+  private func transfer(from side: Side, _ node: RelaySocket, isBroken: Bool = false) -> (
     Flow.Failure?, hasEnded: Bool
   ) {
     let (source, destination) = side == .client ? (client, node) : (node, client)

@@ -1,48 +1,68 @@
-/// Writes a JSON object member by member (RFC 8259).
+/// Writes a JSON object member by member (RFC 8259). Unlike `JSONEncoder`, it keeps the order of the
+/// keys, writes nil as null, and shows its size while it writes.
 package struct JSONText {
-  /// The text so far.
   package private(set) var bytes: [UInt8] = []
   private var isFirst = true
 
-  /// An empty text.
-  package init() {}
+  package init(_ members: (inout JSONText) -> Void) { object(nil, members) }
 
-  /// Opens an object (`{`) or an array (`[`). Within an object it is the value of `key`.
-  package mutating func open(_ bracket: Unicode.Scalar, key: String? = nil) {
-    separate(key)
-    bytes.append(UInt8(ascii: bracket))
-    isFirst = true
+  /// - Parameter key: nil for an element of an array.
+  package mutating func object(_ key: String?, _ members: (inout JSONText) -> Void) {
+    nest(key, between: "{", "}", members)
   }
 
-  /// Closes what was opened last.
-  package mutating func close(_ bracket: Unicode.Scalar) {
-    bytes.append(UInt8(ascii: bracket))
-    isFirst = false
+  /// Writes an array with one object for each item.
+  ///
+  /// - Parameter bytesMax: the array ends before the first item that makes `bytes` longer.
+  /// - Returns: how many items were left out.
+  @discardableResult
+  package mutating func list<Item>(
+    _ key: String, _ items: [Item], bytesMax: Int = .max, _ members: (inout JSONText, Item) -> Void
+  ) -> Int {
+    var leftOut = items.count
+    nest(key, between: "[", "]") { json in
+      for item in items {
+        let start = json.bytes.count
+        json.object(nil) { members(&$0, item) }
+        if json.bytes.count > bytesMax { return json.bytes.removeSubrange(start...) }
+        leftOut -= 1
+      }
+    }
+    return leftOut
   }
 
-  /// Writes a string, or null.
   package mutating func member(_ key: String, _ value: String?) {
+    guard let value else { return member(key, literal: "null") }
     separate(key)
-    guard let value else { return bytes.append(contentsOf: "null".utf8) }
     quote(value)
   }
 
-  /// Writes true or false.
-  package mutating func member(_ key: String, _ value: Bool) {
-    separate(key)
-    bytes.append(contentsOf: (value ? "true" : "false").utf8)
+  package mutating func member(_ key: String, _ value: Bool) { member(key, literal: "\(value)") }
+
+  package mutating func member(_ key: String, _ value: (some BinaryInteger)?) {
+    member(key, literal: value?.description ?? "null")
   }
 
-  /// Writes a number with one decimal.
+  /// Rounds to one decimal.
   package mutating func member(_ key: String, rate value: Double) {
-    separate(key)
-    bytes.append(contentsOf: "\((value * 10).rounded() / 10)".utf8)
+    member(key, literal: "\((value * 10).rounded() / 10)")
   }
 
-  /// Writes a whole number, or null.
-  package mutating func member(_ key: String, _ value: Int64?) {
+  private mutating func member(_ key: String, literal: String) {
     separate(key)
-    bytes.append(contentsOf: (value.map { "\($0)" } ?? "null").utf8)
+    bytes.append(contentsOf: literal.utf8)
+  }
+
+  private mutating func nest(
+    _ key: String?, between open: Unicode.Scalar, _ close: Unicode.Scalar,
+    _ content: (inout JSONText) -> Void
+  ) {
+    separate(key)
+    bytes.append(UInt8(ascii: open))
+    isFirst = true
+    content(&self)
+    bytes.append(UInt8(ascii: close))
+    isFirst = false
   }
 
   private mutating func separate(_ key: String?) {

@@ -16,29 +16,28 @@ extension Response {
     }
     let isConsul = status.source == .consul
 
-    var json = JSONText()
-    json.open("{")
-    json.member("healthy", readiness.isReady)
-    json.member("application", "vault-redirector")
-    json.member("version", settings.version)
-    json.member("source", settings.sourceURL)
-    json.member("consul_host_port", settings.consulHostPort.map { clipped($0) })
-    json.member("active_vault", snapshot.node?.target.authority)
-    json.member(
-      "last_consul_poll",
-      isConsul ? status.lastSuccess.map { WallClock.text($0.epochSeconds) } : nil)
-    json.member("since", snapshot.since.map { WallClock.text($0.epochSeconds) })
-    if readiness.isInGrace { json.member("in_grace", true) }
-    if readiness.isStale { json.member("stale", true) }
-    if readiness.isDraining { json.member("stopping", true) }
-    json.open("{", key: "discovery")
-    json.member("source", status.source.rawValue)
-    json.member("state", status.state.rawValue)
-    json.member("age_seconds", age)
-    json.member("last_error", status.lastError.map { clipped($0) })
-    Self.append(status.nodes, to: &json)
-    json.close("}")
-    json.close("}")
+    let json = JSONText { json in
+      json.member("healthy", readiness.isReady)
+      json.member("application", "vault-redirector")
+      json.member("version", settings.version)
+      json.member("source", settings.sourceURL)
+      json.member("consul_host_port", settings.consulHostPort.map { clipped($0) })
+      json.member("active_vault", snapshot.node?.target.authority)
+      json.member(
+        "last_consul_poll",
+        isConsul ? status.lastSuccess.map { WallClock.text($0.epochSeconds) } : nil)
+      json.member("since", snapshot.since.map { WallClock.text($0.epochSeconds) })
+      if readiness.isInGrace { json.member("in_grace", true) }
+      if readiness.isStale { json.member("stale", true) }
+      if readiness.isDraining { json.member("stopping", true) }
+      json.object("discovery") { json in
+        json.member("source", status.source.rawValue)
+        json.member("state", status.state.rawValue)
+        json.member("age_seconds", age)
+        json.member("last_error", status.lastError.map { clipped($0) })
+        Self.append(status.nodes, to: &json)
+      }
+    }
     return Response(
       status: readiness.isReady ? 200 : 503,
       fields: readiness.isReady ? "" : "Retry-After: 1\r\n", body: json.bytes)
@@ -48,24 +47,14 @@ extension Response {
   private static let healthBytesMax = 7 * 1024
 
   private static func append(_ nodes: [NodeReport], to json: inout JSONText) {
-    // For two closing braces, a bracket, and the number of nodes left out.
-    let room = healthBytesMax - 64
-    json.open("[", key: "nodes")
-    var written = 0
-    for node in nodes {
-      var next = json
-      next.open("{")
-      next.member("name", clipped(node.name))
-      next.member("address", clipped(node.address))
-      next.member("state", node.state.rawValue)
-      if let reason = node.reason { next.member("reason", clipped(reason)) }
-      next.close("}")
-      if next.bytes.count > room { break }
-      json = next
-      written += 1
+    // Reserve space for two closing braces, a bracket, and `nodes_left_out`.
+    let leftOut = json.list("nodes", nodes, bytesMax: healthBytesMax - 64) { json, node in
+      json.member("name", clipped(node.name))
+      json.member("address", clipped(node.address))
+      json.member("state", node.state.rawValue)
+      if let reason = node.reason { json.member("reason", clipped(reason)) }
     }
-    json.close("]")
-    if written < nodes.count { json.member("nodes_left_out", Int64(nodes.count - written)) }
+    if leftOut > 0 { json.member("nodes_left_out", leftOut) }
   }
 }
 

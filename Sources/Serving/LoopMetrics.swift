@@ -37,14 +37,21 @@ final class LoopLoad: Sendable {
   }
 }
 
+extension MetricFamily {
+  /// The acceptor and the front end each report their own reasons.
+  package static func connectionsRejected(_ count: Double, reason: String) -> MetricFamily {
+    MetricFamily(
+      "connections_rejected_total", .counter,
+      help: "Connections refused, by reason; for the limit, how often none could be accepted.",
+      [MetricSample(count, [("reason", reason)])])
+  }
+}
+
 extension [LoopGroup] {
   package var metrics: [MetricFamily] {
     let accepts = flatMap(\.controls).map(\.accepts)
     return [
-      MetricFamily(
-        "connections_rejected_total", .counter,
-        help: "Connections refused, by reason; for the limit, how often none could be accepted.",
-        [MetricSample(accepts.sum(.limitReached), [("reason", "limit")])]),
+      .connectionsRejected(accepts.sum(.limitReached), reason: "limit"),
       MetricFamily(
         "accept_pauses_total", .counter,
         help: "Times that a worker paused accepting, at the connection limit or after an error.",

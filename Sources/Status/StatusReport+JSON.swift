@@ -9,27 +9,26 @@ extension StatusReport {
   package func json(bytesMax: Int) -> [UInt8] { fitting(bytesMax) { $0.json } }
 
   private var json: [UInt8] {
-    var json = JSONText()
-    json.open("{")
-    json.member("application", "vault-redirector")
-    json.member("version", setup.version)
-    json.member("host", setup.host)
-    json.member("started", WallClock.text(setup.started.epochSeconds))
-    json.member("uptime_seconds", uptime.components.seconds)
-    json.member("severity", severity.rawValue)
-    let problems = excerpt(self.problems)
-    json.list("problems", problems.shown) { json, problem in
-      json.member("severity", problem.severity.rawValue)
-      json.member("text", problem.text)
+    let json = JSONText { json in
+      json.member("application", "vault-redirector")
+      json.member("version", setup.version)
+      json.member("host", setup.host)
+      json.member("started", WallClock.text(setup.started.epochSeconds))
+      json.member("uptime_seconds", uptime.components.seconds)
+      json.member("severity", severity.rawValue)
+      let problems = excerpt(self.problems)
+      json.list("problems", problems.shown) { json, problem in
+        json.member("severity", problem.severity.rawValue)
+        json.member("text", problem.text)
+      }
+      json.member("problems_left_out", problems.leftOut)
+      json.member("live", isAlive)
+      json.member("ready", readiness.isReady)
+      json.member("draining", readiness.isDraining)
+      writeNodes(to: &json)
+      writeExpiring(to: &json)
+      writeTraffic(to: &json)
     }
-    json.member("problems_left_out", Int64(problems.leftOut))
-    json.member("live", isAlive)
-    json.member("ready", readiness.isReady)
-    json.member("draining", readiness.isDraining)
-    writeNodes(to: &json)
-    writeExpiring(to: &json)
-    writeTraffic(to: &json)
-    json.close("}")
     return json.bytes
   }
 
@@ -38,13 +37,13 @@ extension StatusReport {
     json.member("active_address", snapshot.node?.target.authority)
     json.member("active_since", snapshot.since.map { WallClock.text($0.epochSeconds) })
     let status = snapshot.status
-    json.open("{", key: "discovery")
-    json.member("source", status.source.rawValue)
-    json.member("state", status.state.rawValue)
-    json.member("age_seconds", answerAge?.components.seconds)
-    json.member("last_error", status.lastError)
-    json.member("verified", status.isVerified)
-    json.close("}")
+    json.object("discovery") { json in
+      json.member("source", status.source.rawValue)
+      json.member("state", status.state.rawValue)
+      json.member("age_seconds", answerAge?.components.seconds)
+      json.member("last_error", status.lastError)
+      json.member("verified", status.isVerified)
+    }
     json.list("nodes", nodes.shown) { json, node in
       json.member("name", node.name)
       json.member("address", node.address)
@@ -52,7 +51,7 @@ extension StatusReport {
       json.member("active", isActive(node))
       json.member("reason", node.reason)
     }
-    json.member("nodes_left_out", Int64(nodes.leftOut))
+    json.member("nodes_left_out", nodes.leftOut)
     json.list("changes", snapshot.changes.reversed()) { json, change in
       json.member("time", WallClock.text(change.time.epochSeconds))
       json.member("active_node", change.node?.name)
@@ -74,58 +73,41 @@ extension StatusReport {
         json.member("lifetime_seconds", one.lifetimeSeconds)
         json.member("severity", one.severity(at: now).rawValue)
       }
-      json.member("\(key)_left_out", Int64(list.leftOut))
+      json.member("\(key)_left_out", list.leftOut)
     }
   }
 
   private func writeTraffic(to json: inout JSONText) {
     let traffic = pulse.traffic.latest
-    json.open("{", key: "connections")
-    json.member("open", Int64(traffic.connections))
-    json.member("max", Int64(setup.connectionsMax))
-    json.close("}")
-    json.open("{", key: "held_requests")
-    json.member("open", Int64(traffic.heldRequests))
-    json.member("max", Int64(setup.heldMax))
-    json.close("}")
+    json.object("connections") { json in
+      json.member("open", traffic.connections)
+      json.member("max", setup.connectionsMax)
+    }
+    json.object("held_requests") { json in
+      json.member("open", traffic.heldRequests)
+      json.member("max", setup.heldMax)
+    }
     if let relay = traffic.passthrough {
-      json.open("{", key: "passthrough")
-      json.member("open", Int64(relay.connections))
-      json.member("held", Int64(relay.held))
-      json.member("max", Int64(relay.limit))
-      json.member("total", Int64(clamping: relay.accepted))
-      json.close("}")
+      json.object("passthrough") { json in
+        json.member("open", relay.connections)
+        json.member("held", relay.held)
+        json.member("max", relay.limit)
+        json.member("total", relay.accepted)
+      }
     }
-    json.open("{", key: "unsafe_redirects_refused")
-    for tally in unsafeRedirects {
-      json.member(tally.reason.rawValue, Int64(clamping: tally.count))
+    json.object("unsafe_redirects_refused") { json in
+      for tally in unsafeRedirects {
+        json.member(tally.reason.rawValue, tally.count)
+      }
     }
-    json.close("}")
-    for (key, count) in Self.rates {
-      json.open("{", key: key)
-      json.member("total", Int64(clamping: count(traffic)))
-      json.member("per_second", rate: pulse.traffic.perSecond(count))
-      json.close("}")
+    let rates: KeyValuePairs<String, (Traffic) -> UInt64> = [
+      "requests": \.requests, "redirects": \.redirects, "tls_handshakes": \.handshakes,
+    ]
+    for (key, count) in rates {
+      json.object(key) { json in
+        json.member("total", count(traffic))
+        json.member("per_second", rate: pulse.traffic.perSecond(count))
+      }
     }
-  }
-
-  private static let rates: [(key: String, count: @Sendable (Traffic) -> UInt64)] = [
-    ("requests", { $0.requests }), ("redirects", { $0.redirects }),
-    ("tls_handshakes", { $0.handshakes }),
-  ]
-}
-
-extension JSONText {
-  /// Writes an array of objects; `write` adds the members of each.
-  fileprivate mutating func list<Item>(
-    _ key: String, _ items: [Item], _ write: (inout JSONText, Item) -> Void
-  ) {
-    open("[", key: key)
-    for item in items {
-      open("{")
-      write(&self, item)
-      close("}")
-    }
-    close("]")
   }
 }

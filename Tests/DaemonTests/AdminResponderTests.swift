@@ -61,6 +61,20 @@ struct AdminResponderTests {
     #expect(try status("GET /livez", fields: "Host: \(host)") == expected)
   }
 
+  @Test func repeatedFieldsAreFoundInOrder() throws {
+    let bytes = Array(
+      "GET / HTTP/1.1\r\nAccept: a \r\nHost: h\r\nACCEPT: \r\naccept:b\r\n\r\n".utf8)
+    var parser = RequestParser()
+    let parsed =
+      if case .complete(let head) = parser.parse(bytes.span) { head } else { RequestHead?.none }
+    let head = try #require(parsed)
+    var values: [Range<Int>] = []
+    while let next = head.field("accept", in: bytes.span, after: values.last) {
+      values.append(next)
+    }
+    #expect(values.map { String(decoding: bytes[$0], as: UTF8.self) } == ["a", "", "b"])
+  }
+
   @Test func aDrainAppliesBeforeItsResponse() throws {
     #expect(try status("POST /drain") == 200 && lifecycle.isDraining)
     #expect(try status("POST /undrain") == 200 && !lifecycle.isDraining)

@@ -131,7 +131,7 @@ final class WorkerProbe {
   }
 
   private func index(of connection: Connection) -> Int {
-    listeners.firstIndex { $0.socket === connection.opening.endpoint.listener.socket } ?? 0
+    listeners.firstIndex { $0.socket === connection.opening.service.listener.socket } ?? 0
   }
 
   /// Compares every connection with the worker's counters and lists. Returns the first difference;

@@ -65,16 +65,15 @@ final class AdminResponder: Responder {
   private func response(
     _ head: RequestHead, _ bytes: Span<UInt8>, from sources: Sources, _ context: ResponseContext
   ) -> Response {
-    let (method, fields) = (head.method, RequestFields(head, bytes))
-    if isDNSRebinding(fields) {
+    if let host = head.host, isDNSRebinding(host: text(bytes, host).lowercased()) {
       return .error(421, "ask for localhost or an IP address: any other name may be a web page's")
     }
-    let path = RequestFields.text(bytes, head.target.range.lowerBound..<head.target.pathEnd)
+    let path = text(bytes, head.target.path)
     switch path {
     case "/drain", "/undrain":
-      return drain(path, method, fields)
+      return drain(path, head, bytes)
     case "/", "/status", "/livez", "/readyz", "/metrics":
-      guard method == .get || method == .head else {
+      guard head.method == .get || head.method == .head else {
         return .error(405, "only GET and HEAD are allowed", fields: Self.allow)
       }
     default:
@@ -83,7 +82,7 @@ final class AdminResponder: Responder {
     let readiness = health.readiness(context)
     switch path {
     case "/metrics":
-      let format = MetricsFormat(accept: fields.values(of: "accept").joined(separator: ","))
+      let format = MetricsFormat(accept: accept(head, bytes))
       return metrics(sources.metrics.render(as: format), format)
     case "/livez":
       let isAlive = sources.pulse.load().isAlive(at: readiness.now.monotonic)
@@ -106,26 +105,35 @@ final class AdminResponder: Responder {
 
   /// Whether a web page may have sent its visitor's browser here, by a name of its own that it has
   /// pointed to a loopback address (DNS rebinding). The browser would let it read the response.
-  private func isDNSRebinding(_ fields: RequestFields) -> Bool {
+  private func isDNSRebinding(host: String) -> Bool {
     guard address.isLoopback, address.family != .unix else { return false }
-    return fields.values(of: "host").contains { value in
-      let host = value.lowercased()
-      // An IPv6 address has colons, and ends with a bracket.
-      let name = host.firstIndex(of: "]").map { host[...$0] } ?? host.prefix { $0 != ":" }
-      // No browser sends an empty name.
-      return !name.isEmpty && name != "localhost" && SocketAddress(numeric: name, port: 0) == nil
-    }
+    // An IPv6 address has colons, and ends with a bracket.
+    let name = host.firstIndex(of: "]").map { host[...$0] } ?? host.prefix { $0 != ":" }
+    // No browser sends an empty name.
+    return !name.isEmpty && name != "localhost" && SocketAddress(numeric: name, port: 0) == nil
   }
 
-  private func drain(_ path: String, _ method: Method, _ fields: RequestFields) -> Response {
-    guard method == .post else {
+  /// Repeated fields form one list (RFC 9110 §5.3).
+  private func accept(_ head: RequestHead, _ bytes: Span<UInt8>) -> String {
+    var values: [Range<Int>] = []
+    while let next = head.field("accept", in: bytes, after: values.last) { values.append(next) }
+    return values.map { text(bytes, $0) }.joined(separator: ",")
+  }
+
+  /// Strings are slow, so this is truncated: no path, host or `Accept` that matters is longer.
+  private func text(_ bytes: Span<UInt8>, _ range: Range<Int>) -> String {
+    String(decoding: range.prefix(512).map { bytes[$0] }, as: UTF8.self)
+  }
+
+  private func drain(_ path: String, _ head: RequestHead, _ bytes: Span<UInt8>) -> Response {
+    guard head.method == .post else {
       return .error(405, "only POST is allowed", fields: "Allow: POST\r\n")
     }
     guard address.isLoopback else {
       return .error(403, "--admin must be a loopback address for this")
     }
     // A browser sends this field for a page, which can be anybody's (Fetch, §3.2).
-    guard fields.values(of: "origin").isEmpty else {
+    guard head.field("origin", in: bytes) == nil else {
       return .error(403, "web pages may not do this")
     }
     guard sources?.lifecycle.setDraining(path == "/drain", now: .now()) == true else {

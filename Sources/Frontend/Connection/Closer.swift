@@ -36,7 +36,7 @@ struct Closer {
   }
 
   /// Ends the connection after a failed read. A TLS alert may still have to be sent.
-  func afterFailure(_ reason: CloseReason, _ failure: TLSFailure?, of peer: Peer) -> Step {
+  func afterFailure(_ reason: CloseReason, _ failure: TLSFailure?, of peer: PeerInfo) -> Step {
     if let failure { context.log.tlsFailed(failure, peer) }
     peer.failure = failure?.outcome
     return reason == .tlsError && transport.unsentBytes > 0 ? .linger(reason) : .close(reason)

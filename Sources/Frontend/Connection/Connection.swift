@@ -25,7 +25,7 @@ final class Connection {
   private static let extraTime: Duration = .seconds(1)
 
   let slot: Int
-  let peer: Peer
+  let peer: PeerInfo
   let transport: Transport
   private let context: ConnectionContext
   private(set) var opening: HandshakeStage
@@ -47,16 +47,16 @@ final class Connection {
   var registeredInterest: Interest?
 
   init(
-    _ transport: Transport, slot: Int, peer: Peer, _ endpoint: Endpoint,
+    _ transport: Transport, slot: Int, peer: PeerInfo, _ service: HTTPService,
     _ context: ConnectionContext
   ) {
     self.transport = transport
     self.slot = slot
     self.peer = peer
     self.context = context
-    opening = HandshakeStage(transport, peer, endpoint, context)
-    exchange = HTTPExchange(transport, peer, endpoint, context)
-    phase = endpoint.listener.firstPhase
+    opening = HandshakeStage(transport, peer, service, context)
+    exchange = HTTPExchange(transport, peer, service, context)
+    phase = service.listener.firstPhase
     (since, lastProgress) = (context.now, context.now)
   }
 

@@ -62,7 +62,7 @@ final class ConnectionContext {
 }
 
 /// A listener, with one worker's responder for it.
-final class Endpoint {
+final class HTTPService {
   let listener: Listener
   let responder: any Responder
 
@@ -73,7 +73,7 @@ final class Endpoint {
 }
 
 /// Who is at the other end of a connection.
-final class Peer {
+final class PeerInfo {
   /// The connection's number in the log, unique over all workers.
   let id: UInt64
   /// Identifies the connection within its worker.

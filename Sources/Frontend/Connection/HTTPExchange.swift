@@ -9,8 +9,8 @@ struct HTTPExchange {
   private static let bodyProgressBytes = 16 << 10
 
   private let transport: Transport
-  private let peer: Peer
-  private let endpoint: Endpoint
+  private let peer: PeerInfo
+  private let service: HTTPService
   private let context: ConnectionContext
 
   let input: ByteBuffer
@@ -23,10 +23,12 @@ struct HTTPExchange {
   /// The responder wants the held request to wait at least until then.
   private(set) var heldUntil = MonotonicTime.zero
 
-  init(_ transport: Transport, _ peer: Peer, _ endpoint: Endpoint, _ context: ConnectionContext) {
+  init(
+    _ transport: Transport, _ peer: PeerInfo, _ service: HTTPService, _ context: ConnectionContext
+  ) {
     self.transport = transport
     self.peer = peer
-    self.endpoint = endpoint
+    self.service = service
     self.context = context
     let limits = context.limits.message
     input = ByteBuffer(pool: context.buffers, bytesMax: limits.headBytesMax + BufferPool.blockBytes)
@@ -110,7 +112,7 @@ struct HTTPExchange {
     let settings = ResponseContext(
       keepsAlive: mayKeepAlive(head), version: head.version, isHead: head.method == .head,
       date: context.date, mayHold: mayHold && canHold, isDraining: context.drain.isDraining)
-    let responder = endpoint.responder
+    let responder = service.responder
     let before = transport.unsentBytes
     let outcome = input.withBytes { bytes in
       transport.write(atLeast: responder.responseBytesMax + head.target.encodedCount) { output in
@@ -133,7 +135,7 @@ struct HTTPExchange {
     case .hold:
       return respond(to: head, heldSince: nil, mayHold: false, followsBatch: followsBatch)
     case .rejected(let status, let reason):
-      endpoint.listener.reportRejection(reason, peer.client)
+      service.listener.reportRejection(reason, peer.client)
       record(head, status: status, locationHost: "", since: heldSince)
     case .responded(let status, let locationHost, let unsentBytes):
       bytes += unsentBytes
@@ -156,9 +158,9 @@ struct HTTPExchange {
     input.withBytes { bytes in
       context.countResponse(status: status, method: MethodLabel(head, bytes))
       let isHealthCheck =
-        locationHost.isEmpty && endpoint.responder.isHealthPath(head.target, in: bytes)
+        locationHost.isEmpty && service.responder.isHealthPath(head.target, in: bytes)
       if isHealthCheck { context.capacity.rates.noteHealthCheck(by: peer.client, now: context.now) }
-      if !isHealthCheck || endpoint.listener.name != .public {
+      if !isHealthCheck || service.listener.name != .public {
         context.outcomes.add(requests == 1 ? .served : .servedAgain)
       }
       guard context.accessLog.isEnabled else { return }
@@ -297,7 +299,7 @@ struct HTTPExchange {
       context.accessLog.writeRefusal(status: status, since: start ?? context.now, peer, transport)
     }
     let settings = ResponseContext(keepsAlive: false, isHead: method == .head, date: context.date)
-    let responder = endpoint.responder
+    let responder = service.responder
     let written: Void? = transport.write(atLeast: responder.responseBytesMax) { output in
       responder.refuse(status: status, message: message, context: settings, into: &output)
     }

@@ -7,8 +7,8 @@ import TLS
 /// handshake.
 struct HandshakeStage {
   private let transport: Transport
-  private let peer: Peer
-  let endpoint: Endpoint
+  private let peer: PeerInfo
+  let service: HTTPService
   private let context: ConnectionContext
 
   /// The client has shut down its sending side.
@@ -20,17 +20,19 @@ struct HandshakeStage {
   private var started: MonotonicTime
   private var queuedSince: MonotonicTime?
 
-  init(_ transport: Transport, _ peer: Peer, _ endpoint: Endpoint, _ context: ConnectionContext) {
+  init(
+    _ transport: Transport, _ peer: PeerInfo, _ service: HTTPService, _ context: ConnectionContext
+  ) {
     self.transport = transport
     self.peer = peer
-    self.endpoint = endpoint
+    self.service = service
     self.context = context
     started = context.now
   }
 
   mutating func start() -> Step {
     // With a PROXY header, only that names the client, so it is admitted later.
-    !endpoint.listener.proxyProtocol.isOff || admit() ? .wait : .close(.addressLimit)
+    !service.listener.proxyProtocol.isOff || admit() ? .wait : .close(.addressLimit)
   }
 
   private mutating func admit() -> Bool {
@@ -52,12 +54,12 @@ struct HandshakeStage {
 
   /// Reads exactly the header, and no byte after it.
   mutating func readProxyHeader() -> Step {
-    guard let parser = endpoint.listener.proxyProtocol.parser else {
+    guard let parser = service.listener.proxyProtocol.parser else {
       context.buffers.faults.report("a PROXY header is read where none is expected")
       return .wait
     }
     // Only once it has sent something: a TCP health check may come from anywhere.
-    if !transport.hasReceived, endpoint.listener.proxyProtocol.refuses(peer.address) {
+    if !transport.hasReceived, service.listener.proxyProtocol.refuses(peer.address) {
       guard transport.hasUnreadBytes else { return hasPeerFinished ? .close(.noData) : .wait }
       context.counts.events.add(.refusedProxySource)
       context.log.proxySourceRefused(peer, now: context.now)
@@ -74,7 +76,7 @@ struct HandshakeStage {
       peer.proxiedClient = header.source
       peer.vpcEndpointID = header.vpcEndpointID
       guard admit() else { return .close(.addressLimit) }
-      return .enter(endpoint.listener.isTLS ? .handshaking : .readingHead(.due))
+      return .enter(service.listener.isTLS ? .handshaking : .readingHead(.due))
     case (_, .failed(let error)?):
       context.counts.proxyErrors.add(error)
       context.log.proxyHeaderRefused(error, peer, now: context.now)
@@ -169,7 +171,7 @@ struct HandshakeStage {
 
   private func beginSession() -> Bool {
     // No worker keeps a copy: a replaced private key would stay in memory until the next handshake.
-    guard case .tls(let contexts) = endpoint.listener.security else { return false }
+    guard case .tls(let contexts) = service.listener.security else { return false }
     do {
       try transport.beginSession(contexts.load(), now: context.now)
       return true

@@ -20,7 +20,7 @@ final class Worker: ConnectionSink {
   /// Tokens of connections whose held request is retried, because something was published.
   private(set) var retries: ArraySlice<UInt64> = []
 
-  private let endpoints: [Endpoint]
+  private let services: [HTTPService]
   private let state: FrontendState
   private let control: LoopControl
   private let time: TimeSource
@@ -37,7 +37,7 @@ final class Worker: ConnectionSink {
       configuration, capacity: group.capacity, counts: group.counts[index],
       outcomes: control.outcomes, state: state,
       faults: faults, now: time.now())
-    endpoints = configuration.listeners.map { Endpoint($0) }
+    services = configuration.listeners.map { HTTPService($0) }
     deadlines = DeadlineQueue(now: context.now)
     handshakes = HandshakeQueue(delayTarget: configuration.limits.timeouts.handshakeDelayTarget)
     overloadLog = OverloadLog(configuration.log)
@@ -177,10 +177,10 @@ final class Worker: ConnectionSink {
     let transport = Transport(
       socket: socket, pool: context.buffers, unsentBytesMax: context.limits.buffers.unsentBytesMax)
     let connection = connections.insert { slot, token in
-      let peer = Peer(id: state.nextConnectionID(), token: token, address: address)
-      return Connection(transport, slot: slot, peer: peer, endpoints[listener], context)
+      let peer = PeerInfo(id: state.nextConnectionID(), token: token, address: address)
+      return Connection(transport, slot: slot, peer: peer, services[listener], context)
     }
-    context.counts.accepted.add(endpoints[listener].listener.name)
+    context.counts.accepted.add(services[listener].listener.name)
     context.counts.levels.set(.connections, to: connections.count)
     with(connection) { $0.start() }
   }

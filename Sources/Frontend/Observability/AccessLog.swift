@@ -18,7 +18,7 @@ struct AccessLog {
   /// - Parameter locationHost: where the client was redirected; empty for any other response.
   func write(
     _ head: RequestHead, _ bytes: Span<UInt8>, status: Int, locationHost: String,
-    since start: MonotonicTime, _ peer: Peer, _ transport: Transport
+    since start: MonotonicTime, _ peer: PeerInfo, _ transport: Transport
   ) {
     func text(_ range: Range<Int>) -> String {
       String(decoding: range.map { bytes[$0] }, as: UTF8.self)
@@ -35,14 +35,16 @@ struct AccessLog {
   }
 
   /// Without method and path: in a malformed request, those could be any part of it.
-  func writeRefusal(status: Int, since start: MonotonicTime, _ peer: Peer, _ transport: Transport) {
+  func writeRefusal(
+    status: Int, since start: MonotonicTime, _ peer: PeerInfo, _ transport: Transport
+  ) {
     var line = line(status: status, since: start, peer, transport)
     if let subject = transport.clientSubject { line.append("client_cert", subject, clip: 512) }
     writer.write(line)
   }
 
   private func line(
-    status: Int, since start: MonotonicTime, _ peer: Peer, _ transport: Transport
+    status: Int, since start: MonotonicTime, _ peer: PeerInfo, _ transport: Transport
   ) -> LogLine {
     var line = LogLine(writer.format, level: .info, .access, message: "request")
     line.append("client", peer.client.description)

@@ -17,7 +17,7 @@ final class ConnectionLog {
     isDebug = log.logLevel <= .debug
   }
 
-  func proxyHeaderRefused(_ error: ProxyHeaderError, _ peer: Peer, now: MonotonicTime) {
+  func proxyHeaderRefused(_ error: ProxyHeaderError, _ peer: PeerInfo, now: MonotonicTime) {
     guard let suppressed = proxyLimiter.permit(now) else { return }
     log.warning(
       .proxyHeaderRefused, "PROXY header refused",
@@ -26,7 +26,7 @@ final class ConnectionLog {
       ])
   }
 
-  func proxySourceRefused(_ peer: Peer, now: MonotonicTime) {
+  func proxySourceRefused(_ peer: PeerInfo, now: MonotonicTime) {
     guard let suppressed = proxyLimiter.permit(now) else { return }
     log.warning(
       .proxySourceRefused, "connection refused: its address is not in --proxy-protocol-from",
@@ -37,21 +37,21 @@ final class ConnectionLog {
     log.error(.connectionFailed, message, metadata: ["reason": "\(error)"])
   }
 
-  func tlsFailed(_ failure: TLSFailure, _ peer: Peer) {
+  func tlsFailed(_ failure: TLSFailure, _ peer: PeerInfo) {
     guard isDebug else { return }
     log.debug(
       .tlsFailed, "TLS failed",
       metadata: ["reason": "\(failure.message)", "client": "\(peer.client)", "conn": "\(peer.id)"])
   }
 
-  func internalError(_ fault: StaticString, _ peer: Peer) {
+  func internalError(_ fault: StaticString, _ peer: PeerInfo) {
     guard reportedFaults.insert("\(fault)").inserted else { return }
     log.error(
       .internalError, "internal error: a connection was closed; please report this",
       metadata: ["fault": "\(fault)", "client": "\(peer.client)", "conn": "\(peer.id)"])
   }
 
-  func closed(_ peer: Peer, _ reason: CloseReason, requests: Int) {
+  func closed(_ peer: PeerInfo, _ reason: CloseReason, requests: Int) {
     guard isDebug else { return }
     log.debug(
       .connectionClosed, "connection closed",

@@ -1,5 +1,6 @@
 import HTTP1
 import ProxyProtocol
+import Serving
 import TLS
 import Telemetry
 
@@ -65,10 +66,8 @@ extension [FrontendCounts] {
     ]
   }
 
-  private func sample(
-    _ event: FrontendCounts.Event, _ labels: [(name: String, value: String)] = []
-  ) -> MetricSample {
-    MetricSample(map(\.events).sum(event), labels)
+  private func sample(_ event: FrontendCounts.Event) -> MetricSample {
+    MetricSample(map(\.events).sum(event))
   }
 
   private func sample(_ level: FrontendCounts.Level) -> MetricSample {
@@ -83,13 +82,8 @@ extension [FrontendCounts] {
         listeners.map { name in
           MetricSample(map(\.accepted).sum(name), [("listener", name.rawValue)])
         }),
-      MetricFamily(
-        "connections_rejected_total", .counter,
-        help: "Connections refused, by reason; for the limit, how often none could be accepted.",
-        [
-          sample(.refusedProxySource, [("reason", "proxy_source")]),
-          MetricSample(closed.sum(.addressLimit), [("reason", "address_limit")]),
-        ]),
+      .connectionsRejected(map(\.events).sum(.refusedProxySource), reason: "proxy_source"),
+      .connectionsRejected(closed.sum(.addressLimit), reason: "address_limit"),
       MetricFamily(
         "connections_closed_total", .counter, help: "Connections closed, by reason.",
         closed.samples { [("reason", $0.rawValue)] }),
@@ -161,8 +155,7 @@ extension [FrontendCounts] {
         help: "TLS handshakes lost to overload: evicted, timed out in the queue, or abandoned.",
         [
           MetricSample(map(\.closed).sum(.overload), [("reason", "overload")]),
-          MetricSample(
-            map(\.closed).sum(.abandonedHandshake), [("reason", "client_left")]),
+          MetricSample(map(\.closed).sum(.abandonedHandshake), [("reason", "client_left")]),
         ]),
       MetricFamily(
         "tls_handshake_failures_total", .counter, help: "TLS handshakes that failed, by reason.",
