@@ -17,11 +17,11 @@ extension DaemonConfiguration {
   /// - Parameters:
   ///   - contexts: the TLS contexts for clients; nil where they use plain HTTP.
   ///   - outboundCertificates: the client certificates for Consul and Vault.
-  ///   - pulse: process health, for the admin listener.
   func httpListeners(
     _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
     outboundCertificates: OutboundCertificates,
-    pulse: Published<Pulse>, lifecycle: Lifecycle, metrics: MetricsRegistry, log: Log
+    processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, metrics: MetricsRegistry,
+    log: Log
   ) -> [Listener] {
     var settings = redirectSettings(log: log)
     settings.passthroughPort =
@@ -31,7 +31,7 @@ extension DaemonConfiguration {
     }
     let unsafeRedirects = UnsafeRedirectReporter(log: log, metrics: metrics)
     let sources = AdminResponder.Sources(
-      metrics: metrics, pulse: pulse, lifecycle: lifecycle, contexts: contexts,
+      metrics: metrics, processHealth: processHealth, lifecycle: lifecycle, contexts: contexts,
       outboundCertificates: outboundCertificates, unsafeRedirects: unsafeRedirects,
       setup: StatusReport.Setup(
         version: Version.number, started: TimeSource.system.now(),
@@ -60,7 +60,6 @@ extension DaemonConfiguration {
     try endpoints.map { endpoint throws(StartupError) in (endpoint, try bind(endpoint)) }
   }
 
-  /// The settings of redirects and of the health check.
   func redirectSettings(log: Log) -> RedirectSettings {
     RedirectSettings(
       version: Version.number, sourceURL: Version.sourceURL, consulHostPort: consulHostPort,

@@ -21,7 +21,7 @@ package func serve(_ configuration: DaemonConfiguration) throws(StartupError) ->
 
 /// Owns everything that runs: starts it in order, handles signals, and stops it in order.
 ///
-/// SIGTERM and SIGINT finish open requests and exit; a second one exits at once. SIGHUP reads
+/// SIGTERM and SIGINT finish open requests and exit; a second one exits immediately. SIGHUP reads
 /// certificates, keys and tokens again. SIGUSR1 turns the log on, SIGUSR2 turns it off. SIGRTMIN+1
 /// starts a drain, SIGRTMIN+2 cancels it.
 ///
@@ -52,8 +52,7 @@ final class Supervisor {
   /// For the `listening` and `stopped` lines, which are logged at every level.
   private let lifecycleLog: Log
   private let cell: ActiveNodeCell
-  /// Process health, for the admin listener.
-  private let pulse = Published(Pulse(since: .now()))
+  private let processHealth = Published(ProcessHealth(since: .now()))
   private let lifecycle: Lifecycle
   private let discovery: DiscoveryThread
   private let stateFile: StateFile?
@@ -64,8 +63,8 @@ final class Supervisor {
   /// Nil without `NOTIFY_SOCKET`.
   private let service: SystemdNotifier?
   private var memory = MemoryTrim()
-  /// systemd knows of a reload, and not yet of its end.
-  private var owesReady = false
+  /// systemd has been sent `RELOADING=1`, and not yet `READY=1`.
+  private var isReadyPending = false
   /// When to check again whether another thread hangs.
   private var nextCheck = MonotonicTime.now()
 
@@ -115,7 +114,7 @@ final class Supervisor {
     let sockets = try configuration.bindSockets()
     let listeners = configuration.httpListeners(
       sockets, cell: cell, contexts: credentials?.contexts, outboundCertificates: outbound,
-      pulse: pulse, lifecycle: lifecycle, metrics: metrics, log: log)
+      processHealth: processHealth, lifecycle: lifecycle, metrics: metrics, log: log)
     for (endpoint, socket) in sockets {
       let address = endpoint.unixAddress.map { "unix:\($0)" } ?? "\(socket.address)"
       let isTLS = endpoint.name == .public && credentials != nil
@@ -160,9 +159,7 @@ final class Supervisor {
 
   private var groups: [LoopGroup] { servers.flatMap(\.groups) }
 
-  /// Serves until a signal stops the process.
-  ///
-  /// - Throws: what the operating system refuses while the threads start.
+  /// - Throws: the system error of a thread that cannot start.
   func run() throws(StartupError) -> ExitCode {
     try Self.orSystemError("log") { () throws(SystemError) in try logWriter.start() }
     reportLimit()
@@ -174,7 +171,7 @@ final class Supervisor {
       for server in servers { try server.start(ended: loopEnded) }
     }
     service?.ready()
-    disableLogIfAsked()
+    if configuration.isLogDisabled { switchLog(isEnabled: false) }
     try Self.orSystemError("signals") { () throws(SystemError) in try handleSignals() }
     for group in groups { group.join() }
     // Nobody reads signals from here on, so a second one ends the process by itself.
@@ -210,13 +207,6 @@ final class Supervisor {
         "bytes_each": "\(configuration.connections.bytesEach)",
       ])
     for warning in configuration.warnings { log.warning(.configWarning, "\(warning)") }
-  }
-
-  private func disableLogIfAsked() {
-    guard configuration.isLogDisabled else { return }
-    log.warning(
-      .loggingDisabled, "logging disabled; SIGUSR1 enables it", metadata: ["pid": "\(getpid())"])
-    logWriter.isEnabled = false
   }
 
   /// Handles signals until every worker has ended.
@@ -263,12 +253,12 @@ final class Supervisor {
         code: ExitCode.requestsDropped.rawValue)
     }
     memory.trimIfDue(connections: groups[0].slots.inUse)
-    pulse.update { [traffic] in
+    processHealth.update { [traffic] in
       $0.listenerProblems = groups.compactMap(\.problem)
-      $0.renew(
+      $0.recordHeartbeat(
         areThreadsAlive: areLoopsAlive && isDiscoveryAlive,
         hasFailedReload: credentials?.metrics.hasFailed ?? false,
-        flaws: credentials?.metrics.warnings ?? [], traffic, at: .now())
+        tlsWarnings: credentials?.metrics.warnings ?? [], traffic, at: .now())
     }
   }
 
@@ -291,7 +281,7 @@ final class Supervisor {
     switch signal {
     case SIGHUP:
       service?.reloading()
-      owesReady = true
+      isReadyPending = true
       discovery.reload()
       credentials?.reload()
       endReload()
@@ -301,7 +291,10 @@ final class Supervisor {
       lifecycle.setDraining(signal == SignalReader.drain, now: .now())
     case SignalReader.ignored: break
     default:
-      if lifecycle.stage.isFinal { exitAtOnce(signal) }
+      if lifecycle.stage.isFinal {
+        // The exit code that a shell reports for a process that the signal itself ended.
+        exitWithoutWorkers(.forcedExit, "second signal: exiting immediately", code: 128 + signal)
+      }
       // Health checks fail before systemd is notified.
       lifecycle.shutDown(now: .now())
       log.info(.stopping, "stopping: finishing in-flight requests")
@@ -322,7 +315,7 @@ final class Supervisor {
     }
   }
 
-  /// How long the end waits for another thread: a second, if `--shutdown-timeout` has that left,
+  /// How long the exit waits for another thread: a second, if `--shutdown-timeout` has that left,
   /// and always long enough for one that does not hang.
   private var joinTimeout: Duration {
     max(.milliseconds(100), min(.seconds(1), stageEnd.map { $0 - .now() } ?? .zero))
@@ -348,7 +341,7 @@ final class Supervisor {
   /// Notifies systemd once no reload is in progress.
   private func endReload() {
     credentials?.reloaded.clear()
-    if credentials?.isReloading != true, exchange(&owesReady, with: false) { service?.ready() }
+    if credentials?.isReloading != true, exchange(&isReadyPending, with: false) { service?.ready() }
   }
 
   private func switchLog(isEnabled: Bool) {
@@ -362,11 +355,6 @@ final class Supervisor {
         .loggingDisabled, "logging disabled; SIGUSR1 enables it", metadata: ["pid": "\(getpid())"])
       logWriter.isEnabled = false
     }
-  }
-
-  private func exitAtOnce(_ signal: Int32) -> Never {
-    // The exit code that a shell reports for a process that the signal itself ended.
-    exitWithoutWorkers(.forcedExit, "second signal: exiting immediately", code: 128 + signal)
   }
 
   private func exitWithoutWorkers(_ event: Event, _ reason: Log.Message, code: Int32) -> Never {

@@ -116,7 +116,7 @@ extension Readiness {
     let source = status.source == .consul ? "Consul" : "Vault"
     return "\(drain)redirecting to \(node.target.origin) (\(node.name))\(time)"
       + ", according to \(source)"
-      + (status.state == .silent ? ", which does not answer now: \(status.lastError ?? "")" : "")
+      + (status.state == .silent ? ", which is not responding: \(status.lastError ?? "")" : "")
       + (isStale ? "; not confirmed for too long, so health checks fail" : "")
   }
 }

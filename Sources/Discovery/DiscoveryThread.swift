@@ -77,14 +77,14 @@ package final class DiscoveryThread: @unchecked Sendable {
   @discardableResult
   package func check() -> Bool {
     guard heartbeat.check() else {
-      if cell.overrule(nil) { log.warning(.discoveryResumed, "discovery runs again") }
+      if cell.overrideState(nil) { log.warning(.discoveryResumed, "discovery runs again") }
       return true
     }
     let age = cell.load().status.lastKnown.map { time.now().monotonic - $0.monotonic }
     let limit = configuration.staleLimit
     let isExpired = limit > .zero && age.map { $0 >= limit } ?? false
     let reason = "a file that discovery reads, or a library, does not return"
-    guard cell.overrule(isExpired ? .expired : .silent, because: "discovery hangs: \(reason)")
+    guard cell.overrideState(isExpired ? .expired : .silent, because: "discovery hangs: \(reason)")
     else { return false }
     log.error(
       .discoveryStuck,

@@ -16,7 +16,7 @@ package struct ConnectionBudget: Equatable, Sendable {
   package let byMemory: Int?
   private let memoryBytes: UInt64?
 
-  /// Takes `requested`, or else the lower of the limits that descriptors and memory set. An eighth
+  /// Uses `requested`, or else the lower of the limits that descriptors and memory set. An eighth
   /// of the memory, and at least 64 MiB, is not for connections.
   ///
   /// - Parameters:

@@ -1,15 +1,13 @@
 package import Telemetry
 
-/// Everything the front end needs to start.
 package struct FrontendConfiguration: Sendable {
   package var listeners: [Listener]
   /// The number of threads for the public listeners; at least 1.
   package var workers: Int
   package var limits: FrontendLimits
   package var accessLog: AccessLogMode
-  /// Takes everything but the access log.
   package var log: Log
-  /// Takes the lines of the access log.
+  /// For the access log.
   package var logWriter: LogWriter
 
   package init(
@@ -38,7 +36,7 @@ package struct FrontendConfiguration: Sendable {
     part.limits.capacity.connections = limits.capacity.reservedConnections
     // Operators and load balancers may share an address with clients.
     part.limits.capacity.connectionsPerClient = 0
-    // With so few slots, a grace would let a handful of silent connections block health checks.
+    // With so few slots, a grace would let a handful of idle connections block health checks.
     part.limits.timeouts.evictionGrace = .zero
     // A new connection gets one loop iteration before newer ones can evict it.
     part.limits.budget.accepts = max(1, limits.capacity.reservedConnections / 2)

@@ -15,7 +15,7 @@ package struct FrontendLimits: Sendable {
 
   /// How long each phase of a connection may take. A client that sends slowly does not extend it.
   package struct Timeouts: Sendable {
-    /// From `accept`. The PROXY specification asks for at least 3 s.
+    /// From `accept`. The PROXY specification recommends at least 3 s.
     package var proxyHeader = Timeout(seconds: 3)
     /// From `accept` or the PROXY header, not counting time in the handshake queue.
     package var handshake = Timeout(seconds: 10)

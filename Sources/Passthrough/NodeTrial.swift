@@ -12,7 +12,7 @@ extension PassthroughSettings {
   /// Connects, and blocks for a few seconds at most.
   ///
   /// A PROXY header is followed by a plain HTTP request. A node that has consumed the header responds
-  /// to that, also on a TLS port, where Go says "Client sent an HTTP request to an HTTPS server". One
+  /// to that, also on a TLS port, where Go returns "Client sent an HTTP request to an HTTPS server". One
   /// that has not closes the connection, or on a plain port responds with 400.
   package func tryNode(at address: SocketAddress, usesTLS: Bool) -> NodeTrial {
     do throws(SystemError) {

@@ -1,7 +1,6 @@
 package import ProxyProtocol
 import Sys
 
-/// The settings and limits of the passthrough port.
 package struct PassthroughSettings: Sendable {
   /// What the kernel may buffer for each of a connection's two sockets, unless it is autotuning.
   static let fixedBuffers = SocketBuffers(sendBytes: 128 << 10, receiveBytes: 128 << 10)
@@ -11,7 +10,6 @@ package struct PassthroughSettings: Sendable {
   package static let connectionBytes =
     2 * (fixedBuffers.sendBytes + fixedBuffers.receiveBytes) + (8 << 10) + sharedBytes
 
-  /// Whether clients' connections begin with a PROXY header.
   package var inbound = ProxyPolicy.off
   /// The PROXY header that the node gets; nil for none.
   package var outbound: ProxyHeader.Version?

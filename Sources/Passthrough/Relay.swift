@@ -46,7 +46,7 @@ final class Relay {
   private var target: RedirectTarget?
   /// Set while that node is known not to be active.
   private var failover: Retirement?
-  /// Its key in `RelayState.unanswered`, until the node responds or it is held.
+  /// Its key in `RelayState.awaitingResponse`, until the node responds or it is held.
   private var fingerprint: Int?
   private var hasClientPermit = false
   /// The node has closed first, and without a byte.
@@ -80,7 +80,7 @@ final class Relay {
   /// Since when it has only been waiting for its client; nil if it is not.
   var idleSince: MonotonicTime? {
     if phase == .proxyHeader || phase == .firstByte { return since }
-    let isIdle = phase == .relaying && conversation.lastSpeaker == .node && !isBlocked
+    let isIdle = phase == .relaying && conversation.lastSender == .node && !isBlocked
     return isIdle ? conversation.lastTraffic : nil
   }
 
@@ -233,7 +233,7 @@ final class Relay {
       (client.socket.peek(into: &block), Opening(block.span))
     }
     guard case .bytes = result else { return result == .wouldBlock ? () : close(.noData) }
-    if context.shared.unanswered.tryAcquire(opening.fingerprint) {
+    if context.shared.awaitingResponse.tryAcquire(opening.fingerprint) {
       fingerprint = opening.fingerprint
       if opening.isProxied { failure = .unexpectedProxyHeader }
       conversation = Conversation(isTLS: opening.isTLS, now: context.now)
@@ -259,7 +259,7 @@ final class Relay {
   }
 
   private func releaseFingerprint() {
-    if let key = fingerprint.take() { context.shared.unanswered.release(key) }
+    if let key = fingerprint.take() { context.shared.awaitingResponse.release(key) }
   }
 
   private func finishConnect() {
@@ -363,7 +363,7 @@ final class Relay {
 
   /// The sockets close when the loop releases this object.
   ///
-  /// - Parameter resets: the streams are cut short, which an orderly close would hide from the peers.
+  /// - Parameter resets: the streams are truncated, which an orderly close would hide from the peers.
   func close(_ end: RelayEnd, resets: Bool = false) {
     guard exchange(&phase, with: .closed) != .closed else { return }
     let shared = context.shared

@@ -6,7 +6,7 @@ import Telemetry
 enum RelayEnd: String, CaseIterable, Sendable {
   /// Both sides have closed in order.
   case completed
-  /// The client left before it sent anything, as in a TCP health check.
+  /// The client disconnected before it sent anything, as in a TCP health check.
   case noData = "no_data"
   case clientReset = "client_reset"
   case nodeReset = "node_reset"

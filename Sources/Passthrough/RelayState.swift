@@ -11,7 +11,7 @@ final class RelayState: Sendable {
   let autotuned: Semaphore
   /// Counts, by their first bytes, the connections to which the node has not sent anything yet. If
   /// the node's address leads back here, one client makes such connections without end.
-  let unanswered: KeyedSemaphore<Int>
+  let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<SocketAddress?>(nil)
   let log: Log
@@ -24,6 +24,6 @@ final class RelayState: Sendable {
     (self.settings, self.cell, self.limits) = (settings, cell, limits)
     (self.log, self.accessLog) = (log, accessLog)
     autotuned = Semaphore(settings.autotunedMax)
-    unanswered = KeyedSemaphore(min(64, max(4, settings.connectionsMax / 4)))
+    awaitingResponse = KeyedSemaphore(min(64, max(4, settings.connectionsMax / 4)))
   }
 }

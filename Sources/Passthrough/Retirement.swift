@@ -4,7 +4,7 @@ import Sys
 /// Why a relay should end although neither side has closed it, and when it does.
 enum Retirement: Equatable {
   case stop
-  /// The node is a standby, which still answers the request that it has.
+  /// The node is a standby, which still responds to the request in flight.
   case standby(since: MonotonicTime)
   /// The node is sealed or down, or no request awaits its response.
   case immediate
@@ -14,8 +14,8 @@ enum Retirement: Equatable {
   /// A response is often several writes.
   static let responseGap = Duration.milliseconds(20)
 
-  /// Nil unless the node is known not to be active. A registry that has only lost sight of it, or a
-  /// probe that is overdue, proves nothing.
+  /// Nil unless the node is known not to be active. A missing registration or an overdue probe
+  /// proves nothing.
   ///
   /// - Parameter state: nil if discovery no longer lists the node.
   init?(_ state: NodeState?, hasSuccessor: Bool, _ conversation: Conversation, now: MonotonicTime) {
@@ -27,7 +27,7 @@ enum Retirement: Equatable {
       guard hasSuccessor else { return nil }
       isUp = state != .critical
     }
-    self = isUp && conversation.lastSpeaker == .client ? .standby(since: now) : .immediate
+    self = isUp && conversation.lastSender == .client ? .standby(since: now) : .immediate
   }
 
   /// Nil while it has to wait for the node.
@@ -35,7 +35,7 @@ enum Retirement: Equatable {
   /// - Parameter isBlocked: bytes wait for a slow reader.
   func closeTime(_ conversation: Conversation, isBlocked: Bool) -> MonotonicTime? {
     let quietSince =
-      conversation.lastSpeaker == .node && !isBlocked ? conversation.lastTraffic : nil
+      conversation.lastSender == .node && !isBlocked ? conversation.lastTraffic : nil
     return switch self {
     case .stop: quietSince.map { $0 + Self.grace }
     case .standby(let since):

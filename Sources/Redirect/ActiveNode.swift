@@ -1,13 +1,10 @@
 package import Sys
 
-/// The active node of the cluster.
 package struct ActiveNode: Hashable, Sendable {
-  /// Where clients are sent.
   package let target: RedirectTarget
   /// The node's name for operators: Consul's node name, or the probed URL.
   package let name: String
 
-  /// Each parameter sets the property of its name.
   package init(target: RedirectTarget, name: String) {
     self.target = target
     self.name = name
@@ -27,7 +24,7 @@ package struct Route: Equatable, Sendable {
   }
 }
 
-/// All that the passthrough port needs to know, at one moment.
+/// A consistent snapshot for the passthrough port.
 package struct RouteTable: Sendable {
   package let destination: Destination
   /// Nil while no node is active, or its addresses are unknown.
@@ -39,19 +36,17 @@ package struct RouteTable: Sendable {
 /// Where clients are sent. Scheme, host and port are valid, and can be written into a response as
 /// they are.
 package struct RedirectTarget: Hashable, Sendable {
-  /// `http` or `https`.
   package enum Scheme: String, Sendable {
     case http, https
   }
 
-  /// The scheme of the redirect.
   package let scheme: Scheme
   /// A DNS name, an IPv4 address, or an IPv6 address without brackets.
   package let host: String
   /// Never 0.
   package let port: UInt16
 
-  /// Nil if `port` is 0, or if `host` cannot stand in a URL (RFC 3986 §3.2.2: letters, digits, `-`,
+  /// Nil if `port` is 0, or if `host` is not valid in a URL (RFC 3986 §3.2.2: letters, digits, `-`,
   /// `.`, `_`, or an IPv6 address).
   package init?(scheme: Scheme, host: String, port: UInt16) {
     guard port > 0, Self.isValid(host: host) else { return nil }
@@ -90,12 +85,10 @@ package struct RedirectTarget: Hashable, Sendable {
 
 /// The state of discovery, for health, metrics and the log. Requests do not depend on it.
 package struct DiscoveryStatus: Equatable, Sendable {
-  /// The servers that discovery queries.
   package enum Source: String, Sendable {
     case consul, probe, seed
   }
 
-  /// The result of the last attempts.
   package enum State: String, Sendable {
     /// No response yet.
     case starting
@@ -108,9 +101,7 @@ package struct DiscoveryStatus: Equatable, Sendable {
     case expired
   }
 
-  /// Consul, or the nodes themselves.
   package var source: Source
-  /// The result of the last attempts.
   package var state: State
   /// When the source last responded.
   package var lastSuccess: Moment?
@@ -121,7 +112,7 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var lastError: String?
   /// Consul's index in the last response, if it had one.
   package var index: UInt64?
-  /// The state of each node, in a fixed order.
+  /// In a fixed order.
   package var nodes: [NodeReport] = []
   package var warnings: [DiscoveryWarning] = []
   /// Why there is no `Route` to the target.
@@ -129,10 +120,8 @@ package struct DiscoveryStatus: Equatable, Sendable {
   /// Whether a node is probed before it becomes the target.
   package let isVerified: Bool
 
-  /// The most bytes of `lastError`.
   package static let errorBytesMax = 256
 
-  /// Each parameter sets the property of its name.
   package init(
     source: Source, state: State = .starting, lastError: String? = nil, isVerified: Bool = true
   ) {
@@ -143,8 +132,7 @@ package struct DiscoveryStatus: Equatable, Sendable {
   }
 }
 
-/// What is wrong although discovery works. The log, the status page, `--print-target` and
-/// `--diagnose` all show these.
+/// Shown in the log, on the status page, and by `--print-target` and `--diagnose`.
 package enum DiscoveryWarning: Equatable, Sendable {
   /// The IDs of clusters that are among the nodes, and get no clients.
   case otherClusters([String])
@@ -176,18 +164,15 @@ package enum DiscoveryWarning: Equatable, Sendable {
   }
 }
 
-/// The state of one node.
 package struct NodeReport: Equatable, Sendable {
   /// Consul's node name, or the probed URL.
   package let name: String
   /// `host:port`, or empty if the node has no usable address.
   package let address: String
   package let state: NodeState
-  /// Why clients are not sent there. Nil for the node that they are sent to, and for one that could
-  /// be chosen as well.
+  /// The rejection reason; nil for the target, and for any other eligible node.
   package let reason: String?
 
-  /// Each parameter sets the property of its name.
   package init(name: String, address: String, state: NodeState, reason: String? = nil) {
     self.name = name
     self.address = address
@@ -196,8 +181,8 @@ package struct NodeReport: Equatable, Sendable {
   }
 }
 
-/// What a node says of itself, or else what Consul says of it. The raw value appears in JSON, metrics
-/// and the log.
+/// A node's probe result, or else its state in Consul. The raw value appears in JSON, metrics and
+/// the log.
 package enum NodeState: String, Sendable {
   case active, standby, sealed, uninitialized, removed
   case performanceStandby = "performance-standby"

@@ -6,33 +6,32 @@ package final class ActiveNodeCell: Sendable {
   /// Each worker keeps a copy of this (`Latest`).
   package let destination = Published(Destination.missing(lastActive: nil))
   private let snapshots: Mutex<Snapshots>
-  /// The clock for the time of each publication.
   package let time: TimeSource
   private let observers = Mutex<[@Sendable () -> Void]>([])
 
   /// - Parameter status: what health shows until discovery reports.
   package init(status: DiscoveryStatus, time: TimeSource) {
-    snapshots = Mutex(Snapshots(said: ActiveNodeSnapshot(status: status)))
+    snapshots = Mutex(Snapshots(reported: ActiveNodeSnapshot(status: status)))
     self.time = time
   }
 
   private struct Snapshots {
-    /// What discovery said last.
-    var said: ActiveNodeSnapshot
-    /// What is shown in its place while its thread hangs.
-    var shown: ActiveNodeSnapshot?
+    /// What discovery reported last.
+    var reported: ActiveNodeSnapshot
+    /// Replaces `reported` while the discovery thread hangs.
+    var override: ActiveNodeSnapshot?
     var route: Route?
     var isSuspect = false
     var lastActive: MonotonicTime?
-    /// The last changes of what is shown, the oldest first.
+    /// The last changes of `current.node`, the oldest first.
     var changes: [ActiveNodeSnapshot.Change] = []
 
-    var current: ActiveNodeSnapshot { shown ?? said }
+    var current: ActiveNodeSnapshot { override ?? reported }
 
-    /// A discovery thread that hangs could never end a suspicion.
+    /// A discovery thread that hangs could never clear `isSuspect`.
     var destination: Destination {
       guard let node = current.node else { return .missing(lastActive: lastActive) }
-      return isSuspect && shown == nil ? .suspect(node) : .active(node)
+      return isSuspect && override == nil ? .suspect(node) : .active(node)
     }
 
     /// Call it after each change of a node.
@@ -43,8 +42,7 @@ package final class ActiveNodeCell: Sendable {
     }
   }
 
-  /// Publishes that this node is active, or (nil) that none is. It does nothing if that is
-  /// published already.
+  /// Publishes the active node; nil if there is none.
   ///
   /// - Parameter lastActive: when the node that this one replaces was last known to be active.
   /// - Returns: whether something changed. If so, the observers have been called on this thread.
@@ -55,12 +53,14 @@ package final class ActiveNodeCell: Sendable {
     let now = time.now()
     let isNew = snapshots.withLock { snapshots in
       let isNewRoute = exchange(&snapshots.route, with: route) != route
-      guard snapshots.said.since == nil || snapshots.said.node != node else { return isNewRoute }
-      snapshots.said.replace(with: node, at: now)
-      snapshots.shown?.replace(with: node, at: now)
+      guard snapshots.reported.since == nil || snapshots.reported.node != node else {
+        return isNewRoute
+      }
+      snapshots.reported.replace(with: node, at: now)
+      snapshots.override?.replace(with: node, at: now)
       snapshots.noteChange(at: now)
       (snapshots.isSuspect, snapshots.lastActive) = (false, lastActive)
-      // Under the lock, because `overrule` publishes on another thread: the later one must win.
+      // Under the lock, because `overrideState` publishes on another thread: the last must win.
       destination.publish(snapshots.destination)
       return true
     }
@@ -68,9 +68,7 @@ package final class ActiveNodeCell: Sendable {
     return isNew
   }
 
-  /// Marks the published node as suspect, or as trusted again. Nothing else changes with it.
-  ///
-  /// - Returns: whether that is new. If so, the observers have been called on this thread.
+  /// - Returns: whether something changed. If so, the observers have been called on this thread.
   package func setSuspect(_ isSuspect: Bool) -> Bool {
     let isNew = snapshots.withLock { snapshots in
       guard exchange(&snapshots.isSuspect, with: isSuspect) != isSuspect else { return false }
@@ -83,7 +81,7 @@ package final class ActiveNodeCell: Sendable {
 
   package var routes: RouteTable {
     snapshots.withLock { snapshots in
-      let states = snapshots.said.status.nodes.map { ($0.address, $0.state) }
+      let states = snapshots.reported.status.nodes.map { ($0.address, $0.state) }
       return RouteTable(
         destination: snapshots.destination,
         route: snapshots.current.node == nil ? nil : snapshots.route,
@@ -94,34 +92,34 @@ package final class ActiveNodeCell: Sendable {
   /// Updates the status of discovery. The active node stays as it is.
   package func report(_ status: DiscoveryStatus) {
     let old = snapshots.withLock { snapshots in
-      // What is shown in its place must not be older, or a node that was just found would expire.
-      snapshots.shown?.status.lastKnown = status.lastKnown
-      return exchange(&snapshots.said.status, with: status)
+      // The override must not be older, or a node that was just found would expire.
+      snapshots.override?.status.lastKnown = status.lastKnown
+      return exchange(&snapshots.reported.status, with: status)
     }
     if !old.nodes.elementsEqual(status.nodes, by: { $0.state == $1.state }) { wakeObservers() }
   }
 
-  /// Overrides the status while its thread hangs and cannot do so itself. It does nothing if that
-  /// is shown already.
+  /// Overrides the status while the discovery thread hangs and cannot update it.
   ///
   /// - Parameters:
-  ///   - state: `.silent` keeps the active node, `.expired` withdraws it. Nil: discovery speaks for
-  ///     itself again, and its node is back.
+  ///   - state: `.silent` keeps the active node, `.expired` withdraws it. Nil removes the
+  ///     override, which restores the node.
   ///   - reason: health's `last_error` meanwhile.
   /// - Returns: whether something changed. If so, the observers have been called on this thread.
-  package func overrule(_ state: DiscoveryStatus.State?, because reason: String? = nil) -> Bool {
+  package func overrideState(_ state: DiscoveryStatus.State?, because reason: String? = nil) -> Bool
+  {
     let now = time.now()
     let isNew = snapshots.withLock { snapshots in
-      // Discovery may have published a node since `.expired` was shown, and hang again.
-      let isLate = state == .expired && snapshots.shown?.node != nil
-      guard snapshots.shown?.status.state != state || isLate else { return false }
-      snapshots.shown = nil
+      // Discovery may have published a node since `.expired` was set, and hang again.
+      let isLate = state == .expired && snapshots.override?.node != nil
+      guard snapshots.override?.status.state != state || isLate else { return false }
+      snapshots.override = nil
       if let state {
-        var shown = snapshots.said
-        shown.status.state = state
-        shown.status.lastError = reason
-        if state == .expired, shown.node != nil { shown.replace(with: nil, at: now) }
-        snapshots.shown = shown
+        var snapshot = snapshots.reported
+        snapshot.status.state = state
+        snapshot.status.lastError = reason
+        if state == .expired, snapshot.node != nil { snapshot.replace(with: nil, at: now) }
+        snapshots.override = snapshot
       }
       snapshots.noteChange(at: now)
       destination.publish(snapshots.destination)
@@ -131,7 +129,6 @@ package final class ActiveNodeCell: Sendable {
     return isNew
   }
 
-  /// Returns all that is known, for health and metrics.
   package func load() -> ActiveNodeSnapshot {
     snapshots.withLock { snapshots in
       var current = snapshots.current
@@ -159,19 +156,15 @@ package struct ActiveNodeSnapshot: Equatable, Sendable {
   package fileprivate(set) var since: Moment?
   /// The last node before the current value of `node`; nil where there was none.
   package fileprivate(set) var previous: ActiveNode?
-  /// How discovery is doing.
   package fileprivate(set) var status: DiscoveryStatus
   /// The last `changesMax` changes of `node`, the oldest first.
   package fileprivate(set) var changes: [Change] = []
 
-  /// The most changes that are remembered.
   package static let changesMax = 10
 
-  /// A change of the active node.
   package struct Change: Equatable, Sendable {
     /// The node that became active; nil if there was none from then on.
     package let node: ActiveNode?
-    /// When it was published.
     package let time: Moment
   }
 

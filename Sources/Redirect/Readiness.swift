@@ -2,22 +2,20 @@ package import Sys
 
 /// Whether load balancers should send clients here, and all that is known at that moment.
 package struct Readiness: Sendable {
-  /// What discovery has published.
   package let snapshot: ActiveNodeSnapshot
   /// The time from which ages are measured.
   package let now: Moment
   /// No node is active, and `RedirectSettings.healthGrace` is not over. An election is not an
   /// outage: a load balancer that drops all redirectors during one would make it last longer.
   package let isInGrace: Bool
-  /// The published state was not confirmed within `RedirectSettings.healthStale`: nobody responds,
-  /// or not the active node. A redirector without contact to its source may send clients to a node
-  /// that has died. Redirects go on, because some load balancers use all redirectors if none is
-  /// healthy (AWS's documentation, "fail open").
+  /// The published state was not confirmed within `RedirectSettings.healthStale`: the source or
+  /// the active node is unreachable. Such a redirector may send clients to a node that has died.
+  /// Redirects continue, because some load balancers use all redirectors if none is healthy (AWS's
+  /// documentation, "fail open").
   package let isStale: Bool
   /// The process stops or drains.
   package let isDraining: Bool
 
-  /// Evaluates the published state by the settings for health.
   package init(
     _ snapshot: ActiveNodeSnapshot, settings: RedirectSettings, now: Moment, isDraining: Bool
   ) {
@@ -31,8 +29,8 @@ package struct Readiness: Sendable {
     }
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
-      // Responses may be rare, which is no fault as long as the last one has confirmed the node. One
-      // that has taken it away is about the state that is known now.
+      // Responses may be rare, which is fine as long as the last one has confirmed the node. One
+      // that has withdrawn the node confirms that there is none.
       let isUnconfirmed =
         snapshot.node != nil && (status.lastSuccess.map { $0.monotonic > last } ?? false)
       isStale =
@@ -43,8 +41,8 @@ package struct Readiness: Sendable {
     }
   }
 
-  /// Whether the source says that no node is active. Without a response, one may well be. So may a
-  /// node that is not allowed, or whose own response is missing.
+  /// Whether the source reports that no node is active. Without a response, one may well be. So
+  /// may a node that is not allowed, or whose own response is missing.
   package var knowsNone: Bool {
     let doubtful: [NodeState] = [
       .active, .untrusted, .unauthorized, .rateLimited, .unreachable, .unexpected, .unknown,

@@ -67,7 +67,7 @@ package final class RedirectResponder: Responder {
     latest.value.electionEnd(after: settings.electionTime).map { $0 - time.monotonic() } ?? .zero
   }
 
-  /// Responds to a refused request in the form of Vault's errors.
+  /// The body has the form of Vault's errors.
   package func refuse(
     status: Int, message: StaticString, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
@@ -92,8 +92,6 @@ package final class RedirectResponder: Responder {
     target = latest.value.node.map { RenderedTarget($0, version: settings.version) }
   }
 
-  /// Whether a request asks for the health of this program, which is served whether or not a node
-  /// is active.
   @inline(__always)
   package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool {
     bytes.matches(target.path, "/vault-redirector-health")
@@ -104,10 +102,8 @@ package final class RedirectResponder: Responder {
     return .health(readiness(context), settings: settings)
   }
 
-  /// Whether health is 200 now, and why.
   package func readiness(_ context: ResponseContext) -> Readiness {
-    Readiness(
-      cell.load(), settings: settings, now: time.now(), isDraining: context.isDraining)
+    Readiness(cell.load(), settings: settings, now: time.now(), isDraining: context.isDraining)
   }
 
   private func write(
@@ -126,12 +122,10 @@ package final class RedirectResponder: Responder {
     508, "the Host of this request is already the active Vault node, so it is not redirected again")
 }
 
-/// The settings of a responder, fixed at the start.
 package struct RedirectSettings: Sendable {
   /// The version in the `Server` field (`vault-redirector/<version>`): at most 64 letters, digits,
   /// `.`, `-`, `+`.
   package var version: String
-  /// The URL of the source code, for the health document.
   package var sourceURL: String
   /// Consul's address for the health document; nil without Consul.
   package var consulHostPort: String?
@@ -142,16 +136,13 @@ package struct RedirectSettings: Sendable {
   package var healthStale: Duration
   /// Requests are held at least until this long after a lost node was last known to be active.
   package var electionTime: Duration
-  /// Redirects an `UnsafeRedirect` like any other request.
   package var allowsUnsafeRedirects: Bool
   /// Named in the response to an `UnsafeRedirect`.
   package var passthroughPort: UInt16?
   /// Called on a worker's thread when a request's `Host` is the active node itself, which is a
-  /// redirect loop: once for each published node and responder, so up to once for each worker and
-  /// listener.
+  /// redirect loop: at most once for each published node, worker and listener.
   package var reportLoop: @Sendable (ActiveNode) -> Void
 
-  /// Each parameter sets the property of its name.
   package init(
     version: String, sourceURL: String, consulHostPort: String?, healthGrace: Duration = .zero,
     healthStale: Duration = .zero, electionTime: Duration = .zero,

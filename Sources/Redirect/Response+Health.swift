@@ -58,6 +58,5 @@ extension Response {
   }
 }
 
-/// The beginning of a text from outside, short enough for six such texts in one document, even
-/// escaped.
+/// Truncates external text, so that six such values fit into one document, even escaped.
 private func clipped(_ text: String) -> String { text.clipped(to: DiscoveryStatus.errorBytesMax) }

@@ -52,7 +52,7 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
   }
 
   /// A namespace may precede these paths. Go's own `net/http` follows the redirect correctly;
-  /// `X-Vault-Request` tells Vault's client library from it.
+  /// `X-Vault-Request` distinguishes Vault's client library from it.
   @inline(__always)
   private static func isGoSnapshot(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
     let path = head.target.path

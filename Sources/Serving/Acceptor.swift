@@ -2,7 +2,6 @@ import Glibc
 package import Sys
 import Telemetry
 
-/// Takes the connections that an `Acceptor` accepts.
 package protocol ConnectionSink: AnyObject {
   /// The time at the start of this loop iteration.
   var now: MonotonicTime { get }
@@ -74,7 +73,7 @@ package final class Acceptor {
   /// Accepts a batch from one listener. The poller reports it again if more connections wait.
   package func accept(from index: Int, count: Int? = nil, into sink: any ConnectionSink) {
     let (socket, slots) = (group.sockets[index], group.slots)
-    // A failed accept(2) costs ten times as much as asking for the length of the backlog.
+    // A failed accept(2) costs ten times as much as querying the length of the backlog.
     for _ in 0..<min(count ?? batch, max(1, socket.connectionsWaiting)) {
       guard modes[index] == .polling else { return }
       if !slots.tryAcquire() {
@@ -120,7 +119,7 @@ package final class Acceptor {
   private func waitForSlot(_ index: Int, now: MonotonicTime) {
     counts.add(.limitReached)
     guard pausesAtLimit else { return }
-    // The clients in the backlog cannot be seen to give up.
+    // Clients that time out in the backlog are invisible, so count the wait itself.
     outcomes.add(.full)
     pause(index, now: now)
     guard limiters.limit.permit(now) != nil else { return }
@@ -148,7 +147,7 @@ package final class Acceptor {
   package func runTimers(into sink: any ConnectionSink) {
     if let stopTime, stopTime <= sink.now || group.shutdown.isClosed { stop(into: sink) }
     guard pausedCount > 0 else { return }
-    // The first one to be polled again gets the next free slot, so they take turns.
+    // The first one to be polled again gets the next free slot, so the order is round-robin.
     for index in modes.indices.map({ ($0 + lastServed + 1) % modes.count }) {
       if case .paused(let time) = modes[index], time <= sink.now { resume(index, now: sink.now) }
     }
@@ -198,8 +197,8 @@ package final class Acceptor {
     if !isStopped { stopTime = time }
   }
 
-  /// Closing a listener resets the connections in its backlog, so those are accepted first. A
-  /// socket of systemd's stays open, and keeps its backlog for the next process.
+  /// Closing a listener resets the connections in its backlog, so those are accepted first. An
+  /// activated socket stays open, and keeps its backlog for the next process.
   ///
   /// - Parameter isForced: the shutdown timeout is over: stop without waiting for anything.
   package func stop(isForced: Bool = false, into sink: any ConnectionSink) {
@@ -212,7 +211,7 @@ package final class Acceptor {
       if case .paused = modes[index] { resume(index, now: sink.now) }
       accept(from: index, count: .max, into: sink)
     }
-    // All loops go on together: each can only fill the slots that it frees itself.
+    // All loops keep accepting: each can only fill the slots that it frees itself.
     guard isForced || own.isEmpty || shutdown.mayClose(backlog: backlog) else {
       return stopTime = sink.now + Self.backOff
     }

@@ -28,14 +28,14 @@ package final class ConnectionSlots: Sendable {
     semaphore.release()
   }
 
-  /// Asks the parent's loops for an eviction, if it is their limit that leaves no slot.
+  /// Applies only if the parent's limit is the one that was reached.
   ///
-  /// - Returns: whether to wait for that. False if they have not met the last request either.
+  /// - Returns: whether to wait for that. False if the last request is still pending.
   func requestEvictionByParent() -> Bool {
     guard let parent, inUse < limit else { return false }
-    let wasUnmet = parent.wantsEviction.exchange(true, ordering: .acquiringAndReleasing)
+    let wasPending = parent.wantsEviction.exchange(true, ordering: .acquiringAndReleasing)
     for loop in parent.loops { loop.signal() }
-    return !wasUnmet
+    return !wasPending
   }
 
   /// - Parameter evict: false if this loop has nothing to evict. The request then stays for others.

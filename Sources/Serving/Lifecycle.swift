@@ -28,8 +28,6 @@ package final class Lifecycle: Sendable {
   /// Whether load balancers should send new clients elsewhere.
   package var isDraining: Bool { failsHealth.load(ordering: .acquiring) }
 
-  /// Begins or cancels a drain.
-  ///
   /// - Returns: false if the process is shutting down, which cannot be cancelled.
   @discardableResult
   package func setDraining(_ isOn: Bool, now: MonotonicTime) -> Bool {
@@ -78,7 +76,7 @@ package final class Lifecycle: Sendable {
 }
 
 extension Lifecycle.Stage {
-  /// Whether the process is on its way to the exit.
+  /// Whether the process is shutting down, which cannot be cancelled.
   package var isFinal: Bool {
     if case .draining(_, let isFinal) = self { isFinal } else { self != .running }
   }

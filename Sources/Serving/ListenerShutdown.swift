@@ -7,7 +7,7 @@ package final class ListenerShutdown: Sendable {
   private struct State {
     var loopsNotReady: Int
     /// Connections that must still be accepted; nil until every loop is ready.
-    var owed: Int?
+    var remaining: Int?
     var unaccepted = 0
   }
 
@@ -20,29 +20,29 @@ package final class ListenerShutdown: Sendable {
 
   var isClosed: Bool { closed.load(ordering: .acquiring) }
 
-  /// How many of the owed connections were reset when the listeners closed.
+  /// How many connections of that backlog were reset when the listeners closed.
   package var unaccepted: Int { state.withLock { $0.unaccepted } }
 
   /// Each loop calls this once.
   func loopIsReady(backlog: Int) {
     state.withLock { state in
       state.loopsNotReady -= 1
-      if state.loopsNotReady == 0 { state.owed = backlog }
+      if state.loopsNotReady == 0 { state.remaining = backlog }
     }
   }
 
   func noteAccepted() {
-    state.withLock { $0.owed = $0.owed.map { max(0, $0 - 1) } }
+    state.withLock { $0.remaining = $0.remaining.map { max(0, $0 - 1) } }
   }
 
   func mayClose(backlog: Int) -> Bool {
-    isClosed || state.withLock { $0.owed.map { min($0, backlog) == 0 } ?? false }
+    isClosed || state.withLock { $0.remaining.map { min($0, backlog) == 0 } ?? false }
   }
 
   /// - Returns: true for the one loop that must shut the sockets down.
   func close(backlog: Int) -> Bool {
     if closed.exchange(true, ordering: .acquiringAndReleasing) { return false }
-    state.withLock { $0.unaccepted = min($0.owed ?? backlog, backlog) }
+    state.withLock { $0.unaccepted = min($0.remaining ?? backlog, backlog) }
     return true
   }
 }

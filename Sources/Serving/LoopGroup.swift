@@ -18,7 +18,7 @@ package final class LoopGroup: Sendable {
   private let stuckCount = Atomic(0)
   private let health = Mutex((outcomes: Outcomes(), log: OutcomeLog(), cause: Outcome?.none))
 
-  /// - Parameter parent: slots that each connection takes one of as well.
+  /// - Parameter parent: each connection also needs one of these slots.
   package init(
     _ name: String, sockets: [ListeningSocket], loops: Int, slots: Int,
     within parent: ConnectionSlots? = nil, lifecycle: Lifecycle, log: Log
@@ -44,7 +44,7 @@ package final class LoopGroup: Sendable {
     }
   }
 
-  /// Why a loop has ended before its time.
+  /// The error that ended a loop.
   package var error: SystemError? { failure.withLock { $0 } }
   package var hasEnded: Bool { controls.allSatisfy { $0.hasEnded.load(ordering: .acquiring) } }
   package var stuckLoops: Int { stuckCount.load(ordering: .relaxed) }
@@ -75,7 +75,7 @@ package final class LoopGroup: Sendable {
     guard (stuckCount.exchange(count, ordering: .relaxed) > 0) != (count > 0) else { return }
     let metadata: Log.Metadata = ["listener": "\(name)"]
     guard count > 0 else {
-      return log.warning(.workerRecovered, "all workers run again", metadata: metadata)
+      return log.warning(.workerRecovered, "all workers have recovered", metadata: metadata)
     }
     log.error(
       .workerStuck, "a worker is stuck; health checks fail while no worker serves a client port",

@@ -2,8 +2,8 @@ import Sys
 import Synchronization
 package import Telemetry
 
-/// How much of its time each event loop has work to do, also while it waits for a processor. The
-/// kernel knows this of its thread, so the loop itself measures nothing.
+/// The busy ratio of each event loop, including time on the run queue. The kernel accounts for
+/// this by thread, so the loop itself measures nothing.
 final class LoopLoad: Sendable {
   /// A scrape that comes sooner gets the ratios of the one before.
   private static let interval: Duration = .seconds(1)

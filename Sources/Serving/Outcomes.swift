@@ -1,7 +1,7 @@
 import Sys
 import Telemetry
 
-/// Judges one listener by its recent connections: those of the last seconds, and at least five.
+/// Detects a failing listener from the connections of the last seconds, and at least five.
 struct Outcomes {
   /// Short enough that an outage, and its end, show within ten seconds.
   static let window = Duration.seconds(6)

@@ -17,7 +17,7 @@ extension StatusReport {
       json.member("uptime_seconds", uptime.components.seconds)
       json.member("severity", severity.rawValue)
       let problems = excerpt(self.problems)
-      json.list("problems", problems.shown) { json, problem in
+      json.list("problems", problems.items) { json, problem in
         json.member("severity", problem.severity.rawValue)
         json.member("text", problem.text)
       }
@@ -40,11 +40,11 @@ extension StatusReport {
     json.object("discovery") { json in
       json.member("source", status.source.rawValue)
       json.member("state", status.state.rawValue)
-      json.member("age_seconds", answerAge?.components.seconds)
+      json.member("age_seconds", responseAge?.components.seconds)
       json.member("last_error", status.lastError)
       json.member("verified", status.isVerified)
     }
-    json.list("nodes", nodes.shown) { json, node in
+    json.list("nodes", nodes.items) { json, node in
       json.member("name", node.name)
       json.member("address", node.address)
       json.member("state", node.state.rawValue)
@@ -65,7 +65,7 @@ extension StatusReport {
       ("client_cas", certificates(.clientAuthority)),
       ("revocation_lists", revocationLists),
     ] {
-      json.list(key, list.shown) { json, one in
+      json.list(key, list.items) { json, one in
         if case .certificate(let role, _, _) = one { json.member("role", role.rawValue) }
         json.member(key == "revocation_lists" ? "issuer" : "subject", one.name)
         json.member("not_after", WallClock.text(one.end))
@@ -78,7 +78,7 @@ extension StatusReport {
   }
 
   private func writeTraffic(to json: inout JSONText) {
-    let traffic = pulse.traffic.latest
+    let traffic = process.traffic.latest
     json.object("connections") { json in
       json.member("open", traffic.connections)
       json.member("max", setup.connectionsMax)
@@ -106,7 +106,7 @@ extension StatusReport {
     for (key, count) in rates {
       json.object(key) { json in
         json.member("total", count(traffic))
-        json.member("per_second", rate: pulse.traffic.perSecond(count))
+        json.member("per_second", rate: process.traffic.perSecond(count))
       }
     }
   }

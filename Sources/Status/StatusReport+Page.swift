@@ -4,9 +4,8 @@ import TLS
 import Telemetry
 
 extension StatusReport {
-  /// The report as an HTML page, which refreshes itself every few seconds. It has at most
-  /// `bytesMax` bytes, because long lists are truncated. Serve it with
-  /// `pageFields`.
+  /// The report as an HTML page, which refreshes itself every few seconds. Long lists are
+  /// truncated to fit `bytesMax`. Serve it with `pageFields`.
   package func page(bytesMax: Int) -> [UInt8] { fitting(bytesMax) { Array($0.page.text.utf8) } }
 
   private var page: HTML {
@@ -31,7 +30,7 @@ extension StatusReport {
     \(expiringList)
     </main>
     <footer>
-    <p>vault-redirector \(setup.version) on <bdi>\(setup.host)</bdi>, up for \(uptime.words). Times are in UTC.</p>
+    <p>vault-redirector \(setup.version) on <bdi>\(setup.host)</bdi>, up for \(uptime.humanReadable). Times are in UTC.</p>
     <p>Refreshes every 5 seconds. Endpoints: <a href="/status">/status</a>,
     <a href="/metrics">/metrics</a>, <a href="/livez">/livez</a>, <a href="/readyz">/readyz</a></p>
     </footer>
@@ -47,7 +46,7 @@ extension StatusReport {
     """
     <header class="\(severity.rawValue)">
     <p class="verdict"><span class="sign" aria-hidden="true">\(severity.sign)</span>
-    \(severity.words)</p>
+    \(severity == .fine ? "Healthy" : severity.name)</p>
     \(activeNode)
     \(problemList)
     </header>
@@ -57,7 +56,7 @@ extension StatusReport {
   private var activeNode: HTML {
     let since: HTML =
       snapshot.since.map {
-        "for \((now.monotonic - $0.monotonic).words), since \(clock($0))"
+        "for \((now.monotonic - $0.monotonic).humanReadable), since \(clock($0))"
       } ?? "since startup"
     guard let node = snapshot.node else {
       return "<h1>No active node\(readiness.knowsNone ? "" : " is known")</h1>\n<p>\(since)</p>"
@@ -81,8 +80,8 @@ extension StatusReport {
 
   private var problemList: HTML {
     let problems = excerpt(self.problems)
-    if problems.shown.isEmpty { return "" }
-    let items = problems.shown.map { problem -> HTML in
+    if problems.items.isEmpty { return "" }
+    let items = problems.items.map { problem -> HTML in
       """
       <li class="\(problem.severity.rawValue)"><strong>\(problem.severity.name)</strong>
       \(problem.text)</li>
@@ -95,12 +94,12 @@ extension StatusReport {
   // MARK: Nodes
 
   private var nodeList: HTML {
-    let items = nodes.shown.map { node -> HTML in
+    let items = nodes.items.map { node -> HTML in
       let isActive = isActive(node)
-      let role = isActive ? "active" : node.isWell ? "well" : "unwell"
+      let role = isActive ? "active" : node.isHealthy ? "healthy" : "unhealthy"
       // A healthy standby needs no rejection reason.
       let reason: HTML =
-        node.isWell && (node.state != .active || node.reason == nil)
+        node.isHealthy && (node.state != .active || node.reason == nil)
         ? "" : "<small>\(node.reason ?? "")</small>"
       let name = label(node.name)
       let isNamed = node.address == name || node.address.hasPrefix(name + ":")
@@ -113,7 +112,8 @@ extension StatusReport {
     }
     let source = snapshot.status.source == .consul ? "Consul" : "a node"
     let age: HTML =
-      answerAge.map { "Last response from \(source): \($0.words) ago." } ?? "No response yet."
+      responseAge.map { "Last response from \(source): \($0.humanReadable) ago." }
+      ?? "No response yet."
     let scope: HTML =
       snapshot.status.source == .seed
       ? " Only seeds and past leaders are known: there may be more nodes." : ""
@@ -130,20 +130,20 @@ extension StatusReport {
   // MARK: Clients
 
   private var clientList: HTML {
-    let minute = pulse.traffic
+    let minute = process.traffic
     let traffic = minute.latest
     func rate(_ name: HTML, _ count: (Traffic) -> UInt64) -> HTML {
       """
       <div><dt>\(name)</dt><dd><b>\(decimal(minute.perSecond(count)))</b> per second
-      <small>\(grouped(Int64(clamping: count(traffic)))) in total</small></dd></div>
+      <small>\(grouped(count(traffic))) in total</small></dd></div>
 
       """
     }
     let passthrough: HTML =
       traffic.passthrough.map { relay in
         """
-        <div><dt>Passthrough</dt><dd><b>\(grouped(Int64(relay.connections)))</b> open
-        <small>\(grouped(Int64(relay.held))) held, \(grouped(Int64(clamping: relay.accepted))) in total</small></dd></div>
+        <div><dt>Passthrough</dt><dd><b>\(grouped(relay.connections))</b> open
+        <small>\(grouped(relay.held)) held, \(grouped(relay.accepted)) in total</small></dd></div>
 
         """
       } ?? ""
@@ -151,10 +151,10 @@ extension StatusReport {
       <section aria-labelledby="clients">
       <h2 id="clients">Clients</h2>
       <dl>
-      <div><dt>Connections</dt><dd><b>\(grouped(Int64(traffic.connections)))</b> open
-      <small>limit \(grouped(Int64(setup.connectionsMax)))</small></dd></div>
-      <div><dt>Held requests</dt><dd><b>\(grouped(Int64(traffic.heldRequests)))</b> waiting
-      <small>limit \(grouped(Int64(setup.heldMax)))</small></dd></div>
+      <div><dt>Connections</dt><dd><b>\(grouped(traffic.connections))</b> open
+      <small>limit \(grouped(setup.connectionsMax))</small></dd></div>
+      <div><dt>Held requests</dt><dd><b>\(grouped(traffic.heldRequests))</b> waiting
+      <small>limit \(grouped(setup.heldMax))</small></dd></div>
       \(rate("Redirects") { $0.redirects })\(rate("TLS handshakes") { $0.handshakes })\(passthrough)</dl>
       <p class="note">Rates are averaged over the last minute.</p>
       </section>
@@ -168,7 +168,8 @@ extension StatusReport {
     let ends = changes.dropFirst().map(\.time) + [now]
     let items = zip(changes, ends).reversed().map { change, end -> HTML in
       let isFirst = change == changes.first && changes.count < ActiveNodeSnapshot.changesMax
-      let time = (isFirst ? "at least " : "") + (end.monotonic - change.time.monotonic).words
+      let time =
+        (isFirst ? "at least " : "") + (end.monotonic - change.time.monotonic).humanReadable
       let what: HTML =
         change.node.map { "<bdi>\(label($0.name))</bdi>" } ?? "no active node"
       return """
@@ -190,22 +191,22 @@ extension StatusReport {
 
   private var expiringList: HTML {
     let list = allExpiring
-    if list.shown.isEmpty { return "" }
-    let items = list.shown.map { one -> HTML in
+    if list.items.isEmpty { return "" }
+    let items = list.items.map { one -> HTML in
       let days = one.daysLeft(at: now)
       let left =
-        one.isEarly(at: now)
+        one.isNotYetValid(at: now)
         ? "not valid yet"
         : days < 0 ? "expired" : days == 1 ? "1 day left" : grouped(days) + " days left"
       let share = max(0, one.end - now.epochSeconds) * 100 / max(1, one.lifetimeSeconds)
       let severity = one.severity(at: now)
       // The meter is green from `high` on, and red below `low`.
       let (low, high) = (severity == .alarm ? 100 : 0, severity == .fine ? 0 : 100)
-      let word: HTML = severity == .fine ? "" : "<strong>\(severity.name)</strong> "
+      let badge: HTML = severity == .fine ? "" : "<strong>\(severity.name)</strong> "
       return """
         <li class="\(severity.rawValue)"><span class="name"><bdi>\(one.name)</bdi>
         <small>\(one.kind), valid until \(date(one.end))</small></span>
-        <span class="role">\(word)\(left)</span>
+        <span class="role">\(badge)\(left)</span>
         <meter max="100" low="\(low)" high="\(high)" optimum="100" \
         value="\(min(99, share))">\(share) %</meter></li>
 
@@ -231,8 +232,8 @@ extension StatusReport {
     let text = WallClock.text(moment.epochSeconds)
     let isToday = text.prefix(10) == WallClock.text(now.epochSeconds).prefix(10)
     let time = text.dropFirst(11)
-    let shown = isToday ? "\(time.prefix(8))" : "\(text.prefix(10)) \(time.prefix(5))"
-    return "<time datetime=\"\(text)\">\(shown)</time>"
+    let label = isToday ? "\(time.prefix(8))" : "\(text.prefix(10)) \(time.prefix(5))"
+    return "<time datetime=\"\(text)\">\(label)</time>"
   }
 
   private func date(_ seconds: Int64) -> HTML {
@@ -246,10 +247,10 @@ extension StatusReport {
   }
 
   /// With a comma between thousands: `12,345`.
-  private func grouped(_ number: Int64) -> String {
+  private func grouped(_ number: some BinaryInteger) -> String {
     var text = ""
-    for (place, digit) in "\(number)".reversed().enumerated() {
-      if place > 0, place % 3 == 0 { text = "," + text }
+    for (index, digit) in "\(number)".reversed().enumerated() {
+      if index > 0, index % 3 == 0 { text = "," + text }
       text = "\(digit)" + text
     }
     return text
@@ -269,14 +270,6 @@ extension StatusReport.Severity {
   fileprivate var name: String {
     switch self {
     case .fine: "OK"
-    case .warning: "Warning"
-    case .alarm: "Critical"
-    }
-  }
-
-  fileprivate var words: String {
-    switch self {
-    case .fine: "Healthy"
     case .warning: "Warning"
     case .alarm: "Critical"
     }

@@ -18,9 +18,11 @@ extension StatusReport {
     let severity: Severity
     /// A sentence without a full stop.
     let text: String
+
+    static func warning(_ text: String) -> Problem { Problem(severity: .warning, text: text) }
+    static func alarm(_ text: String) -> Problem { Problem(severity: .alarm, text: text) }
   }
 
-  /// The severity of the worst problem.
   var severity: Severity { problems.map(\.severity).max() ?? .fine }
 
   /// All current problems, the worst first.
@@ -33,53 +35,47 @@ extension StatusReport {
   }
 
   private var processProblems: [Problem] {
-    var found = pulse.listenerProblems.map {
+    var found = process.listenerProblems.map {
       Problem(severity: $0.listener == "admin" ? .warning : .alarm, text: $0.text)
     }
     if !isAlive {
-      found.append(Problem(severity: .alarm, text: "A thread is stuck; see the log"))
+      found.append(.alarm("A thread is stuck; see the log"))
     }
-    if pulse.hasFailedReload {
-      let text = "TLS reload failed: the previous content is still in use; see the log"
-      found.append(Problem(severity: .warning, text: text))
+    if process.hasFailedReload {
+      found.append(.warning("TLS reload failed: the previous content is still in use; see the log"))
     }
-    if pulse.traffic.perSecond({ $0.loops }) > 0 {
-      let text =
-        "Requests for the active node's own Host got 508: its name may lead here, or a client "
-        + "repeats a request on the same connection"
-      found.append(Problem(severity: .warning, text: text))
+    if process.traffic.perSecond({ $0.loops }) > 0 {
+      found.append(
+        .warning(
+          "Requests for the active node's own Host got 508: its name may lead here, or a client "
+            + "repeats a request on the same connection"))
     }
-    let shed = pulse.traffic.perSecond { $0.shed }
-    if shed > max(1, pulse.traffic.perSecond { $0.handshakes } / 20) {
-      let text = "Overloaded: TLS handshakes are being shed"
-      found.append(Problem(severity: .warning, text: text))
+    let shed = process.traffic.perSecond { $0.shed }
+    if shed > max(1, process.traffic.perSecond { $0.handshakes } / 20) {
+      found.append(.warning("Overloaded: TLS handshakes are being shed"))
     }
-    if pulse.traffic.perSecond({ $0.droppedLogLines }) > 0 {
-      let text = "Log lines are being dropped: check the log reader and its disk space"
-      found.append(Problem(severity: .warning, text: text))
+    if process.traffic.perSecond({ $0.droppedLogLines }) > 0 {
+      found.append(.warning("Log lines are being dropped: check the log reader and its disk space"))
     }
     if readiness.isDraining {
-      let text = "Draining or shutting down: health checks fail"
-      found.append(Problem(severity: .warning, text: text))
+      found.append(.warning("Draining or shutting down: health checks fail"))
     }
     if let error = snapshot.status.routeError {
-      let text = "The passthrough port has no address for the active node: \(error)"
-      found.append(Problem(severity: .alarm, text: text))
-    } else if pulse.traffic.perSecond({ $0.passthrough?.unserved ?? 0 }) > 0 {
-      let text = "Passthrough connections were closed without reaching a node; see the log"
-      found.append(Problem(severity: .warning, text: text))
+      found.append(.alarm("The passthrough port has no address for the active node: \(error)"))
+    } else if process.traffic.perSecond({ $0.passthrough?.unserved ?? 0 }) > 0 {
+      found.append(
+        .warning("Passthrough connections were closed without reaching a node; see the log"))
     }
     let open =
-      pulse.traffic.latest.connections + (pulse.traffic.latest.passthrough?.connections ?? 0)
+      process.traffic.latest.connections + (process.traffic.latest.passthrough?.connections ?? 0)
     if open * 10 >= setup.connectionsMax * 9 {
-      let text = "Near the connection limit: \(open) of \(setup.connectionsMax)"
-      found.append(Problem(severity: .warning, text: text))
-    } else if let relay = pulse.traffic.latest.passthrough,
+      found.append(.warning("Near the connection limit: \(open) of \(setup.connectionsMax)"))
+    } else if let relay = process.traffic.latest.passthrough,
       relay.connections * 10 >= relay.limit * 9
     {
-      let text =
-        "Near the passthrough port's connection limit: \(relay.connections) of \(relay.limit)"
-      found.append(Problem(severity: .warning, text: text))
+      found.append(
+        .warning(
+          "Near the passthrough port's connection limit: \(relay.connections) of \(relay.limit)"))
     }
     return found
   }
@@ -87,22 +83,21 @@ extension StatusReport {
   private var discoveryProblems: [Problem] {
     let status = snapshot.status
     let cause = status.lastError.map { ": \($0)" } ?? ""
-    let asked = status.source == .consul ? "Consul" : "the Vault nodes"
+    let source = status.source == .consul ? "Consul" : "the Vault nodes"
     if readiness.isStale, let last = status.lastKnown {
       // Standbys may still respond, so this is not the age of the last response.
-      let age = (now.monotonic - last.monotonic).words
-      let text = "The active node has not been confirmed for \(age)\(cause)"
-      return [Problem(severity: .alarm, text: text)]
+      let age = (now.monotonic - last.monotonic).humanReadable
+      return [.alarm("The active node has not been confirmed for \(age)\(cause)")]
     }
     switch status.state {
     case .starting:
-      return [Problem(severity: .warning, text: "No response from \(asked) yet\(cause)")]
+      return [.warning("No response from \(source) yet\(cause)")]
     case .silent, .expired:
-      let age = answerAge.map { "No valid response from \(asked) for \($0.words)" }
+      let age = responseAge.map { "No valid response from \(source) for \($0.humanReadable)" }
       return [
         Problem(
           severity: snapshot.node == nil ? .alarm : .warning,
-          text: (age ?? "No valid response from \(asked)") + cause)
+          text: (age ?? "No valid response from \(source)") + cause)
       ]
     case .current where snapshot.node == nil:
       return [
@@ -111,7 +106,7 @@ extension StatusReport {
           text: "No active node: requests are held, then get 503\(cause)")
       ]
     case .current:
-      return status.lastError.map { [Problem(severity: .warning, text: $0)] } ?? []
+      return status.lastError.map { [.warning($0)] } ?? []
     }
   }
 
@@ -119,34 +114,34 @@ extension StatusReport {
     let warnings = snapshot.status.warnings.map {
       $0.text.prefix(1).uppercased() + $0.text.dropFirst().prefix(1000) + "; " + $0.remedy
     }
-    let groups = Dictionary(grouping: snapshot.status.nodes.filter { !$0.isWell }, by: \.state)
+    let groups = Dictionary(grouping: snapshot.status.nodes.filter { !$0.isHealthy }, by: \.state)
     let unhealthy = groups.sorted { $0.key.rawValue < $1.key.rawValue }.map { state, nodes in
       nodes.count == 1
-        ? "\(label(nodes[0].name)) \(nodes[0].ailment)"
+        ? "\(label(nodes[0].name)) \(nodes[0].problem)"
         : "\(nodes.count) nodes are \(state == .refusing ? "refusing connections" : state.rawValue)"
     }
-    return (warnings + unhealthy).map { Problem(severity: .warning, text: $0) }
+    return (warnings + unhealthy).map { .warning($0) }
   }
 
   /// TLS misconfigurations that lock clients out, other than expiry.
   private var clientProblems: [Problem] {
-    pulse.flaws.compactMap { flaw in
+    process.tlsWarnings.compactMap { warning in
       let (name, reason): (String, String)
-      switch flaw {
+      switch warning {
       case .clientsRejected(_, let authority, let serial, let text):
         (name, reason) = ("\(authority.clipped(to: 256)) (serial \(serial.clipped(to: 96)))", text)
       case .revocationListUnverified(_, let issuer):
         (name, reason) = (issuer.clipped(to: 256), "its CRL is not signed by a client CA")
       case .noSubjectAlternativeName, .notForServers, .noCipherForKeys, .noCommonGroup,
         .noCompatibleClient:
-        return Problem(severity: .warning, text: "\(flaw)".clipped(to: 400))
+        return .warning("\(warning)".clipped(to: 400))
       default: return nil
       }
-      return Problem(severity: .alarm, text: "All clients of the CA \(name) are refused: \(reason)")
+      return .alarm("All clients of the CA \(name) are refused: \(reason)")
     }
   }
 
-  /// A refusal stays on the page for long enough that its user can come and look.
+  /// A rejection stays on the page for 15 minutes, so that the affected user can find it.
   private var unsafeRedirectProblems: [Problem] {
     unsafeRedirects.compactMap { tally in
       guard let (client, time) = tally.last, now.monotonic - time.monotonic < .seconds(900)
@@ -157,24 +152,23 @@ extension StatusReport {
         case .snapshotSave: "A snapshot save"
         case .snapshotRestore: "A snapshot restore"
         }
-      let age = (now.monotonic - time.monotonic).words
-      return Problem(
-        severity: .warning,
-        text: "\(request) from \(client) was refused \(age) ago (\(tally.count) in total): "
+      let age = (now.monotonic - time.monotonic).humanReadable
+      return .warning(
+        "\(request) from \(client) was refused \(age) ago (\(tally.count) in total): "
           + "this client mishandles redirects, and needs a Vault node's address")
     }
   }
 
   private var expiryProblems: [Problem] {
-    allExpiring.shown.compactMap { one in
+    allExpiring.items.compactMap { one in
       let severity = one.severity(at: now)
       if severity == .fine { return nil }
       let what = if case .certificate = one { "certificate" } else { "CRL" }
       let left = Duration.seconds(one.end - now.epochSeconds)
       let end =
-        one.isEarly(at: now)
+        one.isNotYetValid(at: now)
         ? "is not valid before \(WallClock.text(one.start))"
-        : left < .zero ? "has expired" : "expires in \(left.words)"
+        : left < .zero ? "has expired" : "expires in \(left.humanReadable)"
       return Problem(severity: severity, text: "The \(what) of \(one.name) \(end)")
     }
   }
@@ -182,12 +176,12 @@ extension StatusReport {
 
 extension NodeReport {
   /// Whether the node serves, or could take over. A node that was not yet probed counts as healthy.
-  var isWell: Bool {
+  var isHealthy: Bool {
     [.active, .standby, .performanceStandby, .disasterRecoverySecondary, .unknown].contains(state)
   }
 
   /// What is wrong with an unhealthy node, worded to follow its name.
-  fileprivate var ailment: String {
+  fileprivate var problem: String {
     switch state {
     case .refusing: "refuses connections"
     case .unreachable: "is unreachable"
@@ -201,8 +195,8 @@ extension NodeReport {
 }
 
 extension Duration {
-  /// Human-readable: `0.4 s`, `12 s`, `5 min`, `3 h 20 min`, `2 days`.
-  var words: String {
+  /// `0.4 s`, `12 s`, `5 min`, `3 h 20 min`, `2 days`.
+  var humanReadable: String {
     let seconds = max(0, components.seconds)
     switch seconds {
     case ..<10:

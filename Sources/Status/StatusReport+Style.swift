@@ -3,7 +3,7 @@ extension StatusReport {
   /// scenario test prints the new digest when `style` changes.
   package static let pageFields: StaticString = """
     Content-Security-Policy: default-src 'none'; \
-    style-src 'sha256-68Ey+ht71tDIOlxDNRzgDNmrgBzvfFQz0pLItPvgA18='; \
+    style-src 'sha256-SxlhVzfwVOoh3buPflxn6ea6ndDFUSXrSeSxlJHLtU8='; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r
     X-Content-Type-Options: nosniff\r
     Referrer-Policy: no-referrer\r\n
@@ -54,8 +54,8 @@ extension StatusReport {
     .active .role{--tone:var(--fine);background:var(--tone);border-color:var(--tone);\
     color:var(--card)}
     .active .role::before{content:"✓ "}
-    .unwell .role{color:var(--warning);border-color:var(--warning)}
-    .unwell .role::before{content:"! "}
+    .unhealthy .role{color:var(--warning);border-color:var(--warning)}
+    .unhealthy .role::before{content:"! "}
     dl{display:grid;grid-template-columns:repeat(2,minmax(0,1fr));gap:1rem 1.5rem;\
     padding:.75rem 0 1rem}
     dt{color:var(--soft);font-size:.875rem}

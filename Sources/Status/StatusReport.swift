@@ -8,14 +8,10 @@ import Telemetry
 package struct StatusReport: Sendable {
   /// What does not change while the process runs.
   package struct Setup: Sendable {
-    /// The version of this program.
     package var version: String
     package var host = hostName()
-    /// When the process started.
     package var started: Moment
-    /// The limit on client connections.
     package var connectionsMax: Int
-    /// The limit on requests held for an active node.
     package var heldMax: Int
 
     package init(version: String, started: Moment, connectionsMax: Int, heldMax: Int) {
@@ -28,40 +24,35 @@ package struct StatusReport: Sendable {
 
   /// A list that may be truncated, because the response size is limited.
   struct Excerpt<Item: Sendable>: Sendable {
-    let shown: [Item]
+    let items: [Item]
     let leftOut: Int
 
-    init(_ items: [Item], max: Int) {
-      shown = Array(items.prefix(max))
-      leftOut = items.count - shown.count
+    init(_ all: [Item], max: Int) {
+      items = Array(all.prefix(max))
+      leftOut = all.count - items.count
     }
   }
 
   let setup: Setup
   let readiness: Readiness
-  let pulse: Pulse
+  let process: ProcessHealth
   let unsafeRedirects: [UnsafeRedirectTally]
   /// Deduplicated, and sorted by expiry.
   private let expiring: [Expiring]
   /// Hosts that more than one node uses.
   private let sharedHosts: Set<String>
-  /// The limit on items per list.
   private var itemsMax = 256
 
-  /// Collects the facts of one moment.
-  ///
   /// - Parameter expiring: the certificates and revocation lists in use; empty without TLS.
   package init(
-    _ setup: Setup, _ readiness: Readiness, _ pulse: Pulse, expiring: [Expiring],
+    _ setup: Setup, _ readiness: Readiness, _ process: ProcessHealth, expiring: [Expiring],
     unsafeRedirects: [UnsafeRedirectTally] = []
   ) {
     self.unsafeRedirects = unsafeRedirects
     self.setup = setup
     self.readiness = readiness
-    self.pulse = pulse
-    self.expiring = Set(expiring).sorted {
-      ($0.end, $0.name) < ($1.end, $1.name)
-    }
+    self.process = process
+    self.expiring = Set(expiring).sorted { ($0.end, $0.name) < ($1.end, $1.name) }
     var hosts: Set<String> = []
     sharedHosts = Set(
       readiness.snapshot.status.nodes.compactMap { Self.parts(ofURL: $0.name)?.host }
@@ -71,10 +62,10 @@ package struct StatusReport: Sendable {
   var now: Moment { readiness.now }
   var snapshot: ActiveNodeSnapshot { readiness.snapshot }
   var uptime: Duration { now.monotonic - setup.started.monotonic }
-  var isAlive: Bool { pulse.isAlive(at: now.monotonic) }
+  var isAlive: Bool { process.isAlive(at: now.monotonic) }
 
   /// How long ago Consul or a Vault node last responded; nil if none has.
-  var answerAge: Duration? {
+  var responseAge: Duration? {
     snapshot.status.lastSuccess.map { now.monotonic - $0.monotonic }
   }
 
@@ -84,7 +75,6 @@ package struct StatusReport: Sendable {
     return excerpt(nodes.filter(isActive) + nodes.filter { !isActive($0) })
   }
 
-  /// Truncates a list to `itemsMax`.
   func excerpt<Item>(_ items: [Item]) -> Excerpt<Item> { Excerpt(items, max: itemsMax) }
 
   /// Whether clients are sent to this node. With `--target-template`, others can have its address.
@@ -108,7 +98,6 @@ package struct StatusReport: Sendable {
     return (String(host), String(authority))
   }
 
-  /// The certificates with one of these roles.
   func certificates(_ roles: Expiring.Role...) -> Excerpt<Expiring> {
     excerpt(
       expiring.filter { one in
@@ -120,7 +109,6 @@ package struct StatusReport: Sendable {
     excerpt(expiring.filter { if case .revocationList = $0 { true } else { false } })
   }
 
-  /// All certificates and CRLs.
   var allExpiring: Excerpt<Expiring> { excerpt(expiring) }
 
   /// Writes the report with lists that are as long as `bytesMax` allows.
@@ -153,11 +141,10 @@ extension Expiring {
     return left >= 0 ? left / 86_400 : -1 - (-left - 1) / 86_400
   }
 
-  /// Whether it is not valid yet.
-  func isEarly(at now: Moment) -> Bool { start > now.epochSeconds }
+  func isNotYetValid(at now: Moment) -> Bool { start > now.epochSeconds }
 
   func severity(at now: Moment) -> StatusReport.Severity {
-    if isEarly(at: now) { return .alarm }
+    if isNotYetValid(at: now) { return .alarm }
     return switch stage(at: now.epochSeconds) {
     case .farOff: .fine
     case .lastThird: .warning

@@ -18,7 +18,8 @@ struct AdminResponderTests {
   ) throws -> Int? {
     let metrics = MetricsRegistry()
     let sources = AdminResponder.Sources(
-      metrics: metrics, pulse: Published(Pulse(since: .now())), lifecycle: lifecycle,
+      metrics: metrics, processHealth: Published(ProcessHealth(since: .now())),
+      lifecycle: lifecycle,
       contexts: nil,
       outboundCertificates: OutboundCertificates(
         [], log: .silent, logWriter: try LogWriter(descriptor: 2, style: .plain, format: .logfmt),

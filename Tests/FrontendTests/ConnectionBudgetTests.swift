@@ -5,11 +5,11 @@ import Testing
 
 struct ConnectionBudgetTests {
   private func limit(
-    _ descriptors: Int, _ bytes: UInt64?, each: Int = 1 << 20, asked: Int? = nil
+    _ descriptors: Int, _ bytes: UInt64?, each: Int = 1 << 20, requested: Int? = nil
   ) -> ConnectionBudget {
     ConnectionBudget(
       descriptors: descriptors, memory: bytes.map { MemoryLimit(bytes: $0, source: "memory") },
-      bytesEach: each, requested: asked)
+      bytesEach: each, requested: requested)
   }
 
   @Test func theLesserOfBoth() {
@@ -21,7 +21,7 @@ struct ConnectionBudgetTests {
   }
 
   @Test(arguments: [UInt64(0), 1, 4096, 1 << 20, 128 << 20])
-  func tinyMemoryLeavesRoomForSome(bytes: UInt64) {
+  func tinyMemoryAllowsTheMinimum(bytes: UInt64) {
     #expect(limit(1000, bytes).connections == 64)
     #expect(limit(3, bytes).connections == 3)
   }
@@ -32,7 +32,7 @@ struct ConnectionBudgetTests {
     #expect(limit(65_000, bytes).connections == 65_000)
   }
 
-  @Test func aMinimumThatDoesNotFitIsJudgedToo() {
+  @Test func aMinimumThatDoesNotFitExceedsMemory() {
     #expect(limit(1000, 127 << 20).exceedsMemory && !limit(1000, 128 << 20).exceedsMemory)
   }
 
@@ -44,14 +44,14 @@ struct ConnectionBudgetTests {
   @Test func unknownMemoryLeavesItToDescriptors() {
     #expect(limit(77, nil).connections == 77)
     #expect(limit(77, nil).byMemory == nil)
-    #expect(!limit(77, nil, asked: 70).exceedsMemory)
+    #expect(!limit(77, nil, requested: 70).exceedsMemory)
   }
 
-  @Test func whatIsAskedForCountsAndIsJudged() {
-    let much = limit(10_000, 1 << 30, asked: 897)
+  @Test func aRequestedLimitAppliesAndIsChecked() {
+    let much = limit(10_000, 1 << 30, requested: 897)
     #expect(much.connections == 897 && much.source == "--max-connections")
     #expect(much.exceedsMemory && much.byMemory == 896)
-    #expect(!limit(10_000, 1 << 30, asked: 896).exceedsMemory)
+    #expect(!limit(10_000, 1 << 30, requested: 896).exceedsMemory)
   }
 
   @Test(arguments: [false, true]) func halfAGibibyteGivesTwoThousand(hasClientCertificates: Bool) {

@@ -19,7 +19,7 @@ struct DrainTests {
       change: { ($0.budget.accepts, $0.timeouts.shutdown) = (1, Timeout(timeout)) }
     ) { MisbehavingResponder() }
     let clients = try (0..<10).map { _ in try Client(fixture) }
-    for client in clients { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
+    for client in clients { #expect(try client.send().hasPrefix("HTTP/1.1 200")) }
     #expect(fixture.worker.connections.count(.idle) == 10)
     for _ in 0..<200 { fixture.worker.context.drain.noteFullHandshake(cost: handshakeCost) }
     fixture.lifecycle.enter(.stopping(deadline: .zero))
@@ -28,29 +28,29 @@ struct DrainTests {
     return (fixture, clients)
   }
 
-  /// The log tells of a stop as soon as the state has changed, and the worker may wake up later.
-  @Test func theNextAnswerClosesEvenIfTheWorkerWasNotWoken() throws {
+  /// A stop is logged as soon as the state has changed, and the worker may wake up later.
+  @Test func theNextResponseClosesEvenIfTheWorkerWasNotWoken() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let client = try Client(fixture)
     for isDraining in [false, true] {
       fixture.lifecycle.setDraining(isDraining, now: .zero)
-      #expect(try client.ask().hasPrefix("HTTP/1.1 200"))
+      #expect(try client.send().hasPrefix("HTTP/1.1 200"))
       #expect(fixture.worker.connections.count(.idle) == (isDraining ? 0 : 1))
     }
   }
 
   /// Their clients come back until the load balancer has noticed, each with a handshake.
-  @Test func beforeADrainAnswersCloseOnlyAsManyAsCanComeBack() throws {
+  @Test func aDrainPacesClosesByTheCostOfReconnects() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let worker = fixture.worker
     let clients = try (0..<10).map { _ in try Client(fixture) }
-    for client in clients { _ = try client.ask() }
+    for client in clients { _ = try client.send() }
     worker.context.drain.noteFullHandshake(cost: .milliseconds(20))
     fixture.lifecycle.setDraining(true, now: .zero)
-    for client in clients { _ = try client.ask() }
+    for client in clients { _ = try client.send() }
     #expect(worker.connections.count(.idle) == 7)
     clock.advance(.milliseconds(81))
-    for client in clients[3...] { _ = try client.ask() }
+    for client in clients[3...] { _ = try client.send() }
     #expect(worker.connections.count(.idle) == 5)
   }
 
@@ -63,13 +63,13 @@ struct DrainTests {
     clock.advance(.milliseconds(500))
     try worker.iterate(waiting: 0)
     #expect(worker.connections.count(.idle) == 7)
-    // Who has come back stays until the end, and who asks keeps its time.
+    // A reconnected client stays until the end, and a request does not change the schedule.
     let new = try Client(fixture)
-    #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
-    #expect(try clients[9].ask().hasPrefix("HTTP/1.1 200"))
+    #expect(try new.send().hasPrefix("HTTP/1.1 200"))
+    #expect(try clients[9].send().hasPrefix("HTTP/1.1 200"))
     #expect(worker.connections.count(.idle) == 8 && !worker.acceptor.isStopped)
-    // But in the second before that, the answer closes the connection.
-    #expect(try clients[7].ask().hasPrefix("HTTP/1.1 200"))
+    // But in the second before that, the response closes the connection.
+    #expect(try clients[7].send().hasPrefix("HTTP/1.1 200"))
     #expect(worker.connections.count(.idle) == 7)
     for left in [5, 3] {
       clock.advance(.milliseconds(400))
@@ -77,54 +77,54 @@ struct DrainTests {
       #expect(worker.connections.count(.idle) == left)
     }
 
-    // At the end, nobody whose connection the kernel has accepted is turned away.
+    // At the end, no connection in the backlog is reset.
     clock.advance(.milliseconds(900))
     let late = try (0..<3).map { _ in try Client(fixture) }
     try worker.iterate(waiting: 60_000)
     #expect(worker.connections.count(.idle) == 1 && worker.acceptor.isStopped)
-    for client in late + [new] { #expect(try client.ask().hasPrefix("HTTP/1.1 200")) }
+    for client in late + [new] { #expect(try client.send().hasPrefix("HTTP/1.1 200")) }
     #expect(worker.connections.count(.idle) == 0)
   }
 
   /// - Parameter others: for so many milliseconds after this worker, another one accepts.
   @Test(arguments: [0, 3000], [true, false])
-  func whoHasComeBackIsClosedOnlyWhenItCannotAgain(others: Int, asksAgain: Bool) throws {
+  func aReconnectedClientStaysUntilAcceptingEnds(others: Int, requestsAgain: Bool) throws {
     let (fixture, _) = try drain(handshakeCost: .milliseconds(100))
     let worker = fixture.worker
     let end = worker.context.drain.scheduleEnd + .milliseconds(others)
     if others > 0 { fixture.state.extendSchedules(to: end) }
     let new = try Client(fixture)
-    #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
+    #expect(try new.send().hasPrefix("HTTP/1.1 200"))
     clock.advance(end - worker.context.now - .milliseconds(1))
-    #expect(try new.ask().hasPrefix("HTTP/1.1 200") && worker.connections.count(.idle) == 1)
-    clock.advance(asksAgain ? .milliseconds(1) : .milliseconds(1200))
-    if asksAgain { _ = try new.ask() } else { try worker.iterate(waiting: 0) }
+    #expect(try new.send().hasPrefix("HTTP/1.1 200") && worker.connections.count(.idle) == 1)
+    clock.advance(requestsAgain ? .milliseconds(1) : .milliseconds(1200))
+    if requestsAgain { _ = try new.send() } else { try worker.iterate(waiting: 0) }
     #expect(worker.connections.count(.idle) == 0)
   }
 
   @Test func andBeforeAShortDrainIsOver() throws {
     let (fixture, _) = try drain(handshakeCost: .milliseconds(50), timeout: .seconds(2))
     let new = try Client(fixture)
-    #expect(try new.ask().hasPrefix("HTTP/1.1 200"))
+    #expect(try new.send().hasPrefix("HTTP/1.1 200"))
     clock.advance(.milliseconds(1700))
     try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.connections.count(.idle) == 0)
     withExtendedLifetime(new) {}
   }
 
-  @Test func aCheckThatOnlyConnectedIsNotCut() throws {
+  @Test func aTCPHealthCheckIsNotForceClosed() throws {
     let fixture = try WorkerFixture(time: clock.source, security: Listener.Security.tls.get()) {
       MisbehavingResponder()
     }
     let client = try Greeter(fixture)
-    client.leave()
+    client.disconnect()
     while !client.connection.transport.hasPeerFinished { sched_yield() }
     fixture.worker.with(client.connection) { $0.forceClose() }
     #expect(client.end == .drained)
   }
 
   /// The worker hears that the time is over before it hears of the request.
-  @Test func aRequestThatALateWorkerHasNotSeenIsAnswered() throws {
+  @Test func aRequestThatALateWorkerHasNotSeenIsServed() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let (worker, client) = (fixture.worker, try Greeter(fixture))
     fixture.lifecycle.enter(.forceClosing)
@@ -145,8 +145,8 @@ struct DrainTests {
     #expect(fixture.listener.isReadable && fixture.group.loops.shutdown.unaccepted == 0)
   }
 
-  /// - Parameter isInTime: a place comes free before the drain is over.
-  @Test(arguments: [true, false]) func whoWaitsForRoomIsServedOrCounted(isInTime: Bool) throws {
+  /// - Parameter isInTime: a slot becomes free before the drain is over.
+  @Test(arguments: [true, false]) func theBacklogIsServedOrCounted(isInTime: Bool) throws {
     let fixture = try WorkerFixture(time: clock.source, change: { $0.capacity.connections = 1 }) {
       MisbehavingResponder()
     }
@@ -162,8 +162,8 @@ struct DrainTests {
       try worker.iterate(waiting: 60_000)
     }
     if isInTime {
-      slow.leave(withReset: true)
-      #expect(try waiting.ask().hasPrefix("HTTP/1.1 200"))
+      slow.disconnect(withReset: true)
+      #expect(try waiting.send().hasPrefix("HTTP/1.1 200"))
       clock.advance(.milliseconds(100))
       try worker.iterate(waiting: 0)
     }
@@ -171,7 +171,7 @@ struct DrainTests {
       worker.acceptor.isStopped && fixture.group.loops.shutdown.unaccepted == (isInTime ? 0 : 1))
   }
 
-  @Test func noRequestIsClosedForRoomWhenNobodyIsAcceptedAnyMore() throws {
+  @Test func noRequestIsEvictedAfterAcceptingEnds() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let worker = fixture.worker
     let slow = try Greeter(fixture)
@@ -217,5 +217,5 @@ private final class Client {
     socket = try fixture.connect()
   }
 
-  func ask() throws -> String { try fixture.ask(socket, "/ok") }
+  func send() throws -> String { try fixture.send(socket, "/ok") }
 }

@@ -45,7 +45,7 @@ struct EvictionTests {
     while !fixture.group.capacity.slots.isSaturated { try fixture.worker.iterate(waiting: 60_000) }
     #expect(clients.allSatisfy { $0.end == nil })
     clock.advance(.seconds(1))
-    #expect(try fixture.ask(new, "/ok").hasPrefix("HTTP/1.1 200"))
+    #expect(try fixture.send(new, "/ok").hasPrefix("HTTP/1.1 200"))
     #expect(
       clients.map(\.end) == [.evicted, nil, nil] && !fixture.group.capacity.slots.isSaturated)
   }
@@ -89,13 +89,13 @@ struct EvictionTests {
     #expect(fixture.worker.evict() && clients[1].end == .overload)
   }
 
-  @Test func aClientThatHasLeftCostsNoHandshake() throws {
+  @Test func aDisconnectedClientCostsNoHandshake() throws {
     let fixture = try fixture(isTLS: true)
     let clients = try fill(fixture)
     for client in clients { try client.greet() }
     try fixture.worker.iterate(waiting: 60_000)
     clock.advance(.milliseconds(51))
-    clients[2].leave()
+    clients[2].disconnect()
     while !clients[2].connection.transport.hasPeerFinished { sched_yield() }
     try fixture.worker.iterate(waiting: 0)
     #expect(clients[2].end == .abandonedHandshake && !clients[2].isBegun)

@@ -13,19 +13,19 @@ struct FaultTests {
     try WorkerFixture(faults: Faults(traps: traps), change: change) { MisbehavingResponder() }
   }
 
-  @Test(arguments: ["/outgrows-its-room", "/hold"])
+  @Test(arguments: ["/too-long", "/hold"])
   func aResponderThatMisbehavesCostsOneConnection(path: String) throws {
     let fixture = try fixture()
     let bystander = try fixture.connect()
     let victim = try fixture.connect()
     let second = try fixture.connect()
-    #expect(try fixture.ask(bystander, "/ok").hasPrefix("HTTP/1.1 200"))
-    #expect(try fixture.ask(victim, path) == "")
+    #expect(try fixture.send(bystander, "/ok").hasPrefix("HTTP/1.1 200"))
+    #expect(try fixture.send(victim, path) == "")
     #expect(fixture.internalErrors == 1)
-    #expect(try fixture.ask(second, path) == "")
+    #expect(try fixture.send(second, path) == "")
     #expect(fixture.internalErrors == 2)
     #expect(fixture.worker.context.log.reportedFaults.count == 1)
-    #expect(try fixture.ask(bystander, "/ok").hasPrefix("HTTP/1.1 200"))
+    #expect(try fixture.send(bystander, "/ok").hasPrefix("HTTP/1.1 200"))
     #expect(fixture.worker.connections.count == 1)
     #expect(
       fixture.worker.context.buffers.blocksLent == 0 && fixture.worker.context.buffers.isClean)
@@ -34,13 +34,13 @@ struct FaultTests {
   @Test func itTrapsWhereThatFindsTheCause() async {
     await #expect(processExitsWith: .failure) {
       let fixture = try WorkerFixture(faults: Faults(traps: true)) { MisbehavingResponder() }
-      _ = try fixture.ask(try fixture.connect(), "/outgrows-its-room")
+      _ = try fixture.send(try fixture.connect(), "/too-long")
     }
   }
 
-  @Test func anAnswerThatIsNotTakenEndsItsConnection() throws {
+  @Test func anUnreadResponseEndsItsConnection() throws {
     let fixture = try fixture { $0.buffers.unsentBytesMax = 200 }
-    #expect(try fixture.ask(try fixture.connect(), "/ok") == "")
+    #expect(try fixture.send(try fixture.connect(), "/ok") == "")
     #expect(fixture.closed(.overflow) == 1 && fixture.internalErrors == 0)
     #expect(fixture.worker.connections.count == 0)
   }
@@ -48,16 +48,16 @@ struct FaultTests {
   @Test func aConnectionIsRemovedOnce() throws {
     let fixture = try fixture()
     let client = try fixture.connect()
-    #expect(try fixture.ask(client, "/ok").hasPrefix("HTTP/1.1 200"))
+    #expect(try fixture.send(client, "/ok").hasPrefix("HTTP/1.1 200"))
     let connection = try #require(fixture.worker.connections.all.last)
     for _ in 0..<2 { fixture.worker.with(connection) { $0.close(.reset) } }
     #expect(fixture.closed(.reset) == 1 && fixture.group.capacity.slots.inUse == 0)
   }
 
-  @Test func nothingIsSaidOrHeardAfterTheEnd() throws {
+  @Test func nothingIsReadOrWrittenAfterTheEnd() throws {
     let fixture = try fixture()
     let client = try fixture.connect()
-    #expect(try fixture.ask(client, "/ok").hasPrefix("HTTP/1.1 200"))
+    #expect(try fixture.send(client, "/ok").hasPrefix("HTTP/1.1 200"))
     let connection = try #require(fixture.worker.connections.all.last)
     connection.transport.end()
     let written: Void? = connection.transport.write(atLeast: 1) { $0.append(1) }

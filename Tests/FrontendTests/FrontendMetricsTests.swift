@@ -6,7 +6,7 @@ import Testing
 
 struct FrontendMetricsTests {
   @Test(arguments: [(307, "307"), (503, "503"), (299, "other")])
-  func anAnswerIsCountedUnderItsCodeAndMethod(status: Int, code: String) throws {
+  func aResponseIsCountedUnderItsCodeAndMethod(status: Int, code: String) throws {
     let counts = FrontendCounts()
     counts.countResponse(status: status, method: .list)
     let writer = try LogWriter(descriptor: 2, style: .plain)
@@ -28,7 +28,7 @@ struct FrontendMetricsTests {
     #expect(label?.token == method)
   }
 
-  @Test func onlyListenersThatAreThereAreShown() throws {
+  @Test func onlyConfiguredListenersAreReported() throws {
     let writer = try LogWriter(descriptor: 2, style: .plain)
     let families = [FrontendCounts()].families(listeners: [.public], log: writer)
     let accepted = try #require(families.first { $0.name == "connections_accepted_total" })

@@ -47,8 +47,8 @@ final class Greeter {
     }
   }
 
-  /// Connects, greets and closes, without a turn of the worker.
-  static func greetAndLeave(_ fixture: WorkerFixture, from address: UInt32) throws {
+  /// Connects, greets and closes, without a loop iteration.
+  static func greetAndDisconnect(_ fixture: WorkerFixture, from address: UInt32) throws {
     let socket = try fixture.connect(from: address)
     let bytes = hello
     // The array is readable during the call.
@@ -69,7 +69,7 @@ final class Greeter {
   }
 
   /// Closes the connection.
-  func leave(withReset: Bool = false) {
+  func disconnect(withReset: Bool = false) {
     var value = linger(l_onoff: withReset ? 1 : 0, l_linger: 0)
     let size = socklen_t(MemoryLayout<linger>.size)
     // The kernel reads the structure.
@@ -77,7 +77,7 @@ final class Greeter {
     socket = nil
   }
 
-  /// The worker has answered the first message.
+  /// The worker has responded to the first message.
   var isBegun: Bool { connection.transport.hasSentServerHello }
 
   /// Why the worker has closed the connection; nil while it is open.

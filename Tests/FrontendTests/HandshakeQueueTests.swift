@@ -35,7 +35,7 @@ struct HandshakeQueueTests {
     #expect(fixture.pop(2) == [5, 6])
   }
 
-  @Test func congestionEndsWhenTheLastClientLeaves() {
+  @Test func congestionEndsWhenTheQueueIsEmpty() {
     fixture.push(0..<2)
     fixture.advance(51)
     #expect(fixture.pop(1) == [1])
@@ -43,7 +43,7 @@ struct HandshakeQueueTests {
     #expect(!fixture.queue.isCongested && fixture.pop(1) == [])
   }
 
-  @Test func lightClientsGetSixTurnsForEachHeavyOne() {
+  @Test func sixLightClientsRunForEachHeavyOne() {
     fixture.push(100..<200, .heavy)
     fixture.push(0..<60)
     #expect(fixture.pop(70).count { $0 >= 100 } == 10)

@@ -6,7 +6,7 @@ import Testing
 @testable import Frontend
 @testable import Serving
 
-/// Tests how much one connection may do in a turn of the loop, and when a held request is tried
+/// Tests how much one connection may do in a time slice, and when a held request is tried
 /// again.
 struct TimeSliceTests {
   private static let request = Array("GET / HTTP/1.1\r\nHost: a\r\n\r\n".utf8)
@@ -16,15 +16,15 @@ struct TimeSliceTests {
     try #require(unsafe Glibc.send(client.rawValue, bytes, bytes.count, 0) == bytes.count)
   }
 
-  /// Sixty-four requests arrive at once. Each answer costs one request of the turn's budget, and
-  /// one more for each 512 bytes of its length, so a turn has only a few long answers. A body that
-  /// is left out, because the request was HEAD, counts too.
+  /// Sixty-four requests arrive at once. Each response costs one request of the slice's budget, and
+  /// one more for each 512 bytes of its length, so a slice has only a few long responses. A body
+  /// that is left out, because the request was HEAD, counts too.
   @Test(
     arguments: [(100, 64), (511, 64), (512, 32), (1024, 22), (4096, 8), (40_000, 1)], [true, false])
-  func aLongAnswerCountsAsSeveral(answer: (bytes: Int, inATurn: Int), isSent: Bool) throws {
-    let (bytes, answersInATurn) = answer
+  func aLongResponseCountsAsSeveral(response: (bytes: Int, perSlice: Int), isSent: Bool) throws {
+    let (bytes, responsesPerSlice) = response
     let fixture = try WorkerFixture {
-      CountingResponder(answerBytes: isSent ? bytes : 100, unsentBytes: isSent ? 0 : bytes - 100)
+      CountingResponder(responseBytes: isSent ? bytes : 100, unsentBytes: isSent ? 0 : bytes - 100)
     }
     let worker = fixture.worker
     let responder = try #require(fixture.responder as? CountingResponder)
@@ -35,16 +35,16 @@ struct TimeSliceTests {
     while worker.connections.count < 2 { try worker.iterate(waiting: 60_000) }
     try send(client, [[UInt8]](repeating: Self.request, count: 64).flatMap { $0 })
     try worker.iterate(waiting: 60_000)
-    #expect(connection.exchange.requests == answersInATurn)
-    // Another client that sends a request now gets its answer within the next turn.
+    #expect(connection.exchange.requests == responsesPerSlice)
+    // Another client that sends a request now gets its response in the next iteration.
     try send(other, Self.request)
     try worker.iterate(waiting: 60_000)
-    #expect(connection.exchange.requests <= 2 * answersInATurn)
-    #expect(responder.asked == connection.exchange.requests + 1)
+    #expect(connection.exchange.requests <= 2 * responsesPerSlice)
+    #expect(responder.calls == connection.exchange.requests + 1)
   }
 
   /// A held request is tried again only after a publication, whatever else wakes the worker.
-  @Test func aHeldRequestIsAskedAgainWhenSomethingIsPublished() throws {
+  @Test func aHeldRequestIsRetriedAfterAPublication() throws {
     let clock = HandClock()
     let change: (inout FrontendLimits) -> Void = { $0.timeouts.hold = Timeout(seconds: 600) }
     let fixture = try WorkerFixture(time: clock.source, change: change) {
@@ -55,7 +55,7 @@ struct TimeSliceTests {
     let client = try fixture.connect()
     try send(client, Self.request)
     while worker.connections.heldCount == 0 { try worker.iterate(waiting: 60_000) }
-    #expect(responder.asked == 1)
+    #expect(responder.calls == 1)
 
     // A wakeup without a publication.
     fixture.control.wakeup.signal()
@@ -71,33 +71,33 @@ struct TimeSliceTests {
     // An event on the held connection itself: the client shuts down its sending side, and waits.
     try #require(shutdown(client.rawValue, Int32(SHUT_WR)) == 0)
     try worker.iterate(waiting: 60_000)
-    #expect(responder.asked == 1)
+    #expect(responder.calls == 1)
 
     fixture.control.announce()
     try worker.iterate(waiting: 60_000)
-    #expect(responder.asked == 2 && worker.connections.heldCount == 1)
+    #expect(responder.calls == 2 && worker.connections.heldCount == 1)
     for _ in 0..<3 { try worker.iterate(waiting: 0) }
-    #expect(responder.asked == 2)
+    #expect(responder.calls == 2)
 
     responder.holds = false
     fixture.control.announce()
     try worker.iterate(waiting: 60_000)
-    #expect(responder.asked == 3 && worker.connections.heldCount == 0)
+    #expect(responder.calls == 3 && worker.connections.heldCount == 0)
   }
 }
 
-/// Counts its requests. It holds a request if `holds` is true and it may, else it answers with
-/// `answerBytes` bytes.
+/// Counts its requests. It holds a request if `holds` is true and it may, else it responds with
+/// `responseBytes` bytes.
 private final class CountingResponder: Responder {
   let responseBytesMax = 64 << 10
-  private let answerBytes: Int
+  private let responseBytes: Int
   private let unsentBytes: Int
   var holds: Bool
-  private(set) var asked = 0
+  private(set) var calls = 0
 
-  /// - Parameter answerBytes: 50 or more.
-  init(answerBytes: Int = 100, unsentBytes: Int = 0, holds: Bool = false) {
-    self.answerBytes = answerBytes
+  /// - Parameter responseBytes: 50 or more.
+  init(responseBytes: Int = 100, unsentBytes: Int = 0, holds: Bool = false) {
+    self.responseBytes = responseBytes
     self.unsentBytes = unsentBytes
     self.holds = holds
   }
@@ -106,9 +106,9 @@ private final class CountingResponder: Responder {
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome {
-    asked += 1
+    calls += 1
     if holds, context.mayHold { return .hold }
-    let end = output.count + answerBytes - 4
+    let end = output.count + responseBytes - 4
     output.append("HTTP/1.1 200 OK\r\nContent-Length: 0\r\nX: ")
     while output.count < end { output.append(UInt8(ascii: "x")) }
     output.append("\r\n\r\n")

@@ -8,7 +8,7 @@ import Testing
 @testable import Frontend
 @testable import Serving
 
-/// A worker with one listener, by default for plain HTTP, and its clients. The test runs its turns.
+/// A worker with one listener, by default for plain HTTP, and its clients. The test runs its loop.
 final class WorkerFixture {
   /// 127.0.0.3: other tests connect again and again to a port of 127.0.0.1 that was closed, and the
   /// kernel may have given it to this one since.
@@ -79,17 +79,17 @@ final class WorkerFixture {
     }
   }
 
-  /// Sends a request and runs turns of the worker until an answer or the end of the stream arrives.
-  func ask(_ client: borrowing FileDescriptor, _ path: String) throws -> String {
+  /// Sends a request and runs the loop until a response or the end of the stream arrives.
+  func send(_ client: borrowing FileDescriptor, _ path: String) throws -> String {
     let request = Array("GET \(path) HTTP/1.1\r\nHost: a\r\n\r\n".utf8)
     // The array is readable during the call.
-    try #require(unsafe send(client.rawValue, request, request.count, 0) == request.count)
-    var answer = [UInt8](repeating: 0, count: 65_536)
+    try #require(unsafe Glibc.send(client.rawValue, request, request.count, 0) == request.count)
+    var response = [UInt8](repeating: 0, count: 65_536)
     while true {
       try worker.iterate(waiting: 0)
       // recv(2) writes at most as many bytes as the array has.
-      let count = unsafe recv(client.rawValue, &answer, answer.count, Int32(MSG_DONTWAIT))
-      if count >= 0 { return String(decoding: answer[..<count], as: UTF8.self) }
+      let count = unsafe recv(client.rawValue, &response, response.count, Int32(MSG_DONTWAIT))
+      if count >= 0 { return String(decoding: response[..<count], as: UTF8.self) }
       if errno == ECONNRESET { return "" }
       try #require(errno == EAGAIN)
     }
@@ -102,7 +102,7 @@ final class WorkerFixture {
   var internalErrors: UInt64 { worker.context.counts.events[.internalError] }
 }
 
-/// Answers `/ok` correctly, and breaks the rules for responders with every other request.
+/// Serves `/ok` correctly, and breaks the rules for responders with every other request.
 final class MisbehavingResponder: Responder {
   let responseBytesMax = 256
 

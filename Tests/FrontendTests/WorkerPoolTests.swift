@@ -31,7 +31,7 @@ struct WorkerPoolTests {
     return Listener(name: name, socket: socket, security: .plain) { Mute() }
   }
 
-  @Test func eachWorkerTellsHowBusyItIs() throws {
+  @Test func eachWorkerReportsItsBusyRatio() throws {
     let pool = try pool([listener(.public)])
     try pool.start(ended: Wakeup())
     let (group, families) = (pool.groups[0], pool.groups.metrics)
@@ -43,7 +43,7 @@ struct WorkerPoolTests {
     #expect(busy.allSatisfy { (0...1).contains($0.value) })
   }
 
-  @Test func operatorsAndHealthChecksHaveTheirOwnWorkerAndPlaces() throws {
+  @Test func adminAndHealthHaveTheirOwnWorkerAndSlots() throws {
     var limits = FrontendLimits()
     limits.capacity.connections = 5
     limits.capacity.reservedConnections = 3

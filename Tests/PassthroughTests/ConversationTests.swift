@@ -25,7 +25,7 @@ struct ConversationTests {
     ([500, -3000], 100, false), ([500, -3000, 100, -250], 200, false),
     // Control frames, from either side.
     (opening, 48, false), (opening + [1000, -35], 1000, false),
-    // A request that is not complete, or not answered.
+    // A request that is not complete, or has no response.
     (opening + [200], 200, false),
     // Batches of control frames in a download and in an upload.
     (opening + [200, -32_768], 96, false), (opening + [32_768, -140], 1448, false),
@@ -42,12 +42,12 @@ struct ConversationTests {
     #expect(plain.isNextRequest(bytes: 100, now: at(12)))
   }
 
-  @Test func anAcknowledgementLeavesTheNodeAsTheLastSpeaker() {
-    #expect(conversation(opening + [35]).lastSpeaker == .node)
-    #expect(conversation([100, -400, 35], isTLS: false).lastSpeaker == .client)
+  @Test func anAcknowledgementLeavesTheNodeAsTheLastSender() {
+    #expect(conversation(opening + [35]).lastSender == .node)
+    #expect(conversation([100, -400, 35], isTLS: false).lastSender == .client)
     var later = conversation(opening)
     later.record(bytes: 39, from: .client, now: at(1000))
-    #expect(later.lastSpeaker == .client)
+    #expect(later.lastSender == .client)
   }
 }
 

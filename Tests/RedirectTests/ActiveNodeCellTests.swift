@@ -27,7 +27,7 @@ struct ActiveNodeCellTests {
     #expect(cell.load().previous == (try node("a")))
   }
 
-  @Test("The first publication is a change, even if it says that there is no node")
+  @Test("The first publication is a change, even without a node")
   func none() {
     #expect(cell.publish(nil))
     #expect(!cell.publish(nil))
@@ -37,31 +37,31 @@ struct ActiveNodeCellTests {
   func changes() throws {
     cell.publish(try node("a"))
     clock.advance(by: .seconds(5))
-    #expect(cell.overrule(.expired, because: "it hangs"))
-    #expect(cell.overrule(nil))
+    #expect(cell.overrideState(.expired, because: "it hangs"))
+    #expect(cell.overrideState(nil))
     #expect(cell.load().changes.map { $0.node?.name } == ["a", nil, "a"])
     #expect(cell.load().changes.last?.time == clock.source.now())
     for number in 0..<20 { cell.publish(try node("\(number)")) }
     #expect(cell.load().changes.map { $0.node?.name } == (10..<20).map { "\($0)" })
   }
 
-  @Test("While discovery hangs, this is shown, and its node can be withdrawn until it is back")
+  @Test("While discovery hangs, its status is overridden, and its node can be withdrawn")
   func hangs() throws {
     let (first, wakeups) = (try node("a"), Counter())
     cell.observe { wakeups.add() }
     let latest = Latest(of: cell.destination)
     cell.report(DiscoveryStatus(source: .consul, state: .current))
     cell.publish(first)
-    #expect(!cell.overrule(nil))
-    #expect(cell.overrule(.silent, because: "it hangs"))
-    #expect(!cell.overrule(.silent, because: "it hangs"))
+    #expect(!cell.overrideState(nil))
+    #expect(cell.overrideState(.silent, because: "it hangs"))
+    #expect(!cell.overrideState(.silent, because: "it hangs"))
     #expect(cell.load().status.state == .silent)
     #expect(cell.load().status.lastError == "it hangs")
     #expect(latest.refresh() && latest.value.node == first)
-    #expect(cell.overrule(.expired, because: "it hangs"))
+    #expect(cell.overrideState(.expired, because: "it hangs"))
     #expect(latest.refresh() && latest.value.node == nil)
     #expect(cell.load().node == nil && cell.load().previous == first)
-    #expect(cell.overrule(nil))
+    #expect(cell.overrideState(nil))
     #expect(latest.refresh() && latest.value.node == first)
     #expect(cell.load().status.state == .current)
     #expect(wakeups.value == 4)
@@ -70,7 +70,7 @@ struct ActiveNodeCellTests {
   @Test("What discovery publishes counts at once, even if it was thought to hang")
   func publishesAfterAll() throws {
     cell.publish(try node("a"))
-    #expect(cell.overrule(.expired, because: "it hangs"))
+    #expect(cell.overrideState(.expired, because: "it hangs"))
     #expect(cell.publish(try node("b")))
     #expect(cell.destination.load().node == (try node("b")))
     #expect(cell.load().node == (try node("b")))
@@ -79,16 +79,16 @@ struct ActiveNodeCellTests {
   @Test("If discovery publishes a node and hangs again, the node can be withdrawn as well")
   func hangsAgain() throws {
     cell.publish(try node("a"))
-    #expect(cell.overrule(.expired, because: "it hangs"))
+    #expect(cell.overrideState(.expired, because: "it hangs"))
     var status = DiscoveryStatus(source: .consul, state: .current)
     status.lastKnown = clock.source.now()
     cell.report(status)
     cell.publish(try node("b"))
     // The new node has just been confirmed, and can be used for the whole stale limit.
     #expect(cell.load().status.lastKnown == clock.source.now())
-    #expect(cell.overrule(.expired, because: "it hangs"))
+    #expect(cell.overrideState(.expired, because: "it hangs"))
     #expect(cell.load().node == nil && cell.destination.load().node == nil)
-    #expect(!cell.overrule(.expired, because: "it hangs"))
+    #expect(!cell.overrideState(.expired, because: "it hangs"))
   }
 
   @Test("A status report leaves the published node as it is")

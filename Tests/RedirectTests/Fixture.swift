@@ -22,7 +22,7 @@ final class ManualClock: Sendable {
   }
 }
 
-/// A cell with a responder, which answers one request at a time.
+/// A cell with a responder, which serves one request at a time.
 final class Fixture {
   let clock: ManualClock
   let cell: ActiveNodeCell
@@ -55,7 +55,7 @@ final class Fixture {
         reportLoop: reportLoop), time: clock.source)
   }
 
-  struct Asked {
+  struct Request {
     var method = Method.get
     var target = "/v1/secret"
     var version = HTTPVersion.http11
@@ -67,19 +67,19 @@ final class Fixture {
     var fields = ""
   }
 
-  func ask(_ asked: Asked = Asked()) -> (outcome: ResponderOutcome, text: String) {
-    let line = "\("\(asked.method)".uppercased()) \(asked.target) HTTP/1.1"
-    let bytes = Array("\(line)\r\nHost: \(asked.host)\r\n\(asked.fields)\r\n".utf8)
+  func send(_ request: Request = Request()) -> (outcome: ResponderOutcome, text: String) {
+    let line = "\("\(request.method)".uppercased()) \(request.target) HTTP/1.1"
+    let bytes = Array("\(line)\r\nHost: \(request.host)\r\n\(request.fields)\r\n".utf8)
     var parser = RequestParser()
     guard case .complete(let head) = parser.parse(bytes.span) else {
-      Issue.record("not a request: \(asked)")
+      Issue.record("not a request: \(request)")
       return (.hold, "")
     }
     let end = head.target.encodedCount
     let context = ResponseContext(
-      keepsAlive: asked.keepsAlive, version: asked.version, isHead: asked.method == .head,
-      date: HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT"), mayHold: asked.mayHold,
-      isDraining: asked.isDraining)
+      keepsAlive: request.keepsAlive, version: request.version, isHead: request.method == .head,
+      date: HTTPDate("Sun, 06 Nov 1994 08:49:37 GMT"), mayHold: request.mayHold,
+      isDraining: request.isDraining)
     var outcome = ResponderOutcome.hold
     let output = [UInt8](capacity: responder.responseBytesMax + end) { span in
       outcome = responder.respond(to: head, bytes: bytes.span, context: context, into: &span)
@@ -89,7 +89,7 @@ final class Fixture {
 }
 
 extension ResponderOutcome {
-  /// The status of the answer; nil while the request is held.
+  /// The status of the response; nil while the request is held.
   var status: Int? {
     switch self {
     case .responded(let status, _, _), .rejected(let status, _): status

@@ -15,9 +15,9 @@ struct HealthTests {
     status.nodes = [NodeReport(name: "vault-a", address: "vault-a:8200", state: .active)]
     fixture.cell.report(status)
     fixture.clock.advance(by: .seconds(7))
-    let answer = fixture.ask(.init(target: path))
-    #expect(answer.outcome == .responded(status: 200))
-    let body = try #require(answer.text.split(separator: "\r\n\r\n").last)
+    let response = fixture.send(.init(target: path))
+    #expect(response.outcome == .responded(status: 200))
+    let body = try #require(response.text.split(separator: "\r\n\r\n").last)
     #expect(
       body == """
         {"healthy":true,"application":"vault-redirector","version":"1.2.3",\
@@ -27,19 +27,19 @@ struct HealthTests {
         "age_seconds":7,"last_error":null,"nodes":[{"name":"vault-a","address":"vault-a:8200",\
         "state":"active"}]}}
         """)
-    #expect(answer.text.contains("\r\nContent-Length: \(body.utf8.count)\r\n"))
+    #expect(response.text.contains("\r\nContent-Length: \(body.utf8.count)\r\n"))
   }
 
   @Test("Health is 503 with null values while no node is known; a query string changes nothing")
   func unhealthy() {
     let fixture = Fixture(source: .probe)
-    let answer = fixture.ask(.init(target: path + "?verbose=1"))
-    #expect(answer.outcome == .responded(status: 503))
+    let response = fixture.send(.init(target: path + "?verbose=1"))
+    #expect(response.outcome == .responded(status: 503))
     for part in [
       #""healthy":false"#, #""consul_host_port":null"#, #""active_vault":null"#,
       #""last_consul_poll":null"#, #""since":null"#, #""state":"starting","age_seconds":null"#,
     ] {
-      #expect(answer.text.contains(part))
+      #expect(response.text.contains(part))
     }
   }
 
@@ -47,51 +47,52 @@ struct HealthTests {
   func stopping() throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("vault-a"))
-    let answer = fixture.ask(.init(target: path, isDraining: true))
-    #expect(answer.outcome == .responded(status: 503))
-    #expect(answer.text.contains(#""healthy":false"#) && answer.text.contains(#""stopping":true"#))
+    let response = fixture.send(.init(target: path, isDraining: true))
+    #expect(response.outcome == .responded(status: 503))
+    #expect(
+      response.text.contains(#""healthy":false"#) && response.text.contains(#""stopping":true"#))
   }
 
   @Test("HEAD gets no body, other methods get 405, and no health request is held")
   func methods() {
     let fixture = Fixture()
-    let head = fixture.ask(.init(method: .head, target: path, mayHold: true))
+    let head = fixture.send(.init(method: .head, target: path, mayHold: true))
     #expect(head.outcome.status == 503)
     #expect(head.text.hasSuffix("\r\n\r\n"))
-    let post = fixture.ask(.init(method: .post, target: path, mayHold: true))
+    let post = fixture.send(.init(method: .post, target: path, mayHold: true))
     #expect(post.outcome == .responded(status: 405))
     #expect(post.text.contains("\r\nAllow: GET, HEAD\r\n"))
   }
 
   @Test(
-    "Only the exact path is answered with health",
+    "Only the exact path serves health",
     arguments: [
       "/vault-redirector-healthy", "/vault-redirector-healt", "//vault-redirector-health",
     ])
   func otherPaths(target: String) throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("a"))
-    #expect(fixture.ask(.init(target: target)).outcome.status == 307)
+    #expect(fixture.send(.init(target: target)).outcome.status == 307)
   }
 
   @Test("After the loss of an active node health stays 200 for the grace period, else it is 503")
   func grace() throws {
     let fixture = Fixture(grace: .seconds(15))
-    let asked = Fixture.Asked(target: path)
+    let request = Fixture.Request(target: path)
     fixture.cell.publish(nil)
-    #expect(fixture.ask(asked).outcome == .responded(status: 503))
+    #expect(fixture.send(request).outcome == .responded(status: 503))
     fixture.cell.publish(try node("a"))
     fixture.cell.publish(nil)
     fixture.clock.advance(by: .seconds(14))
-    let inGrace = fixture.ask(asked)
+    let inGrace = fixture.send(request)
     #expect(inGrace.outcome == .responded(status: 200))
     #expect(inGrace.text.contains(#""active_vault":null"#))
     #expect(inGrace.text.contains(#""in_grace":true"#))
     fixture.clock.advance(by: .seconds(1))
-    #expect(fixture.ask(asked).outcome == .responded(status: 503))
+    #expect(fixture.send(request).outcome == .responded(status: 503))
   }
 
-  @Test("Hostile names are escaped, and nodes that do not fit into the answer are left out")
+  @Test("Hostile names are escaped, and nodes that do not fit into the response are left out")
   func hostile() {
     let fixture = Fixture()
     let hostile = String(repeating: "\u{1}\"\\", count: 400)
@@ -100,12 +101,12 @@ struct HealthTests {
       NodeReport(name: hostile, address: "a:1", state: .standby)
     }
     fixture.cell.report(status)
-    let answer = fixture.ask(.init(target: path))
-    #expect(answer.outcome == .responded(status: 503))
-    #expect(answer.text.utf8.count < fixture.responder.responseBytesMax)
-    #expect(answer.text.contains(#"\u0001\"\\"#))
-    #expect(answer.text.contains(#""nodes_left_out":"#))
-    #expect(!answer.text.dropFirst(400).utf8.contains(1))
+    let response = fixture.send(.init(target: path))
+    #expect(response.outcome == .responded(status: 503))
+    #expect(response.text.utf8.count < fixture.responder.responseBytesMax)
+    #expect(response.text.contains(#"\u0001\"\\"#))
+    #expect(response.text.contains(#""nodes_left_out":"#))
+    #expect(!response.text.dropFirst(400).utf8.contains(1))
   }
 
   @Test(
@@ -113,31 +114,31 @@ struct HealthTests {
     arguments: [
       (.silent, false, 503), (.expired, false, 503), (.current, false, 200), (.current, true, 503),
     ] as [(DiscoveryStatus.State, Bool, Int)])
-  func stale(state: DiscoveryStatus.State, othersAnswer: Bool, expected: Int) throws {
+  func stale(state: DiscoveryStatus.State, othersRespond: Bool, expected: Int) throws {
     let fixture = Fixture(stale: .seconds(30))
     fixture.cell.publish(try node("a"))
     var status = DiscoveryStatus(source: .consul, state: state)
     status.lastKnown = fixture.clock.source.now()
     status.lastSuccess = status.lastKnown
     fixture.cell.report(status)
-    let asked = Fixture.Asked(target: path)
+    let request = Fixture.Request(target: path)
     fixture.clock.advance(by: .seconds(29))
-    if othersAnswer {
+    if othersRespond {
       status.lastSuccess = fixture.clock.source.now()
       fixture.cell.report(status)
     }
-    #expect(fixture.ask(asked).outcome == .responded(status: 200))
+    #expect(fixture.send(request).outcome == .responded(status: 200))
     fixture.clock.advance(by: .seconds(1))
-    let answer = fixture.ask(asked)
-    #expect(answer.outcome == .responded(status: expected))
-    #expect(answer.text.contains(#""stale":true"#) == (expected == 503))
-    #expect(fixture.ask(.init(target: "/v1/x")).outcome.status == 307)
+    let response = fixture.send(request)
+    #expect(response.outcome == .responded(status: expected))
+    #expect(response.text.contains(#""stale":true"#) == (expected == 503))
+    #expect(fixture.send(.init(target: "/v1/x")).outcome.status == 307)
     status.lastKnown = fixture.clock.source.now()
     fixture.cell.report(status)
-    #expect(fixture.ask(asked).outcome == .responded(status: 200))
+    #expect(fixture.send(request).outcome == .responded(status: 200))
   }
 
-  @Test("An answer that takes the active node away begins the grace period, however old that was")
+  @Test("A response that withdraws the active node begins the grace period, however old that was")
   func graceAfterSilence() throws {
     let fixture = Fixture(grace: .seconds(15), stale: .seconds(5))
     var status = DiscoveryStatus(source: .consul, state: .current)
@@ -146,12 +147,12 @@ struct HealthTests {
     fixture.clock.advance(by: .seconds(8))
     status.lastSuccess = fixture.clock.source.now()
     fixture.cell.report(status)
-    #expect(fixture.ask(.init(target: path)).outcome == .responded(status: 503))
+    #expect(fixture.send(.init(target: path)).outcome == .responded(status: 503))
     fixture.cell.publish(nil)
-    #expect(fixture.ask(.init(target: path)).outcome == .responded(status: 200))
+    #expect(fixture.send(.init(target: path)).outcome == .responded(status: 200))
   }
 
-  @Test("Health says for each node why it is not chosen")
+  @Test("Health has the rejection reason of each node")
   func reasons() throws {
     let fixture = Fixture()
     var status = DiscoveryStatus(source: .consul, state: .current)
@@ -160,7 +161,7 @@ struct HealthTests {
     ]
     fixture.cell.report(status)
     #expect(
-      fixture.ask(.init(target: path)).text.contains(
+      fixture.send(.init(target: path)).text.contains(
         #""state":"unreachable","reason":"it \"hangs\""}]"#))
   }
 }

@@ -9,31 +9,31 @@ struct HoldTests {
   @Test func aSuspectNodeGetsOnlyRequestsThatCannotWait() throws {
     fixture.cell.publish(try node("a"))
     #expect(fixture.cell.setSuspect(true))
-    #expect(fixture.ask(.init(mayHold: true)).outcome == .hold)
+    #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
     #expect(fixture.responder.minimumHold == .zero)
-    #expect(fixture.ask(.init(mayHold: false)).outcome.status == 307)
-    let probe = Fixture.Asked(mayHold: true, fields: "User-Agent: vault-redirector/1.2.3\r\n")
-    #expect(fixture.ask(probe).outcome.status == 307)
-    #expect(fixture.ask(.init(target: "/vault-redirector-health")).outcome.status == 200)
+    #expect(fixture.send(.init(mayHold: false)).outcome.status == 307)
+    let probe = Fixture.Request(mayHold: true, fields: "User-Agent: vault-redirector/1.2.3\r\n")
+    #expect(fixture.send(probe).outcome.status == 307)
+    #expect(fixture.send(.init(target: "/vault-redirector-health")).outcome.status == 200)
   }
 
   @Test func suspicionEndsWithItsNodeAndWhenDiscoveryHangs() throws {
     fixture.cell.publish(try node("a"))
     #expect(fixture.cell.setSuspect(true))
     fixture.cell.publish(try node("b"))
-    #expect(fixture.ask(.init(mayHold: true)).outcome.status == 307)
-    #expect(fixture.cell.setSuspect(true) && fixture.cell.overrule(.silent))
-    #expect(fixture.ask(.init(mayHold: true)).outcome.status == 307)
+    #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
+    #expect(fixture.cell.setSuspect(true) && fixture.cell.overrideState(.silent))
+    #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
   }
 
   @Test func aHoldLastsUntilTheElectionShouldBeOver() throws {
-    #expect(fixture.ask(.init(mayHold: true)).outcome == .hold)
+    #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
     #expect(fixture.responder.minimumHold == .zero)
     fixture.cell.publish(try node("a"))
     let confirmed = fixture.clock.source.monotonic()
     fixture.clock.advance(by: .seconds(4))
     fixture.cell.publish(nil, lastActive: confirmed)
-    #expect(fixture.ask(.init(mayHold: true)).outcome == .hold)
+    #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
     #expect(fixture.responder.minimumHold == .seconds(24))
   }
 }

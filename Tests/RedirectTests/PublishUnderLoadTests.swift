@@ -20,22 +20,22 @@ struct PublishUnderLoadTests {
         group.addTask {
           // Each worker has its own responder.
           let worker = Fixture(cell: cell, clock: clock)
-          var answers = 0
+          var responses = 0
           repeat {
-            let text = worker.ask().text
+            let text = worker.send().text
             let field = text.split(separator: "\r\n").first { $0.hasPrefix("Location: ") }
             let location = field.map { String($0.dropFirst("Location: ".count)) }
             #expect(location.map(valid.contains) == true)
-            answers += 1
+            responses += 1
           } while publications.value < 10_000
-          return answers
+          return responses
         }
       }
-      for turn in 1...10_000 {
-        cell.publish(nodes[turn % 4])
+      for index in 1...10_000 {
+        cell.publish(nodes[index % 4])
         publications.add()
       }
-      for await answers in group { #expect(answers > 0) }
+      for await responses in group { #expect(responses > 0) }
     }
     #expect(cell.load().node == nodes[0])
   }

@@ -3,16 +3,16 @@ import Redirect
 import Synchronization
 import Testing
 
-@Suite("The answer to a request")
+@Suite("The response to a request")
 struct RedirectResponderTests {
   @Test("A 307 repeats the target of the request byte for byte")
   func redirects() throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("vault-a.example.com"))
-    let answer = fixture.ask(.init(method: .put, target: "/v1/x?a=b%2Fc//d;e+f"))
-    #expect(answer.outcome == .responded(status: 307, locationHost: "vault-a.example.com"))
+    let response = fixture.send(.init(method: .put, target: "/v1/x?a=b%2Fc//d;e+f"))
+    #expect(response.outcome == .responded(status: 307, locationHost: "vault-a.example.com"))
     #expect(
-      answer.text == """
+      response.text == """
         HTTP/1.1 307 Temporary Redirect\r
         Date: Sun, 06 Nov 1994 08:49:37 GMT\r
         Server: vault-redirector/1.2.3\r
@@ -27,12 +27,12 @@ struct RedirectResponderTests {
   @Test("Without a target, our own probe gets 508 at once, and other requests are held")
   func ownProbe() throws {
     let fixture = Fixture()
-    let probe = Fixture.Asked(
+    let probe = Fixture.Request(
       target: "/v1/sys/health", mayHold: true, fields: "User-Agent: vault-redirector/1.2.3\r\n")
-    #expect(fixture.ask(probe).outcome.status == 508)
-    #expect(fixture.ask(.init(mayHold: true, fields: "User-Agent: vault\r\n")).outcome == .hold)
+    #expect(fixture.send(probe).outcome.status == 508)
+    #expect(fixture.send(.init(mayHold: true, fields: "User-Agent: vault\r\n")).outcome == .hold)
     fixture.cell.publish(try node("a"))
-    #expect(fixture.ask(probe).outcome.status == 307)
+    #expect(fixture.send(probe).outcome.status == 307)
   }
 
   @Test(
@@ -41,8 +41,8 @@ struct RedirectResponderTests {
   func slash(target: String, expected: String) throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("2001:db8::1", scheme: .http))
-    let answer = fixture.ask(.init(target: "http://other.example" + target))
-    #expect(answer.text.contains("\r\nLocation: http://[2001:db8::1]:8200\(expected)\r\n"))
+    let response = fixture.send(.init(target: "http://other.example" + target))
+    #expect(response.text.contains("\r\nLocation: http://[2001:db8::1]:8200\(expected)\r\n"))
   }
 
   @Test(
@@ -54,7 +54,7 @@ struct RedirectResponderTests {
   func connection(version: HTTPVersion, keepsAlive: Bool, expected: String?) throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("a"))
-    let text = fixture.ask(.init(version: version, keepsAlive: keepsAlive)).text
+    let text = fixture.send(.init(version: version, keepsAlive: keepsAlive)).text
     #expect(text.hasSuffix("\r\n\r\n"))
     if let expected {
       #expect(text.contains("\r\nConnection: \(expected)\r\n"))
@@ -63,42 +63,42 @@ struct RedirectResponderTests {
     }
   }
 
-  @Test("Without an active node the answer is 503 in Vault's format, for HEAD without the body")
+  @Test("Without an active node the response is 503 in Vault's format, for HEAD without the body")
   func noNode() {
     let fixture = Fixture()
     let body = #"{"errors":["no active Vault node is known"]}"# + "\n"
-    let answer = fixture.ask()
-    #expect(answer.outcome == .responded(status: 503))
-    #expect(answer.text.hasPrefix("HTTP/1.1 503 Service Unavailable\r\nDate: "))
-    #expect(answer.text.contains("\r\nRetry-After: 1\r\n"))
-    #expect(answer.text.contains("\r\nCache-Control: no-store\r\n"))
-    #expect(answer.text.contains("\r\nContent-Type: application/json\r\n"))
-    #expect(answer.text.contains("\r\nContent-Length: \(body.utf8.count)\r\n"))
-    #expect(answer.text.hasSuffix("\r\n\r\n" + body))
-    let head = fixture.ask(.init(method: .head))
+    let response = fixture.send()
+    #expect(response.outcome == .responded(status: 503))
+    #expect(response.text.hasPrefix("HTTP/1.1 503 Service Unavailable\r\nDate: "))
+    #expect(response.text.contains("\r\nRetry-After: 1\r\n"))
+    #expect(response.text.contains("\r\nCache-Control: no-store\r\n"))
+    #expect(response.text.contains("\r\nContent-Type: application/json\r\n"))
+    #expect(response.text.contains("\r\nContent-Length: \(body.utf8.count)\r\n"))
+    #expect(response.text.hasSuffix("\r\n\r\n" + body))
+    let head = fixture.send(.init(method: .head))
     #expect(head.text.contains("\r\nContent-Length: \(body.utf8.count)\r\n"))
     #expect(head.text.hasSuffix("\r\n\r\n"))
   }
 
-  @Test("A request that may wait is held, and answered when a node is published")
+  @Test("A request that may wait is held, and redirected when a node is published")
   func hold() throws {
     let fixture = Fixture()
-    let held = fixture.ask(.init(mayHold: true))
+    let held = fixture.send(.init(mayHold: true))
     #expect(held.outcome == .hold)
     #expect(held.text == "")
     fixture.cell.publish(try node("b"))
-    #expect(fixture.ask(.init(mayHold: true)).outcome.status == 307)
+    #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
   }
 
-  @Test("After each publication, the next answer names the new node")
+  @Test("After each publication, the next response names the new node")
   func follows() throws {
     let fixture = Fixture()
     for host in ["a", "b", "a"] {
       fixture.cell.publish(try node(host))
-      #expect(fixture.ask().text.contains("Location: https://\(host):8200/"))
+      #expect(fixture.send().text.contains("Location: https://\(host):8200/"))
     }
     fixture.cell.publish(nil)
-    #expect(fixture.ask().outcome == .responded(status: 503))
+    #expect(fixture.send().outcome == .responded(status: 503))
   }
 
   @Test(
@@ -113,7 +113,7 @@ struct RedirectResponderTests {
     let fixture = Fixture { _ in reports.add() }
     fixture.cell.publish(try node("vault-a", port: port))
     for _ in 0..<3 {
-      let status = fixture.ask(.init(host: host)).outcome.status
+      let status = fixture.send(.init(host: host)).outcome.status
       #expect(status == (isLoop ? 508 : 307))
     }
     #expect(reports.value == (isLoop ? 1 : 0))
@@ -135,11 +135,11 @@ struct RedirectResponderTests {
     #expect(text.contains("\r\nAllow: GET, ") == (status == 405))
   }
 
-  @Test("The longest host name fits into an answer")
+  @Test("The longest host name fits into a response")
   func longest() throws {
     let fixture = Fixture()
     fixture.cell.publish(try node(String(repeating: "a", count: 253), port: 65_535))
-    #expect(fixture.ask().outcome.status == 307)
+    #expect(fixture.send().outcome.status == 307)
   }
 }
 

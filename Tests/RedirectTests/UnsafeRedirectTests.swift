@@ -10,8 +10,8 @@ private let go = "Go-http-client/1.1"
 private let cli = "User-Agent: \(go)\r\nX-Vault-Request: true\r\n"
 private let snapshot = "/v1/sys/storage/raft/snapshot"
 
-private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.Asked {
-  Fixture.Asked(
+private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.Request {
+  Fixture.Request(
     method: .put, target: path, fields: "Content-Length: \(bytes)\r\nuser-agent: \(agent)\r\n")
 }
 
@@ -24,15 +24,15 @@ private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.A
       (put("/v1/kv/a", by: "\(relay("Agent", "1.21.4+ent")); \(go)"), .agentBody),
       (put("/v1/kv/a", by: relay()), .agentBody),
       (put("/v1/sys/leases/renew", by: "\(relay()); \(go)"), .agentBody),
-      (Fixture.Asked(target: snapshot, fields: cli), .snapshotSave),
-      (Fixture.Asked(target: "/v1/a/b/sys/storage/raft/snapshot?x", fields: cli), .snapshotSave),
-      (Fixture.Asked(method: .post, target: snapshot, fields: cli), .snapshotRestore),
-      (Fixture.Asked(method: .post, target: snapshot + "-force", fields: cli), .snapshotRestore),
+      (Fixture.Request(target: snapshot, fields: cli), .snapshotSave),
+      (Fixture.Request(target: "/v1/a/b/sys/storage/raft/snapshot?x", fields: cli), .snapshotSave),
+      (Fixture.Request(method: .post, target: snapshot, fields: cli), .snapshotRestore),
+      (Fixture.Request(method: .post, target: snapshot + "-force", fields: cli), .snapshotRestore),
     ])
-  func refused(_ request: Fixture.Asked, _ reason: UnsafeRedirect) {
+  func refused(_ request: Fixture.Request, _ reason: UnsafeRedirect) {
     var request = request
     request.mayHold = true
-    let (outcome, text) = Fixture().ask(request)
+    let (outcome, text) = Fixture().send(request)
     #expect(outcome == .rejected(status: 421, reason: reason.rawValue))
     #expect(text.hasSuffix("\r\n\r\n{\"errors\":[\"\(reason.message)\"]}\n"))
   }
@@ -49,13 +49,13 @@ private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.A
       put("/v1/kv/a", by: "\(relay("Agent", "2.6.1")); \(go)"),
       put("/v1/kv/a", by: "\(relay("Proxy", "2.10.0")); \(go)"),
       put("/v1/kv/a", by: go),
-      Fixture.Asked(target: snapshot, fields: "User-Agent: \(go)\r\n"),
-      Fixture.Asked(target: snapshot, fields: "User-Agent: curl/8\r\nX-Vault-Request: true\r\n"),
-      Fixture.Asked(target: snapshot + "-auto/config", fields: cli),
+      Fixture.Request(target: snapshot, fields: "User-Agent: \(go)\r\n"),
+      Fixture.Request(target: snapshot, fields: "User-Agent: curl/8\r\nX-Vault-Request: true\r\n"),
+      Fixture.Request(target: snapshot + "-auto/config", fields: cli),
     ])
-  func redirected(_ request: Fixture.Asked) throws {
+  func redirected(_ request: Fixture.Request) throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("vault-a"))
-    #expect(fixture.ask(request).outcome.status == 307)
+    #expect(fixture.send(request).outcome.status == 307)
   }
 }

@@ -71,8 +71,8 @@ final class WorkerProbe {
   var handshakesCounted: Int { capacity.handshakesPerClient.inUse }
   var deadlines: Int { worker.deadlines.count }
 
-  var countedActive: Int { Int(worker.context.counts.levels[.connections]) }
-  var countedHeld: Int { Int(worker.context.counts.levels[.heldRequests]) }
+  var countedActive: Int { Int(worker.context.counts.gauges[.connections]) }
+  var countedHeld: Int { Int(worker.context.counts.gauges[.heldRequests]) }
   var countedAccepted: Int { sum(worker.context.counts.accepted) }
   var countedClosed: Int { sum(worker.context.counts.closed) }
   var countedRequests: Int {

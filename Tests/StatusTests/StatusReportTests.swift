@@ -13,13 +13,13 @@ struct StatusReportTests {
   ///
   /// - Parameters:
   ///   - active: the active node; nil if it was lost after a second.
-  ///   - silence: for how long Consul has not answered; nil if it answers.
-  ///   - confirmed: how long ago the active node was confirmed, with `silence`.
+  ///   - unreachableFor: for how long Consul has been unreachable; nil if it responds.
+  ///   - confirmed: how long ago the active node was confirmed, with `unreachableFor`.
   private func report(
     after seconds: Int64 = 60, active: String? = "vault-a", grace: Duration = .seconds(15),
     nodes: [NodeReport] = [], expiring: [Expiring] = [], isDraining: Bool = false,
-    hasFailedReload: Bool = false, flaws: [TLSWarning] = [], loops: UInt64 = 0,
-    droppedLogLines: UInt64 = 0, shed: UInt64 = 0, silence: Int64? = nil, confirmed: Int64 = 0,
+    hasFailedReload: Bool = false, tlsWarnings: [TLSWarning] = [], loops: UInt64 = 0,
+    droppedLogLines: UInt64 = 0, shed: UInt64 = 0, unreachableFor: Int64? = nil, confirmed: Int64 = 0,
     isVerified: Bool = true, otherClusters: [String] = []
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
@@ -30,8 +30,8 @@ struct StatusReportTests {
     if active == nil { cell.publish(nil) }
     var status = DiscoveryStatus(source: .consul, state: .current, isVerified: isVerified)
     status.warnings = otherClusters.isEmpty ? [] : [.otherClusters(otherClusters)]
-    status.lastSuccess = moment(seconds - (silence ?? 0))
-    if silence != nil {
+    status.lastSuccess = moment(seconds - (unreachableFor ?? 0))
+    if unreachableFor != nil {
       status.state = .silent
       status.lastKnown = moment(seconds - confirmed)
     }
@@ -40,17 +40,17 @@ struct StatusReportTests {
     let settings = RedirectSettings(
       version: "1.2.3", sourceURL: "", consulHostPort: nil, healthGrace: grace,
       healthStale: .seconds(30))
-    var pulse = Pulse(since: start.monotonic)
+    var process = ProcessHealth(since: start.monotonic)
     var traffic = Traffic()
     traffic.loops = loops
     traffic.shed = shed
     traffic.droppedLogLines = droppedLogLines
-    pulse.renew(
-      areThreadsAlive: true, hasFailedReload: hasFailedReload, flaws: flaws, traffic,
+    process.recordHeartbeat(
+      areThreadsAlive: true, hasFailedReload: hasFailedReload, tlsWarnings: tlsWarnings, traffic,
       at: now.monotonic)
     return StatusReport(
       StatusReport.Setup(version: "1.2.3", started: start, connectionsMax: 1000, heldMax: 100),
-      Readiness(cell.load(), settings: settings, now: now, isDraining: isDraining), pulse,
+      Readiness(cell.load(), settings: settings, now: now, isDraining: isDraining), process,
       expiring: expiring)
   }
 
@@ -97,12 +97,12 @@ struct StatusReportTests {
     #expect(try report(after: 16, active: nil).severity == .alarm)
   }
 
-  @Test("Without an answer, nobody says that no node is active")
+  @Test("Without a response, the report does not claim that no node is active")
   func unknown() throws {
     let none = try report(active: nil)
     #expect(none.readiness.text == "no Vault node is active")
     #expect(text(none.page(bytesMax: 1 << 17)).contains("<h1>No active node</h1>"))
-    let unknown = try report(active: nil, silence: 5)
+    let unknown = try report(active: nil, unreachableFor: 5)
     #expect(unknown.readiness.text == "no active Vault node is known")
     #expect(text(unknown.page(bytesMax: 1 << 17)).contains("<h1>No active node is known</h1>"))
   }
@@ -117,13 +117,14 @@ struct StatusReportTests {
     #expect(try report(active: nil, nodes: [node]).readiness.knowsNone == knowsNone)
   }
 
-  @Test("A silent Consul is a warning, and an alarm when the active node is not confirmed either")
-  func silence() throws {
-    let confirmed = try report(after: 999, silence: 300).problems
+  @Test(
+    "An unreachable Consul is a warning, and an alarm when the active node is not confirmed either")
+  func unreachableFor() throws {
+    let confirmed = try report(after: 999, unreachableFor: 300).problems
     #expect(confirmed.map(\.severity) == [.warning])
     #expect(confirmed.first?.text == "No valid response from Consul for 5 min")
-    for silence: Int64 in [0, 300] {
-      let lost = try report(after: 999, silence: silence, confirmed: 40).problems
+    for unreachableFor: Int64 in [0, 300] {
+      let lost = try report(after: 999, unreachableFor: unreachableFor, confirmed: 40).problems
       #expect(lost.map(\.severity) == [.alarm])
       #expect(lost.first?.text == "The active node has not been confirmed for 40 s")
     }
@@ -150,7 +151,7 @@ struct StatusReportTests {
   @Test("A CA whose clients are all refused is an alarm, however long its name is")
   func refused() throws {
     let name = String(repeating: "x", count: 9000)
-    let report = try report(flaws: [
+    let report = try report(tlsWarnings: [
       .clientsRejected(path: "/ca", authority: "CN=a", serial: "1F", reason: "no list"),
       .revocationListUnverified(path: "/crl", issuer: name), .noCipherForKeys,
       .weakCiphers(names: ["a"]),
@@ -168,8 +169,8 @@ struct StatusReportTests {
     #expect(try report(droppedLogLines: 1).problems.map(\.severity) == [.warning])
   }
 
-  @Test("A storm is a warning, and a few clients that leave are none")
-  func storm() throws {
+  @Test("Overload is a warning, and a few abandoned handshakes are not")
+  func overload() throws {
     #expect(try report(shed: 61).problems.map(\.severity) == [.warning])
     #expect(try report(shed: 60).problems.isEmpty)
   }
@@ -186,7 +187,7 @@ struct StatusReportTests {
       name: "vault-b", address: address, state: try #require(NodeState(rawValue: state)),
       reason: reason)
     let report = try report(nodes: [b, a])
-    #expect(report.nodes.shown == [a, b])
+    #expect(report.nodes.items == [a, b])
     #expect(report.isActive(a) && !report.isActive(b))
   }
 
@@ -199,18 +200,19 @@ struct StatusReportTests {
   }
 
   @Test("Also in a drain, somebody has to know")
-  func leaving() throws {
+  func draining() throws {
     #expect(try report(isDraining: true).severity == .warning)
   }
 
   @Test("A thread that hangs is an alarm")
   func hangs() throws {
-    var pulse = Pulse(since: start.monotonic)
-    #expect(pulse.isAlive(at: start.monotonic + .seconds(9)))
-    #expect(!pulse.isAlive(at: start.monotonic + .seconds(10)))
-    pulse.renew(
-      areThreadsAlive: false, hasFailedReload: false, flaws: [], Traffic(), at: start.monotonic)
-    #expect(!pulse.isAlive(at: start.monotonic))
+    var process = ProcessHealth(since: start.monotonic)
+    #expect(process.isAlive(at: start.monotonic + .seconds(9)))
+    #expect(!process.isAlive(at: start.monotonic + .seconds(10)))
+    process.recordHeartbeat(
+      areThreadsAlive: false, hasFailedReload: false, tlsWarnings: [], Traffic(),
+      at: start.monotonic)
+    #expect(!process.isAlive(at: start.monotonic))
   }
 
   @Test("No text from outside becomes markup")
@@ -228,7 +230,7 @@ struct StatusReportTests {
     #expect(control.text == "a\u{fffd}\u{fffd}b")
   }
 
-  @Test("Long lists are cut so far that the answer fits, and say so; the active node stays")
+  @Test("Long lists are truncated until the response fits, and say so; the active node stays")
   func sizes() throws {
     let name = String(repeating: "\"", count: 256)
     var nodes = (0..<1000).map { NodeReport(name: name, address: "\($0)", state: .standby) }
@@ -250,7 +252,7 @@ struct StatusReportTests {
       (12_000_000, "3 h 20 min"), (90_000_000, "1 day"), (200_000_000, "2 days"), (-5, "0 s"),
     ])
   func words(milliseconds: Int64, words: String) {
-    #expect(Duration.milliseconds(milliseconds).words == words)
+    #expect(Duration.milliseconds(milliseconds).humanReadable == words)
   }
 }
 

@@ -10,10 +10,9 @@ import Telemetry
 /// Serves the admin and health listeners. Both have `/vault-redirector-health`. Only the admin
 /// listener has the status page and its JSON, probes, metrics, `POST /drain` and `POST /undrain`.
 final class AdminResponder: Responder {
-  /// What the admin listener reports.
   struct Sources {
     let metrics: MetricsRegistry
-    let pulse: Published<Pulse>
+    let processHealth: Published<ProcessHealth>
     let lifecycle: Lifecycle
     /// The TLS contexts for clients; nil where they use plain HTTP.
     let contexts: Published<TLSContext>?
@@ -23,13 +22,10 @@ final class AdminResponder: Responder {
   }
 
   private let sources: Sources?
-  /// What the listener is bound to.
   private let address: SocketAddress
   private let health: RedirectResponder
   private let server = Array("vault-redirector/\(Version.number)".utf8)
 
-  /// Creates a responder for one listener.
-  ///
   /// - Parameters:
   ///   - sources: nil for the health listener, which may be public.
   ///   - address: what it is bound to. Only a loopback listener accepts drain requests.
@@ -44,7 +40,7 @@ final class AdminResponder: Responder {
 
   let responseBytesMax: Int
 
-  /// The most bytes of a body, with room for the head and its fields.
+  /// Leaves 1 KiB for the response head.
   private var bodyBytesMax: Int { responseBytesMax - 1024 }
 
   func respond(
@@ -66,7 +62,7 @@ final class AdminResponder: Responder {
     _ head: RequestHead, _ bytes: Span<UInt8>, from sources: Sources, _ context: ResponseContext
   ) -> Response {
     if let host = head.host, isDNSRebinding(host: text(bytes, host).lowercased()) {
-      return .error(421, "ask for localhost or an IP address: any other name may be a web page's")
+      return .error(421, "Host must be localhost or an IP address, to prevent DNS rebinding")
     }
     let path = text(bytes, head.target.path)
     switch path {
@@ -77,7 +73,7 @@ final class AdminResponder: Responder {
         return .error(405, "only GET and HEAD are allowed", fields: Self.allow)
       }
     default:
-      return .error(404, "nothing is served here; the page at / has links to what there is")
+      return .error(404, "not found; the page at / lists the endpoints")
     }
     let readiness = health.readiness(context)
     switch path {
@@ -85,13 +81,13 @@ final class AdminResponder: Responder {
       let format = MetricsFormat(accept: accept(head, bytes))
       return metrics(sources.metrics.render(as: format), format)
     case "/livez":
-      let isAlive = sources.pulse.load().isAlive(at: readiness.now.monotonic)
+      let isAlive = sources.processHealth.load().isAlive(at: readiness.now.monotonic)
       return probe(isAlive, isAlive ? "workers and discovery run" : "a thread is stuck")
     case "/readyz":
       return probe(readiness.isReady, readiness.text)
     default:
       let report = StatusReport(
-        sources.setup, readiness, sources.pulse.load(),
+        sources.setup, readiness, sources.processHealth.load(),
         expiring: (sources.contexts?.load().expiring ?? []) + sources.outboundCertificates.expiring,
         unsafeRedirects: sources.unsafeRedirects.tallies)
       if path == "/status" {
@@ -103,8 +99,8 @@ final class AdminResponder: Responder {
     }
   }
 
-  /// Whether a web page may have sent its visitor's browser here, by a name of its own that it has
-  /// pointed to a loopback address (DNS rebinding). The browser would let it read the response.
+  /// A web page can point a name of its own at a loopback address, and the browser would then let
+  /// it read the response.
   private func isDNSRebinding(host: String) -> Bool {
     guard address.isLoopback, address.family != .unix else { return false }
     // An IPv6 address has colons, and ends with a bracket.
@@ -134,19 +130,19 @@ final class AdminResponder: Responder {
     }
     // A browser sends this field for a page, which can be anybody's (Fetch, §3.2).
     guard head.field("origin", in: bytes) == nil else {
-      return .error(403, "web pages may not do this")
+      return .error(403, "requests with an Origin header are forbidden")
     }
     guard sources?.lifecycle.setDraining(path == "/drain", now: .now()) == true else {
-      return .error(409, "the process stops: this drain cannot be ended any more")
+      return .error(409, "the process is shutting down: the drain cannot be cancelled")
     }
     return Response(status: 200, body: Array("{}\n".utf8))
   }
 
-  /// A response for programs that look only at the status, with a line for people.
-  private func probe(_ isGood: Bool, _ text: String) -> Response {
+  /// Probes look only at the status; the text is for people.
+  private func probe(_ isOK: Bool, _ text: String) -> Response {
     Response(
-      status: isGood ? 200 : 503, contentType: "text/plain; charset=utf-8",
-      fields: isGood ? "" : "Retry-After: 1\r\n", body: Array("\(text)\n".utf8))
+      status: isOK ? 200 : 503, contentType: "text/plain; charset=utf-8",
+      fields: isOK ? "" : "Retry-After: 1\r\n", body: Array("\(text)\n".utf8))
   }
 
   private func metrics(_ text: [UInt8], _ format: MetricsFormat) -> Response {

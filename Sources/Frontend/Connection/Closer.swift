@@ -21,7 +21,7 @@ struct Closer {
 
   /// Sends close_notify if the kernel takes it, and does not wait for the client's.
   func immediately(_ reason: CloseReason) -> Step {
-    // Checked before close_notify, which may have to wait although the client took every response.
+    // Checked before close_notify, which may have to wait although the client read every response.
     if reason == .evicted, !transport.isKernelQueueEmpty { transport.limitOrphan(to: .zero) }
     transport.queueCloseNotify()
     _ = transport.send()
@@ -89,7 +89,7 @@ struct OrphanLimit {
     self.timeout = timeout
   }
 
-  /// Whether there is room for one more, which is then counted.
+  /// Counts one more socket; false at the limit.
   mutating func admit(now: MonotonicTime) -> Bool {
     if ends.count < countMax {
       ends.append(now + timeout)

@@ -8,7 +8,7 @@ import Sys
 /// phase               stage           waits for   default deadline        then
 /// readingProxyHeader  HandshakeStage  input       3 s from accept         close
 /// handshaking         HandshakeStage  input       10 s, less time queued  close
-/// handshakeQueued     HandshakeStage  its turn    60 s                    close
+/// handshakeQueued     HandshakeStage  CPU time    60 s                    close
 /// readingHead due     HTTPExchange    input       10 s                    close_notify
 ///             begun   HTTPExchange    input       10 s                    408
 ///             idle    HTTPExchange    input       75 s                    close_notify
@@ -39,7 +39,7 @@ final class Connection {
   /// The time slice ended before the work did.
   private(set) var hasMoreWork = false
   private var hasExtraTime = false
-  /// When the client last took a part of a response that did not fit into the socket.
+  /// When the client last read a part of a response that did not fit into the socket.
   private var lastPartialSend = MonotonicTime.zero
 
   // The worker's bookkeeping.
@@ -103,7 +103,7 @@ final class Connection {
     case .readingProxyHeader, .handshaking: transport.hasReceived
     case .readingHead(.due), .readingHead(.idle), .closed: false
     case .handshakeQueued, .readingHead(.begun), .holding, .writingResponse, .discardingBody: true
-    // Nobody knows where a refused request ends.
+    // The end of a rejected request is unknown.
     case .lingering(.badRequest, _), .lingering(.clientCertificate, _): true
     // Many clients read the response only after they have sent the whole body.
     case .lingering: !exchange.isBodyFinished || !transport.hasSentEverything
@@ -115,7 +115,7 @@ final class Connection {
   func start() { run(opening.start()) }
 
   func handle(_ event: PollEvent) {
-    if event.isBroken { return run(breakOff()) }
+    if event.isBroken { return run(handleSocketError()) }
     if event.isReadable { transport.becomeReadable() }
     if event.isHangup { peerFinished() }
     // Both directions are closed. A held connection reads nothing that would show this.
@@ -123,7 +123,7 @@ final class Connection {
     if !isInRunQueue { advance() }
   }
 
-  /// Gives the connection a time slice.
+  /// Runs one time slice.
   func advance() {
     beginSlice()
     run(.proceed)
@@ -143,16 +143,16 @@ final class Connection {
     let hasStarted = !wasStarted && transport.hasSentServerHello
     let isFull = hasStarted && !transport.isResumed
     if hasStarted { lastProgress = context.now }
-    // A request that came with the last handshake message is answered along with the tickets.
+    // A request that came with the last handshake message gets its response with the tickets.
     if step.phase == .readingHead(.due), transport.isReadable {
       enter(.readingHead(.due))
-      step = takeStep()
+      step = runStage()
     }
     run(step)
     return isFull
   }
 
-  /// Asks the responder again, after a publication or, without `mayHold`, to end the wait.
+  /// Calls the responder again, after a publication or, without `mayHold`, to end the wait.
   func retryHeldRequest(mayHold: Bool) {
     guard phase.isHolding else { return }
     beginSlice()
@@ -165,7 +165,7 @@ final class Connection {
       advance()
       if deadline > context.now || phase == .handshakeQueued { return }
     }
-    if phase.isClosed || takeExtraTime() { return }
+    if phase.isClosed || extendDeadline() { return }
     let isStopping = context.drain.isStopping
     let step: Step =
       switch phase {
@@ -223,7 +223,7 @@ final class Connection {
     exchange.beginSlice()
   }
 
-  /// Applies a step, sends what it has written, and goes on until the connection has to wait.
+  /// Applies a step, sends what it has written, and continues until the connection has to wait.
   private func run(_ first: Step) {
     var step = first
     while !phase.isClosed {
@@ -233,20 +233,20 @@ final class Connection {
       // With `withEnd` the kernel holds the bytes back for the FIN, so that must follow at once.
       switch transport.send(withEnd: step.action == .proceed && phase.endsOnceSent) {
       case .sent where step.action == .proceed:
-        step = takeStep()
+        step = runStage()
       case .sent:
         return endSlice(hasMoreWork: step.action == .yield)
       case .blocked:
         if transport.unsentBytes < unsent { lastPartialSend = context.now }
         return endSlice(hasMoreWork: false)
       case .broken:
-        step = breakOff()
+        step = handleSocketError()
       }
     }
     reportFault()
   }
 
-  private func takeStep() -> Step {
+  private func runStage() -> Step {
     switch phase {
     case .readingProxyHeader: return opening.readProxyHeader()
     case .handshaking: return opening.joinQueue()
@@ -293,7 +293,7 @@ final class Connection {
     phase = next
   }
 
-  /// Gives back all that the connection holds, and counts its end. This cannot fail.
+  /// Releases all that the connection holds, and counts its end. This cannot fail.
   private func release(_ reason: CloseReason) {
     opening.release(wasQueued: phase == .handshakeQueued && reason != .noData)
     exchange.dropInput()
@@ -309,7 +309,7 @@ final class Connection {
 
   private var hasUnreadInput: Bool { phase.interest.contains(.read) && transport.checkReadable() }
 
-  private func takeExtraTime() -> Bool {
+  private func extendDeadline() -> Bool {
     let isBusy = phase.isWriting ? lastPartialSend == context.now : isInRunQueue || hasUnreadInput
     guard isBusy, !hasExtraTime else { return false }
     since = since + (context.now + Self.extraTime - deadline)
@@ -325,7 +325,7 @@ final class Connection {
   }
 
   /// The socket has failed in both directions.
-  private func breakOff() -> Step {
+  private func handleSocketError() -> Step {
     switch phase {
     case .readingProxyHeader, .handshaking, .handshakeQueued: .close(opening.reasonWhenBroken())
     case .readingHead(.due): .close(.noData)

@@ -72,7 +72,7 @@ final class HTTPService {
   }
 }
 
-/// Who is at the other end of a connection.
+/// The addresses and identifiers of one connection, for limits and logs.
 final class PeerInfo {
   /// The connection's number in the log, unique over all workers.
   let id: UInt64

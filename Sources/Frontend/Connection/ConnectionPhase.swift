@@ -31,7 +31,7 @@ enum ConnectionPhase: Equatable {
     case due
     /// Nothing of a further request has, as the last read confirmed.
     case idle
-    /// Part of a request has arrived, or nobody has checked yet.
+    /// Part of a request has arrived, or no read has checked yet.
     case begun
   }
 
@@ -45,7 +45,7 @@ enum ConnectionPhase: Equatable {
   }
 }
 
-/// What a stage of a connection returns: the next phase, if it changes, and how to go on.
+/// What a stage of a connection returns: the next phase, if it changes, and how to continue.
 struct Step {
   enum Action {
     case proceed

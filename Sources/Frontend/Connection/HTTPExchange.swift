@@ -5,7 +5,7 @@ import Sys
 
 /// The requests and responses of one connection: its input buffer, parser, body and hold.
 struct HTTPExchange {
-  /// So much of a body counts as progress. Otherwise a few slow clients could keep every slot.
+  /// This much of a body counts as progress. Otherwise a few slow clients could keep every slot.
   private static let bodyProgressBytes = 16 << 10
 
   private let transport: Transport
@@ -145,7 +145,7 @@ struct HTTPExchange {
     requestsLeftInSlice = max(0, requestsLeftInSlice - cost)
     consume(head)
     let next = afterResponse(to: head, keepsAlive: settings.keepsAlive)
-    // Many clients give up a connection that responds before they have sent the whole request. Only
+    // Many clients abandon a connection that responds before they have sent the whole request. Only
     // this response may be held back for that: those before it belong to complete requests.
     if case .discardBody = next, !followsBatch { transport.cork() }
     return .enter(.writingResponse(then: next))
@@ -277,7 +277,7 @@ struct HTTPExchange {
     context.counts.holdDurations.add(context.now - since)
   }
 
-  // MARK: Refusals
+  // MARK: Rejections
 
   func refuseLateHead() -> Step {
     refuse(parser.method, 408, "the request head did not arrive in time", reason: .headTimeout)
@@ -296,7 +296,7 @@ struct HTTPExchange {
   ) -> Step {
     context.countResponse(status: status, method: MethodLabel(method ?? .other))
     if context.accessLog.isEnabled {
-      context.accessLog.writeRefusal(status: status, since: start ?? context.now, peer, transport)
+      context.accessLog.writeRejection(status: status, since: start ?? context.now, peer, transport)
     }
     let settings = ResponseContext(keepsAlive: false, isHead: method == .head, date: context.date)
     let responder = service.responder

@@ -42,7 +42,7 @@ struct HandshakeStage {
     return isConnectionCounted
   }
 
-  /// Gives back the client's counts, because the connection is closed.
+  /// Releases the per-client limits of a closed connection.
   mutating func release(wasQueued: Bool) {
     if wasQueued, !transport.hasSentServerHello { context.counts.handshakeWaits.add(timeInQueue) }
     if isConnectionCounted { context.capacity.connectionsPerClient.release(peer.client) }
@@ -106,7 +106,7 @@ struct HandshakeStage {
   /// - Parameter refusePlainHTTP: responds to a client that does not speak TLS.
   mutating func handshake(refusePlainHTTP: () -> Step) -> Step {
     let isHello = !transport.hasSentServerHello
-    // No event has reported a client that left while it was in the kernel's backlog.
+    // No event has reported a client that disconnected while it was in the kernel's backlog.
     if isHello, context.isOverloaded, transport.hasPeerFinished { return abandon() }
     if !transport.hasSession, !beginSession() { return .close(.handshakeFailed) }
     let progress = transport.handshake()
@@ -118,7 +118,7 @@ struct HandshakeStage {
       return .enter(.readingHead(.due))
     case .wantsRead: return .wait
     case .budgetSpent: return .proceed
-    case .closed: return .close(reasonForSilence)
+    case .closed: return .close(reasonAtEndOfStream)
     case .failed(let failure):
       countFailure(failure)
       switch failure.reason {
@@ -136,7 +136,7 @@ struct HandshakeStage {
   /// The client has disconnected before its ClientHello was read.
   func abandon() -> Step {
     // A TCP health check connects and closes without one.
-    guard transport.hasUnreadBytes else { return .close(reasonForSilence) }
+    guard transport.hasUnreadBytes else { return .close(reasonAtEndOfStream) }
     return .close(wasKeptWaiting ? .abandonedHandshake : .endOfStream)
   }
 
@@ -162,12 +162,12 @@ struct HandshakeStage {
     }
   }
 
-  /// Whether overload may be why the client has left. Scanners leave at once.
+  /// Whether overload may be why the client has disconnected. Scanners do so at once.
   private var wasKeptWaiting: Bool {
     context.isOverloaded || timeInQueue > context.limits.timeouts.handshakeDelayTarget
   }
 
-  private var reasonForSilence: CloseReason { transport.hasReceived ? .endOfStream : .noData }
+  private var reasonAtEndOfStream: CloseReason { transport.hasReceived ? .endOfStream : .noData }
 
   private func beginSession() -> Bool {
     // No worker keeps a copy: a replaced private key would stay in memory until the next handshake.

@@ -1,7 +1,6 @@
 import Sys
 import TLS
 
-/// The result of a read, with or without TLS.
 enum ReadResult {
   case bytes
   /// There is nothing to read. The poller reports when there is.
@@ -12,13 +11,11 @@ enum ReadResult {
   case failed(CloseReason, TLSFailure?)
 }
 
-/// The result of sending the buffered bytes.
 enum SendResult {
   /// The kernel has taken all bytes.
   case sent
   /// The kernel takes no more bytes now.
   case blocked
-  /// The connection is broken.
   case broken
 }
 
@@ -27,7 +24,6 @@ struct ReadBudget {
   private(set) var bytesLeft: Int32 = 0
   private var readsLeft: Int32 = 0
 
-  /// Starts a time slice.
   @inline(__always)
   mutating func begin(_ limits: FrontendLimits.LoopBudget) {
     bytesLeft = Int32(truncatingIfNeeded: limits.sliceBytes)
@@ -36,7 +32,7 @@ struct ReadBudget {
 
   /// Counts a read that is about to begin; false where it must wait for the next time slice.
   @inline(__always)
-  mutating func takeRead() -> Bool {
+  mutating func tryBeginRead() -> Bool {
     guard readsLeft > 0, bytesLeft > 0 else { return false }
     readsLeft -= 1
     return true

@@ -66,7 +66,6 @@ final class Transport {
   var isKernelQueueEmpty: Bool { socket.isFlushed }
   var hasSentEverything: Bool { unsent.isEmpty && isKernelQueueEmpty }
 
-  /// Starts a time slice and sets how much it may read.
   @inline(__always)
   func beginSlice(_ limits: FrontendLimits.LoopBudget) {
     budget.begin(limits)
@@ -86,7 +85,7 @@ final class Transport {
   @inline(__always)
   func read(into receive: ByteBuffer) -> ReadResult {
     guard isReadable else { return .wouldBlock }
-    guard budget.takeRead() else { return .budgetSpent }
+    guard budget.tryBeginRead() else { return .budgetSpent }
     if hasEnded {
       pool.faults.report("a connection is read after its end")
       return .failed(.internalError, nil)
@@ -128,7 +127,7 @@ final class Transport {
   /// Discards received bytes without decrypting them.
   func discard() -> ReadResult {
     guard isReadable else { return .wouldBlock }
-    guard budget.takeRead() else { return .budgetSpent }
+    guard budget.tryBeginRead() else { return .budgetSpent }
     let result = socket.discard(BufferPool.blockBytes)
     if case .wouldBlock = result { isReadable = false }
     return budget.count(result)
@@ -186,7 +185,7 @@ final class Transport {
     }
   }
 
-  /// A response that is too long is cut off and fills the span to its last byte. Any other response
+  /// A response that is too long is truncated and fills the span to its last byte. Any other response
   /// leaves at least one byte free.
   @inline(__always)
   private func fits(_ output: borrowing OutputSpan<UInt8>) -> Bool {
@@ -212,7 +211,6 @@ final class Transport {
     return .sent
   }
 
-  /// Discards the bytes that are not sent yet.
   func discardUnsent() { unsent.removeAll() }
   /// Limits how long the kernel keeps what it has not sent when the connection is closed.
   func limitOrphan(to timeout: Timeout) {
@@ -239,11 +237,9 @@ final class Transport {
   }
 
   /// Makes the kernel hold sent bytes until `uncork`, or for a fifth of a second on most paths.
-  /// Many clients give up a connection that responds before they have sent the whole request.
   func cork() { socket.cork() }
   func uncork() { socket.uncork() }
 
-  /// Sends FIN: no more bytes follow.
   func shutdownWriting() { socket.shutdownWriting() }
 }
 
@@ -291,6 +287,6 @@ extension Transport {
     session?.isClientTrusted(at: now) ?? true
   }
 
-  /// The subject of the client's certificate; nil where it sent none.
+  /// Nil if the client sent no certificate.
   var clientSubject: String? { session?.clientSubject }
 }

@@ -11,7 +11,7 @@ final class ConnectionTable {
     /// Any other connection that waits for its client.
     case active
     case held
-    /// Held, and the client has shut down its sending side. Most of these have left.
+    /// Held, and the client has shut down its sending side. Most of these have disconnected.
     case heldHalfClosed
   }
 

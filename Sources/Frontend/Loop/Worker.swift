@@ -68,8 +68,8 @@ final class Worker: ConnectionSink {
   func iterate(waiting milliseconds: Int32) throws(SystemError) {
     let count = try poller.wait(milliseconds: milliseconds)
     context.beginIteration(at: time.now())
-    // Taken before the events, so that no connection gets two time slices.
-    let resumed = takeFromRunQueue()
+    // Dequeued before the events, so that no connection gets two time slices.
+    let resumed = dequeueRunnable()
     for index in 0..<count { dispatch(poller.event(index)) }
     for token in resumed {
       with(token) {
@@ -108,7 +108,7 @@ final class Worker: ConnectionSink {
   }
 
   /// Closed connections do not count: more of those could join in one iteration than leave.
-  private func takeFromRunQueue() -> [UInt64] {
+  private func dequeueRunnable() -> [UInt64] {
     var (taken, passed) = ([UInt64](), 0)
     for token in runQueue where taken.count < context.limits.budget.resumedConnections {
       if connections.find(token: token) != nil { taken.append(token) }
@@ -125,7 +125,7 @@ final class Worker: ConnectionSink {
   }
 
   /// A client that has only shut down its sending side can still read a response. But most such
-  /// clients have left, so they get at most a quarter of the holds.
+  /// clients have disconnected, so they get at most a quarter of the holds.
   private func limitHalfClosedHolds(_ token: UInt64) {
     let capacity = context.capacity
     guard connections.count(.heldHalfClosed) > capacity.share(of: capacity.holds.limit / 4) else {
@@ -162,10 +162,10 @@ final class Worker: ConnectionSink {
     let length = time.monotonic().nanoseconds - context.now.nanoseconds
     counts.iterationDurations.add(nanoseconds: length)
     counts.requestDurations.add(nanoseconds: length, times: context.responsesInIteration)
-    counts.levels.set(.connections, to: connections.count)
-    counts.levels.set(.idleConnections, to: connections.count(.idle))
-    counts.levels.set(.heldRequests, to: connections.heldCount)
-    counts.levels.set(.handshakes, to: handshakes.count + connections.count(.handshaking))
+    counts.gauges.set(.connections, to: connections.count)
+    counts.gauges.set(.idleConnections, to: connections.count(.idle))
+    counts.gauges.set(.heldRequests, to: connections.heldCount)
+    counts.gauges.set(.handshakes, to: handshakes.count + connections.count(.handshaking))
     overloadLog.update(
       isCongested: context.isCongested, shed: counts.shedHandshakes, now: context.now)
     context.isCongested = handshakes.isCongested
@@ -181,7 +181,7 @@ final class Worker: ConnectionSink {
       return Connection(transport, slot: slot, peer: peer, services[listener], context)
     }
     context.counts.accepted.add(services[listener].listener.name)
-    context.counts.levels.set(.connections, to: connections.count)
+    context.counts.gauges.set(.connections, to: connections.count)
     with(connection) { $0.start() }
   }
 

@@ -3,7 +3,6 @@ import Sys
 import TLS
 import Telemetry
 
-/// Whether and how requests are logged.
 package enum AccessLogMode: Sendable {
   case off, withoutPath, withPath
 }
@@ -35,7 +34,7 @@ struct AccessLog {
   }
 
   /// Without method and path: in a malformed request, those could be any part of it.
-  func writeRefusal(
+  func writeRejection(
     status: Int, since start: MonotonicTime, _ peer: PeerInfo, _ transport: Transport
   ) {
     var line = line(status: status, since: start, peer, transport)

@@ -7,7 +7,7 @@ import Telemetry
 /// at will are rate-limited, and each bug of this program is logged once.
 final class ConnectionLog {
   private let log: Log
-  /// Asking `log` for its level would copy its handler, for each connection.
+  /// Reading `log.logLevel` would copy its handler, for each connection.
   private let isDebug: Bool
   private var proxyLimiter = LogLimiter()
   private(set) var reportedFaults: Set<String> = []

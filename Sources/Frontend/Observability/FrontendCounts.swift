@@ -14,15 +14,14 @@ final class FrontendCounts: Sendable {
     case internalError
   }
 
-  /// Numbers that rise and fall.
-  enum Level: CaseIterable {
+  enum Gauge: CaseIterable {
     case connections, idleConnections, heldRequests
     /// TLS handshakes that are queued, or started and not finished.
     case handshakes
   }
 
   let events = Counters<Event>()
-  let levels = Counters<Level>()
+  let gauges = Counters<Gauge>()
   let accepted = Counters<Listener.Name>()
   let closed = Counters<CloseReason>()
   let proxyHeaders = Counters<ProxyHeaderKind>()
@@ -52,7 +51,7 @@ final class FrontendCounts: Sendable {
     responses = Dictionary(uniqueKeysWithValues: Self.statuses.map { ($0, Counters()) })
   }
 
-  /// Handshakes that overload has ended, or whose clients it has made leave.
+  /// Handshakes that overload has ended, or whose clients disconnected because of it.
   var shedHandshakes: UInt64 { closed[.overload] + closed[.abandonedHandshake] }
 
   @inline(__always)
@@ -62,7 +61,7 @@ final class FrontendCounts: Sendable {
   }
 }
 
-/// The methods that metrics tell apart: those of HTTP, Vault's LIST, and OpenBao's SCAN.
+/// The methods that metrics distinguish: those of HTTP, Vault's LIST, and OpenBao's SCAN.
 enum MethodLabel: String, CaseIterable {
   case get, head, post, put, patch, delete, options, list, scan, trace, connect, other
 

@@ -12,8 +12,8 @@ extension [FrontendCounts] {
   /// The sums for the status page.
   func add(to traffic: inout Traffic) {
     for counts in self {
-      traffic.connections += Int(counts.levels[.connections])
-      traffic.heldRequests += Int(counts.levels[.heldRequests])
+      traffic.connections += Int(counts.gauges[.connections])
+      traffic.heldRequests += Int(counts.gauges[.heldRequests])
       traffic.redirects += counts.redirects.total
       traffic.requests += counts.responses.values.reduce(
         counts.redirects.total + counts.otherResponses.total
@@ -26,21 +26,19 @@ extension [FrontendCounts] {
 
   /// The open connections of a listener's workers, by state.
   func openConnections(of listener: Listener.Name) -> [MetricSample] {
-    // The workers go on meanwhile, and yet the parts must add up to the whole.
-    var rest = map(\.levels).sum(.connections)
-    let states: [(String, FrontendCounts.Level?)] = [
+    // The workers keep running during a scrape, but the states must add up to the total.
+    var rest = map(\.gauges).sum(.connections)
+    let states: [(String, FrontendCounts.Gauge?)] = [
       ("handshake", .handshakes), ("idle", .idleConnections), ("held", .heldRequests),
       ("active", nil),
     ]
-    return states.map { state, level in
-      let count = level.map { Swift.min(rest, map(\.levels).sum($0)) } ?? rest
+    return states.map { state, gauge in
+      let count = gauge.map { Swift.min(rest, map(\.gauges).sum($0)) } ?? rest
       rest -= count
       return MetricSample(count, [("listener", listener.rawValue), ("state", state)])
     }
   }
 
-  /// All metric families, summed over the workers.
-  ///
   /// - Parameter listeners: the names that are in use.
   func families(listeners: [Listener.Name], log: LogWriter) -> [MetricFamily] {
     connectionFamilies(listeners) + requestFamilies + handshakeFamilies + [
@@ -70,8 +68,8 @@ extension [FrontendCounts] {
     MetricSample(map(\.events).sum(event))
   }
 
-  private func sample(_ level: FrontendCounts.Level) -> MetricSample {
-    MetricSample(map(\.levels).sum(level))
+  private func sample(_ gauge: FrontendCounts.Gauge) -> MetricSample {
+    MetricSample(map(\.gauges).sum(gauge))
   }
 
   private func connectionFamilies(_ listeners: [Listener.Name]) -> [MetricFamily] {

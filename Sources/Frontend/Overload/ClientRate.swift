@@ -13,12 +13,12 @@ enum ClientClass {
 /// share it: each would see only its share of a heavy client.
 ///
 /// Clients are hashed into a fixed table, so that memory does not depend on their number. `Hasher`
-/// is seeded for each process, so nobody can aim at another client's bucket.
+/// is seeded for each process, so an attacker cannot target another client's bucket.
 final class ClientRate: Sendable {
   /// A light client opens at most two connections a second, after a burst of four.
   private static let interval: Duration = .milliseconds(500)
   private static let burst: Duration = .seconds(2)
-  /// However many connections a client has opened, it is light again after this much silence.
+  /// However many connections a client has opened, it is light again after this long without one.
   private static let debtMax: Duration = .seconds(4)
   /// Twice the longest interval between two checks of an AWS load balancer.
   private static let healthCheckMemory: Duration = .seconds(600)

@@ -11,7 +11,7 @@ struct EvictionPolicy {
     case queuedHandshake
     /// Close the connection that has been idle or stalled for longest.
     case stalledConnection
-    /// Evict nobody: new connections wait in the kernel's backlog until a slot is free.
+    /// New connections wait in the kernel's backlog until a slot is free.
     case wait
   }
 

@@ -11,9 +11,9 @@ import Sys
 /// overload, FIFO would serve only clients that have already timed out. Nothing is dropped, so a
 /// burst that can be served is served whole.
 struct HandshakeQueue {
-  /// Light clients get six turns for each one of a heavy client. Heavy ones must not starve: one
+  /// Six handshakes of light clients run for each heavy one. Heavy ones must not starve: one
   /// address may be a NAT gateway or a load balancer.
-  static let lightTurnsPerHeavy = 6
+  static let lightPerHeavy = 6
 
   /// In the order in which they are served within a class. A handshake that the server has already
   /// invested in comes before any ClientHello.
@@ -23,7 +23,7 @@ struct HandshakeQueue {
 
   private let delayTarget: Duration
   private var lanes = SlotLists(lists: Lane.allCases.count)
-  private var turn = 0
+  private var position = 0
   /// Since when the order is LIFO; nil while it is FIFO.
   private(set) var congestedSince: MonotonicTime?
 
@@ -59,10 +59,10 @@ struct HandshakeQueue {
     if !isCongested, [.healthChecker, .light, .heavy].contains(where: { isLate($0, now) }) {
       congestedSince = now
     }
-    turn = (turn + 1) % (Self.lightTurnsPerHeavy + 1)
+    position = (position + 1) % (Self.lightPerHeavy + 1)
     let light = oldest(.lightStarted) ?? next(in: .healthChecker) ?? next(in: .light)
     let heavy = oldest(.heavyStarted) ?? next(in: .heavy)
-    guard let slot = turn == 0 ? heavy ?? light : light ?? heavy else { return nil }
+    guard let slot = position == 0 ? heavy ?? light : light ?? heavy else { return nil }
     remove(slot)
     return slot
   }

@@ -3,8 +3,8 @@ package import Sys
 package import TLS
 package import Telemetry
 
-/// Process health. The main thread publishes it once a second.
-package struct Pulse: Sendable {
+/// The main thread publishes this once a second.
+package struct ProcessHealth: Sendable {
   /// The main thread counts as stuck after this long without an update.
   private static let ageMax: Duration = .seconds(10)
 
@@ -12,27 +12,24 @@ package struct Pulse: Sendable {
   private var areThreadsAlive = true
   /// A replaced TLS file could not be used, and its previous content is still in use.
   private(set) var hasFailedReload = false
-  /// Warnings about the TLS files in use.
-  private(set) var flaws: [TLSWarning] = []
+  private(set) var tlsWarnings: [TLSWarning] = []
   package var listenerProblems: [ListenerProblem] = []
   /// Client traffic over the last minute.
   private(set) var traffic: TrafficHistory
 
-  /// The process has started at `start`, and has served nobody yet.
   package init(since start: MonotonicTime) {
     time = start
     traffic = TrafficHistory(since: start)
   }
 
-  /// Records the main thread's heartbeat.
-  package mutating func renew(
-    areThreadsAlive: Bool, hasFailedReload: Bool, flaws: [TLSWarning], _ traffic: Traffic,
+  package mutating func recordHeartbeat(
+    areThreadsAlive: Bool, hasFailedReload: Bool, tlsWarnings: [TLSWarning], _ traffic: Traffic,
     at now: MonotonicTime
   ) {
     time = now
     self.areThreadsAlive = areThreadsAlive
     self.hasFailedReload = hasFailedReload
-    self.flaws = flaws
+    self.tlsWarnings = tlsWarnings
     self.traffic.add(traffic, at: now)
   }
 
