@@ -104,7 +104,8 @@ let package = Package(
       name: "DiscoveryTests", dependencies: ["Discovery", "Redirect", "Sys", "Telemetry"],
       exclude: ["Fixtures"], swiftSettings: safety),
     .testTarget(
-      name: "StatusTests", dependencies: ["Status", "Redirect", "Serving", "TLS", "Telemetry", "Sys"],
+      name: "StatusTests",
+      dependencies: ["Status", "Redirect", "Serving", "TLS", "Telemetry", "Sys"],
       swiftSettings: safety),
     .testTarget(
       name: "ConfigurationTests",

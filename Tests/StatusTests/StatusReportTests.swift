@@ -19,7 +19,8 @@ struct StatusReportTests {
     after seconds: Int64 = 60, active: String? = "vault-a", grace: Duration = .seconds(15),
     nodes: [NodeReport] = [], expiring: [Expiring] = [], isDraining: Bool = false,
     hasFailedReload: Bool = false, tlsWarnings: [TLSWarning] = [], loops: UInt64 = 0,
-    droppedLogLines: UInt64 = 0, shed: UInt64 = 0, unreachableFor: Int64? = nil, confirmed: Int64 = 0,
+    droppedLogLines: UInt64 = 0, shed: UInt64 = 0, unreachableFor: Int64? = nil,
+    confirmed: Int64 = 0,
     isVerified: Bool = true, otherClusters: [String] = []
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
