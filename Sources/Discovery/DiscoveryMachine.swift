@@ -269,7 +269,8 @@ final class DiscoveryMachine {
       membership.track(nil, now: now.monotonic)
       if let host = decision.target?.target.host { dns.resolveSoon(host, now: now.monotonic) }
     }
-    for node in decision.disowned where node.isLearned {
+    for node in decision.disowned
+    where node.isLearned && vote.isLongDisowned(node.target, now: now.monotonic) {
       let url = prober?.node(at: node.target)?.member.knownEndpoint?.target
       if source.forget(url ?? node.target) { needsMembers = true }
     }
@@ -329,7 +330,7 @@ final class DiscoveryMachine {
       let expectsMore = !source.isComplete(dns) || nodes.contains(where: \.awaitsLeader)
       prober?.foreign = affinity.apply(
         to: &nodes, probed, current: current?.node, expectsMore: expectsMore, now: now)
-      vote.apply(to: &nodes, now: now)
+      vote.apply(to: &nodes, current: current?.target, now: now)
       prober?.disowned = vote.disowned
     }
     decision.selection = Selection(

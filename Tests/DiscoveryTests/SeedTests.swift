@@ -79,6 +79,18 @@ struct SeedTests {
     #expect(cluster.target == "a" && cluster.logged("target_refused").isEmpty)
   }
 
+  @Test("A restored copy keeps its clients if its first leader fails at once")
+  func restoredCopy() throws {
+    let cluster = try cluster()
+    cluster.run()
+    cluster.nodes.merge(["seed": .standby(of: "b"), "b": .active("b")]) { $1 }
+    cluster.run(for: .milliseconds(1500))
+    #expect(cluster.target == "b")
+    cluster.nodes["b"] = nil
+    cluster.run(for: .seconds(10))
+    #expect(cluster.target == nil)
+  }
+
   @Test("Past leaders are seeds, so the original one can be replaced")
   func replacement() throws {
     let cluster = try cluster()

@@ -4,19 +4,26 @@ import Sys
 /// Decides between active nodes with the same `cluster_id`, which a clone or a restored snapshot
 /// has too. The one that most nodes name as leader wins, and configured nodes outrank learned ones.
 ///
-/// A real leader that has been replaced steps down within seconds. One that stays outvoted for
-/// longer is disowned, so that it does not get the clients in the next election either.
+/// The loser is disowned, so that it does not get the clients in the next election either: at once
+/// if it had them, and otherwise after `disownTime`, since the votes for a new leader may be late.
 struct LeaderVote {
   static let disownTime = Duration.seconds(3)
 
   private var outvotedSince: [RedirectTarget: MonotonicTime] = [:]
-  private(set) var disowned: Set<RedirectTarget>
+  private var disownedSince: [RedirectTarget: MonotonicTime]
 
   init(disowned: Set<RedirectTarget>) {
-    self.disowned = disowned
+    disownedSince = Dictionary(uniqueKeysWithValues: disowned.map { ($0, .zero) })
   }
 
-  mutating func apply(to nodes: inout [Node], now: MonotonicTime) {
+  var disowned: Set<RedirectTarget> { Set(disownedSince.keys) }
+
+  /// A real leader that has been replaced would have stepped down by now.
+  func isLongDisowned(_ target: RedirectTarget, now: MonotonicTime) -> Bool {
+    disownedSince[target].map { now - $0 >= Self.disownTime } ?? false
+  }
+
+  mutating func apply(to nodes: inout [Node], current: RedirectTarget?, now: MonotonicTime) {
     let voters = nodes.filter { $0.mayVote && $0.state?.isServing == true }.distinct
     func votes(for node: Node) -> (configured: Int, all: Int) {
       let followers = voters.filter { $0.leader != nil && $0.leader == node.leader }
@@ -32,13 +39,14 @@ struct LeaderVote {
       outvotedSince = Dictionary(outvoted.map { ($0, outvotedSince[$0] ?? now) }) { first, _ in
         first
       }
-      disowned.formUnion(outvotedSince.filter { now - $0.value >= Self.disownTime }.keys)
+      let losers = outvotedSince.filter { $0.key == current || now - $0.value >= Self.disownTime }
+      disownedSince.merge(losers) { old, _ in old }
     }
     for index in nodes.indices where outvoted.contains(nodes[index].target) {
       nodes[index].isOutvoted = true
     }
     guard !disowned.isEmpty else { return }
-    disowned = disowned.filter { target in
+    disownedSince = disownedSince.filter { target, _ in
       // Before the first list, no node is known.
       guard let node = nodes.first(where: { $0.target == target }) else { return nodes.isEmpty }
       let count = votes(for: node).all
