@@ -19,7 +19,7 @@ func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
       "no certificate is dropped")
     _ = try? file.revocationLists(of: chain)
   }
-  if !bytes.span.beginsWithDER {
+  if !bytes.span.isBinaryFormat {
     check(
       read(Array("\n  ".utf8) + bytes)?.items.map(\.label) == file.items.map(\.label),
       "leading white space changes nothing")

@@ -52,6 +52,12 @@ import Testing
     "comments": {
       Array($0.map { "# é\nBag Attributes\n  localKeyID: 01\nsubject=CN = a\n" + $0 }.joined().utf8)
     },
+    "certtool": {
+      let digest = String(repeating: "0a1b2c3d", count: 8)
+      let text = "Public Key ID:\n\tsha256:\(digest)\nSeed: \(digest)\(digest)\nSubject: CN="
+        + String(repeating: "金", count: 30) + "\n\n"
+      return Array($0.map { text + $0 }.joined().utf8)
+    },
     "reversed": { Array($0.reversed().joined().utf8) },
   ]
 
@@ -116,6 +122,10 @@ import Testing
     ("openssl req -new -key $2 -subj /CN=a", "(CSR)", "(CSR)"),
     ("openssl req -new -key $2 -subj /CN=a -outform DER", "(CSR)", "binary data"),
     ("base64 $1", "base64 -d", "base64 -d"),
+    ("base64 -w 40 $1", "base64 -d", "base64 -d"),
+    ("openssl x509 -in $1 -outform DER | base64 -w 0", "base64 -d", "base64 -d"),
+    ("openssl pkey -in $2 -outform DER | base64 -w 60", "base64 -d", "base64 -d"),
+    (#"printf '\376\355\376\355\0\0\0\2'"#, "keytool -importkeystore", "binary data"),
     ("sed 1d $1", "without a BEGIN line", "without a BEGIN line"),
     ("cat $2", "but a private key", "skipped a private key"),
     ("printf '{\"certificate\": \"'; cat $1", "jq -r", "jq -r"),
@@ -180,9 +190,11 @@ import Testing
     let path = try write(
       ("\u{FEFF}" + line + line + line).utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 255)] })
     #expect(try TicketKeyFile(path: path).decrypting.count == 3)
-    let wrapped = try output(of: "for i in 1 2 3; do openssl rand -base64 80; done")
-    let error = #expect(throws: TLSError.self) { try TicketKeyFile(path: wrapped) }
-    #expect(error?.description.contains("write it on one line") == true)
+    for command in ["openssl rand -base64 80", "openssl rand 80 | base64"] {
+      let wrapped = try output(of: "for i in 1 2 3; do \(command); done")
+      let error = #expect(throws: TLSError.self) { try TicketKeyFile(path: wrapped) }
+      #expect(error?.description.contains("write it on one line") == true)
+    }
   }
 
   @Test func `names what a directory of CAs lacks`() throws {

@@ -47,6 +47,24 @@ import Testing
       ])
   }
 
+  @Test func `reads the cipher names of Vault's tls_cipher_suites`() throws {
+    var policy = TLSPolicy.intermediate
+    policy.ciphers = """
+      TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,\
+      ECDHE-RSA-AES128-GCM-SHA256:ECDHE-RSA-AES256-GCM-SHA384:\
+      !TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_AES_128_GCM_SHA256
+      """
+    let context = try fixtures.context(policy: policy)
+    #expect(
+      context.describe()[2] == "TLS 1.2 ciphers: ECDHE-ECDSA-CHACHA20-POLY1305, "
+        + "ECDHE-ECDSA-AES256-GCM-SHA384, ECDHE-RSA-AES128-GCM-SHA256")
+    #expect(
+      context.warnings(at: now).map(\.description) == [
+        "--tls-ciphers: `TLS_AES_128_GCM_SHA256` is ignored: "
+          + "TLS 1.3 suites belong in --tls-ciphersuites"
+      ])
+  }
+
   @Test func `finds a certificate that does not belong in the chain`() throws {
     let chain = try Scratch.join(
       try Scratch.join(fixtures.ecdsaLeaf, fixtures.clientAuthority.pair.certificate),

@@ -19,7 +19,7 @@ struct TLSOptions: ParsableArguments {
   @Option("Minimum TLS version. (default: the policy's)")
   var tlsMin: ProtocolVersion?
 
-  @Option("TLS 1.2 ciphers in OpenSSL's notation. (default: the policy's)")
+  @Option("TLS 1.2 ciphers, by OpenSSL's or IANA's names. (default: the policy's)")
   var tlsCiphers: OpenSSLList?
 
   @Option("TLS 1.3 cipher suites, separated by colons or commas. (default: the policy's)")

@@ -13,7 +13,7 @@ package struct TLSPolicy: Equatable, Sendable {
 
   /// The oldest version that the server accepts; the newest is always TLS 1.3.
   package var minimumVersion: TLSVersion
-  /// TLS 1.2 ciphers in OpenSSL's notation, the preferred one first.
+  /// TLS 1.2 ciphers in OpenSSL's notation or by their IANA names, the preferred one first.
   package var ciphers: String
   /// TLS 1.3 cipher suites, the preferred one first.
   package var cipherSuites: String
@@ -49,6 +49,19 @@ package struct TLSPolicy: Equatable, Sendable {
     [minimumVersion.label, ciphers, cipherSuites, groups ?? ""].joined(separator: " ")
   }
 
+  private var cipherItems: [Substring] { ciphers.split { ":, ;".contains($0) } }
+
+  /// An item of a cipher list, with OpenSSL's name in place of IANA's, which Vault's
+  /// `tls_cipher_suites` has. OpenSSL itself accepts those only from 3.2 on.
+  private static func openSSLItem(_ item: Substring) -> String {
+    let name = item.drop(while: "!-+".contains)
+    // Go, and so Vault, also names the ChaCha20 suites without their hash.
+    let ianaName = name.hasSuffix("_POLY1305") ? name + "_SHA256" : name
+    // OpenSSL returns a constant, null-terminated string.
+    let found = unsafe String(cString: OPENSSL_cipher_name(String(ianaName)))
+    return found == "(NONE)" ? String(item) : item.dropLast(name.count) + found
+  }
+
   /// A warning for each name in the operator's lists that selects nothing. OpenSSL rejects a list
   /// only if none of its names does. Exclusions may name what this OpenSSL no longer has.
   var unknownCiphers: [TLSWarning] {
@@ -59,10 +72,8 @@ package struct TLSPolicy: Equatable, Sendable {
     guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { return [] }
     defer { unsafe SSL_CTX_free(context) }
     defer { ERR_clear_error() }
-    let names = ciphers.split { ":, ;".contains($0) }.filter {
-      $0.first.map("!-+@".contains) == false
-    }
-    let old = names.filter { unsafe SSL_CTX_set_cipher_list(context, String($0)) != 1 }
+    let names = cipherItems.filter { $0.first.map("!-+@".contains) == false }
+    let old = names.filter { unsafe SSL_CTX_set_cipher_list(context, Self.openSSLItem($0)) != 1 }
     let new = cipherSuites.split(separator: ":").filter { name in
       unsafe SSL_CTX_set_ciphersuites(context, String(name)) != 1
         || !Cipher.all(in: context).contains(where: \.isTLS13)
@@ -87,7 +98,8 @@ package struct TLSPolicy: Equatable, Sendable {
     if unsafe SSL_CTX_get_security_level(context) < Self.leastSecurityLevel {
       unsafe SSL_CTX_set_security_level(context, Self.leastSecurityLevel)
     }
-    guard unsafe SSL_CTX_set_cipher_list(context, ciphers) == 1 else {
+    let cipherList = cipherItems.map(Self.openSSLItem).joined(separator: ":")
+    guard unsafe SSL_CTX_set_cipher_list(context, cipherList) == 1 else {
       throw .policy(option: "--tls-ciphers", value: ciphers)
     }
     // `@SECLEVEL=0` in the list lowers the level again, and can allow ciphers without

@@ -71,6 +71,9 @@ extension TLSWarning: CustomStringConvertible {
     case .explicitCurve(let path, let subject):
       "\(path): `\(subject)` has explicit curve parameters: clients reject it; "
         + "issue it for a key with a named curve"
+    case .unknownCipher("--tls-ciphers", let name)
+    where TLSPolicy.intermediate.cipherSuites.split(separator: ":").contains(name[...]):
+      "--tls-ciphers: `\(name)` is ignored: TLS 1.3 suites belong in --tls-ciphersuites"
     case .unknownCipher(let option, let name):
       "\(option): `\(name)` is ignored: \(openSSLVersionText()) has no such cipher"
     case .chainOutOfOrder(let path, let subject):

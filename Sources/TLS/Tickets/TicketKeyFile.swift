@@ -57,9 +57,9 @@ struct TicketKeyFile {
     }
     guard let key = bytes.withBytes({ TicketKey($0) }) else {
       let reason = "line \(number): \(bytes.count) bytes, and a key has 48 or 80"
-      // `openssl rand -base64 80` breaks its output after 48 bytes.
+      // `openssl rand -base64` wraps after 64 columns, base64(1) after 76, and no tool before 40.
       let hint = "; if the key is wrapped, write it on one line: `openssl rand 80 | base64 -w 108`"
-      throw .ticketKeys(path: path, reason: reason + (bytes.count == 32 ? hint : ""))
+      throw .ticketKeys(path: path, reason: reason + (text.count >= 40 ? hint : ""))
     }
     return key
   }

@@ -29,7 +29,7 @@ struct PEMFile {
     startOpenSSL()
     let contents = try Self.contents(path: path, bytesMax: bytesMax)
     var scanner = PEMScanner()
-    if contents.withBytes({ $0.beginsWithDER }) {
+    if contents.withBytes({ $0.isBinaryFormat }) {
       contents.withBytes { scanner.scan(binary: $0) }
     } else {
       try contents.withText { text throws(TLSError) in

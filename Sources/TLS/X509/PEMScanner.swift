@@ -46,7 +46,8 @@ final class DERBytes {
 struct PEMScanner {
   /// Scanning stops above this number of items, which no valid file reaches.
   static let itemsMax = 16_384
-  /// A word of this length is data: a full line of base64 (RFC 7468 §2).
+  /// This many base64 characters in a row, however they are wrapped, are data: a full line of PEM
+  /// (RFC 7468 §2). Hexadecimal digits are not, because explanatory text has fingerprints.
   private static let dataBytesMin = 64
 
   /// What the current line has before the current position, since the last block.
@@ -60,6 +61,11 @@ struct PEMScanner {
 
   /// Scans DER objects, and any text after them.
   mutating func scan(binary bytes: Span<UInt8>) {
+    if bytes.isJavaKeystore {
+      return stray(
+        "a Java keystore: convert it with `keytool -importkeystore -deststoretype PKCS12`, "
+          + "then `openssl pkcs12 -in … -nodes`")
+    }
     var rest = bytes
     while rest.beginsWithDER, items.count <= Self.itemsMax, let object = rest.element(at: 0) {
       var copy = SecretBytes(capacity: object.upperBound)
@@ -72,30 +78,34 @@ struct PEMScanner {
   }
 
   mutating func scan(text: Span<UInt8>) {
-    var (index, wordStart) = (0, 0)
+    var (index, dataBytes, isHexadecimal) = (0, 0, true)
     while index < text.count, items.count <= Self.itemsMax {
       let byte = text[index]
       if byte == UInt8(ascii: "-"), let end = boundary(in: text, at: index) {
-        (index, wordStart) = (end, end)
+        (index, dataBytes, isHexadecimal) = (end, 0, true)
         continue
       }
       index += 1
       switch Unicode.Scalar(byte) {
-      case "\n": (line, prefix) = (line + 1, .blank)
+      case "\n":
+        (line, prefix) = (line + 1, .blank)
+        if !isHexadecimal, dataBytes < Self.dataBytesMin { continue }
       case " ", "\t"..."\r", "[", "\"", "'", ",": break
       case "#" where prefix != .text: prefix = prefix == .comment ? .comment : .hash
       case "\0"..<" ": stray("binary data: truncated DER, or another format appended to PEM")
-      case "A"..."Z", "a"..."z", "0"..."9", "+", "/", "\u{80}"...:
+      case "A"..."Z", "a"..."z", "0"..."9", "+", "/":
         noteText()
-        if index - wordStart == Self.dataBytesMin {
+        dataBytes += 1
+        isHexadecimal = isHexadecimal && isxdigit(Int32(byte)) != 0
+        if dataBytes >= Self.dataBytesMin, !isHexadecimal {
           stray(
-            text.has("LS0tLS1CRUdJT", at: wordStart)
-              ? "PEM in base64: decode it with `base64 -d`" : "data without a BEGIN line")
+            "base64 without a BEGIN line: if it is a whole file, or from Vault's `format=der`, "
+              + "decode it with `base64 -d`")
         }
         continue
       default: noteText()
       }
-      wordStart = index
+      (dataBytes, isHexadecimal) = (0, true)
     }
   }
 
@@ -173,9 +183,17 @@ struct PEMScanner {
 }
 
 extension Span<UInt8> {
+  var isBinaryFormat: Bool { beginsWithDER || isJavaKeystore }
+
+  /// By the magic numbers of JKS and JCEKS.
+  fileprivate var isJavaKeystore: Bool {
+    count >= 4
+      && [[0xFE, 0xED, 0xFE, 0xED], [0xCE, 0xCE, 0xCE, 0xCE]].contains((0..<4).map { self[$0] })
+  }
+
   /// Whether this is a SEQUENCE that no text begins like: its length has the long form, or it
   /// begins with an INTEGER, as short keys do.
-  var beginsWithDER: Bool {
+  fileprivate var beginsWithDER: Bool {
     count > 2 && self[0] == 0x30 && ((0x80...0x84).contains(self[1]) || self[2] == 0x02)
   }
 
