@@ -12,9 +12,9 @@ struct CertificateMessageTests {
     return [11, 0, 0, UInt8(body.count)] + body
   }
 
-  /// A refused message has a list that is longer than itself.
+  /// A rejected message has a list that is longer than itself.
   @Test(arguments: [false, true], [0, 1, 10, 11, 20])
-  func aLongListIsRefused(isTLS13: Bool, count: Int) {
+  func aLongListIsRejected(isTLS13: Bool, count: Int) {
     let original = message(count, isTLS13: isTLS13)
     var bytes = original
     let version = isTLS13 ? TLS1_3_VERSION : TLS1_2_VERSION
@@ -32,6 +32,28 @@ struct CertificateMessageTests {
   /// OpenSSL promises only a const buffer. If that is a copy, corrupting it rejects nothing.
   @Test(arguments: [TLS1_2_VERSION, TLS1_3_VERSION], [10, 11])
   func aLongListIsRejectedEvenIfTheCallbackSeesACopy(version: Int32, count: Int) throws {
+    let result = try handshake(version: version, count: count, callbackSeesCopy: true)
+    #expect(result.isConnected == (count <= 10))
+    #expect(result.parsed == count)
+  }
+
+  @Test(arguments: [TLS1_2_VERSION, TLS1_3_VERSION])
+  func aLongListIsRejectedBeforeItIsParsed(version: Int32) throws {
+    let result = try handshake(version: version, count: 11, callbackSeesCopy: false)
+    #expect(!result.isConnected)
+    #expect(
+      result.parsed == 0,
+      """
+      CertificateMessage.reject assumes that OpenSSL parses the very buffer that it has passed to \
+      the message callback. \(openSSLVersionText()) does not, so a peer can make it parse costly \
+      certificates before they are rejected.
+      """)
+  }
+
+  /// Connects to a server with `count` certificates, and counts those that the client has parsed.
+  private func handshake(
+    version: Int32, count: Int, callbackSeesCopy: Bool
+  ) throws -> (isConnected: Bool, parsed: Int) {
     let fixtures = try Fixtures.shared.get()
     var chain = fixtures.ecdsaChain
     for _ in 2..<count { chain = try Scratch.join(chain, fixtures.root) }
@@ -47,13 +69,15 @@ struct CertificateMessageTests {
     }
     defer { unsafe SSL_CTX_free(clientContext) }
     unsafe limitServerMessages(of: UnsafeMutableRawPointer(clientContext))
-    unsafe SSL_CTX_set_msg_callback(clientContext) {
-      isWritten, version, type, bytes, count, ssl, _ in
-      // Safe: OpenSSL passes `count` readable bytes, and the copy outlives the call.
-      var copy = unsafe Array(UnsafeRawBufferPointer(start: bytes, count: count))
-      unsafe copy.withUnsafeMutableBytes {
-        unsafe CertificateMessage.check(
-          isWritten, version, type, UnsafeRawPointer($0.baseAddress), count, ssl, nil)
+    if callbackSeesCopy {
+      unsafe SSL_CTX_set_msg_callback(clientContext) {
+        isWritten, version, type, bytes, count, ssl, _ in
+        // Safe: OpenSSL passes `count` readable bytes, and the copy outlives the call.
+        var copy = unsafe Array(UnsafeRawBufferPointer(start: bytes, count: count))
+        unsafe copy.withUnsafeMutableBytes {
+          unsafe CertificateMessage.check(
+            isWritten, version, type, UnsafeRawPointer($0.baseAddress), count, ssl, nil)
+        }
       }
     }
     let client = unsafe SSL_new(clientContext)
@@ -67,7 +91,7 @@ struct CertificateMessageTests {
       unsafe SSL_accept(server)
     }
     ERR_clear_error()
-    #expect(isConnected == (count <= 10))
+    return (isConnected, unsafe elements(of: SSL_get_peer_cert_chain(client)).count)
   }
 
   /// Every prefix: the lengths in it reach beyond its end.

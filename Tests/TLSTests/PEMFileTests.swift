@@ -54,7 +54,8 @@ import Testing
     },
     "certtool": {
       let digest = String(repeating: "0a1b2c3d", count: 8)
-      let text = "Public Key ID:\n\tsha256:\(digest)\nSeed: \(digest)\(digest)\nSubject: CN="
+      let text =
+        "Public Key ID:\n\tsha256:\(digest)\nSeed: \(digest)\(digest)\nSubject: CN="
         + String(repeating: "金", count: 30) + "\n\n"
       return Array($0.map { text + $0 }.joined().utf8)
     },

@@ -93,7 +93,9 @@ enum CertificateMessage {
       unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
     }
     // This step only saves the cost of parsing, by making the list longer than its message. The
-    // pointer is const, but the memory is the session's heap buffer, with more than 7 bytes.
+    // pointer is const, but the memory is the session's heap buffer, with more than 7 bytes. No
+    // API can fail a handshake between reading and parsing; `CertificateMessageTests` checks that
+    // OpenSSL parses this very buffer.
     let bytes = unsafe UnsafeMutableRawBufferPointer(mutating: message)
     for index in 4..<7 { unsafe bytes[index] = 0xff }
   }

@@ -194,8 +194,9 @@ final class RevocationList: @unchecked Sendable {
   nonisolated(unsafe) private static let method: OpaquePointer? =
     unsafe X509_CRL_METHOD_new(nil, nil, find, isSigned)
 
-  /// Returns a sorted copy of `list` that uses `method`, and releases `list`. Returns nil if out of
-  /// memory.
+  /// Returns a sorted copy of `list` that uses `method`, and releases `list`; nil if out of memory.
+  /// OpenSSL has no API to set the method of one CRL, so the default is swapped while the copy is
+  /// decoded. `RevocationListTests` checks what this assumes.
   private static func indexed(_ list: consuming CRL) -> CRL? {
     var bytes: UnsafeMutablePointer<UInt8>?
     // OpenSSL allocates the encoded bytes, and this function frees them. The copy has no pointer
