@@ -16,12 +16,10 @@ extension DaemonConfiguration {
   ///
   /// - Parameters:
   ///   - contexts: the TLS contexts for clients; nil where they use plain HTTP.
-  ///   - outboundCertificates: the client certificates for Consul and Vault.
   func httpListeners(
     _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
-    outboundCertificates: OutboundCertificates,
-    processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, metrics: MetricsRegistry,
-    log: Log
+    tlsStatus: Published<TLSStatus>?,
+    processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, metrics: MetricsRegistry, log: Log
   ) -> [Listener] {
     var settings = redirectSettings(log: log)
     settings.passthroughPort =
@@ -31,8 +29,8 @@ extension DaemonConfiguration {
     }
     let unsafeRedirects = UnsafeRedirectReporter(log: log, metrics: metrics)
     let sources = AdminResponder.Sources(
-      metrics: metrics, processHealth: processHealth, lifecycle: lifecycle, contexts: contexts,
-      outboundCertificates: outboundCertificates, unsafeRedirects: unsafeRedirects,
+      metrics: metrics, processHealth: processHealth, lifecycle: lifecycle,
+      tlsStatus: tlsStatus, unsafeRedirects: unsafeRedirects,
       setup: StatusReport.Setup(
         version: Version.number, started: TimeSource.system.now(),
         connectionsMax: limits.capacity.connections, heldMax: limits.capacity.heldRequests))

@@ -27,7 +27,7 @@ package func serve(_ configuration: DaemonConfiguration) throws(StartupError) ->
 ///
 /// ```
 /// main thread     Supervisor: signals, drain
-/// credentials     CredentialThread ── publishes ──► TLSContext ── loaded by ──► workers
+/// credentials     TLSReloader ── publishes ──► TLSContext ── loaded by ──► workers
 /// discovery       DiscoveryThread ── publishes ──► ActiveNodeCell ── wakes ──► workers
 /// lookup          Resolver ── results ──► DiscoveryThread
 /// worker-0…n      Worker: connections, RedirectResponder ── loads from ──► ActiveNodeCell
@@ -58,8 +58,8 @@ final class Supervisor {
   private let stateFile: StateFile?
   private let servers: [any Server]
   private let loopEnded: Wakeup
-  /// Keeps the TLS files up to date; nil if the public listeners serve plain HTTP.
-  private let credentials: CredentialThread?
+  /// Nil without a TLS listener or an outbound client certificate.
+  private let credentials: TLSReloader?
   /// Nil without `NOTIFY_SOCKET`.
   private let service: SystemdNotifier?
   private var memory = MemoryTrim()
@@ -91,11 +91,7 @@ final class Supervisor {
     cell = ActiveNodeCell(status: configuration.discovery.initialStatus, time: .system)
     let metrics = MetricsRegistry()
     registerProcess(in: metrics)
-    credentials = try configuration.tls.map { [log, logWriter] (tls) throws(StartupError) in
-      try CredentialThread(
-        tls, watchesFiles: configuration.watchesCredentials, log: log, logWriter: logWriter,
-        metrics: metrics)
-    }
+    credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
     var discoveryConfiguration = configuration.discovery
     if let path = configuration.stateFile {
       discoveryConfiguration.saved = StateFile.read(
@@ -109,15 +105,13 @@ final class Supervisor {
         SignalReader.ignored,
       ])
     }
-    let outbound = OutboundCertificates(
-      discoveryConfiguration.certificateFiles, log: log, logWriter: logWriter, metrics: metrics)
     let sockets = try configuration.bindSockets()
     let listeners = configuration.httpListeners(
-      sockets, cell: cell, contexts: credentials?.contexts, outboundCertificates: outbound,
+      sockets, cell: cell, contexts: credentials?.contexts, tlsStatus: credentials?.status,
       processHealth: processHealth, lifecycle: lifecycle, metrics: metrics, log: log)
     for (endpoint, socket) in sockets {
       let address = endpoint.unixAddress.map { "unix:\($0)" } ?? "\(socket.address)"
-      let isTLS = endpoint.name == .public && credentials != nil
+      let isTLS = endpoint.name == .public && configuration.tls != nil
       lifecycleLog.info(
         .listening, "listening",
         metadata: [
@@ -131,13 +125,8 @@ final class Supervisor {
         try StateFile(path: path, log: log)
       }
     }
-    // Discovery looks for its own addresses every minute.
     discovery = DiscoveryThread(
-      discoveryConfiguration, cell: cell, log: log, save: { [stateFile] in stateFile?.update($0) },
-      findHosts: {
-        outbound.check()
-        return LocalHosts.current()
-      })
+      discoveryConfiguration, cell: cell, log: log, save: { [stateFile] in stateFile?.update($0) })
     discovery.register(in: metrics)
     let frontend = FrontendConfiguration(
       listeners: listeners, workers: configuration.workers, limits: configuration.limits,
@@ -257,8 +246,8 @@ final class Supervisor {
       $0.listenerProblems = groups.compactMap(\.problem)
       $0.recordHeartbeat(
         areThreadsAlive: areLoopsAlive && isDiscoveryAlive,
-        hasFailedReload: credentials?.metrics.hasFailed ?? false,
-        tlsWarnings: credentials?.metrics.warnings ?? [], traffic, at: .now())
+        hasFailedReload: credentials?.status.load().hasFailedReload ?? false,
+        tlsWarnings: credentials?.status.load().warnings ?? [], traffic, at: .now())
     }
   }
 

@@ -11,14 +11,14 @@ let redirectSettings = RedirectSettings(
 
 struct ReportingTests {
   @Test func aSuccessfulReloadResetsConsecutiveFailures() {
-    let metrics = CredentialMetrics([], ticketKeysModified: nil)
+    var status = TLSStatus(listener: [])
     func values(_ name: String) -> [Double] {
-      metrics.families().filter { $0.name.hasSuffix(name) }.flatMap(\.samples).map(\.value)
+      status.families.filter { $0.name.hasSuffix(name) }.flatMap(\.samples).map(\.value)
     }
-    for _ in 1...2 { metrics.reloaded([], ticketKeysModified: nil, failed: true) }
-    #expect(metrics.hasFailed && values("consecutive_failures") == [2])
-    metrics.reloaded([], ticketKeysModified: nil, failed: false)
-    #expect(!metrics.hasFailed && values("tls_reloads_total") == [1, 2])
+    for _ in 1...2 { status.countReload(failed: true) }
+    #expect(status.hasFailedReload && values("consecutive_failures") == [2])
+    status.countReload(failed: false)
+    #expect(!status.hasFailedReload && values("tls_reloads_total") == [1, 2])
   }
 
   @Test func systemdsStatusNamesTheNodeAndADrain() throws {

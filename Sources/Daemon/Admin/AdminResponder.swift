@@ -14,9 +14,7 @@ final class AdminResponder: Responder {
     let metrics: MetricsRegistry
     let processHealth: Published<ProcessHealth>
     let lifecycle: Lifecycle
-    /// The TLS contexts for clients; nil where they use plain HTTP.
-    let contexts: Published<TLSContext>?
-    let outboundCertificates: OutboundCertificates
+    let tlsStatus: Published<TLSStatus>?
     let unsafeRedirects: UnsafeRedirectReporter
     let setup: StatusReport.Setup
   }
@@ -88,7 +86,7 @@ final class AdminResponder: Responder {
     default:
       let report = StatusReport(
         sources.setup, readiness, sources.processHealth.load(),
-        expiring: (sources.contexts?.load().expiring ?? []) + sources.outboundCertificates.expiring,
+        expiring: sources.tlsStatus?.load().expiring ?? [],
         unsafeRedirects: sources.unsafeRedirects.tallies)
       if path == "/status" {
         return Response(status: 200, body: report.json(bytesMax: bodyBytesMax))

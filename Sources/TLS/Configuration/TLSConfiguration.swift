@@ -52,13 +52,7 @@ package struct TLSConfiguration: Equatable, Sendable {
   ///   be used.
   /// - Throws: the first error, with the file or the option that it is about.
   package func load(tickets: TicketKeyRing) throws(TLSError) -> TLSContext {
-    var errors: [TLSError] = []
-    let files = try CredentialFiles(self, keeping: nil, &errors)
-    let trust = try files.trust(self)
-    let context = try files.context(
-      self, clients: trust.map { ClientTrustStore($0) }, trust: trust, tickets: tickets)
-    if let ticketKeys = files.ticketKeys { tickets.replace(with: ticketKeys) }
-    return context
+    try CredentialWatch(self, tickets: tickets).contexts.load()
   }
 
   /// What is wrong with each file by itself, where `load` stops at the first error.

@@ -2,18 +2,17 @@
 /// cannot be used does not stop the others from being replaced. So whatever can be wrong with one
 /// file alone must be checked while that file is read.
 struct CredentialFiles {
+  private let configuration: TLSConfiguration
   /// One entry for each pair of the configuration, in its order.
   var credentials: [TLSCredentials] = []
   private var authorityFile: (content: CertificateChain, skipped: [TLSWarning])?
-  private var listFile: (content: [RevocationList], skipped: [TLSWarning]) = ([], [])
+  private var crlFile: (content: [RevocationList], skipped: [TLSWarning]) = ([], [])
   var authorities: CertificateChain? { authorityFile?.content }
-  var lists: [RevocationList] { listFile.content }
+  var crls: [RevocationList] { crlFile.content }
   private(set) var ticketKeys: TicketKeyFile?
   /// The number of files, or of pairs, that were read again.
   private(set) var readCount = 0
 
-  /// Reads all files of `configuration`.
-  ///
   /// - Parameters:
   ///   - old: supplies the old content for each file that cannot be used.
   ///   - changing: files that cannot be used now.
@@ -23,6 +22,7 @@ struct CredentialFiles {
     _ configuration: TLSConfiguration, keeping old: CredentialFiles?,
     without changing: [String] = [], _ errors: inout [TLSError]
   ) throws(TLSError) {
+    self.configuration = configuration
     func check(_ paths: String?...) throws(TLSError) {
       let path = paths.compactMap(\.self).first(where: changing.contains)
       if let path { throw .beingWritten(path: path) }
@@ -30,7 +30,7 @@ struct CredentialFiles {
     for (index, pair) in configuration.credentials.enumerated() {
       let kept = old?.credentials[index]
       credentials.append(
-        try take(or: kept, &errors) { () throws(TLSError) in
+        try read(or: kept, &errors) { () throws(TLSError) in
           try check(pair.certificate, pair.key)
           let new = try TLSCredentials(certificatePath: pair.certificate, keyPath: pair.key)
           // Without old content, the context that is made next rejects the pair as well.
@@ -39,29 +39,29 @@ struct CredentialFiles {
         })
     }
     if let clients = configuration.clients {
-      let authorities = try take(or: old?.authorityFile, &errors) { () throws(TLSError) in
+      let authorities = try read(or: old?.authorityFile, &errors) { () throws(TLSError) in
         try check(clients.authoritiesPath)
         return try clients.readAuthorities()
       }
-      listFile = try take(or: old?.listFile, &errors) { () throws(TLSError) in
+      crlFile = try read(or: old?.crlFile, &errors) { () throws(TLSError) in
         try check(clients.revocationListsPath)
         return try clients.readRevocationLists(of: authorities.content)
       }
       authorityFile = authorities
     }
     if let path = configuration.ticketKeyPath {
-      ticketKeys = try take(or: old?.ticketKeys, &errors) { () throws(TLSError) in
+      ticketKeys = try read(or: old?.ticketKeys, &errors) { () throws(TLSError) in
         try check(path)
         return try TicketKeyFile(path: path)
       }
     }
   }
 
-  private mutating func take<Content>(
-    or old: Content?, _ errors: inout [TLSError], _ read: () throws(TLSError) -> Content
+  private mutating func read<Content>(
+    or old: Content?, _ errors: inout [TLSError], _ body: () throws(TLSError) -> Content
   ) throws(TLSError) -> Content {
     do {
-      let content = try read()
+      let content = try body()
       readCount += 1
       return content
     } catch {
@@ -71,35 +71,32 @@ struct CredentialFiles {
     }
   }
 
-  /// The verification of client certificates with these files; nil if clients are not asked for a
-  /// certificate.
-  func trust(_ configuration: TLSConfiguration) throws(TLSError) -> ClientTrust? {
+  /// Nil if client certificates are not requested.
+  func trust() throws(TLSError) -> ClientTrust? {
     guard let clients = configuration.clients, let authorityFile else { return nil }
     return try ClientTrust(
-      clients, authorityFile.content, lists, skipped: authorityFile.skipped + listFile.skipped)
+      clients, authorityFile.content, crls, skipped: authorityFile.skipped + crlFile.skipped)
   }
 
   /// Warnings for the client CAs of `old` whose keys were removed, and for its CRLs that were
   /// removed without a newer replacement. A file that was truncated can look complete.
-  func removed(since old: CredentialFiles, _ configuration: TLSConfiguration) -> [TLSWarning] {
+  func removed(since old: CredentialFiles) -> [TLSWarning] {
     guard let clients = configuration.clients else { return [] }
     let kept = authorities?.namesByKey ?? [:]
     let removedNames = (old.authorities?.namesByKey ?? [:]).filter { kept[$0.key] == nil }.values
-    let removedLists = RevocationList.newest(of: old.lists).filter { one in
-      !lists.contains { $0.replaces(one) }
+    let removedCRLs = RevocationList.newest(of: old.crls).filter { one in
+      !crls.contains { $0.replaces(one) }
     }
     return Set(removedNames).sorted().map {
       .clientAuthorityRemoved(path: clients.authoritiesPath, authority: $0)
     }
-      + Set(removedLists.map(\.issuer)).sorted().map {
+      + Set(removedCRLs.map(\.issuer)).sorted().map {
         .revocationListsRemoved(path: clients.revocationListsPath ?? "", issuer: $0)
       }
   }
 
-  /// Creates a context with these certificates.
   func context(
-    _ configuration: TLSConfiguration, clients: ClientTrustStore?, trust: ClientTrust?,
-    tickets: TicketKeyRing
+    clients: ClientTrustStore?, trust: ClientTrust?, tickets: TicketKeyRing
   ) throws(TLSError) -> TLSContext {
     try TLSContext(
       credentials: credentials, policy: configuration.policy, clients: clients, trust: trust,

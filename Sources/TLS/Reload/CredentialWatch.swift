@@ -39,7 +39,7 @@ package struct CredentialWatch {
   private var unread: [String] = []
   /// When to try a certificate again that was not valid at that attempt: it is by then, or the old
   /// one is not any more. In Unix time.
-  private var firstUse: Int64?
+  private var retryTime: Int64?
   /// The state at the last poll, if it differed from `attempted`.
   private var pending: [FileState]?
   /// How many polls in a row have found other files than the one before.
@@ -58,15 +58,18 @@ package struct CredentialWatch {
     attempted = configuration.fileStates
     var errors: [TLSError] = []
     files = try CredentialFiles(configuration, keeping: nil, &errors)
-    let trust = try files.trust(configuration)
+    let trust = try files.trust()
     clients = trust.map { ClientTrustStore($0) }
     contexts = Published(
-      try files.context(configuration, clients: clients, trust: trust, tickets: tickets))
+      try files.context(clients: clients, trust: trust, tickets: tickets))
     useTicketKeys()
   }
 
-  /// The last reload has put off a certificate that was not valid then, and it is time for another.
-  package var isDue: Bool { firstUse.map { $0 <= WallClock.now() } ?? false }
+  /// The last poll found files that may still be changing.
+  package var isSettling: Bool { pending != nil }
+
+  /// It is time to try a certificate again that was not valid at the last reload.
+  package var isRetryDue: Bool { retryTime.map { $0 <= WallClock.now() } ?? false }
 
   /// Checks the files for changes. Loads them if they have changed, and are the same as at the last
   /// poll, or if one can be read that could not be read before.
@@ -75,7 +78,7 @@ package struct CredentialWatch {
     if now == attempted {
       pending = nil
       changes = 0
-      return isDue || unread.contains(where: isReadable) ? .reloaded(reload()) : .unchanged
+      return isRetryDue || unread.contains(where: isReadable) ? .reloaded(reload()) : .unchanged
     }
     if now != pending, changes < Self.changesMax {
       pending = now
@@ -104,7 +107,7 @@ package struct CredentialWatch {
     }
     pending = nil
     changes = 0
-    firstUse = nil
+    retryTime = nil
     // Frees old CRLs first. However fast reloads follow each other, at most two generations of
     // lists are then in memory beside the one that is being read.
     releaseRetired()
@@ -130,14 +133,14 @@ package struct CredentialWatch {
     with next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) throws(TLSError) {
     keepValid(&next, &result)
-    let trust = try next.trust(configuration)
+    let trust = try next.trust()
     let context = try makeContext(&next, trust, &result)
     if let trust { clients?.publish(trust) }
     contexts.publish(context)
     for (old, new) in zip(files.credentials, next.credentials) where old !== new {
       result.replaced.append(.init(old: old.facts, new: new.facts))
     }
-    result.warnings += next.removed(since: files, configuration)
+    result.warnings += next.removed(since: files)
     files = next
     result.hasNewTicketKey = useTicketKeys()
   }
@@ -151,8 +154,8 @@ package struct CredentialWatch {
       guard let warning = new.invalidity(at: now), old.invalidity(at: now) == nil else { continue }
       result.errors.append(.notValidNow(warning))
       next.credentials[index] = old
-      let times = [firstUse, new.facts.notBefore, old.facts.notAfter + 1]
-      firstUse = times.compactMap(\.self).filter { $0 > now }.min()
+      let times = [retryTime, new.facts.notBefore, old.facts.notAfter + 1]
+      retryTime = times.compactMap(\.self).filter { $0 > now }.min()
     }
   }
 
@@ -162,17 +165,17 @@ package struct CredentialWatch {
     _ next: inout CredentialFiles, _ trust: ClientTrust?, _ result: inout TLSReloadResult
   ) throws(TLSError) -> TLSContext {
     do {
-      return try next.context(configuration, clients: clients, trust: trust, tickets: tickets)
+      return try next.context(clients: clients, trust: trust, tickets: tickets)
     } catch {
       keepDisplaced(&next, &result)
     }
     do {
-      return try next.context(configuration, clients: clients, trust: trust, tickets: tickets)
+      return try next.context(clients: clients, trust: trust, tickets: tickets)
     } catch {
       result.errors.append(error)
       next.credentials = files.credentials
     }
-    return try next.context(configuration, clients: clients, trust: trust, tickets: tickets)
+    return try next.context(clients: clients, trust: trust, tickets: tickets)
   }
 
   /// Keeps the old pair for each one whose key now has the type of another pair's.

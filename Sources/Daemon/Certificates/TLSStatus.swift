@@ -1,94 +1,67 @@
 import Sys
-import Synchronization
 import TLS
 import Telemetry
 
-/// The metrics of certificates, CRLs and their reloads. `CredentialThread` writes them;
-/// any worker can read them for `/metrics`.
-final class CredentialMetrics: Sendable {
-  /// The maximum number of certificates of each role, and of CRLs. A file can have
+/// What `TLSReloader` publishes for metrics, the status page and process health.
+struct TLSStatus: Sendable {
+  /// The maximum number of certificates of each role, and of CRLs, in the metrics. A file can have
   /// hundreds of CAs; those that expire first are exported.
   private static let samplesMax = 32
-  /// The most bytes of a label, because the length of a response is limited, and those of a name and
-  /// of a serial number are not.
+  /// The length of a response is limited, and those of a name and of a serial number are not.
   private static let labelBytesMax = 96
 
-  private struct State {
-    var expiring: [Expiring]
-    var warnings: [TLSWarning] = []
-    var ticketKeysModified: Int64?
-    var successes = 0
-    var failures = 0
-    var consecutiveFailures = 0
-    var lastReload = WallClock.now()
-    var ticketRotations = 0
-  }
+  /// The certificates and CRLs of the TLS listeners; nil without one.
+  var listener: [Expiring]?
+  /// The outbound client certificates by path, as they could last be read.
+  var outbound: [String: [Expiring]] = [:]
+  /// Warnings about the files in effect, without expiries.
+  var warnings: [TLSWarning] = []
+  /// When the ticket key file was last written, in Unix time; nil without one.
+  var ticketKeysModified: Int64?
+  var ticketRotations = 0
+  private(set) var successes = 0
+  private(set) var failures = 0
+  private(set) var consecutiveFailures = 0
+  private(set) var lastReload = WallClock.now()
 
-  private let state: Mutex<State>
+  var expiring: [Expiring] { (listener ?? []) + outbound.values.joined() }
 
-  /// Starts with the files that were loaded first.
-  ///
-  /// - Parameter ticketKeysModified: when the ticket key file was last written, in seconds since
-  ///   1970-01-01T00:00:00Z; nil without such a file.
-  init(_ expiring: [Expiring], ticketKeysModified: Int64?) {
-    state = Mutex(State(expiring: expiring, ticketKeysModified: ticketKeysModified))
-  }
+  /// If so, a file's old content is in effect.
+  var hasFailedReload: Bool { consecutiveFailures > 0 }
 
-  /// Records a reload.
-  ///
-  /// - Parameter failed: true if a file could not be used.
-  func reloaded(_ expiring: [Expiring], ticketKeysModified: Int64?, failed: Bool) {
-    state.withLock { state in
-      state.expiring = expiring
-      state.ticketKeysModified = ticketKeysModified
-      if failed {
-        state.failures += 1
-        state.consecutiveFailures += 1
-      } else {
-        state.successes += 1
-        state.consecutiveFailures = 0
-        state.lastReload = WallClock.now()
-      }
+  mutating func countReload(failed: Bool) {
+    if failed {
+      failures += 1
+      consecutiveFailures += 1
+    } else {
+      successes += 1
+      consecutiveFailures = 0
+      lastReload = WallClock.now()
     }
   }
 
-  /// Whether the last reload has failed, so that a file's old content is in effect.
-  var hasFailed: Bool { state.withLock { $0.consecutiveFailures > 0 } }
-
-  /// What was wrong with the files in effect at the last check, without expiries.
-  var warnings: [TLSWarning] {
-    get { state.withLock { $0.warnings } }
-    set { state.withLock { $0.warnings = newValue } }
-  }
-
-  /// Records that session tickets are encrypted with a new key.
-  func rotatedTicketKeys() {
-    state.withLock { $0.ticketRotations += 1 }
-  }
-
-  /// The metrics as they are now.
-  func families() -> [MetricFamily] {
-    let state = self.state.withLock { $0 }
-    return Self.certificateFamilies(state.expiring) + Self.listFamilies(state.expiring) + [
+  var families: [MetricFamily] {
+    guard let listener else { return Self.certificateFamilies(expiring) }
+    return Self.certificateFamilies(expiring) + Self.crlFamilies(listener) + [
       MetricFamily(
         "tls_reloads_total", .counter, help: "Attempts to reload TLS files.",
         [
-          MetricSample(Double(state.successes), [("result", "success")]),
-          MetricSample(Double(state.failures), [("result", "failure")]),
+          MetricSample(Double(successes), [("result", "success")]),
+          MetricSample(Double(failures), [("result", "failure")]),
         ]),
       MetricFamily(
         "tls_reload_consecutive_failures", .gauge,
         help: "Failed attempts to reload TLS files since the last successful one.",
-        [MetricSample(Double(state.consecutiveFailures))]),
+        [MetricSample(Double(consecutiveFailures))]),
       MetricFamily(
         "tls_last_reload_timestamp_seconds", .gauge,
         help: "Unix time of the last successful load of all TLS files.",
-        [MetricSample(Double(state.lastReload))]),
+        [MetricSample(Double(lastReload))]),
       MetricFamily(
         "tls_ticket_key_rotations_total", .counter, help: "Session ticket key rotations.",
-        [MetricSample(Double(state.ticketRotations))]),
+        [MetricSample(Double(ticketRotations))]),
     ]
-      + (state.ticketKeysModified.map { modified in
+      + (ticketKeysModified.map { modified in
         [
           MetricFamily(
             "tls_ticket_keys_modified_timestamp_seconds", .gauge,
@@ -97,7 +70,7 @@ final class CredentialMetrics: Sendable {
       } ?? [])
   }
 
-  static func certificateFamilies(_ expiring: [Expiring]) -> [MetricFamily] {
+  private static func certificateFamilies(_ expiring: [Expiring]) -> [MetricFamily] {
     let selected = Expiring.Role.allCases.flatMap { role in
       first(expiring) { one in
         guard case .certificate(role, _, let facts) = one else { return nil }
@@ -121,7 +94,7 @@ final class CredentialMetrics: Sendable {
     ]
   }
 
-  private static func listFamilies(_ expiring: [Expiring]) -> [MetricFamily] {
+  private static func crlFamilies(_ expiring: [Expiring]) -> [MetricFamily] {
     let selected = first(expiring) { one in
       guard case .revocationList(_, let issuer, _, _) = one else { return nil }
       return [("issuer", issuer.clipped(to: labelBytesMax))]

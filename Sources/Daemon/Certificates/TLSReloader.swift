@@ -1,0 +1,270 @@
+import Configuration
+import Discovery
+import Synchronization
+import Sys
+import TLS
+import Telemetry
+
+/// Keeps all TLS files up to date, on its own thread named `credentials`: reloads the listeners'
+/// files, rotates ticket keys, and warns before anything expires, outbound client certificates
+/// included. Loading a long CRL takes seconds and a file system can hang, so on the main thread
+/// this would delay signals.
+///
+/// It polls the files when inotify reports a change, and again every 400 ms until they settle. It
+/// also polls every 10 seconds, because some file systems report no changes.
+///
+/// `@unchecked` is safe because after `start` only that thread uses the variables, except
+/// `isStuck`, which only `check` uses.
+final class TLSReloader: @unchecked Sendable {
+  private static let wakeupToken: UInt64 = 1
+  private static let directoriesToken: UInt64 = 2
+  /// The longest wait of the thread. A replaced CRL is freed in the first iteration in which no
+  /// worker uses it.
+  private static let waitMax = Duration.seconds(1)
+  private static let settleTime = Duration.milliseconds(400)
+  private static let pollInterval = Duration.seconds(10)
+  private static let expiryInterval = Duration.seconds(60)
+  /// A ticket key file should be replaced daily, the lifetime of a ticket; this is twice that.
+  private static let ticketKeyAgeSecondsMax: Int64 = 48 * 3600
+
+  /// The context for new connections; nil without a TLS listener.
+  let contexts: Published<TLSContext>?
+  let status: Published<TLSStatus>
+  /// Signalled when a requested reload has ended, whatever its result.
+  let reloaded: Wakeup
+
+  private let configuration: TLSConfiguration?
+  private let outboundPaths: Set<String>
+  private let log: Log
+  private let logWriter: LogWriter
+  private let wakeup: Wakeup
+  private let directoryWatch: DirectoryWatch?
+  private let reloadsRequested = Atomic(0)
+  private let reloadsDone = Atomic(0)
+  private let heartbeat = Heartbeat(missedMax: 10)
+  private var isStuck = false
+
+  // Both are nil without a TLS listener.
+  private var watch: CredentialWatch?
+  private var ticketKeys: TicketKeyRotation?
+  /// Nil if the files are not watched.
+  private var nextPoll: MonotonicTime?
+  private var nextExpiryCheck = MonotonicTime.now()
+  /// What the last reload found, kept while the log is off.
+  private var unlogged: (errors: [TLSError], warnings: [TLSWarning]) = ([], [])
+  private var loggedWarnings: Set<TLSWarning> = []
+  private var expiry = ExpiryWarnings()
+  /// The modification time of the ticket key file, if it was stale at the last check.
+  private var warnedTicketKeys: Int64?
+
+  /// Loads all files for the first time; nil if there are none. No thread is started yet.
+  ///
+  /// - Throws: the first file or option that cannot be used.
+  init?(
+    _ daemon: DaemonConfiguration, log: Log, logWriter: LogWriter, metrics: MetricsRegistry
+  ) throws(StartupError) {
+    if daemon.tls == nil, daemon.discovery.certificateFiles.isEmpty { return nil }
+    configuration = daemon.tls
+    outboundPaths = daemon.discovery.certificateFiles
+    self.log = log
+    self.logWriter = logWriter
+    if let tls = daemon.tls {
+      do {
+        let keys = try TicketKeyRotation(path: tls.ticketStatePath, log: log, logWriter: logWriter)
+        watch = try CredentialWatch(tls, tickets: keys.ring)
+        ticketKeys = keys
+      } catch {
+        throw StartupError(tls: error, in: tls)
+      }
+      if daemon.watchesCredentials { nextPoll = .now() + Self.pollInterval }
+    }
+    // Without inotify, polling still finds changes.
+    directoryWatch = nextPoll == nil ? nil : try? DirectoryWatch()
+    do {
+      wakeup = try Wakeup()
+      reloaded = try Wakeup()
+    } catch {
+      throw StartupError(exitCode: .osError, message: "credentials: \(error)")
+    }
+    contexts = watch?.contexts
+    status = Published(
+      TLSStatus(listener: contexts?.load().expiring, ticketKeysModified: watch?.ticketKeysModified))
+    metrics.register { [status] in status.load().families }
+    watchDirectories()
+    readOutboundCertificates()
+  }
+
+  /// Logs what is wrong with the files, and starts the thread; call it once. The thread is never
+  /// joined, because it may be blocked in a read when the process exits.
+  func start() throws(SystemError) {
+    warn()
+    let poller = try Poller()
+    try poller.add(wakeup.fileDescriptor, .read, token: Self.wakeupToken)
+    if let directoryWatch {
+      try poller.add(directoryWatch.fileDescriptor, .read, token: Self.directoriesToken)
+    }
+    try NamedThread(named: "credentials") { self.run(poller) }.detach()
+  }
+
+  /// Handles SIGHUP: the thread loads all files, even if they have not changed.
+  func reload() {
+    reloadsRequested.add(1, ordering: .releasing)
+    wakeup.signal()
+  }
+
+  var isReloading: Bool {
+    reloadsDone.load(ordering: .acquiring) != reloadsRequested.load(ordering: .relaxed)
+  }
+
+  /// Notices when the thread hangs. Call it once a second, always on the same thread.
+  func check() {
+    guard heartbeat.check() != isStuck else { return }
+    isStuck.toggle()
+    if isStuck {
+      log.error(.tlsReloadStuck, "reading the TLS files is blocked; keeping their previous content")
+    } else {
+      log.warning(.tlsReloadResumed, "the TLS files have been read")
+    }
+  }
+
+  // MARK: The thread
+
+  private func run(_ poller: Poller) {
+    // Startup has left freed memory behind.
+    MemoryLimit.returnFreeMemory()
+    while true {
+      heartbeat.beat()
+      waitForEvents(poller)
+      let requested = reloadsRequested.load(ordering: .acquiring)
+      if requested != reloadsDone.load(ordering: .relaxed) {
+        readOutboundCertificates()
+        if let result = watch?.reload() { report(result) } else { warn() }
+        reloadsDone.store(requested, ordering: .releasing)
+        reloaded.signal()
+      }
+      handleTimers(.now())
+    }
+  }
+
+  private func waitForEvents(_ poller: Poller) {
+    let timers = [nextPoll, ticketKeys?.nextDeadline, nextExpiryCheck].compactMap(\.self)
+    do {
+      for index in 0..<(try poller.wait(until: timers.reduce(.now() + Self.waitMax, min))) {
+        if poller.event(index).token == Self.wakeupToken {
+          wakeup.clear()
+        } else {
+          directoryWatch?.clear()
+          // While files settle, the next poll is due soon anyway. An immediate one could find them
+          // as the last one did, and load a half-finished replacement.
+          if watch?.isSettling == false { nextPoll = .now() }
+        }
+      }
+    } catch {
+      // epoll_wait fails only because of a bug: a wrong descriptor or a wrong pointer.
+      preconditionFailure("the credentials thread cannot wait for events: \(error)")
+    }
+  }
+
+  private func handleTimers(_ now: MonotonicTime) {
+    if let due = nextPoll, now >= due {
+      let found = watch?.poll()
+      nextPoll = now + (found == .changing ? Self.settleTime : Self.pollInterval)
+      if case .reloaded(let result) = found { report(result) }
+    }
+    if nextPoll == nil, watch?.isRetryDue == true, let result = watch?.reload() { report(result) }
+    if ticketKeys?.tick(now) == true { status.update { $0.ticketRotations += 1 } }
+    if now >= nextExpiryCheck {
+      nextExpiryCheck = now + Self.expiryInterval
+      readOutboundCertificates()
+      warn()
+    }
+    watch?.releaseRetired()
+  }
+
+  /// Only for their dates: each outbound connection reads the files itself.
+  private func readOutboundCertificates() {
+    for path in outboundPaths {
+      // Discovery logs why a file is unusable. Its last known dates are kept.
+      guard let found = try? Expiring.outbound(in: path) else { continue }
+      status.update { $0.outbound[path] = found }
+    }
+  }
+
+  /// Called after each reload, because a symbolic link may now point to another directory.
+  private func watchDirectories() {
+    guard let directoryWatch, let configuration else { return }
+    for directory in Set(configuration.paths.flatMap(directories))
+    where !directoryWatch.add(directory) {
+      log.debug(
+        .directoryWatchFailed, "a directory cannot be watched",
+        metadata: ["directory": "\(directory)"])
+    }
+  }
+
+  // MARK: Reporting
+
+  private func report(_ result: TLSReloadResult) {
+    watchDirectories()
+    let (expiring, modified) = (contexts?.load().expiring, watch?.ticketKeysModified)
+    status.update {
+      $0.listener = expiring
+      $0.ticketKeysModified = modified
+      $0.countReload(failed: !result.errors.isEmpty)
+      if result.hasNewTicketKey { $0.ticketRotations += 1 }
+    }
+    unlogged = (result.errors, result.warnings)
+    loggedWarnings = []
+    if logWriter.isEnabled { logErrors() }
+    for replaced in result.replaced {
+      let (old, new) = (replaced.old, replaced.new)
+      log.warning(
+        new == old ? .certificateUnchanged : .certificateReloaded,
+        new == old ? "certificate reloaded: it is the same as before" : "certificate reloaded",
+        metadata: [
+          "subject": "\(new.subject)", "serial": "\(new.serial)",
+          "expires": "\(WallClock.text(new.notAfter))",
+          "old_serial": "\(old.serial)",
+          "old_expires": "\(WallClock.text(old.notAfter))",
+        ])
+    }
+    warn()
+  }
+
+  /// Logs each warning once, and again after a reload. While the log is off, warnings wait for the
+  /// first check after it is turned on. The admin listener shows them regardless.
+  private func warn() {
+    // These change without a reload too: a clock that is set back can make a certificate invalid.
+    let warnings = contexts?.load().warnings(at: WallClock.now()).filter { !$0.isExpiry } ?? []
+    status.update { $0.warnings = warnings }
+    guard logWriter.isEnabled else { return }
+    logErrors()
+    for warning in unlogged.warnings + warnings
+    where !warning.isExpiry && loggedWarnings.insert(warning).inserted {
+      log.warning(.tlsFileWarning, "\(warning)")
+    }
+    (unlogged.warnings, loggedWarnings) = ([], Set(warnings))
+    expiry.warn(of: status.load().expiring, in: log)
+    logStaleTicketKeys()
+  }
+
+  private func logErrors() {
+    for error in exchange(&unlogged.errors, with: []) {
+      log.error(
+        .tlsReloadFailed, "certificates not reloaded; keeping this file's previous content",
+        metadata: ["reason": "\(error)"])
+    }
+  }
+
+  /// Anybody who obtains a key of the file can decrypt the sessions that were resumed with it.
+  private func logStaleTicketKeys() {
+    let oldest = WallClock.now() - Self.ticketKeyAgeSecondsMax
+    let stale = watch?.ticketKeysModified.flatMap { $0 < oldest ? $0 : nil }
+    defer { warnedTicketKeys = stale }
+    guard let stale, stale != warnedTicketKeys else { return }
+    log.warning(
+      .ticketKeysStale, "ticket keys are not rotated: replace them every day",
+      metadata: [
+        "file": "\(configuration?.ticketKeyPath ?? "")", "written": "\(WallClock.text(stale))",
+      ])
+  }
+}
