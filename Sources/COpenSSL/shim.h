@@ -37,8 +37,8 @@ static inline int copenssl_set_protocol_versions(SSL_CTX *context, int min, int 
   return SSL_CTX_set_min_proto_version(context, min) && SSL_CTX_set_max_proto_version(context, max);
 }
 
-/// Returns 1 if `Protocol` in the system's openssl.cnf has switched off TLS 1.2 or 1.3.
-static inline int copenssl_is_off(SSL_CTX *context, int version) {
+/// Returns 1 if `Protocol` in the system's openssl.cnf has disabled TLS 1.2 or 1.3.
+static inline int copenssl_is_version_disabled(SSL_CTX *context, int version) {
   uint64_t option = version == TLS1_2_VERSION ? SSL_OP_NO_TLSv1_2 : SSL_OP_NO_TLSv1_3;
   return (SSL_CTX_get_options(context) & option) != 0;
 }
@@ -52,7 +52,7 @@ static inline int copenssl_set_groups(SSL_CTX *context, const char *list) {
 /// IANA's number with `TLSEXT_nid_unknown` added.
 static inline int copenssl_negotiated_group(SSL *ssl) { return (int)SSL_get_negotiated_group(ssl); }
 
-/// Connects two sessions in memory, with room for the longest certificate chain; returns 1 on
+/// Connects two sessions by a BIO pair that holds the longest certificate chain; returns 1 on
 /// success, and 0 if one of them is null.
 static inline int copenssl_join(SSL *client, SSL *server) {
   BIO *near, *far;
@@ -82,10 +82,10 @@ static inline void copenssl_set_behaviour(SSL_CTX *context) {
 ///
 /// SSL_OP_CLEANSE_PLAINTEXT also wipes each byte as it is read, so a buffer whose records were all
 /// read holds no plaintext. From 3.2 on, changing options costs more than it saves.
-static inline int copenssl_read(SSL *ssl, void *buffer, size_t room, size_t *count) {
-  if (OpenSSL_version_num() >= 0x30200000) return SSL_read_ex(ssl, buffer, room, count);
+static inline int copenssl_read(SSL *ssl, void *buffer, size_t capacity, size_t *count) {
+  if (OpenSSL_version_num() >= 0x30200000) return SSL_read_ex(ssl, buffer, capacity, count);
   SSL_clear_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
-  int result = SSL_read_ex(ssl, buffer, room, count);
+  int result = SSL_read_ex(ssl, buffer, capacity, count);
   SSL_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
   // Before 3.0.14, SSL_free_buffers does not notice a partial record itself (CVE-2024-4741).
   if (SSL_has_pending(ssl) || SSL_rstate_string(ssl)[1] == 'B') return result;
@@ -98,7 +98,7 @@ static inline int copenssl_read(SSL *ssl, void *buffer, size_t room, size_t *cou
 
 /// Rejects compressed certificates (RFC 8879), which OpenSSL 3.2 and newer accept by default.
 /// Nobody could look into them before OpenSSL parses them.
-static inline void copenssl_refuse_compressed_certificates(SSL_CTX *context) {
+static inline void copenssl_reject_compressed_certificates(SSL_CTX *context) {
   // SSL_OP_NO_RX_CERTIFICATE_COMPRESSION, by its value: the library may be newer than its headers.
   if (OpenSSL_version_num() >= 0x30200000L) SSL_CTX_set_options(context, (uint64_t)1 << 33);
 }

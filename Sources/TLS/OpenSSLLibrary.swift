@@ -47,10 +47,10 @@ func sha256(_ bytes: Span<UInt8>) -> [UInt8] {
 enum WipedMemory {
   /// How many calls of `during` are running. While it is not 0, the memory that other threads free
   /// is wiped too.
-  private static let readers = Atomic<Int>(0)
+  private static let activeScopes = Atomic<Int>(0)
 
   /// Replaces OpenSSL's allocator by the C library's, with wiping. This must happen before OpenSSL
-  /// is used for anything else; otherwise it rejects (CRYPTO_set_mem_functions(3)), nothing is
+  /// is used for anything else; otherwise that fails (CRYPTO_set_mem_functions(3)), nothing is
   /// wiped, and everything else works.
   static func install() {
     // Each function behaves as malloc(3) specifies. OpenSSL keeps its own first function, which
@@ -63,15 +63,15 @@ enum WipedMemory {
 
   /// Runs `body`, and wipes all memory that OpenSSL frees meanwhile.
   static func during<Result>(_ body: () -> Result) -> Result {
-    readers.add(1, ordering: .relaxed)
-    defer { readers.subtract(1, ordering: .relaxed) }
+    activeScopes.add(1, ordering: .relaxed)
+    defer { activeScopes.subtract(1, ordering: .relaxed) }
     return body()
   }
 
   private static func release(_ pointer: UnsafeMutableRawPointer?) {
     // OpenSSL passes null, or memory from malloc that it no longer uses.
     guard let pointer = unsafe pointer else { return }
-    if readers.load(ordering: .relaxed) == 0 { return unsafe free(pointer) }
+    if activeScopes.load(ordering: .relaxed) == 0 { return unsafe free(pointer) }
     unsafe wipeAndFree(pointer)
   }
 
@@ -91,7 +91,7 @@ enum WipedMemory {
       unsafe release(pointer)
       return nil
     }
-    if readers.load(ordering: .relaxed) == 0 { return unsafe realloc(pointer, size) }
+    if activeScopes.load(ordering: .relaxed) == 0 { return unsafe realloc(pointer, size) }
     // realloc(3) could move the memory and leave the old bytes behind.
     guard let new = unsafe malloc(size) else { return nil }
     unsafe new.copyMemory(from: pointer, byteCount: min(size, malloc_usable_size(pointer)))
@@ -116,15 +116,15 @@ struct OpenSSLError: Equatable {
   var library: Int32 { ERR_GET_LIB(code) }
   var reason: Int32 { ERR_GET_REASON(code) }
 
-  /// True if out of memory or has a bug; neither a peer nor a file can cause this.
+  /// True if OpenSSL is out of memory or has a bug; neither a peer nor a file can cause this.
   var isFatal: Bool { Int(reason) & (ERR_RFLAG_FATAL) != 0 }
 
   /// OpenSSL's description of the error, or its number if there is none.
   var text: String {
     // OpenSSL returns a constant, null-terminated string, or nil.
-    guard let words = unsafe ERR_reason_error_string(code) else {
+    guard let reason = unsafe ERR_reason_error_string(code) else {
       return "error \(String(code, radix: 16))"
     }
-    return unsafe String(cString: words)
+    return unsafe String(cString: reason)
   }
 }

@@ -91,10 +91,10 @@ struct Authority: Sendable {
   }
 
   /// Lets only one command run at a time, because `openssl ca` does not lock its database.
-  private static let turn = Mutex(())
+  private static let lock = Mutex(())
 
   private static func openssl(_ arguments: [String]) throws {
-    let (status, output) = try turn.withLock { _ in
+    let (status, output) = try lock.withLock { _ in
       try Subprocess(["openssl"] + arguments).wait()
     }
     if status != 0 { throw Subprocess.Failed(description: output) }

@@ -29,8 +29,8 @@ import Testing
   }
 
   /// The result of a reload; nil if nothing was loaded.
-  private func reloaded(_ look: CredentialWatch.PollResult) -> TLSReloadResult? {
-    if case .reloaded(let result) = look { result } else { nil }
+  private func reloaded(_ poll: CredentialWatch.PollResult) -> TLSReloadResult? {
+    if case .reloaded(let result) = poll { result } else { nil }
   }
 
   private var served: String { watch.contexts.load().facts[0].key }
@@ -135,7 +135,7 @@ import Testing
     #expect(watch.contexts.generation == 2)
     try replace("key.pem", with: fixtures.rsaKey)
     #expect(watch.reload().errors.count == 1, "a pair that does not fit was loaded")
-    // These files were tried already, so the next look finds nothing new.
+    // These files were tried already, so the next poll finds nothing new.
     #expect(watch.poll() == .unchanged)
   }
 
@@ -209,7 +209,7 @@ import Testing
       tickets: try TicketKeyRing())
   }
 
-  @Test func `tells which client CA is gone`() throws {
+  @Test func `reports a removed client CA`() throws {
     let (kept, gone) = (fixtures.clientAuthority, try Authority("Gone"))
     let successor = try Authority("Gone")
     let path = try Scratch.join(kept.pair.certificate, gone.pair.certificate)
@@ -219,7 +219,7 @@ import Testing
     try Scratch.write(rest + (try Scratch.read(successor.pair.certificate)), to: path)
     let lost = TLSWarning.clientAuthorityRemoved(path: path, authority: "CN=Gone")
     #expect(watch.reload().warnings.contains(lost))
-    #expect(!watch.reload().warnings.contains(lost), "told again, although nothing has changed")
+    #expect(!watch.reload().warnings.contains(lost), "reported again, although nothing has changed")
   }
 
   @Test mutating func `keeps a valid certificate if the new one is not valid now`() throws {
@@ -237,7 +237,7 @@ import Testing
     }
   }
 
-  @Test func `never keeps client CAs or lists, even if all clients are refused`() throws {
+  @Test func `never keeps old client CAs or CRLs, even if all clients are rejected`() throws {
     let (authority, stolen) = (fixtures.clientAuthority, try Authority("Stolen"))
     let path = try Scratch.join(authority.pair.certificate, stolen.pair.certificate)
     let lists = try Scratch.write(try Scratch.read(try authority.revocationList()), "works.crl")

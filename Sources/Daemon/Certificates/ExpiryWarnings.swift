@@ -22,24 +22,23 @@ struct ExpiryWarnings {
 }
 
 extension Log {
-  /// Warns that something expires soon or has expired.
   fileprivate func warning(_ one: Expiring, _ stage: ExpiryStage) {
-    let isOver = stage == .ended
+    let hasExpired = stage == .ended
     let end = "\(WallClock.text(one.end))"
     switch one {
     case .certificate(let role, let path, let facts):
       warning(
-        isOver ? .certificateExpired : .certificateExpiring,
-        isOver ? "certificate has expired" : "certificate expires soon",
+        hasExpired ? .certificateExpired : .certificateExpiring,
+        hasExpired ? "certificate has expired" : "certificate expires soon",
         metadata: [
           "role": "\(role.rawValue)", "subject": "\(facts.subject)", "serial": "\(facts.serial)",
           "expires": "\(end)", "file": "\(path)",
         ])
     case .revocationList(let path, let issuer, _, _):
       warning(
-        isOver ? .crlExpired : .crlExpiring,
-        isOver
-          ? "revocation list has expired: without another one, its issuer's clients are refused"
+        hasExpired ? .crlExpired : .crlExpiring,
+        hasExpired
+          ? "revocation list has expired: without another one, its issuer's clients are rejected"
           : "revocation list expires soon",
         metadata: ["issuer": "\(issuer)", "expires": "\(end)", "file": "\(path)"])
     }

@@ -3,9 +3,9 @@ import TLS
 import Telemetry
 
 /// Replaces the keys of session tickets every 12 hours. With `--ticket-key-state` they are also in
-/// a file, from which the next process takes them.
+/// a file, from which the next process loads them.
 ///
-/// Nothing that is wrong with the file stops the start or a rotation: clients only make full
+/// No problem with the file stops the start or a rotation: clients only make full
 /// handshakes after a restart. One line is logged, and the file is tried again every minute.
 struct TicketKeyRotation {
   private static let retryTime: Duration = .seconds(60)
@@ -19,11 +19,11 @@ struct TicketKeyRotation {
   /// When to write the file; nil if it has the keys of the ring, or if there is to be none.
   private var nextWrite: MonotonicTime?
   /// Why the keys that were in the file are not used; nil when it was logged.
-  private var unused: TLSError?
+  private var loadError: TLSError?
   /// Why the file could not be written at the last attempt, if that was logged.
-  private var unwritten: TLSError?
+  private var writeError: TLSError?
 
-  /// Takes the keys of the file at `path`, or makes the first one.
+  /// Loads the keys of the file at `path`, or creates the first one.
   ///
   /// - Throws: `.library` if OpenSSL has no random bytes.
   init(path: String?, log: Log, logWriter: LogWriter) throws(TLSError) {
@@ -35,7 +35,7 @@ struct TicketKeyRotation {
     do {
       state = try path.flatMap { path throws(TLSError) in try TicketKeyState(path: path, at: now) }
     } catch {
-      unused = error
+      loadError = error
     }
     if let state {
       ring = try TicketKeyRing(state, at: now)
@@ -50,7 +50,6 @@ struct TicketKeyRotation {
     nextWrite = path.map { _ in .now() }
   }
 
-  /// The time at which `tick` must be called again.
   var nextDeadline: MonotonicTime { min(nextRotation, nextWrite ?? nextRotation) }
 
   /// Does what is due at `now`. Returns true if tickets are encrypted with a new key.
@@ -77,15 +76,15 @@ struct TicketKeyRotation {
   private mutating func write(to path: String, _ now: MonotonicTime) {
     do {
       try ring.state.write(to: path)
-      if let unused {
+      if let loadError {
         log.warning(
           .ticketStateFailed,
-          "--ticket-key-state: \(unused): new keys replace it, and clients make full handshakes")
+          "--ticket-key-state: \(loadError): new keys replace it, and clients make full handshakes")
       }
-      (nextWrite, unwritten) = (nil, nil)
+      (nextWrite, writeError) = (nil, nil)
     } catch {
       nextWrite = now + Self.retryTime
-      if error != unwritten {
+      if error != writeError {
         log.warning(
           .ticketStateFailed,
           """
@@ -93,8 +92,8 @@ struct TicketKeyRotation {
           """)
       }
       // While the log is off, nobody sees the line, so it comes again.
-      unwritten = logWriter.isEnabled ? error : nil
+      writeError = logWriter.isEnabled ? error : nil
     }
-    unused = nil
+    loadError = nil
   }
 }

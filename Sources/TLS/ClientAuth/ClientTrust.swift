@@ -7,23 +7,22 @@ final class ClientTrust: Sendable {
   let authorities: CertificateChain
   private let revocation: RevocationPolicy
   private let store: CertificateStore
-  /// Warnings about the parts of both files that are not used.
   private let skipped: [TLSWarning]
-  private var lists: [RevocationList] { revocation.lists }
+  private var crls: [RevocationList] { revocation.crls }
 
   init(
-    _ verification: ClientVerification, _ authorities: CertificateChain, _ lists: [RevocationList],
+    _ verification: ClientVerification, _ authorities: CertificateChain, _ crls: [RevocationList],
     skipped: [TLSWarning]
   ) throws(TLSError) {
     self.verification = verification
     self.authorities = authorities
     self.skipped = skipped
-    revocation = try RevocationPolicy(lists, authorities: authorities.certificates)
+    revocation = try RevocationPolicy(crls, authorities: authorities.certificates)
     let crlFlags =
       verification.revocationListsPath == nil
       ? 0 : X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL
     store = try CertificateStore(
-      trusting: authorities.certificates, lists: lists, flags: X509_V_FLAG_PARTIAL_CHAIN | crlFlags)
+      trusting: authorities.certificates, crls: crls, flags: X509_V_FLAG_PARTIAL_CHAIN | crlFlags)
   }
 
   /// Verifies a client certificate now, and returns its chain, leaf first.
@@ -53,21 +52,20 @@ final class ClientTrust: Sendable {
     return sha256(text.span)
   }
 
-  /// Whether this object takes megabytes of memory.
-  var hasLargeCRL: Bool { lists.contains(where: \.isLarge) }
+  /// If so, this object holds megabytes of memory.
+  var hasLargeCRL: Bool { crls.contains(where: \.isLarge) }
 
   // MARK: - Diagnostics
 
   var description: String {
-    let lists = verification.revocationListsPath.map { ", revocation lists in \($0)" } ?? ""
-    return "\(verification.mode.rawValue), signed by \(verification.authoritiesPath)\(lists), "
+    let crls = verification.revocationListsPath.map { ", revocation lists in \($0)" } ?? ""
+    return "\(verification.mode.rawValue), signed by \(verification.authoritiesPath)\(crls), "
       + "at most \(verification.depth) intermediates"
   }
 
-  /// Warnings about the client CAs and the CRLs at `now`, in Unix time.
   func warnings(at now: Int64) -> [TLSWarning] {
     let path = verification.revocationListsPath ?? ""
-    return expiring.compactMap { $0.warning(at: now) } + lists.compactMap { $0.warning(path: path) }
+    return expiring.compactMap { $0.warning(at: now) } + crls.compactMap { $0.warning(path: path) }
       + unusableAuthorities(at: now) + skipped
   }
 
@@ -81,7 +79,7 @@ final class ClientTrust: Sendable {
       case X509_V_ERR_CERT_HAS_EXPIRED, X509_V_ERR_CRL_HAS_EXPIRED: return nil
       // Only the dummy signature is wrong.
       case X509_V_ERR_CERT_SIGNATURE_FAILURE: return nil
-      // A list can be for the distribution point that real certificates name.
+      // A CRL can be for the distribution point that real certificates name.
       case X509_V_ERR_DIFFERENT_CRL_SCOPE: return nil
       // A CA that has issued another CA of the file may not issue client certificates at all.
       case X509_V_ERR_UNABLE_TO_GET_CRL where issuers.contains(authority.subject): return nil
@@ -118,12 +116,11 @@ final class ClientTrust: Sendable {
     }
   }
 
-  /// The validity of the CAs and of the lists.
   var expiring: [Expiring] {
     let path = verification.revocationListsPath ?? ""
     return authorities.facts.map {
       .certificate(.clientAuthority, path: verification.authoritiesPath, $0)
-    } + RevocationList.newest(of: lists).compactMap { $0.expiring(path: path) }
+    } + RevocationList.newest(of: crls).compactMap { $0.expiring(path: path) }
   }
 }
 

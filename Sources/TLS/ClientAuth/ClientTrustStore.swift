@@ -3,7 +3,7 @@ import Sys
 
 /// Verifies the certificates of all clients, whichever context their connection began with.
 ///
-/// All contexts share one store. Reloaded authorities and CRLs therefore apply to connected clients
+/// All contexts share one store. Reloaded CAs and CRLs therefore apply to connected clients
 /// too, and no context keeps old ones.
 final class ClientTrustStore: Sendable {
   private let current: Published<ClientTrust>
@@ -19,10 +19,8 @@ final class ClientTrustStore: Sendable {
   /// be verified again.
   var generation: UInt64 { current.generation }
 
-  /// The authorities and CRLs now in effect.
   func load() -> ClientTrust { current.load() }
 
-  /// Verifies all clients with `trust` from now on.
   func publish(_ trust: ClientTrust) {
     let old = current.publish(trust)
     retired.withLock { $0.append(old) }
@@ -30,13 +28,13 @@ final class ClientTrustStore: Sendable {
 
   /// Frees the replaced values that no worker uses any more. Called by the publishing thread only.
   func releaseRetired() {
-    var freesMuch = false
+    var freesLargeCRL = false
     retired.withLock { retired in
       for index in retired.indices.reversed() where isKnownUniquelyReferenced(&retired[index]) {
-        freesMuch = retired.remove(at: index).hasLargeCRL || freesMuch
+        freesLargeCRL = retired.remove(at: index).hasLargeCRL || freesLargeCRL
       }
     }
-    // The entries of a long list are small. malloc would keep their memory for more of them.
-    if freesMuch { MemoryLimit.returnFreeMemory() }
+    // The entries of a long CRL are small. malloc would keep their memory for more of them.
+    if freesLargeCRL { MemoryLimit.returnFreeMemory() }
   }
 }

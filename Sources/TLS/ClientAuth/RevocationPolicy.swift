@@ -7,23 +7,23 @@ import COpenSSL
 /// invalid one, and misses the several CRLs of one CA that Vault has with performance replication.
 /// It also stops at the first trusted CA, and so misses a revoked CA above that one.
 struct RevocationPolicy: Sendable {
-  let lists: [RevocationList]
+  let crls: [RevocationList]
   /// The client CAs that descend from a revoked one. Such a CA may have a second certificate that
   /// is not revoked, so its clients need a whole unrevoked path to a root (RFC 5280 §6.1).
   private let tainted: [Certificate]
   /// The unrevoked roots and their unrevoked descendants; nil if no CA is tainted.
   private let unrevoked: CertificateStore?
 
-  init(_ lists: [RevocationList], authorities: [Certificate]) throws(TLSError) {
-    self.lists = lists
-    let revoked = authorities.filter { one in lists.contains { $0.contains(one) } }
+  init(_ crls: [RevocationList], authorities: [Certificate]) throws(TLSError) {
+    self.crls = crls
+    let revoked = authorities.filter { one in crls.contains { $0.contains(one) } }
     let others = authorities.filter { one in !revoked.contains { $0 === one } }
     tainted = Self.descendants(of: revoked, among: others)
     if tainted.isEmpty {
       unrevoked = nil
       return
     }
-    // OpenSSL takes the first issuer that fits and does not backtrack, so none may be a dead end.
+    // OpenSSL picks the first issuer that fits and does not backtrack, so none may be a dead end.
     let roots = others.filter { $0.hasSigned($0) }
     // Without the flag, a CA's new key that its old key has certified can pass for a root.
     unrevoked = try CertificateStore(
@@ -35,7 +35,7 @@ struct RevocationPolicy: Sendable {
   ///   - chain: from the leaf to a client CA, which may be the leaf itself.
   ///   - now: Unix time.
   func isRevoked(_ chain: [Certificate], at now: Int64) -> Bool {
-    if chain.contains(where: { one in lists.contains { $0.contains(one) } }) { return true }
+    if chain.contains(where: { one in crls.contains { $0.contains(one) } }) { return true }
     guard let unrevoked, let leaf = chain.first, let anchor = chain.last,
       tainted.contains(where: anchor.isSame)
     else { return false }
@@ -85,9 +85,9 @@ struct RevocationPolicy: Sendable {
       let certificate = unsafe X509_STORE_CTX_get_current_cert(context)
     {
       // A new stack of new references, or null; both are freed here.
-      let lists = unsafe X509_STORE_CTX_get1_crls(context, X509_get_issuer_name(certificate))
-      isIgnored = unsafe OPENSSL_sk_num(lists) <= 0
-      unsafe OPENSSL_sk_pop_free(lists) { unsafe X509_CRL_free(OpaquePointer($0)) }
+      let crls = unsafe X509_STORE_CTX_get1_crls(context, X509_get_issuer_name(certificate))
+      isIgnored = unsafe OPENSSL_sk_num(crls) <= 0
+      unsafe OPENSSL_sk_pop_free(crls) { unsafe X509_CRL_free(OpaquePointer($0)) }
     }
     if !isIgnored { return 0 }
     unsafe X509_STORE_CTX_set_error(context, X509_V_OK)

@@ -1,23 +1,20 @@
-/// Something that expires, after which clients fail: a certificate of the server, a certificate of
-/// a client CA, or a CRL.
+/// A certificate or a CRL whose expiry makes connections fail. All times are in Unix time.
 package enum Expiring: Hashable, Sendable {
-  /// The purpose of a certificate; the raw value is the label in metrics.
+  /// The raw value is the label in metrics.
   package enum Role: String, CaseIterable, Sendable {
     case leaf
     /// A certificate that the server sends with the leaf.
     case chain
-    /// A CA that signs client certificates.
     case clientAuthority = "client_ca"
     /// An outbound client certificate for Consul or Vault, or one of its chain.
     case outbound = "shown"
   }
 
   case certificate(Role, path: String, CertificateFacts)
-  /// A CRL, and the file that contains it. `issuer` is in RFC 2253 form; the times are in Unix
-  /// time.
+  /// `issuer` is in RFC 2253 form.
   case revocationList(path: String, issuer: String, lastUpdate: Int64, nextUpdate: Int64)
 
-  /// The first second of validity, in Unix time.
+  /// The first second of validity.
   package var start: Int64 {
     switch self {
     case .certificate(_, _, let facts): facts.notBefore
@@ -25,7 +22,7 @@ package enum Expiring: Hashable, Sendable {
     }
   }
 
-  /// The last second of validity, in Unix time.
+  /// The last second of validity.
   package var end: Int64 {
     switch self {
     case .certificate(_, _, let facts): facts.notAfter
@@ -33,10 +30,8 @@ package enum Expiring: Hashable, Sendable {
     }
   }
 
-  /// The time from start to end, in seconds; never negative.
   package var lifetimeSeconds: Int64 { max(0, end - start) }
 
-  /// How close the end is at `now`, which is in Unix time.
   package func stage(at now: Int64) -> ExpiryStage {
     let left = end - now
     if left < 0 { return .ended }
@@ -68,7 +63,6 @@ package enum ExpiryStage: Int, Comparable, Sendable, CaseIterable {
   case lastSixth
   case ended
 
-  /// The later stage is the greater one: a warning is due when the stage grows.
   package static func < (left: ExpiryStage, right: ExpiryStage) -> Bool {
     left.rawValue < right.rawValue
   }

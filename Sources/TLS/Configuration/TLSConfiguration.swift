@@ -1,4 +1,3 @@
-/// The TLS configuration: the paths of all files, and the policy.
 package struct TLSConfiguration: Equatable, Sendable {
   /// The paths of a PEM certificate chain, leaf first, and of its PEM key.
   package struct CredentialPaths: Equatable, Sendable {
@@ -17,13 +16,11 @@ package struct TLSConfiguration: Equatable, Sendable {
   /// At least one pair, and at most one for each type of key.
   package var credentials: [CredentialPaths]
   package var policy: TLSPolicy
-  /// How client certificates are verified; nil if clients are not asked for a certificate.
+  /// Nil if client certificates are not requested.
   package var clients: ClientVerification?
-  /// The path of a file with session ticket keys that several servers share; nil for random keys of
-  /// this process.
+  /// Session ticket keys that several servers share; nil for random keys of this process.
   package var ticketKeyPath: String?
-  /// The path of the file in which this process keeps its random ticket keys for the next one; nil
-  /// for none.
+  /// Where this process keeps its random ticket keys for the next one.
   package var ticketStatePath: String?
 
   package init(
@@ -44,8 +41,6 @@ package struct TLSConfiguration: Equatable, Sendable {
     return credentials.flatMap { [$0.certificate, $0.key] } + more.compactMap { $0 }
   }
 
-  /// Reads every file and creates a context from them.
-  ///
   /// This takes milliseconds, and seconds with long CRLs: do not call it on a worker's thread.
   ///
   /// - Parameter tickets: receives the keys of the ticket key file, but only if all other files can
@@ -75,7 +70,6 @@ package struct TLSConfiguration: Equatable, Sendable {
   }
 }
 
-/// How client certificates are verified.
 package struct ClientVerification: Equatable, Sendable {
   /// What happens to a client without a certificate. If a client sends a certificate, it must be
   /// valid in both modes.
@@ -93,11 +87,9 @@ package struct ClientVerification: Equatable, Sendable {
   /// A file with the CA certificates. Each one is trusted by itself, even if it is not
   /// a root, and its name is sent to clients as a hint.
   package var authoritiesPath: String
-  /// A file with CRLs; nil for no revocation check. It must contain a list of each CA
-  /// that signs client certificates.
+  /// Must contain a CRL of each CA that signs client certificates; nil for no revocation check.
   package var revocationListsPath: String?
-  /// The maximum number of intermediate certificates between the client's certificate and a trusted
-  /// one.
+  /// The maximum number of intermediates between the client's certificate and a trusted one.
   package var depth: Int
 
   package init(
@@ -116,9 +108,9 @@ package struct ClientVerification: Equatable, Sendable {
     let authorities = try file.certificates()
     let (bytes, bytesMax) = (authorities.namesBytes, Self.namesBytesMax)
     if bytes <= bytesMax {
-      let hasLists = authoritiesPath == revocationListsPath
+      let hasCRLs = authoritiesPath == revocationListsPath
       return (
-        authorities, file.skipped(reading: [.certificate] + (hasLists ? [.revocationList] : []))
+        authorities, file.skipped(reading: [.certificate] + (hasCRLs ? [.revocationList] : []))
       )
     }
     throw .unusable(
@@ -126,7 +118,7 @@ package struct ClientVerification: Equatable, Sendable {
       reason: "its CA names take \(bytes) bytes; a handshake has room for \(bytesMax)")
   }
 
-  /// Reads the CRLs; empty if no file is configured.
+  /// Empty if no file is configured.
   func readRevocationLists(
     of authorities: CertificateChain
   ) throws(TLSError) -> (content: [RevocationList], skipped: [TLSWarning]) {

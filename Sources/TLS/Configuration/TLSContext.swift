@@ -12,7 +12,7 @@ package final class TLSContext: @unchecked Sendable {
   // This object owns one reference until `deinit`, so every use of it here is safe.
   private let context: OpaquePointer
   private let credentials: [TLSCredentials]
-  /// Verifies client certificates; nil if clients are not asked for a certificate.
+  /// Nil if client certificates are not requested.
   let clients: ClientTrustStore?
   private let ticketWarning: TLSWarning?
   private let policy: TLSPolicy
@@ -21,15 +21,11 @@ package final class TLSContext: @unchecked Sendable {
   /// The key exchange groups in effect, in OpenSSL's notation.
   private let groups: String
 
-  /// Creates a context from files that are already read.
-  ///
   /// - Parameters:
   ///   - credentials: at least one, and at most one for each type of key.
   ///   - clients: verifies client certificates, and can outlive this context.
-  ///   - trust: what `clients` holds, or will hold when this context is used; nil if `clients` is
-  ///     nil.
+  ///   - trust: what `clients` holds, or will hold when this context is used.
   ///   - tickets: the ticket keys, which can outlive this context.
-  ///   - ticketWarning: a warning about the ticket key file.
   /// - Throws: the file or the option that cannot be used.
   init(
     credentials: [TLSCredentials], policy: TLSPolicy, clients: ClientTrustStore?,
@@ -44,7 +40,7 @@ package final class TLSContext: @unchecked Sendable {
       groups = try unsafe policy.install(in: context)
       try unsafe Self.install(credentials, in: context)
       if let trust { try unsafe ClientVerifier.install(trust, in: context) }
-      try unsafe identify(context, credentials, policy, trust)
+      try unsafe setSessionIDContext(context, credentials, policy, trust)
       try unsafe tickets.install(in: context)
     } catch {
       // No other code has a pointer to the context.
@@ -99,7 +95,6 @@ package final class TLSContext: @unchecked Sendable {
 extension TLSContext {
   package var facts: [CertificateFacts] { credentials.map(\.facts) }
 
-  /// The validity of everything whose expiry makes clients fail.
   package var expiring: [Expiring] {
     credentials.flatMap(\.expiring) + (clients?.load().expiring ?? [])
   }
@@ -111,8 +106,8 @@ extension TLSContext {
     if !weak.isEmpty { warnings.append(.weakCiphers(names: weak)) }
     if policy.minimumVersion == .tls12, !hasCipherForKeys { warnings.append(.noCipherForKeys) }
     if policy.groups != nil {
-      let hasOld = policy.minimumVersion == .tls12 && hasCipherForKeys
-      let versions: [TLSVersion] = hasOld ? [.tls12, .tls13] : [.tls13]
+      let hasTLS12 = policy.minimumVersion == .tls12 && hasCipherForKeys
+      let versions: [TLSVersion] = hasTLS12 ? [.tls12, .tls13] : [.tls13]
       warnings += versions.filter { groupOfClient(upTo: $0) == nil }.map { .noCommonGroup($0) }
     } else if hasUncommonSettings, groupOfClient(upTo: .tls13) == nil {
       warnings.append(.noCompatibleClient)
@@ -126,7 +121,8 @@ extension TLSContext {
   /// verification.
   package func describe() -> [String] {
     let versions = TLSVersion.allCases.filter { version in
-      unsafe version >= policy.minimumVersion && copenssl_is_off(context, version.rawValue) == 0
+      unsafe version >= policy.minimumVersion
+        && copenssl_is_version_disabled(context, version.rawValue) == 0
     }
     var lines = ["versions: " + versions.map { "TLS \($0.label)" }.joined(separator: ", ")]
     lines.append(
@@ -145,7 +141,7 @@ extension TLSContext {
     return lines
   }
 
-  /// The group that a client gets which offers what Go does. This begins a handshake
+  /// The group negotiated with a client that offers what Go does. This runs a handshake
   /// in memory, because the rules for the choice depend on OpenSSL's version.
   ///
   /// - Returns: nil if the handshake fails.
@@ -157,8 +153,8 @@ extension TLSContext {
     defer { ERR_clear_error() }
     // `*` marks the key shares that are sent. OpenSSL before 3.5 rejects the first list, and with
     // FIPS 140 also the second one.
-    let lists = ["*X25519MLKEM768:*X25519:", "X25519:", ""]
-    // Policy and certificates were accepted in `init`, so only memory can be lacking.
+    let groupLists = ["*X25519MLKEM768:*X25519:", "X25519:", ""]
+    // Policy and certificates were accepted in `init`, so only an allocation can fail.
     guard (try? unsafe policy.install(in: bare)) != nil,
       (try? unsafe Self.install(credentials, in: bare)) != nil
     else { return "unknown" }
@@ -167,7 +163,7 @@ extension TLSContext {
     defer { unsafe SSL_free(server) }
     // Without a list of its own, the server would follow the context's, which changes below.
     _ = unsafe SSL_set_ciphersuites(server, policy.cipherSuites)
-    _ = lists.first { unsafe copenssl_set_groups(bare, $0 + "P-256:P-384:P-521") == 1 }
+    _ = groupLists.first { unsafe copenssl_set_groups(bare, $0 + "P-256:P-384:P-521") == 1 }
     _ = unsafe copenssl_set_protocol_versions(bare, version.rawValue, version.rawValue)
     _ = unsafe SSL_CTX_set_ciphersuites(bare, OSSL_default_ciphersuites())
     let client = unsafe SSL_new(bare)
@@ -177,7 +173,7 @@ extension TLSContext {
     for _ in 0..<3 {
       _ = unsafe SSL_connect(client)
       guard unsafe SSL_accept(server) == 1 else { continue }
-      return unsafe TLSGroup(number: copenssl_negotiated_group(server)).rawValue
+      return unsafe TLSGroup(nid: copenssl_negotiated_group(server)).rawValue
     }
     return nil
   }
@@ -188,14 +184,12 @@ extension TLSContext {
       || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }
   }
 
-  /// Whether a cipher for TLS 1.2 fits one of the keys.
   private var hasCipherForKeys: Bool {
     unsafe Cipher.all(in: context).contains { cipher in
       !cipher.isTLS13 && credentials.contains { cipher.isForRSA == $0.facts.key.hasPrefix("RSA") }
     }
   }
 
-  /// The names of the ciphers for which `isIncluded` returns true, the preferred one first.
   private func cipherNames(where isIncluded: (Cipher) -> Bool) -> [String] {
     unsafe Cipher.all(in: context).filter(isIncluded).map(\.name)
   }
@@ -215,7 +209,7 @@ extension TLSContext {
 /// - A read continues through records without data; `SocketBIO` limits how far.
 private func configure(_ context: OpaquePointer) throws(TLSError) {
   unsafe copenssl_set_behaviour(context)
-  unsafe copenssl_refuse_compressed_certificates(context)
+  unsafe copenssl_reject_compressed_certificates(context)
   unsafe copenssl_set_peer_certificate_bytes(context, CertificateMessage.clientBytesMax)
   // One ticket is enough for a client that returns, and a second one costs as much as the first. A
   // sent record has at most 4 KiB, which is enough for a certificate chain or eight redirects, and
@@ -225,15 +219,15 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
     unsafe copenssl_set_send_bytes(context, 4096) == 1
   else { throw .fromErrorQueue() }
   unsafe SSL_CTX_set_alpn_select_cb(context, copenssl_select_http11, nil)
-  unsafe FirstRecord.watch(context)
+  unsafe FirstRecord.install(in: context)
   unsafe TLSContext.limitClientHellos(of: context)
 }
 
-/// Sets the identity of `context`: a ticket resumes a session only in a context with the same one.
-/// It depends on the client CAs and on the policy, which else would not apply to resumed sessions.
-/// And on the server's names: a client that resumes sees no certificate, and would take any server
-/// with the same ticket keys for the one that it has verified (RFC 8446 §4.6.1).
-private func identify(
+/// A ticket resumes a session only in a context with the same ID. It covers the client CAs and the
+/// policy, which otherwise would not apply to resumed sessions. It also covers the server's names:
+/// a client that resumes sees no certificate, and would mistake any server with the same ticket
+/// keys for the one that it has verified (RFC 8446 §4.6.1).
+private func setSessionIDContext(
   _ context: OpaquePointer, _ credentials: [TLSCredentials], _ policy: TLSPolicy,
   _ clients: ClientTrust?
 ) throws(TLSError) {

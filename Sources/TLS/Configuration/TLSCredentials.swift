@@ -5,13 +5,11 @@ import COpenSSL
 final class TLSCredentials: Sendable {
   let certificatePath: String
   let keyPath: String
-  /// The facts about the leaf, which is the server's own certificate.
   let facts: CertificateFacts
 
   let chain: CertificateChain
   private let key: PrivateKey
   private let permissionWarning: TLSWarning?
-  /// Warnings about the parts of both files that are not used.
   let skipped: [TLSWarning]
 
   /// Reads a chain, in any order, and a key. Both may be in one file.
@@ -37,23 +35,21 @@ final class TLSCredentials: Sendable {
       : file.skipped(reading: [.certificate]) + keyFile.skipped(reading: [.privateKey])
   }
 
-  /// OpenSSL's number of the key type.
+  /// `EVP_PKEY_RSA`, `EVP_PKEY_EC`, and so on.
   var keyType: Int32 { unsafe EVP_PKEY_get_base_id(key.pointer) }
 
-  /// The validity of the leaf and of every certificate that is sent with it.
   var expiring: [Expiring] {
     chain.facts.enumerated().map { index, facts in
       .certificate(index == 0 ? .leaf : .chain, path: certificatePath, facts)
     }
   }
 
-  /// Warnings about files that can be served nevertheless.
   func warnings(at now: Int64) -> [TLSWarning] {
     skipped + chain.warnings(path: certificatePath, at: now)
       + (permissionWarning.map { [$0] } ?? [])
   }
 
-  /// Why the first certificate is not valid at `now`; nil if it is.
+  /// Why the leaf is not valid at `now`; nil if it is.
   func invalidity(at now: Int64) -> TLSWarning? {
     if now > facts.notAfter {
       return .expired(path: certificatePath, subject: facts.subject, notAfter: facts.notAfter)

@@ -14,25 +14,19 @@ package enum TLSError: Error, Equatable, Sendable {
   case tooLarge(path: String, bytesMax: Int)
   /// The file has no PEM block of the `expected` kind. `found` describes what it has instead.
   case notPEM(path: String, expected: String, found: String? = nil)
-  /// The file has a PEM block of the expected kind, but it cannot be decoded: it is truncated or
-  /// corrupt.
+  /// A PEM block of the expected kind is truncated or corrupt.
   case damaged(path: String, reason: String)
-  /// The key is encrypted. A daemon cannot ask anybody for its password.
+  /// A daemon cannot prompt for the password.
   case encryptedKey(path: String)
-  /// The key does not belong to the leaf certificate.
   case keyMismatch(certificatePath: String, keyPath: String)
   /// Two pairs have keys of the same type, but a context can serve only one key of each type.
   case sameKeyType(firstPath: String, secondPath: String, key: String)
-  /// The file has no session ticket keys that can be used, or too few.
   case ticketKeys(path: String, reason: String)
   /// OpenSSL's security level (2 or higher) rejects a key or a signature of the chain.
   case tooWeak(path: String, reason: String)
-  /// The file is valid, but this server cannot use it.
   case unusable(path: String, reason: String)
-  /// A new certificate is not valid now, but the old one is. The warning says why, and names the
-  /// file.
+  /// A new certificate is not valid now, but the old one is.
   case notValidNow(TLSWarning)
-  /// OpenSSL does not accept the value of a policy option.
   case policy(option: String, value: String)
   /// A policy option lowers OpenSSL's security level below 2, or allows ciphers without
   /// authentication or encryption.
@@ -54,7 +48,6 @@ package enum TLSError: Error, Equatable, Sendable {
     }
   }
 
-  /// The file that the error is about; nil if it is not about a file.
   package var path: String? {
     switch self {
     case .unreadable(let path, _), .notRegular(let path, _), .empty(let path),

@@ -3,7 +3,6 @@ import COpenSSL
 /// The TLS versions and algorithms that the server offers: Mozilla's guidelines 6.0, or the
 /// operator's own lists.
 package struct TLSPolicy: Equatable, Sendable {
-  /// The policies that `--tls-policy` accepts.
   package enum Name: String, CaseIterable, Sendable {
     /// Mozilla's "intermediate": TLS 1.2 and 1.3.
     case intermediate
@@ -17,8 +16,7 @@ package struct TLSPolicy: Equatable, Sendable {
   package var ciphers: String
   /// TLS 1.3 cipher suites, the preferred one first.
   package var cipherSuites: String
-  /// Key exchange groups, the preferred one first; nil for Mozilla's groups that this OpenSSL
-  /// knows.
+  /// Key exchange groups, the preferred one first; nil for Mozilla's that this OpenSSL knows.
   package var groups: String?
 
   /// One of Mozilla's policies: only ephemeral ECDH and authenticated encryption.
@@ -35,16 +33,14 @@ package struct TLSPolicy: Equatable, Sendable {
     cipherSuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
   }
 
-  /// Mozilla's "intermediate": TLS 1.2 and 1.3.
   package static let intermediate = TLSPolicy(.intermediate)
 
   /// Mozilla's groups. The first one is post-quantum and needs OpenSSL 3.5. The second one is
   /// missing if OpenSSL allows only approved algorithms (FIPS 140).
   private static let mozillasGroups = ["X25519MLKEM768", "X25519", "prime256v1", "secp384r1"]
   /// No client is served below this level, whatever a cipher list says.
-  private static let leastSecurityLevel: Int32 = 2
+  private static let securityLevelMin: Int32 = 2
 
-  /// Differs for policies that differ.
   var identity: String {
     [minimumVersion.label, ciphers, cipherSuites, groups ?? ""].joined(separator: " ")
   }
@@ -73,13 +69,15 @@ package struct TLSPolicy: Equatable, Sendable {
     defer { unsafe SSL_CTX_free(context) }
     defer { ERR_clear_error() }
     let names = cipherItems.filter { $0.first.map("!-+@".contains) == false }
-    let old = names.filter { unsafe SSL_CTX_set_cipher_list(context, Self.openSSLItem($0)) != 1 }
-    let new = cipherSuites.split(separator: ":").filter { name in
+    let unknownTLS12 = names.filter {
+      unsafe SSL_CTX_set_cipher_list(context, Self.openSSLItem($0)) != 1
+    }
+    let unknownTLS13 = cipherSuites.split(separator: ":").filter { name in
       unsafe SSL_CTX_set_ciphersuites(context, String(name)) != 1
         || !Cipher.all(in: context).contains(where: \.isTLS13)
     }
-    return old.map { .unknownCipher(option: "--tls-ciphers", name: String($0)) }
-      + new.map { .unknownCipher(option: "--tls-ciphersuites", name: String($0)) }
+    return unknownTLS12.map { .unknownCipher(option: "--tls-ciphers", name: String($0)) }
+      + unknownTLS13.map { .unknownCipher(option: "--tls-ciphersuites", name: String($0)) }
   }
 
   /// Applies this policy to `context`, and changes no other setting.
@@ -90,13 +88,13 @@ package struct TLSPolicy: Equatable, Sendable {
     ERR_clear_error()
     defer { ERR_clear_error() }
     // OpenSSL copies all strings.
-    let (least, most) = (minimumVersion.rawValue, TLSVersion.tls13.rawValue)
-    guard unsafe copenssl_set_protocol_versions(context, least, most) == 1 else {
+    let (oldest, newest) = (minimumVersion.rawValue, TLSVersion.tls13.rawValue)
+    guard unsafe copenssl_set_protocol_versions(context, oldest, newest) == 1 else {
       throw .policy(option: "--tls-min", value: minimumVersion.label)
     }
     // A stricter level from the system's openssl.cnf stays in effect.
-    if unsafe SSL_CTX_get_security_level(context) < Self.leastSecurityLevel {
-      unsafe SSL_CTX_set_security_level(context, Self.leastSecurityLevel)
+    if unsafe SSL_CTX_get_security_level(context) < Self.securityLevelMin {
+      unsafe SSL_CTX_set_security_level(context, Self.securityLevelMin)
     }
     let cipherList = cipherItems.map(Self.openSSLItem).joined(separator: ":")
     guard unsafe SSL_CTX_set_cipher_list(context, cipherList) == 1 else {
@@ -104,8 +102,8 @@ package struct TLSPolicy: Equatable, Sendable {
     }
     // `@SECLEVEL=0` in the list lowers the level again, and can allow ciphers without
     // authentication.
-    guard unsafe SSL_CTX_get_security_level(context) >= Self.leastSecurityLevel,
-      unsafe !Cipher.all(in: context).contains(where: \.isOpen)
+    guard unsafe SSL_CTX_get_security_level(context) >= Self.securityLevelMin,
+      unsafe !Cipher.all(in: context).contains(where: \.isAnonymousOrUnencrypted)
     else { throw .weakPolicy(option: "--tls-ciphers", value: ciphers) }
     // OpenSSL accepts an empty list, and names of TLS 1.2. No handshake of TLS 1.3 succeeds then.
     guard unsafe SSL_CTX_set_ciphersuites(context, cipherSuites) == 1,
@@ -128,7 +126,6 @@ package struct TLSPolicy: Equatable, Sendable {
   }
 }
 
-/// The TLS versions that this server supports.
 package enum TLSVersion: Int32, Comparable, Sendable, CaseIterable {
   case tls12 = 0x0303
   case tls13 = 0x0304
@@ -141,7 +138,6 @@ package enum TLSVersion: Int32, Comparable, Sendable, CaseIterable {
     }
   }
 
-  /// The version that an operator writes as `1.2` or `1.3`; nil for any other text.
   package init?(label: String) {
     guard let version = Self.allCases.first(where: { $0.label == label }) else { return nil }
     self = version
@@ -161,10 +157,10 @@ package enum TLSGroup: String, CaseIterable, Sendable {
   case p384 = "P-384"
   case other
 
-  /// - Parameter number: as SSL_get_negotiated_group(3) returns it.
-  init(number: Int32) {
+  /// - Parameter nid: as SSL_get_negotiated_group(3) returns it.
+  init(nid: Int32) {
     self =
-      switch number {
+      switch nid {
       case TLSEXT_nid_unknown | 0x11EC: .x25519MLKEM768
       case TLSEXT_nid_unknown | 0x11EB: .p256MLKEM768
       case NID_X25519: .x25519
@@ -198,8 +194,7 @@ struct Cipher {
   /// True if the server authenticates with an RSA key; false for an elliptic curve's.
   var isForRSA: Bool { unsafe SSL_CIPHER_get_auth_nid(pointer) == NID_auth_rsa }
 
-  /// True if the cipher has no authentication or no encryption.
-  var isOpen: Bool {
+  var isAnonymousOrUnencrypted: Bool {
     unsafe SSL_CIPHER_get_auth_nid(pointer) == NID_auth_null
       || SSL_CIPHER_get_cipher_nid(pointer) == NID_undef
   }

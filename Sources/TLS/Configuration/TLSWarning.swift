@@ -1,58 +1,38 @@
 import Sys
 
-/// A warning about files or options that can be used nevertheless.
+/// A warning about files or options that can be used nevertheless. Times are in Unix time.
 package enum TLSWarning: Hashable, Sendable {
-  /// A part of a file is not used. `what` describes it.
   case skipped(path: String, line: Int, what: String)
   /// A file in a directory of CAs is not used, because of this error.
   case skippedFile(String)
-  /// A directory of CAs has none.
   case noAuthorities(path: String)
-  /// An EC key has explicit curve parameters, which RFC 5480 §2.1.1 forbids. Clients reject it.
+  /// RFC 5480 §2.1.1 forbids explicit curve parameters.
   case explicitCurve(path: String, subject: String)
-  /// A name in a list selects no cipher. OpenSSL ignores it.
   case unknownCipher(option: String, name: String)
-  /// A certificate is in the wrong place: clients expect each certificate to be followed by its
-  /// issuer.
   case chainOutOfOrder(path: String, subject: String)
-  /// The issuer of a certificate is missing in the file. Clients that do not have the issuer reject
-  /// the chain.
   case missingIssuer(path: String, subject: String, issuer: String)
-  /// A certificate has expired. All times here are in Unix time.
   case expired(path: String, subject: String, notAfter: Int64)
   case notYetValid(path: String, subject: String, notBefore: Int64)
-  /// The leaf has no subject alternative name. Clients have ignored the common name for years, and
-  /// reject the leaf.
+  /// Clients have ignored the common name for years.
   case noSubjectAlternativeName(path: String)
-  /// The leaf is not for servers (extended key usage, RFC 5280 §4.2.1.12). Clients reject it.
+  /// By its extended key usage (RFC 5280 §4.2.1.12).
   case notForServers(path: String)
-  /// No cipher for TLS 1.2 fits the key of any certificate: such clients cannot connect.
   case noCipherForKeys
-  /// Common clients of this version offer none of the operator's key exchange groups.
   case noCommonGroup(TLSVersion)
-  /// Common clients of TLS 1.3 accept none of the cipher suites, or the key of no certificate.
   case noCompatibleClient
-  /// Every user of the machine can read or change a file with a secret. The mode is the last nine
-  /// bits of the mode in stat(2).
+  /// `mode` has the permission bits of stat(2).
   case worldAccessibleSecret(path: String, mode: UInt32)
-  /// The operator's own list allows cipher suites that Mozilla's policy does not.
   case weakCiphers(names: [String])
-  /// A CRL has expired. The clients of its issuer are rejected unless there is another list that is
-  /// valid.
   case revocationListExpired(path: String, issuer: String, nextUpdate: Int64)
-  /// The file has fewer lists of an issuer than before. Clients that were rejected may be accepted.
   case revocationListsRemoved(path: String, issuer: String)
-  /// The file had a client CA with this name and another key before. Clients that were accepted may
-  /// be rejected.
+  /// No CA of the file has its key any more, though one may have its name.
   case clientAuthorityRemoved(path: String, authority: String)
-  /// No client CA has signed a CRL, and it is too long to be verified in each handshake. The
-  /// clients of its issuer are rejected.
+  /// No client CA has signed a CRL, and it is too long to be verified in each handshake.
   case revocationListUnverified(path: String, issuer: String)
-  /// The clients of a client CA are rejected because of the CA itself or of its CRL. `reason` is
-  /// OpenSSL's text.
+  /// Because of the CA itself or of its CRL. `reason` is OpenSSL's text.
   case clientsRejected(path: String, authority: String, serial: String, reason: String)
 
-  /// True for an expiry. A running server logs these by itself: see `ExpiryStage`.
+  /// A running server logs expiries separately: see `ExpiryStage`.
   package var isExpiry: Bool {
     switch self {
     case .expired, .revocationListExpired: true
@@ -109,8 +89,8 @@ extension TLSWarning: CustomStringConvertible {
       "\(path): a revocation list of `\(issuer)` was removed: "
         + "the certificates that it revoked may be accepted again"
     case .clientAuthorityRemoved(let path, let authority):
-      "\(path): the client CA `\(authority)` was removed: its clients are rejected unless they send a "
-        + "chain to another CA of the file"
+      "\(path): the client CA `\(authority)` was removed: its clients are rejected unless they "
+        + "send a chain to another CA of the file"
     case .revocationListUnverified(let path, let issuer):
       "\(path): the revocation list of `\(issuer)` is not signed by a client CA and longer than "
         + """

@@ -9,7 +9,7 @@ import COpenSSL
 enum CertificateMessage {
   /// The maximum size in bytes of a client's message: about eight certificates.
   static let clientBytesMax = 16 << 10
-  /// The same of a server's: room for a chain with post-quantum signatures.
+  /// The same for a server's: enough for a chain with post-quantum signatures.
   static let serverBytesMax = 32 << 10
   private static let certificatesMax = 10
 

@@ -14,8 +14,7 @@ extension TLSContext {
   /// Signature algorithms, 2 bytes each.
   private static let signatureAlgorithmsMax = 128
   private static let keySharesMax = 8
-  /// Bytes in the list of application protocols (ALPN).
-  private static let protocolBytesMax = 1024
+  private static let alpnBytesMax = 1024
   /// Names of the CAs that the client trusts (RFC 8446 §4.2.4). Java can be configured to send its
   /// whole trust store.
   private static let authoritiesMax = 256
@@ -47,7 +46,7 @@ extension TLSContext {
       && bytes(of: 10, in: ssl) <= 2 + 2 * groupsMax
       && bytes(of: 13, in: ssl) <= 2 + 2 * signatureAlgorithmsMax
       && bytes(of: 50, in: ssl) <= 2 + 2 * signatureAlgorithmsMax
-      && bytes(of: 16, in: ssl) <= protocolBytesMax
+      && bytes(of: 16, in: ssl) <= alpnBytesMax
       && bytes(of: 47, in: ssl) <= authorityBytesMax
       && entries(of: 41, in: ssl, trailerBytes: 4) <= offeredSessionsMax
       && entries(of: 47, in: ssl) <= authoritiesMax

@@ -26,14 +26,14 @@ enum FirstRecord: Int32 {
   }
 
   /// Makes OpenSSL pass the first record header of each session of `context` to this type. The
-  /// certificates of a client that is asked for them go to `CertificateMessage`.
-  static func watch(_ context: OpaquePointer) {
+  /// certificates that a client sends go to `CertificateMessage`.
+  static func install(in context: OpaquePointer) {
     // The callbacks are C functions that capture nothing, and exist as long as the program.
     unsafe SSL_CTX_set_msg_callback(context) { isWritten, _, contentType, bytes, count, ssl, _ in
       guard isWritten == 0, contentType == SSL3_RT_HEADER, count == 5, let bytes = unsafe bytes
       else { return }
-      let asksForCertificate = unsafe SSL_get_verify_mode(ssl) != SSL_VERIFY_NONE
-      unsafe SSL_set_msg_callback(ssl, asksForCertificate ? CertificateMessage.check : nil)
+      let requestsCertificate = unsafe SSL_get_verify_mode(ssl) != SSL_VERIFY_NONE
+      unsafe SSL_set_msg_callback(ssl, requestsCertificate ? CertificateMessage.check : nil)
       // OpenSSL passes 5 readable bytes, as checked above.
       let header = InlineArray<5, UInt8> { index in
         unsafe bytes.load(fromByteOffset: index, as: UInt8.self)

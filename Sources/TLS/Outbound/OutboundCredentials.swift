@@ -11,7 +11,6 @@ package enum ServerAuthorities: Hashable, Sendable {
   case tree(String)
   case pem(String)
 
-  /// The maximum number of directory entries in a tree.
   private static let entriesMax = 4096
 
   /// Parsing a directory of public CAs takes 40 ms, and reading it 2 ms.
@@ -117,10 +116,6 @@ extension TLSConfiguration.CredentialPaths {
 }
 
 extension Expiring {
-  /// The validity of the outbound client certificates.
-  ///
-  /// - Parameter path: the file that contains them.
-  /// - Throws: why the file cannot be read or used.
   package static func outbound(in path: String) throws(TLSError) -> [Expiring] {
     try PEMFile(path: path).certificates().facts.map { .certificate(.outbound, path: path, $0) }
   }

@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// How far the handshake of one outbound connection got. libcurl's error codes do not tell: the
+/// How far the handshake of one outbound connection got. libcurl's error codes do not show it: the
 /// same rejection is a connect, send or receive error, depending on the TLS version and on timing.
 ///
 /// Confined to the connection's thread.
@@ -46,7 +46,7 @@ package final class OutboundHandshake {
     }
   }
 
-  /// Takes the arguments of a message callback (SSL_set_msg_callback(3)).
+  /// Handles the arguments of a message callback (SSL_set_msg_callback(3)).
   static func record(
     _ message: UnsafeRawBufferPointer, type: Int32, isWritten: Bool, of ssl: OpaquePointer
   ) {
@@ -61,7 +61,7 @@ package final class OutboundHandshake {
     }
   }
 
-  /// Takes the `X509_STORE_CTX` of a verify callback, which has the session and its certificate.
+  /// Handles the `X509_STORE_CTX` of a verify callback, which has the session and its certificate.
   static func record(verification: OpaquePointer?) {
     guard
       let ssl = unsafe X509_STORE_CTX_get_ex_data(

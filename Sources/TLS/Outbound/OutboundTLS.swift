@@ -18,7 +18,7 @@ private let messageCountIndex = CRYPTO_get_ex_new_index(
 /// timeout is checked in these loops. Certificates that would take OpenSSL seconds to parse or to
 /// verify are rejected (`CertificateMessage`).
 package func limitServerMessages(of context: UnsafeMutableRawPointer) {
-  unsafe copenssl_refuse_compressed_certificates(OpaquePointer(context))
+  unsafe copenssl_reject_compressed_certificates(OpaquePointer(context))
   unsafe copenssl_set_peer_certificate_bytes(
     OpaquePointer(context), CertificateMessage.serverBytesMax)
   unsafe disableFiniteFieldDH(in: OpaquePointer(context))
@@ -49,12 +49,12 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
     }
     // The slot holds the count itself, and is never dereferenced.
     let count = unsafe Int(bitPattern: SSL_get_ex_data(ssl, messageCountIndex)) + 1
-    let number = unsafe UnsafeMutableRawPointer(bitPattern: count)
+    let stored = unsafe UnsafeMutableRawPointer(bitPattern: count)
     // Storing fails if out of memory. Then nothing would be counted.
-    let isCounted = unsafe SSL_set_ex_data(ssl, messageCountIndex, number) == 1
+    let isCounted = unsafe SSL_set_ex_data(ssl, messageCountIndex, stored) == 1
     if isCounted, count <= serverMessagesMax { return }
     unsafe SocketBIO.stopReading(ssl)
-    // libcurl logs this. Without it, the connection would seem to have ended in good order.
+    // libcurl logs this. Without it, the connection would seem to have closed cleanly.
     copenssl_raise(ERR_LIB_SSL, SSL_R_UNEXPECTED_MESSAGE)
   }
 }

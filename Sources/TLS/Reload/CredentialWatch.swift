@@ -14,7 +14,6 @@ package import Sys
 /// This type has no timer. Its owner calls `poll` when the kernel reports a change, again shortly
 /// after each `.changing`, and from time to time in any case.
 package struct CredentialWatch {
-  /// The result of one poll of the files.
   package enum PollResult: Equatable, Sendable {
     /// The files have not changed since the last attempt to load them, and what could not be read
     /// then still cannot.
@@ -30,23 +29,22 @@ package struct CredentialWatch {
   package let contexts: Published<TLSContext>
   private let tickets: TicketKeyRing
   private let clients: ClientTrustStore?
-  /// The files that are in effect.
   private var files: CredentialFiles
   /// The state of the files at the last attempt to load them, successful or not; nil for a file
   /// that was left out because it was being written. That one is loaded when it stops changing.
   private var attempted: [FileState?]
   /// The paths of the files that could not be read at that attempt.
-  private var unread: [String] = []
+  private var unreadable: [String] = []
   /// When to try a certificate again that was not valid at that attempt: it is by then, or the old
   /// one is not any more. In Unix time.
   private var retryTime: Int64?
   /// The state at the last poll, if it differed from `attempted`.
   private var pending: [FileState]?
   /// How many polls in a row have found other files than the one before.
-  private var changes = 0
+  private var unsettledPolls = 0
   /// After so many, the files are loaded that have not changed since the last poll: one that is
-  /// written all the time must not keep the others back.
-  private static let changesMax = 25
+  /// written all the time must not hold the others back.
+  private static let unsettledPollsMax = 25
 
   /// Loads all files of `configuration` for the first time.
   ///
@@ -54,7 +52,7 @@ package struct CredentialWatch {
   package init(_ configuration: TLSConfiguration, tickets: TicketKeyRing) throws(TLSError) {
     self.configuration = configuration
     self.tickets = tickets
-    // Taken before the files are read: a change in between is then found at the next poll.
+    // Recorded before the files are read: a change in between is then found at the next poll.
     attempted = configuration.fileStates
     var errors: [TLSError] = []
     files = try CredentialFiles(configuration, keeping: nil, &errors)
@@ -62,7 +60,7 @@ package struct CredentialWatch {
     clients = trust.map { ClientTrustStore($0) }
     contexts = Published(
       try files.context(clients: clients, trust: trust, tickets: tickets))
-    useTicketKeys()
+    applyTicketKeys()
   }
 
   /// The last poll found files that may still be changing.
@@ -77,12 +75,12 @@ package struct CredentialWatch {
     let now = configuration.fileStates
     if now == attempted {
       pending = nil
-      changes = 0
-      return isRetryDue || unread.contains(where: isReadable) ? .reloaded(reload()) : .unchanged
+      unsettledPolls = 0
+      return isRetryDue || unreadable.contains(where: isReadable) ? .reloaded(reload()) : .unchanged
     }
-    if now != pending, changes < Self.changesMax {
+    if now != pending, unsettledPolls < Self.unsettledPollsMax {
       pending = now
-      changes += 1
+      unsettledPolls += 1
       return .changing
     }
     let changing = paths(whose: now, differFrom: pending ?? now)
@@ -106,10 +104,10 @@ package struct CredentialWatch {
       changing.contains(path) ? nil : state
     }
     pending = nil
-    changes = 0
+    unsettledPolls = 0
     retryTime = nil
     // Frees old CRLs first. However fast reloads follow each other, at most two generations of
-    // lists are then in memory beside the one that is being read.
+    // CRLs are then in memory beside the one that is being read.
     releaseRetired()
     var result = TLSReloadResult()
     do throws(TLSError) {
@@ -119,7 +117,7 @@ package struct CredentialWatch {
     } catch {
       result.errors.append(error)
     }
-    unread = result.errors.compactMap { error in
+    unreadable = result.errors.compactMap { error in
       guard case .unreadable(let path, _) = error else { return nil }
       return path
     }
@@ -132,7 +130,7 @@ package struct CredentialWatch {
   private mutating func replace(
     with next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) throws(TLSError) {
-    keepValid(&next, &result)
+    revertInvalidCertificates(&next, &result)
     let trust = try next.trust()
     let context = try makeContext(&next, trust, &result)
     if let trust { clients?.publish(trust) }
@@ -142,12 +140,14 @@ package struct CredentialWatch {
     }
     result.warnings += next.removed(since: files)
     files = next
-    result.hasNewTicketKey = useTicketKeys()
+    result.hasNewTicketKey = applyTicketKeys()
   }
 
   /// Keeps the old pair if the new certificate is not valid now, but the old one is. Client CAs and
   /// CRLs have no such rule: the old ones could accept a client that is rejected now.
-  private mutating func keepValid(_ next: inout CredentialFiles, _ result: inout TLSReloadResult) {
+  private mutating func revertInvalidCertificates(
+    _ next: inout CredentialFiles, _ result: inout TLSReloadResult
+  ) {
     let now = WallClock.now()
     for (index, old) in files.credentials.enumerated() {
       let new = next.credentials[index]
@@ -160,14 +160,14 @@ package struct CredentialWatch {
   }
 
   /// Creates the new context. If the new pairs cannot be used together, some or all of the old ones
-  /// stay in effect: a bad pair must not keep new CRLs back.
+  /// stay in effect: a bad pair must not hold new CRLs back.
   private func makeContext(
     _ next: inout CredentialFiles, _ trust: ClientTrust?, _ result: inout TLSReloadResult
   ) throws(TLSError) -> TLSContext {
     do {
       return try next.context(clients: clients, trust: trust, tickets: tickets)
     } catch {
-      keepDisplaced(&next, &result)
+      revertKeyTypeConflicts(&next, &result)
     }
     do {
       return try next.context(clients: clients, trust: trust, tickets: tickets)
@@ -179,7 +179,9 @@ package struct CredentialWatch {
   }
 
   /// Keeps the old pair for each one whose key now has the type of another pair's.
-  private func keepDisplaced(_ next: inout CredentialFiles, _ result: inout TLSReloadResult) {
+  private func revertKeyTypeConflicts(
+    _ next: inout CredentialFiles, _ result: inout TLSReloadResult
+  ) {
     let old = files.credentials
     for (index, new) in next.credentials.enumerated() {
       guard let other = old.firstIndex(where: { $0.keyType == new.keyType }), other != index
@@ -191,22 +193,21 @@ package struct CredentialWatch {
     }
   }
 
-  /// Uses the ticket keys of the file, if there is one. Returns true if another key encrypts now.
+  /// Returns true if another key encrypts now.
   @discardableResult
-  private func useTicketKeys() -> Bool {
+  private func applyTicketKeys() -> Bool {
     files.ticketKeys.map { tickets.replace(with: $0) } ?? false
   }
 
   /// When the ticket key file was last written, in Unix time; nil without such a file.
   package var ticketKeysModified: Int64? { files.ticketKeys?.modified }
 
-  /// Frees replaced authorities and CRLs that no worker uses any more. Call it from time to time.
+  /// Frees replaced CAs and CRLs that no worker uses any more. Call it from time to time.
   package func releaseRetired() {
     clients?.releaseRetired()
   }
 }
 
-/// The result of one attempt to reload the files.
 package struct TLSReloadResult: Equatable, Sendable {
   /// The server certificate of one pair before and after the reload.
   package struct Replacement: Equatable, Sendable {
@@ -222,7 +223,6 @@ package struct TLSReloadResult: Equatable, Sendable {
   package internal(set) var errors: [TLSError] = []
   /// Warnings about the files that are in effect now.
   package internal(set) var warnings: [TLSWarning] = []
-  /// True if session tickets are now encrypted with another key than before.
   package internal(set) var hasNewTicketKey = false
 }
 
@@ -239,7 +239,6 @@ private struct FileState: Equatable {
   /// The `errno` of a file that cannot be examined; otherwise 0.
   private var error: Int32 = 0
 
-  /// Takes the state of the file at `path`.
   init(of path: String) {
     var status = stat()
     // `stat` fills the structure if it returns 0.

@@ -62,7 +62,6 @@ package final class SocketBIO {
   /// The number of bytes that the session may still read in this time slice.
   package var bytesLeft: Int { budget }
 
-  /// True if the client has sent anything.
   package var hasReceived: Bool { handshakeBytes > 0 }
 
   /// Whether the server has sent its ServerHello. A HelloRetryRequest (RFC 8446 §4.1.4) does not
@@ -109,7 +108,7 @@ package final class SocketBIO {
   enum Received {
     case bytes(Int)
     /// There are no bytes now, or the budget is used up.
-    case later
+    case retry
     /// The client has closed its side, the socket has failed, or the handshake is too long.
     case end
   }
@@ -121,7 +120,7 @@ package final class SocketBIO {
     let bytes = min(room, budget)
     guard bytes > 0 else {
       isBudgetSpent = true
-      return .later
+      return .retry
     }
     while true {
       let result = unsafe recv(descriptor, pointer, bytes, 0)
@@ -135,7 +134,7 @@ package final class SocketBIO {
         return .end
       }
       let code = errno
-      if code == EAGAIN { return .later }
+      if code == EAGAIN { return .retry }
       if code != EINTR {
         systemError = code
         return .end
@@ -153,7 +152,7 @@ package final class SocketBIO {
     hasRejectedHello = true
   }
 
-  /// Appends `bytes` to the send buffer; returns false if there is no room for them.
+  /// Appends `bytes` to the send buffer; returns false if they do not fit.
   @inline(__always)
   func send(_ bytes: Span<UInt8>) -> Bool {
     if output.append(bytes) { return true }
@@ -243,7 +242,7 @@ extension SocketBIO {
         case .bytes(let received):
           unsafe count?.pointee = received
           return 1
-        case .later:
+        case .retry:
           unsafe BIO_set_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
           return 0
         case .end, nil:
@@ -260,10 +259,10 @@ extension SocketBIO {
         // OpenSSL passes `count` readable bytes.
         let start = unsafe UnsafeRawPointer(bytes).assumingMemoryBound(to: UInt8.self)
         let source = unsafe UnsafeBufferPointer(start: start, count: count)
-        let isTaken = unsafe with(bio) { this in
+        let isAppended = unsafe with(bio) { this in
           this.send(unsafe Span(_unsafeElements: source))
         }
-        guard isTaken == true else { return 0 }
+        guard isAppended == true else { return 0 }
         unsafe written?.pointee = count
         return 1
       }

@@ -7,7 +7,7 @@ import Sys
 /// It stores only numbers, so that it costs nothing to create and pass on. The text is created when
 /// it is needed.
 package struct TLSFailure: Error, Equatable, Sendable {
-  /// The reasons. The raw value is the label in metrics, and does not change between versions.
+  /// The raw value is the label in metrics, and does not change between versions.
   package enum Reason: String, CaseIterable, Sendable {
     case httpRequest = "http_request"
     case proxyHeader = "proxy_header"
@@ -46,10 +46,9 @@ package struct TLSFailure: Error, Equatable, Sendable {
     self.detail = detail
   }
 
-  /// The label for metrics: one of a fixed set, in snake_case.
   package var label: String { reason.rawValue }
 
-  /// The reason as a text for the operator, without a full stop.
+  /// For the operator, without a full stop.
   package var message: String {
     switch reason {
     case .httpRequest: "plain HTTP on the TLS port"
@@ -87,7 +86,6 @@ extension TLSFailure: CustomStringConvertible {
 // MARK: - From OpenSSL's errors
 
 extension TLSFailure {
-  /// The failure of a system call on the descriptor.
   init(systemError: Int32) {
     switch systemError {
     case ECONNRESET, EPIPE: self.init(.connectionReset)

@@ -31,9 +31,7 @@ package struct TLSSession: ~Copyable {
 
   /// Creates a session that waits for its ClientHello.
   ///
-  /// - Parameters:
-  ///   - bio: what the session reads from and writes to; its socket must outlive the session.
-  ///   - now: the current time.
+  /// - Parameter bio: its socket must outlive the session.
   /// - Throws: `.library` if out of memory.
   package init(context: TLSContext, bio: SocketBIO, now: MonotonicTime) throws(TLSError) {
     ERR_clear_error()
@@ -91,8 +89,8 @@ extension TLSSession {
     // the rest from its beginning, and returns the number of bytes.
     let waiting = unsafe output.withUnsafeMutableBufferPointer { buffer, count in
       let free = unsafe buffer.baseAddress.map { unsafe $0 + count }
-      let room = buffer.count - count
-      let waiting = unsafe attempt { ssl in unsafe copenssl_read(ssl, free, room, &bytesRead) }
+      let capacity = buffer.count - count
+      let waiting = unsafe attempt { ssl in unsafe copenssl_read(ssl, free, capacity, &bytesRead) }
       count += bytesRead
       return waiting
     }
@@ -146,11 +144,11 @@ extension TLSSession {
     if ERR_peek_error() != 0 { ERR_clear_error() }
     let result = unsafe operation(ssl)
     if result > 0 { return nil }
-    return explain(result)
+    return progress(after: result)
   }
 
   @inline(never)
-  private mutating func explain(_ result: Int32) -> TLSProgress {
+  private mutating func progress(after result: Int32) -> TLSProgress {
     let error = unsafe SSL_get_error(ssl, result)
     if let reason = bio.failureReason { return fail(TLSFailure(reason)) }
     switch error {
@@ -188,19 +186,18 @@ extension TLSSession {
     unsafe TLSVersion(rawValue: SSL_version(ssl)) ?? .tls13
   }
 
-  /// True if the handshake resumed an earlier session with a ticket.
   package var isResumed: Bool { unsafe SSL_session_reused(ssl) == 1 }
 
   /// The group of the finished handshake's key exchange; nil if TLS 1.2 has none: in a resumed
   /// session, and with RSA's key exchange.
   package var group: TLSGroup? {
     if isResumed, protocolVersion == .tls12 { return nil }
-    let number = unsafe copenssl_negotiated_group(ssl)
-    return number == NID_undef ? nil : TLSGroup(number: number)
+    let nid = unsafe copenssl_negotiated_group(ssl)
+    return nid == NID_undef ? nil : TLSGroup(nid: nid)
   }
 
   /// True if the client would still be accepted, or has sent no certificate. Verifies the
-  /// certificate again if authorities or CRLs were replaced since the last time, or if that was
+  /// certificate again if CAs or CRLs were replaced since the last time, or if that was
   /// more than a minute before `now`.
   package func isClientTrusted(at now: MonotonicTime) -> Bool {
     unsafe verifier?.isTrusted(ssl, at: now) ?? true
@@ -219,7 +216,7 @@ extension TLSSession {
 ///
 /// There is no `wantsWrite`: a session writes to a `ByteBuffer`, and fails if that is full.
 package enum TLSProgress: Equatable, Sendable {
-  /// The step is complete. `hasMore` is true if OpenSSL has already taken more bytes from the
+  /// The step is complete. `hasMore` is true if OpenSSL has already read more bytes from the
   /// socket, which polling cannot report: read again. These bytes may be only a part of a record.
   /// When a read returns `.wantsRead`, all usable bytes are used.
   case done(hasMore: Bool)

@@ -49,7 +49,6 @@ struct SecretBytes: ~Copyable {
     return written
   }
 
-  /// Keeps only the first `newCount` bytes.
   mutating func truncate(to newCount: Int) {
     count = min(count, max(0, newCount))
   }

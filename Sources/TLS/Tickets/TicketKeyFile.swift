@@ -4,13 +4,12 @@ import Sys
 /// Session ticket keys that several servers share, in HAProxy's format: one key on each line, 48 or
 /// 80 bytes in base64, the newest one last.
 struct TicketKeyFile {
-  /// The last key but one of the file.
+  /// The second to last key of the file.
   let encrypting: TicketKey
   /// The last three keys of the file, the newest one first.
   let decrypting: [TicketKey]
   /// When the file was last written, in Unix time.
   let modified: Int64
-  /// A warning if every user of the machine can read or change the file; otherwise nil.
   let permissionWarning: TLSWarning?
 
   /// - Throws: `.ticketKeys` if a line is not a key, or if there are fewer than three; otherwise
@@ -32,12 +31,12 @@ struct TicketKeyFile {
 
   private static func keys(in text: Span<UInt8>, path: String) throws(TLSError) -> [TicketKey] {
     var keys: [TicketKey] = []
-    var (start, number) = (0, 0)
+    var (start, lineNumber) = (0, 0)
     while start <= text.count {
       var end = start
       while end < text.count, text[end] != UInt8(ascii: "\n") { end += 1 }
-      number += 1
-      if let key = try key(in: text.extracting(start..<end), path: path, number: number) {
+      lineNumber += 1
+      if let key = try key(in: text.extracting(start..<end), path: path, lineNumber: lineNumber) {
         keys.append(key)
       }
       start = end + 1
@@ -47,16 +46,16 @@ struct TicketKeyFile {
 
   /// The key on a line; nil for a blank line.
   private static func key(
-    in line: Span<UInt8>, path: String, number: Int
+    in line: Span<UInt8>, path: String, lineNumber: Int
   ) throws(TLSError) -> TicketKey? {
     var text = SecretBytes(capacity: line.count)
     for index in line.indices where line[index] > UInt8(ascii: " ") { text.append(line[index]) }
     if text.count == 0 { return nil }
     guard let bytes = text.withBytes(decodedBase64) else {
-      throw .ticketKeys(path: path, reason: "line \(number): not base64")
+      throw .ticketKeys(path: path, reason: "line \(lineNumber): not base64")
     }
     guard let key = bytes.withBytes({ TicketKey($0) }) else {
-      let reason = "line \(number): \(bytes.count) bytes, and a key has 48 or 80"
+      let reason = "line \(lineNumber): \(bytes.count) bytes, and a key has 48 or 80"
       // `openssl rand -base64` wraps after 64 columns, base64(1) after 76, and no tool before 40.
       let hint = "; if the key is wrapped, write it on one line: `openssl rand 80 | base64 -w 108`"
       throw .ticketKeys(path: path, reason: reason + (text.count >= 40 ? hint : ""))

@@ -6,7 +6,7 @@ import Sys
 /// stay valid when certificates, and with them the context, are replaced.
 ///
 /// Random keys of this process: the newest key encrypts, and the two before it still decrypt. Keys
-/// from a file: the last key but one encrypts, and the last three decrypt. The whole fleet
+/// from a file: the second to last encrypts, and the last three decrypt. The whole fleet
 /// therefore knows a key before any server makes tickets with it (HAProxy's `tls-ticket-keys`). A
 /// ticket of any other key than the encrypting one is still resumed, and then replaced.
 package final class TicketKeyRing: Sendable {
@@ -15,7 +15,7 @@ package final class TicketKeyRing: Sendable {
   package static let rotationInterval = Duration.seconds(12 * 3600)
   /// How long a client may keep a ticket, in seconds: twice the rotation interval.
   static let ticketSeconds = 24 * 3600
-  /// The maximum number of random keys in a ring: a key ends with the third rotation after its own.
+  /// The maximum number of random keys in a ring: a key expires three rotations after its own.
   static let countMax = 3
 
   private struct Keys {
@@ -29,7 +29,7 @@ package final class TicketKeyRing: Sendable {
 
   private let keys: Mutex<Keys>
 
-  /// Creates a ring with one random key.
+  /// Starts with one random key.
   ///
   /// - Parameter now: Unix time.
   /// - Throws: `.library` if OpenSSL has no random bytes.
@@ -39,7 +39,7 @@ package final class TicketKeyRing: Sendable {
   }
 
   /// Creates a ring with the random keys of an earlier process. Rotations that were due meanwhile
-  /// are made up for, so each key ends when it would have ended in that process.
+  /// are caught up, so each key expires when it would have in that process.
   ///
   /// - Throws: `.library` if OpenSSL has no random bytes.
   package init(_ state: TicketKeyState, at now: Int64) throws(TLSError) {
@@ -76,8 +76,6 @@ package final class TicketKeyRing: Sendable {
     }
   }
 
-  /// Uses the keys of a file from now on.
-  ///
   /// - Returns: true if tickets are now encrypted with another key than before.
   @discardableResult
   func replace(with file: TicketKeyFile) -> Bool {

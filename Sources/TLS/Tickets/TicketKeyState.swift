@@ -5,16 +5,15 @@ import Sys
 /// resume their sessions after a restart.
 ///
 /// ```
-/// name, version │ rotated: 8 bytes, big-endian │ 1 to 3 keys, the newest first │ SHA-256 of it all
+/// magic, version │ rotated: 8 bytes, big-endian │ 1 to 3 keys, newest first │ SHA-256 of it all
 /// ```
 ///
 /// The keys need no dates. One key is made in each interval, so its position gives its age. The
 /// digest detects corruption, not tampering.
 package struct TicketKeyState: Sendable {
-  private static let name = Array("vault-redirector ticket keys ".utf8)
+  private static let magic = Array("vault-redirector ticket keys ".utf8)
   private static let version = UInt8(ascii: "1")
-  /// The number of bytes before the first key.
-  private static let headBytes = name.count + 1 + 8
+  private static let headerBytes = magic.count + 1 + 8
   private static let digestBytes = 32
 
   /// The newest key first; at least one.
@@ -78,15 +77,15 @@ package struct TicketKeyState: Sendable {
     Int((now - rotated) / TicketKeyRing.rotationInterval.components.seconds)
   }
 
-  /// Writes the file. This can take as long as the file system likes: do not call it on a worker's
+  /// Writes the file. This can block indefinitely: do not call it on a worker's
   /// thread.
   ///
   /// - Throws: why the file cannot be written.
   package func write(to path: String) throws(TLSError) {
     _ = try Self.replaceableFile(at: path)
     var bytes = SecretBytes(
-      capacity: Self.headBytes + keys.count * TicketKey.randomBytes + Self.digestBytes)
-    for byte in Self.name + [Self.version] { bytes.append(byte) }
+      capacity: Self.headerBytes + keys.count * TicketKey.randomBytes + Self.digestBytes)
+    for byte in Self.magic + [Self.version] { bytes.append(byte) }
     for shift in stride(from: 56, through: 0, by: -8) {
       bytes.append(UInt8(truncatingIfNeeded: rotated >> Int64(shift)))
     }
@@ -122,11 +121,11 @@ extension TicketKeyState {
     if !file.isOwn {
       throw .ticketKeys(path: path, reason: "belongs to another user: remove it")
     }
-    // An empty file has the name as far as it goes, like any other that was truncated.
-    let isNamed = file.withBytes { bytes in
-      zip(bytes.indices, name).allSatisfy { bytes[$0] == $1 }
+    // A truncated file, even an empty one, has a prefix of the magic string.
+    let hasMagic = file.withBytes { bytes in
+      zip(bytes.indices, magic).allSatisfy { bytes[$0] == $1 }
     }
-    if !isNamed {
+    if !hasMagic {
       throw .ticketKeys(path: path, reason: "has other content: name a file that does not exist")
     }
     return file
@@ -135,19 +134,19 @@ extension TicketKeyState {
   /// Decodes a file; nil if it is not exactly as `write` makes it.
   private init?(_ bytes: Span<UInt8>) {
     let end = bytes.count - Self.digestBytes
-    let (count, rest) = (end - Self.headBytes).quotientAndRemainder(
+    let (count, rest) = (end - Self.headerBytes).quotientAndRemainder(
       dividingBy: TicketKey.randomBytes)
-    guard 1...TicketKeyRing.countMax ~= count, rest == 0, bytes[Self.name.count] == Self.version,
+    guard 1...TicketKeyRing.countMax ~= count, rest == 0, bytes[Self.magic.count] == Self.version,
       sha256(bytes.extracting(..<end)) == (end..<bytes.count).map({ bytes[$0] })
     else { return nil }
     var keys: [TicketKey] = []
-    for start in stride(from: Self.headBytes, to: end, by: TicketKey.randomBytes) {
+    for start in stride(from: Self.headerBytes, to: end, by: TicketKey.randomBytes) {
       guard let key = TicketKey(bytes.extracting(start..<start + TicketKey.randomBytes)) else {
         return nil
       }
       keys.append(key)
     }
-    let rotated = (Self.name.count + 1..<Self.headBytes).reduce(Int64(0)) {
+    let rotated = (Self.magic.count + 1..<Self.headerBytes).reduce(Int64(0)) {
       $0 << 8 | Int64(bytes[$1])
     }
     // No clock shows a time before 1970.

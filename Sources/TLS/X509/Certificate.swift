@@ -13,7 +13,7 @@ final class Certificate: @unchecked Sendable {
     unsafe self.pointer = pointer
   }
 
-  /// Takes a reference of its own to a valid certificate; nil for null.
+  /// Retains a valid certificate; nil for null.
   convenience init?(retaining pointer: OpaquePointer?) {
     guard let pointer = unsafe pointer, unsafe X509_up_ref(pointer) == 1 else { return nil }
     unsafe self.init(owning: pointer)

@@ -50,13 +50,13 @@ struct CertificateChain: Sendable {
     let leaf = rest.remove(at: owner)
     // The key of a CA in the chain was given by mistake.
     if owner > 0, rest.contains(where: leaf.hasSigned) { return nil }
-    let unsorted = CertificateChain(certificates: [leaf] + rest)
+    let unordered = CertificateChain(certificates: [leaf] + rest)
     var path = [leaf]
     while let last = path.last, !rest.isEmpty {
       let issuer = rest.firstIndex {
         unsafe X509_check_issued($0.pointer, last.pointer) == X509_V_OK
       }
-      guard let issuer else { return unsorted }
+      guard let issuer else { return unordered }
       path.append(rest.remove(at: issuer))
     }
     return CertificateChain(certificates: path)

@@ -8,7 +8,7 @@ package struct CertificateFacts: Hashable, Sendable {
   package let issuer: String
   /// The last common name of the subject; nil if it has none.
   package let commonName: String?
-  /// The serial number in capital hexadecimal digits, as `openssl x509 -serial` prints it.
+  /// The serial number in upper-case hexadecimal digits, as `openssl x509 -serial` prints it.
   package let serial: String
   /// The first second of validity, in Unix time.
   package let notBefore: Int64
@@ -31,7 +31,7 @@ package struct CertificateFacts: Hashable, Sendable {
   }
 
   /// The key, which the certificate owns; nil if this OpenSSL does not know its type, as 3.0 does
-  /// not know ML-DSA. Functions that take a key crash on null.
+  /// not know ML-DSA. OpenSSL's functions crash on a null key.
   static func publicKey(of certificate: OpaquePointer) -> OpaquePointer? {
     if let key = unsafe X509_get0_pubkey(certificate) { return unsafe key }
     ERR_clear_error()
@@ -84,7 +84,7 @@ package struct CertificateFacts: Hashable, Sendable {
       decoding: UnsafeBufferPointer(start: bytes, count: Int(count)), as: UTF8.self)
   }
 
-  /// The bytes of an ASN.1 integer or string in capital hexadecimal digits.
+  /// The bytes of an ASN.1 integer or string in upper-case hexadecimal digits.
   static func hexadecimal(_ integer: copenssl_asn1_string?) -> String {
     // It has `length` bytes; those of an integer are most significant first, without leading zeros.
     let bytes = unsafe UnsafeBufferPointer(

@@ -8,20 +8,20 @@ final class CertificateStore: @unchecked Sendable {
   // Owned by this object: created in `init`, freed in `deinit`.
   fileprivate let pointer: OpaquePointer
   /// Retained because OpenSSL calls back into them.
-  private let lists: [RevocationList]
+  private let crls: [RevocationList]
 
   /// - Parameter flags: `X509_V_FLAG_…`.
   init(
-    trusting anchors: [Certificate], lists: [RevocationList] = [], flags: Int32
+    trusting anchors: [Certificate], crls: [RevocationList] = [], flags: Int32
   ) throws(TLSError) {
     guard let store = unsafe X509_STORE_new() else { throw .fromErrorQueue() }
     unsafe pointer = store
-    self.lists = lists
+    self.crls = crls
     // The store is valid until `deinit`, and takes its own reference to each certificate and CRL.
     // The callback only acts on the CRL check, if `flags` enables that.
     unsafe X509_STORE_set_verify_cb(store, RevocationPolicy.verifyCallback)
     guard anchors.allSatisfy({ unsafe X509_STORE_add_cert(store, $0.pointer) == 1 }),
-      lists.allSatisfy({ unsafe X509_STORE_add_crl(store, $0.pointer) == 1 }),
+      crls.allSatisfy({ unsafe X509_STORE_add_crl(store, $0.pointer) == 1 }),
       unsafe X509_STORE_set_flags(store, UInt(flags)) == 1
     else { throw .fromErrorQueue() }
   }
@@ -32,13 +32,12 @@ final class CertificateStore: @unchecked Sendable {
 
   /// Makes `context` verify its peers with this store, which must have no CRLs.
   func install(in context: OpaquePointer) throws(TLSError) {
-    precondition(lists.isEmpty, "the context would outlive the CRLs")
+    precondition(crls.isEmpty, "the context would outlive the CRLs")
     // The context takes its own references.
     if unsafe copenssl_set_store(context, pointer) != 1 { throw .fromErrorQueue() }
   }
 }
 
-/// Why a certificate was rejected.
 struct VerificationError: Error, CustomStringConvertible {
   /// `X509_V_ERR_…`.
   let code: Int32

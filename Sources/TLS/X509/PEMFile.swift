@@ -6,9 +6,8 @@ import Sys
 struct PEMFile {
   /// The default limit, far more than any certificate chain needs.
   static let bytesMax = 1 << 20
-  /// The limit for CRLs: room for more than a million revoked certificates.
+  /// The limit for CRLs: enough for more than a million revoked certificates.
   static let revocationListBytesMax = 64 << 20
-  /// The maximum number of warnings about skipped parts of one file.
   private static let warningsMax = 8
 
   enum Kind: String, CaseIterable {
@@ -22,7 +21,6 @@ struct PEMFile {
   /// Applies only if the file has a secret.
   private(set) var permissionWarning: TLSWarning?
 
-  /// - Parameter bytesMax: the maximum size of the file in bytes.
   /// - Throws: `.unreadable`, `.notRegular`, `.tooLarge`, `.unusable`, or `.empty` for a file of
   ///   white space only.
   init(path: String, bytesMax: Int = Self.bytesMax) throws(TLSError) {
@@ -90,16 +88,16 @@ struct PEMFile {
       throw .unusable(path: path, reason: "contains more than \(RevocationList.countMax) CRLs")
     }
     return try RevocationList.decoding.withLock { _ throws(TLSError) in
-      var lists: [RevocationList] = []
+      var crls: [RevocationList] = []
       for item in found {
         // OpenSSL reads within the bytes, and returns a new object.
         let new = try unsafe decode(item) { start, count in
           var next = unsafe start
           return unsafe d2i_X509_CRL(nil, &next, count)
         }
-        lists.append(try RevocationList(unsafe CRL(owning: new), authorities, path: path))
+        crls.append(try RevocationList(unsafe CRL(owning: new), authorities, path: path))
       }
-      return lists
+      return crls
     }
   }
 
@@ -130,7 +128,7 @@ struct PEMFile {
       return kind == .privateKey ? unread.remove(kind) == nil : !unread.contains(kind)
     }
     return skipped.prefix(Self.warningsMax).map {
-      .skipped(path: path, line: $0.line, what: $0.what)
+      .skipped(path: path, line: $0.line, what: $0.summary)
     }
   }
 
@@ -138,11 +136,12 @@ struct PEMFile {
   private func items(of kind: Kind, skipsMisplaced: Bool) throws(TLSError) -> [PEMItem] {
     let all = items.filter { $0.kind == kind }
     let placed = all.filter { !$0.isMisplaced }
-    if all.isEmpty { throw .notPEM(path: path, expected: kind.rawValue, found: items.first?.what) }
+    if all.isEmpty {
+      throw .notPEM(path: path, expected: kind.rawValue, found: items.first?.summary)
+    }
     return skipsMisplaced && !placed.isEmpty ? placed : all
   }
 
-  /// The object that `parse` creates from the item's bytes.
   private func decode(
     _ item: PEMItem, _ parse: (UnsafePointer<UInt8>?, Int) -> OpaquePointer?
   ) throws(TLSError) -> OpaquePointer {
@@ -156,7 +155,7 @@ struct PEMFile {
       reason = "invalid \(item.label): \(OpenSSLError.takeFirst()?.text ?? "unknown")"
     case .encrypted: throw .encryptedKey(path: path)
     case .damaged(let damage): reason = damage
-    case .misplaced, .stray: reason = item.what
+    case .misplaced, .stray: reason = item.summary
     }
     throw .damaged(path: path, reason: "line \(item.line): \(reason)")
   }
@@ -177,7 +176,7 @@ extension PEMItem {
   fileprivate var isMisplaced: Bool { if case .misplaced = content { true } else { false } }
 
   /// What the item is, and how to convert it if that helps.
-  fileprivate var what: String {
+  fileprivate var summary: String {
     if case .stray(let what) = content { return what }
     if isMisplaced {
       return "a block with text before its BEGIN line: from JSON or a table, extract the field "
@@ -195,8 +194,7 @@ extension PEMItem {
 }
 
 extension FileContents {
-  /// A warning if every user of the machine can read or change the file, which contains a secret;
-  /// otherwise nil.
+  /// For a file with a secret: a warning if every user can read or change it.
   func permissionWarning(path: String) -> TLSWarning? {
     mode & 0o006 == 0 ? nil : .worldAccessibleSecret(path: path, mode: mode)
   }

@@ -41,8 +41,8 @@ final class DERBytes {
 /// Splits a file into items, and drops only comments and explanatory text (RFC 7468 §5.2).
 ///
 /// OpenSSL's own reader needs each boundary on a line of its own, and silently skips a block whose
-/// boundary is not. This one takes white space anywhere (RFC 7468 §3, "lax"), and the brackets and
-/// quotes in which `vault read -field` and `jq` print lists.
+/// boundary is not. This one accepts white space anywhere (RFC 7468 §3, "lax"), and the brackets
+/// and quotes in which `vault read -field` and `jq` print lists.
 struct PEMScanner {
   /// Scanning stops above this number of items, which no valid file reaches.
   static let itemsMax = 16_384
@@ -62,7 +62,7 @@ struct PEMScanner {
   /// Scans DER objects, and any text after them.
   mutating func scan(binary bytes: Span<UInt8>) {
     if bytes.isJavaKeystore {
-      return stray(
+      return reportStray(
         "a Java keystore: convert it with `keytool -importkeystore -deststoretype PKCS12`, "
           + "then `openssl pkcs12 -in … -nodes`")
     }
@@ -92,13 +92,13 @@ struct PEMScanner {
         if !isHexadecimal, dataBytes < Self.dataBytesMin { continue }
       case " ", "\t"..."\r", "[", "\"", "'", ",": break
       case "#" where prefix != .text: prefix = prefix == .comment ? .comment : .hash
-      case "\0"..<" ": stray("binary data: truncated DER, or another format appended to PEM")
+      case "\0"..<" ": reportStray("binary data: truncated DER, or another format appended to PEM")
       case "A"..."Z", "a"..."z", "0"..."9", "+", "/":
         noteText()
         dataBytes += 1
         isHexadecimal = isHexadecimal && isxdigit(Int32(byte)) != 0
         if dataBytes >= Self.dataBytesMin, !isHexadecimal {
-          stray(
+          reportStray(
             "base64 without a BEGIN line: if it is a whole file, or from Vault's `format=der`, "
               + "decode it with `base64 -d`")
         }
@@ -113,25 +113,25 @@ struct PEMScanner {
     prefix = prefix == .blank || prefix == .text ? .text : .comment
   }
 
-  private mutating func stray(_ what: String) {
+  private mutating func reportStray(_ what: String) {
     if isAccountedFor || prefix == .hash || prefix == .comment { return }
     items.append(PEMItem(label: "", line: line, content: .stray(what)))
     isAccountedFor = true
   }
 
-  /// Takes the boundary at `index`, with its block if it begins one.
+  /// Consumes the boundary at `index`, with its block if it begins one.
   ///
   /// - Returns: where to continue; nil if there is no boundary.
   private mutating func boundary(in text: Span<UInt8>, at index: Int) -> Int? {
     if text.has("-----END", at: index) {
-      stray("an END line without a BEGIN line")
+      reportStray("an END line without a BEGIN line")
       isAccountedFor = false
       noteText()
       return index + "-----END".utf8.count
     }
     guard text.has("-----BEGIN", at: index) else { return nil }
     guard let label = text.label(at: index + "-----BEGIN ".utf8.count) else {
-      stray("an incomplete BEGIN line")
+      reportStray("an incomplete BEGIN line")
       return nil
     }
     let start = index + "-----BEGIN \(label)-----".utf8.count
@@ -147,7 +147,7 @@ struct PEMScanner {
       if case .der(let der) = content, der.hasTrailingData,
         ["CERTIFICATE", "X509 CRL"].contains(label)
       {
-        stray("data after the first object of the block")
+        reportStray("data after the first object of the block")
       }
       var next = 0
       while let newline = body.find("\n", from: next) { (line, next) = (line + 1, newline + 1) }

@@ -9,7 +9,6 @@ final class PrivateKey: @unchecked Sendable {
   /// Valid as long as this object exists.
   let pointer: OpaquePointer
 
-  /// Takes over one reference to the key.
   init(owning pointer: OpaquePointer) {
     unsafe self.pointer = pointer
   }
