@@ -81,7 +81,7 @@ def test_a_token_file_that_is_a_fifo(binary, files):
         env={"CONSUL_HTTP_TOKEN_FILE": str(files["fifo"]), "VAULT_REDIRECTOR_PORT": "0"})
     assert done.returncode == 66
     [line] = done.stderr.splitlines()
-    assert line.endswith(f"cannot read {files['fifo']}: it is a FIFO, not a regular file")
+    assert f"CONSUL_HTTP_TOKEN_FILE: {files['fifo']}: is a FIFO" in line
 
 
 @pytest.mark.parametrize("checks", [False, True], ids=["start", "check"])
