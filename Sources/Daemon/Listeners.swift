@@ -19,7 +19,8 @@ extension DaemonConfiguration {
   func httpListeners(
     _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
     tlsStatus: Published<TLSStatus>?,
-    processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, metrics: MetricsRegistry, log: Log
+    processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, metrics: MetricsRegistry,
+    log: Log
   ) -> [Listener] {
     var settings = redirectSettings(log: log)
     settings.passthroughPort =

@@ -18,7 +18,8 @@ struct AdminResponderTests {
   ) throws -> Int? {
     let metrics = MetricsRegistry()
     let sources = AdminResponder.Sources(
-      metrics: metrics, processHealth: Published(ProcessHealth(since: .now())), lifecycle: lifecycle,
+      metrics: metrics, processHealth: Published(ProcessHealth(since: .now())),
+      lifecycle: lifecycle,
       tlsStatus: nil,
       unsafeRedirects: UnsafeRedirectReporter(log: .silent, metrics: metrics),
       setup: .init(version: "1", started: TimeSource.system.now(), connectionsMax: 8, heldMax: 4))

@@ -91,7 +91,7 @@ import Testing
     let (path, aside) = ("\(folder)/key.pem", "\(folder)/aside")
     #expect(unsafe rename(path, aside) == 0)
     #expect(watch.poll() == .changing)
-    #expect(reloaded(watch.poll())?.errors == [.unreadable(path: path, errno: ENOENT)])
+    #expect(reloaded(watch.poll())?.errors == [.file(path: path, .unreadable(ENOENT))])
     #expect(watch.poll() == .unchanged)
     #expect(unsafe rename(aside, path) == 0)
     #expect(watch.poll() == .changing)

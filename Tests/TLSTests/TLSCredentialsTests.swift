@@ -49,13 +49,13 @@ import Testing
 
   @Test func `reports an unreadable file differently from an unsuitable one`() throws {
     let absent = Scratch.file("absent")
-    let unreadable = TLSError.unreadable(path: absent, errno: 2)
+    let unreadable = TLSError.file(path: absent, .unreadable(2))
     #expect(error(certificate: absent) == unreadable)
     #expect(error(key: absent) == unreadable)
     #expect(unreadable.isFileUnreadable)
     #expect(unreadable.description == "\(absent): cannot be read: No such file or directory")
     let folder = error(certificate: Scratch.directory)
-    #expect(folder == .notRegular(path: Scratch.directory, kind: "a directory"))
+    #expect(folder == .file(path: Scratch.directory, .notRegular(kind: "a directory")))
   }
 
   @Test func `names what is wrong with a certificate file`() throws {
@@ -71,7 +71,7 @@ import Testing
     #expect(
       error(certificate: key) == .notPEM(path: key, expected: "certificate", found: "a private key")
     )
-    #expect(error(certificate: large) == .tooLarge(path: large, bytesMax: 1 << 20))
+    #expect(error(certificate: large) == .file(path: large, .tooLarge(bytesMax: 1 << 20)))
     for path in [cutOff, changed] {
       guard case .damaged(path, let reason)? = error(certificate: path) else {
         Issue.record("\(path): \(String(describing: error(certificate: path)))")

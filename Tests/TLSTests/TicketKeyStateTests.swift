@@ -99,7 +99,7 @@ import Testing
     let reason = "has other content: name a file that does not exist"
     #expect(throws: TLSError.ticketKeys(path: path, reason: reason)) { try state.write(to: path) }
     #expect(try Scratch.read(path) == "-----BEGIN PRIVATE KEY-----\n")
-    #expect(throws: TLSError.notRegular(path: "/dev/null", kind: "a device")) {
+    #expect(throws: TLSError.file(path: "/dev/null", .notRegular(kind: "a device"))) {
       try state.write(to: "/dev/null")
     }
     // One that was cut off is its own.

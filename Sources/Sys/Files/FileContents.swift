@@ -15,16 +15,13 @@ package final class FileContents {
     /// It follows the path and a colon.
     package var description: String {
       switch self {
-      case .unreadable(let code): "cannot be read: \(FileContents.reason(unreadable: code))"
+      case .unreadable(EACCES):
+        "cannot be read: \(SystemError.text(of: EACCES)) for \(processIdentity())"
+      case .unreadable(let code): "cannot be read: \(SystemError.text(of: code))"
       case .notRegular(let kind): "is \(kind) and not a regular file"
       case .tooLarge(let bytesMax): "is too large: the limit is \(bytesMax) bytes"
       }
     }
-  }
-
-  /// The C library's text for a file that cannot be read, and for EACCES who we are.
-  package static func reason(unreadable code: Int32) -> String {
-    SystemError.text(of: code) + (code == EACCES ? " for \(processIdentity())" : "")
   }
 
   /// The file's permissions: the last nine bits of the mode in stat(2).

@@ -49,15 +49,6 @@ final class TLSCredentials: Sendable {
       + (permissionWarning.map { [$0] } ?? [])
   }
 
-  /// Why the leaf is not valid at `now`; nil if it is.
-  func invalidity(at now: Int64) -> TLSWarning? {
-    if now > facts.notAfter {
-      return .expired(path: certificatePath, subject: facts.subject, notAfter: facts.notAfter)
-    }
-    if now >= facts.notBefore { return nil }
-    return .notYetValid(path: certificatePath, subject: facts.subject, notBefore: facts.notBefore)
-  }
-
   /// Sets the certificate, chain and key that `context` uses for this type of key.
   func install(in context: OpaquePointer) throws(TLSError) {
     guard let stack = CertificateStack(Array(chain.certificates.dropFirst())) else {

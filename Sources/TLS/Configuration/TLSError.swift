@@ -1,17 +1,12 @@
-import Sys
+package import Sys
 
 /// Why the TLS files or the policy cannot be used. Every case names the file or the option that is
 /// wrong.
 package enum TLSError: Error, Equatable, Sendable {
-  /// The file cannot be opened or read; `errno` says why.
-  case unreadable(path: String, errno: Int32)
-  /// The path names a directory, a FIFO, a device or a socket.
-  case notRegular(path: String, kind: String)
+  case file(path: String, FileContents.Failure)
   /// The file has changed at each poll for ten seconds.
   case beingWritten(path: String)
   case empty(path: String)
-  /// The file has more than `bytesMax` bytes, far more than any valid file of its kind.
-  case tooLarge(path: String, bytesMax: Int)
   /// The file has no PEM block of the `expected` kind. `found` describes what it has instead.
   case notPEM(path: String, expected: String, found: String? = nil)
   /// A PEM block of the expected kind is truncated or corrupt.
@@ -43,17 +38,15 @@ package enum TLSError: Error, Equatable, Sendable {
   /// that can be read but not used (exit code 78).
   package var isFileUnreadable: Bool {
     switch self {
-    case .unreadable, .notRegular: true
+    case .file(_, .unreadable), .file(_, .notRegular): true
     default: false
     }
   }
 
   package var path: String? {
     switch self {
-    case .unreadable(let path, _), .notRegular(let path, _), .empty(let path),
-      .beingWritten(let path),
-      .tooLarge(let path, _), .notPEM(let path, _, _), .damaged(let path, _),
-      .encryptedKey(let path),
+    case .file(let path, _), .empty(let path), .beingWritten(let path),
+      .notPEM(let path, _, _), .damaged(let path, _), .encryptedKey(let path),
       .keyMismatch(_, let path), .sameKeyType(_, let path, _),
       .ticketKeys(let path, _), .tooWeak(let path, _), .unusable(let path, _):
       path
@@ -66,13 +59,9 @@ extension TLSError: CustomStringConvertible {
   /// Begins with the file or the option.
   package var description: String {
     switch self {
-    case .unreadable(let path, let errno):
-      "\(redacted(path)): cannot be read: \(FileContents.reason(unreadable: errno))"
-    case .notRegular(let path, let kind): "\(path): is \(kind) and not a regular file"
+    case .file(let path, let failure): "\(redacted(path)): \(failure)"
     case .beingWritten(let path): "\(path): keeps changing"
     case .empty(let path): "\(path): is empty"
-    case .tooLarge(let path, let bytesMax):
-      "\(path): is too large: the limit is \(bytesMax) bytes"
     case .notPEM(let path, let expected, let found):
       "\(path): contains no PEM \(expected)" + (found.map { ", but \($0)" } ?? "")
     case .damaged(let path, let reason): "\(path): is damaged: \(reason)"

@@ -26,7 +26,7 @@ package enum ServerAuthorities: Hashable, Sendable {
     let facts = certificates.map(\.facts)
     if facts.isEmpty { return warnings + [.noAuthorities(path: name)] }
     guard facts.allSatisfy({ $0.notAfter < now }) else { return warnings }
-    return warnings + facts.map { .expired(path: name, subject: $0.subject, notAfter: $0.notAfter) }
+    return warnings + facts.compactMap { $0.invalidity(at: now, path: name) }
   }
 
   /// Makes `context`, an `SSL_CTX` for clients, trust these CAs and no others.
@@ -61,7 +61,7 @@ package enum ServerAuthorities: Hashable, Sendable {
     case .pem: return []
     case .tree(let root) where FileContents.isSpecial(root):
       do { return try files(below: root, entriesMax: Self.entriesMax) } catch {
-        throw .unreadable(path: root, errno: error.code)
+        throw .file(path: root, .unreadable(error.code))
       }
     case .file(let path), .tree(let path): return [path]
     }

@@ -118,7 +118,7 @@ package struct CredentialWatch {
       result.errors.append(error)
     }
     unreadable = result.errors.compactMap { error in
-      guard case .unreadable(let path, _) = error else { return nil }
+      guard case .file(let path, .unreadable) = error else { return nil }
       return path
     }
     result.warnings += contexts.load().warnings(at: WallClock.now())
@@ -151,7 +151,9 @@ package struct CredentialWatch {
     let now = WallClock.now()
     for (index, old) in files.credentials.enumerated() {
       let new = next.credentials[index]
-      guard let warning = new.invalidity(at: now), old.invalidity(at: now) == nil else { continue }
+      guard let warning = new.facts.invalidity(at: now, path: new.certificatePath),
+        old.facts.invalidity(at: now, path: old.certificatePath) == nil
+      else { continue }
       result.errors.append(.notValidNow(warning))
       next.credentials[index] = old
       let times = [retryTime, new.facts.notBefore, old.facts.notAfter + 1]

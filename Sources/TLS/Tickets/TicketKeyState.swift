@@ -112,8 +112,8 @@ extension TicketKeyState {
       file = try PEMFile.contents(path: path, followsLink: false)
     } catch {
       switch error {
-      case .unreadable(_, ENOENT): return nil
-      case .unreadable(_, ELOOP):
+      case .file(_, .unreadable(ENOENT)): return nil
+      case .file(_, .unreadable(ELOOP)):
         throw .ticketKeys(path: path, reason: "is a symbolic link: give the path of its target")
       default: throw error
       }

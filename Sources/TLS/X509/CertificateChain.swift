@@ -66,14 +66,7 @@ struct CertificateChain: Sendable {
   func warnings(path: String, at now: Int64) -> [TLSWarning] {
     let facts = self.facts
     var warnings = brokenLink(facts, path: path).map { [$0] } ?? []
-    for one in facts {
-      if one.notAfter < now {
-        warnings.append(.expired(path: path, subject: one.subject, notAfter: one.notAfter))
-      }
-      if one.notBefore > now {
-        warnings.append(.notYetValid(path: path, subject: one.subject, notBefore: one.notBefore))
-      }
-    }
+    warnings += facts.compactMap { $0.invalidity(at: now, path: path) }
     for (certificate, one) in zip(certificates, facts) {
       if let key = unsafe certificate.publicKey, unsafe copenssl_has_explicit_curve(key) == 1 {
         warnings.append(.explicitCurve(path: path, subject: one.subject))

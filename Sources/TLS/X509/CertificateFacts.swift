@@ -30,6 +30,12 @@ package struct CertificateFacts: Hashable, Sendable {
     key = unsafe Self.publicKey(of: certificate).map { unsafe Self.keyName($0) } ?? "unknown"
   }
 
+  /// Why the certificate is not valid at `now`; nil if it is.
+  func invalidity(at now: Int64, path: String) -> TLSWarning? {
+    if now > notAfter { return .expired(path: path, subject: subject, notAfter: notAfter) }
+    return now < notBefore ? .notYetValid(path: path, subject: subject, notBefore: notBefore) : nil
+  }
+
   /// The key, which the certificate owns; nil if this OpenSSL does not know its type, as 3.0 does
   /// not know ML-DSA. OpenSSL's functions crash on a null key.
   static func publicKey(of certificate: OpaquePointer) -> OpaquePointer? {

@@ -21,8 +21,7 @@ struct PEMFile {
   /// Applies only if the file has a secret.
   private(set) var permissionWarning: TLSWarning?
 
-  /// - Throws: `.unreadable`, `.notRegular`, `.tooLarge`, `.unusable`, or `.empty` for a file of
-  ///   white space only.
+  /// - Throws: `.file`, `.unusable`, or `.empty` for a file of white space only.
   init(path: String, bytesMax: Int = Self.bytesMax) throws(TLSError) {
     startOpenSSL()
     let contents = try Self.contents(path: path, bytesMax: bytesMax)
@@ -51,18 +50,13 @@ struct PEMFile {
   /// Reads a file that may have any format.
   ///
   /// - Parameter followsLink: false if the path must not name a symbolic link.
-  /// - Throws: `.unreadable`, `.notRegular` or `.tooLarge`.
   static func contents(
     path: String, bytesMax: Int = Self.bytesMax, followsLink: Bool = true
   ) throws(TLSError) -> FileContents {
     do {
       return try FileContents(path: path, bytesMax: bytesMax, followsLink: followsLink)
     } catch {
-      switch error {
-      case .unreadable(let code): throw .unreadable(path: path, errno: code)
-      case .notRegular(let kind): throw .notRegular(path: path, kind: kind)
-      case .tooLarge: throw .tooLarge(path: path, bytesMax: bytesMax)
-      }
+      throw .file(path: path, error)
     }
   }
 
