@@ -211,12 +211,12 @@ fresh_system() {
   echo "$system"
 }
 
-# Makes the package of release 1.0.0 with that commit's own scripts, and prints its path. If
+# Makes the package of release 1.1.0 with that commit's own scripts, and prints its path. If
 # REDIRECTOR_OLD_BINARY names a program, that one is packed, and none is built.
 old_package() {
   local clone=$root/.build/old-release
   [ -d "$clone" ] || quietly git clone --no-checkout "$root" "$clone"
-  quietly git -C "$clone" checkout --detach 9791f08
+  quietly git -C "$clone" checkout --detach ec47258
   REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
     quietly "$clone/scripts/package"
   ls "$clone"/.build/package/vault-redirector_*.deb

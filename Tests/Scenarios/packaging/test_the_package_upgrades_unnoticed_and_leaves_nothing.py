@@ -13,6 +13,7 @@ import pytest
 
 from harness import handbook
 from harness.consul import StandInConsul, entry
+from harness.polling import wait_until
 from harness.systemd import FreshSystem, obstacle
 from harness.tls import fetch
 from test_a_real_systemd_runs_the_unit import UnitClients
@@ -21,7 +22,8 @@ PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECT
 UNITS = ("vault-redirector.socket", "vault-redirector.service")
 HOOK = "/usr/lib/vault-redirector/install-certificate"
 CHAIN, KEY = "/etc/vault-redirector/chain.pem", "/etc/vault-redirector/key.pem"
-SYSCONFIG = "/etc/sysconfig/vault-redirector"
+DEFAULT, SYSCONFIG = "/etc/default/vault-redirector", "/etc/sysconfig/vault-redirector"
+TICKET_KEYS, STATE = "/run/vault-redirector/ticket-keys", "/var/lib/vault-redirector/state.json"
 OPTIONS = ("-v", "-S", "-c", CHAIN, "-k", KEY, "127.0.0.1:8500")
 # What certbot, lego 4 and lego 5 tell their hooks.
 TOLD_TO_HOOKS = [
@@ -96,13 +98,26 @@ def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
     assert states(system) == 2 * ["disabled", "inactive"]
 
 
-def test_the_upgrade_from_1_0_0_refuses_nobody_and_resumes_sessions(system, certificates):
+def test_the_upgrade_from_1_1_0_refuses_nobody_and_resumes_sessions(system, certificates):
     install(system, os.environ["REDIRECTOR_OLD_PACKAGE"])
-    assert system.run("vault-redirector", "--version").startswith("vault-redirector 1.0.0\n")
+    assert system.run("vault-redirector", "--version").startswith("vault-redirector 1.1.0\n")
     # With an edited file, dpkg would stop to ask if the package had changed it, too.
     system.run("sh", "-c", "echo VAULT_REDIRECTOR_HOLD=30 >>/etc/default/vault-redirector")
     start(system, certificates, HOOK)
-    assert_upgrade_is_unnoticed(system, certificates, lambda: install(system, PACKAGE))
+
+    def upgrade():
+        checksums = system.run("sha256sum", DEFAULT, TICKET_KEYS)
+        assert not has_state(system)
+        install(system, PACKAGE)
+        wait_until("the state file", lambda: has_state(system))
+        assert system.run("sha256sum", DEFAULT, TICKET_KEYS) == checksums
+
+    assert_upgrade_is_unnoticed(system, certificates, upgrade)
+
+
+def has_state(system: FreshSystem) -> bool:
+    """Whether the state file names the active node."""
+    return "vault-a" in system.run("cat", STATE, check=False)
 
 
 def start(system: FreshSystem, certificates, hook: str):
@@ -125,6 +140,7 @@ def assert_upgrade_is_unnoticed(system: FreshSystem, certificates, upgrade):
     assert states(system) == 2 * ["enabled", "active"]
     load.wait()
     load.stop(system, UNITS[0])
+    print("requests:", sum(client.answers for client in load.clients), "failed: 0")
 
 
 @pytest.fixture(scope="module")
@@ -164,6 +180,7 @@ def test_the_rpm_is_installed_upgraded_and_erased(
     assert states(system)[1::2] == 2 * ["inactive"]
     left = system.run("find", "/etc", "/usr", "-name", "*vault-redirector*").split()
     assert set(left) == {"/etc/vault-redirector", f"{SYSCONFIG}.rpmsave"}
+    assert has_state(system)
 
 
 def test_the_handbook_s_commands_install_the_tarball(system, repacked, certificates):
@@ -174,6 +191,7 @@ def test_the_handbook_s_commands_install_the_tarball(system, repacked, certifica
     start(system, certificates, HOOK.replace("/usr/", "/usr/local/"))
     assert fetch(system, certificates.client_context())[0].status == 307
     assert "active_node" in system.run("vault-redirector-diagnose", check=False)
+    wait_until("the state file", lambda: has_state(system))
 
 
 def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
@@ -213,6 +231,7 @@ def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
         "answers during the upgrade:", sum(client.answers for client in load.clients), "refused: 0")
 
     system.run("systemctl", "start", *UNITS)
+    wait_until("the state file", lambda: has_state(system))
     system.run("dpkg", "--purge", "vault-redirector")
     left = files(system) - before
     print("files left after the purge:", *sorted(left) or ["none"])
