@@ -3,6 +3,7 @@
 import re
 import subprocess
 
+import links
 import pytest
 
 from harness.redirector import Redirector
@@ -10,6 +11,7 @@ from harness.tls import fetch
 from harness.vault import StandInVault
 from support import one, said
 
+DOC = "share/doc/vault-redirector"
 UNIT = "lib/systemd/system/vault-redirector.service"
 # All that the RPM may ask for. Amazon Linux 2023 and RHEL 9 have glibc 2.34, and their libcurl has
 # no symbol versions.
@@ -77,11 +79,20 @@ def test_the_units_differ_only_in_paths_and_the_group(prefixes, checkout):
 
 
 @pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
-def test_the_manual_s_links_to_deployment_files_resolve(prefixes, kind):
-    docs = prefixes[kind] / "share/doc/vault-redirector/docs"
-    text = "".join(page.read_text() for page in docs.glob("*.md"))
-    links = re.findall(r"\]\((\.\./scripts/deploy[^)#]*)", text)
-    assert links and [link for link in links if not (docs / link).exists()] == []
+def test_links_of_the_installed_manual_resolve(prefixes, kind, checkout):
+    pages = ["README.md", *(f"docs/{page.name}" for page in sorted(checkout.glob("docs/*.md")))]
+    broken = [
+        f"{page}:{line}: {link} {fault}" for page in pages
+        for line, link, fault in links.faults(prefixes[kind] / DOC / page, fetches=False)]
+    assert not broken, "\n".join(broken)
+
+
+@pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
+def test_every_drop_in_and_optional_socket_is_an_example(prefixes, kind, checkout):
+    units = checkout / "scripts/deploy/systemd"
+    expected = {path.name for path in [*units.glob("*.conf"), *units.glob("*-*-*.socket")]}
+    assert {"nlb.conf", "vault-redirector-passthrough.socket"} <= expected
+    assert expected <= {path.name for path in (prefixes[kind] / DOC / "examples").iterdir()}
 
 
 def test_the_rpm_requires_only_what_its_distributions_provide(release):
