@@ -1,0 +1,259 @@
+"""The user data that scripts/deploy/aws renders, in a fresh Debian with systemd and the AWS CLI.
+
+The container has no way out. moto listens on its loopback, under the name of Secrets Manager.
+"""
+
+import contextlib
+import datetime
+import functools
+import hashlib
+import http.server
+import json
+import os
+import pathlib
+import shutil
+import socket
+import ssl
+import subprocess
+import threading
+
+import pytest
+
+from harness import handbook, proxy
+from harness.authority import Authority
+from harness.aws import CREDENTIALS, REGION, SECRETS_MANAGER, Moto, Tofu, aws_tools
+from harness.http import Connection
+from harness.polling import wait_until
+from harness.systemd import FreshSystem, obstacle
+from harness.terminal import Terminal
+from harness.vault import StandInVault
+
+PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
+FILE = "/etc/vault-redirector/secret.pem"
+BALANCER = "10.0.1.5"  # In the first of Moto.cidrs.
+TEXT = """it's "a" \\n \\\\ $HOME ${HOME} $(touch /root/ran) `touch /root/ran` %n # ü\\"""
+DAY = datetime.timedelta(days=1)
+# Debian has no dnf that knows its libraries.
+DNF = '#!/bin/sh\nshift 2\nexec rpm --upgrade --replacepkgs --nodeps "$@"'
+
+pytestmark = [pytest.mark.packaging, pytest.mark.usefixtures(aws_tools.__name__)]
+
+
+class Instance:
+    """A booted system with what EC2 would provide, before its user data has run."""
+
+    def __init__(self, stack: contextlib.ExitStack, directory: pathlib.Path):
+        assert obstacle() is None
+        download = "apt-get install -y --download-only --no-install-recommends awscli curl rpm"
+        subprocess.run(
+            ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
+            check=True, stdout=subprocess.DEVNULL)
+        self.directory = directory
+        self.system = stack.enter_context(FreshSystem(SYSTEM))
+        self.type = Terminal(self.system).type
+        subprocess.run(["ip", "address", "add", BALANCER, "dev", "lo"], check=True)
+        # Debian 12's AWS CLI has no setting for an endpoint. No port is taken in the container.
+        self.moto = stack.enter_context(Moto(directory / "moto", port=443))
+        self.certificates = self.moto.certificates
+        self.vault = stack.enter_context(StandInVault(self.certificates))
+        self.vault.leader = self.vault.origin
+        self.files = directory / "files"
+        self.files.mkdir()
+        self._server = stack.enter_context(http.server.HTTPServer(
+            ("127.0.0.1", 0),
+            functools.partial(http.server.SimpleHTTPRequestHandler, directory=self.files)))
+        threading.Thread(target=self._server.serve_forever, daemon=True).start()
+        stack.callback(self._server.shutdown)
+        self.system.put(self.certificates.ca, "/srv/moto.pem")
+        self.environment = " ".join(
+            f"{name}={value}" for name, value in
+            (CREDENTIALS | {"AWS_CA_BUNDLE": "/srv/moto.pem"}).items())
+        self.resolve_secrets_manager("127.0.0.1")
+        self.type(f"""
+            echo 'Acquire::Retries "0";' >/etc/apt/apt.conf.d/no-network
+            apt-get install -y --no-install-recommends curl
+            mkdir -p /etc/systemd/system/vault-redirector.service.d
+            printf '[Service]\\nEnvironment={self.environment}\\n' \
+              >/etc/systemd/system/vault-redirector.service.d/role.conf""")
+
+    def resolve_secrets_manager(self, address: str):
+        self.type(f"printf '127.0.0.1 localhost\\n{address} {SECRETS_MANAGER}\\n' >/etc/hosts")
+
+    def render(self, package: pathlib.Path, **changes):
+        """Puts the user data in /root/user-data."""
+        shutil.copy(package, self.files)
+        inputs = self.moto.inputs(
+            package_url=f"http://127.0.0.1:{self._server.server_port}/{package.name}?a='$b'&c=[1]",
+            package_sha256=hashlib.sha256(package.read_bytes()).hexdigest().upper() + "\n",
+            vault_ca_pem=self.certificates.ca.read_text(), passthrough=True,
+            settings={"VAULT_REDIRECTOR_VAULT_SEED": self.vault.origin,
+                      "VAULT_REDIRECTOR_DRAIN_DELAY": "0", "TEXT": TEXT})
+        script = self.directory / "user-data"
+        script.write_text(
+            Tofu(self.directory, self.moto).init().planned_user_data(**inputs | changes))
+        script.chmod(0o700)
+        self.system.put(script, "/root/user-data")
+        self.has_proxy = "existing_group" in changes
+
+    def store(self, secret: str):
+        self.moto.call(
+            "secretsmanager", "put_secret_value", SecretId=self.moto.secret, SecretString=secret)
+
+    def restart(self) -> str:
+        """As the manual says. Returns the journal's line about the secret."""
+        self.type("journalctl --rotate --vacuum-time 1us")
+        restart, read = handbook.commands("aws", "Rotate the certificate")
+        self.type(restart)
+        return wait_until("the line", lambda: [
+            line for line in self.type(read, check=False).splitlines() if "secret" in line])[0]
+
+    def get(self, port: int, path: str, ca: pathlib.Path | None = None):
+        """A request as the load balancer passes it on."""
+        context = ssl.create_default_context(cafile=ca or self.certificates.ca)
+        with Connection(port, source=BALANCER) as connection:
+            if self.has_proxy:
+                connection.send(proxy.v2())
+            connection.socket = context.wrap_socket(connection.socket, server_hostname="localhost")
+            return connection.request("GET", path)
+
+    def assert_redirects(self, ca: pathlib.Path | None = None):
+        response = self.get(8080, "/v1/a", ca)
+        assert (response.status, response["Location"]) == (307, f"{self.vault.origin}/v1/a")
+
+
+def test_wrong_checksum_installs_nothing(tmp_path):
+    with contextlib.ExitStack() as stack:
+        instance = Instance(stack, tmp_path)
+        instance.render(
+            pathlib.Path(PACKAGE), new_group=instance.moto.new_group(), package_sha256=64 * "0")
+        listing = "find /etc /usr /var/lib/dpkg /tmp | sort"
+        before = instance.type(listing)
+        assert "does not match package_sha256" in instance.type("! ./user-data")
+        assert instance.type(listing) == before
+
+
+@pytest.fixture(scope="module", params=["deb-existing-group", "rpm-new-group"])
+def booted(request, tmp_path_factory):
+    with contextlib.ExitStack() as stack:
+        instance = Instance(stack, tmp_path_factory.mktemp("instance"))
+        moto = instance.moto
+        if request.param.startswith("deb"):
+            moto.call("autoscaling", "create_launch_configuration", LaunchConfigurationName="vault",
+                      ImageId=moto.image, InstanceType="t3.small")
+            moto.call("autoscaling", "create_auto_scaling_group", AutoScalingGroupName="vault",
+                      LaunchConfigurationName="vault", MinSize=0, MaxSize=0,
+                      VPCZoneIdentifier=moto.subnets[0])
+            instance.render(pathlib.Path(PACKAGE), existing_group="vault")
+        else:
+            subprocess.run(
+                [handbook.REPOSITORY / "scripts/packaging/repack", PACKAGE, instance.directory],
+                check=True)
+            instance.render(*instance.directory.glob("*.rpm"), new_group=moto.new_group())
+            instance.type(f"""
+                apt-get install -y --no-install-recommends awscli rpm
+                groupdel ssl-cert
+                install /dev/stdin /usr/local/bin/dnf <<<'{DNF}'""")
+        instance.type("./user-data")
+        yield instance
+
+
+@pytest.fixture
+def instance(booted):
+    """Afterwards, the first secret is in effect again."""
+    yield booted
+    booted.resolve_secrets_manager("127.0.0.1")
+    booted.store(booted.certificates.chain.read_text() + booted.certificates.key.read_text())
+    assert "secret installed" in booted.restart()
+
+
+def test_serves_redirects_passthrough_and_health(booted):
+    booted.assert_redirects()
+    assert booted.get(8082, "/v1/sys/health").status == 200
+    if booted.has_proxy:
+        assert booted.get(8080, "/vault-redirector-health").status == 200
+    else:
+        with Connection(8081, source=BALANCER) as connection:
+            assert connection.request("GET", "/vault-redirector-health").status == 200
+    assert booted.type(
+        "systemctl is-enabled vault-redirector{.service,.socket,-passthrough.socket}"
+    ).split() == 3 * ["enabled"]
+
+
+def test_sandbox_is_intact_and_settings_stay_text(booted):
+    (process,) = booted.system.show("MainPID")
+    status = booted.type(f"cat /proc/{process}/status")
+    assert "Uid:\t0" not in status and "Seccomp:\t2" in status and "NoNewPrivs:\t1" in status
+    assert booted.type(f"stat -c '%U %a' {FILE}") == "root 640\n"
+    # The service is not dumpable, so another unit reads its environment file.
+    (file,) = booted.system.show("EnvironmentFiles")
+    assert booted.type(f"""
+        printf '[Service]\\nType=oneshot\\nEnvironmentFile={file.split()[0]}
+          ExecStart=printenv TEXT\\nStandardOutput=file:/root/text' \
+          >/run/systemd/system/text.service
+        systemctl start text
+        test ! -e /root/ran
+        cat text""") == TEXT + "\n"
+
+
+def test_diagnose_works(booted):
+    report = json.loads(booted.type("vault-redirector-diagnose --json", check=False))
+    status = {each["check"]: each["status"] for each in report["checks"]}
+    assert status["certificate"] == status["active_node"] == "ok", report
+    booted.assert_redirects()
+
+
+def test_restart_rotates_to_a_pasted_secret(instance, tmp_path):
+    authority = Authority(tmp_path / "new")
+    pair = authority.issue()
+    secret = pair.key.read_text() + pair.certificate.read_text() + authority.certificate.read_text()
+    instance.store(secret.replace("\n", "\r\n") + "\r\n")
+    instance.assert_redirects()
+    assert "secret installed" in instance.restart()
+    instance.assert_redirects(authority.certificate)
+    assert pair.key.read_text().splitlines()[1] not in instance.type("journalctl")
+
+
+@pytest.mark.parametrize("fault", ["other key", "json", "expired", "early", "refused", "silent"])
+def test_restart_keeps_the_working_file(instance, tmp_path, fault):
+    validity = {"expired": {"start": -2 * DAY, "end": -DAY}, "early": {"start": DAY}}
+    pair = Authority(tmp_path / "new").issue(**validity.get(fault, {}))
+    chain, key = pair.certificate.read_text(), pair.key.read_text()
+    instance.store({
+        "other key": instance.certificates.chain.read_text() + key,
+        "json": json.dumps({"chain": chain, "key": key})}.get(fault, chain + key))
+    listing = "sha256sum /etc/vault-redirector/*"
+    before = instance.type(listing)
+    with socket.socket() as endpoint:
+        endpoint.bind(("127.0.0.2", 443))
+        if fault == "silent":
+            endpoint.listen()
+        if fault in ("refused", "silent"):
+            instance.resolve_secrets_manager("127.0.0.2")
+        assert "secret not installed" in instance.restart()
+    assert instance.type(listing) == before
+    instance.assert_redirects()
+    assert key.splitlines()[1] not in instance.type("journalctl")
+
+
+def test_start_is_retried_until_the_first_secret_is_usable(instance):
+    instance.store("not yet")
+    instance.type(f"rm {FILE}; ! systemctl restart vault-redirector")
+    instance.store(instance.certificates.chain.read_text() + instance.certificates.key.read_text())
+    instance.assert_redirects()
+
+
+def test_user_data_can_run_again(booted):
+    before = booted.system.show("MainPID")
+    booted.type("./user-data")
+    assert booted.system.show("MainPID") != before
+    booted.assert_redirects()
+    assert booted.get(8082, "/v1/sys/health").status == 200
+
+
+def test_manual_creates_a_usable_secret(booted):
+    booted.system.put(booted.certificates.chain, "/root/chain.pem")
+    booted.system.put(booted.certificates.key, "/root/key.pem")
+    (block,) = handbook.blocks("aws", "The secret")
+    booted.type(f"export {booted.environment} AWS_REGION={REGION}\n{block}")
+    stored = booted.moto.call("secretsmanager", "get_secret_value", SecretId="vault-redirector")
+    assert stored["SecretString"] == booted.type("cat chain.pem key.pem")

@@ -1,0 +1,37 @@
+locals {
+  settings = merge(
+    {
+      OPTIONS                           = "-v"
+      VAULT_REDIRECTOR_CERT_PATH        = "/etc/vault-redirector/secret.pem"
+      VAULT_REDIRECTOR_TICKET_KEY_STATE = "/run/vault-redirector/ticket-keys"
+      VAULT_REDIRECTOR_ADMIN            = "127.0.0.1:9090"
+      VAULT_REDIRECTOR_DRAIN_DELAY      = "60"
+    },
+    local.attached ? {
+      VAULT_REDIRECTOR_PROXY_PROTOCOL      = "v2"
+      VAULT_REDIRECTOR_PROXY_PROTOCOL_FROM = join(",", data.aws_subnet.balancer[*].cidr_block)
+    } : { VAULT_REDIRECTOR_HEALTH_LISTEN = "0.0.0.0:8081" },
+    var.vault_ca_pem == "" ? {} : { VAULT_CACERT = "/etc/vault-redirector/ca.pem" },
+    var.settings,
+  )
+  inputs = {
+    package_url    = var.package_url
+    package_sha256 = lower(trimspace(var.package_sha256))
+    secret_arn     = var.secret_arn
+    passthrough    = tostring(var.passthrough)
+    vault_ca       = var.vault_ca_pem
+    fetch_secret   = file("${path.module}/fetch-secret.sh")
+    # In double quotes, systemd takes everything literally but \ and ".
+    settings = join("\n", [for name, value in local.settings : "${name}=\"${replace(value, "/[\\\\\"]/", "\\$0")}\""])
+  }
+  # A checkout on Windows may have CRLF line ends, which bash cannot run.
+  user_data = replace(join("\n", concat(
+    ["#!/bin/bash"],
+    [for name, value in local.inputs : "${name}='${replace(value, "'", "'\\''")}'"],
+    [file("${path.module}/user-data.sh")],
+  )), "\r\n", "\n")
+  iam_policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = var.secret_arn }]
+  })
+}
