@@ -216,6 +216,7 @@ fresh_system() {
 old_package() {
   local clone=$root/.build/old-release
   [ -d "$clone" ] || quietly git clone --no-checkout "$root" "$clone"
+  quietly git -C "$clone" fetch "$root" # The clone may be older than the release.
   quietly git -C "$clone" checkout --detach ec47258
   REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
     quietly "$clone/scripts/package"
