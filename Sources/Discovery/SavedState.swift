@@ -2,7 +2,7 @@ import FoundationEssentials
 import Redirect
 import Sys
 
-/// What discovery keeps for the next process. The keys are a stored format: see docs/discovery.md.
+/// What discovery keeps for the next process. Its stored format is in docs/architecture.md.
 package struct SavedState: Codable, Equatable, Sendable {
   struct Target: Codable, Equatable, Sendable {
     let url: String

@@ -4,7 +4,7 @@ import TLS
 import Telemetry
 
 extension StatusReport {
-  /// The report as JSON; docs/operations.md lists its keys. Long lists are truncated to fit
+  /// The report as JSON; docs/endpoints.md lists its keys. Long lists are truncated to fit
   /// `bytesMax`.
   package func json(bytesMax: Int) -> [UInt8] { fitting(bytesMax) { $0.json } }
 

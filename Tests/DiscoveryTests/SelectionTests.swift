@@ -5,7 +5,7 @@ import Testing
 
 @Suite("The choice of the active node")
 struct SelectionTests {
-  /// The selection table in docs/discovery.md. The first letter is for the published node, the
+  /// The selection table in docs/architecture.md. The first letter is for the published node, the
   /// second for any other. C: may be chosen, K: stays, R: refused, U: unknown yet.
   private static let table = """
                  probesOff notProbed active overdue notActive unreachable down unexpected

@@ -1,4 +1,4 @@
-"""The commands in docs/install.md build the image, and push it to a real registry."""
+"""The commands in docs/fleet.md build the image, and push it to a real registry."""
 
 import contextlib
 import json
@@ -35,7 +35,7 @@ def registry(tmp_path, monkeypatch):
 
 
 def test_the_registry_has_what_was_built(registry, checkout, release, tmp_path):
-    (script,) = handbook.blocks("install", "Container image")
+    (script,) = handbook.blocks("fleet", "Container image")
     # This is root already. It updates a copy of apt's lists: the other tests need the old ones.
     script = script.replace("sudo ", "").replace("registry.example.com", registry)
     said("cp", "-a", "/var/lib/apt/lists", tmp_path)

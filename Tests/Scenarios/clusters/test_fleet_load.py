@@ -1,4 +1,4 @@
-"""What idle redirectors cost a real cluster. With `-s`, it prints the figures of docs/fleet.md."""
+"""What idle redirectors cost a real cluster. With `-s`, it prints the figures of performance.md."""
 
 import pathlib
 import time

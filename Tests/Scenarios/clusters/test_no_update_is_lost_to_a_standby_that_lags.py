@@ -1,4 +1,4 @@
-"""What docs/discovery.md says about OpenBao's standbys, on a real cluster.
+"""What docs/performance.md says about OpenBao's standbys, on a real cluster.
 
 Raft reaches the third node through a relay. While that is stalled, the node learns of no write, but
 still answers reads and forwards writes. So no result depends on the speed of the machine.
@@ -76,7 +76,7 @@ def test_a_standby_that_forwards_health_checks_is_not_taken_for_active(cluster, 
 
 def lost_in(section: str, *options: str) -> dict[str, str]:
     """Runs the section's command with few increments; returns what each row has lost."""
-    command, = handbook.commands("discovery", section)
+    command, = handbook.commands("performance", section)
     output = subprocess.check_output(
         [*command.split(), "--increments", "32", *options], cwd=handbook.REPOSITORY, text=True)
     return dict(re.findall(r"(?m)^(r.*?)  +\d+ +(\d+)", output))
@@ -91,6 +91,6 @@ def test_the_page_s_remedies_work():
     section = "Other remedies"
     lost = lost_in(section, "--failovers", "1")
     assert "redirector, failovers: 1" in lost
-    for row in handbook.table("discovery", section):
+    for row in handbook.table("performance", section):
         if row["lost of 2,000"] == "0":
             assert lost["round robin, " + row["round robin with"].replace("`", "")] == "0"

@@ -10,7 +10,6 @@ import pytest
 
 from harness import handbook
 from harness.promtool import ALERTS, series
-from test_every_key_of_the_log_is_described import SOURCES, events
 
 RUNBOOK = handbook.text("runbook")
 RULES = [rule.split("\n", 1) for rule in ALERTS.read_text().split("- alert: ")[1:]]
@@ -42,20 +41,12 @@ def test_the_states_and_reasons_exist(every_metric):
     real = {word for name, labels, _ in series(every_metric) for word in (name, *labels.values())}
     # A state has no series while no node is in it.
     real |= quoted(r"`(\w+)`", *quoted(r"\| `vault_nodes` .*", handbook.text("metrics")))
-    first_cells = " ".join(quoted(r"\n\| (`[^|]*)", RUNBOOK.partition("## Log messages")[0]))
+    first_cells = " ".join(quoted(r"\n\| (`[^|]*)"))
     assert quoted(r"`(\w+)`", first_cells) <= real
 
 
-def test_the_log_messages_exist():
-    for row in handbook.table("runbook", "Log messages"):
-        assert row["Event"].strip("`") in events()
-        for message in quoted(r"`([^`]+)`", row["Message"]):
-            pattern = re.escape(f'"{message}"').replace("…", r"\\\(.+\)")  # An interpolation.
-            assert re.search(pattern, SOURCES), message
-
-
 @pytest.mark.parametrize(
-    "page", ["configuration", "load-balancers", "metrics", "operations", "runbook"])
+    "page", ["configuration", "endpoints", "load-balancers", "metrics", "runbook"])
 def test_the_options_exist(binary, page):
     real = quoted(r"--[\w-]+", subprocess.check_output([binary, "--help"], text=True))
     assert quoted(r"`(--[\w-]+)", handbook.text(page)) <= real

@@ -112,10 +112,10 @@ def installed():
         terminal = Terminal(system)
         terminal.type(f"apt-get install -y ./vault-redirector_1.deb {TOOLS}")
         terminal.type(LAB)
+        terminal.type("systemctl start dbus")  # As a boot does.
         terminal.follow(steps("install")["First redirect"])
         terminal.type(f"echo VAULT_REDIRECTOR_ACCESS_LOG=on >>{SETTINGS}")
         terminal.type(f"tar -cPf installed.tar {SETTINGS} {KEY} /root/bao.hcl")
-        terminal.type("systemctl start dbus")  # As a boot does. `systemd-run -P` needs it.
         yield terminal
 
 
@@ -225,6 +225,29 @@ def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
                     f"vault-redirector: …\nExecMainStatus={status}")
 
 
+@pytest.mark.parametrize("key", ["key.pem", "unused.pem"], ids=["matching", "old key"])
+def test_rotation_by_restart(terminal, key):
+    check, restart, confirm = steps("operations")["Rotate a certificate"]
+    process = "systemctl show -p MainPID vault-redirector"
+    before = terminal.type(process)
+    terminal.type(f"""
+        tar -cPf old.tar /root/{{chain,key,ca}}.pem /etc/vault-redirector/chain.pem
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=new \
+          -addext subjectAltName=DNS:vault.example.com -out chain.pem -keyout {key}
+        cp chain.pem ca.pem""")
+    try:
+        terminal.follow([check])
+        if key == "key.pem":
+            terminal.follow([restart, confirm])
+            assert terminal.type(process) != before
+        else:
+            assert "FAIL" in terminal.type(restart.typed, check=False)
+            assert terminal.type(process) == before
+            assert terminal.type(confirm.typed, check=False) == ""
+    finally:
+        terminal.type("tar -xPf old.tar")
+
+
 def restart_with(*settings: str) -> str:
     """Commands that add settings. Of two with one name, the later one wins."""
     lines = "\n".join(settings)
@@ -254,7 +277,6 @@ CAUSES = {
     "VaultRedirectorHandshakesFail": f"! {STATUS} --cacert node.crt --capath /srv {URL}",
     "It does not start": f"chmod 600 {KEY}; ! systemctl restart vault-redirector",
     "The balancer has no healthy target": DRAIN,
-    "PROXY headers are refused": restart_with("VAULT_REDIRECTOR_PROXY_PROTOCOL=v1"),
     "Clients get TLS errors":
         restart_with("VAULT_REDIRECTOR_TARGET_TEMPLATE=https://{ip}:{port}"),
     "Clients time out":

@@ -34,8 +34,10 @@ def test_a_drain_begins_and_ends(systemd, tls):
 
 
 def test_metrics_and_settings_are_shown(systemd):
-    start(systemd, quoted("--admin unix:/").replace("--admin ", "VAULT_REDIRECTOR_ADMIN="))
-    assert "vault_redirector_" in systemd.run("sh", "-c", quoted("curl --unix-socket"))
+    start(systemd, quoted("--admin unix:/", "endpoints").replace(
+        "--admin ", "VAULT_REDIRECTOR_ADMIN="))
+    metrics = systemd.run("sh", "-c", quoted("curl --unix-socket", "endpoints"))
+    assert "vault_redirector_" in metrics
     systemd.wait_for_event("active_node_changed")
     assert "command_line=" in systemd.run("sh", "-c", quoted("journalctl -u"))
 
