@@ -68,7 +68,9 @@ final class DiscoveryMetrics: Sendable {
       MetricSample(1, [("target", node.target.origin), ("node", node.name)])
     }
     var states: [String: Int] = [:]
-    for node in snapshot.status.nodes { states[node.state.rawValue, default: 0] += 1 }
+    for node in snapshot.status.nodes where !node.isAlias {
+      states[node.state.rawValue, default: 0] += 1
+    }
     return [
       MetricFamily(
         "active_node_info", .gauge, help: "The current redirect target; always 1.",

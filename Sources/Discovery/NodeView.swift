@@ -10,21 +10,24 @@ struct NodeView {
   /// Nil for an entry that is no member.
   let node: Node?
   let rejection: Rejection?
+  var isAlias = false
 
   /// What the node reports if it is probed, else what the registry says.
   var state: NodeState { node?.state?.reported ?? entry?.role ?? .unknown }
 
   var report: NodeReport {
-    NodeReport(name: name, address: address ?? "", state: state, reason: rejection?.text)
+    NodeReport(
+      name: name, address: address ?? "", state: state, reason: rejection?.text, isAlias: isAlias)
   }
 
   /// The nodes in the registry's order, and then those that it does not list.
   static func all(_ selection: Selection, _ list: MemberList?) -> [NodeView] {
     var rest = Dictionary(selection.nodes.map { ($0.node.target, $0) }) { first, _ in first }
+    let distinct = Set(selection.nodes.distinct.map(\.target))
     func view(_ name: String, _ entry: MemberList.Entry?, _ node: Node) -> NodeView {
       NodeView(
         name: name, address: node.node.target.authority, entry: entry, node: node,
-        rejection: selection.rejection(of: node))
+        rejection: selection.rejection(of: node), isAlias: !distinct.contains(node.target))
     }
     let listed = (list?.entries ?? []).compactMap { entry in
       switch entry.link {

@@ -116,9 +116,10 @@ extension StatusReport {
     }
     let groups = Dictionary(grouping: snapshot.status.nodes.filter { !$0.isHealthy }, by: \.state)
     let unhealthy = groups.sorted { $0.key.rawValue < $1.key.rawValue }.map { state, nodes in
-      nodes.count == 1
+      let count = nodes.count { !$0.isAlias }
+      return count <= 1
         ? "\(label(nodes[0].name)) \(nodes[0].problem)"
-        : "\(nodes.count) nodes are \(state == .refusing ? "refusing connections" : state.rawValue)"
+        : "\(count) nodes are \(state == .refusing ? "refusing connections" : state.rawValue)"
     }
     return (warnings + unhealthy).map { .warning($0) }
   }

@@ -201,6 +201,18 @@ def test_past_leaders_stay_seeds_when_the_cluster_id_changes(seeded, fake_node):
     wait_for_target(run, c.origin)
 
 
+def test_a_node_under_two_names_counts_once(seeded, fake_node):
+    a, b = fake_node(), fake_node(429)
+    a.leader = b.leader = f"https://localhost:{a.port}"
+    run = seeded(a, b)
+    wait_for_target(run, a.leader)
+    a.status = b.status = 503
+    wait_until("three sealed entries", lambda: [
+        node["state"] for node in discovery(run)["nodes"]] == 3 * ["sealed"])
+    assert "2 nodes are sealed" in Page(run.run).text
+    wait_for_count(run.run, "vault_nodes", 2, state="sealed")
+
+
 def test_the_last_known_node_is_a_warning(seeded, fake_node, certificates):
     leader = fake_node()
     elect(leader)
