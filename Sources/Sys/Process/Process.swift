@@ -98,8 +98,15 @@ package func processIdentity() -> String {
   // getgroups(2) writes at most that many, and fails if there are more.
   let count = unsafe getgroups(Int32(groups.count), &groups)
   let all = [getegid()] + groups.prefix(max(0, Int(count))).filter { $0 != getegid() }
+  // A group that a user namespace does not map, as with PrivateUsers=, reads as `nogroup`.
+  let ranges = (try? FileContents(path: "/proc/self/gid_map", bytesMax: 1 << 16))?.text
+    .split(separator: "\n").map { $0.split(separator: " ").compactMap { Int($0) } }
+  let mapped = all.filter { id in
+    ranges?.contains { $0.count == 3 && ($0[0]..<$0[0] + $0[2]).contains(Int(id)) } ?? true
+  }
   return "uid=\(named(geteuid(), in: "/etc/passwd")) groups="
-    + all.map { named($0, in: "/etc/group") }.joined(separator: ",")
+    + mapped.map { named($0, in: "/etc/group") }.joined(separator: ",")
+    + (mapped == all ? "" : " and others, hidden by the user namespace")
 }
 
 package func hostName() -> String {

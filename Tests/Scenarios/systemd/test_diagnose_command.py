@@ -67,6 +67,13 @@ def test_running_service_is_undisturbed(systemd, certificates, preserve):
     assert fetch(systemd, certificates.client_context())[0].status == 307
 
 
+def test_groups_that_the_sandbox_hides_are_not_misnamed(systemd):
+    (systemd.files / "chain.pem").chmod(0o600)
+    text, _ = diagnose(systemd)
+    assert "Permission denied" in text and "65534" not in text, text
+    assert "hidden by the user namespace" in text
+
+
 def test_stopped_or_failed_service_is_diagnosed_and_not_started(systemd):
     # Root could read this file, but the sandbox hides it.
     systemd.run("install", "-m", "644", "/etc/vault-redirector/key.pem", "/tmp/key.pem")
