@@ -227,7 +227,7 @@ def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
 
 @pytest.mark.parametrize("key", ["key.pem", "unused.pem"], ids=["matching", "old key"])
 def test_rotation_by_restart(terminal, key):
-    check, restart, confirm = steps("operations")["Rotate a certificate"]
+    check, restart, confirm, undo = steps("operations")["Rotate a certificate"]
     process = "systemctl show -p MainPID vault-redirector"
     before = terminal.type(process)
     terminal.type(f"""
@@ -244,6 +244,8 @@ def test_rotation_by_restart(terminal, key):
             assert "FAIL" in terminal.type(restart.typed, check=False)
             assert terminal.type(process) == before
             assert terminal.type(confirm.typed, check=False) == ""
+            terminal.follow([undo])
+            terminal.type("systemctl restart vault-redirector")
     finally:
         terminal.type("tar -xPf old.tar")
 
@@ -310,3 +312,17 @@ def test_the_remedy_starts_no_socket_that_is_not_in_use(terminal):
         terminal.follow([remedy])
     finally:
         terminal.type("systemctl enable vault-redirector.socket")
+
+
+def test_the_remedy_starts_every_enabled_socket(terminal):
+    _, remedy = RUNBOOK["It does not start"]
+    second = "vault-redirector-passthrough.socket"
+    terminal.type(f"""
+        cp /usr/share/doc/vault-redirector/examples/{second} /etc/systemd/system
+        systemctl stop {UNITS}
+        systemctl enable {second}""")
+    try:
+        terminal.follow([remedy])
+        assert terminal.type(f"systemctl is-active {second} {UNITS}").split() == 3 * ["active"]
+    finally:
+        terminal.type(f"systemctl disable --now {second}; rm /etc/systemd/system/{second}")
