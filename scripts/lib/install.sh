@@ -362,7 +362,12 @@ need_tiers() {
 
   need_cluster
   need_pytest
-  need_program promtool prometheus
+  # It has a package of its own from Debian 13 on.
+  if apt-cache show promtool 2>/dev/null | grep -c ^Package: >/dev/null; then
+    need_program promtool
+  else
+    need_program promtool prometheus
+  fi
   install_python hvac==2.4.0 prometheus-client==0.27.0
   for tier in "$@"; do
     case $tier in
