@@ -65,19 +65,17 @@ package final class SocketBIO {
   package var hasReceived: Bool { handshakeBytes > 0 }
 
   /// Whether the server has sent its ServerHello. A HelloRetryRequest (RFC 8446 §4.1.4) does not
-  /// count.
+  /// count. `SSL_get_state` cannot tell: OpenSSL 3.2 renumbered the states, and the library may be
+  /// newer than our headers.
   package var hasSentServerHello: Bool {
     // `destroy` clears the pointer before the session is freed.
     guard let ssl = unsafe ssl else { return false }
-    switch unsafe SSL_get_state(ssl) {
-    case TLS_ST_BEFORE, TLS_ST_SR_CLNT_HELLO: return false
-    case TLS_ST_EARLY_DATA:
-      // TLS 1.3 waits in this state both after a HelloRetryRequest and after its Finished. With a
-      // count of 0, OpenSSL writes nothing and returns the length of the Finished that it sent.
-      var unused: UInt8 = 0
-      return unsafe SSL_get_finished(ssl, &unused, 0) > 0
-    default: return true
-    }
+    // With a count of 0, OpenSSL writes nothing and returns the length of the Finished that it
+    // sent. In TLS 1.3 and in a resumption, that comes with the ServerHello.
+    var unused: UInt8 = 0
+    if unsafe SSL_get_finished(ssl, &unused, 0) > 0 { return true }
+    // TLS 1.2 chooses the cipher and responds in one step.
+    return unsafe SSL_version(ssl) != TLS1_3_VERSION && SSL_get_pending_cipher(ssl) != nil
   }
 
   /// Starts a new time slice, in which the session may read `bytes` bytes.
