@@ -80,12 +80,14 @@ let package = Package(
 
     // What tests of two modules share.
     .target(name: "GuardPage", path: "Tests/GuardPage", swiftSettings: safety),
+    .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: safety),
 
     .testTarget(name: "SysTests", dependencies: ["Sys"], swiftSettings: safety),
     .testTarget(
       name: "HTTP1Tests", dependencies: ["HTTP1", "GuardPage"], swiftSettings: safety),
     .testTarget(name: "TelemetryTests", dependencies: ["Telemetry", "Sys"], swiftSettings: safety),
-    .testTarget(name: "TLSTests", dependencies: ["TLS", "Sys"], swiftSettings: safety),
+    .testTarget(
+      name: "TLSTests", dependencies: ["TLS", "Sys", "TestSupport"], swiftSettings: safety),
     .testTarget(
       name: "ProxyProtocolTests", dependencies: ["ProxyProtocol", "Sys", "GuardPage"],
       swiftSettings: safety),
@@ -98,7 +100,8 @@ let package = Package(
     .testTarget(
       name: "ServingTests", dependencies: ["Serving", "Sys", "Telemetry"], swiftSettings: safety),
     .testTarget(
-      name: "PassthroughTests", dependencies: ["Passthrough", "Redirect", "Sys"],
+      name: "PassthroughTests",
+      dependencies: ["Passthrough", "Redirect", "Serving", "Sys", "Telemetry"],
       swiftSettings: safety),
     .testTarget(
       name: "DiscoveryTests", dependencies: ["Discovery", "Redirect", "Sys", "Telemetry"],
@@ -114,6 +117,9 @@ let package = Package(
     .testTarget(
       name: "DaemonTests",
       dependencies: ["Daemon", "HTTP1", "Redirect", "Serving", "Status", "Sys", "Telemetry"],
+      swiftSettings: safety),
+    .testTarget(
+      name: "EndToEndTests", dependencies: ["vault-redirector", "COpenSSL", "Sys", "TestSupport"],
       swiftSettings: safety),
   ],
   swiftLanguageModes: [.v6]

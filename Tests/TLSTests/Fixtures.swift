@@ -1,3 +1,4 @@
+import TestSupport
 import TLS
 
 /// Keys and certificates, created once for all tests: a root, an intermediate, leaves, and an

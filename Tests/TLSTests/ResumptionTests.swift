@@ -1,3 +1,4 @@
+import TestSupport
 import TLS
 import Testing
 

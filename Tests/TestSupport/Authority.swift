@@ -2,24 +2,29 @@ import Synchronization
 
 /// A certificate authority that runs the `openssl` command. It can also issue certificates that
 /// have expired or are not valid yet.
-struct Authority: Sendable {
+package struct Authority: Sendable {
   /// The PEM files of a certificate and its key.
-  struct Pair: Sendable {
-    let certificate: String
-    let key: String
+  package struct Pair: Sendable {
+    package let certificate: String
+    package let key: String
+
+    package init(certificate: String, key: String) {
+      self.certificate = certificate
+      self.key = key
+    }
   }
 
-  static let p256 = ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
-  static let leafExtensions = """
+  package static let p256 = ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+  package static let leafExtensions = """
     basicConstraints=CA:FALSE
     subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1
     """
 
-  let pair: Pair
+  package let pair: Pair
   private let configuration: String
 
   /// Creates a root, or an intermediate that `issuer` signs.
-  init(_ name: String, issuer: Authority? = nil) throws {
+  package init(_ name: String, issuer: Authority? = nil) throws {
     let extensions = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign,cRLSign"
     if let issuer {
       pair = try issuer.issue(name, extensions: extensions)
@@ -53,7 +58,7 @@ struct Authority: Sendable {
 
   /// Issues a certificate for `/O=Example/CN=name` with a new key. Dates have the form that
   /// `openssl ca` reads: `20200101000000Z`.
-  func issue(
+  package func issue(
     _ name: String, key: [String] = Authority.p256, extensions: String = leafExtensions,
     from start: String? = nil, until end: String? = nil
   ) throws -> Pair {
@@ -73,12 +78,12 @@ struct Authority: Sendable {
     return new
   }
 
-  func revoke(_ certificate: String) throws {
+  package func revoke(_ certificate: String) throws {
     try Self.openssl(["ca", "-config", configuration, "-revoke", certificate])
   }
 
   /// Writes the current revocation list to a new file and returns its path.
-  func revocationList(
+  package func revocationList(
     lastUpdate: String = "20200101000000Z", nextUpdate: String? = nil
   ) throws -> String {
     let path = Scratch.file("list.crl")
