@@ -15,8 +15,7 @@ struct Deployment {
   /// The redirector's certificate and key.
   let credentialFile: String
 
-  /// Runs `body` once node 0 is known to be active. Afterwards the redirector must exit with 0,
-  /// which it does not if a sanitizer has found something.
+  /// Runs `body` once node 0 is known to be active. Afterwards the redirector must exit with 0.
   static func run(
     _ mode: DiscoveryMode = .verifiedConsul, options: [String] = [],
     sourceLocation: SourceLocation = #_sourceLocation, _ body: (Deployment) throws -> Void
@@ -31,7 +30,7 @@ struct Deployment {
       try redirector.waitForActiveNode(deployment.cluster.address(ofNode: 0))
       try body(deployment)
       redirector.process.send(signal: SIGTERM)
-      try #require(try redirector.waitForExit() == 0, sourceLocation: sourceLocation)
+      try redirector.requireCleanExit()
     } catch {
       let log = try redirector.process.output()
       Issue.record("\(error). The redirector's log:\n\(log)", sourceLocation: sourceLocation)

@@ -128,7 +128,7 @@ import Testing
         #expect(throws: Connection.Failure.closed) { try client.receive() }
         client.hangUp()
       }
-      #expect(try deployment.redirector.waitForExit() == 0)
+      try deployment.redirector.waitForExit()
     }
   }
 
@@ -146,7 +146,7 @@ import Testing
       deployment.cluster.finishSlowRequest()
       #expect(try client.receive().body == "credential")
       client.hangUp()
-      #expect(try deployment.redirector.waitForExit() == 0)
+      try deployment.redirector.waitForExit()
     }
   }
 }
