@@ -361,6 +361,7 @@ need_tiers() {
   install_packages $(printf '%s\n' $build "${packages[@]}" | sort -u)
 
   need_cluster
+  need_round_robin
   need_pytest
   # It has a package of its own from Debian 13 on.
   if apt-cache show promtool 2>/dev/null | grep -c ^Package: >/dev/null; then
@@ -383,7 +384,6 @@ need_tiers() {
         ! python3 -c 'import cgi' 2>/dev/null || need_seed
         ;;
       slow)
-        need_program haproxy
         need_program wrk
         install_conda nomad nomad
         ;;
