@@ -49,7 +49,7 @@ final class Supervisor {
   private let signals: SignalReader
   private let logWriter: LogWriter
   private let log: Log
-  /// For the `listening` and `stopped` lines, which are logged at every level.
+  /// For the lines about the start and the stop that are logged at every level.
   private let lifecycleLog: Log
   private let cell: ActiveNodeCell
   private let processHealth = Published(ProcessHealth(since: .now()))
@@ -57,6 +57,7 @@ final class Supervisor {
   private let discovery: DiscoveryThread
   private let stateFile: StateFile?
   private let servers: [any Server]
+  private let passthrough: PassthroughServer?
   private let loopEnded: Wakeup
   /// Nil without a TLS listener or an outbound client certificate.
   private let credentials: TLSReloader?
@@ -132,16 +133,18 @@ final class Supervisor {
       listeners: listeners, workers: configuration.workers, limits: configuration.limits,
       accessLog: configuration.accessLog, log: log, logWriter: logWriter)
     loopEnded = try Self.orSystemError("workers") { () throws(SystemError) in try Wakeup() }
-    servers = try Self.orSystemError("workers") {
-      [cell, lifecycle, log, logWriter] () throws(SystemError) in
-      let pool = try WorkerPool(frontend, lifecycle: lifecycle)
-      guard let settings = configuration.passthrough else { return [pool] }
-      let passthrough = try PassthroughServer(
+    let pool = try Self.orSystemError("workers") { [lifecycle] () throws(SystemError) in
+      try WorkerPool(frontend, lifecycle: lifecycle)
+    }
+    passthrough = try Self.orSystemError("workers") {
+      [cell, log, logWriter] () throws(SystemError) in
+      guard let settings = configuration.passthrough else { return nil }
+      return try PassthroughServer(
         settings, listeners: sockets.filter { $0.endpoint.name == .passthrough }.map(\.socket),
         beside: pool.groups[0], limits: pool.sharedLimits, cell: cell, log: log,
         accessLog: logWriter)
-      return [pool, passthrough]
     }
+    servers = if let passthrough { [pool, passthrough] } else { [pool] }
     metrics.register { [servers, groups] in servers.flatMap(\.metrics) + groups.metrics }
     cell.observe { [servers] in for server in servers { server.groups[0].announce() } }
   }
@@ -173,6 +176,11 @@ final class Supervisor {
     defer { logWriter.stop(within: joinTimeout) }
     if let failure = groups.compactMap(\.error).first {
       throw StartupError(exitCode: .osError, message: "workers: \(failure)")
+    }
+    if let count = passthrough?.quietConnectionsClosed, count > 0 {
+      lifecycleLog.info(
+        .quietRelaysClosed, "closed passthrough connections that were quiet",
+        metadata: ["connections": "\(count)"])
     }
     let forceClosed = servers.reduce(0) {
       $0 + $1.forceClosedConnections + $1.groups[0].shutdown.unaccepted
@@ -295,11 +303,14 @@ final class Supervisor {
 
   // MARK: Shutdown
 
+  private var areRelaysFinished: Bool { passthrough?.groups[0].hasEnded ?? true }
+
   /// When the next stage of the shutdown is due.
   private var stageEnd: MonotonicTime? {
     switch lifecycle.stage {
     case .draining(let since, isFinal: true): since + configuration.drainDelay
-    case .stopping(let deadline): deadline
+    case .finishingRelays(let schedule): areRelaysFinished ? .zero : schedule.lastSecond
+    case .stopping(let schedule): schedule.deadline
     case .running, .draining, .forceClosing: nil
     }
   }
@@ -313,13 +324,20 @@ final class Supervisor {
   private func advanceShutdown() {
     let now = MonotonicTime.now()
     guard let end = stageEnd, now >= end else { return }
-    guard case .stopping = lifecycle.stage else {
-      return enter(.stopping(deadline: now + configuration.limits.timeouts.shutdown))
+    switch lifecycle.stage {
+    case .draining:
+      let timeout = Duration.nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds)
+      let schedule = StopSchedule(start: now, timeout: timeout)
+      enter(areRelaysFinished ? .stopping(schedule) : .finishingRelays(schedule))
+    case .finishingRelays(let schedule):
+      enter(.stopping(schedule))
+    case .stopping:
+      log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
+      enter(.forceClosing)
+      // Workers that do not hang have until then to respond to their held requests.
+      nextCheck = now + .seconds(1)
+    case .running, .forceClosing: break
     }
-    log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
-    enter(.forceClosing)
-    // Workers that do not hang have until then to respond to their held requests.
-    nextCheck = now + .seconds(1)
   }
 
   private func enter(_ stage: Lifecycle.Stage) {

@@ -2,9 +2,9 @@ import Sys
 
 /// Decides how large the kernel's buffers for one direction of a relay may get.
 ///
-/// Full speed on a long path takes megabytes, which the memory budget has only for a few. So a flow
-/// that is fast or blocked needs a permit, and without one its buffers are fixed. It returns the
-/// permit after a slow second.
+/// Full speed on a long path takes megabytes, which the budget has only for a few. So a flow that is
+/// fast or blocked reserves the largest buffers, and if it cannot, its buffers stop growing. They
+/// also do after a slow second. The receive buffer then keeps its size, and is charged for that.
 struct BufferTuning {
   enum Mode { case initial, fixed, autotuned }
 
@@ -13,29 +13,49 @@ struct BufferTuning {
   static let bulkBytes = 64 << 10
 
   private(set) var mode = Mode.initial
+  private var chargedBytes = 0
   private var periodEnd = MonotonicTime.zero
   private var periodBytes = 0
 
   /// When to call `update` although nothing moves.
   var deadline: MonotonicTime? { mode == .autotuned ? periodEnd : nil }
 
-  /// - Returns: whether `mode` has changed.
-  mutating func update(bytes: Int, isBlocked: Bool, permits: Semaphore, now: MonotonicTime) -> Bool
+  /// - Returns: the new mode, if it has changed. After `.fixed`, call `charge`.
+  mutating func update(bytes: Int, isBlocked: Bool, _ budget: BufferBudget, now: MonotonicTime)
+    -> Mode?
   {
-    let old = mode
+    let oldMode = mode
     periodBytes += bytes
-    if isBlocked || periodBytes >= Self.bulkBytes {
-      if mode != .autotuned { mode = permits.tryAcquire() ? .autotuned : .fixed }
-    } else if periodEnd <= now {
-      release(permits)
+    let isBulk = isBlocked || periodBytes >= Self.bulkBytes
+    if isBulk, mode != .autotuned { reserveLargestBuffers(budget) }
+    if periodEnd <= now {
+      if !isBulk, mode == .autotuned { mode = .fixed }
+      periodEnd = now + Self.period
+      periodBytes = 0
     }
-    if periodEnd <= now { (periodEnd, periodBytes) = (now + Self.period, 0) }
-    return mode != old
+    return mode == oldMode ? nil : mode
   }
 
-  mutating func release(_ permits: Semaphore) {
-    guard mode == .autotuned else { return }
-    permits.release()
-    mode = .fixed
+  private mutating func reserveLargestBuffers(_ budget: BufferBudget) {
+    let needed = budget.autotuningMax.totalBytes
+    let isReserved = budget.reserve(needed - chargedBytes)
+    if isReserved { chargedBytes = needed }
+    mode = isReserved ? .autotuned : .fixed
+  }
+
+  /// Replaces the reservation with what a fixed receive buffer exceeds its allowance by.
+  ///
+  /// - Parameter receiveBytes: nil if the kernel may still grow it.
+  mutating func charge(receiveBytes: Int?, to budget: BufferBudget) {
+    let size = receiveBytes ?? budget.autotuningMax.receiveBytes
+    let excess = max(0, size - PassthroughSettings.fixedBuffers.receiveBytes)
+    budget.adjust(by: excess - chargedBytes)
+    chargedBytes = excess
+  }
+
+  /// Call it when the sockets close.
+  mutating func release(_ budget: BufferBudget) {
+    budget.adjust(by: -chargedBytes)
+    chargedBytes = 0
   }
 }

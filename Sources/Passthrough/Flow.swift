@@ -65,27 +65,3 @@ struct Flow {
     return nil
   }
 }
-
-/// One socket of a relayed connection. Releasing it closes the socket, which also ends its polling.
-final class RelaySocket {
-  let socket: StreamSocket
-  private var registered: Interest?
-
-  init(_ socket: consuming StreamSocket) {
-    self.socket = socket
-  }
-
-  /// - Parameter interest: nil removes it from the poller, which would otherwise report a closed
-  ///   connection without end.
-  func poll(for interest: Interest?, with poller: Poller, token: UInt64) throws(SystemError) {
-    guard interest != registered else { return }
-    if let interest, registered == nil {
-      try poller.add(socket.fileDescriptor, interest, token: token)
-    } else if let interest {
-      try poller.modify(socket.fileDescriptor, interest, token: token)
-    } else {
-      try poller.remove(socket.fileDescriptor)
-    }
-    registered = interest
-  }
-}

@@ -32,6 +32,8 @@ package final class PassthroughServer: Server {
   }
 
   package var forceClosedConnections: Int { Int(counts.map(\.closed).sum(.shutdownTimeout)) }
+  /// Relays that a stop has closed as quiet. A slow response may have been among them.
+  package var quietConnectionsClosed: Int { Int(counts.map(\.closed).sum(.shutdown)) }
   package var metrics: [MetricFamily] { counts.families }
 
   package func report(into traffic: inout Traffic) {

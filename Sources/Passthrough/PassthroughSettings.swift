@@ -8,7 +8,7 @@ package struct PassthroughSettings: Sendable {
   private static let sharedBytes = 256 << 10
   /// The memory budget of one connection, with its objects and the kernel's sockets.
   package static let connectionBytes =
-    2 * (fixedBuffers.sendBytes + fixedBuffers.receiveBytes) + (8 << 10) + sharedBytes
+    2 * fixedBuffers.totalBytes + (8 << 10) + sharedBytes
 
   package var inbound = ProxyPolicy.off
   /// The PROXY header that the node gets; nil for none.
@@ -27,8 +27,8 @@ package struct PassthroughSettings: Sendable {
   package var lingerTimeout = Duration.seconds(10)
   package var logsConnections = false
   package private(set) var connectionsMax = 1
-  /// How many directions of relays may have autotuned buffers at once.
-  package private(set) var autotunedMax = 1
+  /// The size of the `BufferBudget`.
+  private(set) var bufferBudgetBytes = 0
 
   package init() {}
 
@@ -37,9 +37,6 @@ package struct PassthroughSettings: Sendable {
   ///   - spareBytes: memory that no connection's budget includes.
   package mutating func setBudget(connections: Int, spareBytes: Int) {
     connectionsMax = max(1, connections / 2)
-    let largest = SocketBuffers.autotuningMax
-    autotunedMax = max(
-      1,
-      (connectionsMax * Self.sharedBytes + spareBytes) / (largest.sendBytes + largest.receiveBytes))
+    bufferBudgetBytes = connectionsMax * Self.sharedBytes + spareBytes
   }
 }

@@ -13,11 +13,15 @@ import Sys
 /// | `firstByte` | the client sends something | closed |
 /// | `duplicate` | – | tries again; closed as a loop after `--handshake-timeout` |
 /// | `connecting` | the node accepts, or fails | tries the next address, or is held |
-/// | `held` | another route is published | connects again; closed after `--hold` |
+/// | `held` | another route is published, or the client hangs up | connects again; closed after `--hold` |
 /// | `relaying` | both sides have closed, or one resets | closed, or `flushing` if it is retired |
 /// | `flushing` | the client has what the node had sent | closed |
 final class Relay {
-  typealias Side = Conversation.Side
+  enum Side {
+    case client, node
+
+    var other: Side { self == .client ? .node : .client }
+  }
 
   enum Phase: Equatable {
     case proxyHeader, firstByte, duplicate, connecting, held, relaying
@@ -25,13 +29,14 @@ final class Relay {
     case closed
   }
 
+  /// How long a stop waits for a client's first byte.
+  private static let firstByteTimeInStop = Duration.seconds(1)
+
   private(set) var phase = Phase.proxyHeader
   let client: RelaySocket
   let peerAddress: SocketAddress
   /// From the PROXY header, if there is one.
   private(set) var clientAddress: SocketAddress
-  private(set) var toNode = Flow()
-  private(set) var toClient = Flow()
   let openedAt: MonotonicTime
   /// Why it may not be served, where the `RelayEnd` is too coarse for that.
   private(set) var failure: Outcome?
@@ -39,23 +44,26 @@ final class Relay {
   private let context: RelayContext
   private var headerReader = ProxyHeaderReader()
   private var dialer: Dialer
-  private var conversation: Conversation
+  /// Nil until the node has accepted.
+  private var streams: Streams?
+  private var retirement = Retirement()
+  private var isTLS = false
   /// The start of the phase.
   private var since: MonotonicTime
   /// The node, as discovery lists it.
   private var target: RedirectTarget?
-  /// Set while that node is known not to be active.
-  private var failover: Retirement?
   /// Its key in `RelayState.awaitingResponse`, until the node responds or it is held.
   private var fingerprint: Int?
   private var hasClientPermit = false
-  /// The node has closed first, and without a byte.
-  private var isRejectedByNode = false
 
   init(_ socket: consuming StreamSocket, from address: SocketAddress, _ context: RelayContext) {
-    (client, peerAddress, clientAddress) = (RelaySocket(socket), address, address)
-    (self.context, dialer, openedAt, since) = (context, Dialer(context), context.now, context.now)
-    conversation = Conversation(isTLS: false, now: context.now)
+    self.context = context
+    client = RelaySocket(socket)
+    peerAddress = address
+    clientAddress = address
+    dialer = Dialer(context)
+    openedAt = context.now
+    since = context.now
     if context.settings.inbound.isOff { admit() }
   }
 
@@ -63,9 +71,14 @@ final class Relay {
 
   var node: RelaySocket? { dialer.node }
   var nodeAddress: SocketAddress? { dialer.address }
-  var hasInput: Bool { client.socket.unreadBytes > 0 || node?.socket.unreadBytes ?? 0 > 0 }
-  private var isBlocked: Bool { toNode.state == .blocked || toClient.state == .blocked }
-  private var retirement: Retirement? { failover ?? (context.isStopping ? .stop : nil) }
+  var bytesToNode: Int { streams?.toNode.bytes ?? 0 }
+  var bytesToClient: Int { streams?.toClient.bytes ?? 0 }
+
+  var hasInput: Bool {
+    if client.socket.unreadBytes > 0 { return true }
+    guard let node else { return false }
+    return node.socket.unreadBytes > 0
+  }
 
   /// Nil once it is closed.
   var countedState: RelayCounts.State? {
@@ -77,55 +90,49 @@ final class Relay {
     }
   }
 
-  /// Since when it has only been waiting for its client; nil if it is not.
-  var idleSince: MonotonicTime? {
+  /// The last traffic; nil if it is blocked, or its client waits for the node.
+  var quietSince: MonotonicTime? {
     if phase == .proxyHeader || phase == .firstByte { return since }
-    let isIdle = phase == .relaying && conversation.lastSender == .node && !isBlocked
-    return isIdle ? conversation.lastTraffic : nil
+    guard phase == .relaying, streams?.isBlocked == false else { return nil }
+    return streams?.activity.quietSince
   }
 
-  var interests: (client: Interest?, node: Interest?) {
-    func interest(reading: Flow, writing: Flow) -> Interest? {
-      var interest: Interest = reading.state == .reading ? .read : []
-      if writing.state == .blocked { interest.insert(.write) }
-      // Without any, a reset is still reported. But so is a socket that is shut down both ways, and
-      // that without end.
-      return interest.isEmpty && writing.state == .finished ? nil : interest
-    }
-    return switch phase {
-    case .proxyHeader: ([.read, .hangup], nil)
-    case .firstByte: (.read, nil)
-    case .duplicate, .connecting, .held: ([], .write)
-    case .relaying:
-      (interest(reading: toNode, writing: toClient), interest(reading: toClient, writing: toNode))
-    case .flushing:
-      ([toNode.state == .finished ? [] : .read, toClient.state == .finished ? [] : .write], nil)
-    case .closed: (nil, nil)
+  /// The events that one side's socket waits for; nil if it must not be polled.
+  func interest(of side: Side) -> Interest? {
+    switch (phase, side) {
+    case (.relaying, _): streams?.interest(of: side, withholdsRequests: withholdsRequests)
+    case (.proxyHeader, .client): [.read, .hangup]
+    case (.firstByte, .client): .read
+    case (.duplicate, .client), (.held, .client): .hangup
+    case (.connecting, .client): []
+    case (.connecting, .node): .write
+    case (.flushing, .client): streams?.flushInterest
+    case (_, .node), (.closed, _): nil
     }
   }
 
   var deadline: MonotonicTime {
-    guard phase == .relaying else { return phaseEnd }
-    let tuning = min(toNode.tuning.deadline ?? phaseEnd, toClient.tuning.deadline ?? phaseEnd)
-    return min(
-      phaseEnd, tuning, retirement?.closeTime(conversation, isBlocked: isBlocked) ?? tuning)
+    var earliest = phaseEnd
+    guard phase == .relaying else { return earliest }
+    if let retirementTime { earliest = min(earliest, retirementTime) }
+    return streams?.deadline(before: earliest) ?? earliest
   }
 
   private var phaseEnd: MonotonicTime {
-    switch phase {
+    let lastTraffic = streams?.activity.lastTraffic ?? since
+    return switch phase {
     case .proxyHeader, .closed: since + context.settings.proxyHeaderTimeout
-    case .firstByte:
-      since + (context.isStopping ? Retirement.grace : context.settings.handshakeTimeout)
+    case .firstByte where context.stop != nil: since + Self.firstByteTimeInStop
+    case .firstByte: since + context.settings.handshakeTimeout
     case .duplicate: since + Dialer.retryInterval
     case .connecting: since + context.settings.connectTimeout
     case .held where context.routes.route == nil || context.routes.destination.isSuspect:
       dialer.holdEnd
     case .held: min(dialer.holdEnd, since + Dialer.retryInterval)
-    case .relaying where toClient.state != .finished:
-      conversation.lastTraffic + context.settings.idleTimeout
+    case .relaying where streams?.toClient.state != .finished:
+      lastTraffic + context.settings.idleTimeout
     case .relaying, .flushing:
-      max(since, conversation.lastTraffic)
-        + min(context.settings.lingerTimeout, context.settings.idleTimeout)
+      max(since, lastTraffic) + min(context.settings.lingerTimeout, context.settings.idleTimeout)
     }
   }
 
@@ -133,64 +140,57 @@ final class Relay {
 
   func handle(_ event: PollEvent, on side: Side) {
     switch (phase, side) {
+    case (.relaying, _):
+      if event.isReadable || event.isBroken { pump(from: side, isBroken: event.isBroken) }
+      if event.isWritable { pump(from: side.other) }
     case (.proxyHeader, _): readProxyHeader(isLast: event.isHangup)
     case (.firstByte, _): readFirstBytes()
     case (.connecting, .node): finishConnect()
-    case (.duplicate, .client), (.connecting, .client), (.held, .client), (.flushing, .client):
-      if event.isBroken { close(.clientReset) } else { flush() }
-    case (.relaying, _):
-      if side == .client, let retirement, isNextRequest {
-        return retire(retirement == .stop ? .requestRefused : .nodeChanged)
-      }
-      if event.isReadable || event.isBroken { pump(from: side, isBroken: event.isBroken) }
-      if event.isWritable { pump(from: side.other) }
     case (_, .node), (.closed, _): break
+    case (_, .client) where event.isBroken: close(.clientReset)
+    case (.duplicate, .client), (.connecting, .client), (.held, .client):
+      if event.isHangup { close(.abandonedHold) }
+    case (.flushing, .client): flush()
     }
-  }
-
-  private var isNextRequest: Bool {
-    !isBlocked && node?.socket.unreadBytes == 0
-      && conversation.isNextRequest(bytes: client.socket.unreadBytes, now: context.now)
   }
 
   func expire() {
-    if phase == .relaying {
-      // Bytes that have just arrived mean that it is not quiet after all.
-      for side in retirement != nil && isNextRequest ? [.node] : [Side.client, .node] {
-        pump(from: side)
-      }
-      retireIfDue()
-    }
+    retireIfDue()
     guard phaseEnd <= context.now else { return }
     switch phase {
     case .proxyHeader: close(.proxyHeader)
-    case .firstByte: close(context.isStopping ? .shutdown : .handshakeTimeout)
+    case .firstByte: close(context.stop == nil ? .handshakeTimeout : .shutdown)
     case .duplicate: readFirstBytes()
-    case .connecting: follow(dialer.fail(SystemError("connect", code: ETIMEDOUT)))
-    case .held: follow(dialer.start())
-    case .relaying: close(.idleTimeout, resets: isBlocked || toNode.state != toClient.state)
+    case .connecting: redial(after: SystemError("connect", code: ETIMEDOUT))
+    case .held: redial()
+    case .relaying: close(.idleTimeout, resets: streams?.isUnfinished == true)
     case .flushing(let end): close(end, resets: true)
     case .closed: break
     }
   }
 
   func routesChanged() {
-    let routes = context.routes
-    let isCurrent = nodeAddress.flatMap { routes.route?.addresses.contains($0) } ?? false
+    let route = context.routes.route
+    let isCurrent = route?.addresses.contains { $0 == nodeAddress } ?? false
     switch phase {
-    case .connecting where !isCurrent, .held: follow(dialer.start())
-    case .relaying where isCurrent: (target, failover) = (routes.route?.target, nil)
-    case .relaying:
-      let hasSuccessor = routes.route != nil || routes.destination.node?.target ?? target != target
-      let state = target.flatMap { routes.states[$0.authority] }
-      let new = Retirement(state, hasSuccessor: hasSuccessor, conversation, now: context.now)
-      if failover == nil || new == .immediate { failover = new }
-      retireIfDue()
+    case .connecting where !isCurrent, .held: redial()
+    case .relaying where isCurrent:
+      target = route?.target
+      retirement.failoverEnd = nil
+    case .relaying: beginFailover()
     default: break
     }
   }
 
+  /// Applies the schedule of the stop, if one has begun.
+  func beginStop() {
+    guard phase == .relaying, let stop = context.stop else { return }
+    retirement.stop = stop
+    measureRoundTripTime()
+  }
+
   func forceClose() {
+    retireIfDue()
     let isUnused = (phase == .proxyHeader || phase == .firstByte) && !hasInput
     close(isUnused ? .shutdown : .shutdownTimeout, resets: !isUnused)
   }
@@ -201,7 +201,10 @@ final class Relay {
     guard let parser = context.settings.inbound.parser else { return close(.internalError) }
     // Only once it has sent something: a TCP health check may come from anywhere.
     if context.settings.inbound.refuses(peerAddress) {
-      guard hasInput else { return isLast ? close(.noData) : () }
+      guard hasInput else {
+        if isLast { close(.noData) }
+        return
+      }
       context.proxyHeaderRefused(nil, from: peerAddress)
       failure = .untrustedProxySource
       return close(.proxyHeader)
@@ -229,16 +232,22 @@ final class Relay {
 
   /// The node gets no connection before this, so a TCP health check never reaches it.
   private func readFirstBytes() {
-    let (result, opening) = context.buffers.withScratch(atLeast: 64) { block in
+    let (result, opening) = context.buffers.withScratch(atLeast: Opening.length) { block in
       (client.socket.peek(into: &block), Opening(block.span))
     }
-    guard case .bytes = result else { return result == .wouldBlock ? () : close(.noData) }
-    if context.shared.awaitingResponse.tryAcquire(opening.fingerprint) {
-      fingerprint = opening.fingerprint
-      if opening.isProxied { failure = .unexpectedProxyHeader }
-      conversation = Conversation(isTLS: opening.isTLS, now: context.now)
-      return follow(dialer.start())
+    if result == .wouldBlock { return }
+    guard case .bytes = result else { return close(.noData) }
+    if let key = opening.fingerprint {
+      guard context.shared.awaitingResponse.tryAcquire(key) else { return waitAsDuplicate() }
+      fingerprint = key
     }
+    if opening.isProxied { failure = .unexpectedProxyHeader }
+    // What follows a PROXY header is unknown, and the rules for TLS allow for both.
+    isTLS = opening.isTLS || opening.isProxied
+    follow(dialer.start())
+  }
+
+  private func waitAsDuplicate() {
     guard context.now - openedAt >= context.settings.handshakeTimeout else {
       return enter(.duplicate)
     }
@@ -246,6 +255,18 @@ final class Relay {
       .passthroughLoop, "the active node's address seems to lead back to the passthrough port",
       ["address": "\(context.routes.route?.target.authority ?? "")"])
     close(.loop, resets: true)
+  }
+
+  /// Tries again after a wait. A client that has given up meanwhile believes that its request has
+  /// failed, so that must not reach a node.
+  private func redial(after error: SystemError? = nil) {
+    if client.socket.hasPeerFinished {
+      close(.abandonedHold)
+    } else if let error {
+      follow(dialer.fail(error))
+    } else {
+      follow(dialer.start())
+    }
   }
 
   private func follow(_ progress: Dialer.Progress) {
@@ -259,142 +280,121 @@ final class Relay {
   }
 
   private func releaseFingerprint() {
-    if let key = fingerprint.take() { context.shared.awaitingResponse.release(key) }
+    guard let key = fingerprint else { return }
+    context.shared.awaitingResponse.release(key)
+    fingerprint = nil
   }
 
   private func finishConnect() {
     let header = context.settings.outbound?.header(
       from: clientAddress, to: client.socket.localAddress)
-    do { guard try dialer.finish(header: header) else { return } } catch {
+    do {
+      let isConnected = try dialer.finish(header: header)
+      guard isConnected, let node else { return }
+      streams = Streams(client: client, node: node, isTLS: isTLS, context)
+    } catch {
       return follow(dialer.fail(error))
     }
     target = context.routes.route?.target
+    retirement = Retirement()
     enter(.relaying)
+    beginStop()
     pump(from: .client)
   }
 
   // MARK: Relaying
 
-  /// - Parameter isBroken: `side` has reset the connection. What it had sent before is still
-  ///   relayed, since that may be an error response.
   private func pump(from side: Side, isBroken: Bool = false) {
-    guard phase == .relaying, let node else { return }
-    let (failure, hasEnded) = transfer(from: side, node, isBroken: isBroken)
-    if isBroken || failure == .source {
-      if side == .node, toNode.bytes + toClient.bytes == 0 {
-        (toNode, toClient) = (Flow(), Flow())
-        return follow(dialer.fail(SystemError("recv", code: ECONNRESET)))
-      }
-      return close(
-        side == .node ? .nodeReset : isRejectedByNode ? .nodeClosed : .clientReset, resets: true)
+    guard phase == .relaying else { return }
+    if side == .client, withholdsRequests {
+      if isBroken { close(.clientReset, resets: true) }
+      return
     }
-    if failure == .destination { return pump(from: side.other, isBroken: true) }
-    if toNode.state == .finished, toClient.state == .finished {
-      return close(isRejectedByNode ? .nodeClosed : .completed)
+    let end = streams?.pump(from: side, isBroken: isBroken)
+    if streams?.activity.lastSender == .node { releaseFingerprint() }
+    guard let end else { return }
+    let isRejected = streams?.isRejectedByNode == true
+    switch end {
+    case .orderly: close(isRejected ? .nodeClosed : .completed)
+    case .reset(by: .client): close(isRejected ? .nodeClosed : .clientReset, resets: true)
+    case .reset(by: .node) where streams?.isUnused == true:
+      streams?.prepareClose(resets: false)
+      streams = nil
+      follow(dialer.fail(SystemError("recv", code: ECONNRESET)))
+    case .reset(by: .node): close(.nodeReset, resets: true)
     }
-    guard hasEnded else { return }
-    if side == .node, toClient.bytes == 0 { isRejectedByNode = true }
-    // Whoever sends the first FIN keeps its port for a minute, in TIME_WAIT.
-    if side == .client, conversation.isBetweenRequests, !isBlocked, !hasInput, node.socket.isFlushed
-    {
-      node.socket.resetOnClose()
-      return close(.completed)
-    }
-    (side == .client ? node : client).socket.shutdownWriting()
   }
 
-  /// - Returns: with whether the stream has ended in this call.
-  private func transfer(from side: Side, _ node: RelaySocket, isBroken: Bool = false) -> (
-    Flow.Failure?, hasEnded: Bool
-  ) {
-    let (source, destination) = side == .client ? (client, node) : (node, client)
-    let before = side == .client ? toNode : toClient
-    var flow = before
-    let failure = flow.pump(from: source, to: destination, context.buffers, isBroken: isBroken)
-    let count = flow.bytes - before.bytes
-    if flow.tuning.update(
-      bytes: count, isBlocked: flow.state == .blocked, permits: context.shared.autotuned,
-      now: context.now)
-    {
-      let sizes = flow.tuning.mode == .fixed ? PassthroughSettings.fixedBuffers : nil
-      source.socket.setReceiveBuffer(sizes?.receiveBytes)
-      destination.socket.setSendBuffer(sizes?.sendBytes)
-    }
-    if side == .client { toNode = flow } else { toClient = flow }
-    let hasEnded = flow.state == .finished && before.state != .finished
-    if count > 0 || (hasEnded && side == .node) {
-      context.counts.events.add(side == .client ? .bytesToNode : .bytesToClient, count)
-      conversation.record(bytes: count, from: side, now: context.now)
-      if side == .node { releaseFingerprint() }
-      if side == .node, count > 0 {
-        context.outcomes.add(before.bytes == 0 ? .served : .servedAgain)
-      }
-    }
-    return (failure, hasEnded)
+  // MARK: Failover and stop
+
+  private var withholdsRequests: Bool {
+    guard retirement.isPending, let streams else { return false }
+    return retirement.withholdsRequests(streams.activity, now: context.now)
+  }
+
+  private var retirementTime: MonotonicTime? {
+    guard retirement.isPending, let streams else { return nil }
+    return retirement.closeTime(streams.activity, isBlocked: streams.isBlocked)
+  }
+
+  /// New connections no longer go to this relay's node.
+  private func beginFailover() {
+    let routes = context.routes
+    let newTarget = routes.destination.node?.target
+    let hasSuccessor = routes.route != nil || (newTarget != nil && newTarget != target)
+    let state = target.flatMap { routes.states[$0.authority] }
+    guard let grace = Failover.grace(for: state, hasSuccessor: hasSuccessor) else { return }
+    let end = context.now + grace
+    if let earlierEnd = retirement.failoverEnd, earlierEnd <= end { return }
+    retirement.failoverEnd = end
+    measureRoundTripTime()
+    retireIfDue()
+  }
+
+  private func measureRoundTripTime() {
+    if let node { retirement.setRoundTripTime(node.socket.roundTripTime) }
   }
 
   private func retireIfDue() {
-    guard phase == .relaying, let time = retirement?.closeTime(conversation, isBlocked: isBlocked),
-      time <= context.now
-    else { return }
-    retire(failover == nil ? .shutdown : .nodeChanged)
-  }
-
-  /// Forwards nothing more to the node, and ends after what the node has sent so far.
-  private func retire(_ end: RelayEnd) {
-    toClient.limit = toClient.bytes + (node?.socket.unreadBytes ?? 0)
-    enter(.flushing(end))
+    // Bytes that have just arrived mean that it is not quiet after all.
+    pump(from: .node)
+    pump(from: .client)
+    guard phase == .relaying, let retirementTime, retirementTime <= context.now else { return }
+    streams?.beginFlush()
+    enter(.flushing(retirement.failoverEnd == nil ? .shutdown : .nodeChanged))
     flush()
   }
 
-  /// It lingers while the kernel has unsent bytes: input after a close would make it drop them.
   private func flush() {
-    guard case .flushing(let end) = phase, let node else { return }
-    let (failure, hasEnded) = transfer(from: .node, node)
-    if failure != nil { return close(end, resets: true) }
-    if hasEnded { client.socket.shutdownWriting() }
-    if client.socket.discard(1 << 20) == .endOfStream { toNode.finish() }
-    if toClient.state == .finished, toNode.state == .finished || client.socket.isFlushed {
-      close(end)
+    guard case .flushing(let end) = phase else { return }
+    switch streams?.flush() {
+    case .orderly: close(end)
+    case .reset: close(end, resets: true)
+    case nil: break
     }
   }
 
-  private func enter(_ new: Phase) { (phase, since) = (new, context.now) }
+  // MARK: Phases
+
+  private func enter(_ next: Phase) {
+    phase = next
+    since = context.now
+  }
 
   /// The sockets close when the loop releases this object.
   ///
   /// - Parameter resets: the streams are truncated, which an orderly close would hide from the peers.
   func close(_ end: RelayEnd, resets: Bool = false) {
-    guard exchange(&phase, with: .closed) != .closed else { return }
-    let shared = context.shared
+    guard phase != .closed else { return }
+    phase = .closed
     dialer.releaseHold()
-    toNode.tuning.release(shared.autotuned)
-    toClient.tuning.release(shared.autotuned)
     releaseFingerprint()
-    if hasClientPermit { shared.limits.connectionsPerClient.release(clientAddress) }
-    for (peer, incoming) in [(client, toClient), (node, toNode)] {
-      // A reset would discard the rest of a complete stream. The kernel sends that, but not for ever.
-      if resets, incoming.state != .finished {
-        peer?.socket.resetOnClose()
-      } else {
-        peer?.socket.limitLinger(to: Timeout(seconds: 60))
-      }
+    if hasClientPermit { context.shared.limits.connectionsPerClient.release(clientAddress) }
+    if streams == nil {
+      client.prepareClose(resets: resets)
+    } else {
+      streams?.prepareClose(resets: resets)
     }
     context.closed(self, end)
-  }
-}
-
-/// What the first bytes of a connection show.
-private struct Opening {
-  let isTLS: Bool
-  let isProxied: Bool
-  /// The same each time that these bytes pass. A ClientHello has random bytes among its first 64.
-  /// Of a PROXY header only the signature counts, because each hop adds another one.
-  let fingerprint: Int
-
-  init(_ bytes: Span<UInt8>) {
-    let start = bytes.indices.prefix(64).map { bytes[$0] }
-    isProxied = ProxyHeaderParser.hasSignature(bytes)
-    (isTLS, fingerprint) = (start.first == 0x16, isProxied ? 0 : start.hashValue)
   }
 }

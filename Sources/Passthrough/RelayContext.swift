@@ -14,7 +14,8 @@ final class RelayContext {
   /// The time at the start of this loop iteration.
   var now = MonotonicTime.now()
   var routes: RouteTable
-  var isStopping = false
+  /// Nil until a stop begins.
+  var stop: StopSchedule?
   private var limiters: [Event: LogLimiter] = [:]
 
   init(_ shared: RelayState, counts: RelayCounts, outcomes: Counters<Outcome>) {
@@ -40,7 +41,7 @@ final class RelayContext {
 
   func closed(_ relay: Relay, _ end: RelayEnd) {
     counts.closed.add(end)
-    if relay.toClient.bytes == 0, let failure = relay.failure ?? end.outcome {
+    if relay.bytesToClient == 0, let failure = relay.failure ?? end.outcome {
       outcomes.add(failure)
     }
     let accessLog = shared.accessLog
@@ -50,8 +51,8 @@ final class RelayContext {
     if relay.clientAddress != relay.peerAddress { line.append("lb", relay.peerAddress.description) }
     if let address = relay.nodeAddress { line.append("address", address.description) }
     line.append("reason", end.rawValue)
-    line.append("bytes_to_node", "\(relay.toNode.bytes)")
-    line.append("bytes_to_client", "\(relay.toClient.bytes)")
+    line.append("bytes_to_node", "\(relay.bytesToNode)")
+    line.append("bytes_to_client", "\(relay.bytesToClient)")
     line.append("dur_us", "\((now - relay.openedAt).wholeNanoseconds / 1000)")
     accessLog.write(line)
   }

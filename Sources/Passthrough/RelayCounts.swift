@@ -21,15 +21,17 @@ enum RelayEnd: String, CaseIterable, Sendable {
   /// `--hold` has passed without an active node, or with one that accepts no connection.
   case noActiveNode = "no_active_node"
   case connectFailed = "connect_failed"
+  /// The client hung up while it waited for a node.
+  case abandonedHold = "abandoned_hold"
   /// Over `--hold-max`.
   case holdLimit = "hold_limit"
   case addressLimit = "address_limit"
   case proxyHeader = "proxy_header"
   /// Retired, because its node is no longer the active one.
   case nodeChanged = "node_changed"
-  /// Retired by a stop.
+  /// Closed by a stop while it was quiet.
   case shutdown
-  /// Closed by a stop as the client began its next request, which was not forwarded.
+  /// Never counted. It is a released value of the metric's label.
   case requestRefused = "request_refused"
   case shutdownTimeout = "shutdown_timeout"
   case internalError = "internal_error"

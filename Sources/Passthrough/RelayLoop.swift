@@ -1,5 +1,6 @@
 import Redirect
 import Serving
+import Synchronization
 import Sys
 import Telemetry
 
@@ -8,7 +9,7 @@ final class RelayLoop: ConnectionSink {
   private static let wakeupToken = UInt64.max
 
   private let context: RelayContext
-  private let lifecycle: Lifecycle
+  private let group: LoopGroup
   private let control: LoopControl
   private let poller: Poller
   private let acceptor: Acceptor
@@ -17,13 +18,14 @@ final class RelayLoop: ConnectionSink {
   private var relays: [(relay: Relay, state: RelayCounts.State?)?] = []
   private var freeSlots: [Int] = []
   private var closedSlots: [Int] = []
-  /// One list: the connections that wait for their client, the longest idle first.
+  /// One list: the connections that are quiet, the longest first.
   private var idle = SlotLists(lists: 1)
 
   init(_ group: LoopGroup, index: Int, _ shared: RelayState, counts: RelayCounts)
     throws(SystemError)
   {
-    (lifecycle, control) = (group.lifecycle, group.controls[index])
+    self.group = group
+    control = group.controls[index]
     context = RelayContext(shared, counts: counts, outcomes: group.controls[index].outcomes)
     deadlines = DeadlineQueue(now: context.now)
     poller = try Poller()
@@ -54,6 +56,7 @@ final class RelayLoop: ConnectionSink {
       deadlines.expire(now: now, into: &expired)
       for slot in expired { with(slot) { $0.expire() } }
       expired.removeAll(keepingCapacity: true)
+      if context.stop != nil { stopAcceptingIfDrained() }
       acceptor.runTimers(into: self)
       freeSlots += closedSlots
       closedSlots.removeAll(keepingCapacity: true)
@@ -66,16 +69,32 @@ final class RelayLoop: ConnectionSink {
       for slot in relays.indices { with(slot) { $0.routesChanged() } }
     }
     acceptor.relieveSaturation(into: self)
-    switch lifecycle.stage {
-    case .stopping where !context.isStopping:
-      context.isStopping = true
-      acceptor.stop(into: self)
-      for slot in relays.indices { with(slot) { _ in } }
+    switch group.lifecycle.stage {
+    case .running, .draining: break
+    case .finishingRelays(let schedule), .stopping(let schedule): beginStop(schedule)
     case .forceClosing:
       acceptor.stop(isForced: true, into: self)
       for slot in relays.indices { with(slot) { $0.forceClose() } }
-    default: break
     }
+  }
+
+  private func beginStop(_ schedule: StopSchedule) {
+    guard context.stop == nil else { return }
+    context.stop = schedule
+    acceptor.stop(at: schedule.acceptEnd)
+    for slot in relays.indices { with(slot) { $0.beginStop() } }
+  }
+
+  /// The next process cannot start while a relay is open. So the port accepts as long as one is, or
+  /// new clients would wait in the backlog for nothing.
+  private func stopAcceptingIfDrained() {
+    let shared = context.shared
+    if !shared.hasDrained.load(ordering: .acquiring) {
+      guard group.slots.inUse == 0 else { return }
+      shared.hasDrained.store(true, ordering: .releasing)
+      group.wake()
+    }
+    acceptor.stop(at: now)
   }
 
   func open(_ socket: consuming StreamSocket, from address: SocketAddress, listener: Int) {
@@ -88,7 +107,9 @@ final class RelayLoop: ConnectionSink {
 
   func evict() -> Bool {
     // A request that is still in the kernel makes its connection busy again.
-    let candidates = idle.slots(0).prefix(16).filter { now - idle.time(of: $0) >= Retirement.grace }
+    let candidates = idle.slots(0).prefix(16).filter {
+      now - idle.time(of: $0) >= StopSchedule.backlogWaitMax
+    }
     guard let slot = candidates.first(where: { relays[$0]?.relay.hasInput == false }) else {
       return false
     }
@@ -103,15 +124,15 @@ final class RelayLoop: ConnectionSink {
     body(relay)
     if relay.countedState != nil {
       do {
-        let (interests, token) = (relay.interests, UInt64(slot) << 1)
-        try relay.client.poll(for: interests.client, with: poller, token: token)
-        try relay.node?.poll(for: interests.node, with: poller, token: token | 1)
+        let token = UInt64(slot) << 1
+        try relay.client.poll(for: relay.interest(of: .client), with: poller, token: token)
+        try relay.node?.poll(for: relay.interest(of: .node), with: poller, token: token | 1)
         deadlines.set(slot, at: relay.deadline)
       } catch {
         relay.close(.internalError, resets: true)
       }
     }
-    if let since = relay.idleSince {
+    if let since = relay.quietSince {
       if idle.list(of: slot) == nil || idle.time(of: slot) != since {
         idle.move(slot, to: 0, time: since)
       }

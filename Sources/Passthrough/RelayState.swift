@@ -8,12 +8,14 @@ final class RelayState: Sendable {
   let settings: PassthroughSettings
   let cell: ActiveNodeCell
   let limits: SharedLimits
-  let autotuned: Semaphore
+  let bufferBudget: BufferBudget
   /// Counts, by their first bytes, the connections to which the node has not sent anything yet. If
   /// the node's address leads back here, one client makes such connections without end.
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<SocketAddress?>(nil)
+  /// During a stop: at one moment no relay was open, so all loops stop accepting.
+  let hasDrained = Atomic(false)
   let log: Log
   let accessLog: LogWriter
 
@@ -23,7 +25,7 @@ final class RelayState: Sendable {
   ) {
     (self.settings, self.cell, self.limits) = (settings, cell, limits)
     (self.log, self.accessLog) = (log, accessLog)
-    autotuned = Semaphore(settings.autotunedMax)
+    bufferBudget = BufferBudget(bytes: settings.bufferBudgetBytes, autotuningMax: .autotuningMax)
     awaitingResponse = KeyedSemaphore(min(64, max(4, settings.connectionsMax / 4)))
   }
 }

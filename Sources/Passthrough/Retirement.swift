@@ -1,46 +1,48 @@
-import Redirect
+import Serving
 import Sys
 
-/// Why a relay should end although neither side has closed it, and when it does.
-enum Retirement: Equatable {
-  case stop
-  /// The node is a standby, which still responds to the request in flight.
-  case standby(since: MonotonicTime)
-  /// The node is sealed or down, or no request awaits its response.
-  case immediate
+/// Decides when a failover or a stop closes a relay that neither side has closed.
+struct Retirement {
+  /// When its node's grace is over; nil while the node may be active.
+  var failoverEnd: MonotonicTime?
+  var stop: StopSchedule?
+  /// The silence after which a response is taken to be complete.
+  private var pause = Self.shortestPause
 
-  /// How long a stop waits for a quiet connection, and a failover for a standby's response.
-  static let grace = Duration.seconds(1)
   /// A response is often several writes.
-  static let responseGap = Duration.milliseconds(20)
+  private static let shortestPause = Duration.milliseconds(50)
 
-  /// Nil unless the node is known not to be active. A missing registration or an overdue probe
-  /// proves nothing.
-  ///
-  /// - Parameter state: nil if discovery no longer lists the node.
-  init?(_ state: NodeState?, hasSuccessor: Bool, _ conversation: Conversation, now: MonotonicTime) {
-    var isUp = true
-    switch state {
-    case .standby, .performanceStandby, .standbyWithoutActive, .disasterRecoverySecondary: break
-    case .sealed, .uninitialized, .removed, .refusing, .unreachable: isUp = false
-    case .active, .critical, .unexpected, .untrusted, .unauthorized, .rateLimited, .unknown, nil:
-      guard hasSuccessor else { return nil }
-      isUp = state != .critical
-    }
-    self = isUp && conversation.lastSender == .client ? .standby(since: now) : .immediate
+  var isPending: Bool { failoverEnd != nil || stop != nil }
+
+  /// A large response pauses for a round trip after each congestion window.
+  mutating func setRoundTripTime(_ roundTripTime: Duration) {
+    pause = Self.shortestPause + roundTripTime * 2
   }
 
-  /// Nil while it has to wait for the node.
+  /// Whether the client's bytes are no longer forwarded, because the relay only waits for the end
+  /// of its last response. A request that is kept back is safe to retry.
+  func withholdsRequests(_ activity: Activity, now: MonotonicTime) -> Bool {
+    if failoverEnd != nil { return activity.hasNodeResponded }
+    guard let stop else { return false }
+    return now >= stop.lastSecond && activity.hasNodeResponded
+  }
+
+  /// Nil while only more traffic can change that.
   ///
-  /// - Parameter isBlocked: bytes wait for a slow reader.
-  func closeTime(_ conversation: Conversation, isBlocked: Bool) -> MonotonicTime? {
-    let quietSince =
-      conversation.lastSender == .node && !isBlocked ? conversation.lastTraffic : nil
-    return switch self {
-    case .stop: quietSince.map { $0 + Self.grace }
-    case .standby(let since):
-      min(since + Self.grace, quietSince.map { $0 + Self.responseGap } ?? since + Self.grace)
-    case .immediate: .zero
+  /// - Parameter isBlocked: bytes wait for a slow reader, so the silence means nothing.
+  func closeTime(_ activity: Activity, isBlocked: Bool) -> MonotonicTime? {
+    guard isPending, !isBlocked, let quietSince = activity.quietSince else { return failoverEnd }
+    let nextPause = quietSince + pause
+    var times: [MonotonicTime] = []
+    if let failoverEnd {
+      times.append(failoverEnd)
+      if activity.hasNodeResponded { times.append(nextPause) }
     }
+    if let stop {
+      times.append(quietSince + stop.quietTime)
+      let earliest = activity.hasNodeResponded ? stop.lastSecond : stop.quietEnd
+      times.append(max(earliest, nextPause))
+    }
+    return times.min()
   }
 }

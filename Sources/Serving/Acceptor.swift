@@ -22,6 +22,8 @@ package final class Acceptor {
   private static let backOff: Duration = .milliseconds(100)
   /// The back-off while another group's loop evicts a connection for this one.
   private static let evictionTime: Duration = .milliseconds(10)
+  /// The time that the other loops have to evict a connection, before the port counts as full.
+  private static let fullTime: Duration = .milliseconds(500)
   private static let tokenMark: UInt64 = 1 << 63
 
   private enum Mode: Equatable {
@@ -83,6 +85,7 @@ package final class Acceptor {
           return enter(.paused(until: sink.now + Self.evictionTime), index)
         }
         guard sink.evict() else { return waitForSlot(index, now: sink.now) }
+        slots.noteEviction()
         guard slots.tryAcquire() else { return }
       }
       switch socket.accept() {
@@ -119,12 +122,15 @@ package final class Acceptor {
   private func waitForSlot(_ index: Int, now: MonotonicTime) {
     counts.add(.limitReached)
     guard pausesAtLimit else { return }
+    let waited = group.slots.noteFailedEviction(now: now)
+    pause(index, now: now)
+    guard waited >= Self.fullTime else { return }
     // Clients that time out in the backlog are invisible, so count the wait itself.
     outcomes.add(.full)
-    pause(index, now: now)
     guard limiters.limit.permit(now) != nil else { return }
     group.log.warning(
-      .connectionLimitReached, "no connection is idle, and new ones wait; raise --max-connections",
+      .connectionLimitReached,
+      "no connection has been idle long enough to evict, so new ones wait; raise --max-connections",
       metadata: ["listener": "\(group.name)", "connections": "\(group.slots.limit)"])
   }
 

@@ -7,6 +7,8 @@ package final class ConnectionSlots: Sendable {
   private let parent: ConnectionSlots?
   private let loops: [Wakeup]
   private let saturated = Atomic(false)
+  /// When a loop first found nothing to evict. Any loop's eviction clears it.
+  private let fullSince = Mutex<MonotonicTime?>(nil)
   private let wantsEviction = Atomic(false)
 
   init(_ limit: Int, within parent: ConnectionSlots?, loops: [Wakeup]) {
@@ -55,5 +57,19 @@ package final class ConnectionSlots: Sendable {
     for loop in loops { loop.signal() }
   }
 
-  func endSaturation() { saturated.store(false, ordering: .releasing) }
+  func endSaturation() {
+    saturated.store(false, ordering: .releasing)
+    fullSince.withLock { $0 = nil }
+  }
+
+  func noteEviction() { fullSince.withLock { $0 = nil } }
+
+  /// - Returns: for how long no loop has been able to evict a connection.
+  func noteFailedEviction(now: MonotonicTime) -> Duration {
+    fullSince.withLock { fullSince in
+      let start = fullSince ?? now
+      fullSince = start
+      return now - start
+    }
+  }
 }

@@ -9,8 +9,10 @@ package final class Lifecycle: Sendable {
     case running
     /// Health checks fail, and clients are still served. Only a drain that is not final can end.
     case draining(since: MonotonicTime, isFinal: Bool)
-    /// The listeners close, and open requests are finished.
-    case stopping(deadline: MonotonicTime)
+    /// The passthrough port stops. That can take long, so the HTTP ports serve as in a drain.
+    case finishingRelays(StopSchedule)
+    /// The HTTP listeners close too, and open requests are finished.
+    case stopping(StopSchedule)
     case forceClosing
   }
 

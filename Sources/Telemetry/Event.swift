@@ -10,6 +10,7 @@ package enum Event: String, CaseIterable, Sendable {
   case drainEnded = "drain_ended"
   case stopping
   case stopped
+  case quietRelaysClosed = "quiet_relays_closed"
   case shutdownTimeout = "shutdown_timeout"
   case requestsDropped = "requests_dropped"
   case forcedExit = "forced_exit"

@@ -22,7 +22,7 @@ struct DrainTests {
     for client in clients { #expect(try client.send().hasPrefix("HTTP/1.1 200")) }
     #expect(fixture.worker.connections.count(.idle) == 10)
     for _ in 0..<200 { fixture.worker.context.drain.noteFullHandshake(cost: handshakeCost) }
-    fixture.lifecycle.enter(.stopping(deadline: .zero))
+    fixture.lifecycle.enter(fixture.stopping)
     fixture.control.wakeup.signal()
     try fixture.worker.iterate(waiting: 60_000)
     return (fixture, clients)
@@ -155,7 +155,7 @@ struct DrainTests {
     try slow.send(Array("G".utf8))
     let waiting = try Client(fixture)
     while !worker.context.capacity.slots.isSaturated { try worker.iterate(waiting: 60_000) }
-    for stage in [Lifecycle.Stage.stopping(deadline: .zero)] + (isInTime ? [] : [.forceClosing]) {
+    for stage in [fixture.stopping] + (isInTime ? [] : [.forceClosing]) {
       #expect(!worker.acceptor.isStopped)
       fixture.lifecycle.enter(stage)
       fixture.control.wakeup.signal()
@@ -176,7 +176,7 @@ struct DrainTests {
     let worker = fixture.worker
     let slow = try Greeter(fixture)
     try slow.send(Array("G".utf8))
-    fixture.lifecycle.enter(.stopping(deadline: .zero))
+    fixture.lifecycle.enter(fixture.stopping)
     fixture.control.wakeup.signal()
     try worker.iterate(waiting: 60_000)
     clock.advance(.seconds(2))

@@ -52,6 +52,12 @@ final class WorkerFixture {
     worker = try Worker(group, index: 0, time: time, faults: faults)
   }
 
+  /// The stage of a stop that begins now.
+  var stopping: Lifecycle.Stage {
+    let timeout = Duration.nanoseconds(worker.context.limits.timeouts.shutdown.nanoseconds)
+    return .stopping(StopSchedule(start: worker.now, timeout: timeout))
+  }
+
   /// Connects a client, from any address of the loopback interface.
   func connect(from source: UInt32 = 0x7F00_0001) throws -> FileDescriptor {
     let client = FileDescriptor(owning: socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0))

@@ -13,10 +13,12 @@ final class WorkerProbe {
   private let control: LoopControl
   private let capacity: ConnectionLimits
   private let listeners: [Listener]
+  private let time: TimeSource
   private var lastID: UInt64 = 0
 
   init(_ configuration: FrontendConfiguration, _ clock: HandClock) throws {
     listeners = configuration.listeners
+    time = clock.source
     let group = try WorkerGroup(configuration, FrontendState(lifecycle))
     (control, capacity) = (group.loops.controls[0], group.capacity)
     worker = try Worker(group, index: 0, time: clock.source)
@@ -40,7 +42,8 @@ final class WorkerProbe {
   var isFinished: Bool { worker.isFinished }
   var isDraining: Bool { worker.context.drain.isStopping }
   func drain() {
-    lifecycle.enter(.stopping(deadline: .zero))
+    let timeout = Duration.nanoseconds(worker.context.limits.timeouts.shutdown.nanoseconds)
+    lifecycle.enter(.stopping(StopSchedule(start: time.monotonic(), timeout: timeout)))
     control.wakeup.signal()
   }
   func stop() {

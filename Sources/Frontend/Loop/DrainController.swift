@@ -7,9 +7,6 @@ import Sys
 /// response closed its connection, every request would cost a TLS handshake. So connections are
 /// closed at a pace at which their handshakes take half of the worker's time.
 final class DrainController {
-  /// A response closes its connection this much before its scheduled time. That is safer than
-  /// closing it while it is idle, which can cross a request (RFC 9112 §9.5).
-  private static let lead: Duration = .seconds(1)
   /// How far closes may run ahead of their pace, so that a few connections close at once.
   private static let burst: Duration = .milliseconds(100)
   /// What a new connection costs besides the response to its ClientHello.
@@ -26,6 +23,9 @@ final class DrainController {
   private var pacedUntil = MonotonicTime.zero
   /// During a stop: when each connection that was open at its start is closed, by token.
   private var schedule: [UInt64: MonotonicTime] = [:]
+  /// A response closes its connection this much before its scheduled time. That is safer than
+  /// closing it while it is idle, which can cross a request (RFC 9112 §9.5).
+  private var lead = Duration.seconds(1)
   /// The end of the schedule. The worker accepts connections until then.
   private(set) var scheduleEnd = MonotonicTime.zero
   /// No request is held beyond this time, so that its client can still send the rest of its body.
@@ -55,11 +55,16 @@ final class DrainController {
   }
 
   /// Spreads the idle connections over the schedule. The others get its end.
-  func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime) {
+  ///
+  /// - Parameter deadline: only a second away if relays have taken the rest of the stop.
+  func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime, deadline: MonotonicTime) {
     isStopping = true
-    let whole = timeouts.shutdown.nanoseconds
-    holdsEnd = now + .nanoseconds(max(whole / 2, whole - timeouts.body.nanoseconds))
-    let length = min(.nanoseconds(timeouts.closeSpread.nanoseconds), pace * idle.count)
+    let remaining = max(.zero, deadline - now)
+    // The schedule may take half of the time, and closing needs some too.
+    lead = min(lead, remaining / 4)
+    holdsEnd = now + max(remaining / 2, remaining - .nanoseconds(timeouts.body.nanoseconds))
+    let spread = min(.nanoseconds(timeouts.closeSpread.nanoseconds), remaining / 2)
+    let length = min(spread, pace * idle.count)
     scheduleEnd = now + length
     for token in all { schedule[token] = scheduleEnd }
     for (index, token) in idle.enumerated() { schedule[token] = now + length / idle.count * index }
@@ -88,7 +93,4 @@ final class DrainController {
     pacedUntil = max(pacedUntil, now) + pace
     return true
   }
-
-  /// The schedule may take half of the shutdown timeout, and closing needs some time too.
-  private var lead: Duration { min(Self.lead, .nanoseconds(timeouts.shutdown.nanoseconds / 4)) }
 }

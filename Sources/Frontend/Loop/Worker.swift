@@ -101,8 +101,8 @@ final class Worker: ConnectionSink {
     }
     acceptor.relieveSaturation(into: self)
     switch state.lifecycle.stage {
-    case .running, .draining: break
-    case .stopping: beginStop()
+    case .running, .draining, .finishingRelays: break
+    case .stopping(let schedule): beginStop(deadline: schedule.deadline)
     case .forceClosing: forceClose()
     }
   }
@@ -260,11 +260,12 @@ final class Worker: ConnectionSink {
 
   // MARK: Stopping
 
-  private func beginStop() {
+  private func beginStop(deadline: MonotonicTime) {
     if context.drain.isStopping { return }
     // A socket closes with the last reference to its connection, so this list holds none.
     let all = connections.all.map(\.token)
-    context.drain.beginStop(idle: connections.tokens(.idle), all: all, now: context.now)
+    context.drain.beginStop(
+      idle: connections.tokens(.idle), all: all, now: context.now, deadline: deadline)
     for token in all { with(token) { $0.beginStop() } }
     acceptor.stop(at: context.drain.scheduleEnd)
   }

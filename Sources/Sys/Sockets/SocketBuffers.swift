@@ -13,6 +13,8 @@ package struct SocketBuffers: Sendable, Equatable {
     self.receiveBytes = receiveBytes
   }
 
+  package var totalBytes: Int { sendBytes + receiveBytes }
+
   /// The sizes up to which the kernel tunes buffers. Where a sandbox hides them, they are the
   /// defaults of Linux 6.16 and later, which are the highest so far.
   package static var autotuningMax: SocketBuffers {
@@ -38,11 +40,24 @@ private enum Buffer: Int32 {
       let name = self == .send ? SO_SNDBUF : SO_RCVBUF
       return try setOption(fd, SOL_SOCKET, name, Int32(clamping: bytes / 2))
     }
-    var (locks, length) = (Int32(0), socklen_t(MemoryLayout<Int32>.size))
-    // The kernel writes at most `length` bytes.
-    _ = unsafe getsockopt(fd, SOL_SOCKET, Self.lockOption, &locks, &length)
+    let locks = socketOption(Self.lockOption, of: fd)
     if locks & rawValue != 0 { try setOption(fd, SOL_SOCKET, Self.lockOption, locks & ~rawValue) }
   }
+
+  /// Turns autotuning off, and keeps the size.
+  func lock(of fd: Int32) throws(SystemError) {
+    let locks = socketOption(Self.lockOption, of: fd)
+    try setOption(fd, SOL_SOCKET, Self.lockOption, locks | rawValue)
+  }
+}
+
+/// Zero if the kernel does not know the option.
+private func socketOption(_ name: Int32, of fd: Int32) -> Int32 {
+  var value: Int32 = 0
+  var length = socklen_t(MemoryLayout<Int32>.size)
+  // The kernel writes at most `length` bytes.
+  _ = unsafe getsockopt(fd, SOL_SOCKET, name, &value, &length)
+  return value
 }
 
 extension SocketBuffers? {
@@ -60,6 +75,10 @@ extension SocketBuffers? {
 extension StreamSocket {
   /// What a bulk transfer may leave unsent, and the receive window that it starts with.
   private static let bulkBytes: Int32 = 1 << 20
+  /// The largest buffer that SO_RCVBUF can set with the default of net.core.rmem_max.
+  private static let settableBytesMax = 416 << 10
+
+  private var receiveBufferBytes: Int { Int(socketOption(SO_RCVBUF, of: fileDescriptor)) }
 
   /// - Parameter bytes: nil lets the kernel tune it.
   package func setSendBuffer(_ bytes: Int?) {
@@ -69,10 +88,26 @@ extension StreamSocket {
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, Self.bulkBytes)
   }
 
-  /// - Parameter bytes: nil lets the kernel tune it.
-  package func setReceiveBuffer(_ bytes: Int?) {
-    try? Buffer.receive.set(bytes, of: fileDescriptor)
-    guard bytes == nil else { return }
+  /// Stops the receive buffer from growing. It never shrinks: the peer may fill the window that was
+  /// advertised, and the kernel would drop what no longer fits.
+  ///
+  /// - Returns: its size; nil if it may still grow, as a large one does before Linux 5.14.
+  package func freezeReceiveBuffer(atLeast minimum: Int) -> Int? {
+    let size = max(minimum, receiveBufferBytes)
+    do {
+      if size <= Self.settableBytesMax {
+        try Buffer.receive.set(size, of: fileDescriptor)
+      } else {
+        try Buffer.receive.lock(of: fileDescriptor)
+      }
+      return receiveBufferBytes
+    } catch {
+      return nil
+    }
+  }
+
+  package func autotuneReceiveBuffer() {
+    try? Buffer.receive.set(nil, of: fileDescriptor)
     // A window that lags behind the sender can end its slow start. SO_RCVLOWAT grows the buffer
     // and, unlike SO_RCVBUF, leaves autotuning on (tcp_set_rcvlowat in the kernel).
     try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, Self.bulkBytes)

@@ -22,17 +22,29 @@ extension StreamSocket {
   ///
   /// - Throws: why it could not connect, or that the peer has closed already.
   package func hasConnected() throws(SystemError) -> Bool {
+    let info = try tcpInfo()
+    if info.tcpi_state != TCP_CLOSE { return info.tcpi_state != TCP_SYN_SENT }
+    var code: Int32 = 0
+    var length = socklen_t(MemoryLayout<Int32>.size)
+    // The kernel writes at most `length` bytes.
+    _ = unsafe getsockopt(fileDescriptor, SOL_SOCKET, SO_ERROR, &code, &length)
+    throw SystemError("connect", code: code == 0 ? ECONNRESET : code)
+  }
+
+  /// The kernel's smoothed estimate; zero if it has none.
+  package var roundTripTime: Duration {
+    guard let info = try? tcpInfo() else { return .zero }
+    return .microseconds(info.tcpi_rtt)
+  }
+
+  private func tcpInfo() throws(SystemError) -> tcp_info {
     var info = tcp_info()
     var length = socklen_t(MemoryLayout<tcp_info>.size)
-    // The kernel writes at most `length` bytes into `info`, and below into `code`.
+    // The kernel writes at most `length` bytes.
     _ = try systemCall("getsockopt") {
       unsafe getsockopt(fileDescriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &length)
     }
-    if info.tcpi_state != TCP_CLOSE { return info.tcpi_state != TCP_SYN_SENT }
-    var code: Int32 = 0
-    length = socklen_t(MemoryLayout<Int32>.size)
-    _ = unsafe getsockopt(fileDescriptor, SOL_SOCKET, SO_ERROR, &code, &length)
-    throw SystemError("connect", code: code == 0 ? ECONNRESET : code)
+    return info
   }
 
   package var localAddress: SocketAddress? { try? ListeningSocket.boundAddress(fileDescriptor) }

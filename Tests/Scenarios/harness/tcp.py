@@ -9,8 +9,9 @@ from .consul import entry
 from .ports import Port
 
 TIMEOUT = 30
-# Both are longer than an HTTP/2 control frame, so the relay takes them for what they are.
 REQUEST, RESPONSE = b"request".ljust(100), b"response".ljust(200)
+# The first byte of a TLS handshake record makes the relay treat a connection as TLS.
+HELLO = b"\x16".ljust(500)
 
 
 class TCPNode:
@@ -46,6 +47,15 @@ class TCPNode:
         """Responds to the request with which `client` began, and returns the node's end."""
         server = self.accept_request()
         transfer(server, client, RESPONSE)
+        return server
+
+    def accept_tls_request(self, client: socket.socket) -> socket.socket:
+        """For a client that began with HELLO. As in TLS 1.3, a ticket follows its first request."""
+        server = self.accept()
+        assert receive(server, len(HELLO)) == HELLO
+        transfer(server, client, b"certificate".ljust(1500))
+        transfer(client, server, REQUEST)
+        transfer(server, client, b"ticket".ljust(150))
         return server
 
     def is_untouched(self) -> bool:
@@ -91,7 +101,7 @@ def is_silent(connection: socket.socket) -> bool:
 
 
 def stays_open(connection: socket.socket) -> bool:
-    """Whether nothing arrives for longer than the second that the relay grants a quiet peer."""
+    """Whether nothing arrives for well over a second."""
     return not select.select([connection], [], [], 1.3)[0]
 
 

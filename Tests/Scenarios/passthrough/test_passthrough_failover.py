@@ -12,8 +12,8 @@ from harness.log import event
 from harness.metrics import scrape, wait_for_count, wait_for_passthrough_closes
 from harness.polling import wait_until
 from harness.tcp import (
-    REQUEST, RESPONSE, exchange, is_dropped, is_silent, read_to_end, receive, reset, stays_open,
-    transfer)
+    HELLO, REQUEST, RESPONSE, exchange, is_dropped, is_silent, read_to_end, receive, reset,
+    stays_open)
 
 HOLD = ("--hold", 60)
 
@@ -25,12 +25,9 @@ def wait_for_held(run, count):
 def test_a_held_connection_goes_to_the_next_active_node(relaying, consul, node, connect):
     run = relaying(None, *HOLD)
     client = connect(run)
-    client.shutdown(socket.SHUT_WR)
     wait_for_held(run, 1)
     consul.set([node.entry()])
-    server = node.accept()
-    assert read_to_end(server) == REQUEST
-    transfer(server, client, b"response")
+    node.serve(client)
     assert wait_for_held(run, 0)("passthrough_holds_total") == 1
 
 
@@ -51,14 +48,27 @@ def test_a_client_that_resets_frees_its_hold(relaying, connect):
     wait_for_count(run, "passthrough_holds_total", 2)
 
 
+def test_a_client_that_gives_up_frees_its_hold_and_is_not_relayed(relaying, consul, node, connect):
+    run = relaying(None, *HOLD, "--hold-max", 1)
+    impatient = connect(run, data=b"PUT /v1/abandoned")
+    wait_for_held(run, 1)
+    impatient.close()
+    wait_for_passthrough_closes(run, abandoned_hold=1)
+    client = connect(run)
+    wait_for_count(run, "passthrough_holds_total", 2)
+    consul.set([node.entry()])
+    node.serve(client)
+    assert node.is_untouched()
+
+
 def test_held_connections_with_the_same_request_are_no_loop(relaying, consul, node, connect):
     run = relaying(None, *HOLD, "--max-connections", 32, "--handshake-timeout", "200ms")
     for _ in range(12):
-        connect(run)
+        connect(run, data=HELLO)
     wait_for_held(run, 12)
     consul.set([node.entry()])
     for _ in range(12):
-        node.accept_request()
+        assert receive(node.accept(), len(HELLO)) == HELLO
 
 
 def test_hold_max_is_shared_with_redirects(relaying, consul, node, connect):
@@ -206,6 +216,19 @@ def test_a_standby_may_still_respond(in_flight):
     server.sendall(RESPONSE)
     assert read_to_end(client) == RESPONSE
     wait_for_passthrough_closes(run, node_changed=2)
+
+
+def test_a_sealed_node_may_respond_after_its_ticket(relaying, consul, tcp_node, node, connect):
+    run = relaying(node)
+    client = connect(run, data=HELLO)
+    server = node.accept_tls_request(client)
+    sealed = entry("sealed", node.host, node.port, checks=(("vault-sealed-check", "critical"),))
+    consul.set([sealed, tcp_node().entry()])
+    consul.wait_until_heard()
+    assert stays_open(client)
+    server.sendall(RESPONSE)
+    assert read_to_end(client) == RESPONSE
+    wait_for_passthrough_closes(run, node_changed=1)
 
 
 def test_a_standby_that_does_not_respond_is_closed(in_flight):

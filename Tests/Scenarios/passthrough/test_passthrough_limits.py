@@ -1,12 +1,15 @@
 """Passthrough connections share the limits, and starve neither redirects nor health checks."""
 
+import select
+
 from harness import proxy
 from harness.http import Connection
 from harness.log import event
 from harness.metrics import scrape, wait_for_count, wait_for_passthrough_closes
 from harness.polling import wait_until
 from harness.status import Page, status
-from harness.tcp import REQUEST, RESPONSE, exchange, is_dropped, read_to_end, reset, transfer
+from harness.tcp import (
+    HELLO, REQUEST, RESPONSE, exchange, is_dropped, read_to_end, reset, stays_open, transfer)
 
 HEALTH = "/vault-redirector-health"
 
@@ -47,11 +50,26 @@ def test_the_longest_idle_relay_is_evicted(relaying, node, connect, served):
     wait_for_passthrough_closes(run, evicted=1)
 
 
-def test_any_loop_evicts_for_a_new_client(relaying, node, served):
-    run = relaying(node, "--max-connections", 2, "--workers", 4)
-    clients = [served(run)[0] for _ in range(3)]
-    assert [read_to_end(client) for client in clients[:2]] == [b"", b""]
-    wait_for_passthrough_closes(run, evicted=2)
+def test_a_slow_first_request_is_not_evicted_for_its_ticket(relaying, node, connect):
+    run = relaying(node, "--max-connections", 2)
+    client = connect(run, data=HELLO)
+    server = node.accept_tls_request(client)
+    queued = connect(run)
+    assert stays_open(client)
+    transfer(server, client, RESPONSE)
+    client.close()
+    node.serve(queued)
+
+
+def test_any_loop_evicts_for_a_new_client_without_a_warning(relaying, node, served):
+    run = relaying(node, "--max-connections", 2, "--workers", 16)
+    idle, _ = served(run)
+    # A relay may be evicted after seven seconds of quiet, and no event shows that.
+    assert not select.select([idle], [], [], 7.5)[0]
+    served(run)
+    assert read_to_end(idle) == b""
+    wait_for_passthrough_closes(run, evicted=1)
+    assert not any(map(event("connection_limit_reached"), run.lines))
 
 
 def test_an_idle_redirect_connection_is_evicted_for_it(relaying, node, connect, stack):

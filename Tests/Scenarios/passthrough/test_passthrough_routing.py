@@ -14,7 +14,7 @@ from harness.log import event
 from harness.metrics import scrape, wait_for_passthrough_closes
 from harness.ports import Port
 from harness.status import Page
-from harness.tcp import REQUEST, is_dropped, receive
+from harness.tcp import HELLO, REQUEST, is_dropped, receive
 
 HOLD = ("--hold", 60)
 
@@ -149,11 +149,22 @@ def test_a_loop_through_a_balancer_is_bounded(relaying, node, connect, version):
                     threading.Thread(target=forward, args=pair, daemon=True).start()
 
     threading.Thread(target=balance, daemon=True).start()
-    assert is_dropped(connect(run))
+    assert is_dropped(connect(run, data=HELLO))
     run.wait_for_line(event("passthrough_loop", node.address))
     metrics = scrape(run)
     assert metrics("passthrough_connections_closed_total", reason="loop") == 1
     assert metrics("passthrough_connections_total") <= 10  # Of 32 slots.
+
+
+def test_slow_plain_requests_for_one_path_are_no_loop(relaying, tcp_node, connect):
+    node = tcp_node(listens=False)
+    node.listen(backlog=256)
+    run = relaying(node, "--max-connections", 512, "--handshake-timeout", 2)
+    for _ in range(200):
+        connect(run)
+    for _ in range(200):
+        node.accept_request()
+    assert scrape(run)("passthrough_connections_closed_total") == 0
 
 
 def test_socket_activation(redirector, consul, node, connect):
@@ -162,7 +173,8 @@ def test_socket_activation(redirector, consul, node, connect):
         address = handed.sockets[1].getsockname()
         first = redirector("-I", *HOLD, consul.address, listeners=2, **handed.options)
         assert first.passthrough_port == address[1]
-        node.serve(connect(first))
+        with connect(first) as client:
+            node.serve(client)
         assert first.stop() == 0
         # The socket's backlog keeps this client for the next process.
         client = connect(first)

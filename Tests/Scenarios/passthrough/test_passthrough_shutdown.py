@@ -1,5 +1,6 @@
-"""A drain closes no relay, and a stop closes each between two requests."""
+"""A drain closes no relay, and a stop keeps serving until its relays are quiet."""
 
+import contextlib
 import signal
 import socket
 import time
@@ -11,11 +12,10 @@ from harness.log import event
 from harness.metrics import wait_for_count
 from harness.polling import wait_until
 from harness.tcp import (
-    REQUEST, RESPONSE, exchange, is_dropped, is_silent, read_to_end, receive, stays_open, transfer)
+    HELLO, REQUEST, RESPONSE, exchange, is_dropped, is_silent, read_to_end, receive, stays_open,
+    transfer)
 
 DRAIN = signal.SIGRTMIN + 1
-# The first byte of a TLS handshake record.
-HELLO = b"\x16".ljust(500)
 
 
 @pytest.fixture
@@ -24,19 +24,13 @@ def run(relaying, node):
 
 
 def begin_stop(run):
-    """Returns when the relay has acted on SIGTERM."""
-
-    def is_refused() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", run.passthrough_port)) != 0
-
     run.signal(signal.SIGTERM)
-    wait_until("the port to close", is_refused)
+    run.wait_for_event("stopping")
 
 
-def pause():
-    """Long enough that the client's next write is no part of the last exchange."""
-    time.sleep(0.02)
+def is_refused(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) != 0
 
 
 @pytest.mark.parametrize("number", [DRAIN, signal.SIGTERM])
@@ -72,57 +66,89 @@ def test_sigrtmin_3_leaves_a_drain_alone(run):
         assert admin.request("GET", "/readyz").status == 503
 
 
-def test_a_stop_closes_an_idle_connection(run, served):
+def test_a_stop_without_relays_does_not_wait(run):
+    assert run.stop() == 0
+
+
+def test_a_stop_closes_a_quiet_connection(relaying, node, served):
+    run = relaying(node, "--access-log", "on", "--shutdown-timeout", 2)
     client, server = served(run)
     assert run.stop() == 0
     assert (read_to_end(client), read_to_end(server)) == (b"", b"")
     run.wait_for_line(event("passthrough", "reason=shutdown "))
+    run.wait_for_line(event("quiet_relays_closed", "connections=1"))
 
 
-def test_a_stop_waits_for_the_response(run, node, connect):
+def test_a_stop_waits_for_a_first_response_after_a_ticket(run, node, connect):
+    client = connect(run, data=HELLO)
+    server = node.accept_tls_request(client)
+    begin_stop(run)
+    assert stays_open(client)
+    transfer(server, client, RESPONSE)
+    client.close()
+    assert run.wait() == 0
+
+
+def test_a_stop_waits_for_a_response_that_pauses(run, served):
+    client, server = served(run)
+    begin_stop(run)
+    assert stays_open(client)
+    transfer(server, client, RESPONSE)
+    client.close()
+    assert run.wait() == 0
+
+
+def test_both_ports_serve_while_a_relay_remains(run, node, connect, served):
     client, server = connect(run), node.accept_request()
     begin_stop(run)
     assert stays_open(client)
-    server.sendall(RESPONSE)
-    assert read_to_end(client) == RESPONSE
+    with Connection(run.port) as redirected:
+        assert redirected.request("GET", "/v1/x").status == 307
+    served(run)[0].close()
+    transfer(server, client, RESPONSE)
+    exchange(client, server)
+    client.close()
     assert run.wait() == 0
 
 
-@pytest.mark.parametrize("parts", [4, pytest.param(40, marks=pytest.mark.slow)])
-def test_a_stop_waits_for_a_response_that_pauses(run, served, parts):
+def test_redirects_are_held_while_a_relay_remains(relaying, consul, node, connect):
+    run = relaying(None, "--hold", 60, "--shutdown-timeout", 600)
+    connect(run)
+    wait_for_count(run, "passthrough_connections_active", 1, state="held")
+    begin_stop(run)
+    with Connection(run.port) as redirected:
+        redirected.send(b"GET /v1/x HTTP/1.1\r\nHost: x\r\n\r\n")
+        wait_for_count(run, "http_requests_held", 1)
+        consul.set([node.entry()])
+        assert redirected.response().status == 307
+
+
+def test_the_passthrough_port_closes_before_the_redirect_port(relaying, node, connect):
+    run = relaying(node, "--shutdown-timeout", 7)
+    connect(run)
+    node.accept_request()
+    begin_stop(run)
+    wait_until("the port to close", lambda: is_refused(run.passthrough_port))
+    with Connection(run.port) as redirected:
+        assert redirected.request("GET", "/v1/x").status == 307
+
+
+@pytest.mark.parametrize("size", [200, 20_000])
+def test_a_polling_client_is_closed_between_two_requests(relaying, node, served, size):
+    run = relaying(node, "--shutdown-timeout", 3)
     client, server = served(run)
-    run.signal(signal.SIGTERM)
-    for _ in range(parts):
-        transfer(server, client, RESPONSE)
-        time.sleep(0.3)
-    transfer(server, client, RESPONSE)
-    assert run.wait() == 0
-
-
-def test_a_stop_does_not_forward_the_next_request(run, node, connect):
-    client, server = connect(run), node.accept_request()
     begin_stop(run)
-    transfer(server, client, RESPONSE)
-    pause()
-    client.sendall(REQUEST)
-    assert is_dropped(client) and read_to_end(server) == b""
-    assert run.wait() == 0
-    run.wait_for_line(event("passthrough", "reason=request_refused"))
-
-
-def test_a_handshake_and_control_frames_are_no_next_request(run, node, connect):
-    client, server = connect(run, data=HELLO), node.accept()
-    assert receive(server, len(HELLO)) == HELLO
-    begin_stop(run)
-    finished, window_update = bytes(100), bytes(35)
-    for data in (finished, REQUEST, window_update, window_update):
-        transfer(server, client, RESPONSE)
-        pause()
-        transfer(client, server, data)
-    transfer(server, client, RESPONSE)
-    pause()
-    client.sendall(REQUEST)
-    assert read_to_end(server) == b""
+    forwarded = responses = 0
+    with contextlib.suppress(ConnectionError):
+        while True:
+            client.sendall(REQUEST)
+            if not receive(server, len(REQUEST)):
+                break
+            forwarded += 1
+            transfer(server, client, bytes(size))
+            responses += 1
+            time.sleep(0.1)
+    assert forwarded == responses > 0
     assert run.wait() == 0
 
 
@@ -165,6 +191,7 @@ def test_a_held_connection_is_served_during_a_stop(relaying, consul, node, conne
     assert is_silent(client)
     consul.set([node.entry()])
     node.serve(client)
+    client.close()
     assert run.wait() == 0
 
 

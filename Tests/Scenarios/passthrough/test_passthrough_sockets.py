@@ -69,11 +69,22 @@ def test_transfers_beyond_the_budget_get_fixed_buffers(one_permit, served):
         assert memory(server)["r"] + memory(client)["w"] <= 2 * (FIXED + 64 * KIB)
 
 
-def test_a_transfer_that_ends_returns_its_large_buffers(one_permit, served):
+def test_a_pause_does_not_shrink_the_receive_buffer(relaying, node, served):
+    client, server = served(relaying(node))
+    sender = threading.Thread(target=server.sendall, args=[bytes(8 * MIB)])
+    sender.start()
+    assert len(receive(client, 8 * MIB)) == 8 * MIB
+    sender.join()
+    grown = memory(server)["rb"]
+    wait_until("a fixed send buffer", lambda: memory(client)["tb"] == FIXED, 30, interval=0.2)
+    assert memory(server)["rb"] >= grown > FIXED
+
+
+def test_a_closed_relay_returns_its_large_buffers(one_permit, served):
     client, server = served(one_permit)
-    server.sendall(bytes(96 * KIB))
-    receive(client, 96 * KIB)
-    wait_until("fixed buffers", lambda: is_fixed(client, server), 30, interval=0.2)
+    fill(server)
+    client.close()
+    wait_for_count(one_permit, "passthrough_connections_closed_total", 1)
     client, server = served(one_permit)
     fill(server)
     assert not is_fixed(client, server)

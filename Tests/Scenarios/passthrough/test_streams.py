@@ -150,7 +150,7 @@ class Exchange:
         return cls(number, "keep-alive", client, node)
 
     def _may_have_left(self, logged: dict) -> bool:
-        """Whether the client half-closed after a short response, which is taken for its end.
+        """Whether the client half-closed after the node had sent last, which counts as its end.
 
         The node then gets a reset, and each side has still got all that was relayed until then.
         """
@@ -169,6 +169,10 @@ class Exchange:
 
     def check(self, logged: dict):
         context = f"STREAMS_SEED={SEED}: {self}, {logged}"
+        if logged["reason"] == "abandoned_hold":
+            assert self.client.sent_fin or "reset" in self.client.ending, context
+            assert not self.node_task and not self.client.received, context
+            return
         is_retired = logged["reason"] == "node_changed"
         if logged["reason"] in self._orderly_ends and self._may_have_left(logged):
             return

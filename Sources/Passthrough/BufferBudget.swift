@@ -1,0 +1,33 @@
+import Synchronization
+import Sys
+
+/// The kernel memory that all relays together may use beyond their fixed buffers.
+final class BufferBudget: Sendable {
+  /// The sizes to which the kernel may grow the buffers of one direction.
+  let autotuningMax: SocketBuffers
+  private let limit: Int
+  private let charged = Mutex(0)
+
+  /// - Parameter bytes: raised to what one direction needs to autotune.
+  init(bytes: Int, autotuningMax: SocketBuffers) {
+    self.autotuningMax = autotuningMax
+    limit = max(bytes, autotuningMax.totalBytes)
+  }
+
+  var chargedBytes: Int { charged.withLock { $0 } }
+
+  /// Reserves memory that is not in use yet; false if that would exceed the limit.
+  func reserve(_ bytes: Int) -> Bool {
+    charged.withLock { charged in
+      guard charged + bytes <= limit else { return false }
+      charged += bytes
+      return true
+    }
+  }
+
+  /// Records what the kernel has already granted or, if negative, what is free again.
+  func adjust(by bytes: Int) {
+    guard bytes != 0 else { return }
+    charged.withLock { $0 += bytes }
+  }
+}

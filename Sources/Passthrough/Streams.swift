@@ -1,0 +1,184 @@
+import Serving
+import Sys
+import Telemetry
+
+/// The two byte streams of a relay that has reached its node, and how their ends are passed on.
+struct Streams {
+  /// How a relay has ended by its peers' own doing.
+  enum End {
+    case orderly
+    case reset(by: Relay.Side)
+  }
+
+  /// How long a node has to react to a client's close_notify.
+  private static let closeNotifyTime = Duration.seconds(1)
+
+  private(set) var toNode = Flow()
+  private(set) var toClient = Flow()
+  private(set) var activity: Activity
+  /// The node has closed first, and without sending a byte.
+  private(set) var isRejectedByNode = false
+  /// When to pass on the client's FIN, which has been delayed.
+  private var delayedFIN: MonotonicTime?
+  private let client: RelaySocket
+  private let node: RelaySocket
+  private let context: RelayContext
+
+  init(client: RelaySocket, node: RelaySocket, isTLS: Bool, _ context: RelayContext) {
+    self.client = client
+    self.node = node
+    self.context = context
+    activity = Activity(isTLS: isTLS, connectedAt: context.now)
+  }
+
+  var isBlocked: Bool { toNode.state == .blocked || toClient.state == .blocked }
+  /// Nothing was relayed, so another node can still get the whole stream.
+  var isUnused: Bool { toNode.bytes == 0 && toClient.bytes == 0 }
+  /// A close at this point would cut off one of the streams.
+  var isUnfinished: Bool { isBlocked || toNode.state != toClient.state }
+
+  /// The earlier of `limit` and the time at which to call `pump` although nothing moves.
+  func deadline(before limit: MonotonicTime) -> MonotonicTime {
+    var earliest = limit
+    if let delayedFIN { earliest = min(earliest, delayedFIN) }
+    if let periodEnd = toNode.tuning.deadline { earliest = min(earliest, periodEnd) }
+    if let periodEnd = toClient.tuning.deadline { earliest = min(earliest, periodEnd) }
+    return earliest
+  }
+
+  /// The events that one side's socket waits for; nil if it must not be polled.
+  func interest(of side: Relay.Side, withholdsRequests: Bool) -> Interest? {
+    let outgoing = side == .client ? toNode.state : toClient.state
+    let incoming = side == .client ? toClient.state : toNode.state
+    var interest: Interest = []
+    if outgoing == .reading { interest.insert(.read) }
+    if incoming == .blocked { interest.insert(.write) }
+    if withholdsRequests { interest.remove(side == .client ? .read : .write) }
+    // Without any interest, a reset is still reported. But so is a socket that is shut down both
+    // ways, and that without end.
+    return interest.isEmpty && incoming == .finished ? nil : interest
+  }
+
+  // MARK: Relaying
+
+  /// Relays what `side` has sent.
+  ///
+  /// - Parameter isBroken: `side` has reset the connection. What it had sent before is still
+  ///   relayed, since that may be an error response.
+  /// - Returns: nil while the relay goes on.
+  mutating func pump(from side: Relay.Side, isBroken: Bool) -> End? {
+    let (failure, hasEnded) = transfer(from: side, isBroken: isBroken)
+    if isBroken || failure == .source {
+      // A client that has closed its socket responds to the node's close_notify with a reset.
+      guard side == .client, delayedFIN != nil else { return .reset(by: side) }
+      node.socket.resetOnClose()
+      return .orderly
+    }
+    if failure == .destination { return pump(from: side.other, isBroken: true) }
+    if toNode.state == .finished, toClient.state == .finished { return .orderly }
+    if let time = delayedFIN, time <= context.now {
+      delayedFIN = nil
+      node.socket.shutdownWriting()
+    }
+    guard hasEnded else { return nil }
+    if side == .client { return handleClientFIN() }
+    isRejectedByNode = toClient.bytes == 0
+    client.socket.shutdownWriting()
+    return nil
+  }
+
+  /// Whoever sends the first FIN keeps its port for a minute, in TIME_WAIT. If that were the relay,
+  /// a client that connects for each request would use up the local ports.
+  private mutating func handleClientFIN() -> End? {
+    let isDrained = !isBlocked && node.socket.unreadBytes == 0 && node.socket.isFlushed
+    if activity.lastSender == .node, isDrained {
+      node.socket.resetOnClose()
+      return .orderly
+    }
+    if activity.isTLS, toClient.bytes > 0 {
+      // The last bytes were probably close_notify, which makes the node close first.
+      delayedFIN = context.now + Self.closeNotifyTime
+    } else {
+      node.socket.shutdownWriting()
+    }
+    return nil
+  }
+
+  /// - Returns: with whether the stream has ended in this call.
+  private mutating func transfer(from side: Relay.Side, isBroken: Bool)
+    -> (Flow.Failure?, hasEnded: Bool)
+  {
+    let source = side == .client ? client : node
+    let destination = side == .client ? node : client
+    let before = side == .client ? toNode : toClient
+    var flow = before
+    let failure = flow.pump(from: source, to: destination, context.buffers, isBroken: isBroken)
+    let count = flow.bytes - before.bytes
+    tuneBuffers(of: &flow, from: source, to: destination, bytes: count)
+    if side == .client { toNode = flow } else { toClient = flow }
+
+    let hasEnded = flow.state == .finished && before.state != .finished
+    if count > 0 || (hasEnded && side == .node) {
+      activity.record(from: side, now: context.now)
+    }
+    if count > 0 {
+      context.counts.events.add(side == .client ? .bytesToNode : .bytesToClient, count)
+      if side == .node { context.outcomes.add(before.bytes == 0 ? .served : .servedAgain) }
+    }
+    return (failure, hasEnded)
+  }
+
+  private func tuneBuffers(
+    of flow: inout Flow, from source: RelaySocket, to destination: RelaySocket, bytes: Int
+  ) {
+    let budget = context.shared.bufferBudget
+    let newMode = flow.tuning.update(
+      bytes: bytes, isBlocked: flow.state == .blocked, budget, now: context.now)
+    switch newMode {
+    case .autotuned:
+      source.socket.autotuneReceiveBuffer()
+      destination.socket.setSendBuffer(nil)
+    case .fixed:
+      let fixed = PassthroughSettings.fixedBuffers
+      let receiveBytes = source.socket.freezeReceiveBuffer(atLeast: fixed.receiveBytes)
+      flow.tuning.charge(receiveBytes: receiveBytes, to: budget)
+      destination.socket.setSendBuffer(fixed.sendBytes)
+    case .initial, nil: break
+    }
+  }
+
+  // MARK: Closing
+
+  /// Ends the stream to the client after what the node has sent so far.
+  mutating func beginFlush() {
+    toClient.limit = toClient.bytes + node.socket.unreadBytes
+  }
+
+  var flushInterest: Interest {
+    var interest: Interest = []
+    if toNode.state != .finished { interest.insert(.read) }
+    if toClient.state != .finished { interest.insert(.write) }
+    return interest
+  }
+
+  /// Sends the rest to the client, and discards its input. This goes on while the kernel has unsent
+  /// bytes, because input after a close would make it drop them.
+  mutating func flush() -> End? {
+    let (failure, hasEnded) = transfer(from: .node, isBroken: false)
+    if let failure { return .reset(by: failure == .source ? .node : .client) }
+    if hasEnded { client.socket.shutdownWriting() }
+    let input = client.socket.discard(1 << 20)
+    if input == .endOfStream { toNode.finish() }
+    guard toClient.state == .finished else { return nil }
+    return toNode.state == .finished || client.socket.isFlushed ? .orderly : nil
+  }
+
+  /// Returns the buffers to the budget, and sets how the sockets will close.
+  mutating func prepareClose(resets: Bool) {
+    toNode.tuning.release(context.shared.bufferBudget)
+    toClient.tuning.release(context.shared.bufferBudget)
+    // A reset would discard the rest of a complete stream.
+    client.prepareClose(resets: resets && toClient.state != .finished)
+    node.prepareClose(resets: resets && toNode.state != .finished)
+  }
+}
