@@ -37,6 +37,11 @@ static inline int copenssl_set_protocol_versions(SSL_CTX *context, int min, int 
   return SSL_CTX_set_min_proto_version(context, min) && SSL_CTX_set_max_proto_version(context, max);
 }
 
+/// In a new context, this is `MinProtocol` of the system's openssl.cnf; 0 without one.
+static inline int copenssl_minimum_version(SSL_CTX *context) {
+  return (int)SSL_CTX_get_min_proto_version(context);
+}
+
 /// Returns 1 if `Protocol` in the system's openssl.cnf has disabled TLS 1.2 or 1.3.
 static inline int copenssl_is_version_disabled(SSL_CTX *context, int version) {
   uint64_t option = version == TLS1_2_VERSION ? SSL_OP_NO_TLSv1_2 : SSL_OP_NO_TLSv1_3;

@@ -31,23 +31,39 @@ package enum Command {
     } else if settings["--check-config"] != nil {
       let check = ConfigurationCheck(settings)
       self = .show(check.lines.joined(separator: "\n"), check.exitCode)
+    } else if let error = settings.errors.first {
+      throw error
     } else {
-      if let error = settings.errors.first { throw error }
       do {
         let options = try Options(&settings)
-        let configuration = try DaemonConfiguration(options, settings: settings)
-        let asJSON = options.commands.json
-        if options.commands.diagnose {
-          let security = try Self.vaultSecurity(options, configuration)
-          self = .diagnose(configuration, vaultSecurity: security, asJSON: asJSON)
-        } else if options.commands.printTarget {
-          self = .printTarget(configuration, asJSON: asJSON)
-        } else {
-          self = .serve(configuration)
-        }
+        self = try Command(options, settings: settings)
       } catch {
-        throw settings.locate(error)
+        var located = settings.locate(error)
+        let wantsHelp = settings.all.isEmpty || arguments == ["help"]
+        if wantsHelp, error.flags == [FlagSpec.consulAddress.name] {
+          if !arguments.isEmpty { located.message = "`help` is not a command: use -h or --help" }
+          located.usage = Options.summary
+        }
+        throw located
       }
+    }
+  }
+
+  private init(_ options: Options, settings: Settings) throws(StartupError) {
+    if let live = options.commands.checkReplacement {
+      let check = try ReplacementCheck(options.tls, livePath: live.path)
+      self = .show(check.lines.joined(separator: "\n"), check.exitCode)
+      return
+    }
+    let configuration = try DaemonConfiguration(options, settings: settings)
+    let asJSON = options.commands.json
+    if options.commands.diagnose {
+      let security = try Self.vaultSecurity(options, configuration)
+      self = .diagnose(configuration, vaultSecurity: security, asJSON: asJSON)
+    } else if options.commands.printTarget {
+      self = .printTarget(configuration, asJSON: asJSON)
+    } else {
+      self = .serve(configuration)
     }
   }
 

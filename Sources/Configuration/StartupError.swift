@@ -11,6 +11,8 @@ package struct StartupError: Error, Equatable, CustomStringConvertible {
   /// Which value of a list it is about. For finding the origin only: it may be a secret.
   let value: String?
   var origin: Origin?
+  /// The short help, for someone who has evidently not configured anything yet.
+  package internal(set) var usage: String?
 
   package init(exitCode: ExitCode, message: String, flags: [String] = [], value: String? = nil) {
     self.exitCode = exitCode
@@ -87,9 +89,12 @@ package enum ExitCode: Int32, Sendable {
   case requestsDropped = 1
   /// An option is unknown, has an invalid value, or conflicts with another one.
   case usage = 64
+  /// `--check-replacement` found no fault but that a name of the live certificate is missing.
+  case lostName = 65
   /// A file that an option names cannot be read.
   case noInput = 66
-  /// `--print-target` found no active node, or a check of `--diagnose` failed.
+  /// `--print-target` found no active node, a check of `--diagnose` failed, or
+  /// `--check-replacement` found that clients reject the certificate.
   case unavailable = 69
   /// A system call failed: binding an address, starting a thread, or writing the output.
   case osError = 71

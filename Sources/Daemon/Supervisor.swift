@@ -251,6 +251,7 @@ final class Supervisor {
     }
     memory.trimIfDue(connections: groups[0].slots.inUse)
     processHealth.update { [traffic] in
+      $0.certificateRejections = credentials?.status.load().rejections ?? []
       $0.listenerProblems = groups.compactMap(\.problem)
       $0.recordHeartbeat(
         areThreadsAlive: areLoopsAlive && isDiscoveryAlive,

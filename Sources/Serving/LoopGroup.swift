@@ -16,7 +16,8 @@ package final class LoopGroup: Sendable {
   let load = LoopLoad()
   private let failure = Mutex<SystemError?>(nil)
   private let stuckCount = Atomic(0)
-  private let health = Mutex((outcomes: Outcomes(), log: OutcomeLog(), cause: Outcome?.none))
+  private let health = Mutex(
+    (outcomes: Outcomes(), log: OutcomeLog(), problem: ListenerProblem?.none))
 
   /// - Parameter parent: each connection also needs one of these slots.
   package init(
@@ -53,18 +54,23 @@ package final class LoopGroup: Sendable {
   package func wake() { for control in controls { control.wakeup.signal() } }
   package func announce() { for control in controls { control.announce() } }
 
-  package var problem: ListenerProblem? {
-    health.withLock { $0.cause }.map { ListenerProblem(listener: name, cause: $0) }
+  package var problem: ListenerProblem? { health.withLock { $0.problem } }
+
+  /// How many connections have had this outcome since the start.
+  func total(_ outcome: Outcome) -> UInt64 {
+    controls.reduce(0) { $0 + $1.outcomes[outcome] }
   }
 
   /// Updates `problem`. Call it once a second.
   package func checkOutcomes(now: MonotonicTime) {
-    let totals = Outcome.allCases.map { outcome in
-      (outcome, controls.reduce(0) { $0 + $1.outcomes[outcome] })
-    }
+    let totals = Dictionary(uniqueKeysWithValues: Outcome.allCases.map { ($0, total($0)) })
     health.withLock { health in
-      health.cause = health.outcomes.update(Dictionary(uniqueKeysWithValues: totals), now: now)
-      health.log.update(health.cause, listener: name, log: log, now: now)
+      let cause = health.outcomes.update(totals, now: now)
+      health.log.update(cause, listener: name, log: log, now: now)
+      health.problem = nil
+      guard let cause else { return }
+      let rate = health.outcomes.perSecond(cause, now: now)
+      health.problem = ListenerProblem(listener: name, cause: cause, failuresPerSecond: rate)
     }
   }
 

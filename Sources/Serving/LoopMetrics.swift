@@ -65,6 +65,13 @@ extension [LoopGroup] {
         help: "Segments that the kernel dropped at the listeners, as when a backlog was full.",
         [MetricSample(flatMap(\.sockets).reduce(0) { $0 + Double($1.drops) })]),
       MetricFamily(
+        "listener_failures_total", .counter,
+        help: "Connections that failed before they were served.",
+        map { group in
+          let failures = Outcome.failures.map(group.total).reduce(0, +)
+          return MetricSample(Double(failures), [("listener", group.name)])
+        }),
+      MetricFamily(
         "listener_failing", .gauge,
         help: "1 while nearly all recent connections of a listener fail for this cause.",
         flatMap { group in

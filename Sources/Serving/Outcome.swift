@@ -60,6 +60,11 @@ package enum Outcome: String, CaseIterable, Sendable {
 package struct ListenerProblem: Equatable, Sendable {
   package let listener: String
   package let cause: Outcome
+  let failuresPerSecond: Double
+
+  /// Below one failure in five seconds, the cause may be a single stray client of a quiet port. The
+  /// alert rules have the same threshold.
+  package var isCritical: Bool { listener != "admin" && failuresPerSecond >= 0.2 }
 
   /// A sentence without a full stop.
   package var text: String {

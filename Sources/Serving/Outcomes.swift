@@ -29,13 +29,19 @@ struct Outcomes {
     {
       samples.removeFirst()
     }
-    func recent(_ outcome: Outcome) -> UInt64 {
-      samples.reduce(0) { $0 + ($1.counts[outcome] ?? 0) }
-    }
-    guard let cause = Outcome.failures.max(by: { recent($0) < recent($1) }),
-      recent(cause) >= max(Self.failuresMin, Self.failuresPerSuccess * recent(.served))
-    else { return nil }
-    return cause
+    guard let cause = Outcome.failures.max(by: { recent($0) < recent($1) }) else { return nil }
+    let threshold = max(Self.failuresMin, Self.failuresPerSuccess * recent(.served))
+    return recent(cause) >= threshold ? cause : nil
+  }
+
+  func perSecond(_ outcome: Outcome, now: MonotonicTime) -> Double {
+    guard let first = samples.first else { return 0 }
+    let period = max(Self.window, now - first.time)
+    return Double(recent(outcome)) / (period / .seconds(1))
+  }
+
+  private func recent(_ outcome: Outcome) -> UInt64 {
+    samples.reduce(0) { $0 + ($1.counts[outcome] ?? 0) }
   }
 }
 

@@ -13,6 +13,7 @@ package struct ProcessHealth: Sendable {
   /// A replaced TLS file could not be used, and its previous content is still in use.
   private(set) var hasFailedReload = false
   private(set) var tlsWarnings: [TLSWarning] = []
+  package var certificateRejections: [CertificateVerdict.Rejection] = []
   package var listenerProblems: [ListenerProblem] = []
   /// Client traffic over the last minute.
   private(set) var traffic: TrafficHistory

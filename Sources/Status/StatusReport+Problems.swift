@@ -29,14 +29,14 @@ extension StatusReport {
   var problems: [Problem] {
     let found = [
       processProblems, discoveryProblems, nodeProblems, clientProblems, unsafeRedirectProblems,
-      expiryProblems,
+      certificateProblems, expiryProblems,
     ].flatMap { $0 }
     return found.filter { $0.severity == .alarm } + found.filter { $0.severity == .warning }
   }
 
   private var processProblems: [Problem] {
     var found = process.listenerProblems.map {
-      Problem(severity: $0.listener == "admin" ? .warning : .alarm, text: $0.text)
+      Problem(severity: $0.isCritical ? .alarm : .warning, text: $0.text)
     }
     if !isAlive {
       found.append(.alarm("A thread is stuck; see the log"))
@@ -124,6 +124,14 @@ extension StatusReport {
     return (warnings + unhealthy).map { .warning($0) }
   }
 
+  private var certificateProblems: [Problem] {
+    process.certificateRejections.compactMap { rejection in
+      // `expiryProblems` has these.
+      if [.leafValidity, .intermediateValidity].contains(rejection.cause) { return nil }
+      return .alarm("\(rejection.warning)".clipped(to: 400) + "; \(rejection.remedy)")
+    }
+  }
+
   /// TLS misconfigurations that lock clients out, other than expiry.
   private var clientProblems: [Problem] {
     process.tlsWarnings.compactMap { warning in
@@ -133,8 +141,7 @@ extension StatusReport {
         (name, reason) = ("\(authority.clipped(to: 256)) (serial \(serial.clipped(to: 96)))", text)
       case .revocationListUnverified(_, let issuer):
         (name, reason) = (issuer.clipped(to: 256), "its CRL is not signed by a client CA")
-      case .noSubjectAlternativeName, .notForServers, .noCipherForKeys, .noCommonGroup,
-        .noCompatibleClient:
+      case .lostNames, .noCipherForKeys, .noCommonGroup, .noCompatibleClient:
         return .warning("\(warning)".clipped(to: 400))
       default: return nil
       }

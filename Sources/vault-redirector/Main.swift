@@ -20,6 +20,7 @@ struct Main {
         exit(try serve(configuration).rawValue)
       }
     } catch {
+      if let usage = error.usage { try? Console.print(usage + "\n\n") }
       Console.error("\(error)")
       exit(error.exitCode.rawValue)
     }

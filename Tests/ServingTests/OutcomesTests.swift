@@ -9,6 +9,11 @@ struct OutcomesTests {
     private var totals: [Outcome: UInt64] = [:]
     private var now = MonotonicTime.zero
 
+    func problem(_ cause: Outcome) -> ListenerProblem {
+      let rate = outcomes.perSecond(cause, now: now)
+      return ListenerProblem(listener: "public", cause: cause, failuresPerSecond: rate)
+    }
+
     /// Has these outcomes in each second, and returns the last verdict.
     @discardableResult
     func run(seconds: Int, _ counts: [Outcome: UInt64] = [:]) -> Outcome? {
@@ -27,6 +32,16 @@ struct OutcomesTests {
     #expect(listener.run(seconds: 30, [.served: 1000]) == nil)
     #expect(listener.run(seconds: 7, [.plainHTTP: rate]) == .plainHTTP)
     #expect(listener.run(seconds: 7, [.served: 1]) == nil)
+  }
+
+  @Test("Only frequent failures are critical", arguments: [(1, true), (29, false)])
+  func severity(pause: Int, isCritical: Bool) {
+    let listener = Listener()
+    for _ in 1...10 {
+      listener.run(seconds: pause)
+      listener.run(seconds: 1, [.plainHTTP: 1])
+    }
+    #expect(listener.problem(.plainHTTP).isCritical == isCritical)
   }
 
   @Test("Five failures in a row are enough, however slowly they come")

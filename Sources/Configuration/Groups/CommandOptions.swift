@@ -9,6 +9,11 @@ struct CommandOptions: ParsableArguments {
       """)
   var checkConfig = false
 
+  @Option(
+    "Check whether --cert-path can replace the live chain in this file, and exit with 0, 65 if it "
+      + "lacks one of its names, or 69 if clients would reject it. (default: none)")
+  var checkReplacement: InputFile?
+
   @Flag(
     help:
       "Run discovery once, print the nodes and the target, and exit with 0, or 69 if it has none."

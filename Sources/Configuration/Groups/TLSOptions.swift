@@ -59,6 +59,7 @@ struct TLSOptions: ParsableArguments {
   var policy: TLSPolicy {
     var policy = TLSPolicy(tlsPolicy.value)
     if let tlsMin { policy.minimumVersion = tlsMin.value }
+    policy.isMinimumVersionExplicit = tlsMin != nil
     if let tlsCiphers { policy.ciphers = tlsCiphers.value }
     if let tlsCiphersuites { policy.cipherSuites = tlsCiphersuites.value }
     policy.groups = tlsGroups?.value

@@ -235,7 +235,11 @@ final class TLSReloader: @unchecked Sendable {
   private func warn() {
     // These change without a reload too: a clock that is set back can make a certificate invalid.
     let warnings = contexts?.load().warnings(at: WallClock.now()).filter { !$0.isExpiry } ?? []
-    status.update { $0.warnings = warnings }
+    let rejections = contexts?.load().rejections(at: WallClock.now()) ?? []
+    status.update {
+      $0.warnings = warnings
+      $0.rejections = rejections
+    }
     guard logWriter.isEnabled else { return }
     logErrors()
     for warning in unlogged.warnings + warnings

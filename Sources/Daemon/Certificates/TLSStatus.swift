@@ -16,6 +16,7 @@ struct TLSStatus: Sendable {
   var outbound: [String: [Expiring]] = [:]
   /// Warnings about the files in effect, without expiries.
   var warnings: [TLSWarning] = []
+  var rejections: [CertificateVerdict.Rejection] = []
   /// When the ticket key file was last written, in Unix time; nil without one.
   var ticketKeysModified: Int64?
   var ticketRotations = 0

@@ -17,9 +17,10 @@ struct CertificateCheck: DiagnosticCheck {
       context = try tls.load(tickets: TicketKeyRing())
     } catch {
       return Set(([error] + tls.fileErrors).map { "\(StartupError(tls: $0, in: tls))" }).sorted()
-        .map { .fail(name, $0, remedy: "correct the file or the option") }
+        .map { .fail(name, $0, remedy: "fix this before a restart: the service would not start") }
     }
-    let problems = context.warnings(at: now).map { result(of: $0, leaves: context.facts) }
+    let rejections = context.rejections(at: now)
+    let problems = context.warnings(at: now).map { result(of: $0, rejections) }
     if problems.contains(where: { $0.status == .fail }) { return problems }
     return problems
       + context.expiring.compactMap { expiring in
@@ -30,17 +31,12 @@ struct CertificateCheck: DiagnosticCheck {
       }
   }
 
-  /// A warning is a failure if every client would reject the leaf.
-  private func result(of warning: TLSWarning, leaves: [CertificateFacts]) -> CheckResult {
-    let isFatal =
-      switch warning {
-      case .expired(_, let subject, _), .notYetValid(_, let subject, _):
-        leaves.contains { $0.subject == subject }
-      case .noSubjectAlternativeName, .notForServers, .explicitCurve: true
-      default: false
-      }
-    return isFatal
-      ? .fail(name, "\(warning)", remedy: "issue a new certificate for --cert-path")
-      : .warn(name, "\(warning)", remedy: "correct the file or the option")
+  private func result(of warning: TLSWarning, _ rejections: [CertificateVerdict.Rejection])
+    -> CheckResult
+  {
+    if let rejection = rejections.first(where: { $0.warning == warning }) {
+      return .fail(name, "\(warning)", remedy: rejection.remedy)
+    }
+    return .warn(name, "\(warning)", remedy: "the service starts nevertheless; see tls.md")
   }
 }

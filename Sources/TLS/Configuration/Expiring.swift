@@ -32,11 +32,15 @@ package enum Expiring: Hashable, Sendable {
 
   package var lifetimeSeconds: Int64 { max(0, end - start) }
 
+  /// A leaf is renewed in minutes, whereas replacing a CA takes weeks.
+  private var criticalDaysMax: Int64 {
+    if case .certificate(.leaf, _, _) = self { 7 } else { 60 }
+  }
+
   package func stage(at now: Int64) -> ExpiryStage {
     let left = end - now
     if left < 0 { return .ended }
-    // A CA lives for years, so that half a year and two months are early enough.
-    if left <= min(lifetimeSeconds / 6, 60 * 86_400) { return .lastSixth }
+    if left <= min(lifetimeSeconds / 6, criticalDaysMax * 86_400) { return .lastSixth }
     return left <= min(lifetimeSeconds / 3, 180 * 86_400) ? .lastThird : .farOff
   }
 
@@ -59,7 +63,7 @@ package enum ExpiryStage: Int, Comparable, Sendable, CaseIterable {
   /// At most a third of the lifetime, and half a year, is left. An automatic renewal has happened
   /// by now.
   case lastThird
-  /// At most a sixth of the lifetime, and two months, is left.
+  /// At most a sixth of the lifetime, and two months (a week for a leaf), is left.
   case lastSixth
   case ended
 

@@ -1,4 +1,5 @@
 import COpenSSL
+import Glibc
 import Sys
 
 /// The settings that all TLS connections share: certificates, policy and resumption. Immutable
@@ -99,9 +100,35 @@ extension TLSContext {
     credentials.flatMap(\.expiring) + (clients?.load().expiring ?? [])
   }
 
+  /// Why clients reject its certificates at `now`, in Unix time.
+  package func rejections(at now: Int64) -> [CertificateVerdict.Rejection] {
+    credentials.flatMap { $0.verdict(at: now).rejections }
+  }
+
+  /// The verdict on each certificate as the successor of the chain in a file. A file that is
+  /// missing or unusable counts as no predecessor.
+  ///
+  /// - Throws: that the file exists, but cannot be read.
+  package func verdicts(replacing path: String, at now: Int64) throws(TLSError)
+    -> [CertificateVerdict]
+  {
+    var previous: CertificateChain?
+    do {
+      previous = try PEMFile(path: path).certificates().withLeafFirst
+    } catch {
+      // access(2) only reads the C string, which lives for the call.
+      let isMissing = unsafe access(path, F_OK) != 0 && errno == ENOENT
+      if error.isFileUnreadable, !isMissing { throw error }
+    }
+    return credentials.map {
+      CertificateVerdict($0.chain, path: $0.certificatePath, replacing: previous, now: now)
+    }
+  }
+
   /// Warnings about files and options that can be used nevertheless, at `now`, in Unix time.
   package func warnings(at now: Int64) -> [TLSWarning] {
     var warnings = credentials.flatMap { $0.warnings(at: now) } + policy.unknownCiphers
+    if policy.overridesHostMinimum { warnings.append(.hostMinimumOverridden) }
     let weak = policy.minimumVersion == .tls13 ? [] : cipherNames { !$0.isInMozillasPolicy }
     if !weak.isEmpty { warnings.append(.weakCiphers(names: weak)) }
     if policy.minimumVersion == .tls12, !hasCipherForKeys { warnings.append(.noCipherForKeys) }

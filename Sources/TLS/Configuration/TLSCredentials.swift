@@ -8,6 +8,8 @@ final class TLSCredentials: Sendable {
   let facts: CertificateFacts
 
   let chain: CertificateChain
+  /// The last different chain that was served in its place.
+  private let previousChain: CertificateChain?
   private let key: PrivateKey
   private let permissionWarning: TLSWarning?
   let skipped: [TLSWarning]
@@ -15,7 +17,9 @@ final class TLSCredentials: Sendable {
   /// Reads a chain, in any order, and a key. Both may be in one file.
   ///
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
-  init(certificatePath: String, keyPath: String) throws(TLSError) {
+  init(certificatePath: String, keyPath: String, replacing old: TLSCredentials? = nil)
+    throws(TLSError)
+  {
     let keyFile = try PEMFile(path: keyPath)
     self.certificatePath = certificatePath
     self.keyPath = keyPath
@@ -27,6 +31,8 @@ final class TLSCredentials: Sendable {
       throw .keyMismatch(certificatePath: certificatePath, keyPath: keyPath)
     }
     self.chain = chain
+    let isUnchanged = old?.chain.isSame(as: chain) ?? false
+    previousChain = isUnchanged ? old?.previousChain : old?.chain
     facts = chain.leaf.facts
     permissionWarning = keyFile.permissionWarning
     skipped =
@@ -44,8 +50,12 @@ final class TLSCredentials: Sendable {
     }
   }
 
+  func verdict(at now: Int64) -> CertificateVerdict {
+    CertificateVerdict(chain, path: certificatePath, replacing: previousChain, now: now)
+  }
+
   func warnings(at now: Int64) -> [TLSWarning] {
-    skipped + chain.warnings(path: certificatePath, at: now)
+    skipped + verdict(at: now).warnings
       + (permissionWarning.map { [$0] } ?? [])
   }
 

@@ -20,8 +20,8 @@ package enum TLSError: Error, Equatable, Sendable {
   /// OpenSSL's security level (2 or higher) rejects a key or a signature of the chain.
   case tooWeak(path: String, reason: String)
   case unusable(path: String, reason: String)
-  /// A new certificate is not valid now, but the old one is.
-  case notValidNow(TLSWarning)
+  /// Clients would reject a new chain, but not the old one.
+  case rejectedByClients(CertificateVerdict.Rejection)
   case policy(option: String, value: String)
   /// A policy option lowers OpenSSL's security level below 2, or allows ciphers without
   /// authentication or encryption.
@@ -50,7 +50,7 @@ package enum TLSError: Error, Equatable, Sendable {
       .keyMismatch(_, let path), .sameKeyType(_, let path, _),
       .ticketKeys(let path, _), .tooWeak(let path, _), .unusable(let path, _):
       path
-    case .notValidNow, .policy, .weakPolicy, .library: nil
+    case .rejectedByClients, .policy, .weakPolicy, .library: nil
     }
   }
 }
@@ -74,7 +74,7 @@ extension TLSError: CustomStringConvertible {
     case .ticketKeys(let path, let reason): "\(redacted(path)): \(reason)"
     case .tooWeak(let path, let reason): "\(path): is too weak: \(reason)"
     case .unusable(let path, let reason): "\(path): cannot be used: \(reason)"
-    case .notValidNow(let warning): "\(warning)"
+    case .rejectedByClients(let rejection): "\(rejection.warning); \(rejection.remedy)"
     case .policy(let option, let value):
       "\(option): \(openSSLVersionText()) does not accept `\(value)`"
     case .weakPolicy(let option, let value):

@@ -12,6 +12,8 @@ package struct TLSPolicy: Equatable, Sendable {
 
   /// The oldest version that the server accepts; the newest is always TLS 1.3.
   package var minimumVersion: TLSVersion
+  /// The operator has chosen it with `--tls-min`.
+  package var isMinimumVersionExplicit = false
   /// TLS 1.2 ciphers in OpenSSL's notation or by their IANA names, the preferred one first.
   package var ciphers: String
   /// TLS 1.3 cipher suites, the preferred one first.
@@ -78,6 +80,18 @@ package struct TLSPolicy: Equatable, Sendable {
     }
     return unknownTLS12.map { .unknownCipher(option: "--tls-ciphers", name: String($0)) }
       + unknownTLS13.map { .unknownCipher(option: "--tls-ciphersuites", name: String($0)) }
+  }
+
+  /// Whether a default of ours allows TLS 1.2 although the host's openssl.cnf does not.
+  var overridesHostMinimum: Bool {
+    guard minimumVersion == .tls12, !isMinimumVersionExplicit else { return false }
+    // The context is used only here.
+    guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { return false }
+    defer { unsafe SSL_CTX_free(context) }
+    // `Protocol = -TLSv1.2`, unlike `MinProtocol`, stays in effect.
+    let isDisabled = unsafe copenssl_is_version_disabled(context, TLSVersion.tls12.rawValue) == 1
+    let hostMinimum = unsafe copenssl_minimum_version(context)
+    return hostMinimum == TLSVersion.tls13.rawValue && !isDisabled
   }
 
   /// Applies this policy to `context`, and changes no other setting.

@@ -17,6 +17,10 @@ package enum TLSWarning: Hashable, Sendable {
   case noSubjectAlternativeName(path: String)
   /// By its extended key usage (RFC 5280 §4.2.1.12).
   case notForServers(path: String)
+  /// The previous leaf was valid for these DNS names or IP addresses.
+  case lostNames(path: String, names: [String])
+  /// The host's openssl.cnf asks for TLS 1.3, and nobody has asked us for 1.2.
+  case hostMinimumOverridden
   case noCipherForKeys
   case noCommonGroup(TLSVersion)
   case noCompatibleClient
@@ -68,6 +72,12 @@ extension TLSWarning: CustomStringConvertible {
       "\(path): the leaf has no subject alternative name: clients reject it"
     case .notForServers(let path):
       "\(path): the leaf is not for servers (extended key usage): clients reject it"
+    case .lostNames(let path, let names):
+      "\(path): the new certificate lacks \(names.joined(separator: ", ").clipped(to: 200)), which "
+        + "the previous one had: clients that use such a name reject it; issue it for every name"
+    case .hostMinimumOverridden:
+      "--tls-min: TLS 1.2 is served, although this host's openssl.cnf allows only TLS 1.3: "
+        + "set --tls-min 1.3 to follow the host, or --tls-min 1.2 to keep serving it"
     case .noCipherForKeys:
       "--tls-ciphers: no cipher matches a certificate key: TLS 1.2 clients cannot connect"
     case .noCommonGroup(let version):

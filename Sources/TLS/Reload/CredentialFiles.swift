@@ -32,7 +32,8 @@ struct CredentialFiles {
       credentials.append(
         try read(or: kept, &errors) { () throws(TLSError) in
           try check(pair.certificate, pair.key)
-          let new = try TLSCredentials(certificatePath: pair.certificate, keyPath: pair.key)
+          let new = try TLSCredentials(
+            certificatePath: pair.certificate, keyPath: pair.key, replacing: kept)
           // Without old content, the context that is made next rejects the pair as well.
           if kept != nil { try TLSContext.check(new, under: configuration.policy) }
           return new

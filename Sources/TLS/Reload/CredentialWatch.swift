@@ -35,8 +35,8 @@ package struct CredentialWatch {
   private var attempted: [FileState?]
   /// The paths of the files that could not be read at that attempt.
   private var unreadable: [String] = []
-  /// When to try a certificate again that was not valid at that attempt: it is by then, or the old
-  /// one is not any more. In Unix time.
+  /// When to try a certificate again that was rejected at that attempt: it is valid by then, or the
+  /// old one is not any more. In Unix time.
   private var retryTime: Int64?
   /// The state at the last poll, if it differed from `attempted`.
   private var pending: [FileState]?
@@ -130,7 +130,7 @@ package struct CredentialWatch {
   private mutating func replace(
     with next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) throws(TLSError) {
-    revertInvalidCertificates(&next, &result)
+    revertRejectedCertificates(&next, &result)
     let trust = try next.trust()
     let context = try makeContext(&next, trust, &result)
     if let trust { clients?.publish(trust) }
@@ -143,21 +143,21 @@ package struct CredentialWatch {
     result.hasNewTicketKey = applyTicketKeys()
   }
 
-  /// Keeps the old pair if the new certificate is not valid now, but the old one is. Client CAs and
+  /// Keeps the old pair if clients would reject the new one, but not the old one. Client CAs and
   /// CRLs have no such rule: the old ones could accept a client that is rejected now.
-  private mutating func revertInvalidCertificates(
+  private mutating func revertRejectedCertificates(
     _ next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) {
     let now = WallClock.now()
     for (index, old) in files.credentials.enumerated() {
       let new = next.credentials[index]
-      guard let warning = new.facts.invalidity(at: now, path: new.certificatePath),
-        old.facts.invalidity(at: now, path: old.certificatePath) == nil
-      else { continue }
-      result.errors.append(.notValidNow(warning))
+      if new.chain.isSame(as: old.chain) { continue }
+      guard let rejection = new.verdict(at: now).regressions.first else { continue }
+      result.errors.append(.rejectedByClients(rejection))
       next.credentials[index] = old
-      let times = [retryTime, new.facts.notBefore, old.facts.notAfter + 1]
-      retryTime = times.compactMap(\.self).filter { $0 > now }.min()
+      var times = new.chain.facts.map(\.notBefore) + [old.facts.notAfter + 1]
+      if let retryTime { times.append(retryTime) }
+      retryTime = times.filter { $0 > now }.min()
     }
   }
 

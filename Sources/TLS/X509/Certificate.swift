@@ -53,6 +53,28 @@ final class Certificate: @unchecked Sendable {
   /// know ML-DSA. OpenSSL's functions crash on a null key.
   var publicKey: OpaquePointer? { unsafe CertificateFacts.publicKey(of: pointer) }
 
+  var isSelfSigned: Bool { unsafe X509_self_signed(pointer, 0) == 1 }
+
+  var isForServers: Bool { unsafe X509_check_purpose(pointer, X509_PURPOSE_SSL_SERVER, 0) == 1 }
+
+  var hasExplicitCurve: Bool {
+    guard let key = unsafe publicKey else { return false }
+    return unsafe copenssl_has_explicit_curve(key) == 1
+  }
+
+  var hasAlternativeNames: Bool {
+    unsafe X509_get_ext_by_NID(pointer, NID_subject_alt_name, -1) >= 0
+  }
+
+  /// The DNS names and IP addresses among its alternative names, in lower case.
+  var hostNames: [String] {
+    let names = unsafe CertificateFacts.alternativeNames(of: pointer)
+    return names.compactMap { name in
+      guard let prefix = ["DNS:", "IP Address:"].first(where: name.hasPrefix) else { return nil }
+      return name.dropFirst(prefix.count).lowercased()
+    }
+  }
+
   func isSame(as other: Certificate) -> Bool { unsafe X509_cmp(pointer, other.pointer) == 0 }
 
   /// By name and key alone: `child` may name the serial number of another certificate of its CA.

@@ -62,23 +62,22 @@ struct CertificateChain: Sendable {
     return CertificateChain(certificates: path)
   }
 
-  /// Checks the chain as clients do at `now`, in Unix time, and returns warnings.
-  func warnings(path: String, at now: Int64) -> [TLSWarning] {
-    let facts = self.facts
-    var warnings = brokenLink(facts, path: path).map { [$0] } ?? []
-    warnings += facts.compactMap { $0.invalidity(at: now, path: path) }
-    for (certificate, one) in zip(certificates, facts) {
-      if let key = unsafe certificate.publicKey, unsafe copenssl_has_explicit_curve(key) == 1 {
-        warnings.append(.explicitCurve(path: path, subject: one.subject))
-      }
+  func isSame(as other: CertificateChain) -> Bool {
+    certificates.elementsEqual(other.certificates) { $0.isSame(as: $1) }
+  }
+
+  /// Those of its certificates that have signed this one. A self-signed one is its own issuer.
+  func issuers(of certificate: Certificate) -> [Certificate] {
+    certificates.filter { $0.hasSigned(certificate) }
+  }
+
+  /// For a server's chain whose key is not at hand: its leaf is the one that has signed no other.
+  var withLeafFirst: CertificateChain {
+    let leaf = certificates.first { candidate in
+      !certificates.contains { $0 !== candidate && candidate.hasSigned($0) }
     }
-    if unsafe X509_get_ext_by_NID(leaf.pointer, NID_subject_alt_name, -1) < 0 {
-      warnings.append(.noSubjectAlternativeName(path: path))
-    }
-    if unsafe X509_check_purpose(leaf.pointer, X509_PURPOSE_SSL_SERVER, 0) != 1 {
-      warnings.append(.notForServers(path: path))
-    }
-    return warnings
+    guard let leaf else { return self }
+    return CertificateChain(certificates: [leaf] + certificates.filter { $0 !== leaf })
   }
 
   /// A warning about the first certificate that should be followed by its issuer but is not.
@@ -86,13 +85,14 @@ struct CertificateChain: Sendable {
   /// A root needs no issuer. The last of several certificates needs none either: its issuer is a
   /// root that clients have. A leaf alone does need its issuer, because few CAs work without an
   /// intermediate.
-  private func brokenLink(_ facts: [CertificateFacts], path: String) -> TLSWarning? {
+  func brokenLink(path: String) -> TLSWarning? {
+    let facts = self.facts
     for index in facts.indices where index == 0 || index + 1 < facts.count {
       let certificate = unsafe certificates[index].pointer
       func isIssuer(_ other: Int) -> Bool {
         unsafe X509_check_issued(certificates[other].pointer, certificate) == X509_V_OK
       }
-      if unsafe X509_self_signed(certificate, 0) == 1 { continue }
+      if certificates[index].isSelfSigned { continue }
       if index + 1 < facts.count, isIssuer(index + 1) { continue }
       let subject = facts[index].subject
       return facts.indices.contains(where: isIssuer)

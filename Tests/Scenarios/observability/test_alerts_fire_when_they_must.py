@@ -80,8 +80,10 @@ def shed(*parts: Part) -> dict[str, list[Part]]:
     return {**handshakes(), 'tls_handshakes_shed_total{reason="overload"}': list(parts)}
 
 
-def failing(listener: str, parts: list[Part]) -> dict[str, list[Part]]:
-    return {f'listener_failing{{listener="{listener}",cause="unexpected_proxy_header"}}': parts}
+def failing(listener: str, parts: list[Part], per_minute: int = 60) -> dict[str, list[Part]]:
+    return {
+        f'listener_failing{{listener="{listener}",cause="unexpected_proxy_header"}}': parts,
+        f'listener_failures_total{{listener="{listener}"}}': always(0, per_minute)}
 
 
 GONE = [Part(5, 1), Part(60, None)]
@@ -144,6 +146,8 @@ CASES = {
     "a failing client port": (
         failing("public", [Part(5, 0), Part(5, 1), *always(0)]),
         {7.75: "", 8: "ListenerFailing critical", 10: ""}),
+    "one stray client of a quiet port": (
+        failing("public", after(5, 1), per_minute=2), {8: "ListenerFailing warning"}),
     "a failing admin port": (failing("admin", after(5, 1)), {8: "ListenerFailing warning"}),
     "a short scan of an idle port": (
         failing("public", [Part(5, 0), Part(2, 1), *always(0)]), {6.75: "", 8: ""}),
@@ -201,9 +205,9 @@ CASES = {
     "a leaf with more than a third left": (certificate("leaf", 31.1, 90), {1440: ""}),
     "a leaf with a third left for a day": (
         certificate("leaf", 29.9, 90), {1430: "", 1440: "CertificateExpires warning"}),
-    "a leaf with a little more than a sixth left": (certificate("leaf", 15.1, 90), {10: ""}),
-    "a leaf with a sixth left": (
-        certificate("leaf", 14.9, 90), {4: "", 5: "CertificateExpires critical"}),
+    "a leaf with a little more than a week left": (certificate("leaf", 7.1, 365), {10: ""}),
+    "a leaf with a week left": (
+        certificate("leaf", 6.9, 90), {4: "", 5: "CertificateExpires critical"}),
     "a certificate of the chain that has expired": (
         certificate("chain", -1, 90), {5: "CertificateExpires critical"}),
     "a CA with a quarter of ten years left": (certificate("client_ca", 900, 3650), {1440: ""}),
@@ -321,7 +325,7 @@ BRANCHES = {
     "NoActiveNode": ("no active node", "no active node, because nothing answers"),
     "Absent": ("both have left service discovery", "neither was ever scraped"),
     "CertificateExpires": (
-        "a leaf with a sixth left", "a certificate of the chain that has expired"),
+        "a leaf with a week left", "a certificate of the chain that has expired"),
     "RevocationListExpires": (
         "a revocation list with less than an eighth left", "a revocation list that has expired"),
 }

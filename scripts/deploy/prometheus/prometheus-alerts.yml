@@ -121,12 +121,15 @@ groups:
 
       # On a port without clients, a scanner alone can set the gauge. It lasts for a minute after the
       # last connection, so `for` ignores a short scan. As on the status page, `admin` is no outage.
+      # Below one failure in five seconds, the cause may be a single stray client of a quiet port.
       - alert: VaultRedirectorListenerFailing
-        expr: last_over_time(vault_redirector_listener_failing[5m]) == 1
+        expr: >-
+          last_over_time(vault_redirector_listener_failing[5m]) == 1
+          unless ignoring (cause) rate(vault_redirector_listener_failures_total[5m]) < 0.2
         for: 3m
         labels:
           severity: '{{ if eq $labels.listener "admin" }}warning{{ else }}critical{{ end }}'
-        annotations:
+        annotations: &listener
           summary: >-
             Nearly all connections to the {{ $labels.listener }} port of {{ $labels.instance }}
             fail: {{ $labels.cause }}
@@ -161,6 +164,14 @@ groups:
             {{- else if eq $cause "node_unreachable" }}Check the active node's address, the route
             and the firewall.
             {{- end }}
+
+      - alert: VaultRedirectorListenerFailing
+        expr: >-
+          last_over_time(vault_redirector_listener_failing[5m]) == 1
+          and ignoring (cause) rate(vault_redirector_listener_failures_total[5m]) < 0.2
+        for: 3m
+        labels: {severity: warning}
+        annotations: *listener
 
       # In a real loop every 307 is followed by a 508. Anyone can provoke a 508 by sending the
       # node's name as Host, so this must not page.
@@ -346,6 +357,9 @@ groups:
           last_over_time(vault_redirector_tls_certificate_not_after_timestamp_seconds[5m]) - time()
           < clamp_max(last_over_time(vault_redirector_tls_certificate_lifetime_seconds[5m]) / 6,
           60 * 86400)
+          unless last_over_time(
+          vault_redirector_tls_certificate_not_after_timestamp_seconds{role="leaf"}[5m]) - time()
+          >= 7 * 86400
         for: 5m
         labels: {severity: critical}
         annotations: *certificate
@@ -404,7 +418,7 @@ groups:
             {{ $labels.instance }} cannot reload a TLS file
           description: >-
             The previous content stays in use: a certificate that will expire, or an outdated CRL. A
-            restart would fail.
+            restart would fail, or serve a certificate that clients reject.
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorreloadfails
           runbook: >-
             Run vault-redirector --check-config with the service's options: it names the file and
