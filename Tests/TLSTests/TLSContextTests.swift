@@ -90,7 +90,8 @@ import Testing
     policies[2].ciphers = "ECDHE-ECDSA-AES128-GCM-SHA256"
     policies[3].cipherSuites = "TLS_AES_128_GCM_SHA256"
     policies[4].groups = "X25519"
-    #expect(Mirror(reflecting: policies[0]).children.count == 4)
+    // The fifth, `isMinimumVersionExplicit`, only silences a warning.
+    #expect(Mirror(reflecting: policies[0]).children.count == 5)
     #expect(Set(policies.map(\.identity)).count == 5)
   }
 
