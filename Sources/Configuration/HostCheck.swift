@@ -1,3 +1,4 @@
+import Discovery
 import Glibc
 import Sys
 import TLS
@@ -13,7 +14,19 @@ package struct HostCheck {
     {
       warnings.append("--ticket-key-state: \(warning)")
     }
+    // systemd provides the default file's directory.
+    if configuration.settings["--state-file"] != nil, let path = configuration.stateFile,
+      let problem = Self.stateFileProblem(path)
+    {
+      warnings.append("--state-file: \(redacted(path)): \(problem)")
+    }
     for endpoint in configuration.endpoints { check(endpoint) }
+  }
+
+  private static func stateFileProblem(_ path: String) -> String? {
+    do { _ = try SavedState.replaceableFile(at: path) } catch { return "\(error)" }
+    return ReplaceableFile.directoryProblem(
+      of: path, remedy: "create it, or set StateDirectory= in the unit")
   }
 
   /// Whether this host has the address, and this user may listen on it.

@@ -1,5 +1,4 @@
 import Discovery
-import Glibc
 import Synchronization
 import Sys
 import Telemetry
@@ -25,10 +24,11 @@ final class StateFile: Sendable {
   static func read(_ path: String, or empty: SavedState, log: Log) -> SavedState {
     let reason: String
     do {
-      let file = try FileContents(path: path, bytesMax: SavedState.bytesMax)
+      guard let file = try SavedState.replaceableFile(at: path) else { return empty }
+      guard file.count <= SavedState.bytesMax else {
+        throw FileContents.Failure.tooLarge(bytesMax: SavedState.bytesMax)
+      }
       return try SavedState(json: Array(file.text.utf8), options: empty.options)
-    } catch FileContents.Failure.unreadable(ENOENT) {
-      return empty
     } catch {
       reason = (error as? SavedState.Invalid)?.reason ?? "it \(error)"
     }
@@ -75,8 +75,7 @@ final class StateFile: Sendable {
   }
 
   private func write(_ bytes: [UInt8]) -> String? {
-    // A rename would replace a device, such as /dev/null.
-    guard !FileContents.isSpecial(path) else { return "it is not a regular file" }
+    do { _ = try SavedState.replaceableFile(at: path) } catch { return "it \(error)" }
     do { try replaceFile(at: path, with: bytes.span) } catch { return "\(error)" }
     return nil
   }

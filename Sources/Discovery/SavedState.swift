@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Redirect
-import Sys
+package import Sys
 
 /// What discovery keeps for the next process. Its stored format is in docs/architecture.md.
 package struct SavedState: Codable, Equatable, Sendable {
@@ -60,6 +60,26 @@ package struct SavedState: Codable, Equatable, Sendable {
     var copy = self
     copy.target = nil
     return copy
+  }
+}
+
+extension SavedState {
+  /// The file at `path`, if this program wrote it; nil if there is none.
+  package static func replaceableFile(at path: String) throws(ReplaceableFile.Refusal)
+    -> FileContents?
+  {
+    // A file that is too large to use may still be ours.
+    try ReplaceableFile.read(path, bytesMax: 4 << 20, followsLink: true, isOurs: isOurs)
+  }
+
+  /// The format has no magic string, so its keys stand in for one.
+  private static func isOurs(_ file: FileContents) -> Bool {
+    // An editor adds white space, and a power failure can leave zeros.
+    let text = file.text.utf8.filter { $0 > 0x20 }
+    // A truncated file, even an empty one, begins like a whole one.
+    let openings = [#"{"cluster":{"addresses":["#, #"{"disowned":["#]
+    if openings.contains(where: { zip(text, $0.utf8).allSatisfy(==) }) { return true }
+    return [#""leaders":["#, #""options":""#, #""version":"#].allSatisfy { text.contains($0.utf8) }
   }
 }
 

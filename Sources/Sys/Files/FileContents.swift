@@ -6,8 +6,8 @@ import Glibc
 package final class FileContents {
   /// Why a file could not be read.
   package enum Failure: Error, Equatable, Sendable, CustomStringConvertible {
-    /// A system call failed with this errno.
-    case unreadable(Int32)
+    /// A system call failed with this errno. `advice` has the cause of EACCES, and the remedy.
+    case unreadable(Int32, advice: String? = nil)
     /// It is a directory, a FIFO, a device or a socket, as `kind` says.
     case notRegular(kind: String)
     case tooLarge(bytesMax: Int)
@@ -15,9 +15,10 @@ package final class FileContents {
     /// It follows the path and a colon.
     package var description: String {
       switch self {
-      case .unreadable(EACCES):
-        "cannot be read: \(SystemError.text(of: EACCES)) for \(processIdentity())"
-      case .unreadable(let code): "cannot be read: \(SystemError.text(of: code))"
+      case .unreadable(EACCES, let advice):
+        "cannot be read: \(SystemError.text(of: EACCES)) for \(ProcessIdentity())"
+          + (advice.map { ": \($0)" } ?? "")
+      case .unreadable(let code, _): "cannot be read: \(SystemError.text(of: code))"
       case .notRegular(let kind): "is \(kind) and not a regular file"
       case .tooLarge(let bytesMax): "is too large: the limit is \(bytesMax) bytes"
       }
@@ -40,12 +41,18 @@ package final class FileContents {
   /// - Parameters:
   ///   - bytesMax: the maximum number of bytes that the file may have.
   ///   - followsLink: false if the path must not name a symbolic link (ELOOP).
+  ///   - advises: false if letting this user read the file is not the remedy for EACCES.
   /// - Throws: `unreadable` also if the file grows meanwhile (EAGAIN).
-  package init(path: String, bytesMax: Int, followsLink: Bool = true) throws(Failure) {
+  package init(path: String, bytesMax: Int, followsLink: Bool = true, advises: Bool = true)
+    throws(Failure)
+  {
     // Without O_NONBLOCK, opening a FIFO would block until another process writes to it.
     let flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY | (followsLink ? 0 : O_NOFOLLOW)
     let fd = unsafe open(path, flags)
-    if fd < 0 { throw .unreadable(errno) }
+    if fd < 0 {
+      let code = errno
+      throw .unreadable(code, advice: code == EACCES && advises ? permissionAdvice(for: path) : nil)
+    }
     let descriptor = FileDescriptor(owning: fd)
     var status = stat()
     // The descriptor is open, and fstat fills `status` if it returns 0.

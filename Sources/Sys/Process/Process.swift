@@ -83,32 +83,6 @@ package func writeToStandardError(_ text: String) {
   }
 }
 
-/// The effective user and groups, in the form of id(1): `uid=999(vault) groups=998(vault),4(adm)`.
-///
-/// Names come from the two files alone: NSS may load libraries or use the network.
-package func processIdentity() -> String {
-  func named(_ id: UInt32, in path: String) -> String {
-    let lines =
-      (try? FileContents(path: path, bytesMax: 1 << 20))?.text.split(separator: "\n") ?? []
-    let entry = lines.lazy.map { $0.split(separator: ":", omittingEmptySubsequences: false) }
-      .first { $0.count > 2 && $0[2] == "\(id)" }
-    return "\(id)" + (entry.map { "(\($0[0]))" } ?? "")
-  }
-  var groups = [gid_t](repeating: 0, count: 64)
-  // getgroups(2) writes at most that many, and fails if there are more.
-  let count = unsafe getgroups(Int32(groups.count), &groups)
-  let all = [getegid()] + groups.prefix(max(0, Int(count))).filter { $0 != getegid() }
-  // A group that a user namespace does not map, as with PrivateUsers=, reads as `nogroup`.
-  let ranges = (try? FileContents(path: "/proc/self/gid_map", bytesMax: 1 << 16))?.text
-    .split(separator: "\n").map { $0.split(separator: " ").compactMap { Int($0) } }
-  let mapped = all.filter { id in
-    ranges?.contains { $0.count == 3 && ($0[0]..<$0[0] + $0[2]).contains(Int(id)) } ?? true
-  }
-  return "uid=\(named(geteuid(), in: "/etc/passwd")) groups="
-    + mapped.map { named($0, in: "/etc/group") }.joined(separator: ",")
-    + (mapped == all ? "" : " and others, hidden by the user namespace")
-}
-
 package func hostName() -> String {
   var name = [CChar](repeating: 0, count: Int(HOST_NAME_MAX) + 1)
   // gethostname(2) does not write the last byte, which stays 0.

@@ -61,15 +61,10 @@ package struct TicketKeyState: Sendable {
     } catch {
       return error
     }
-    // The last one is the file's own directory.
-    guard let directory = directories(of: path).last, unsafe access(directory, W_OK | X_OK) != 0
-    else { return nil }
-    let code = errno
-    return .ticketKeys(
-      path: path,
-      reason: code == ENOENT
-        ? "its directory does not exist; RuntimeDirectory= in a unit makes one below /run"
-        : "its directory cannot be written to: \(SystemError.text(of: code))")
+    let remedy = "RuntimeDirectory= in a unit makes one below /run"
+    return ReplaceableFile.directoryProblem(of: path, remedy: remedy).map {
+      .ticketKeys(path: path, reason: $0)
+    }
   }
 
   /// The number of rotations that were due since the newest key was made.
@@ -105,28 +100,24 @@ package struct TicketKeyState: Sendable {
 extension TicketKeyState {
   /// The file at `path`; nil if there is none.
   ///
-  /// - Throws: if `write` must not replace it. A wrong path could name a private key, or /dev/null.
+  /// - Throws: if `write` must not replace it.
   private static func replaceableFile(at path: String) throws(TLSError) -> FileContents? {
-    let file: FileContents
+    let file: FileContents?
     do {
-      file = try PEMFile.contents(path: path, followsLink: false)
+      file = try ReplaceableFile.read(path, bytesMax: PEMFile.bytesMax, followsLink: false) {
+        // A truncated file, even an empty one, has a prefix of the magic string.
+        $0.withBytes { bytes in zip(bytes.indices, magic).allSatisfy { bytes[$0] == $1 } }
+      }
     } catch {
       switch error {
-      case .file(_, .unreadable(ENOENT)): return nil
-      case .file(_, .unreadable(ELOOP)):
+      case .unread(.unreadable(ELOOP, _)):
         throw .ticketKeys(path: path, reason: "is a symbolic link: give the path of its target")
-      default: throw error
+      case .unread(let failure): throw .file(path: path, failure)
+      case .otherContent: throw .ticketKeys(path: path, reason: "\(error)")
       }
     }
-    if !file.isOwn {
+    if let file, !file.isOwn {
       throw .ticketKeys(path: path, reason: "belongs to another user: remove it")
-    }
-    // A truncated file, even an empty one, has a prefix of the magic string.
-    let hasMagic = file.withBytes { bytes in
-      zip(bytes.indices, magic).allSatisfy { bytes[$0] == $1 }
-    }
-    if !hasMagic {
-      throw .ticketKeys(path: path, reason: "has other content: name a file that does not exist")
     }
     return file
   }

@@ -155,7 +155,11 @@ def test_a_restart_keeps_past_leaders_as_seeds(probing, fake_node, file):
     (lambda text: json.dumps({**json.loads(text), "version": 2}), [], "version 2"),
     (lambda text: text + " " * (1 << 20), [], "too large"),
     (str, ["--datacenter", "dc2"], "other discovery options"),
-], ids=["damaged", "newer", "large", "other options"])
+    (lambda text: "", [], "damaged"),
+    (lambda text: text[:5], [], "damaged"),
+    (lambda text: "\0" * len(text), [], "damaged"),
+    (lambda text: "xxxx" + text[4:], [], "damaged"),
+], ids=["damaged", "newer", "large", "other options", "empty", "short", "zeros", "bad start"])
 def test_an_unusable_file_is_a_warning_and_is_replaced(
     watch, consul, saved, change, arguments, reason
 ):
@@ -169,6 +173,27 @@ def test_an_unusable_file_is_a_warning_and_is_replaced(
     wait_for_target(run, B)
     stop(run)
     wait_for_saved(saved, B)
+
+
+@pytest.mark.parametrize("text", [None, '{"version": 1}', '{"cluster": {"name": "a"}}'])
+def test_another_file_is_never_replaced(watch, consul, certificates, file, text):
+    text = text or certificates.key.read_text()
+    file.write_text(text)
+    consul.set([entry("vault-a")])
+    run = watch("--state-file", file)
+    wait_for_target(run, A)
+    stop(run)
+    assert file.read_text() == text
+    [line] = logged(run, "state_file_failed")
+    assert "other content" in line
+
+
+def test_check_config_warns_about_a_wrong_path(binary, certificates, saved):
+    for file, warns in ((saved, False), (certificates.key, True), (saved.parent / "no/file", True)):
+        result = subprocess.run(
+            [binary, "--check-config", "--state-file", file, "127.0.0.1:1"],
+            capture_output=True, text=True, timeout=60, check=True)
+        assert ("warning: --state-file" in result.stdout) == warns
 
 
 @pytest.mark.parametrize("kind", ["no directory", "directory", "fifo"])

@@ -71,7 +71,7 @@ def test_groups_that_the_sandbox_hides_are_not_misnamed(systemd):
     (systemd.files / "chain.pem").chmod(0o600)
     text, _ = diagnose(systemd)
     assert "Permission denied" in text and "65534" not in text, text
-    assert "hidden by the user namespace" in text
+    assert "mode 600" in text and "chgrp " in text and "SupplementaryGroups=" in text, text
 
 
 def test_stopped_or_failed_service_is_diagnosed_and_not_started(systemd):

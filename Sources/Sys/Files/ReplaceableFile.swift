@@ -1,0 +1,50 @@
+import Glibc
+
+/// The checks before `replaceFile`. A wrong path could name a private key, or /dev/null.
+package enum ReplaceableFile {
+  /// Why a file must not be replaced.
+  package enum Refusal: Error, CustomStringConvertible {
+    /// What it holds is not known.
+    case unread(FileContents.Failure)
+    case otherContent
+
+    /// It follows the path and a colon.
+    package var description: String {
+      switch self {
+      case .unread(let failure): failure.description
+      case .otherContent: "has other content: name a file that does not exist"
+      }
+    }
+  }
+
+  /// The file at `path`; nil if there is none.
+  ///
+  /// - Parameter isOurs: whether this program wrote the file, even if it is damaged now.
+  package static func read(
+    _ path: String, bytesMax: Int, followsLink: Bool, isOurs: (FileContents) -> Bool
+  ) throws(Refusal) -> FileContents? {
+    let file: FileContents
+    do {
+      file = try FileContents(
+        path: path, bytesMax: bytesMax, followsLink: followsLink, advises: false)
+    } catch {
+      if error == .unreadable(ENOENT) { return nil }
+      throw .unread(error)
+    }
+    guard isOurs(file) else { throw .otherContent }
+    return file
+  }
+
+  /// Why this user cannot create a file at `path`; nil if it can.
+  ///
+  /// - Parameter remedy: for a directory that does not exist.
+  package static func directoryProblem(of path: String, remedy: String) -> String? {
+    // The last one is the file's own directory. access(2) only reads the string.
+    guard let directory = directories(of: path).last, unsafe access(directory, W_OK | X_OK) != 0
+    else { return nil }
+    let code = errno
+    return code == ENOENT
+      ? "its directory does not exist; \(remedy)"
+      : "its directory cannot be written to: \(SystemError.text(of: code))"
+  }
+}
