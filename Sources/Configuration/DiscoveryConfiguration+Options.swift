@@ -7,8 +7,14 @@ extension DiscoveryConfiguration {
     let source: Source
     let probes = options.probes
     if let (option, urls) = probes.direct {
-      guard options.consul.consulHostPort == nil else {
-        throw .usage(option, "cannot be used with CONSUL_HOST_PORT: remove one of them")
+      if options.consul.consulHostPort != nil {
+        // systemd sets this variable. The operator may never have seen the unit's command line.
+        let remedy =
+          environment["INVOCATION_ID"] == nil
+          ? "remove one of them"
+          : "the unit's default OPTIONS= has one; set OPTIONS= without it in the unit's "
+            + "EnvironmentFile= (see `systemctl cat vault-redirector`)"
+        throw .usage(option, "cannot be used with Consul's address (CONSUL_HOST_PORT): \(remedy)")
       }
       guard probes.vaultAddr.isEmpty || probes.vaultSeed.isEmpty else {
         throw .usage("--vault-seed", "cannot be used with --vault-addr: remove one of them")

@@ -18,14 +18,16 @@ struct ClusterCheck: DiagnosticCheck {
     }
     return .fail(
       "consul", table.reason ?? "no response",
-      remedy: "check Consul's address and --service; CONSUL_HTTP_TOKEN needs service:read and "
-        + "node:read")
+      remedy: reasonNames("--vault-seed")
+        ? "give Consul's address, or --vault-seed in its place"
+        : "check Consul's address and --service; CONSUL_HTTP_TOKEN needs service:read and "
+          + "node:read")
   }
 
   private var members: [CheckResult] {
     table.status.nodes.map { node in
       let message = "\(node.name) is \(node.state.rawValue)"
-      guard let remedy = Self.remedy(for: node.state) else { return .ok("member", message) }
+      guard let remedy = Self.remedy(for: node) else { return .ok("member", message) }
       let reason = node.reason.map {
         $0.hasPrefix(node.state.rawValue)
           ? String($0.dropFirst(node.state.rawValue.count)) : " (\($0))"
@@ -44,23 +46,36 @@ struct ClusterCheck: DiagnosticCheck {
 
   private var activeNode: CheckResult {
     guard let node = table.node else {
-      let hasFaultyMember = members.contains { $0.status != .ok }
-      return .fail(
-        "active_node", table.reason ?? "no node is active",
-        remedy: hasFaultyMember
-          ? "fix the members above; --print-target shows why each node is not selected"
-          : table.status.source == .seed
-            ? "check that the seed serves /v1/sys/leader, and that api_addr is each node's own URL"
-            : "--print-target shows why each node is not selected")
+      return .fail("active_node", table.reason ?? "no node is active", remedy: noTargetRemedy)
     }
     let message = "\(node.name), at \(node.target.origin)"
     guard let warning = table.status.lastError else { return .ok("active_node", message) }
     return .warn("active_node", "\(message), but: \(warning)", remedy: "see --print-target")
   }
 
+  private var noTargetRemedy: String {
+    if table.status.nodes.contains(where: { $0.state == .active && Self.isNotAllowed($0) }) {
+      return Self.allowRemedy
+    }
+    let details = "--print-target shows why each node is not selected"
+    if members.contains(where: { $0.status != .ok }) { return "fix the members above; \(details)" }
+    guard table.status.source == .seed, !reasonNames("--allow-downgrade") else { return details }
+    return "check that the seed serves /v1/sys/leader, and that api_addr is each node's own URL"
+  }
+
+  /// A reason that names a flag has its own remedy, which a general one would contradict.
+  private func reasonNames(_ flag: String) -> Bool { table.reason?.contains(flag) ?? false }
+
+  private static let allowRemedy = "if this node is yours, add its host to --allow-target"
+
+  private static func isNotAllowed(_ node: NodeReport) -> Bool {
+    node.reason?.contains(TargetGuard.notAllowed) ?? false
+  }
+
   /// Nil for a healthy state.
-  private static func remedy(for state: NodeState) -> String? {
-    switch state {
+  private static func remedy(for node: NodeReport) -> String? {
+    switch node.state {
+    case .unknown where isNotAllowed(node): allowRemedy
     case .active, .standby, .performanceStandby: nil
     case .sealed: "unseal it"
     case .uninitialized: "join it to the cluster"

@@ -165,7 +165,9 @@ package struct ConsulEndpoint: Hashable, Sendable {
     let url = URLParts(text)
     usesTLS = forcesTLS || url.scheme == "https"
     let schemePort: UInt16 = usesTLS ? 443 : 80
-    if url.scheme == "unix" {
+    // `unix:8500` is a host and a port.
+    if text.lowercased().hasPrefix("unix:"), url.scheme != nil || hostAndPort(url.authority) == nil
+    {
       guard url.authority.isEmpty, (1...107).contains(url.path.utf8.count) else {
         throw invalid("a Unix socket is written unix:///absolute/path, of at most 107 bytes")
       }

@@ -22,6 +22,8 @@ struct ConsulWatch {
   /// timeout.
   static let failbackInterval = Duration.seconds(60)
   static let failbackTimeout = Duration.seconds(2)
+  /// Vault's default. With TLS, or as a standby, Vault sends no error that would identify it.
+  private static let vaultPort: UInt16 = 8200
 
   private let source: ConsulSettings
   private let userAgent: String
@@ -135,7 +137,10 @@ struct ConsulWatch {
         // The token file has a new token: try it at once.
         backoff.succeed()
       }
-      if response.status == 403 {
+      if Self.looksLikeVault(response) {
+        reason = safe(
+          "this looks like Vault, not Consul: give its URL with --vault-seed; \(reason)")
+      } else if response.status == 403 {
         let cause = (tokenError ?? token.flatMap(ConsulAccess.mistake)).map { "\($0); " } ?? ""
         let what = token == nil ? "a token is required: set" : "consul rejected the token in"
         let variable = if case .file = source.access.token { "_FILE" } else { "" }
@@ -151,6 +156,9 @@ struct ConsulWatch {
       } catch {
         reason = safe(error.reason)
       }
+    }
+    if agent.port == Self.vaultPort, !reason.contains("--vault-seed") {
+      reason = safe("if this is Vault and not Consul, give its URL with --vault-seed; \(reason)")
     }
     if case .success = result, let cause = agent.pathMistake {
       reason = safe("\(cause); \(reason)")
@@ -259,6 +267,12 @@ struct ConsulWatch {
     guard let next else { return now }
     endpoint = next.0
     return next.allowedAt
+  }
+
+  /// Consul's errors are plain text. This only chooses a message.
+  private static func looksLikeVault(_ response: OutboundResponse) -> Bool {
+    response.body.starts(with: #"{"errors":["#.utf8)
+      && response.fields["cache-control"] == "no-store"
   }
 
   private func safe(_ text: String) -> String { sanitized(text, hiding: secrets.texts) }

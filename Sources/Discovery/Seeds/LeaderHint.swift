@@ -27,7 +27,8 @@ struct LeaderHint: Equatable {
     if report.ha_enabled == false {
       (leader, isSelf) = (node, true)
       guard node.scheme == .http, requiresHTTPS else { return }
-      (leader, problem) = (nil, "\(node.origin) is its own leader, and https never leads to http")
+      leader = nil
+      problem = "\(node.origin) is its own leader, and \(Self.downgradeProblem(from: node))"
     } else if text.isEmpty {
       isBlank = true
       guard report.is_self == true else { return }
@@ -35,7 +36,9 @@ struct LeaderHint: Equatable {
     } else if let url = URLParts(text).origin {
       // Like Vault's own redirects, this ignores a path.
       guard url.scheme == .https || (node.scheme == .http && !requiresHTTPS) else {
-        problem = "\(node.authority) names \(url.origin) as leader, and https never leads to http"
+        problem =
+          "\(node.authority) names \(url.origin) as leader, and "
+          + Self.downgradeProblem(from: node)
         return
       }
       (leader, isSelf) = (url, report.is_self == true)
@@ -46,6 +49,14 @@ struct LeaderHint: Equatable {
     } else {
       problem = "\(node.authority) names \(quoted(text)) as leader, which is no usable URL"
     }
+  }
+
+  private static func downgradeProblem(from node: RedirectTarget) -> String {
+    let remedy =
+      node.scheme == .https
+      ? "give the leader an https api_addr"
+      : "enable TLS in Vault, or remove --cert-path (or add --allow-downgrade) and any --https"
+    return "https never leads to http: \(remedy)"
   }
 
   static func balancerProblem(_ url: RedirectTarget) -> String {

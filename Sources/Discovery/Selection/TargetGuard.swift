@@ -3,6 +3,9 @@ package import Sys
 
 /// Decides which targets clients may be sent to.
 package struct TargetGuard: Sendable {
+  /// Follows an address in a rejection.
+  package static let notAllowed = "is outside --allow-target"
+
   /// The hosts that `--allow-target` permits; nil: all.
   package var allowed: [TargetPattern]?
   /// This redirector's own listeners, with their ports. An unspecified address stands for all local
@@ -31,7 +34,7 @@ package struct TargetGuard: Sendable {
       return "\(own.authority) is this redirector's own listener"
     }
     guard let allowed, !allowed.contains(where: { $0.matches(target.host) }) else { return nil }
-    return "\(target.authority) is outside --allow-target"
+    return "\(target.authority) \(Self.notAllowed)"
   }
 
   /// Why the passthrough port must not connect to `address`; nil if it may.
@@ -47,7 +50,7 @@ package struct TargetGuard: Sendable {
     guard let allowed, !allowed.contains(where: { hosts.contains(where: $0.matches) }) else {
       return nil
     }
-    return "\(address) is outside --allow-target"
+    return "\(address) \(Self.notAllowed)"
   }
 
   /// The member, excluded if it is forbidden.
