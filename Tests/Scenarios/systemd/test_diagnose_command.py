@@ -7,6 +7,7 @@ import pytest
 from harness.consul import StandInConsul, entry
 from harness.systemd import FILES, Systemd, obstacle
 from harness.tls import fetch
+from harness.vault import StandInVault
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
@@ -95,3 +96,45 @@ def test_stopped_or_failed_service_is_diagnosed_and_not_started(systemd):
 
     systemd.add("[Service]\nExecStart=\nExecStart=/usr/bin/env vault-redirector\n")
     assert diagnose(systemd)[1] == 78
+
+
+def test_exit_code_agrees_with_a_start(binary, certificates, tmp_path):
+    def configure(line):
+        (tmp_path / "etc/default/vault-redirector").write_text(
+            "OPTIONS=-c /etc/vault-redirector/chain.pem -k /etc/vault-redirector/key.pem"
+            f" --vault-addr {vault.origin} --vault-cacert /etc/vault-redirector/ca.pem\n{line}\n")
+
+    with Systemd(tmp_path, binary, certificates) as systemd, StandInVault(certificates) as vault:
+        vault.leader = vault.origin
+        (tmp_path / "etc/default").mkdir()
+        systemd.replace(ca=certificates.ca)
+        systemd.install(SOCKETS[0])
+
+        # Neither a socket unit that is only installed, nor a comment, is a fault.
+        bind = "VAULT_REDIRECTOR_BIND=127.0.0.1"
+        configure(f"{bind}\n#export A=b")
+        text, code = diagnose(systemd)
+        assert code == 0, text
+
+        configure(f"{bind}\nexport CONSUL_HTTP_TOKEN=hunter2")
+        text, code = diagnose(systemd)
+        assert code == 78 and "/etc/default/vault-redirector:3:" in text, text
+        assert "hunter2" not in text
+
+        systemd.run("systemctl", "enable", "--runtime", SOCKETS[0])
+        for line in (bind, "VAULT_REDIRECTOR_ADMIN=[::1]:8080"):
+            configure(line)
+            text, code = diagnose(systemd)
+            assert code == 64, text
+            systemd.systemctl("start", SOCKETS[0], check=False)
+            assert systemd.show("ExecMainStatus") == ["64"]
+
+
+def test_unix_socket_stays_with_the_service(systemd):
+    with (systemd.files.parent / "group").open("a") as groups:
+        groups.write("adm:x:4:\n")
+    systemd.install("vault-redirector-admin.socket")
+    systemd.systemctl("start", "vault-redirector-admin.socket")
+    assert "active_node" in diagnose(systemd)[0]
+    systemd.run(
+        "curl", "-f", "--unix-socket", "/run/vault-redirector-admin.sock", "localhost/metrics")
