@@ -70,6 +70,13 @@ def test_all_have_the_same_file(prefixes, path):
     assert len({one(prefix, path).read_bytes() for prefix in prefixes.values()}) == 1
 
 
+@pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
+def test_the_hook_is_also_a_command(prefixes, kind):
+    command = prefixes[kind] / "bin/vault-redirector-install-certificate"
+    assert command.samefile(prefixes[kind] / "lib/vault-redirector/install-certificate")
+    assert "CHAIN KEY" in said(command, "--help")
+
+
 def test_the_units_differ_only_in_paths_and_the_group(prefixes, checkout):
     unit = (checkout / "scripts/deploy/systemd/vault-redirector.service").read_text()
     assert (prefixes["tarball"] / UNIT).read_text() == unit

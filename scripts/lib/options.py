@@ -104,6 +104,9 @@ def manual(command: dict) -> str:
     lines += [
         ".SH DIAGNOSIS", f".B {text(name)}\\-diagnose", "[\\fB\\-\\-json\\fR]",
         text("runs --diagnose with the options, user and sandbox of the systemd service."),
+        ".SH CERTIFICATE ROTATION", f".B {text(name)}\\-install\\-certificate",
+        "[\\fB\\-\\-force\\fR] \\fICHAIN KEY\\fR",
+        text("installs a pair in /etc/vault-redirector if it passes --check-replacement."),
         ".SH SEE ALSO", "Variables, signals and exit codes are described in",
         f"/usr/share/doc/{text(name)}/docs/configuration.md."]
     return "\n".join(lines) + "\n"

@@ -41,6 +41,9 @@ class Systemd:
             directory.mkdir(parents=True)
         shutil.copy(binary, usr / "local/bin/vault-redirector")
         shutil.copy(FILES / "vault-redirector-diagnose", usr / "local/bin")
+        shutil.copy(
+            REPOSITORY / "scripts/packaging/debian/install-certificate",
+            usr / "local/bin/vault-redirector-install-certificate")
         self.install(UNIT)
         (etc / "group").write_text(f"root:x:0:\nssl-cert:x:{KEY_GROUP}:\n")
         (etc / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")

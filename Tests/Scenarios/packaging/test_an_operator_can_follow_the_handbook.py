@@ -227,24 +227,22 @@ def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
 
 @pytest.mark.parametrize("key", ["key.pem", "unused.pem"], ids=["matching", "old key"])
 def test_rotation_by_restart(terminal, key):
-    check, restart, confirm, undo = steps("operations")["Rotate a certificate"]
+    restart, confirm, undo = steps("operations")["Rotate a certificate"]
     process = "systemctl show -p MainPID vault-redirector"
     before = terminal.type(process)
     terminal.type(f"""
         tar -cPf old.tar /root/{{chain,key,ca}}.pem /etc/vault-redirector/chain.pem
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=new \
-          -addext subjectAltName=DNS:vault.example.com -out chain.pem -keyout {key}
-        cp chain.pem ca.pem""")
+          -addext subjectAltName=DNS:vault.example.com -out chain.pem -keyout {key}""")
     try:
-        terminal.follow([check])
         if key == "key.pem":
             terminal.follow([restart, confirm])
             assert terminal.type(process) != before
+            terminal.follow([undo])
         else:
-            assert "FAIL" in terminal.type(restart.typed, check=False)
+            assert "error:" in terminal.type(restart.typed, check=False)
             assert terminal.type(process) == before
             assert terminal.type(confirm.typed, check=False) == ""
-            terminal.follow([undo])
             terminal.type("systemctl restart vault-redirector")
     finally:
         terminal.type("tar -xPf old.tar")

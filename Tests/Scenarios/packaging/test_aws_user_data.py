@@ -204,7 +204,8 @@ def test_diagnose_works(booted):
 
 def test_restart_rotates_to_a_pasted_secret(instance, tmp_path):
     authority = Authority(tmp_path / "new")
-    pair = authority.issue()
+    pair = authority.issue(
+        extensions=f"subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1,DNS:{SECRETS_MANAGER}\n")
     secret = pair.key.read_text() + pair.certificate.read_text() + authority.certificate.read_text()
     instance.store(secret.replace("\n", "\r\n") + "\r\n")
     instance.assert_redirects()

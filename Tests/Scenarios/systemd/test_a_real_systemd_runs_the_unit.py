@@ -91,10 +91,11 @@ def test_a_reload_can_wait_until_the_files_are_loaded(systemd, tmp_path):
 
 
 class UnitClients:
-    """Eight clients that send one request after the other, until the unit has stopped."""
+    """Clients that send one request after the other, until the unit has stopped."""
 
-    def __init__(self, systemd: Systemd, tls, keep_alive: int = 4):
-        self.clients = [Client(systemd, tls, keeps_alive=index < keep_alive) for index in range(8)]
+    def __init__(self, systemd: Systemd, tls, keep_alive: int = 4, count: int = 8):
+        self.clients = [
+            Client(systemd, tls, keeps_alive=index < keep_alive) for index in range(count)]
         for client in self.clients:
             client.start()
         self.wait()

@@ -18,9 +18,10 @@ report=$(VAULT_REDIRECTOR_CERT_PATH=$file.new vault-redirector --check-config "$
   echo "$report" >&2
   keep "--check-config failed (the secret must be PEM text with the chain and its key)"
 }
-# For --check-config these are only warnings, but every client would reject the certificate.
-if [ -e $file ] && grep -E "^warning: $file.new: .* (expired at|is not valid before) " <<<"$report"; then
-  keep "a certificate is outside its validity period"
+# Without a previous file, any certificate that loads is better than none.
+if [ -e $file ]; then
+  VAULT_REDIRECTOR_CERT_PATH=$file.new vault-redirector --check-replacement $file "${@:3}" ||
+    keep "--check-replacement failed (correct the secret, or move the file away to override)"
 fi
 sync $file.new
 mv $file.new $file

@@ -67,6 +67,7 @@ fi
 %config(noreplace) /etc/sysconfig/%{name}
 /usr/bin/%{name}
 /usr/bin/%{name}-diagnose
+/usr/bin/%{name}-install-certificate
 /usr/lib/%{name}
 /usr/lib/systemd/system/%{name}.*
 /usr/share/bash-completion

@@ -1,0 +1,179 @@
+"""No rotation by the manual, a hook or the AWS module takes clients down."""
+
+import datetime
+import shutil
+
+import pytest
+
+from harness import handbook
+from harness.authority import AUTHORITY, CLIENT, LEAF, NAMELESS, RSA, Authority, join
+from harness.consul import StandInConsul, entry
+from harness.systemd import Systemd, obstacle
+from harness.terminal import Terminal, steps
+from harness.tls import client_context, leaf, leaf_of
+from test_a_real_systemd_runs_the_unit import UnitClients
+
+pytestmark = [
+    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+
+DAY = datetime.timedelta(days=1)
+PAST = {"start": -9 * DAY, "end": -2 * DAY}
+LIVE = "/etc/vault-redirector"
+SOCKET = "vault-redirector.socket"
+INSTALL = "vault-redirector-install-certificate"
+# The exit code of the install command.
+BAD = {
+    "no-san": 69, "for-clients": 69, "intermediate-missing": 69, "intermediate-wrong": 69,
+    "intermediate-expired": 69, "expired": 69, "not-yet-valid": 69, "another-name": 65,
+    "lost-name": 65, "mismatched-key": 78}
+GOOD = ["same-ca", "new-ca", "other-key-type"]
+
+
+@pytest.fixture(scope="module")
+def candidates(tmp_path_factory):
+    """A directory with the clients' ca.pem, and a subdirectory for each pair."""
+    authorities = tmp_path_factory.mktemp("authorities")
+    root = Authority(authorities / "root")
+    new_root = Authority(authorities / "new-root", "New root")
+    old = Authority(authorities / "old", "Old", root)
+    new = Authority(authorities / "new", "New", new_root)
+    expired = root.issue("Old", extensions=AUTHORITY, key=old.pair.key, **PAST)
+    chains = {
+        "first": [old.issue(), old],
+        "same-ca": [old.issue(), old],
+        "new-ca": [new.issue(), new],
+        "other-key-type": [new.issue(kind=RSA), new],
+        "no-san": [old.issue(extensions=NAMELESS), old],
+        "for-clients": [old.issue(extensions=LEAF.replace(NAMELESS, CLIENT)), old],
+        "intermediate-missing": [old.issue()],
+        "intermediate-wrong": [old.issue(), new],
+        "intermediate-expired": [old.issue(), expired],
+        "expired": [old.issue(**PAST), old],
+        "not-yet-valid": [old.issue(start=DAY), old],
+        "another-name": [old.issue(extensions="subjectAltName=DNS:other.example.com"), old],
+        "lost-name": [old.issue(extensions="subjectAltName=DNS:localhost"), old],
+        "mismatched-key": [old.issue(), old],
+    }
+    directory = tmp_path_factory.mktemp("candidates")
+    for name, chain in chains.items():
+        (directory / name).mkdir()
+        join(directory / name / "chain.pem", *(each.certificate for each in chain))
+        join(directory / name / "key.pem", chain[0].key)
+    shutil.copy(directory / "first/key.pem", directory / "mismatched-key")
+    join(directory / "ca.pem", root.certificate, new_root.certificate)
+    directory.chmod(0o755)
+    return directory
+
+
+@pytest.fixture
+def systemd(binary, certificates, candidates, tmp_path):
+    """The first pair is installed, and the others are in /etc/candidates."""
+    shutil.copytree(candidates, tmp_path / "etc/candidates")
+    with Systemd(tmp_path, binary, certificates) as systemd:
+        systemd.run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", LIVE)  # /etc is read-only.
+        assert run(systemd, "first", f"{INSTALL} chain.pem key.pem")[0] == 0
+        yield systemd
+
+
+def run(systemd, candidate, commands):
+    """Types commands in a candidate's directory. Returns the exit code and the output."""
+    output = Terminal(systemd).type(f"cd /etc/candidates/{candidate}; set +e\n{commands}\necho $?")
+    text, _, code = output.rstrip().rpartition("\n")
+    return int(code), text
+
+
+def live_files(systemd):
+    return systemd.run("find", LIVE, "-mindepth", "1", "-printf", "%p %i %C@\n")
+
+
+def is_installed(systemd, candidate):
+    return run(systemd, candidate, f"diff chain.pem {LIVE} && diff key.pem {LIVE}")[0] == 0
+
+
+def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
+    rotate, confirm, undo = (step.typed for step in steps("operations")["Rotate a certificate"])
+    tls = client_context(candidates / "ca.pem")
+    systemd.install(SOCKET)
+    systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_ADMIN=127.0.0.1:9090\n")
+    consul = StandInConsul()
+    consul.port = 8500  # The unit's.
+    with consul:
+        consul.set([entry("vault-a", address="192.0.2.1")])
+        systemd.systemctl("start", SOCKET)
+        clients = UnitClients(systemd, tls, keep_alive=0, count=1)
+
+        before = live_files(systemd)
+        for name, expected in BAD.items():
+            code, text = run(systemd, name, rotate)
+            assert code == expected, (name, text)
+            assert "error: chain.pem" in text or "error: key.pem" in text, (name, text)
+            assert live_files(systemd) == before, name
+            assert run(systemd, name, confirm)[0] != 0, name
+            clients.wait()
+
+        for name in GOOD:
+            process = systemd.show("MainPID")
+            code, text = run(systemd, name, rotate)
+            assert code == 0, (name, text)
+            assert systemd.show("MainPID") != process, name
+            assert run(systemd, name, confirm)[0] == 0, name
+            assert leaf(systemd, tls) == leaf_of(candidates / name / "chain.pem"), name
+            clients.wait()
+
+        # The previous pair survives a repeated command.
+        assert run(systemd, GOOD[-1], f"{INSTALL} chain.pem key.pem && {undo}")[0] == 0
+        assert leaf(systemd, tls) == leaf_of(candidates / GOOD[-2] / "chain.pem")
+        clients.wait()
+        clients.stop(systemd, SOCKET)
+    modes = systemd.run("find", LIVE, "-mindepth", "1", "-printf", "%u:%g:%m\n")
+    assert modes.split() == 4 * ["root:ssl-cert:640"]
+
+
+def test_force_hooks_and_arguments(systemd):
+    force = f"{INSTALL} --force chain.pem key.pem"
+    certbot = (
+        "cp chain.pem /root/fullchain.pem; cp key.pem /root/privkey.pem;"
+        f" RENEWED_LINEAGE=/root {INSTALL}")
+    for name, command, expected in [
+        ("lost-name", force, 0),
+        ("expired", force, 0),
+        ("mismatched-key", force, 78),
+        ("lost-name", certbot, 0),
+        ("intermediate-missing", certbot, 69),
+        ("same-ca", f"LEGO_CERT_PATH=chain.pem LEGO_CERT_KEY_PATH=key.pem {INSTALL}", 0),
+        ("same-ca", f"LEGO_HOOK_CERT_PATH=chain.pem LEGO_HOOK_CERT_KEY_PATH=key.pem {INSTALL}", 0),
+        ("same-ca", f"{INSTALL} <(cat chain.pem) <(cat key.pem)", 0),
+        ("same-ca", f"VAULT_REDIRECTOR_HOLD=wrong {INSTALL} chain.pem key.pem", 0),
+        ("same-ca", f"{INSTALL} key.pem chain.pem", 78),
+        ("same-ca", f"{INSTALL} chain.pem missing.pem", 66),
+        ("same-ca", f"{INSTALL} chain.pem", 64),
+        ("same-ca", INSTALL, 64),
+    ]:
+        assert run(systemd, "first", force)[0] == 0
+        code, text = run(systemd, name, command)
+        assert code == expected, (name, command, text)
+        assert is_installed(systemd, name if code == 0 else "first"), (name, command)
+
+
+def test_aws_fetch_keeps_a_working_secret(systemd, tmp_path):
+    """With a fake AWS CLI. The packaging tier has the real one."""
+    tools = tmp_path / "etc/tools"
+    tools.mkdir()
+    shutil.copy(handbook.REPOSITORY / "scripts/deploy/aws/fetch-secret.sh", tools)
+    (tools / "aws").write_text("#!/bin/sh\ncat chain.pem key.pem\n")
+    (tools / "aws").chmod(0o755)
+    fetch = "PATH=/etc/tools:$PATH bash /etc/tools/fetch-secret.sh arn ssl-cert -S 127.0.0.1:8500"
+    compare = f"cat chain.pem key.pem | cmp - {LIVE}/secret.pem"
+
+    # A first boot takes whatever loads.
+    for name in ["expired", *GOOD, "first"]:
+        code, text = run(systemd, name, f"{fetch} && {compare}")
+        assert code == 0, (name, text)
+    before = live_files(systemd)
+    for name in BAD:
+        assert "secret not installed" in run(systemd, name, fetch)[1], name
+        assert live_files(systemd) == before, name
+
+    override = f"mv {LIVE}/secret.pem{{,~}}"
+    assert override in handbook.text("aws")
+    assert run(systemd, "lost-name", f"{override} && {fetch} && {compare}")[0] == 0
