@@ -1,4 +1,5 @@
 import Redirect
+import Sys
 
 /// The result of one pass from all that is known to the target. Health, the status page, metrics,
 /// `--print-target` and `--diagnose` are views of it.
@@ -8,6 +9,8 @@ struct Decision {
   /// False while results are still to come without which "no node is active" would be premature.
   var isConclusive = false
   var isSuspect = false
+  /// When the target itself last reported being active; nil without probes.
+  var activeAt: MonotonicTime?
   /// Nil without a target, or without a passthrough port.
   var routing: Routing?
   /// Each node, with its verdict.
@@ -21,4 +24,50 @@ struct Decision {
   /// The active nodes that their cluster does not name as leader.
   var disowned: [Node] = []
   var warnings: [DiscoveryWarning] = []
+}
+
+extension Decision {
+  init(
+    _ selection: Selection, isConclusive: Bool, _ facts: Facts, _ memory: DecisionMemory,
+    after previous: DecisionMemory
+  ) {
+    self.init(
+      target: memory.target, isConclusive: isConclusive, selection: selection, list: facts.list)
+    clusters = memory.affinity.clusters
+    cluster = memory.affinity.current?.id
+    let previousCluster = previous.affinity.current?.id
+    if previousCluster != cluster { replacedCluster = previousCluster }
+    disowned = selection.nodes.filter { $0.health == .active && memory.vote.isDisowned($0) }
+
+    let otherClusters = memory.affinity.others
+    if !otherClusters.isEmpty { warnings.append(.otherClusters(otherClusters)) }
+    let names = otherActiveNodes.map(\.node.name)
+    if !names.isEmpty { warnings.append(.otherActiveNodes(names)) }
+    if let target { describe(target, facts) }
+  }
+
+  /// Empty unless the cluster has several active nodes.
+  private var otherActiveNodes: [Node] {
+    // In a failover, the old leader's last response is out of date until it has been queried again.
+    let isSettled = !selection.nodes.contains(where: \.awaitsLeader)
+    let candidates = selection.candidates
+    var others = disowned
+    if isSettled, candidates.count > 1 {
+      others += candidates.filter { $0.target != target?.target }
+    }
+    return target != nil || others.count > 1 ? others : []
+  }
+
+  private mutating func describe(_ member: Member, _ facts: Facts) {
+    let url = member.target
+    if let prober = facts.prober {
+      isSuspect = prober.isSuspect(url)
+      activeAt = prober.node(at: url)?.activeAt
+      if prober.isLastKnownNode(url) { warnings.append(.lastKnownNode) }
+    }
+    if facts.dns[url.host].failure != nil { warnings.append(.unresolvedTarget(url.host)) }
+    if let routeGuard = facts.routeGuard {
+      routing = Routing(member, routeGuard) { facts.dns[$0].isComplete }
+    }
+  }
 }

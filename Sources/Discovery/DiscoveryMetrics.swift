@@ -68,7 +68,7 @@ final class DiscoveryMetrics: Sendable {
       MetricSample(1, [("target", node.target.origin), ("node", node.name)])
     }
     var states: [String: Int] = [:]
-    for node in snapshot.status.nodes where !node.isAlias {
+    for node in snapshot.status.nodes {
       states[node.state.rawValue, default: 0] += 1
     }
     return [

@@ -102,18 +102,21 @@ extension NodeTable {
       driver.send(machine)
       driver.receive(machine, until: deadline)
     }
-    return NodeTable(machine)
+    return NodeTable(machine, status: cell.load().status)
   }
 
-  init(_ machine: DiscoveryMachine) {
-    let publisher = machine.publisher
-    node = publisher.published
-    reason = node == nil ? publisher.reason : nil
-    (status, registeredAddress) = (publisher.status, publisher.decision.target?.registeredAddress)
-    (route, cluster) = (publisher.route, publisher.decision.cluster)
-    rows = publisher.views.map {
-      Row($0, publisher.decision.selection, chosen: publisher.published)
-    }
+  init(_ machine: DiscoveryMachine, status: DiscoveryStatus) {
+    let decision = machine.decision
+    let views = NodeView.all(decision.selection, decision.list)
+    let explanation = Explanation(
+      decision: decision, views: views, health: machine.health, source: status.source)
+    self.status = status
+    node = decision.target?.node
+    reason = node == nil ? explanation.reasonForNoTarget : nil
+    registeredAddress = decision.target?.registeredAddress
+    route = decision.routing?.route(to: node?.target)
+    cluster = decision.cluster
+    rows = views.map { Row($0, decision.selection, chosen: decision.target?.node) }
   }
 }
 

@@ -10,24 +10,22 @@ struct NodeView {
   /// Nil for an entry that is no member.
   let node: Node?
   let rejection: Rejection?
-  var isAlias = false
 
   /// What the node reports if it is probed, else what the registry says.
   var state: NodeState { node?.state?.reported ?? entry?.role ?? .unknown }
 
   var report: NodeReport {
     NodeReport(
-      name: name, address: address ?? "", state: state, reason: rejection?.text, isAlias: isAlias)
+      name: name, address: address ?? "", state: state, reason: rejection?.text)
   }
 
   /// The nodes in the registry's order, and then those that it does not list.
   static func all(_ selection: Selection, _ list: MemberList?) -> [NodeView] {
-    var rest = Dictionary(selection.nodes.map { ($0.node.target, $0) }) { first, _ in first }
-    let distinct = Set(selection.nodes.distinct.map(\.target))
+    var rest = Dictionary(selection.nodes.map { ($0.target, $0) }) { first, _ in first }
     func view(_ name: String, _ entry: MemberList.Entry?, _ node: Node) -> NodeView {
       NodeView(
-        name: name, address: node.node.target.authority, entry: entry, node: node,
-        rejection: selection.rejection(of: node), isAlias: !distinct.contains(node.target))
+        name: name, address: node.target.authority, entry: entry, node: node,
+        rejection: selection.rejection(of: node))
     }
     let listed = (list?.entries ?? []).compactMap { entry in
       switch entry.link {
@@ -39,7 +37,7 @@ struct NodeView {
       }
     }
     return listed
-      + selection.nodes.filter { rest[$0.node.target] != nil }.map { view($0.node.name, nil, $0) }
+      + selection.nodes.filter { rest[$0.target] != nil }.map { view($0.node.name, nil, $0) }
   }
 
   /// Why none of these nodes is the target.
@@ -52,9 +50,8 @@ struct NodeView {
       return "\(view.name) is " + (rejection.text.hasPrefix(state) ? "" : state) + rejection.text
     }
     let isSealed = !views.isEmpty && views.allSatisfy { $0.state == .sealed }
-    return
-      (isSealed
-      ? "all nodes are sealed: "
-      : views.contains { $0.state == .active } ? "" : "no node is active: ") + abridged(causes)
+    if isSealed { return "all nodes are sealed: " + abridged(causes) }
+    if views.contains(where: { $0.state == .active }) { return abridged(causes) }
+    return "no node is active: " + abridged(causes)
   }
 }

@@ -7,126 +7,127 @@ import Telemetry
 /// It logs a change of the target last, so that health and metrics already agree with the line when
 /// an operator reads it.
 final class Publisher {
-  enum Failure {
-    case noResponse, partial, stale
-  }
-
   private let cell: ActiveNodeCell
   private let log: DiscoveryLog
   private let metrics: DiscoveryMetrics
-  private(set) var status: DiscoveryStatus
-  /// The last one that was published.
-  private(set) var decision = Decision()
-  /// When the target itself last reported being active; nil without probes.
-  private var activeAt: MonotonicTime?
-  /// The stale limit has ended the target, and no decision has followed yet.
-  private(set) var hasExpired = false
-  private(set) var views: [NodeView] = []
-  /// The source's last error, or what was wrong with its last list.
-  private var sourceError: String?
+  // What was published last. It is kept only for comparison: no decision depends on it.
+  private var decision = Decision()
+  private var health: SourceHealth
+  private var status: DiscoveryStatus
+  private var views: [NodeView] = []
   private var rejections: [RedirectTarget: Rejection.Reason] = [:]
   private var hasFoundTarget = false
   /// What the last logged reason for having no target came from; nil while there is a target.
-  private var loggedCause: [String]?
+  private var loggedCauses: Set<String>?
 
-  init(_ status: DiscoveryStatus, cell: ActiveNodeCell, _ context: SourceContext) {
+  init(
+    _ status: DiscoveryStatus, _ health: SourceHealth, cell: ActiveNodeCell,
+    _ context: SourceContext
+  ) {
     self.status = status
+    self.health = health
     self.cell = cell
     log = context.log
     metrics = context.metrics
   }
 
-  /// The current target.
-  var published: ActiveNode? { decision.target?.node }
+  private var published: ActiveNode? { decision.target?.node }
+
+  private var explanation: Explanation {
+    Explanation(decision: decision, views: views, health: health, source: status.source)
+  }
+
+  /// Compares a decision with the last one, and publishes, logs and counts the difference.
+  func publish(_ new: Decision, _ newHealth: SourceHealth) {
+    let old = decision
+    let oldHealth = health
+    let oldError = status.lastError
+    decision = new
+    health = newHealth
+    // Most results repeat the previous one.
+    let haveNodesChanged = new.selection != old.selection || new.list != old.list
+    if haveNodesChanged {
+      views = NodeView.all(new.selection, new.list)
+      status.nodes = views.map(\.report)
+    }
+    publishStatus()
+    if health.expiryCount != oldHealth.expiryCount, old.target != nil {
+      logExpiry(reason: oldError)
+    }
+    logSource(after: oldHealth, kept: old.target)
+    reportClusters(after: old)
+    if haveNodesChanged { reportNodes(after: old) }
+    if let error = new.routing?.error, error != old.routing?.error {
+      log.error(
+        .passthroughUnroutable, "the passthrough port has no address for the active node",
+        metadata: ["reason": "\(error)"])
+    }
+    if new.isConclusive || new.target != nil || old.target != nil { publishTarget(after: old) }
+  }
+
+  private func publishStatus() {
+    status.state = health.state
+    status.lastSuccess = health.lastSuccess
+    status.lastKnown = health.lastKnown
+    status.lastError = explanation.lastError.map { sanitized($0) }
+    status.warnings = decision.warnings
+    status.routeError = decision.routing?.error
+    if let index = decision.list?.index { status.index = index }
+    cell.report(status)
+  }
+
+  private func publishTarget(after old: Decision) {
+    let lastActive = old.activeAt ?? health.lastKnown?.monotonic
+    let route = decision.routing?.route(to: published?.target)
+    cell.publish(published, route: route, lastActive: lastActive)
+    let hasSuspicionChanged = cell.setSuspect(decision.isSuspect)
+    if hasSuspicionChanged, decision.isSuspect {
+      metrics.update { $0.suspicions += 1 }
+      log.debug(
+        .activeNodeSuspect, "a probe of the active node is overdue; holding new clients",
+        metadata: ["node": "\(published?.name ?? "")"])
+    }
+    logTarget(after: old.target?.node)
+  }
 
   // MARK: The source
 
-  /// A registry has responded with `list`.
-  func listed(_ list: MemberList, after old: MemberList?, isProbed: Bool, at now: Moment) {
-    let listsTarget = published.map { node in
-      list.members.contains { $0.target == node.target && $0.claim == .active }
+  private func logSource(after old: SourceHealth, kept: Member?) {
+    if health.failureCount != old.failureCount { logFailure(isFirst: !old.isFailing, kept: kept) }
+    guard health.state == .current else { return }
+    if let warning = health.error, warning != old.error {
+      log.warning(.discoveryWarning, "\(warning)")
     }
-    switch list.completeness {
-    case .partial where !list.hasActive:
-      fail(list.warning ?? "the registry is being rebuilt", as: .partial)
-    case .complete, .partial:
-      // With probes, the target can be a node that the registry lists as a standby.
-      succeed(at: now, list.warning, confirms: !isProbed || listsTarget ?? true)
-    case .stale:
-      fail(list.warning ?? "the response is stale", as: .stale)
-      // That no node is active may be stale, too.
-      if listsTarget ?? old.map({ $0.completeness == .stale }) ?? true { confirm(at: now) }
-    }
+    if old.isFailing { log.warning(.discoveryRecovered, "\(status.source.peer) responds again") }
   }
 
-  /// - Parameter confirms: whether the response says anything about the target.
-  func succeed(at time: Moment, _ warning: String?, confirms: Bool) {
-    let oldState = exchange(&status.state, with: .current)
-    status.lastSuccess = time
-    if confirms { status.lastKnown = time }
-    warn(warning)
-    report()
-    if oldState == .silent || oldState == .expired {
-      log.warning(.discoveryRecovered, "\(status.source.peer) responds again")
-    }
-  }
-
-  /// Sets what is wrong with the list of a source that responds.
-  func warn(_ warning: String?) {
-    guard status.state == .current, exchange(&sourceError, with: warning) != warning, let warning
-    else { return }
-    log.warning(.discoveryWarning, "\(warning)")
-  }
-
-  /// The published state was confirmed at `time`, although the source may be failing.
-  private func confirm(at time: Moment) {
-    status.lastKnown = time
-    cell.report(status)
-  }
-
-  /// The last process's target is used, and ages from its confirmation.
-  func restore(confirmed time: Moment) { (status.lastSuccess, status.lastKnown) = (time, time) }
-
-  /// What was known before stays in use.
-  func fail(_ reason: String, as failure: Failure = .noResponse) {
-    let isNew = status.state == .starting || status.state == .current
-    if isNew { status.state = .silent }
-    sourceError = reason
-    report()
-    let (event, message): (Event, Log.Message) =
-      switch failure {
-      case .noResponse:
-        (
-          .discoveryFailed,
-          status.source == .consul ? "consul query failed" : "no vault node responds"
-        )
+  private func logFailure(isFirst: Bool, kept: Member?) {
+    let line: (event: Event, message: Log.Message) =
+      switch health.lastFailure {
+      case .noResponse where health.isMeasuredByProbes: (.discoveryFailed, "no vault node responds")
+      case .noResponse: (.discoveryFailed, "consul query failed")
       case .partial: (.consulResponsePartial, "consul's response is incomplete")
       case .stale: (.consulResponseStale, "consul's responses are stale")
       }
-    if isNew {
-      let kept = published?.target.origin ?? "no node"
-      log.warning(event, message, metadata: ["reason": "\(reason)", "kept": "\(kept)"])
+    var metadata: Log.Metadata = ["reason": "\(health.error ?? "")"]
+    if isFirst {
+      metadata["kept"] = "\(kept?.target.origin ?? "no node")"
+      log.warning(line.event, line.message, metadata: metadata)
     } else {
-      log.debug(event, message, metadata: ["reason": "\(reason)"])
+      log.debug(line.event, line.message, metadata: metadata)
     }
   }
 
-  /// Gives up the target after the stale limit.
-  func expire() {
-    status.state = .expired
-    cell.report(status)
-    if published != nil {
-      log.error(
-        .discoveryExpired,
-        "no response for longer than --stale-limit; clients are no longer redirected",
-        metadata: ["source": "\(status.source.rawValue)", "reason": "\(status.lastError ?? "")"])
-    }
-    hasExpired = true
+  private func logExpiry(reason: String?) {
+    log.error(
+      .discoveryExpired,
+      "no response for longer than --stale-limit; clients are no longer redirected",
+      metadata: ["source": "\(status.source.rawValue)", "reason": "\(reason ?? "")"])
   }
 
   // MARK: The nodes
 
-  func probed(_ old: ProbedNode, _ new: HealthState, now: MonotonicTime) {
+  func logProbe(of old: ProbedNode, _ new: HealthState, now: MonotonicTime) {
     // The text of a failure may have another number in it each time.
     let (from, to) = (old.result.state.reported, new.reported)
     // A quota refills all the time, so only its first rejection is news.
@@ -144,45 +145,12 @@ final class Publisher {
       metadata: node.merging(["reason": "\(new.text)"]) { $1 })
   }
 
-  // MARK: Decisions
-
-  /// Compares a decision with the last one, and publishes, logs and counts the difference.
-  ///
-  /// - Parameter activeAt: when its target last reported being active.
-  func publish(_ new: Decision, activeAt newActiveAt: MonotonicTime?, now: Moment) {
-    let old = exchange(&decision, with: new)
-    let lastActive = exchange(&activeAt, with: newActiveAt) ?? status.lastKnown?.monotonic
-    if newActiveAt == now.monotonic { status.lastKnown = now }
-    hasExpired = false
-    showClusters(after: old)
-    // Most results repeat the previous one.
-    if new.selection != old.selection || new.list != old.list { showNodes(after: old) }
-    let (route, routeError) = (new.routing?.route(to: published?.target), new.routing?.error)
-    let oldRouteError = exchange(&status.routeError, with: routeError)
-    report()
-    if let routeError, routeError != oldRouteError {
-      log.error(
-        .passthroughUnroutable, "the passthrough port has no address for the active node",
-        metadata: ["reason": "\(routeError)"])
-    }
-    guard new.isConclusive || published != nil || old.target != nil else { return }
-    cell.publish(published, route: route, lastActive: lastActive)
-    if cell.setSuspect(new.isSuspect), new.isSuspect {
-      metrics.update { $0.suspicions += 1 }
-      log.debug(
-        .activeNodeSuspect, "a probe of the active node is overdue; holding new clients",
-        metadata: ["node": "\(published?.name ?? "")"])
-    }
-    logTarget(after: old.target?.node)
-  }
-
-  private func showClusters(after old: Decision) {
+  private func reportClusters(after old: Decision) {
     metrics.update { $0.clusters = decision.clusters.count }
-    status.warnings = decision.warnings
     let name = published?.name ?? "none"
     if let replaced = decision.replacedCluster {
       log.warning(
-        .clusterChanged, "no node of the previous cluster is serving; following another cluster",
+        .clusterChanged, "no configured address serves the previous cluster; following another one",
         metadata: ["from": "\(replaced)", "to": "\(decision.cluster ?? "")", "node": "\(name)"])
     }
     for warning in decision.warnings where !old.warnings.contains(warning) {
@@ -201,15 +169,14 @@ final class Publisher {
     }
   }
 
-  /// Updates the nodes in health and metrics, and logs what is newly wrong with them.
-  private func showNodes(after old: Decision) {
-    let (selection, list) = (decision.selection, decision.list)
-    views = NodeView.all(selection, list)
-    (status.nodes, status.index) = (views.map(\.report), list?.index ?? status.index)
+  /// Updates the nodes' metrics, and logs what is newly wrong with them.
+  private func reportNodes(after old: Decision) {
+    let selection = decision.selection
+    let list = decision.list
     metrics.update { values in
       values.candidates = selection.candidates.count + decision.disowned.count
       values.probeStatus = selection.nodes.filter { $0.health != .probesOff }
-        .map { ($0.node.target.origin, $0.state?.status ?? 0) }
+        .flatMap { node in node.allTargets.map { ($0.origin, node.state?.status ?? 0) } }
     }
     let forbidden = selection.forbidden
     if !forbidden.isEmpty, forbidden != old.selection.forbidden {
@@ -235,12 +202,13 @@ final class Publisher {
 
   /// Counts each node that is rejected for a new reason, and warns if its probes fail.
   private func countRejections() {
-    let old = exchange(&rejections, with: [:])
+    let old = rejections
+    rejections = [:]
     for view in views {
       guard let node = view.node, let rejection = view.rejection else { continue }
       let reason = rejection.reason
-      rejections[node.node.target] = reason
-      guard old[node.node.target] != reason else { continue }
+      rejections[node.target] = reason
+      guard old[node.target] != reason else { continue }
       metrics.update { $0.rejections[reason, default: 0] += 1 }
       if reason == .tls || reason == .unexpected
         || (reason == .unreachable && node.claim == .active)
@@ -252,58 +220,36 @@ final class Publisher {
     }
   }
 
+  // MARK: The target
+
   private func logTarget(after old: ActiveNode?) {
-    let node = published
-    // Without the texts of failures, which may differ each time.
-    let cause =
-      node != nil
-      ? nil
-      : [decision.list?.hint ?? ""]
-        + Set(views.map { "\($0.state) \($0.rejection?.reason.rawValue ?? "")" }).sorted()
-    let isNewCause = exchange(&loggedCause, with: cause) != cause
-    guard node != old else {
-      guard isNewCause else { return }
-      return log.change(.noActiveNode, "no active vault node", metadata: ["reason": "\(reason)"])
+    let causes = published == nil ? causesOfNoTarget : nil
+    if published != old {
+      logChange(from: old)
+    } else if causes != loggedCauses {
+      log.change(
+        .noActiveNode, "no active vault node",
+        metadata: ["reason": "\(explanation.reasonForNoTarget)"])
     }
+    loggedCauses = causes
+  }
+
+  /// Without the texts of failures, which may differ each time.
+  private var causesOfNoTarget: Set<String> {
+    var causes = Set(views.map { "\($0.state) \($0.rejection?.reason.rawValue ?? "")" })
+    if let hint = decision.list?.hint { causes.insert(hint) }
+    return causes
+  }
+
+  private func logChange(from old: ActiveNode?) {
     metrics.update { $0.changes += 1 }
     var metadata: Log.Metadata = [
-      "from": "\(old?.target.origin ?? "none")", "to": "\(node?.target.origin ?? "none")",
-      "node": "\(node?.name ?? "none")",
+      "from": "\(old?.target.origin ?? "none")", "to": "\(published?.target.origin ?? "none")",
+      "node": "\(published?.name ?? "none")",
     ]
-    if node == nil { metadata["reason"] = "\(reason)" }
-    let write = exchange(&hasFoundTarget, with: true) ? log.change : log.firstTarget
+    if published == nil { metadata["reason"] = "\(explanation.reasonForNoTarget)" }
+    let write = hasFoundTarget ? log.change : log.firstTarget
     write(.activeNodeChanged, "active vault node changed", metadata)
+    hasFoundTarget = true
   }
-
-  var route: Route? { cell.routes.route }
-
-  /// Why there is no target.
-  var reason: String {
-    if status.state != .current, let sourceError { return sourceError }
-    let causes = [
-      sourceError ?? decision.list?.hint, views.isEmpty ? nil : NodeView.summary(views),
-    ]
-    let text = causes.compactMap(\.self).joined(separator: "; ")
-    return text.isEmpty ? "no response from \(status.source.peer)" : text
-  }
-
-  /// Sets health's `last_error`: the source's own error, or what keeps a node from being used.
-  private func report() {
-    status.lastError = (sourceError ?? nodeError).map { sanitized($0) }
-    cell.report(status)
-  }
-
-  private var nodeError: String? {
-    if let published {
-      let state = views.first { $0.node?.node == published }?.node?.state
-      return state.flatMap { $0.isProbeRejected ? "\(published.name) is \($0.text)" : nil }
-    }
-    let rejections = views.compactMap { $0.node == nil ? nil : $0.rejection }
-    return decision.list?.hint
-      ?? rejections.filter { !$0.reason.isRoutine }.map { "no node can be used: \($0.text)" }.min()
-  }
-}
-
-extension DiscoveryStatus.Source {
-  fileprivate var peer: String { self == .consul ? "consul" : "vault" }
 }

@@ -11,6 +11,8 @@ package struct SavedState: Codable, Equatable, Sendable {
     let address: String?
     /// When it was last confirmed, in Unix time.
     var confirmed: Int64
+    /// It has passed a probe. Release 1.2.0 does not write this key, and ignores it.
+    let verified: Bool?
   }
 
   package struct Invalid: Error {
@@ -24,7 +26,7 @@ package struct SavedState: Codable, Equatable, Sendable {
   /// The digest of the options that say where the nodes are found.
   package let options: String
   var target: Target?
-  var cluster: ClusterAffinity.Memory?
+  var cluster: ClusterRecord?
   var leaders: [String] = []
   var disowned: [String] = []
 
@@ -83,23 +85,40 @@ extension SavedState {
   }
 }
 
+/// The last process's target.
+struct RestoredTarget {
+  let member: Member
+  let confirmed: Moment
+  let isVerified: Bool
+}
+
+extension SavedState {
+  /// Nil if it is invalid, of another cluster, from the future, or older than `staleLimit`.
+  func restoredTarget(pinnedCluster: String?, staleLimit: Duration, now: Moment) -> RestoredTarget?
+  {
+    guard let target, let url = URLParts(target.url).origin else { return nil }
+    guard pinnedCluster == nil || pinnedCluster == cluster?.id else { return nil }
+    // The lower bound keeps the arithmetic below from overflowing.
+    let fiftyYearsAgo = now.epochSeconds - 50 * 365 * 86_400
+    guard (fiftyYearsAgo...now.epochSeconds).contains(target.confirmed) else { return nil }
+    let age = Duration.seconds(now.epochSeconds - target.confirmed)
+    guard staleLimit == .zero || age < staleLimit else { return nil }
+
+    var member = Member(ActiveNode(target: url, name: sanitized(target.name)))
+    member.registeredAddress = target.address.flatMap { SocketAddress(numeric: $0, port: url.port) }
+    // Only probes reveal the cluster.
+    let wasProbed = cluster != nil
+    return RestoredTarget(
+      member: member,
+      confirmed: Moment(monotonic: now.monotonic - age, epochSeconds: target.confirmed),
+      isVerified: target.verified ?? wasProbed)
+  }
+}
+
 extension SavedState.Target {
-  init(_ member: Member, confirmed: Moment) {
+  init(_ member: Member, confirmed: Moment, isVerified: Bool) {
     self.init(
       url: member.target.origin, name: member.node.name, address: member.registeredAddress?.host,
-      confirmed: confirmed.epochSeconds)
-  }
-
-  /// Nil if it is not valid, is from the future, or is older than `staleLimit`.
-  func restored(now: Moment, staleLimit: Duration) -> (member: Member, confirmed: Moment)? {
-    let years = Int64(50 * 365 * 86_400)
-    guard let target = URLParts(url).origin,
-      (now.epochSeconds - years...now.epochSeconds).contains(confirmed)
-    else { return nil }
-    let age = Duration.seconds(now.epochSeconds - confirmed)
-    guard staleLimit == .zero || age < staleLimit else { return nil }
-    var member = Member(ActiveNode(target: target, name: sanitized(name)))
-    member.registeredAddress = address.flatMap { SocketAddress(numeric: $0, port: target.port) }
-    return (member, Moment(monotonic: now.monotonic - age, epochSeconds: confirmed))
+      confirmed: confirmed.epochSeconds, verified: isVerified)
   }
 }

@@ -172,17 +172,14 @@ package struct NodeReport: Equatable, Sendable {
   package let state: NodeState
   /// The rejection reason; nil for the target, and for any other eligible node.
   package let reason: String?
-  /// Another entry leads to the same node, so counts leave this one out.
-  package let isAlias: Bool
 
   package init(
-    name: String, address: String, state: NodeState, reason: String? = nil, isAlias: Bool = false
+    name: String, address: String, state: NodeState, reason: String? = nil
   ) {
     self.name = name
     self.address = address
     self.state = state
     self.reason = reason
-    self.isAlias = isAlias
   }
 }
 

@@ -116,7 +116,7 @@ extension StatusReport {
     }
     let groups = Dictionary(grouping: snapshot.status.nodes.filter { !$0.isHealthy }, by: \.state)
     let unhealthy = groups.sorted { $0.key.rawValue < $1.key.rawValue }.map { state, nodes in
-      let count = nodes.count { !$0.isAlias }
+      let count = nodes.count
       return count <= 1
         ? "\(label(nodes[0].name)) \(nodes[0].problem)"
         : "\(count) nodes are \(state == .refusing ? "refusing connections" : state.rawValue)"

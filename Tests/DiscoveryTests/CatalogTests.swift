@@ -13,7 +13,7 @@ struct CatalogTests {
       list = MemberList(entries, rules: rules)
       selection = Selection(
         nodes: list.members.map {
-          Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
+          Node($0, health: .probesOff)
         }, published: nil)
     }
 
@@ -255,12 +255,14 @@ struct CatalogTests {
       response.fields["x-consul-results-filtered-by-acls"] = "true"
       try fixture.consul(response)
     }
-    #expect(fixture.machine.membership.list?.entries.count == ServiceEntry.instancesMax)
+    #expect(fixture.machine.inventory.membership.list?.entries.count == ServiceEntry.instancesMax)
     // Checks can be long, so only a summary is kept.
     #expect(
-      fixture.machine.membership.list?.entries.allSatisfy { $0.checks == "1 passing" } == true)
-    #expect(fixture.machine.membership.probeable.count == ServiceEntry.instancesMax)
-    #expect(fixture.machine.membership.probeable.first?.node.name.hasPrefix("vault-2-") == true)
+      fixture.machine.inventory.membership.list?.entries.allSatisfy { $0.checks == "1 passing" }
+        == true)
+    #expect(fixture.machine.inventory.membership.probeable.count == ServiceEntry.instancesMax)
+    #expect(
+      fixture.machine.inventory.membership.probeable.first?.node.name.hasPrefix("vault-2-") == true)
   }
 
   @Test("A body that is not a list of instances is an error, and never an empty list")

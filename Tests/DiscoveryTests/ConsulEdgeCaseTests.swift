@@ -33,7 +33,7 @@ struct ConsulEdgeCaseTests {
   func duplicateTarget() throws {
     let fixture = try MachineFixture.consul()
     try fixture.consul(consulResponse(entry("a", tags: Self.standby) + "," + entry("a")))
-    let rows = NodeTable(fixture.machine).rows
+    let rows = NodeTable(fixture.machine, status: fixture.status).rows
     #expect(rows.map(\.role) == ["standby", "active"] && rows.map(\.isChosen) == [false, true])
     #expect(rows[0].verdict.contains("--target service"))
   }
@@ -65,5 +65,21 @@ struct ConsulEdgeCaseTests {
       consulResponse(entry("a") + "," + entry("b", tags: Self.standby, checks: checks)))
     fixture.probes(["a": 200, "b": 429])
     #expect(fixture.status.nodes.map(\.state) == [.active, .critical])
+  }
+
+  @Test("A streaming agent confirms the target within the shortest stale limit")
+  func streamingWithShortLimit() throws {
+    let fixture = try MachineFixture.consul(staleLimit: .seconds(2))
+    for _ in 1...100 {
+      let request = try fixture.nextQuery()
+      var response = consulResponse(entry("a"))
+      if request.path.contains("wait=1000ms") {
+        response.fields["x-consul-query-backend"] = "streaming"
+        fixture.clock.advance(by: .milliseconds(1060))
+      }
+      _ = fixture.due()
+      fixture.machine.handle(.success(response), of: .consul, now: fixture.clock.now)
+    }
+    #expect(fixture.logged.lines(containing: "discovery_expired").isEmpty)
   }
 }

@@ -22,6 +22,11 @@ final class FakeCluster {
 
     static let sealed = Node(status: 503)
 
+    static var withoutStorage: Node {
+      let response = OutboundResponse(status: 500, body: Array(#"{"errors":[]}"#.utf8))
+      return Node(status: 500, override: ("", .success(response)))
+    }
+
     func respond(to path: String) -> OutboundResult {
       if let override, path.hasSuffix(override.path) { return override.result }
       guard path == "/v1/sys/leader", status != 503 else {
@@ -33,6 +38,7 @@ final class FakeCluster {
   }
 
   let fixture: MachineFixture
+  /// By host name, or by IP address.
   var nodes: [String: Node] = [:]
   /// The requests of the last `run`.
   private(set) var requests: [OutboundRequest] = []
@@ -43,16 +49,17 @@ final class FakeCluster {
   init(
     _ hosts: [String], areSeeds: Bool = false, scheme: String = "https",
     requiresHTTPS: Bool = false, template: String? = nil, pinned: String? = nil,
-    targets: TargetGuard = TargetGuard()
+    targets: TargetGuard = TargetGuard(), saved: SavedState = SavedState(options: "")
   ) throws {
     let urls = try NodeURLs(
       hosts.map { try VaultAddress("\(scheme)://\($0):8200") },
       template: template.map { try TargetTemplate($0) },
       probes: ProbeSettings(security: OutboundSecurity(), clusterID: pinned))
-    fixture = MachineFixture(
-      DiscoveryConfiguration(
-        source: areSeeds ? .seeds(urls, requiresHTTPS: requiresHTTPS) : .nodes(urls),
-        targets: targets, version: "1"))
+    var configuration = DiscoveryConfiguration(
+      source: areSeeds ? .seeds(urls, requiresHTTPS: requiresHTTPS) : .nodes(urls),
+      targets: targets, version: "1")
+    configuration.saved = saved
+    fixture = MachineFixture(configuration)
   }
 
   var target: String? { fixture.cell.load().node?.target.host }
@@ -67,8 +74,10 @@ final class FakeCluster {
       let due = fixture.due().map { (rank: hosts.firstIndex(of: $0.request.host) ?? 0, sent: $0) }
       for (query, request) in due.sorted(by: { $0.rank < $1.rank }).map(\.sent) {
         requests.append(request)
+        let atAddress = request.addresses.compactMap { nodes[$0] }.first
+        let node = atAddress ?? nodes[request.host]
         let result =
-          nodes[request.host]?.respond(to: request.path)
+          node?.respond(to: request.path)
           ?? .failure(OutboundFailure(kind: .refused, reason: "refused"))
         fixture.machine.handle(result, of: query, now: fixture.clock.now)
         if let target { targets.insert(target) }

@@ -196,7 +196,8 @@ final class MachineFixture {
   func health(of index: Int) -> Query { .probe(.health(endpoint(of: index))) }
 
   func endpoint(of index: Int) -> NodeEndpoint {
-    machine.prober?.node(at: targets[index])?.member.knownEndpoint ?? NodeEndpoint(targets[index])
+    machine.inventory.prober?.node(at: targets[index])?.member.knownEndpoint
+      ?? NodeEndpoint(targets[index])
   }
 
   func probe(_ index: Int, _ status: Int?) {
@@ -260,7 +261,7 @@ extension Query {
 
 extension DiscoveryMachine {
   /// The hosts of the probed members' targets.
-  var probedHosts: [String] { prober?.nodes.map(\.member.target.host) ?? [] }
+  var probedHosts: [String] { inventory.prober?.nodes.map(\.member.target.host) ?? [] }
 }
 
 extension HealthState {

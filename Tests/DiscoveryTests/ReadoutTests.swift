@@ -59,7 +59,7 @@ struct ReadoutTests {
   func table() throws {
     let fixture = try MachineFixture.consul(rules: SelectionRules(scheme: .https))
     try fixture.consul(Trace.failover(10).response)
-    let table = NodeTable(fixture.machine)
+    let table = NodeTable(fixture.machine, status: fixture.status)
     #expect(table.rows.map(\.isChosen) == [true, false, false])
     let lines = table.text.split(separator: "\n")
     #expect(lines.count == 5)

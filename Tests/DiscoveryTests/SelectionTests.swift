@@ -56,10 +56,11 @@ struct SelectionTests {
     _ name: String, _ claim: Claim, _ health: Selection.Health,
     modifyIndex: UInt64 = 0, since: String? = nil
   ) throws -> Node {
-    Node(
-      node: try node(name), claim: claim, health: health, revision: modifyIndex,
-      activeSince: try since.map { try Date.ISO8601FormatStyle().parse($0) },
-      isListed: claim != .deregistered(isRecent: false))
+    var member = Member(try node(name), claim: claim)
+    member.revision = modifyIndex
+    var known = Node(member, health: health)
+    known.activeSince = try since.map { try Date.ISO8601FormatStyle().parse($0) }
+    return known
   }
 
   private func chosen(_ known: [Node], published: String? = nil) throws -> String {

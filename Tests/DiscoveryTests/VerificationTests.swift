@@ -147,7 +147,7 @@ struct VerificationTests {
     #expect(
       lines.map { $0.hasPrefix("warning node_unusable node=a reason=\(reason) msg=") } == [true])
     fixture.metrics.update { #expect($0.rejections[.tls] == 1) }
-    let table = NodeTable(fixture.machine)
+    let table = NodeTable(fixture.machine, status: fixture.status)
     #expect(table.rows[0].verdict == "no: \(reason)")
     #expect(table.reason == "no node is active: a is \(reason); b is standby")
     try fixture.consul(consulResponse(""))
@@ -211,7 +211,7 @@ struct VerificationTests {
     fixture.probes(["a": 200])
     try fixture.consul(consulResponse(entry("a", address: "10.0.0.1", modifyIndex: 11)))
     #expect(fixture.node == "a")
-    let old = try #require(fixture.machine.prober?.nodes.first?.member.knownEndpoint)
+    let old = try #require(fixture.machine.inventory.prober?.nodes.first?.member.knownEndpoint)
     try fixture.consul(consulResponse(entry("a", address: "10.0.0.2", modifyIndex: 12)))
     fixture.names["a"] = ["10.0.0.2"]
     fixture.clock.advance(by: .seconds(1))

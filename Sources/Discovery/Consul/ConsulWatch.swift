@@ -29,7 +29,7 @@ struct ConsulWatch {
   private let userAgent: String
   private var query = BlockingQuery()
   private var backoff = Backoff()
-  private var bucket = TokenBucket(capacity: 16, refill: .seconds(1))
+  private var bucket: TokenBucket
   private var endpoint = 0
   private var token: String?
   /// Why the token file could not be read the last time; nil if it was read, or if there is none.
@@ -61,6 +61,8 @@ struct ConsulWatch {
   init(_ source: ConsulSettings, userAgent: String) {
     self.source = source
     self.userAgent = userAgent
+    // A streaming agent gets two queries in each wait. They may use half of the rate.
+    bucket = TokenBucket(capacity: 16, refill: min(.seconds(1), source.wait / 4))
     secrets = ConsulSecrets(credentials: source.access.credentials)
     readToken()
   }

@@ -21,7 +21,7 @@ struct DNSCache {
 
   subscript(host: String) -> ResolvedName { names[host] ?? ResolvedName() }
 
-  var isComplete: Bool { names.values.allSatisfy(\.isComplete) }
+  var isComplete: Bool { names.values.allSatisfy { $0.isComplete && !$0.isChoosingFamily } }
   var addresses: [String: [SocketAddress]] { names.mapValues { $0.current.map(\.address) } }
   var nextAt: MonotonicTime? {
     names.lazy.filter { !running.contains($0.key) }.compactMap(\.value.dueAt).min()
@@ -52,9 +52,9 @@ struct DNSCache {
     names = Dictionary(
       uniqueKeysWithValues: dialed.union(others).map { host in
         var name = self[host]
-        if !exchange(&name.isDialed, with: dialed.contains(host)), name.isDialed {
-          name.dueAt = .zero
-        }
+        let wasDialed = name.isDialed
+        name.isDialed = dialed.contains(host)
+        if name.isDialed, !wasDialed { name.dueAt = .zero }
         return (host, name)
       })
     failing = failing.filter { endpoint in
@@ -67,7 +67,7 @@ struct DNSCache {
   /// The lookups to start now. The caller passes each result to `update`.
   mutating func due(now: MonotonicTime) -> [DNSQuery] {
     let due = names.filter {
-      $0.value.dueAt ?? now + .seconds(1) <= now && !running.contains($0.key)
+      $0.value.isDue(at: now) && !running.contains($0.key)
     }
     return due.keys.sorted().map { host in
       running.insert(host)
@@ -95,19 +95,22 @@ struct DNSCache {
   /// Forgets an address that is no longer in DNS and has stopped responding: it may be reassigned
   /// to another cluster's node.
   ///
-  /// - Returns: whether an address was forgotten.
+  /// - Returns: whether other addresses are to be probed now.
   mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool {
-    let (host, state) = (probe.endpoint.target.host, probe.report.state)
-    let hasFailed = !state.isReported && !state.isProbeRejected
+    let host = probe.endpoint.target.host
+    let addresses = probe.endpoint.addresses
+    let hasFailed = !probe.report.state.isVaultRunning
+    let hasNewFamily = names[host]?.recordProbe(at: addresses, responds: !hasFailed) ?? false
     // The node may have a new address, or the active one may be at an address not yet known.
     if hasFailed || probe.current == nil { resolveSoon(host, now: now) }
     // The current target is probed in any case, and may respond again.
     guard hasFailed, probe.endpoint != probe.current else {
       failing.remove(probe.endpoint)
-      return false
+      return hasNewFamily
     }
     failing.insert(probe.endpoint)
-    return names[host]?.forget(probe.endpoint.addresses) ?? false
+    let isForgotten = names[host]?.forget(addresses) ?? false
+    return hasNewFamily || isForgotten
   }
 
   private func log(_ host: String, from old: ResolvedName, to new: ResolvedName) {

@@ -22,20 +22,56 @@ struct ResolvedName {
   /// back. Nil once that is longer ago than `retention`.
   private var sharedAt: MonotonicTime?
   private var returnedAt: MonotonicTime?
+  /// When it last turned out to return one of several addresses in turn; nil after `retention`.
+  private var rotatedAt: MonotonicTime?
+  private var family = FamilyChoice()
 
   /// Whether it stands for a node at each address, like a headless service.
   var isShared: Bool { sharedAt != nil }
+  /// The same, without the memory of a record that has been removed.
+  var isSharedNow: Bool { hasSeveralAddresses || rotatedAt != nil }
+  /// One address of each family belongs to one node.
+  private var hasSeveralAddresses: Bool {
+    let addresses = Set(current.map(\.address))
+    return addresses.count > Set(addresses.map(\.family)).count
+  }
+  var isChoosingFamily: Bool { family.stage == .confirmingOther }
   var isComplete: Bool { !found.isEmpty || failure != nil }
   /// The addresses of the last response.
   var current: [ResolvedAddress] { found.filter { $0.at == found.first?.at }.map(\.address) }
 
-  /// The remembered addresses of one family, so that a host with both is probed once: the family
-  /// that the resolver prefers (RFC 6724), unless only the other one has several.
+  /// The remembered addresses of the family that responds, so that a host with both is probed once.
   var onePerNode: [ResolvedAddress] {
+    let (preferred, other) = byFamily
+    return switch family.stage {
+    case .preferred: preferred
+    case .both, .confirmingOther: preferred + other
+    case .other: other.isEmpty ? preferred : other
+    }
+  }
+
+  /// The resolver's first family is preferred (RFC 6724), unless only the other one has several.
+  private var byFamily: (preferred: [ResolvedAddress], other: [ResolvedAddress]) {
     let all = found.map(\.address)
-    let preferred = all.filter { $0.address.family == all.first?.address.family }
-    let others = all.filter { $0.address.family != all.first?.address.family }
-    return preferred.count > 1 || others.count < 2 ? preferred : others
+    let first = all.filter { $0.address.family == all.first?.address.family }
+    let second = all.filter { $0.address.family != all.first?.address.family }
+    return first.count == 1 && second.count > 1 ? (second, first) : (first, second)
+  }
+
+  func isDue(at now: MonotonicTime) -> Bool {
+    guard let dueAt else { return false }
+    return dueAt <= now
+  }
+
+  /// - Returns: whether `onePerNode` has changed.
+  mutating func recordProbe(at addresses: [String], responds: Bool) -> Bool {
+    guard isShared, addresses.count == 1 else { return false }
+    let (preferred, other) = byFamily
+    let oldStage = family.stage
+    family.record(
+      addresses[0], responds: responds, preferred: Set(preferred.map(\.address.host)),
+      other: Set(other.map(\.address.host)))
+    return family.stage != oldStage
   }
 
   mutating func resolveSoon(now: MonotonicTime) {
@@ -61,8 +97,12 @@ struct ResolvedName {
       update(list, now: now)
     }
     earliest = now + Self.shortestInterval
-    let pause = !isDialed ? Self.retention : found.isEmpty ? Self.shortestInterval : Self.interval
-    dueAt = dueAt ?? now + pause * (0.75 + 0.5 * random)
+    if dueAt == nil { dueAt = now + pause * (0.75 + 0.5 * random) }
+  }
+
+  private var pause: Duration {
+    guard isDialed else { return Self.retention }
+    return found.isEmpty ? Self.shortestInterval : Self.interval
   }
 
   private mutating func update(_ list: [ResolvedAddress], now: MonotonicTime) {
@@ -78,11 +118,10 @@ struct ResolvedName {
     found += old.filter { isRecent($0.at) && !new.contains($0.address.address) }
     // One return is a node that has moved back. More are a name server that rotates its addresses.
     let hasReturned = old.contains { $0.at != old.first?.at && new.contains($0.address.address) }
-    // One address of each family belongs to one node.
-    let hasSeveral = Set(new.map(\.family)).count < new.count
-    if hasSeveral || (hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))) {
-      sharedAt = now
-    }
+    let rotates = hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))
+    if hasSeveralAddresses || rotates { sharedAt = now }
+    if rotates, !hasSeveralAddresses { rotatedAt = now }
+    if !isRecent(rotatedAt) { rotatedAt = nil }
     if hasReturned { returnedAt = now }
     if !isRecent(sharedAt) { sharedAt = nil }
   }

@@ -12,14 +12,26 @@ struct Member: Equatable, Sendable {
   var revision: UInt64 = 0
   /// Its IP address and port in a registry.
   var registeredAddress: SocketAddress?
-  /// The operator has named its address, so it is probed even if it is excluded.
-  var isConfigured = false
+  var role = Role.registered
+  /// DNS has recently stopped returning its address.
+  var hasLeftDNS = false
   /// False for the current target once its source no longer lists it.
   var isListed = true
-  /// It is known only because a node has named it as leader.
-  var isLearned = false
   /// A standby has named it as leader.
   var hasStandby = false
+
+  /// How it has come to be known.
+  enum Role: Equatable, Sendable {
+    /// A registry lists it.
+    case registered
+    /// The operator has named its address, and clients may be sent there.
+    case configured
+    /// The operator has named it as a seed, and no node as leader. Clients are never sent there: it
+    /// may be a load balancer, or on loopback.
+    case seed
+    /// It is known only because a node has named it as leader.
+    case learned
+  }
 
   enum Resolution: Equatable, Sendable {
     case known(NodeEndpoint)
@@ -34,6 +46,14 @@ struct Member: Equatable, Sendable {
   }
 
   var target: RedirectTarget { node.target }
+
+  /// The URL at which it is probed.
+  var url: RedirectTarget { knownEndpoint?.target ?? target }
+
+  var mayBeTarget: Bool { role != .seed && claim.exclusion == nil }
+
+  /// An address that the operator has named is probed even if it is excluded.
+  var isProbed: Bool { role == .configured || claim.exclusion == nil }
 
   var knownEndpoint: NodeEndpoint? {
     if case .known(let endpoint) = endpoint { endpoint } else { nil }
@@ -88,6 +108,14 @@ enum Claim: Equatable, Sendable {
   case deregistered(isRecent: Bool)
   /// The registry's list is partial, or there is none.
   case unknown
+
+  /// The source reports something against the member.
+  var isAdverse: Bool {
+    switch self {
+    case .unhealthy, .deregistered, .excluded: true
+    case .none, .active, .standby, .unknown: false
+    }
+  }
 
   var exclusion: Rejection? { if case .excluded(let rejection) = self { rejection } else { nil } }
 }

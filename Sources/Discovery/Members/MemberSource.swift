@@ -7,6 +7,8 @@ protocol MemberSource {
   /// target, its list expires, and a missing member has been deregistered. Otherwise only probes
   /// tell whether discovery works.
   var isRegistry: Bool { get }
+  /// Whether it finds members by querying the nodes for their leader.
+  var followsLeaders: Bool { get }
   /// The leaders that it has learned, for the saved state.
   var leaders: [RedirectTarget] { get }
   /// When to call `request` again if no result comes before.
@@ -19,7 +21,7 @@ protocol MemberSource {
   /// Nil for a registry, whose lists come from `handle`.
   func list(_ dns: DNSCache) -> MemberList?
   /// Describes the current target anew when the list no longer has it.
-  func renewed(_ member: Member, _ dns: DNSCache) -> Member
+  func unlisted(_ member: Member, _ dns: DNSCache) -> Member
 
   /// The request that is due. It has one open request at most.
   mutating func request(now: MonotonicTime) -> OutboundRequest?
@@ -37,10 +39,11 @@ protocol MemberSource {
 
 extension MemberSource {
   var isRegistry: Bool { false }
+  var followsLeaders: Bool { false }
   var leaders: [RedirectTarget] { [] }
   var nextAt: MonotonicTime? { nil }
   func list(_ dns: DNSCache) -> MemberList? { nil }
-  func renewed(_ member: Member, _ dns: DNSCache) -> Member { member }
+  func unlisted(_ member: Member, _ dns: DNSCache) -> Member { member }
   func request(now: MonotonicTime) -> OutboundRequest? { nil }
   func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate? { nil }
   func reload(now: MonotonicTime) {}

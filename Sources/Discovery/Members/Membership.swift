@@ -28,9 +28,6 @@ struct Membership {
     self.grace = grace
   }
 
-  /// A registry has not said yet which node is active, or too long ago.
-  var isUnknown: Bool { isRegistry && list == nil }
-
   var graceEnd: MonotonicTime? {
     if case .since(let start) = absence { start + grace } else { nil }
   }
@@ -71,9 +68,14 @@ struct Membership {
     }
     let named = Set(new.members.map(\.target))
     let old = new.completeness == .complete ? [] : probeable.filter { !named.contains($0.target) }
-    let usable = new.members.filter { $0.isConfigured || $0.claim.exclusion == nil }
+    let usable = new.members.filter(\.isProbed)
     probeable = Array((usable + old).prefix(MemberList.membersMax))
     return true
+  }
+
+  /// The next complete list replaces it.
+  mutating func addProbeable(_ member: Member) {
+    if !probeable.contains(where: { $0.target == member.target }) { probeable.append(member) }
   }
 
   mutating func expire() {

@@ -13,6 +13,8 @@ enum HealthState: Equatable, Sendable {
   case sealed
   /// No longer a member of the raft cluster.
   case removed
+  /// Vault's own 500, with its text. A leader that has lost its storage has lost its lock too.
+  case internalError(String)
   /// The response is not Vault's health; with its status and the likely cause.
   case unexpected(Int, String)
   /// A rate-limit quota has refused the probe; with Vault's text.
@@ -41,13 +43,25 @@ enum HealthState: Equatable, Sendable {
   var status: Int {
     switch self {
     case .unexpected(let status, _): status
+    case .internalError: 500
     case .rateLimited: 429
     default: Self.statuses.first { $0.state == self }?.status ?? 0
     }
   }
 
   /// Whether Vault has reported this state itself.
-  var isReported: Bool { Self.statuses.contains { $0.state == self } }
+  var isReported: Bool {
+    switch self {
+    case .active, .standby, .disasterRecoverySecondary, .performanceStandby, .standbyWithoutActive,
+      .uninitialized, .sealed, .removed, .internalError:
+      true
+    case .unexpected, .rateLimited, .unauthorized, .refusing, .untrusted, .unreachable, .notSent,
+      .unknown:
+      false
+    }
+  }
+
+  var isVaultRunning: Bool { isReported || isProbeRejected }
 
   /// Whether the node is unsealed, and active or able to take over.
   var isServing: Bool {
@@ -69,7 +83,7 @@ enum HealthState: Equatable, Sendable {
     case .uninitialized: .uninitialized
     case .sealed: .sealed
     case .removed: .removed
-    case .unexpected: .unexpected
+    case .unexpected, .internalError: .unexpected
     case .rateLimited: .rateLimited
     case .unauthorized: .unauthorized
     case .refusing: .refusing
@@ -83,6 +97,8 @@ enum HealthState: Equatable, Sendable {
   var text: String {
     switch self {
     case .unexpected(let status, let cause): "status \(status): \(cause)"
+    case .internalError(""): "status 500: it has probably lost its storage"
+    case .internalError(let text): "status 500: it has probably lost its storage (\(text))"
     case .rateLimited(let reason), .unauthorized(let reason), .refusing(let reason),
       .untrusted(let reason), .unreachable(let reason), .notSent(let reason):
       "\(reported.rawValue): \(reason)"
@@ -142,6 +158,8 @@ struct HealthReport: Equatable, Sendable {
       } else if let text = response.rateLimitText {
         state = .rateLimited(text)
         retryAfter = response.retryAfter
+      } else if response.status == 500, let text = response.errorText {
+        state = .internalError(text)
       } else {
         state = .unexpected(response.status, Self.likelyCause(of: response))
       }

@@ -17,7 +17,7 @@ enum ProbeResult: Equatable, Sendable {
     switch state {
     case .active: self = .active
     case .standby, .disasterRecoverySecondary, .performanceStandby, .standbyWithoutActive,
-      .uninitialized, .sealed, .removed, .refusing:
+      .uninitialized, .sealed, .removed, .internalError, .refusing:
       self = .inactive(state)
     case .unexpected: self = .unexpected(state)
     case .rateLimited, .unauthorized: self = .failed(state, misses: 0)
@@ -26,6 +26,8 @@ enum ProbeResult: Equatable, Sendable {
       self = .failed(state, misses: old.misses + (counts ? 1 : 0))
     }
   }
+
+  var isFailure: Bool { if case .failed = self { true } else { false } }
 
   var misses: Int { if case .failed(_, let misses) = self { misses } else { 0 } }
 

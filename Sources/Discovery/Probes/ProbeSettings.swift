@@ -49,6 +49,9 @@ enum Probe: Hashable, Sendable {
 
   /// The age up to which a connection is reused. A new one verifies the certificate again.
   static let connectionAgeMax = Duration.seconds(60)
+  /// The same for a seed. A move of its load balancer to another cluster shows on a new connection,
+  /// and is followed 30 s later.
+  static let seedConnectionAgeMax = Duration.seconds(55)
   /// The same while there is no target: behind a virtual address or a load balancer, only a new
   /// connection can reach another node.
   static let searchConnectionAgeMax = Duration.seconds(1)

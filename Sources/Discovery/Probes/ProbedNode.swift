@@ -88,7 +88,7 @@ struct ProbedNode {
   private var leaderDueAt: MonotonicTime? { leaderQuery == .due ? earliest.leader : nil }
 
   /// A seed may be a load balancer, and one response then says little about the nodes behind it.
-  var mayBeBalancer: Bool { member.claim.exclusion?.reason == .seed && result.state.isReported }
+  var mayBeBalancer: Bool { member.role == .seed && result.state.isReported }
 
   /// Whether all that serves at its address has been probed since `time`.
   func isProbed(since time: MonotonicTime) -> Bool {
@@ -121,7 +121,9 @@ struct ProbedNode {
   mutating func record(
     _ report: HealthReport, sent: MonotonicTime, now: MonotonicTime, counts: Bool
   ) {
-    let (state, old) = (report.state, (result.state, clusterID))
+    let state = report.state
+    let oldState = result.state
+    let oldClusterID = clusterID
     (probeTimes, lastSentAt) = (probeTimes.suffix(Self.samples - 1) + [now], sent)
     samplesLeft = state.isReported ? max(0, samplesLeft - 1) : 0
     timer.stop(hasResponse: state.status != 0, now: now)
@@ -129,10 +131,15 @@ struct ProbedNode {
     if state == .active { activeAt = now }
     if result.misses == 0 { failingSince = now }
     result = ProbeResult(state, after: result, counts: counts)
-    if case .failed = result {} else { clusterID = report.clusterID }
-    if old != (state, clusterID) { (leader, hasLeaderResult, leaderSentAt) = (nil, false, nil) }
+    if !result.isFailure { clusterID = report.clusterID }
+    if state != oldState || clusterID != oldClusterID {
+      (leader, hasLeaderResult, leaderSentAt) = (nil, false, nil)
+    }
     if !state.isServing, leaderQuery == .due { leaderQuery = .idle }
-    guard state.isProbeRejected else { return isPresumedActive = state == .active }
+    guard state.isProbeRejected else {
+      isPresumedActive = state == .active
+      return
+    }
     earliest.health = now + Probe.backoff(retryAfter: report.retryAfter)
     if case .rateLimited = state { throttledUntil = now + Self.throttleTime }
   }
@@ -146,9 +153,8 @@ struct ProbedNode {
 
   /// Queries a serving node for its leader, unless that was done within `interval`.
   mutating func queryLeader(every interval: Duration, now: MonotonicTime) {
-    guard leaderQuery == .idle, result.state.isServing,
-      leaderSentAt.map({ $0 + interval <= now }) ?? true
-    else { return }
+    guard leaderQuery == .idle, result.state.isServing else { return }
+    if let leaderSentAt, now - leaderSentAt < interval { return }
     leaderQuery = .due
   }
 

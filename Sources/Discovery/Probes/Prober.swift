@@ -17,6 +17,17 @@ struct Prober {
   /// A node is down after this many misses.
   private static let missesMax = 2
 
+  /// What the last decision has found.
+  struct Hints {
+    var hasTarget = false
+    /// The configured addresses show another cluster in place of the one in use.
+    var isClusterChallenged = false
+    /// Nodes of other clusters, and leaders that their own cluster disowns. The search goes on
+    /// although one of them is active.
+    var foreign: Set<RedirectTarget> = []
+    var disowned: Set<RedirectTarget> = []
+  }
+
   /// The pause between two probes of a standby while a node is active.
   private let interval: Duration
   private let limit: Int
@@ -25,10 +36,7 @@ struct Prober {
   private var indices: [RedirectTarget: Int] = [:]
   /// Whether every node is queried for its leader, as with seeds. Otherwise only a dispute causes that.
   private let followsLeaders: Bool
-  /// From the last decision: nodes of other clusters, and leaders that their own cluster disowns.
-  /// The search goes on although one of them is active.
-  var foreign: Set<RedirectTarget> = []
-  var disowned: Set<RedirectTarget> = []
+  var hints = Hints()
   /// When the search for an active node began, or last saw a change. Nil while a node is active.
   private var searchingSince: MonotonicTime? = .zero
 
@@ -76,12 +84,13 @@ struct Prober {
   }
 
   /// The age up to which a probe of the node may reuse a connection.
-  func connectionAgeMax(at endpoint: NodeEndpoint, hasTarget: Bool) -> Duration {
-    let node = node(at: endpoint)
-    if node?.samplesLeft ?? 0 > 0 { return .zero }
-    if hasTarget { return Probe.connectionAgeMax }
+  func connectionAgeMax(at endpoint: NodeEndpoint) -> Duration {
+    guard let node = node(at: endpoint), node.samplesLeft == 0 else { return .zero }
     // Before another cluster is chosen, the old one must be missing from several samples.
-    return node?.mayBeBalancer == true && !foreign.isEmpty ? .zero : Probe.searchConnectionAgeMax
+    let mayChangeCluster = hints.isClusterChallenged || (!hints.hasTarget && !hints.foreign.isEmpty)
+    if node.mayBeBalancer, mayChangeCluster { return .zero }
+    guard hints.hasTarget else { return Probe.searchConnectionAgeMax }
+    return node.mayBeBalancer ? Probe.seedConnectionAgeMax : Probe.connectionAgeMax
   }
 
   /// The requests that are due. The caller passes each result to `record`.
@@ -120,8 +129,8 @@ struct Prober {
   private var hasActive: Bool { nodes.contains(where: isUsableActive) }
 
   private func isUsableActive(_ node: ProbedNode) -> Bool {
-    node.isPresumedActive && node.member.claim.exclusion == nil
-      && !foreign.contains(node.member.target) && !disowned.contains(node.member.target)
+    node.isPresumedActive && node.member.mayBeTarget
+      && !hints.foreign.contains(node.member.target) && !hints.disowned.contains(node.member.target)
   }
 
   private var searchPause: Duration {
@@ -152,9 +161,9 @@ struct Prober {
     let counts = old.misses == 0 || !states(since: nodes[index].failingSince).isEmpty
     nodes[index].record(report, sent: sent, now: now, counts: counts)
     // The leader's address may be a load balancer's.
-    if followsLeaders, state == .active, old.state != .active, !nodes[index].mayBeBalancer {
-      nodes[index].samplesLeft = max(
-        nodes[index].samplesLeft, old == .pending ? 0 : ProbedNode.samples)
+    let hasBecomeActive = state == .active && old.state != .active && old != .pending
+    if followsLeaders, hasBecomeActive, !nodes[index].mayBeBalancer {
+      nodes[index].samplesLeft = ProbedNode.samples
     }
     // When one node's state changes, others have often changed too.
     let isChange = old != .pending && old.state.reported != state.reported
@@ -180,19 +189,19 @@ struct Prober {
     let node = nodes[index]
     let cluster = nodes.indices.filter { nodes[$0].clusterID == node.clusterID }
     let claimants = cluster.filter {
-      nodes[$0].result == .active && nodes[$0].member.claim.exclusion == nil
+      nodes[$0].result == .active && nodes[$0].member.mayBeTarget
     }
     if claimants.count > 1, claimants.contains(index), isNew {
       for other in cluster { nodes[other].queryLeader(every: .zero, now: now) }
       for other in claimants where other != index { nodes[other].scheduleNow(now) }
     }
     let isDisputed =
-      claimants.count > 1 || claimants.contains { disowned.contains(nodes[$0].member.target) }
+      claimants.count > 1 || claimants.contains { hints.disowned.contains(nodes[$0].member.target) }
     guard followsLeaders || isDisputed else { return }
     // The active node is probed much more often than the others.
     let isFrequent = isUsableActive(node) && node.samplesLeft == 0
-    let interval = !isFrequent ? .zero : isDisputed ? Duration.milliseconds(500) : .seconds(10)
-    nodes[index].queryLeader(every: interval, now: now)
+    let interval: Duration = isDisputed ? .milliseconds(500) : .seconds(10)
+    nodes[index].queryLeader(every: isFrequent ? interval : .zero, now: now)
   }
 
   /// The node's column in the selection table.
@@ -224,8 +233,8 @@ struct Prober {
     return !nodes.contains { node in
       let state = node.result.state
       return node.member.target != target
-        && (node.mayBeBalancer || !foreign.contains(node.member.target))
-        && (state.isReported || state.isProbeRejected || state == .unknown)
+        && (node.mayBeBalancer || !hints.foreign.contains(node.member.target))
+        && (state.isVaultRunning || state == .unknown)
     }
   }
 

@@ -17,18 +17,19 @@ struct LeaderHint: Equatable {
     guard let report = LeaderReport(result) else {
       // Probes report a node that fails, or has just been sealed (503).
       guard case .success(let response) = result, response.status != 503 else { return }
-      let cause =
-        response.rateLimitText ?? "status \(response.status)"
-        + (response.errorText.map { ": \($0)" } ?? "")
+      let details = response.errorText.map { ": \($0)" } ?? ""
+      let cause = response.rateLimitText ?? "status \(response.status)\(details)"
       problem = "\(node.authority) does not serve /v1/sys/leader: \(cause)"
       return
     }
     let text = (report.leader_address ?? "").clipped(to: 300)
     if report.ha_enabled == false {
-      (leader, isSelf) = (node, true)
-      guard node.scheme == .http, requiresHTTPS else { return }
-      leader = nil
-      problem = "\(node.origin) is its own leader, and \(Self.downgradeProblem(from: node))"
+      isSelf = true
+      if node.scheme == .http, requiresHTTPS {
+        problem = "\(node.origin) is its own leader, and \(Self.downgradeProblem(from: node))"
+      } else {
+        leader = node
+      }
     } else if text.isEmpty {
       isBlank = true
       guard report.is_self == true else { return }
@@ -41,11 +42,16 @@ struct LeaderHint: Equatable {
           + Self.downgradeProblem(from: node)
         return
       }
-      (leader, isSelf) = (url, report.is_self == true)
+      leader = url
+      isSelf = report.is_self == true
       if SocketAddress(numeric: url.host, port: 0)?.isUnspecified == true {
         problem = "the leader's api_addr is \(url.origin), which no other host can reach"
       }
-      if url == node, !isSelf { problem = Self.balancerProblem(url) }
+      if url == node, !isSelf {
+        problem =
+          "\(url.authority) is a standby but names itself as leader, as after a storage "
+          + "outage until its lock expires; if this lasts, \(Self.fix)"
+      }
     } else {
       problem = "\(node.authority) names \(quoted(text)) as leader, which is no usable URL"
     }

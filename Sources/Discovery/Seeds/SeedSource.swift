@@ -8,150 +8,160 @@ struct SeedSource: MemberSource {
   /// A past leader is forgotten if it has not responded for this time, while others do.
   static let memory = Duration.seconds(600)
 
-  private struct Leader {
-    let url: RedirectTarget
-    /// When it was last named, or responded.
-    var seenAt: MonotonicTime
-    var clusterID: String?
-    var hasStandby = false
-    var wasActive = false
-    /// How often a standby has responded right after the active node, while this URL stayed the
-    /// leader's. A real node that steps down can look like that once or twice.
-    var alternations = 0
-
-    var isBalancer: Bool { alternations >= 3 }
-  }
-
   private let settings: NodeURLs
   private let requiresHTTPS: Bool
-  private var known: [Leader]
+  private var known: [PastLeader]
   /// What each serving member last said about its leader.
   private var hints: [(from: NodeEndpoint, hint: LeaderHint)] = []
   /// The endpoint of the current target.
   private var current: NodeEndpoint?
 
   init(_ settings: NodeURLs, requiresHTTPS: Bool, leaders: [RedirectTarget], now: MonotonicTime) {
-    (self.settings, self.requiresHTTPS) = (settings, requiresHTTPS)
-    known = leaders.filter { $0.scheme == .https || !requiresHTTPS }.suffix(Self.leadersMax)
-      .map { Leader(url: $0, seenAt: now) }
+    self.settings = settings
+    self.requiresHTTPS = requiresHTTPS
+    let permitted = leaders.filter { $0.scheme == .https || !requiresHTTPS }
+    known = permitted.suffix(Self.leadersMax).map { PastLeader($0, now: now) }
   }
 
+  var followsLeaders: Bool { true }
   var leaders: [RedirectTarget] { known.map(\.url) }
 
-  private func names(_ dns: DNSCache) -> (seeds: NameTable, leaders: NameTable) {
-    (
-      NameTable(urls: settings.addresses.map(\.target), template: nil, dns: dns),
-      NameTable(urls: leaders, template: settings.template, dns: dns)
-    )
+  func hosts(_ dns: DNSCache) -> [String] { seedNames(dns).hosts + leaderNames(dns).hosts }
+  func isComplete(_ dns: DNSCache) -> Bool { true }
+
+  private func seedNames(_ dns: DNSCache) -> NameTable {
+    NameTable(urls: settings.addresses.map(\.target), template: nil, dns: dns)
   }
 
-  func hosts(_ dns: DNSCache) -> [String] { names(dns).seeds.hosts + names(dns).leaders.hosts }
-  func isComplete(_ dns: DNSCache) -> Bool { true }
+  private func leaderNames(_ dns: DNSCache) -> NameTable {
+    NameTable(urls: leaders, template: settings.template, dns: dns)
+  }
+
+  // MARK: Learning
 
   mutating func observe(
     leader result: OutboundResult, from endpoint: NodeEndpoint, now: MonotonicTime
   ) -> Bool {
     let hint = LeaderHint(result, from: endpoint.target, requiresHTTPS: requiresHTTPS)
-    let old = (hints.first { $0.from == endpoint }?.hint, leaders)
+    let oldHint = hints.first { $0.from == endpoint }?.hint
+    let oldLeaders = known
     hints.removeAll { $0.from == endpoint }
     hints = hints.suffix(Prober.nodesMax) + [(endpoint, hint)]
-    if let url = hint.leader { remember(url, isStandby: !hint.isSelf, now: now) }
-    if let index = known.firstIndex(where: { $0.url == endpoint.target }), !known[index].isBalancer
-    {
-      if hint.leader != endpoint.target { known[index].alternations = 0 }
-      if exchange(&known[index].wasActive, with: hint.isSelf), hint.leader == endpoint.target,
-        !hint.isSelf
-      {
-        known[index].alternations += 1
-        return true
-      }
-    }
-    return old != (hint, leaders)
+    if let url = hint.leader { remember(url, byStandby: !hint.isSelf, now: now) }
+    if let index = index(of: endpoint.target) { known[index].record(hint, now: now) }
+    return hint != oldHint || differs(from: oldLeaders)
   }
 
   mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool {
     current = probe.current
-    let (state, count) = (probe.report.state, hints.count)
+    let state = probe.report.state
+    let oldHintCount = hints.count
+    let oldLeaders = known
     if !state.isServing, !state.isProbeRejected { hints.removeAll { $0.from == probe.endpoint } }
-    guard let index = known.firstIndex(where: { $0.url == probe.endpoint.target }) else {
-      return hints.count != count
-    }
-    if state.isReported || state.isProbeRejected { known[index].seenAt = now }
-    if state == .active { known[index].wasActive = true }
-    guard let id = probe.report.clusterID, exchange(&known[index].clusterID, with: id) ?? id != id
-    else { return hints.count != count }
-    known[index].hasStandby = false
-    return true
+    if let index = index(of: probe.endpoint.target) { known[index].record(probe.report, now: now) }
+    return hints.count != oldHintCount || differs(from: oldLeaders)
   }
 
   /// The past leaders that follow it go too, or they would name it again.
   mutating func forget(_ url: RedirectTarget) -> Bool {
-    let (followers, count) = (
-      hints.filter { $0.hint.leader == url }.map(\.from.target), known.count
-    )
+    let followers = hints.filter { $0.hint.leader == url }.map(\.from.target)
+    let oldCount = known.count
     known.removeAll { $0.url == url || followers.contains($0.url) }
-    return known.count < count
+    return known.count < oldCount
   }
 
   mutating func reload(now: MonotonicTime) {
-    for index in known.indices { known[index].alternations = 0 }
+    for index in known.indices { known[index].forgetAlternations() }
   }
 
-  private mutating func remember(_ url: RedirectTarget, isStandby: Bool, now: MonotonicTime) {
-    if !leaders.contains(url) { known.append(Leader(url: url, seenAt: now)) }
-    for index in known.indices where known[index].url == url {
-      (known[index].seenAt, known[index].hasStandby) = (now, known[index].hasStandby || isStandby)
-    }
+  private func index(of url: RedirectTarget) -> Int? { known.firstIndex { $0.url == url } }
+
+  private func differs(from old: [PastLeader]) -> Bool {
+    !known.elementsEqual(old) { $0.isEquivalent(to: $1) }
+  }
+
+  private mutating func remember(_ url: RedirectTarget, byStandby: Bool, now: MonotonicTime) {
+    if !leaders.contains(url) { known.append(PastLeader(url, now: now)) }
+    if let index = index(of: url) { known[index].recordMention(byStandby: byStandby, now: now) }
+
     let others = known.filter { $0.url != current?.target && $0.url != url }
-    let excess = others.sorted { $0.seenAt < $1.seenAt }.prefix(
-      max(0, known.count - Self.leadersMax))
-    let gone = (excess + others.filter { $0.seenAt + Self.memory <= now }).map(\.url)
+    let excessCount = max(0, known.count - Self.leadersMax)
+    let excess = others.sorted { $0.seenAt < $1.seenAt }.prefix(excessCount)
+    let expired = others.filter { $0.seenAt + Self.memory <= now }
+    let gone = (excess + expired).map(\.url)
     known.removeAll { gone.contains($0.url) }
   }
 
-  func list(_ dns: DNSCache) -> MemberList? {
-    let (names, seeds) = (names(dns).leaders, names(dns).seeds.members)
-    var members: [Member] = []
-    for leader in known {
-      guard
-        var member = member(of: leader, names).flatMap({ NameTable.distinct($0, from: members) })
-      else { continue }
-      member.isConfigured = seeds.contains { $0.isSame(as: member) || $0.target == member.target }
-      (member.isLearned, member.hasStandby) = (!member.isConfigured, leader.hasStandby)
-      members.append(member)
-    }
-    for var seed in seeds
-    where !members.contains(where: { $0.isSame(as: seed) || $0.target == seed.target }) {
-      seed.claim = .excluded(Rejection(.seed, "it is a seed, and not named as leader"))
-      seed.isConfigured = true
-      members.append(seed)
-    }
-    let probed = members.filter { $0.isConfigured || $0.claim.exclusion == nil }.map(
-      \.knownEndpoint)
-    let hints = hints.filter { probed.contains($0.from) }.map(\.hint)
-    let named = known.filter { leader in hints.contains { $0.leader == leader.url } }
-    for index in members.indices where members[index].claim == .none {
-      let url = members[index].knownEndpoint?.target ?? members[index].target
-      if named.contains(where: { $0.url == url }) { members[index].claim = .active }
-    }
-    let balancer = named.first(where: \.isBalancer).map { LeaderHint.balancerProblem($0.url) }
-    let isBlank = named.isEmpty && hints.contains(where: \.isBlank)
-    return MemberList(
-      members: members, warning: balancer ?? hints.compactMap(\.problem).min() ?? names.warning,
-      hint: isBlank && known.allSatisfy { $0.clusterID == nil }
-        ? "no seed names a leader: an election is in progress, or redact_addresses is on" : nil)
+  // MARK: Listing
+
+  func unlisted(_ member: Member, _ dns: DNSCache) -> Member {
+    var member = member
+    member.isListed = false
+    return member
   }
 
-  private func member(of leader: Leader, _ names: NameTable) -> Member? {
-    let url = leader.url
-    guard leader.isBalancer || names.dns[url.host].isShared else {
-      return names.members(of: url).first
+  func list(_ dns: DNSCache) -> MemberList? {
+    var members = members(dns)
+    let probed = members.filter(\.isProbed).map(\.knownEndpoint)
+    let hints = hints.filter { probed.contains($0.from) }.map(\.hint)
+    let named = known.filter { leader in hints.contains { $0.leader == leader.url } }
+    for index in members.indices where members[index].mayBeTarget {
+      if named.contains(where: { $0.url == members[index].url }) { members[index].claim = .active }
     }
-    let reason =
-      leader.isBalancer
-      ? LeaderHint.balancerProblem(url) : "\(url.host) has several addresses: \(LeaderHint.fix)"
-    let member = Member(
-      ActiveNode(target: url, name: url.origin), claim: .excluded(Rejection(.address, reason)))
-    return names.dns.pinned(member)
+
+    var list = MemberList(members: members)
+    if let balancer = named.first(where: \.isBalancer) {
+      list.warning = LeaderHint.balancerProblem(balancer.url)
+    } else {
+      list.warning = hints.compactMap(\.problem).min() ?? leaderNames(dns).warning
+    }
+    let hasSeenLeader = known.contains { $0.clusterID != nil }
+    if named.isEmpty, !hasSeenLeader, hints.contains(where: \.isBlank) {
+      list.hint = "no seed names a leader: an election is in progress, or redact_addresses is on"
+    }
+    return list
+  }
+
+  /// The past leaders, and then the seeds that are not among them.
+  private func members(_ dns: DNSCache) -> [Member] {
+    let names = leaderNames(dns)
+    var members: [Member] = []
+    for leader in known {
+      guard var member = NameTable.distinct(member(of: leader, names), from: members) else {
+        continue
+      }
+      member.role = .learned
+      member.hasStandby = leader.hasStandby
+      members.append(member)
+    }
+    for var seed in seedNames(dns).members {
+      guard
+        let index = members.firstIndex(where: { $0.isSame(as: seed) || $0.target == seed.target })
+      else {
+        seed.role = .seed
+        seed.claim = .none
+        members.append(seed)
+        continue
+      }
+      if members[index].role == .learned {
+        members[index].role = .configured
+        members[index].hasLeftDNS = seed.hasLeftDNS
+      }
+    }
+    return members
+  }
+
+  private func member(of leader: PastLeader, _ names: NameTable) -> Member {
+    let url = leader.url
+    let reason: String
+    if leader.isBalancer {
+      reason = LeaderHint.balancerProblem(url)
+    } else if names.dns[url.host].isSharedNow {
+      reason = "\(url.host) has several addresses: \(LeaderHint.fix)"
+    } else {
+      return names.singleMember(of: url)
+    }
+    let node = ActiveNode(target: url, name: url.origin)
+    return names.dns.pinned(Member(node, claim: .excluded(Rejection(.address, reason))))
   }
 }

@@ -9,6 +9,25 @@ import Sys
 struct LeaderVote {
   static let disownTime = Duration.seconds(3)
 
+  /// The votes for one node.
+  private struct Tally: Comparable {
+    let configured: Int
+    let all: Int
+
+    init(for node: Node, among voters: [Node]) {
+      let followers = voters.filter { $0.leader != nil && $0.leader == node.leader }
+      configured = followers.count { $0.role != .learned }
+      all = followers.count
+    }
+
+    static func < (left: Tally, right: Tally) -> Bool {
+      if left.configured != right.configured { return left.configured < right.configured }
+      return left.all < right.all
+    }
+  }
+
+  /// The active nodes that lost the last count.
+  private var outvoted: Set<RedirectTarget> = []
   private var outvotedSince: [RedirectTarget: MonotonicTime] = [:]
   private var disownedSince: [RedirectTarget: MonotonicTime]
 
@@ -18,47 +37,63 @@ struct LeaderVote {
 
   var disowned: Set<RedirectTarget> { Set(disownedSince.keys) }
 
-  /// A real leader that has been replaced would have stepped down by now.
-  func isLongDisowned(_ target: RedirectTarget, now: MonotonicTime) -> Bool {
-    disownedSince[target].map { now - $0 >= Self.disownTime } ?? false
+  func isDisowned(_ node: Node) -> Bool {
+    !disownedSince.isEmpty && node.allTargets.contains { disownedSince[$0] != nil }
   }
 
-  mutating func apply(to nodes: inout [Node], current: RedirectTarget?, now: MonotonicTime) {
-    let voters = nodes.filter { $0.mayVote && $0.state?.isServing == true }.distinct
-    func votes(for node: Node) -> (configured: Int, all: Int) {
-      let followers = voters.filter { $0.leader != nil && $0.leader == node.leader }
-      return (followers.count { !$0.isLearned }, followers.count)
+  /// A real leader that has been replaced would have stepped down by now.
+  func isLongDisowned(_ target: RedirectTarget, now: MonotonicTime) -> Bool {
+    guard let since = disownedSince[target] else { return false }
+    return now - since >= Self.disownTime
+  }
+
+  mutating func count(_ nodes: [Node], target: RedirectTarget?, now: MonotonicTime) {
+    let voters = nodes.filter { $0.mayVote && $0.isServing }
+    let active = nodes.filter { $0.health == .active && $0.mayBeTarget }
+    outvoted = []
+    let tallies = active.filter { !isDisowned($0) }.map { Tally(for: $0, among: voters) }
+    if let best = tallies.max() {
+      let losers = active.filter { $0.leader != nil && Tally(for: $0, among: voters) < best }
+      outvoted = Set(losers.map(\.target))
     }
-    let active = nodes.filter { $0.health == .active && $0.claim.exclusion == nil }
-    let outvoted = active.filter { node in
-      node.leader != nil
-        && active.contains { votes(for: $0) > votes(for: node) && !disowned.contains($0.target) }
-    }.map(\.target)
     // A vote is missing while its node is queried again.
-    if !voters.contains(where: \.awaitsLeader) {
-      outvotedSince = Dictionary(outvoted.map { ($0, outvotedSince[$0] ?? now) }) { first, _ in
-        first
-      }
-      let losers = outvotedSince.filter { $0.key == current || now - $0.value >= Self.disownTime }
-      disownedSince.merge(losers) { old, _ in old }
+    if !voters.contains(where: \.awaitsLeader) { disownLosers(target: target, now: now) }
+    // Before the first list, no node is known.
+    guard !nodes.isEmpty else { return }
+    disownedSince = disownedSince.filter { url, _ in
+      guard let node = nodes.first(where: { $0.allTargets.contains(url) }) else { return false }
+      return !hasRejoined(node, voters: voters)
     }
-    for index in nodes.indices where outvoted.contains(nodes[index].target) {
-      nodes[index].isOutvoted = true
+  }
+
+  /// The node with the result of the last count.
+  func applied(to node: Node) -> Node {
+    var node = node
+    node.isOutvoted = outvoted.contains(node.target)
+    if node.mayBeTarget, isDisowned(node) {
+      let reason =
+        "other nodes have named another leader, so it may be a clone or a restored copy; "
+        + "if it is the right one, stop the redirector and delete its --state-file"
+      node.claim = .excluded(Rejection(.cluster, reason))
     }
-    guard !disowned.isEmpty else { return }
-    disownedSince = disownedSince.filter { target, _ in
-      // Before the first list, no node is known.
-      guard let node = nodes.first(where: { $0.target == target }) else { return nodes.isEmpty }
-      let count = votes(for: node).all
-      let isElected = count > 1 && 2 * count > voters.count && !node.isOutvoted
-      return !isElected && (node.state == .active || node.state?.isServing != true)
+    return node
+  }
+
+  private mutating func disownLosers(target: RedirectTarget?, now: MonotonicTime) {
+    outvotedSince = outvotedSince.filter { outvoted.contains($0.key) }
+    for loser in outvoted {
+      let since = outvotedSince[loser] ?? now
+      outvotedSince[loser] = since
+      let isFinal = loser == target || now - since >= Self.disownTime
+      if isFinal, disownedSince[loser] == nil { disownedSince[loser] = since }
     }
-    for index in nodes.indices
-    where disowned.contains(nodes[index].target) && nodes[index].claim.exclusion == nil {
-      nodes[index].claim = .excluded(
-        Rejection(
-          .cluster, "the other nodes do not name it as leader: it may be a clone or a restored copy"
-        ))
-    }
+  }
+
+  /// A clone never becomes a standby, and no majority names it.
+  private func hasRejoined(_ node: Node, voters: [Node]) -> Bool {
+    if node.isServing, node.state != .active { return true }
+    let votes = Tally(for: node, among: voters).all
+    let hasMajority = votes > 1 && 2 * votes > voters.count
+    return hasMajority && !outvoted.contains(node.target)
   }
 }

@@ -63,18 +63,23 @@ struct Selection: Equatable {
   }
 
   func verdict(of node: Node) -> Verdict {
-    Self.verdict(node.claim, node.health, isPublished: node.node.target == published?.target)
+    if node.role == .seed { return .rejected }
+    return Self.verdict(node.claim, node.health, isPublished: node.target == published?.target)
   }
 
   /// Why clients are not sent to a node; nil unless it is rejected.
   func rejection(of node: Node) -> Rejection? {
     guard verdict(of: node) == .rejected else { return nil }
     let state = node.state ?? .unknown
-    return switch (node.claim, node.health) {
+    if let exclusion = node.claim.exclusion { return exclusion }
+    if case .internalError = state {
+      return Rejection(.unexpected, "it responds with \(state.text)")
+    }
     // What matters about a seed is whether it responds.
-    case (.excluded(let rejection), _)
-    where rejection.reason != .seed || state.isReported || state == .unknown:
-      rejection
+    if node.role == .seed, state.isReported || state == .unknown {
+      return Rejection(.seed, "it is a seed, and not named as leader")
+    }
+    return switch (node.claim, node.health) {
     case (_, .notActive):
       Rejection(.notActive, state.text)
     case (_, .unexpected): Rejection(.unexpected, "it responds with \(state.text)")
@@ -113,7 +118,7 @@ struct Selection: Equatable {
       let isBlind = !nodes.isEmpty && nodes.allSatisfy { $0.health == .unreachable }
       return isUnknown || isBlind ? .keep : .publish(nil)
     }
-    let isKept = nodes.contains { $0.node.target == published.target && verdict(of: $0) == .kept }
+    let isKept = nodes.contains { $0.target == published.target && verdict(of: $0) == .kept }
     return isKept ? .keep : .publish(nil)
   }
 
@@ -128,25 +133,26 @@ struct Selection: Equatable {
   private var best: Node? {
     var candidates = candidates
     if candidates.count > 1, nodes.contains(where: \.awaitsLeader) {
-      return candidates.first { $0.node.target == published?.target }
+      return candidates.first { $0.target == published?.target }
     }
     if candidates.contains(where: { !$0.isOutvoted }) { candidates.removeAll(where: \.isOutvoted) }
     let times = candidates.compactMap(\.activeSince)
     if times.count == candidates.count, Set(times).count > 1, let latest = times.max() {
       return candidates.first { $0.activeSince == latest }
     }
-    return candidates.min { rank($0) < rank($1) }
+    return candidates.min(by: isPreferred)
   }
 
-  /// Smaller is better.
-  private func rank(_ node: Node) -> (Int, Int, UInt64, String) {
-    let isCurrent = node.health == .active && node.node.target == published?.target
-    let claim =
-      switch node.claim {
-      case .active: 0
-      case .standby, .none, .unknown: 1
-      case .unhealthy, .deregistered, .excluded: 2
-      }
-    return (isCurrent && claim < 2 ? 0 : 1, claim, UInt64.max - node.revision, node.node.name)
+  private func isPreferred(_ first: Node, to second: Node) -> Bool {
+    let criteria: [(Node) -> Bool] = [
+      { $0.health == .active && $0.target == published?.target && !$0.claim.isAdverse },
+      { $0.claim == .active },
+      { !$0.claim.isAdverse },
+    ]
+    for isMet in criteria where isMet(first) != isMet(second) { return isMet(first) }
+    if first.member.revision != second.member.revision {
+      return first.member.revision > second.member.revision
+    }
+    return first.node.name < second.node.name
   }
 }

@@ -55,7 +55,7 @@ package struct TargetGuard: Sendable {
 
   /// The member, excluded if it is forbidden.
   func applied(to member: Member) -> Member {
-    guard member.claim.exclusion?.reason != .seed,
+    guard member.role != .seed,
       let reason = rejection(of: member.target, probedAt: member.knownEndpoint?.peer)
     else { return member }
     var member = member

@@ -43,12 +43,25 @@ struct NameTable {
 
   func members(of url: RedirectTarget) -> [Member] {
     let name = dns[url.host]
-    guard needsLookup(url) else { return [member(url, url: url, [])] }
-    guard !name.current.isEmpty, !isTakenOver(url) else {
-      return [Member(ActiveNode(target: url, name: url.origin), .unresolved(name.failure))]
+    guard name.isShared, isResolved(url) else { return [singleMember(of: url)] }
+    return name.onePerNode.compactMap { address in
+      var member = member(at: address, url: url)
+      member?.hasLeftDNS = !name.current.contains { $0.address == address.address }
+      return member
     }
-    guard name.isShared else { return [member(url, url: url, name.current)] }
-    return name.onePerNode.compactMap { member(at: $0, url: url) }
+  }
+
+  /// The member of a URL that stands for one node.
+  func singleMember(of url: RedirectTarget) -> Member {
+    guard needsLookup(url) else { return member(url, url: url, []) }
+    guard isResolved(url) else {
+      return Member(ActiveNode(target: url, name: url.origin), .unresolved(dns[url.host].failure))
+    }
+    return member(url, url: url, dns[url.host].current)
+  }
+
+  private func isResolved(_ url: RedirectTarget) -> Bool {
+    !dns[url.host].current.isEmpty && !isTakenOver(url)
   }
 
   /// If the name of the current target has come to stand for several nodes, clients must reach this

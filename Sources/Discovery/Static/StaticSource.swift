@@ -11,11 +11,16 @@ struct StaticSource: MemberSource {
 
   func hosts(_ dns: DNSCache) -> [String] { names(dns).hosts }
   func isComplete(_ dns: DNSCache) -> Bool { names(dns).isComplete }
-  func renewed(_ member: Member, _ dns: DNSCache) -> Member { names(dns).renewed(member) }
+
+  func unlisted(_ member: Member, _ dns: DNSCache) -> Member {
+    var member = names(dns).renewed(member)
+    member.isListed = false
+    return member
+  }
 
   func list(_ dns: DNSCache) -> MemberList? {
     var members = names(dns).members
-    for index in members.indices { members[index].isConfigured = true }
+    for index in members.indices { members[index].role = .configured }
     return MemberList(members: members, warning: names(dns).warning)
   }
 }

@@ -207,8 +207,8 @@ def test_a_node_under_two_names_counts_once(seeded, fake_node):
     run = seeded(a, b)
     wait_for_target(run, a.leader)
     a.status = b.status = 503
-    wait_until("three sealed entries", lambda: [
-        node["state"] for node in discovery(run)["nodes"]] == 3 * ["sealed"])
+    wait_until("two sealed nodes", lambda: [
+        node["state"] for node in discovery(run)["nodes"]] == 2 * ["sealed"])
     assert "2 nodes are sealed" in Page(run.run).text
     wait_for_count(run.run, "vault_nodes", 2, state="sealed")
 

@@ -89,6 +89,25 @@ def test_restarts_during_an_outage_keep_the_target_until_the_stale_limit(
     assert_has_no_target(watch(*words, environment=clock.environment))
 
 
+@pytest.mark.parametrize("is_trusted", [True, False])
+def test_an_unverified_target_has_to_pass_a_probe(
+    watch, consul, fake_node, certificates, file, is_trusted
+):
+    node = fake_node()
+    consul.set([entry("vault-a", port=node.port)])
+    run = watch("-I", "--state-file", file)
+    wait_for_target(run, node.origin)
+    stop(run)
+    consul.refuse()
+    trust = ["--vault-cacert", certificates.ca] if is_trusted else []
+    run = watch("-I", "--state-file", file, "--verify-target", *trust)
+    if is_trusted:
+        wait_for_target(run, node.origin)
+    else:
+        run.run.wait_for_line(lambda line: "node_unusable" in line or "active_node_changed" in line)
+        assert_has_no_target(run)
+
+
 def test_allow_target_is_checked_again(watch, consul, saved):
     consul.refuse()
     assert_has_no_target(watch("--state-file", saved, "--allow-target", "vault-b"))

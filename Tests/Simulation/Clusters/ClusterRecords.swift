@@ -259,13 +259,13 @@ struct ClusterRecords {
 
   /// Checks what must hold at any time.
   mutating func check(_ world: ClusterWorld) throws {
-    let targets = (world.machine.prober?.nodes ?? []).map(\.member.target)
+    let targets = (world.machine.inventory.prober?.nodes ?? []).map(\.member.target)
     if Set(targets).count < targets.count {
       throw Violation("a node is listed once", "\(targets.map(\.authority))")
     }
     // Only Consul's responses count, and the last one has expired. From now on a stale response may
     // decide, which may list other nodes as active.
-    if world.settings.mode == .consul, world.machine.publisher.status.state == .expired {
+    if world.settings.mode == .consul, world.machine.health.state == .expired {
       named = [:]
     }
     let name = world.publishedKey
@@ -318,7 +318,7 @@ struct ClusterRecords {
     if isExcluded(name, world), !isOthers {
       throw Violation("an excluded node is never published", name)
     }
-    let report = world.machine.publisher.status.nodes.first {
+    let report = world.cell.load().status.nodes.first {
       $0.address == world.published?.target.authority
     }
     if report?.reason != nil || report == nil {
@@ -342,7 +342,7 @@ struct ClusterRecords {
 
   /// The node refuses connections, which does not prove that the redirector's own network works.
   private func isRefusing(_ name: String, _ world: ClusterWorld) -> Bool {
-    world.machine.prober?.nodes.contains {
+    world.machine.inventory.prober?.nodes.contains {
       $0.member.knownEndpoint.map(world.key(of:)) == name && !$0.result.state.isReported
     } ?? false
   }
@@ -364,7 +364,7 @@ struct ClusterRecords {
     // So it seems if the name stood for this node alone, and leads to another one now.
     let found = lastFound[ClusterNames.shared]
     if publishedHost == ClusterNames.shared, found?.contains(old) == false { return }
-    if name == nil, world.machine.publisher.status.state != .expired {
+    if name == nil, world.machine.health.state != .expired {
       throw Violation(invariant, old)
     }
     if let name, health[name] != .active {
@@ -473,8 +473,9 @@ struct ClusterRecords {
   /// one that has reported itself as active for a while.
   private mutating func checkUnlisted(_ name: String?, _ world: ClusterWorld) throws {
     guard world.settings.mode == .verified, let name, name == published,
-      listed?.contains(name) == false, world.machine.membership.list?.completeness == .complete,
-      world.machine.publisher.status.state == .current
+      listed?.contains(name) == false,
+      world.machine.inventory.membership.list?.completeness == .complete,
+      world.machine.health.state == .current
     else {
       unlistedSince = nil
       return

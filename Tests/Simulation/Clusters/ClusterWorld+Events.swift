@@ -74,7 +74,7 @@ extension ClusterWorld {
     case .seal: nodes[index].state = event.b & 1 == 0 ? .sealed : .performanceStandby
     case .slow: nodes[index].latency = Int64(event.b) * 12
     case .endConnection:
-      let known = machine.prober?.nodes.compactMap(\.member.knownEndpoint) ?? []
+      let known = machine.inventory.prober?.nodes.compactMap(\.member.knownEndpoint) ?? []
       for endpoint in known where key(of: endpoint) == key(of: nodes[index]) {
         machine.connectionEnded(.probe(.health(endpoint)), now: moment)
       }

@@ -162,7 +162,7 @@ final class ClusterWorld {
   var publishedKey: String? {
     guard let target = published?.target else { return nil }
     guard !settings.usesConsul else { return target.host }
-    guard let endpoint = machine.prober?.node(at: target)?.member.knownEndpoint else {
+    guard let endpoint = machine.inventory.prober?.node(at: target)?.member.knownEndpoint else {
       return "nowhere"
     }
     return key(of: endpoint)
@@ -282,7 +282,9 @@ final class ClusterWorld {
 
   /// When the open health probe of the published node was sent.
   func openProbe(of key: String) -> Int64? {
-    let endpoint = published.flatMap { machine.prober?.node(at: $0.target)?.member.knownEndpoint }
+    let endpoint = published.flatMap {
+      machine.inventory.prober?.node(at: $0.target)?.member.knownEndpoint
+    }
     return flights.first { $0.key == key && $0.query == endpoint.map { .probe(.health($0)) } }?
       .sentAt
   }
@@ -296,7 +298,7 @@ final class ClusterWorld {
 
   /// Consul lists the node by a name that has no address yet.
   func isUnresolved(_ node: ClusterNode) -> Bool {
-    machine.prober?.nodes.contains {
+    machine.inventory.prober?.nodes.contains {
       $0.member.target.host == node.name && $0.member.knownEndpoint == nil
     } ?? false
   }
@@ -305,7 +307,7 @@ final class ClusterWorld {
 
   /// The keys of the nodes that the redirector probes.
   var probedKeys: [String] {
-    machine.prober?.nodes.compactMap { $0.member.knownEndpoint.map(key(of:)) } ?? []
+    machine.inventory.prober?.nodes.compactMap { $0.member.knownEndpoint.map(key(of:)) } ?? []
   }
 
   /// The redirector runs on the first node's machine.
@@ -336,11 +338,11 @@ final class ClusterWorld {
     let flight = flights.remove(at: index)
     let result =
       flight.result ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
-    let wasExpired = machine.publisher.status.state == .expired
+    let wasExpired = machine.health.state == .expired
     machine.handle(result, of: flight.query, now: moment)
     if isTracing { trace(flight, result) }
     try records.received(result, of: flight, in: self)
-    if !wasExpired, machine.publisher.status.state == .expired {
+    if !wasExpired, machine.health.state == .expired {
       throw Violation("a node expires only if no response comes", "it expired with a response")
     }
     return true

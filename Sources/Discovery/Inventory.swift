@@ -1,0 +1,252 @@
+import Redirect
+import Sys
+
+/// Collects the facts: which members there are, their addresses, and their probe results. It keeps
+/// the source, the DNS cache and the prober in step, and decides nothing.
+struct Inventory {
+  private(set) var source: any MemberSource
+  private(set) var membership: Membership
+  /// Nil if probes are off.
+  private(set) var prober: Prober?
+  private(set) var targets: TargetGuard
+  private var dns: DNSCache
+  private let configuration: DiscoveryConfiguration
+  private let context: SourceContext
+  /// `refresh` has to list the members again. Most probes repeat their last result, and skip that.
+  private var isOutdated = true
+  /// The source's request, while its server's name is being resolved.
+  private var unresolved: (request: OutboundRequest, deadline: MonotonicTime)?
+
+  init(_ configuration: DiscoveryConfiguration, _ context: SourceContext, now: MonotonicTime) {
+    self.configuration = configuration
+    self.context = context
+    targets = configuration.targets
+    source = configuration.makeSource(context, now: now)
+    dns = DNSCache(wantsNames: configuration.urls?.template?.usesNode == true, context)
+    if let probes = configuration.probeSettings {
+      prober = Prober(
+        interval: probes.interval, configured: configuration.urls?.addresses.count ?? 0,
+        followsLeaders: source.followsLeaders)
+    }
+    membership = Membership(
+      isRegistry: source.isRegistry, isProbed: prober != nil, grace: configuration.vanishGrace)
+    _ = refresh(target: nil, now: now)
+  }
+
+  /// Everything has responded or failed once.
+  var isComplete: Bool {
+    guard source.isComplete(dns), dns.isComplete else { return false }
+    guard let prober else { return true }
+    return prober.isComplete && prober.nodes.allSatisfy { $0.samplesLeft == 0 }
+  }
+
+  // MARK: Requests
+
+  var nextAt: MonotonicTime? {
+    if isOutdated { return .zero }
+    return [source.nextAt, prober?.nextAt, dns.nextAt, unresolved?.deadline].compactMap(\.self)
+      .min()
+  }
+
+  /// The source's request with its server's addresses, or a failure if those do not come in time.
+  mutating func sourceRequest(now: MonotonicTime) -> Result<OutboundRequest, OutboundFailure>? {
+    let new = source.request(now: now)
+    if let new { unresolved = (new, now + new.connectTimeout) }
+    guard let waiting = unresolved else { return nil }
+    let result = resolve(waiting.request, isOverdue: waiting.deadline <= now)
+    if result != nil { unresolved = nil }
+    return result
+  }
+
+  private func resolve(_ request: OutboundRequest, isOverdue: Bool) -> Result<
+    OutboundRequest, OutboundFailure
+  >? {
+    guard source.hosts(dns).contains(request.host) else { return .success(request) }
+    var request = request
+    request.addresses = dns.pinned(request.host)
+    if !request.addresses.isEmpty { return .success(request) }
+    let timeout = isOverdue ? "\(request.host): the lookup timed out" : nil
+    guard let reason = dns[request.host].failure ?? timeout else { return nil }
+    return .failure(OutboundFailure(kind: .unresolved, reason: reason))
+  }
+
+  mutating func probesDue(now: MonotonicTime) -> [(Probe, OutboundRequest)] {
+    let probes = prober?.due(now: now) ?? []
+    guard let prober, let settings = configuration.probeSettings else { return [] }
+    return probes.map { probe in
+      let age = prober.connectionAgeMax(at: probe.endpoint)
+      return (probe, settings.request(probe, userAgent: context.userAgent, connectionAgeMax: age))
+    }
+  }
+
+  mutating func lookupsDue(now: MonotonicTime) -> [DNSQuery] { dns.due(now: now) }
+
+  mutating func probeAll(now: MonotonicTime) { prober?.scheduleNow(now) }
+
+  // MARK: Events
+
+  /// - Returns: whether the facts have changed since the last pass.
+  mutating func advance(to now: MonotonicTime) -> Bool {
+    let hasLateProbe = prober?.advance(to: now) ?? false
+    return hasLateProbe || isOutdated
+  }
+
+  /// What is known has become too old to use.
+  mutating func expire() {
+    membership.expire()
+    prober?.markAllOverdue()
+  }
+
+  mutating func endGrace() { membership.endGrace() }
+
+  mutating func beganConnecting(to endpoint: NodeEndpoint) { prober?.beganConnecting(to: endpoint) }
+
+  mutating func setLocalHosts(_ hosts: Set<String>) {
+    targets.localHosts = hosts
+    isOutdated = true
+  }
+
+  mutating func reload(now: MonotonicTime) {
+    unresolved = nil
+    prober?.restart(now: now)
+    dns.resolveAll()
+    source.reload(now: now)
+    isOutdated = true
+  }
+
+  mutating func record(lookup result: DNSResult, of host: String, now: MonotonicTime) {
+    dns.update(result, of: host, now: now)
+    isOutdated = true
+  }
+
+  mutating func record(_ outcome: ProbeOutcome, sent: MonotonicTime, now: MonotonicTime) {
+    let jitter = context.random()
+    prober?.record(outcome.report, at: outcome.endpoint, sent: sent, now: now, random: jitter)
+    let hasNewAddresses = dns.observe(outcome, now: now)
+    let hasNewMembers = source.observe(outcome, now: now)
+    if hasNewAddresses || hasNewMembers { isOutdated = true }
+  }
+
+  mutating func record(leader result: OutboundResult, at endpoint: NodeEndpoint, now: MonotonicTime)
+  {
+    guard prober?.node(at: endpoint) != nil else { return }
+    prober?.record(leader: result, at: endpoint, now: now)
+    let hasNewMembers = source.observe(leader: result, from: endpoint, now: now)
+    if hasNewMembers { isOutdated = true }
+  }
+
+  /// - Returns: what the source has made of the result.
+  mutating func record(source result: OutboundResult, hasTarget: Bool, now: MonotonicTime)
+    -> SourceUpdate?
+  {
+    let update = source.handle(result, now: now)
+    switch update {
+    case .failure:
+      for host in source.hosts(dns) { dns.resolveSoon(host, now: now) }
+    case .members(let list):
+      let isNew = list.members != membership.list?.members
+      let isAccepted = membership.update(list, hasTarget: hasTarget)
+      guard isAccepted else { break }
+      isOutdated = true
+      prober?.scheduleNow(now)
+      // A node that was replaced has its old name at a new address.
+      for member in list.members where isNew { dns.resolveSoon(member.target.host, now: now) }
+    case nil: break
+    }
+    return update
+  }
+
+  /// Has the last process's target probed until the source lists the members.
+  ///
+  /// - Returns: that node as it is described now.
+  mutating func add(saved member: Member) -> Member {
+    isOutdated = true
+    if let known = prober?.node(at: member.target) { return known.member }
+    membership.addProbeable(member)
+    return member
+  }
+
+  mutating func apply(_ hints: DecisionHints, now: MonotonicTime) {
+    prober?.hints = hints.probes
+    if hints.isTargetNew {
+      membership.track(nil, now: now)
+      if let host = hints.targetHost { dns.resolveSoon(host, now: now) }
+      isOutdated = true
+    }
+    for url in hints.leadersToForget {
+      let wasKnown = source.forget(url)
+      if wasKnown { isOutdated = true }
+    }
+  }
+
+  // MARK: Facts
+
+  /// Brings the members, the probed nodes and the resolved names up to date.
+  ///
+  /// - Returns: the target as it is described now; nil if its URL leads to another host now.
+  mutating func refresh(target: Member?, now: MonotonicTime) -> Member? {
+    var target = target
+    if isOutdated {
+      isOutdated = false
+      targets.found = dns.addresses
+      if let list = source.list(dns) { _ = membership.update(list, hasTarget: target != nil) }
+      target = updateProbedNodes(target: target)
+      updateResolvedNames(target: target)
+    }
+    membership.track(target?.target, now: now)
+    return target
+  }
+
+  func facts(target: Member?) -> Facts {
+    var others = prober?.nodes.map(\.member) ?? []
+    if let target { others.append(target) }
+    let nodes = membership.members(and: others).map { member in
+      Node(prepared(member), prober, isClaimedActive: member.claim == .active)
+    }
+    return Facts(
+      nodes: Aliases.merge(nodes, target: target?.target), list: membership.list,
+      isSourceComplete: source.isComplete(dns), prober: prober, dns: dns,
+      routeGuard: configuration.findsRoutes ? targets : nil)
+  }
+
+  /// The member with its addresses, and excluded if it is forbidden.
+  private func prepared(_ member: Member) -> Member {
+    targets.applied(to: prober == nil ? member : dns.pinned(member))
+  }
+
+  private mutating func updateProbedNodes(target: Member?) -> Member? {
+    guard prober != nil else { return target.map { membership.member(at: $0.target) ?? $0 } }
+    var members = membership.probeable.map(prepared)
+    guard let old = target.map(prepared) else {
+      prober?.replace(members.filter(\.isProbed))
+      return nil
+    }
+    let index =
+      members.firstIndex { $0.target == old.target } ?? members.firstIndex { $0.isSame(as: old) }
+    let new =
+      if let index { members.remove(at: index) } else { prepared(source.unlisted(old, dns)) }
+    // It is probed even if it is no longer listed, and first, since only the first members are.
+    members.insert(new, at: 0)
+    prober?.replace(members.filter(\.isProbed))
+
+    let isSameHost = new.isSame(as: old) || old.knownEndpoint == nil
+    let isUsable = new.node == old.node || new.mayBeTarget
+    return isSameHost && isUsable ? new : nil
+  }
+
+  private mutating func updateResolvedNames(target: Member?) {
+    let probed = prober?.nodes.map(\.member) ?? []
+    let dialed = probed.map(\.url).filter { !$0.isNumeric }.map(\.host)
+    var all = (membership.list?.members ?? []) + probed
+    if let target { all.insert(target, at: 0) }
+
+    // Only its addresses show whether a target is this redirector itself.
+    var others = all.map(\.target).filter(targets.wantsAddresses).map(\.host)
+    if let url = target?.target, !url.isNumeric { others.append(url.host) }
+    if configuration.findsRoutes {
+      // Those of standbys too, so that a failover waits for no lookup.
+      others += all.prefix(Resolver.threadsMax + 1).compactMap(Routing.name)
+    }
+    dns.replace(dialed: Set(source.hosts(dns) + dialed), others: Set(others))
+  }
+}

@@ -1,0 +1,57 @@
+/// The serving nodes that report one `cluster_id`.
+struct Cluster {
+  let id: String
+  let nodes: [Node]
+
+  static func all(among nodes: [Node]) -> [Cluster] {
+    let ids = Set(nodes.compactMap(\.clusterID)).sorted()
+    return ids.map { id in Cluster(id: id, nodes: nodes.filter { $0.clusterID == id }) }
+  }
+
+  /// All active nodes count as one, which a load balancer may show a second time. A node that a
+  /// standby has named is not alone.
+  var size: Int {
+    let active = nodes.count { $0.state == .active }
+    let seen = nodes.count - active + min(active, 1)
+    return nodes.contains(where: \.member.hasStandby) ? max(seen, 2) : seen
+  }
+
+  var hasActiveNode: Bool { nodes.contains { $0.health == .active && $0.mayBeTarget } }
+
+  /// Only a seed leads to it. That may be a load balancer, which can hide the standbys.
+  var isBehindSeed: Bool {
+    nodes.contains { $0.role == .seed }
+      && nodes.allSatisfy { $0.role == .seed || $0.role == .learned }
+  }
+}
+
+/// What is remembered of the cluster in use. Its properties are keys in the state file.
+struct ClusterRecord: Codable, Equatable, Sendable {
+  /// The most addresses, and the most other clusters.
+  private static let entriesMax = 64
+
+  let id: String
+  private(set) var addresses: [String] = []
+  /// It has never been more than one configured node.
+  private(set) var single = true
+  /// The clusters that the configured addresses showed at the same time.
+  private(set) var beside: [String] = []
+
+  mutating func update(_ cluster: Cluster, beside others: [String] = []) {
+    addresses = Self.merge(addresses, cluster.nodes.flatMap(\.addresses))
+    beside = Self.merge(beside, others)
+    let hasLearnedNode = cluster.nodes.contains { $0.member.role == .learned }
+    if cluster.size > 1 || hasLearnedNode { single = false }
+  }
+
+  /// A seed's address may be a load balancer's, and then says nothing about the node.
+  func sharesAddress(with cluster: Cluster) -> Bool {
+    cluster.nodes.filter(\.mayBeTarget).flatMap(\.addresses).contains(where: addresses.contains)
+  }
+
+  private static func merge(_ old: [String], _ new: [String]) -> [String] {
+    var all = Set(old + new)
+    if all.count > entriesMax { all = Set(new) }
+    return Array(all.sorted().prefix(entriesMax))
+  }
+}
