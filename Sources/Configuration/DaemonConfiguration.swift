@@ -1,6 +1,7 @@
 package import Discovery
 package import Frontend
 package import Passthrough
+package import Redirect
 package import ProxyProtocol
 import Sys
 package import TLS
@@ -26,8 +27,7 @@ package struct DaemonConfiguration {
   package let healthGrace: Duration
   /// How long it passes while Consul and Vault are unreachable; zero: as long as a node is in use.
   package let healthStale: Duration
-  /// Holds last at least until this long after a lost node was last active; zero with `--hold`.
-  package let electionTime: Duration
+  package let hold: HoldPolicy
   /// Consul's address as configured, which the health check shows; nil if Consul is not used.
   package let consulHostPort: String?
   package let workers: Int
@@ -60,7 +60,7 @@ package struct DaemonConfiguration {
     stateFile = options.failover.stateFile?.path ?? directory.map { "\($0)/state.json" }
     healthGrace = options.failover.healthGrace.value
     healthStale = options.failover.healthStale.value
-    electionTime = options.failover.electionTime
+    hold = options.failover.holdPolicy
     consulHostPort =
       options.probes.direct == nil
       ? options.consul.consulHostPort ?? environment["CONSUL_HTTP_ADDR"] : nil
@@ -76,7 +76,6 @@ package struct DaemonConfiguration {
     options.limits.apply(to: &limits)
     options.timeouts.apply(to: &limits.timeouts)
     options.shutdown.apply(to: &limits.timeouts)
-    limits.timeouts.hold = options.failover.effectiveHold.timeout
     let reserved = endpoints.count { $0.name == .admin || $0.name == .health }
     if reserved == 0 { limits.capacity.reservedConnections = 0 }
     connections = try ConnectionBudget(

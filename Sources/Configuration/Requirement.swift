@@ -76,7 +76,7 @@ struct Requirement {
         otherwise: "without --passthrough-listen",
         warns: ["--passthrough-proxy-protocol", "--passthrough-idle-timeout"]),
       Requirement(
-        isMet: options.failover.effectiveHold.value > .zero, otherwise: "with --hold 0",
+        isMet: options.failover.holdPolicy.isEnabled, otherwise: "with --hold 0",
         warns: ["--hold-max"]),
       Requirement(
         isMet: options.logging.accessLog.value, otherwise: "without --access-log",

@@ -19,7 +19,8 @@ extension DaemonConfiguration {
   func httpListeners(
     _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
     tlsStatus: Published<TLSStatus>?,
-    processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, metrics: MetricsRegistry,
+    processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, pauses: PauseControl,
+    metrics: MetricsRegistry,
     log: Log
   ) -> [Listener] {
     var settings = redirectSettings(log: log)
@@ -30,7 +31,7 @@ extension DaemonConfiguration {
     }
     let unsafeRedirects = UnsafeRedirectReporter(log: log, metrics: metrics)
     let sources = AdminResponder.Sources(
-      metrics: metrics, processHealth: processHealth, lifecycle: lifecycle,
+      metrics: metrics, processHealth: processHealth, lifecycle: lifecycle, pauses: pauses,
       tlsStatus: tlsStatus, unsafeRedirects: unsafeRedirects,
       setup: StatusReport.Setup(
         version: Version.number, started: TimeSource.system.now(),
@@ -62,7 +63,7 @@ extension DaemonConfiguration {
   func redirectSettings(log: Log) -> RedirectSettings {
     RedirectSettings(
       version: Version.number, sourceURL: Version.sourceURL, consulHostPort: consulHostPort,
-      healthGrace: healthGrace, healthStale: healthStale, electionTime: electionTime,
+      healthGrace: healthGrace, healthStale: healthStale, hold: hold,
       allowsUnsafeRedirects: allowsUnsafeRedirects,
       reportLoop: { node in
         log.warning(

@@ -54,6 +54,8 @@ final class Supervisor {
   private let cell: ActiveNodeCell
   private let processHealth = Published(ProcessHealth(since: .now()))
   private let lifecycle: Lifecycle
+  private let pauses: PauseControl
+  private var failoverLog: FailoverLog
   private let discovery: DiscoveryThread
   private let stateFile: StateFile?
   private let servers: [any Server]
@@ -92,6 +94,8 @@ final class Supervisor {
     cell = ActiveNodeCell(status: configuration.discovery.initialStatus, time: .system)
     let metrics = MetricsRegistry()
     registerProcess(in: metrics)
+    pauses = PauseControl(cell: cell, log: log, metrics: metrics)
+    failoverLog = FailoverLog(log)
     credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
     var discoveryConfiguration = configuration.discovery
     if let path = configuration.stateFile {
@@ -109,7 +113,8 @@ final class Supervisor {
     let sockets = try configuration.bindSockets()
     let listeners = configuration.httpListeners(
       sockets, cell: cell, contexts: credentials?.contexts, tlsStatus: credentials?.status,
-      processHealth: processHealth, lifecycle: lifecycle, metrics: metrics, log: log)
+      processHealth: processHealth, lifecycle: lifecycle, pauses: pauses, metrics: metrics, log: log
+    )
     for (endpoint, socket) in sockets {
       let address = endpoint.unixAddress.map { "unix:\($0)" } ?? "\(socket.address)"
       let isTLS = endpoint.name == .public && configuration.tls != nil
@@ -215,7 +220,7 @@ final class Supervisor {
       try poller.add(credentials.reloaded.fileDescriptor, .read, token: Self.reloadedToken)
     }
     while !groups.allSatisfy(\.hasEnded) {
-      let times = [nextCheck, service?.nextWatchdog, stageEnd].compactMap(\.self)
+      let times = [nextCheck, service?.nextWatchdog, stageEnd, pauses.deadline].compactMap(\.self)
       let count = try poller.wait(until: times.min() ?? nextCheck)
       for index in 0..<count {
         switch poller.event(index).token {
@@ -229,6 +234,8 @@ final class Supervisor {
       }
       if groups.allSatisfy(\.hasEnded) { return }
       advanceShutdown()
+      pauses.expire()
+      for report in cell.finishFailoverReports() { failoverLog.write(report, now: .now()) }
       if MonotonicTime.now() >= nextCheck { checkThreads() }
       service?.tick(readiness, connections: traffic.connections, isAlive: areLoopsAlive)
     }

@@ -11,6 +11,8 @@ struct Decision {
   var isSuspect = false
   /// When the target itself last reported being active; nil without probes.
   var activeAt: MonotonicTime?
+  /// The IP addresses at which the target is probed or registered, or to which its name leads.
+  var addresses: [String] = []
   /// Nil without a target, or without a passthrough port.
   var routing: Routing?
   /// Each node, with its verdict.
@@ -60,6 +62,10 @@ extension Decision {
 
   private mutating func describe(_ member: Member, _ facts: Facts) {
     let url = member.target
+    addresses = member.knownEndpoint?.addresses ?? []
+    addresses += [url, member.url].filter(\.isNumeric).map(\.host)
+    addresses += facts.dns.pinned(url.host)
+    if let registered = member.registeredAddress { addresses.append(registered.host) }
     if let prober = facts.prober {
       isSuspect = prober.isSuspect(url)
       activeAt = prober.node(at: url)?.activeAt

@@ -70,6 +70,7 @@ final class Publisher {
     status.lastSuccess = health.lastSuccess
     status.lastKnown = health.lastKnown
     status.lastError = explanation.lastError.map { sanitized($0) }
+    status.targetAddresses = decision.addresses
     status.warnings = decision.warnings
     status.routeError = decision.routing?.error
     if let index = decision.list?.index { status.index = index }
@@ -77,7 +78,8 @@ final class Publisher {
   }
 
   private func publishTarget(after old: Decision) {
-    let lastActive = old.activeAt ?? health.lastKnown?.monotonic
+    var lastActive: MonotonicTime?
+    if old.target != nil { lastActive = old.activeAt ?? health.lastKnown?.monotonic }
     let route = decision.routing?.route(to: published?.target)
     cell.publish(published, route: route, lastActive: lastActive)
     let hasSuspicionChanged = cell.setSuspect(decision.isSuspect)

@@ -35,8 +35,6 @@ package struct FrontendLimits: Sendable {
     package var linger = Timeout(seconds: 10)
     /// How long the kernel keeps sending on a closed socket.
     package var orphan: Timeout { Timeout(.nanoseconds(6 * linger.nanoseconds)) }
-    /// How long a request waits, unless `Responder.minimumHold` is longer. Zero: not at all.
-    package var hold = Timeout.zero
     /// How long a stop waits for in-flight requests.
     package var shutdown = Timeout(seconds: 20)
     /// The longest time over which a stop closes idle connections. Their clients reconnect at once.

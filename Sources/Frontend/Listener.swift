@@ -51,3 +51,9 @@ package struct Listener: Sendable {
     return isTLS ? .handshaking : .readingHead(.due)
   }
 }
+
+/// A responder whose response depends on who asks.
+package protocol PeerAwareResponder: Responder {
+  /// The other end of the socket. It is set before each call of `respond`.
+  var peer: SocketAddress? { get set }
+}

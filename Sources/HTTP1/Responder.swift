@@ -24,8 +24,16 @@ package protocol Responder: AnyObject {
   /// that have fetched it.
   func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool
 
-  /// After `.hold`: how long from now the request waits even if the hold timeout ends sooner.
-  var minimumHold: Duration { get }
+  /// After `.hold`: how long the request may wait in all.
+  ///
+  /// - Parameter waited: how long ago it arrived.
+  func holdTime(waited: Duration) -> Duration
+
+  /// - Parameter isAbandoned: the client has closed its connection.
+  func countHold(waited: Duration, isAbandoned: Bool)
+
+  /// A client that was still there has got 503.
+  func countRefusal()
 
   /// The maximum size of a response in bytes, without the request's target.
   var responseBytesMax: Int { get }
@@ -34,7 +42,11 @@ package protocol Responder: AnyObject {
 extension Responder {
   package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool { false }
 
-  package var minimumHold: Duration { .zero }
+  package func holdTime(waited: Duration) -> Duration { .zero }
+
+  package func countHold(waited: Duration, isAbandoned: Bool) {}
+
+  package func countRefusal() {}
 
   package var responseBytesMax: Int { 8192 }
 }

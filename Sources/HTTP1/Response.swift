@@ -150,6 +150,7 @@ func reasonPhrase(for status: Int) -> StaticString {
   case 414: "URI Too Long"
   case 417: "Expectation Failed"
   case 421: "Misdirected Request"
+  case 429: "Too Many Requests"
   case 431: "Request Header Fields Too Large"
   case 500: "Internal Server Error"
   case 501: "Not Implemented"

@@ -27,14 +27,16 @@ struct Dialer {
   }
 
   var holdEnd: MonotonicTime {
-    let electionEnd = context.routes.destination.electionEnd(after: context.settings.electionTime)
-    return max((heldSince ?? context.now) + context.settings.hold, electionEnd ?? .zero)
+    context.settings.hold.deadline(
+      for: context.routes.destination, arrival: heldSince ?? context.now)
   }
 
   /// Tries each address of the route once.
   mutating func start() -> Progress {
     (node, address, failed) = (nil, nil, [])
-    return context.routes.destination.isSuspect && hold() ? .held : connect()
+    guard context.routes.destination.isSuspect else { return connect() }
+    let isHeld = hold()
+    return isHeld ? .held : connect()
   }
 
   mutating func fail(_ error: SystemError) -> Progress {
@@ -52,7 +54,9 @@ struct Dialer {
     let untried = (context.routes.route?.addresses ?? []).filter { !failed.contains($0) }
     let lastGood = context.shared.lastGood.withLock { $0 }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
-      if hold() { return .held }
+      let isHeld = hold()
+      if isHeld { return .held }
+      context.shared.cell.countRefusal()
       let cause: RelayEnd = context.routes.route == nil ? .noActiveNode : .connectFailed
       return .failed(holdEnd > context.now ? .holdLimit : cause)
     }
@@ -71,14 +75,14 @@ struct Dialer {
       throw SystemError("send", code: ECONNRESET)
     }
     context.shared.lastGood.withLock { $0 = address }
-    releaseHold()
+    endHold(isAbandoned: false)
     return true
   }
 
   /// - Returns: false if the hold is over or full.
   private mutating func hold() -> Bool {
     guard holdEnd > context.now else { return false }
-    hasHoldPermit = hasHoldPermit || context.shared.limits.holds.tryAcquire()
+    if !hasHoldPermit { hasHoldPermit = context.shared.limits.holds.tryAcquire() }
     if hasHoldPermit, heldSince == nil {
       heldSince = context.now
       context.counts.events.add(.held)
@@ -86,7 +90,10 @@ struct Dialer {
     return hasHoldPermit
   }
 
-  mutating func releaseHold() {
-    if exchange(&hasHoldPermit, with: false) { context.shared.limits.holds.release() }
+  mutating func endHold(isAbandoned: Bool) {
+    guard hasHoldPermit, let heldSince else { return }
+    hasHoldPermit = false
+    context.shared.limits.holds.release()
+    context.shared.cell.countHold(waited: context.now - heldSince, isAbandoned: isAbandoned)
   }
 }

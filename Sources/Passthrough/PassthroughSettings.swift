@@ -1,4 +1,5 @@
 package import ProxyProtocol
+package import Redirect
 import Sys
 
 package struct PassthroughSettings: Sendable {
@@ -18,10 +19,7 @@ package struct PassthroughSettings: Sendable {
   package var handshakeTimeout = Duration.seconds(10)
   /// Long enough for one lost SYN.
   package var connectTimeout = Duration.seconds(3)
-  /// How long a connection waits for an active node, in total.
-  package var hold = Duration.seconds(10)
-  /// It waits at least until this long after a lost node was last known to be active.
-  package var electionTime = Duration.zero
+  package var hold = HoldPolicy.standard
   package var idleTimeout = Duration.seconds(3600)
   /// The idle timeout once the node has closed its side.
   package var lingerTimeout = Duration.seconds(10)

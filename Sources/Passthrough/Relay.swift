@@ -387,7 +387,7 @@ final class Relay {
   func close(_ end: RelayEnd, resets: Bool = false) {
     guard phase != .closed else { return }
     phase = .closed
-    dialer.releaseHold()
+    dialer.endHold(isAbandoned: end == .abandonedHold || end == .clientReset)
     releaseFingerprint()
     if hasClientPermit { context.shared.limits.connectionsPerClient.release(clientAddress) }
     if streams == nil {

@@ -115,6 +115,8 @@ package struct DiscoveryStatus: Equatable, Sendable {
   /// In a fixed order.
   package var nodes: [NodeReport] = []
   package var warnings: [DiscoveryWarning] = []
+  /// The IP addresses of the target, as far as they are known.
+  package var targetAddresses: [String] = []
   /// Why there is no `Route` to the target.
   package var routeError: String?
   /// Whether a node is probed before it becomes the target.

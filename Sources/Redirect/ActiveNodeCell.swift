@@ -22,21 +22,25 @@ package final class ActiveNodeCell: Sendable {
     var override: ActiveNodeSnapshot?
     var route: Route?
     var isSuspect = false
+    var pause = Pause()
+    var failovers = FailoverRecorder()
     var lastActive: MonotonicTime?
     /// The last changes of `current.node`, the oldest first.
     var changes: [ActiveNodeSnapshot.Change] = []
 
     var current: ActiveNodeSnapshot { override ?? reported }
 
-    /// A discovery thread that hangs could never clear `isSuspect`.
     var destination: Destination {
       guard let node = current.node else { return .missing(lastActive: lastActive) }
-      return isSuspect && override == nil ? .suspect(node) : .active(node)
+      // A discovery thread that hangs could never clear `isSuspect`.
+      let isOverdue = isSuspect && override == nil
+      return isOverdue || pause.isActive ? .suspect(node) : .active(node)
     }
 
     /// Call it after each change of a node.
     mutating func noteChange(at now: Moment) {
       if let last = changes.last, last.node == current.node { return }
+      pause.end(now: now.monotonic)
       changes.append(ActiveNodeSnapshot.Change(node: current.node, time: now))
       if changes.count > ActiveNodeSnapshot.changesMax { changes.removeFirst() }
     }
@@ -52,7 +56,8 @@ package final class ActiveNodeCell: Sendable {
   ) -> Bool {
     let now = time.now()
     let isNew = snapshots.withLock { snapshots in
-      let isNewRoute = exchange(&snapshots.route, with: route) != route
+      let isNewRoute = snapshots.route != route
+      snapshots.route = route
       guard snapshots.reported.since == nil || snapshots.reported.node != node else {
         return isNewRoute
       }
@@ -60,8 +65,7 @@ package final class ActiveNodeCell: Sendable {
       snapshots.override?.replace(with: node, at: now)
       snapshots.noteChange(at: now)
       (snapshots.isSuspect, snapshots.lastActive) = (false, lastActive)
-      // Under the lock, because `overrideState` publishes on another thread: the last must win.
-      destination.publish(snapshots.destination)
+      publishDestination(&snapshots, now: now.monotonic)
       return true
     }
     if isNew { wakeObservers() }
@@ -71,8 +75,9 @@ package final class ActiveNodeCell: Sendable {
   /// - Returns: whether something changed. If so, the observers have been called on this thread.
   package func setSuspect(_ isSuspect: Bool) -> Bool {
     let isNew = snapshots.withLock { snapshots in
-      guard exchange(&snapshots.isSuspect, with: isSuspect) != isSuspect else { return false }
-      destination.publish(snapshots.destination)
+      guard snapshots.isSuspect != isSuspect else { return false }
+      snapshots.isSuspect = isSuspect
+      publishDestination(&snapshots, now: time.monotonic())
       return true
     }
     if isNew { wakeObservers() }
@@ -122,7 +127,7 @@ package final class ActiveNodeCell: Sendable {
         snapshots.override = snapshot
       }
       snapshots.noteChange(at: now)
-      destination.publish(snapshots.destination)
+      publishDestination(&snapshots, now: now.monotonic)
       return true
     }
     if isNew { wakeObservers() }
@@ -141,6 +146,71 @@ package final class ActiveNodeCell: Sendable {
   /// held. It is meant for wakeups.
   package func observe(_ observer: @escaping @Sendable () -> Void) {
     observers.withLock { $0.append(observer) }
+  }
+
+  // MARK: Pauses
+
+  /// Makes the active node suspect until it is no longer active, or `expirePause` ends that.
+  package func pause() -> Pause.Result {
+    let now = time.monotonic()
+    let result: Pause.Result = snapshots.withLock { snapshots in
+      guard snapshots.current.node != nil else { return .noActiveNode }
+      let result = snapshots.pause.start(now: now)
+      if result == .started { publishDestination(&snapshots, now: now) }
+      return result
+    }
+    if result == .started { wakeObservers() }
+    return result
+  }
+
+  /// When to call `expirePause`.
+  package var pauseDeadline: MonotonicTime? { snapshots.withLock { $0.pause.deadline } }
+
+  /// - Returns: whether a pause has ended because its time was over.
+  package func expirePause() -> Bool {
+    let now = time.monotonic()
+    let hasExpired = snapshots.withLock { snapshots in
+      guard let deadline = snapshots.pause.deadline, deadline <= now else { return false }
+      snapshots.pause.end(now: now)
+      publishDestination(&snapshots, now: now)
+      return true
+    }
+    if hasExpired { wakeObservers() }
+    return hasExpired
+  }
+
+  // MARK: Failover reports
+
+  package func countHold(waited: Duration, isAbandoned: Bool) {
+    snapshots.withLock { $0.failovers.tally.countHold(waited: waited, isAbandoned: isAbandoned) }
+  }
+
+  package func countRefusal() {
+    snapshots.withLock { $0.failovers.tally.countRefusal() }
+  }
+
+  /// Adds the reports that have become complete to the history, and returns them.
+  package func finishFailoverReports() -> [FailoverReport] {
+    let now = time.monotonic()
+    return snapshots.withLock { snapshots in
+      let reports = snapshots.failovers.removeReports(now: now)
+      for report in reports {
+        let index = snapshots.changes.lastIndex {
+          $0.node == report.to && $0.time.monotonic <= report.endedAt
+        }
+        if let index { snapshots.changes[index].failover = report }
+      }
+      return reports
+    }
+  }
+
+  // MARK: Publishing
+
+  /// Under the lock, because several threads publish: the last must win.
+  private func publishDestination(_ snapshots: inout Snapshots, now: MonotonicTime) {
+    let new = snapshots.destination
+    snapshots.failovers.observe(new, now: now)
+    destination.publish(new)
   }
 
   private func wakeObservers() {
@@ -166,6 +236,8 @@ package struct ActiveNodeSnapshot: Equatable, Sendable {
     /// The node that became active; nil if there was none from then on.
     package let node: ActiveNode?
     package let time: Moment
+    /// The failover that ended with this change.
+    package fileprivate(set) var failover: FailoverReport?
   }
 
   fileprivate mutating func replace(with new: ActiveNode?, at now: Moment) {

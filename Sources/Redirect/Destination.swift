@@ -3,7 +3,8 @@ package import Sys
 /// What a new request or connection needs to know: where to go, or why to wait.
 package enum Destination: Equatable, Sendable {
   case active(ActiveNode)
-  /// A probe of the node is overdue. Clients wait if they may, and otherwise go there.
+  /// A probe of the node is overdue, or it is paused. Clients wait if they may, and otherwise go
+  /// there.
   case suspect(ActiveNode)
   /// With the time at which the lost node was last known to be active; nil if there was none.
   case missing(lastActive: MonotonicTime?)
@@ -16,9 +17,4 @@ package enum Destination: Equatable, Sendable {
   }
 
   package var isSuspect: Bool { if case .suspect = self { true } else { false } }
-
-  /// When an election that may take `electionTime` should be over; nil unless a node was lost.
-  package func electionEnd(after electionTime: Duration) -> MonotonicTime? {
-    if case .missing(let lastActive?) = self { lastActive + electionTime } else { nil }
-  }
 }

@@ -41,13 +41,14 @@ package final class RedirectResponder: Responder {
     }
     guard let target else {
       if isProbe(head, bytes) { return write(Self.probeLoop, context, &output) }
-      return context.mayHold ? .hold : write(Self.noActiveNode, context, &output)
+      return mayHold(context) ? .hold : write(Self.noActiveNode, context, &output)
     }
     if let host = head.host, target.matches(bytes.extracting(host)) {
-      if !exchange(&target.hasReportedLoop, with: true) { settings.reportLoop(target.node) }
+      if !target.hasReportedLoop { settings.reportLoop(target.node) }
+      target.hasReportedLoop = true
       return write(Self.loop, context, &output)
     }
-    if isSuspect, context.mayHold, !isProbe(head, bytes) { return .hold }
+    if isSuspect, mayHold(context), !isProbe(head, bytes) { return .hold }
     output.append("HTTP/1.1 307 Temporary Redirect\r\nDate: ")
     output.append(context.date)
     let fields = head.isWebSocket ? target.webSocketHead : target.head
@@ -63,9 +64,20 @@ package final class RedirectResponder: Responder {
     head.field("user-agent", in: bytes).map { bytes.hasPrefix($0, "vault-redirector/") } ?? false
   }
 
-  package var minimumHold: Duration {
-    latest.value.electionEnd(after: settings.electionTime).map { $0 - time.monotonic() } ?? .zero
+  private func mayHold(_ context: ResponseContext) -> Bool {
+    context.mayHold && settings.hold.isEnabled
   }
+
+  package func holdTime(waited: Duration) -> Duration {
+    let arrival = time.monotonic() - waited
+    return settings.hold.deadline(for: latest.value, arrival: arrival) - arrival
+  }
+
+  package func countHold(waited: Duration, isAbandoned: Bool) {
+    cell.countHold(waited: waited, isAbandoned: isAbandoned)
+  }
+
+  package func countRefusal() { cell.countRefusal() }
 
   /// The body has the form of Vault's errors.
   package func refuse(
@@ -134,8 +146,7 @@ package struct RedirectSettings: Sendable {
   /// How long health stays good while the published state is not confirmed; zero: as long as a node
   /// is published.
   package var healthStale: Duration
-  /// Requests are held at least until this long after a lost node was last known to be active.
-  package var electionTime: Duration
+  package var hold: HoldPolicy
   package var allowsUnsafeRedirects: Bool
   /// Named in the response to an `UnsafeRedirect`.
   package var passthroughPort: UInt16?
@@ -145,7 +156,7 @@ package struct RedirectSettings: Sendable {
 
   package init(
     version: String, sourceURL: String, consulHostPort: String?, healthGrace: Duration = .zero,
-    healthStale: Duration = .zero, electionTime: Duration = .zero,
+    healthStale: Duration = .zero, hold: HoldPolicy = .standard,
     allowsUnsafeRedirects: Bool = false,
     reportLoop: @escaping @Sendable (ActiveNode) -> Void = { _ in }
   ) {
@@ -155,7 +166,7 @@ package struct RedirectSettings: Sendable {
     self.consulHostPort = consulHostPort
     self.healthGrace = healthGrace
     self.healthStale = healthStale
-    self.electionTime = electionTime
+    self.hold = hold
     self.allowsUnsafeRedirects = allowsUnsafeRedirects
     self.reportLoop = reportLoop
   }

@@ -56,6 +56,14 @@ extension StatusReport {
       json.member("time", WallClock.text(change.time.epochSeconds))
       json.member("active_node", change.node?.name)
       json.member("active_address", change.node?.target.authority)
+      guard let failover = change.failover else { return }
+      json.object("failover") { json in
+        json.member("gap_ms", failover.gap.wholeNanoseconds / 1_000_000)
+        json.member("held", failover.clients.held)
+        json.member("abandoned", failover.clients.abandoned)
+        json.member("refused", failover.clients.refused)
+        json.member("longest_wait_ms", failover.clients.longestWait.wholeNanoseconds / 1_000_000)
+      }
     }
   }
 

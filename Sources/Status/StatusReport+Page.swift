@@ -174,7 +174,7 @@ extension StatusReport {
         change.node.map { "<bdi>\(label($0.name))</bdi>" } ?? "no active node"
       return """
         <li class="\(change.node == nil ? "none" : "some")">\(clock(change.time))
-        <span>\(what)</span> <small>for \(time)</small></li>
+        <span>\(what)\(cost(of: change.failover))</span> <small>for \(time)</small></li>
 
         """
     }
@@ -184,6 +184,17 @@ extension StatusReport {
       <ol>
       \(items)</ol>
       </section>
+      """
+  }
+
+  private func cost(of failover: FailoverReport?) -> HTML {
+    guard let failover else { return "" }
+    let clients = failover.clients
+    return """
+      <br>
+      <small>after a gap of \(failover.gap.humanReadable): \(grouped(clients.held)) held,
+      \(grouped(clients.abandoned)) gave up, \(grouped(clients.refused)) refused,
+      longest wait \(clients.longestWait.humanReadable)</small>
       """
   }
 

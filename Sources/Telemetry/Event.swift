@@ -48,6 +48,9 @@ package enum Event: String, CaseIterable, Sendable {
   // Discovery
   case activeNodeChanged = "active_node_changed"
   case activeNodeSuspect = "active_node_suspect"
+  case pauseStarted = "pause_started"
+  case pauseExpired = "pause_expired"
+  case failoverCompleted = "failover_completed"
   case noActiveNode = "no_active_node"
   case multipleActiveNodes = "multiple_active_nodes"
   case multipleClusters = "multiple_clusters"

@@ -19,8 +19,9 @@ package struct LogLine {
 
   /// The keys whose values are always integers. In JSON these are unquoted.
   package static let numbers: Set<String> = [
-    "bytes_each", "bytes_to_client", "bytes_to_node", "clients_lost", "conn", "connections",
-    "dur_us", "left_out", "lines", "pid",
+    "abandoned", "bytes_each", "bytes_to_client", "bytes_to_node", "clients_lost", "conn",
+    "connections",
+    "dur_us", "gap_ms", "held", "left_out", "lines", "longest_wait_ms", "pid", "refused",
     "requests", "status", "suppressed", "workers",
   ]
 

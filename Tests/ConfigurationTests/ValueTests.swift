@@ -40,7 +40,7 @@ struct ValueTests {
   @Test func valuesReachTheConfiguration() throws {
     let configuration = try configure(
       "--hold 1m30s --max-head 20k --log-format JSON --access-log --cert-watch=no \(consul)")
-    #expect(configuration.limits.timeouts.hold == Timeout(seconds: 90))
+    #expect(configuration.hold == .exactly(.seconds(90)))
     #expect(configuration.limits.message.headBytesMax == 20_480)
     #expect(configuration.logFormat == .json)
     #expect(configuration.accessLog == .withPath)
@@ -49,9 +49,9 @@ struct ValueTests {
 
   @Test func onlyTheDefaultHoldOutlastsAnElection() throws {
     let standard = try configure(consul)
-    #expect(standard.limits.timeouts.hold == Timeout(seconds: 10))
-    #expect(standard.electionTime == .seconds(28) && standard.healthGrace == .seconds(30))
-    #expect(try configure("--hold 10 \(consul)").electionTime == .zero)
+    #expect(standard.hold == .standard)
+    #expect(standard.healthGrace == .seconds(60))
+    #expect(try configure("--hold 10 \(consul)").hold == .exactly(.seconds(10)))
   }
 
   @Test func cipherListsTakeCommas() {

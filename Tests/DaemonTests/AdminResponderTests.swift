@@ -17,13 +17,13 @@ struct AdminResponderTests {
     isAdmin: Bool = true
   ) throws -> Int? {
     let metrics = MetricsRegistry()
+    let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: .system)
     let sources = AdminResponder.Sources(
       metrics: metrics, processHealth: Published(ProcessHealth(since: .now())),
-      lifecycle: lifecycle,
+      lifecycle: lifecycle, pauses: PauseControl(cell: cell, log: .silent, metrics: metrics),
       tlsStatus: nil,
       unsafeRedirects: UnsafeRedirectReporter(log: .silent, metrics: metrics),
       setup: .init(version: "1", started: TimeSource.system.now(), connectionsMax: 8, heldMax: 4))
-    let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: .system)
     let responder = AdminResponder(
       isAdmin ? sources : nil, at: try #require(SocketAddress(numeric: host, port: 1)),
       health: RedirectResponder(cell: cell, settings: redirectSettings, time: .system))
@@ -43,13 +43,13 @@ struct AdminResponderTests {
   @Test(arguments: [
     ("GET /", 200), ("GET /status", 200), ("GET /metrics?a", 200), ("GET /livez", 200),
     ("GET /readyz", 503), ("GET /vault-redirector-health", 503), ("POST /metrics", 405),
-    ("GET /drain", 405), ("GET /v1/sys/health", 404),
+    ("GET /drain", 405), ("GET /pause", 405), ("GET /v1/sys/health", 404),
   ])
   func routes(request: String, expected: Int) throws {
     #expect(try status(request) == expected)
   }
 
-  @Test(arguments: ["GET /", "GET /metrics", "POST /drain"])
+  @Test(arguments: ["GET /", "GET /metrics", "POST /drain", "POST /pause"])
   func theHealthListenerHasNoAdminRoutes(request: String) throws {
     #expect(try status(request, isAdmin: false) == 404)
   }

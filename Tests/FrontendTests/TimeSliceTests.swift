@@ -46,10 +46,8 @@ struct TimeSliceTests {
   /// A held request is tried again only after a publication, whatever else wakes the worker.
   @Test func aHeldRequestIsRetriedAfterAPublication() throws {
     let clock = HandClock()
-    let change: (inout FrontendLimits) -> Void = { $0.timeouts.hold = Timeout(seconds: 600) }
-    let fixture = try WorkerFixture(time: clock.source, change: change) {
-      CountingResponder(holds: true)
-    }
+    let fixture = try WorkerFixture(
+      time: clock.source) { CountingResponder(holds: true) }
     let worker = fixture.worker
     let responder = try #require(fixture.responder as? CountingResponder)
     let client = try fixture.connect()
@@ -101,6 +99,8 @@ private final class CountingResponder: Responder {
     self.unsentBytes = unsentBytes
     self.holds = holds
   }
+
+  func holdTime(waited: Duration) -> Duration { .seconds(600) }
 
   func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,

@@ -51,7 +51,7 @@ final class Fixture {
       cell: cell,
       settings: RedirectSettings(
         version: "1.2.3", sourceURL: "https://example.com/source", consulHostPort: consulHostPort,
-        healthGrace: grace, healthStale: stale, electionTime: .seconds(28),
+        healthGrace: grace, healthStale: stale,
         reportLoop: reportLoop), time: clock.source)
   }
 

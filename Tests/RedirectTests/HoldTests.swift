@@ -10,7 +10,7 @@ struct HoldTests {
     fixture.cell.publish(try node("a"))
     #expect(fixture.cell.setSuspect(true))
     #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
-    #expect(fixture.responder.minimumHold == .zero)
+    #expect(fixture.responder.holdTime(waited: .zero) == .seconds(10))
     #expect(fixture.send(.init(mayHold: false)).outcome.status == 307)
     let probe = Fixture.Request(mayHold: true, fields: "User-Agent: vault-redirector/1.2.3\r\n")
     #expect(fixture.send(probe).outcome.status == 307)
@@ -28,12 +28,24 @@ struct HoldTests {
 
   @Test func aHoldLastsUntilTheElectionShouldBeOver() throws {
     #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
-    #expect(fixture.responder.minimumHold == .zero)
+    #expect(fixture.responder.holdTime(waited: .zero) == .seconds(10))
     fixture.cell.publish(try node("a"))
     let confirmed = fixture.clock.source.monotonic()
-    fixture.clock.advance(by: .seconds(4))
+    fixture.clock.advance(by: .seconds(30))
     fixture.cell.publish(nil, lastActive: confirmed)
     #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
-    #expect(fixture.responder.minimumHold == .seconds(24))
+    #expect(fixture.responder.holdTime(waited: .seconds(4)) == .seconds(24))
+  }
+
+  @Test(arguments: [(-3, 28), (0, 28), (22, 28), (30, 20), (40, 10), (600, 10)])
+  func theDefaultHoldDependsOnTheTimeSinceTheLoss(arrivalSeconds: Int, holdSeconds: Int) {
+    let loss = MonotonicTime.zero + .seconds(100)
+    let arrival = loss + .seconds(arrivalSeconds)
+    let lost = Destination.missing(lastActive: loss)
+    #expect(
+      HoldPolicy.standard.deadline(for: lost, arrival: arrival) - arrival == .seconds(holdSeconds))
+    #expect(
+      HoldPolicy.exactly(.seconds(3)).deadline(for: lost, arrival: arrival) - arrival == .seconds(3)
+    )
   }
 }

@@ -51,7 +51,6 @@ struct Settings: Equatable {
     limits.capacity.connectionsPerClient = connectionsPerAddressMax
     limits.capacity.requestsPerConnection = requestsPerConnectionMax
     limits.capacity.heldRequests = heldMax
-    limits.timeouts.hold = Timeout(seconds: holdSeconds)
     limits.bodyBytesMax = discardBytesMax
     limits.budget.accepts = acceptBudget
     limits.buffers.batchBytes = gatherBytesMax

@@ -102,7 +102,8 @@ final class World {
       if target == .admin { return EchoResponder() }
       let redirects = RedirectSettings(
         version: "0", sourceURL: "https://source.example", consulHostPort: nil,
-        healthGrace: .seconds(settings.healthGraceSeconds))
+        healthGrace: .seconds(settings.healthGraceSeconds),
+        hold: .exactly(.seconds(settings.holdSeconds)))
       return RedirectResponder(cell: cell, settings: redirects, time: time)
     }
     WorkerProbe.setBuffers(of: listener, settings)

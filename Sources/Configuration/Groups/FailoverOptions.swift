@@ -1,9 +1,10 @@
 import ArgumentParser
+import Redirect
 
 struct FailoverOptions: ParsableArguments {
   @Option(
     "How long a request waits for an active node before it gets 503; 0: not at all. (default: "
-      + "10s, and in any case until 28s after the lost node was last active)")
+      + "until 50s after the loss of the active node, but at least 10s and at most 28s)")
   var hold: Delay?
 
   @Option("Maximum requests that wait for an active node; at most half of --max-connections.")
@@ -20,7 +21,7 @@ struct FailoverOptions: ParsableArguments {
   var healthStale = Delay(seconds: 30)
 
   @Option("How long /vault-redirector-health stays 200 without an active node.")
-  var healthGrace = Delay(seconds: 30)
+  var healthGrace = Delay(seconds: 60)
 
   @Option(
     "How long a node is still used after it was deregistered from Consul; with --verify-target, "
@@ -32,10 +33,10 @@ struct FailoverOptions: ParsableArguments {
       + "state.json in STATE_DIRECTORY, if that is set)")
   var stateFile: OutputFile?
 
-  var effectiveHold: Delay { hold ?? Delay(seconds: 10) }
-
-  /// With Raft's default timing, an election takes up to 21 s. hvac gives up after 30 s.
-  var electionTime: Duration { hold == nil ? .seconds(28) : .zero }
+  var holdPolicy: HoldPolicy {
+    guard let hold else { return .standard }
+    return .exactly(hold.value)
+  }
 
   /// A blocking query lasts half the limit, and a shorter limit would expire between two of them.
   var effectiveStaleLimit: Duration {

@@ -31,8 +31,7 @@ extension PassthroughSettings {
     proxyHeaderTimeout = options.timeouts.proxyHeaderTimeout.value
     handshakeTimeout = options.timeouts.handshakeTimeout.value
     lingerTimeout = options.timeouts.lingerTimeout.value
-    hold = options.failover.effectiveHold.value
-    electionTime = options.failover.electionTime
+    hold = options.failover.holdPolicy
     logsConnections = options.logging.accessLog.value
   }
 

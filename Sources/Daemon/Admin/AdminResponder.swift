@@ -1,4 +1,5 @@
 import Configuration
+import Frontend
 import HTTP1
 import Redirect
 import Serving
@@ -8,17 +9,19 @@ import TLS
 import Telemetry
 
 /// Serves the admin and health listeners. Both have `/vault-redirector-health`. Only the admin
-/// listener has the status page and its JSON, probes, metrics, `POST /drain` and `POST /undrain`.
-final class AdminResponder: Responder {
+/// listener has the status page and its JSON, probes, metrics, and the commands: drain and pause.
+final class AdminResponder: PeerAwareResponder {
   struct Sources {
     let metrics: MetricsRegistry
     let processHealth: Published<ProcessHealth>
     let lifecycle: Lifecycle
+    let pauses: PauseControl
     let tlsStatus: Published<TLSStatus>?
     let unsafeRedirects: UnsafeRedirectReporter
     let setup: StatusReport.Setup
   }
 
+  var peer: SocketAddress?
   private let sources: Sources?
   private let address: SocketAddress
   private let health: RedirectResponder
@@ -65,7 +68,9 @@ final class AdminResponder: Responder {
     let path = text(bytes, head.target.path)
     switch path {
     case "/drain", "/undrain":
-      return drain(path, head, bytes)
+      return refusal(ofCommand: head, bytes) ?? setDraining(path == "/drain", sources.lifecycle)
+    case "/pause":
+      return refusal(ofCommand: head, bytes) ?? pause(sources.pauses)
     case "/", "/status", "/livez", "/readyz", "/metrics":
       guard head.method == .get || head.method == .head else {
         return .error(405, "only GET and HEAD are allowed", fields: Self.allow)
@@ -119,21 +124,39 @@ final class AdminResponder: Responder {
     String(decoding: range.prefix(512).map { bytes[$0] }, as: UTF8.self)
   }
 
-  private func drain(_ path: String, _ head: RequestHead, _ bytes: Span<UInt8>) -> Response {
+  /// Nil if the request may change something.
+  private func refusal(ofCommand head: RequestHead, _ bytes: Span<UInt8>) -> Response? {
     guard head.method == .post else {
       return .error(405, "only POST is allowed", fields: "Allow: POST\r\n")
-    }
-    guard address.isLoopback else {
-      return .error(403, "--admin must be a loopback address for this")
     }
     // A browser sends this field for a page, which can be anybody's (Fetch, §3.2).
     guard head.field("origin", in: bytes) == nil else {
       return .error(403, "requests with an Origin header are forbidden")
     }
-    guard sources?.lifecycle.setDraining(path == "/drain", now: .now()) == true else {
+    return nil
+  }
+
+  private func setDraining(_ isOn: Bool, _ lifecycle: Lifecycle) -> Response {
+    guard address.isLoopback else {
+      return .error(403, "--admin must be a loopback address for this")
+    }
+    let isApplied = lifecycle.setDraining(isOn, now: .now())
+    guard isApplied else {
       return .error(409, "the process is shutting down: the drain cannot be cancelled")
     }
-    return Response(status: 200, body: Array("{}\n".utf8))
+    return Self.done
+  }
+
+  private func pause(_ pauses: PauseControl) -> Response {
+    guard let peer, address.isLoopback || pauses.isActiveNode(peer) else {
+      return .error(403, "only the active node may pause, unless --admin is a loopback address")
+    }
+    let result = pauses.start(by: peer)
+    return switch result {
+    case .started, .alreadyPaused: Self.done
+    case .noActiveNode: .error(409, "no node is active, so there is nothing to pause")
+    case .tooSoon: .error(429, "the last pause has only just ended", fields: "Retry-After: 5\r\n")
+    }
   }
 
   /// Probes look only at the status; the text is for people.
@@ -159,5 +182,6 @@ final class AdminResponder: Responder {
     output.append(error, server: server.span, context: context)
   }
 
+  private static let done = Response(status: 200, body: Array("{}\n".utf8))
   private static let allow: StaticString = "Allow: GET, HEAD\r\n"
 }

@@ -87,3 +87,8 @@ extension TLSFailure {
     }
   }
 }
+
+extension CloseReason {
+  /// The client has ended the connection, or has asked for that.
+  var isClientsDoing: Bool { self == .endOfStream || self == .reset || self == .responded }
+}

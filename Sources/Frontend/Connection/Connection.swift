@@ -75,8 +75,7 @@ final class Connection {
 
   /// A stop shortens it only for held requests, and for connections that have nothing to lose.
   var deadline: MonotonicTime {
-    var usual = since + phase.timeout(context.limits.timeouts)
-    if phase.isHolding { usual = max(usual, exchange.heldUntil) }
+    let usual = since + phase.timeout(context.limits.timeouts, hold: exchange.holdTimeout)
     let drain = context.drain
     guard drain.isStopping else { return usual }
     if phase.isHolding { return min(usual, drain.holdsEnd) }
@@ -279,6 +278,7 @@ final class Connection {
 
   /// The only place where the phase changes.
   private func enter(_ next: ConnectionPhase) {
+    if phase.isHolding, next.isHoldAbandoned { exchange.abandonHold(since: since) }
     if phase.isHolding, !next.isHolding { exchange.endHold(since: since) }
     if next.isLingering, !phase.isLingering {
       exchange.dropInput()
@@ -298,11 +298,13 @@ final class Connection {
     opening.release(wasQueued: phase == .handshakeQueued && reason != .noData)
     exchange.dropInput()
     closer.prepareClose(reason, isBodyFinished: exchange.isBodyFinished)
-    context.counts.closed.add(reason)
+    let isClientGone = exchange.hasAbandonedHold && reason.isClientsDoing
+    let countedReason = isClientGone ? .abandonedHold : reason
+    context.counts.closed.add(countedReason)
     if exchange.requests == 0, let failure = peer.failure ?? reason.outcome {
       context.outcomes.add(failure)
     }
-    context.log.closed(peer, reason, requests: exchange.requests)
+    context.log.closed(peer, countedReason, requests: exchange.requests)
   }
 
   // MARK: Ends

@@ -65,10 +65,12 @@ final class ConnectionContext {
 final class HTTPService {
   let listener: Listener
   let responder: any Responder
+  let peerAwareResponder: (any PeerAwareResponder)?
 
   init(_ listener: Listener) {
     self.listener = listener
     responder = listener.makeResponder()
+    peerAwareResponder = responder as? any PeerAwareResponder
   }
 }
 

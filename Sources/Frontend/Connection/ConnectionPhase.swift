@@ -83,14 +83,14 @@ extension ConnectionPhase {
     }
   }
 
-  func timeout(_ timeouts: FrontendLimits.Timeouts) -> Timeout {
+  func timeout(_ timeouts: FrontendLimits.Timeouts, hold: Timeout) -> Timeout {
     switch self {
     case .readingProxyHeader: timeouts.proxyHeader
     case .handshaking: timeouts.handshake
     case .handshakeQueued: timeouts.handshakeQueue
     case .readingHead(.due), .readingHead(.begun): timeouts.head
     case .readingHead(.idle): timeouts.keepAlive
-    case .holding: timeouts.hold
+    case .holding: hold
     case .writingResponse: timeouts.write
     case .discardingBody: timeouts.body
     case .lingering, .closed: timeouts.linger
@@ -110,6 +110,9 @@ extension ConnectionPhase {
   }
 
   var isHolding: Bool { if case .holding = self { true } else { false } }
+  var isHoldAbandoned: Bool {
+    self == .holding(isHalfClosed: true) || self == .closed(.abandonedHold)
+  }
   var isWriting: Bool { if case .writingResponse = self { true } else { false } }
   var isLingering: Bool { if case .lingering = self { true } else { false } }
   var isClosed: Bool { if case .closed = self { true } else { false } }

@@ -20,8 +20,10 @@ struct HTTPExchange {
   /// How many requests got a response.
   private(set) var requests = 0
   private var requestsLeftInSlice = 0
-  /// The responder wants the held request to wait at least until then.
-  private(set) var heldUntil = MonotonicTime.zero
+  /// How long the held request may wait in all.
+  private(set) var holdTimeout = Timeout.zero
+  /// The client has closed, or at least half-closed, its connection during a hold.
+  private(set) var hasAbandonedHold = false
 
   init(
     _ transport: Transport, _ peer: PeerInfo, _ service: HTTPService, _ context: ConnectionContext
@@ -64,8 +66,9 @@ struct HTTPExchange {
         case .failed(let error):
           context.counts.badRequests.add(error)
           peer.failure = input.withBytes { bytes in
-            ProxyHeaderParser.hasSignature(bytes)
-              ? .unexpectedProxyHeader : bytes[0] == 0x16 ? .unexpectedTLS : nil
+            if ProxyHeaderParser.hasSignature(bytes) { return .unexpectedProxyHeader }
+            let isTLSHandshake = bytes[0] == 0x16
+            return isTLSHandshake ? .unexpectedTLS : nil
           }
           return refuse(parser.method, error.status, error.message, reason: .badRequest)
         case .incomplete:
@@ -107,12 +110,12 @@ struct HTTPExchange {
     }
     let holds = context.capacity.holds
     let canHold =
-      context.now < context.drain.holdsEnd && context.limits.timeouts.hold > .zero
-      && (heldSince != nil || holds.inUse < holds.limit)
+      context.now < context.drain.holdsEnd && (heldSince != nil || holds.inUse < holds.limit)
     let settings = ResponseContext(
       keepsAlive: mayKeepAlive(head), version: head.version, isHead: head.method == .head,
       date: context.date, mayHold: mayHold && canHold, isDraining: context.drain.isDraining)
     let responder = service.responder
+    service.peerAwareResponder?.peer = peer.address
     let before = transport.unsentBytes
     let outcome = input.withBytes { bytes in
       transport.write(atLeast: responder.responseBytesMax + head.target.encodedCount) { output in
@@ -120,7 +123,10 @@ struct HTTPExchange {
       }
     }
     var bytes = transport.unsentBytes - before
-    if case .hold = outcome { heldUntil = context.now + responder.minimumHold }
+    if case .hold = outcome {
+      let arrival = heldSince ?? context.now
+      holdTimeout = Timeout(responder.holdTime(waited: context.now - arrival))
+    }
     switch outcome {
     case nil:
       return .close(.overflow)
@@ -129,11 +135,13 @@ struct HTTPExchange {
       return .close(.internalError)
     case .hold where heldSince != nil:
       return .wait
-    case .hold where holds.tryAcquire():
+    case .hold:
+      let hasPermit = holds.tryAcquire()
+      guard hasPermit else {
+        return respond(to: head, heldSince: nil, mayHold: false, followsBatch: followsBatch)
+      }
       context.counts.events.add(.hold)
       return .enter(.holding(isHalfClosed: false))
-    case .hold:
-      return respond(to: head, heldSince: nil, mayHold: false, followsBatch: followsBatch)
     case .rejected(let status, let reason):
       service.listener.reportRejection(reason, peer.client)
       record(head, status: status, locationHost: "", since: heldSince)
@@ -160,6 +168,7 @@ struct HTTPExchange {
       let isHealthCheck =
         locationHost.isEmpty && service.responder.isHealthPath(head.target, in: bytes)
       if isHealthCheck { context.capacity.rates.noteHealthCheck(by: peer.client, now: context.now) }
+      if status == 503, !isHealthCheck, !hasAbandonedHold { service.responder.countRefusal() }
       if !isHealthCheck || service.listener.name != .public {
         context.outcomes.add(requests == 1 ? .served : .servedAgain)
       }
@@ -272,9 +281,19 @@ struct HTTPExchange {
     return respond(to: head, heldSince: since, mayHold: mayHold, followsBatch: false)
   }
 
+  /// A close looks like a half-close until something is sent, so both count.
+  mutating func abandonHold(since: MonotonicTime) {
+    if hasAbandonedHold { return }
+    hasAbandonedHold = true
+    service.responder.countHold(waited: context.now - since, isAbandoned: true)
+  }
+
   func endHold(since: MonotonicTime) {
     context.capacity.holds.release()
     context.counts.holdDurations.add(context.now - since)
+    if !hasAbandonedHold {
+      service.responder.countHold(waited: context.now - since, isAbandoned: false)
+    }
   }
 
   // MARK: Rejections

@@ -44,7 +44,7 @@ final class FrontendCounts: Sendable {
   let otherResponses = Counters<MethodLabel>()
 
   private static let statuses = [
-    200, 400, 403, 404, 405, 408, 409, 414, 417, 421, 431, 500, 501, 503, 505, 508,
+    200, 400, 403, 404, 405, 408, 409, 414, 417, 421, 429, 431, 500, 501, 503, 505, 508,
   ]
 
   init() {

@@ -121,8 +121,10 @@ extension [FrontendCounts] {
     let all = [("307", map(\.redirects))] + statuses + [("other", map(\.otherResponses))]
     return all.flatMap { code, counts in
       counts.samples { [("code", code), ("method", $0.token)] }.filter { sample in
-        sample.value > 0
-          || (code == "307" || code == "508") && sample.labels.last?.value == MethodLabel.get.token
+        // Prometheus misses the first increase of a series that does not start at zero.
+        let isGET = sample.labels.last?.value == MethodLabel.get.token
+        let startsAtZero = code == "503" || (isGET && ["307", "508"].contains(code))
+        return sample.value > 0 || startsAtZero
       }
     }
   }

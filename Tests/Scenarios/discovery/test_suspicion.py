@@ -284,10 +284,23 @@ def test_hold_expires_with_503(start, consul, clock, arguments, lost_for, wait):
     assert destination(client) is None
 
 
-def test_default_health_grace_is_30_s(start, consul, clock):
+def test_default_hold_is_short_if_no_node_was_ever_active(probing, fake_node, clock):
+    node = fake_node(503)
+    watching = probing("--vault-addr", node.origin, holds=True, environment=clock.environment)
+    wait_for_node(watching, node.origin, "sealed")
+    with Connection(watching.run.port) as client:
+        client.send(b"GET /v1/x HTTP/1.1\r\nHost: x\r\n\r\n")
+        wait_for_count(watching.run, "http_requests_held", 1)
+        clock.skip_to(11)
+        assert client.response().status == 503
+    metrics = wait_for_count(watching.run, "http_hold_duration_seconds_count", 1)
+    assert metrics("http_hold_duration_seconds_sum") < 25
+
+
+def test_default_health_grace_is_60_s(start, consul, clock):
     site = start(environment=clock.environment)
     lose_active_node(site, consul)
-    site.advance(clock, 16)
+    site.advance(clock, 46)
     assert site.health() == 200
-    site.advance(clock, 31)
+    site.advance(clock, 61)
     wait_until("health to fail", lambda: site.health() == 503, 10)

@@ -1,0 +1,78 @@
+package import Sys
+
+/// What one failover has cost the clients of both ports.
+package struct FailoverReport: Equatable, Sendable {
+  package let from: ActiveNode
+  /// The same node, if it has come back.
+  package let to: ActiveNode
+  /// From the pause, the suspicion or the loss of `from`, until `to` became the target.
+  package let gap: Duration
+  package let endedAt: MonotonicTime
+  package fileprivate(set) var clients = HoldTally()
+}
+
+/// What became of the clients that could not go to a node at once.
+package struct HoldTally: Equatable, Sendable {
+  package private(set) var held = 0
+  /// Held clients that closed their connection.
+  package private(set) var abandoned = 0
+  /// Clients that got 503 or were disconnected, with or without a hold.
+  package private(set) var refused = 0
+  package private(set) var longestWait = Duration.zero
+
+  package mutating func countHold(waited: Duration, isAbandoned: Bool) {
+    held += 1
+    if isAbandoned { abandoned += 1 }
+    longestWait = max(longestWait, waited)
+  }
+
+  package mutating func countRefusal() { refused += 1 }
+}
+
+/// Follows the destination, and makes a report of each failover. A suspicion or a pause that ends
+/// with the same node still active is no failover.
+struct FailoverRecorder {
+  /// A client is counted when its hold ends, which is shortly after the gap.
+  static let settleTime = Duration.seconds(1)
+
+  var tally = HoldTally()
+  private var lastNode: ActiveNode?
+  private var gapStart: MonotonicTime?
+  private var isNodeLost = false
+  /// The last failover, while its clients are still being counted.
+  private var settling: FailoverReport?
+  private var finished: [FailoverReport] = []
+
+  mutating func observe(_ destination: Destination, now: MonotonicTime) {
+    let isUndisturbed = lastNode.map(Destination.active) == destination
+    if gapStart == nil, !isUndisturbed {
+      gapStart = now
+      if settling == nil { tally = HoldTally() }
+    }
+    if destination.node != lastNode { isNodeLost = true }
+    guard case .active(let node) = destination else { return }
+    if isNodeLost, let lastNode, let gapStart {
+      finishReport()
+      settling = FailoverReport(from: lastNode, to: node, gap: now - gapStart, endedAt: now)
+    }
+    lastNode = node
+    gapStart = nil
+    isNodeLost = false
+  }
+
+  /// Returns each report once.
+  mutating func removeReports(now: MonotonicTime) -> [FailoverReport] {
+    if let settling, now - settling.endedAt >= Self.settleTime { finishReport() }
+    defer { finished = [] }
+    return finished
+  }
+
+  private mutating func finishReport() {
+    guard var report = settling else { return }
+    report.clients = tally
+    // Nodes can flap faster than anybody wants to read about it.
+    finished = finished.suffix(ActiveNodeSnapshot.changesMax - 1) + [report]
+    settling = nil
+    tally = HoldTally()
+  }
+}

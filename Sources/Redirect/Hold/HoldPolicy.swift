@@ -1,0 +1,30 @@
+package import Sys
+
+/// How long a request or a passthrough connection waits while it cannot go to an active node.
+package struct HoldPolicy: Equatable, Sendable {
+  private let minimum: Duration
+  private let maximum: Duration
+  /// How long after the loss of a node its successor can still be expected.
+  private let electionTime: Duration
+
+  /// An election takes up to 21 s with Raft storage, and 45 s with Consul's. hvac gives up on a
+  /// request after 30 s.
+  package static let standard = HoldPolicy(
+    minimum: .seconds(10), maximum: .seconds(28), electionTime: .seconds(50))
+
+  /// `--hold`; zero turns holding off.
+  package static func exactly(_ time: Duration) -> HoldPolicy {
+    HoldPolicy(minimum: time, maximum: time, electionTime: .zero)
+  }
+
+  package var isEnabled: Bool { maximum > .zero }
+
+  /// When a client stops waiting, unless the destination changes first. Only a node that was lost
+  /// extends the minimum.
+  package func deadline(for destination: Destination, arrival: MonotonicTime) -> MonotonicTime {
+    let earliest = arrival + minimum
+    guard case .missing(let lastActive?) = destination else { return earliest }
+    let electionEnd = lastActive + electionTime
+    return min(max(earliest, electionEnd), arrival + maximum)
+  }
+}
