@@ -116,7 +116,10 @@ let package = Package(
       swiftSettings: safety),
     .testTarget(
       name: "DaemonTests",
-      dependencies: ["Daemon", "HTTP1", "Redirect", "Serving", "Status", "Sys", "Telemetry"],
+      dependencies: [
+        "Configuration", "Daemon", "Discovery", "HTTP1", "Redirect", "Serving", "Status", "Sys",
+        "Telemetry", "TestSupport", "TLS",
+      ],
       swiftSettings: safety),
     .testTarget(
       name: "EndToEndTests", dependencies: ["vault-redirector", "COpenSSL", "Sys", "TestSupport"],

@@ -6,6 +6,7 @@ import Sys
 package enum Command {
   /// Print this text and exit.
   case show(String, ExitCode = .success)
+  case checkConfiguration(ConfigurationCheck)
   case printTarget(DaemonConfiguration, asJSON: Bool)
   case diagnose(DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool)
   case serve(DaemonConfiguration)
@@ -29,8 +30,7 @@ package enum Command {
     } else if let reason = CurlLibrary.incompatibility {
       throw StartupError(exitCode: .configuration, message: reason)
     } else if settings["--check-config"] != nil {
-      let check = ConfigurationCheck(settings)
-      self = .show(check.lines.joined(separator: "\n"), check.exitCode)
+      self = .checkConfiguration(ConfigurationCheck(settings))
     } else if let error = settings.errors.first {
       throw error
     } else {

@@ -1,16 +1,14 @@
 import Discovery
-import Glibc
 import Sys
 import TLS
-import Telemetry
 
 /// `--check-config`: validates options, files and addresses without listening.
-struct ConfigurationCheck {
-  private static let discoveryTimeout = Duration.seconds(3)
-
+package struct ConfigurationCheck {
+  /// Nil if there is an error.
+  package private(set) var validConfiguration: DaemonConfiguration?
   private var settings: Settings
   private var errors: [String]
-  private var warnings: [String] = []
+  package var warnings: [String] = []
   private var summary = ["TLS: none, the port speaks plain HTTP"]
 
   init(_ settings: Settings) {
@@ -25,7 +23,7 @@ struct ConfigurationCheck {
   }
 
   /// Errors, warnings, the settings in effect if there is no error, and a verdict.
-  var lines: [String] {
+  package var lines: [String] {
     func counted(_ lines: [String], _ noun: String) -> String {
       "\(lines.count) \(noun)\(lines.count == 1 ? "" : "s")"
     }
@@ -37,7 +35,7 @@ struct ConfigurationCheck {
     return problems + summary + ["configuration is valid\(remark)"]
   }
 
-  var exitCode: ExitCode { errors.isEmpty ? .success : .configuration }
+  package var exitCode: ExitCode { errors.isEmpty ? .success : .configuration }
 
   private mutating func check(_ options: Options) {
     var configuration: DaemonConfiguration?
@@ -63,13 +61,7 @@ struct ConfigurationCheck {
     if let relay = configuration.passthrough {
       summary.append(relay.summary(at: configuration.endpoints))
     }
-    // Only a person waits for the network. `ExecStartPre=` must not.
-    guard errors.isEmpty, isatty(STDOUT_FILENO) == 1 else { return }
-    let table = NodeTable.discover(
-      configuration.discovery, log: .silent, timeLimit: Self.discoveryTimeout)
-    if table.target == nil {
-      warnings.append("no active node: \(table.reason ?? ""); see --print-target")
-    }
+    if errors.isEmpty { validConfiguration = configuration }
   }
 
   private mutating func check(_ tls: TLSConfiguration) {

@@ -78,10 +78,15 @@ extension Endpoint {
     self.name = name
     self.flags = flags
     switch listen {
-    case .one(let one): (address, source) = (one, .address)
+    case .one(let one):
+      address = one
+      source = .address
     case .all(let port):
-      (address, source) = (SocketAddress(ipv6High: 0, low: 0, port: port), .dualStack)
-    case .unix(let path): (address, source) = (.unix, .unix(path))
+      address = SocketAddress(ipv6High: 0, low: 0, port: port)
+      source = .dualStack
+    case .unix(let path):
+      address = .unix
+      source = .unix(path)
     }
   }
 

@@ -18,12 +18,24 @@ struct Requirement {
 
   /// - Parameter sockets: from socket activation. They take the place of options.
   static func all(_ options: Options, sockets: [ActivatedSocket]) -> [Requirement] {
-    let (tls, nodes) = (options.tls, options.probes.vaultAddr)
+    var all = ofDiscovery(options)
+    all += ofCommands(options)
+    all += ofTLS(options)
+    all += ofListeners(options, sockets: sockets)
+    all += ofLimitsAndLogs(options)
+    all += sockets.compactMap(ofActivatedSocket)
+    return all
+  }
+
+  private static func ofDiscovery(_ options: Options) -> [Requirement] {
+    let nodes = options.probes.vaultAddr
     let direct = options.probes.direct?.option
     let isPlain = { (url: String) in url.lowercased().hasPrefix("http:") }
     let targets = options.redirect.targetTemplate.map { [$0] } ?? nodes
-    let needsCertificate = tls.clientVerify.value == .required
-    let general = [
+    var probeFlags = ["--probe-interval", "--probe-timeout"]
+    // `--diagnose` connects to the target even without probes.
+    if !options.commands.diagnose { probeFlags.insert("--vault-cacert", at: 0) }
+    return [
       Requirement(
         isMet: direct == nil, otherwise: "with \(direct ?? "")",
         warns: [
@@ -33,9 +45,7 @@ struct Requirement {
       Requirement(
         isMet: direct != nil || options.probes.verifyTarget,
         otherwise: "without --vault-addr, --vault-seed or --verify-target",
-        warns: (options.commands.diagnose ? [] : ["--vault-cacert"]) + [
-          "--probe-interval", "--probe-timeout",
-        ], refuses: ["--cluster-id"]),
+        warns: probeFlags, refuses: ["--cluster-id"]),
       Requirement(
         isMet: nodes.isEmpty || !nodes.allSatisfy(isPlain),
         otherwise: "with http:// in each --vault-addr", refuses: ["--vault-cacert"]),
@@ -45,11 +55,23 @@ struct Requirement {
       Requirement(
         isMet: options.consul.selector != .check,
         otherwise: "with --select check, or --checkid alone", warns: ["--active-tag"]),
+    ]
+  }
+
+  private static func ofCommands(_ options: Options) -> [Requirement] {
+    [
       Requirement(
         isMet: options.commands.printTarget || options.commands.diagnose,
         otherwise: "without --print-target or --diagnose", warns: ["--json"]),
       Requirement(
         isMet: !options.commands.diagnose, otherwise: "with --diagnose", warns: ["--print-target"]),
+    ]
+  }
+
+  private static func ofTLS(_ options: Options) -> [Requirement] {
+    let tls = options.tls
+    let needsCertificate = tls.clientVerify.value == .required
+    return [
       Requirement(
         isMet: !tls.certPath.isEmpty, otherwise: "without --cert-path",
         warns: [
@@ -67,6 +89,11 @@ struct Requirement {
         isMet: tls.clientCa != nil, otherwise: "without --client-ca",
         warns: ["--client-depth", "--client-verify"],
         refuses: ["--client-crl"] + (needsCertificate ? ["--client-verify"] : [])),
+    ]
+  }
+
+  private static func ofListeners(_ options: Options, sockets: [ActivatedSocket]) -> [Requirement] {
+    [
       Requirement(
         isMet: options.listeners.proxyProtocol.value != .off, otherwise: "without --proxy-protocol",
         warns: ["--proxy-header-timeout"], refuses: ["--proxy-protocol-from"]),
@@ -75,6 +102,11 @@ struct Requirement {
           || sockets.contains { $0.name == "passthrough" },
         otherwise: "without --passthrough-listen",
         warns: ["--passthrough-proxy-protocol", "--passthrough-idle-timeout"]),
+    ]
+  }
+
+  private static func ofLimitsAndLogs(_ options: Options) -> [Requirement] {
+    [
       Requirement(
         isMet: options.failover.holdPolicy.isEnabled, otherwise: "with --hold 0",
         warns: ["--hold-max"]),
@@ -88,19 +120,18 @@ struct Requirement {
         isMet: options.failover.effectiveStaleLimit == options.failover.staleLimit.value,
         otherwise: "below 2s, which is used instead", warns: ["--stale-limit"]),
     ]
-    // An address restricts who can connect, and a port does not.
-    let addresses = [
+  }
+
+  /// An address restricts who can connect, so ignoring one is an error. A port does not.
+  private static func ofActivatedSocket(_ socket: ActivatedSocket) -> Requirement? {
+    let addressFlags = [
       "https": "--bind", "http": "--bind", "admin": "--admin", "health": "--health-listen",
       "passthrough": "--passthrough-listen",
     ]
-    return general
-      + sockets.compactMap { socket in
-        addresses[socket.name].map { flag in
-          Requirement(
-            isMet: false,
-            otherwise: "with systemd's socket `\(socket.name)`: set ListenStream= in its unit",
-            warns: flag == "--bind" ? ["--port"] : [], refuses: [flag])
-        }
-      }
+    guard let flag = addressFlags[socket.name] else { return nil }
+    return Requirement(
+      isMet: false,
+      otherwise: "with systemd's socket `\(socket.name)`: set ListenStream= in its unit",
+      warns: flag == "--bind" ? ["--port"] : [], refuses: [flag])
   }
 }

@@ -37,7 +37,8 @@ extension DaemonConfiguration {
         version: Version.number, started: TimeSource.system.now(),
         connectionsMax: limits.capacity.connections, heldMax: limits.capacity.heldRequests))
     return sockets.compactMap { endpoint, socket in
-      let (isAdmin, address) = (endpoint.name == .admin, endpoint.address)
+      let isAdmin = endpoint.name == .admin
+      let address = endpoint.address
       return switch endpoint.name {
       case .public:
         Listener(
@@ -58,6 +59,23 @@ extension DaemonConfiguration {
   /// - Throws: an address that cannot be bound, with the option that names it.
   func bindSockets() throws(StartupError) -> [BoundSocket] {
     try endpoints.map { endpoint throws(StartupError) in (endpoint, try bind(endpoint)) }
+  }
+
+  func logListening(_ bound: BoundSocket, in log: Log) {
+    let endpoint = bound.endpoint
+    let address = endpoint.unixAddress.map { "unix:\($0)" } ?? "\(bound.socket.address)"
+    let transport =
+      switch endpoint.name {
+      case .passthrough: "tcp"
+      case .public where tls != nil: "tls"
+      case .public, .admin, .health: "plain"
+      }
+    log.info(
+      .listening, "listening",
+      metadata: [
+        "address": "\(address)", "listener": "\(endpoint.name.rawValue)",
+        "transport": "\(transport)",
+      ])
   }
 
   func redirectSettings(log: Log) -> RedirectSettings {

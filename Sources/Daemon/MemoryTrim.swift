@@ -27,6 +27,7 @@ struct MemoryTrim {
   }
 
   mutating func didTrim(connections: Int, residentBytes: UInt64) {
-    (peakConnections, lowestResident) = (connections, residentBytes)
+    peakConnections = connections
+    lowestResident = residentBytes
   }
 }

@@ -15,7 +15,10 @@ package func printTarget(
   return table.target == nil ? .unavailable : .success
 }
 
-func discoverOnce(_ configuration: DaemonConfiguration) -> NodeTable {
+/// One round of discovery, as a daemon with this configuration would see it.
+func discoverOnce(_ configuration: DaemonConfiguration, timeLimit: Duration = .seconds(15))
+  -> NodeTable
+{
   var discovery = configuration.discovery
   // Nothing is bound here, but a daemon with these options would not redirect to itself.
   discovery.targets.listeners = configuration.endpoints.map(\.address)
@@ -24,5 +27,5 @@ func discoverOnce(_ configuration: DaemonConfiguration) -> NodeTable {
   }
   // Many nodes need many descriptors. If this fails, the table names the nodes that were not probed.
   try? FileDescriptor.raiseLimit()
-  return NodeTable.discover(discovery, log: .silent)
+  return discoverNodes(discovery, log: .silent, timeLimit: timeLimit)
 }

@@ -17,7 +17,9 @@ final class StateFile: Sendable {
   private let thread = Mutex<NamedThread?>(nil)
 
   init(path: String, log: Log) throws(SystemError) {
-    (self.path, self.log, wakeup) = (path, log, try Wakeup())
+    self.path = path
+    self.log = log
+    wakeup = try Wakeup()
   }
 
   /// What the last process saved; `empty` if there is no usable file.
@@ -40,7 +42,8 @@ final class StateFile: Sendable {
 
   func update(_ state: SavedState) {
     let old = latest.withLock { exchange(&$0, with: state) }
-    if old.map(state.differs) ?? true { wakeup.signal() }
+    if let old, !state.differs(from: old) { return }
+    wakeup.signal()
   }
 
   func start() throws(SystemError) {
@@ -59,14 +62,17 @@ final class StateFile: Sendable {
   }
 
   private func run(_ poller: Poller) {
-    var (hasFailed, isLast) = (false, false)
+    var hasFailed = false
+    var isLast = false
     while !isLast {
       _ = try? poller.wait(milliseconds: Self.interval.pollMilliseconds)
       wakeup.clear()
       isLast = isStopping.load(ordering: .acquiring)
       guard let bytes = latest.withLock({ $0 })?.json else { continue }
       let failure = write(bytes)
-      if !exchange(&hasFailed, with: failure != nil), let failure {
+      let wasFailing = hasFailed
+      hasFailed = failure != nil
+      if let failure, !wasFailing {
         log.warning(
           .stateFileFailed, "cannot write --state-file; a restart will forget the target",
           metadata: ["path": "\(redacted(path))", "reason": "\(failure)"])

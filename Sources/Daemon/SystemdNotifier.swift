@@ -107,7 +107,8 @@ final class SystemdNotifier {
 extension Readiness {
   /// The line for `systemctl status`.
   var statusLine: String {
-    let (status, drain) = (snapshot.status, isDraining ? "draining: " : "")
+    let status = snapshot.status
+    let drain = isDraining ? "draining: " : ""
     let time = snapshot.since.map { " since \(WallClock.text($0.epochSeconds))" } ?? ""
     guard let node = snapshot.node else {
       return "\(drain)no active node\(knowsNone ? "" : " is known")\(time)"

@@ -46,7 +46,8 @@ package final class DiscoveryThread: @unchecked Sendable {
     self.cell = cell
     self.log = log
     self.time = time
-    (self.save, self.findHosts) = (save, findHosts)
+    self.save = save
+    self.findHosts = findHosts
     driver = Driver(time: time)
   }
 

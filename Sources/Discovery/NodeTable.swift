@@ -1,9 +1,8 @@
-import FoundationEssentials
 package import Redirect
 package import Sys
-package import Telemetry
 
-/// The result of one round of discovery, for `--print-target` and `--diagnose`: every node, which one is chosen, and why.
+/// The result of one round of discovery, for `--print-target` and `--diagnose`: every node, which
+/// one is chosen, and why.
 package struct NodeTable: Equatable, Sendable {
   /// One node.
   package struct Row: Equatable, Sendable {
@@ -36,75 +35,16 @@ package struct NodeTable: Equatable, Sendable {
 
   /// What is wrong although there may be a target, with the remedy.
   package var warnings: [String] {
-    [node == nil ? nil : status.lastError].compactMap(\.self)
-      + status.warnings.map { "\($0.text); \($0.remedy)" }
+    var warnings = status.warnings.map { "\($0.text); \($0.remedy)" }
+    if node != nil, let error = status.lastError { warnings.insert(error, at: 0) }
+    return warnings
   }
 
   /// As `https://host:port`.
   package var target: String? { node?.target.origin }
-
-  /// For a terminal: a table, with the target or the reason on the last line.
-  package var text: String {
-    let header = ["NODE", "ADDRESS", "ROLE", "CHECKS", "VERDICT"]
-    let cells = rows.map { row in
-      [row.name, row.address, row.role, row.checks, row.verdict].map { sanitized($0) }
-    }
-    let lines = [header] + cells
-    let widths = header.indices.map { column in lines.map { $0[column].count }.max() ?? 0 }
-    var text = ""
-    for line in lines where !rows.isEmpty {
-      for (cell, width) in zip(line.dropLast(), widths) {
-        text += cell + String(repeating: " ", count: width + 2 - cell.count)
-      }
-      text += (line.last ?? "") + "\n"
-    }
-    if let target { return text + "target: \(target)\n" }
-    return text + "no target: \(reason ?? "")\n"
-  }
-
-  /// For a program: one JSON object on one line.
-  package var json: String {
-    let json = JSONText { json in
-      json.list("nodes", rows) { json, row in
-        json.member("address", row.address == "-" ? nil : row.address)
-        json.member("checks", row.checks)
-        json.member("chosen", row.isChosen)
-        json.member("name", row.name)
-        json.member("role", row.role)
-        json.member("verdict", row.verdict)
-      }
-      json.member("reason", reason)
-      json.member("target", target)
-    }
-    return String(decoding: json.bytes, as: UTF8.self) + "\n"
-  }
-}
-
-/// `value` as JSON on one line.
-package func jsonLine(_ value: some Encodable) -> String {
-  let encoder = JSONEncoder()
-  encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-  // Encoding fails only for numbers that are not finite.
-  return String(decoding: (try? encoder.encode(value)) ?? Data(), as: UTF8.self) + "\n"
 }
 
 extension NodeTable {
-  /// Runs discovery until everything has responded or failed once, or `timeLimit` is over.
-  package static func discover(
-    _ configuration: DiscoveryConfiguration, log: Log, timeLimit: Duration = .seconds(15),
-    time: TimeSource = .system
-  ) -> NodeTable {
-    let cell = ActiveNodeCell(status: configuration.initialStatus, time: time)
-    let machine = DiscoveryMachine(configuration, cell: cell, log: log, metrics: DiscoveryMetrics())
-    let driver = Driver(time: time)
-    let deadline = time.now().monotonic + timeLimit
-    while !machine.isComplete, time.now().monotonic < deadline {
-      driver.send(machine)
-      driver.receive(machine, until: deadline)
-    }
-    return NodeTable(machine, status: cell.load().status)
-  }
-
   init(_ machine: DiscoveryMachine, status: DiscoveryStatus) {
     let decision = machine.decision
     let views = NodeView.all(decision.selection, decision.list)

@@ -131,7 +131,8 @@ final class Publisher {
 
   func logProbe(of old: ProbedNode, _ new: HealthState, now: MonotonicTime) {
     // The text of a failure may have another number in it each time.
-    let (from, to) = (old.result.state.reported, new.reported)
+    let from = old.result.state.reported
+    let to = new.reported
     // A quota refills all the time, so only its first rejection is news.
     guard from != to, now >= old.throttledUntil || (from != .rateLimited && to != .rateLimited)
     else { return }

@@ -31,11 +31,14 @@ package struct ConnectionBudget: Equatable, Sendable {
     self.byMemory = byMemory
     memoryBytes = memory?.bytes
     if let requested {
-      (connections, source) = (requested, "--max-connections")
+      connections = requested
+      source = "--max-connections"
     } else if let memory, let byMemory, max(Self.connectionsMin, byMemory) < descriptors {
-      (connections, source) = (max(Self.connectionsMin, byMemory), memory.source)
+      connections = max(Self.connectionsMin, byMemory)
+      source = memory.source
     } else {
-      (connections, source) = (descriptors, "RLIMIT_NOFILE")
+      connections = descriptors
+      source = "RLIMIT_NOFILE"
     }
   }
 

@@ -31,7 +31,8 @@ package struct RequestHead: Equatable, Sendable {
     // The parser has checked that each line ends in CRLF, and has no other control byte but HTAB.
     var start = bytes.endOfFieldValue(from: (previous ?? target.range).upperBound) + 2
     while start < headBytes - 2 {
-      let (colon, end) = (bytes.endOfToken(from: start), bytes.endOfFieldValue(from: start))
+      let colon = bytes.endOfToken(from: start)
+      let end = bytes.endOfFieldValue(from: start)
       if bytes.matchesIgnoringCase(start..<colon, name) {
         return bytes.trimmingWhitespace((colon + 1)..<end)
       }

@@ -132,7 +132,8 @@ extension Span<UInt8> {
   }
 
   func trimmingWhitespace(_ range: Range<Int>) -> Range<Int> {
-    var (lower, upper) = (range.lowerBound, range.upperBound)
+    var lower = range.lowerBound
+    var upper = range.upperBound
     while lower < upper, self[lower].isWhitespace { lower &+= 1 }
     while lower < upper, self[upper &- 1].isWhitespace { upper &-= 1 }
     return lower..<upper

@@ -33,7 +33,9 @@ struct Dialer {
 
   /// Tries each address of the route once.
   mutating func start() -> Progress {
-    (node, address, failed) = (nil, nil, [])
+    node = nil
+    address = nil
+    failed = []
     guard context.routes.destination.isSuspect else { return connect() }
     let isHeld = hold()
     return isHeld ? .held : connect()

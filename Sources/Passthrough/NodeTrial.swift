@@ -16,7 +16,8 @@ extension PassthroughSettings {
   /// that has not closes the connection, or on a plain port responds with 400.
   package func tryNode(at address: SocketAddress, usesTLS: Bool) -> NodeTrial {
     do throws(SystemError) {
-      let (poller, end) = (try Poller(), MonotonicTime.now() + connectTimeout)
+      let poller = try Poller()
+      let end = MonotonicTime.now() + connectTimeout
       let socket = try StreamSocket(connectingTo: address)
       try poller.add(socket.fileDescriptor, .write, token: 0)
       guard try poller.wait(until: end) > 0, try socket.hasConnected() else {

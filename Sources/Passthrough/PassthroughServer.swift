@@ -25,9 +25,9 @@ package final class PassthroughServer: Server {
   }
 
   package func start(ended: Wakeup) throws(SystemError) {
-    try groups[0].start(named: { "relay-\($0)" }, ended: ended) {
+    try clientLoops.start(named: { "relay-\($0)" }, ended: ended) {
       [self] index throws(SystemError) in
-      try RelayLoop(groups[0], index: index, shared, counts: counts[index]).run()
+      try RelayLoop(clientLoops, index: index, shared, counts: counts[index]).run()
     }
   }
 

@@ -20,9 +20,10 @@ final class RelayContext {
 
   init(_ shared: RelayState, counts: RelayCounts, outcomes: Counters<Outcome>) {
     self.outcomes = outcomes
-    (self.shared, settings, self.counts, routes) = (
-      shared, shared.settings, counts, shared.cell.routes
-    )
+    self.shared = shared
+    settings = shared.settings
+    self.counts = counts
+    routes = shared.cell.routes
   }
 
   func warn(_ event: Event, _ message: Log.Message, _ metadata: Log.Metadata) {

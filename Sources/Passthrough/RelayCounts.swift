@@ -83,7 +83,8 @@ extension [RelayCounts] {
   }
 
   func traffic(limit: Int) -> Traffic.Passthrough {
-    let (open, closed) = (map(\.open), map(\.closed))
+    let open = map(\.open)
+    let closed = map(\.closed)
     return Traffic.Passthrough(
       connections: Int(RelayCounts.State.allCases.map(open.sum).reduce(0, +)),
       held: Int(open.sum(.held)), limit: limit, accepted: UInt64(map(\.events).sum(.accepted)),

@@ -23,8 +23,11 @@ final class RelayState: Sendable {
     _ settings: PassthroughSettings, cell: ActiveNodeCell, limits: SharedLimits, log: Log,
     accessLog: LogWriter
   ) {
-    (self.settings, self.cell, self.limits) = (settings, cell, limits)
-    (self.log, self.accessLog) = (log, accessLog)
+    self.settings = settings
+    self.cell = cell
+    self.limits = limits
+    self.log = log
+    self.accessLog = accessLog
     bufferBudget = BufferBudget(bytes: settings.bufferBudgetBytes, autotuningMax: .autotuningMax)
     awaitingResponse = KeyedSemaphore(min(64, max(4, settings.connectionsMax / 4)))
   }

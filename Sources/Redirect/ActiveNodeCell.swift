@@ -64,7 +64,8 @@ package final class ActiveNodeCell: Sendable {
       snapshots.reported.replace(with: node, at: now)
       snapshots.override?.replace(with: node, at: now)
       snapshots.noteChange(at: now)
-      (snapshots.isSuspect, snapshots.lastActive) = (false, lastActive)
+      snapshots.isSuspect = false
+      snapshots.lastActive = lastActive
       publishDestination(&snapshots, now: now.monotonic)
       return true
     }

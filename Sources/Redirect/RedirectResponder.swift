@@ -200,7 +200,8 @@ private final class RenderedTarget {
 
   init(_ node: ActiveNode, version: String) {
     self.node = node
-    let (target, isHTTPS) = (node.target, node.target.scheme == .https)
+    let target = node.target
+    let isHTTPS = node.target.scheme == .https
     let fields =
       "\r\nServer: vault-redirector/\(version)\r\nCache-Control: no-store\r\n"
       + "Content-Length: 0\r\nLocation: "

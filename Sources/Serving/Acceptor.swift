@@ -54,8 +54,12 @@ package final class Acceptor {
   package init(
     _ group: LoopGroup, control: LoopControl, poller: Poller, batch: Int, pausesAtLimit: Bool = true
   ) throws(SystemError) {
-    (self.group, counts, self.poller) = (group, control.accepts, poller)
-    (self.batch, self.pausesAtLimit, outcomes) = (batch, pausesAtLimit, control.outcomes)
+    self.group = group
+    counts = control.accepts
+    self.poller = poller
+    self.batch = batch
+    self.pausesAtLimit = pausesAtLimit
+    outcomes = control.outcomes
     modes = group.sockets.map { _ in .stopped }
     for index in modes.indices { try poll(index) }
   }
@@ -74,7 +78,8 @@ package final class Acceptor {
 
   /// Accepts a batch from one listener. The poller reports it again if more connections wait.
   package func accept(from index: Int, count: Int? = nil, into sink: any ConnectionSink) {
-    let (socket, slots) = (group.sockets[index], group.slots)
+    let socket = group.sockets[index]
+    let slots = group.slots
     // A failed accept(2) costs ten times as much as querying the length of the backlog.
     for _ in 0..<min(count ?? batch, max(1, socket.connectionsWaiting)) {
       guard modes[index] == .polling else { return }
@@ -209,7 +214,8 @@ package final class Acceptor {
   /// - Parameter isForced: the shutdown timeout is over: stop without waiting for anything.
   package func stop(isForced: Bool = false, into sink: any ConnectionSink) {
     if isStopped { return }
-    let (sockets, shutdown) = (group.sockets, group.shutdown)
+    let sockets = group.sockets
+    let shutdown = group.shutdown
     let own = sockets.indices.filter { !sockets[$0].isSocketActivated }
     var backlog: Int { own.reduce(0) { $0 + sockets[$1].connectionsWaiting } }
     if !exchange(&isReadyToStop, with: true) { shutdown.loopIsReady(backlog: backlog) }
@@ -221,7 +227,8 @@ package final class Acceptor {
     guard isForced || own.isEmpty || shutdown.mayClose(backlog: backlog) else {
       return stopTime = sink.now + Self.backOff
     }
-    (isStopped, stopTime) = (true, nil)
+    isStopped = true
+    stopTime = nil
     for index in modes.indices { enter(.stopped, index) }
     if shutdown.close(backlog: backlog) { for socket in sockets { socket.stop() } }
   }

@@ -12,7 +12,9 @@ package final class ConnectionSlots: Sendable {
   private let wantsEviction = Atomic(false)
 
   init(_ limit: Int, within parent: ConnectionSlots?, loops: [Wakeup]) {
-    (semaphore, self.parent, self.loops) = (Semaphore(limit), parent, loops)
+    semaphore = Semaphore(limit)
+    self.parent = parent
+    self.loops = loops
   }
 
   package var limit: Int { semaphore.limit }

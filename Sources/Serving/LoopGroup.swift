@@ -24,7 +24,10 @@ package final class LoopGroup: Sendable {
     _ name: String, sockets: [ListeningSocket], loops: Int, slots: Int,
     within parent: ConnectionSlots? = nil, lifecycle: Lifecycle, log: Log
   ) throws(SystemError) {
-    (self.name, self.sockets, self.lifecycle, self.log) = (name, sockets, lifecycle, log)
+    self.name = name
+    self.sockets = sockets
+    self.lifecycle = lifecycle
+    self.log = log
     controls = try (0..<loops).map { _ throws(SystemError) in try LoopControl() }
     self.slots = ConnectionSlots(slots, within: parent, loops: controls.map(\.wakeup))
     shutdown = ListenerShutdown(loops: loops)
@@ -127,4 +130,9 @@ package protocol Server: Sendable {
   var metrics: [MetricFamily] { get }
   func start(ended: Wakeup) throws(SystemError)
   func report(into traffic: inout Traffic)
+}
+
+extension Server {
+  /// The loops of its port for clients, as opposed to those for operators and health checks.
+  package var clientLoops: LoopGroup { groups[0] }
 }

@@ -27,7 +27,8 @@ final class LoopLoad: Sendable {
           let before = index < state.used.count ? state.used[index] : .zero
           return min(1, max(0, (used - before) / time))
         }
-        (state.since, state.used) = (now, used)
+        state.since = now
+        state.used = used
       }
       return state.ratios
     }

@@ -46,7 +46,8 @@ package struct SlotLists {
   {
     remove(slot)
     let older = asOldest ? Int32(list) : nodes[list].older
-    let (index, newer) = (index(slot), nodes[Int(older)].newer)
+    let index = index(slot)
+    let newer = nodes[Int(older)].newer
     grow(to: index + 1)
     nodes[index] = Node(older: older, newer: newer, list: Int8(list), time: time)
     nodes[Int(older)].newer = Int32(index)

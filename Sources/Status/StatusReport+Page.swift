@@ -212,7 +212,8 @@ extension StatusReport {
       let share = max(0, one.end - now.epochSeconds) * 100 / max(1, one.lifetimeSeconds)
       let severity = one.severity(at: now)
       // The meter is green from `high` on, and red below `low`.
-      let (low, high) = (severity == .alarm ? 100 : 0, severity == .fine ? 0 : 100)
+      let low = severity == .alarm ? 100 : 0
+      let high = severity == .fine ? 0 : 100
       let badge: HTML = severity == .fine ? "" : "<strong>\(severity.name)</strong> "
       return """
         <li class="\(severity.rawValue)"><span class="name"><bdi>\(one.name)</bdi>

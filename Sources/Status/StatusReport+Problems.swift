@@ -138,9 +138,11 @@ extension StatusReport {
       let (name, reason): (String, String)
       switch warning {
       case .clientsRejected(_, let authority, let serial, let text):
-        (name, reason) = ("\(authority.clipped(to: 256)) (serial \(serial.clipped(to: 96)))", text)
+        name = "\(authority.clipped(to: 256)) (serial \(serial.clipped(to: 96)))"
+        reason = text
       case .revocationListUnverified(_, let issuer):
-        (name, reason) = (issuer.clipped(to: 256), "its CRL is not signed by a client CA")
+        name = issuer.clipped(to: 256)
+        reason = "its CRL is not signed by a client CA"
       case .lostNames, .noCipherForKeys, .noCommonGroup, .noCompatibleClient:
         return .warning("\(warning)".clipped(to: 400))
       default: return nil

@@ -29,8 +29,11 @@ package struct Traffic: Equatable, Sendable {
     package let unserved: UInt64
 
     package init(connections: Int, held: Int, limit: Int, accepted: UInt64, unserved: UInt64) {
-      (self.connections, self.held, self.limit) = (connections, held, limit)
-      (self.accepted, self.unserved) = (accepted, unserved)
+      self.connections = connections
+      self.held = held
+      self.limit = limit
+      self.accepted = accepted
+      self.unserved = unserved
     }
   }
 

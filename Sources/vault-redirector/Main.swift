@@ -12,6 +12,8 @@ struct Main {
       case .show(let text, let exitCode):
         try Console.print(text + "\n")
         exit(exitCode.rawValue)
+      case .checkConfiguration(let check):
+        exit(try printConfigurationCheck(check).rawValue)
       case .printTarget(let configuration, let asJSON):
         exit(try printTarget(configuration, asJSON: asJSON).rawValue)
       case .diagnose(let configuration, let security, let asJSON):

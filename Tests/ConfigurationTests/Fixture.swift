@@ -43,7 +43,10 @@ func failure(
 
 /// What a command line prints, if it does not serve.
 func output(_ line: String, _ environment: [String: String] = [:]) throws -> [String] {
-  guard case .show(let text, _) = try Command(arguments: words(line), environment: environment)
-  else { return [] }
-  return text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+  switch try Command(arguments: words(line), environment: environment) {
+  case .show(let text, _):
+    text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+  case .checkConfiguration(let check): check.lines
+  default: []
+  }
 }

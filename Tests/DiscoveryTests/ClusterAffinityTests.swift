@@ -33,7 +33,8 @@ struct ClusterAffinityTests {
   @Test("On a tie there is no target, and the reason names --cluster-id")
   func tie() throws {
     let cluster = try cluster()
-    (cluster.nodes["b"], cluster.nodes["c"]) = (.sealed, nil)
+    cluster.nodes["b"] = .sealed
+    cluster.nodes["c"] = nil
     cluster.run()
     #expect(cluster.targets.isEmpty)
     #expect(cluster.logged("no_active_node").last?.contains("--cluster-id") == true)
@@ -73,7 +74,8 @@ struct ClusterAffinityTests {
     cluster.run()
     cluster.nodes["b"] = .sealed
     cluster.run(for: .milliseconds(2500))
-    (cluster.nodes["a"], cluster.nodes["c"]) = (.sealed, .standby(of: nil))
+    cluster.nodes["a"] = .sealed
+    cluster.nodes["c"] = .standby(of: nil)
     cluster.run()
     #expect(cluster.targets == ["a"])
   }

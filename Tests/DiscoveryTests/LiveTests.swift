@@ -110,7 +110,8 @@ struct LiveTests {
 
   @Test("A thread that hangs is noticed, and speaks for itself again when it turns")
   func hangs() async throws {
-    let (server, gate) = (try FakeServer([Self.first]), Gate())
+    let server = try FakeServer([Self.first])
+    let gate = Gate()
     let fixture = try held(by: gate, at: server)
     try fixture.watcher.start()
     for _ in 0..<DiscoveryThread.missedChecksMax { fixture.watcher.check() }
@@ -129,7 +130,8 @@ struct LiveTests {
 
   @Test("`stop` does not wait for a thread that hangs")
   func stopsWithout() throws {
-    let (server, gate) = (try FakeServer([Self.first]), Gate())
+    let server = try FakeServer([Self.first])
+    let gate = Gate()
     let fixture = try held(by: gate, at: server)
     try fixture.watcher.start()
     while !gate.isReached.load(ordering: .acquiring) { _ = poll(nil, 0, 1) }
@@ -176,7 +178,8 @@ struct LiveTests {
       access: try ConsulAccess(address: server.authority, environment: Environment([:])),
       rules: SelectionRules(), pollInterval: .milliseconds(1))
     let listener = try #require(SocketAddress(numeric: "0.0.0.0", port: 8200))
-    let (clock, hosts) = (ManualClock(), Hosts())
+    let clock = ManualClock()
+    let hosts = Hosts()
     let fixture = LiveFixture(
       DiscoveryConfiguration(
         source: .consul(source), targets: TargetGuard(listeners: [listener]), version: "1.2.3"),
@@ -334,17 +337,20 @@ struct LiveTests {
     request.watchesConnection = true
     for expected in [[Query.consul], []] {
       loop.start(request, for: .consul)
-      var (connecting, isFinished) = ([Query](), false)
+      var connecting = [Query]()
+      var isFinished = false
       while !isFinished {
         let events = loop.turn(timeout: .seconds(60))
-        (connecting, isFinished) = (connecting + events.connecting, !events.finished.isEmpty)
+        connecting = connecting + events.connecting
+        isFinished = !events.finished.isEmpty
       }
       #expect(connecting == expected)
     }
     let transfer = Transfer(request)
     _ = try transfer.perform().get()
     let socket = try #require(transfer.keptSocket)
-    var (milliseconds, length) = (UInt32(0), socklen_t(4))
+    var milliseconds = UInt32(0)
+    var length = socklen_t(4)
     // The kernel writes at most `length` bytes. The transfer keeps the socket open.
     _ = unsafe getsockopt(socket, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT, &milliseconds, &length)
     withExtendedLifetime(transfer) { #expect(milliseconds == 15_000) }

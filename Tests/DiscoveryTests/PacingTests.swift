@@ -210,7 +210,8 @@ struct PacingTests {
 
   @Test("The last change of the active node is logged, if later")
   func lastChange() {
-    let (logged, clock) = (LogCapture(), ManualClock())
+    let logged = LogCapture()
+    let clock = ManualClock()
     let log = DiscoveryLog(logged.log, time: clock.source)
     let count = DiscoveryLog.burst + 10
     for number in 1...count { log.change(.activeNodeChanged, "change \(number)") }

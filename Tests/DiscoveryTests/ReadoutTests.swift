@@ -79,23 +79,23 @@ struct ReadoutTests {
   func ask() throws {
     let log = LogCapture().log
     let consul = try FakeServer([.consul(entry("a"), index: 1)])
-    let found = NodeTable.discover(try configuration(consul.authority), log: log)
+    let found = discoverNodes(try configuration(consul.authority), log: log)
     #expect(found.target == "http://a:8200")
     #expect(found.reason == nil)
     let refusing = try FakeServer.refusing().authority
-    let failed = NodeTable.discover(try configuration("\(refusing),\(refusing)"), log: log)
+    let failed = discoverNodes(try configuration("\(refusing),\(refusing)"), log: log)
     #expect(failed.target == nil)
     #expect(failed.reason?.hasPrefix("\(refusing): ") == true)
     #expect(failed.text.hasPrefix("no target: \(refusing): "))
     let empty = try FakeServer([.consul("", index: 1)])
     #expect(
-      NodeTable.discover(try configuration(empty.authority), log: log).reason?.hasPrefix(
+      discoverNodes(try configuration(empty.authority), log: log).reason?.hasPrefix(
         "consul lists no instance of --service vault") == true)
     let sealed = try FakeServer([.vault(503)])
     let source = try NodeURLs(
       [try VaultAddress("http://\(sealed.authority)")],
       probes: ProbeSettings(security: OutboundSecurity()))
-    let probed = NodeTable.discover(
+    let probed = discoverNodes(
       DiscoveryConfiguration(source: .nodes(source), version: "1"), log: log)
     #expect(probed.reason == "all nodes are sealed: http://\(sealed.authority) is sealed")
     #expect(probed.rows.map(\.verdict) == ["no: sealed"])

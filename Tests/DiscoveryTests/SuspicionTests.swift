@@ -26,7 +26,8 @@ struct SuspicionTests {
   }
 
   @Test func anOverdueProbeMakesTheNodeSuspectUntilItResponds() {
-    let (before, lines) = (fixture.cell.load(), fixture.logged.lines.count)
+    let before = fixture.cell.load()
+    let lines = fixture.logged.lines.count
     #expect(fixture.machine.nextAt == fixture.clock.now.monotonic + .milliseconds(50))
     wait(49)
     #expect(!destination.isSuspect)

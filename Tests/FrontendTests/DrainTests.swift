@@ -16,7 +16,10 @@ struct DrainTests {
   ) throws -> (WorkerFixture, [Client]) {
     let fixture = try WorkerFixture(
       time: clock.source,
-      change: { ($0.budget.accepts, $0.timeouts.shutdown) = (1, Timeout(timeout)) }
+      change: {
+        $0.budget.accepts = 1
+        $0.timeouts.shutdown = Timeout(timeout)
+      }
     ) { MisbehavingResponder() }
     let clients = try (0..<10).map { _ in try Client(fixture) }
     for client in clients { #expect(try client.send().hasPrefix("HTTP/1.1 200")) }
@@ -126,7 +129,8 @@ struct DrainTests {
   /// The worker hears that the time is over before it hears of the request.
   @Test func aRequestThatALateWorkerHasNotSeenIsServed() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
-    let (worker, client) = (fixture.worker, try Greeter(fixture))
+    let worker = fixture.worker
+    let client = try Greeter(fixture)
     fixture.lifecycle.enter(.forceClosing)
     fixture.control.wakeup.signal()
     try client.send(Array("GET /ok HTTP/1.1\r\nHost: a\r\n\r\n".utf8))

@@ -26,7 +26,10 @@ struct EvictionTests {
   private func fixture(isTLS: Bool = false) throws -> WorkerFixture {
     try WorkerFixture(
       time: clock.source, security: isTLS ? Listener.Security.tls.get() : .plain,
-      change: { ($0.capacity.connections, $0.budget.handshakeTime) = (3, .zero) }
+      change: {
+        $0.capacity.connections = 3
+        $0.budget.handshakeTime = .zero
+      }
     ) { MisbehavingResponder() }
   }
 
@@ -73,7 +76,10 @@ struct EvictionTests {
   @Test func queuedHandshakesAreShedOnlyAfterTenSecondsOfCongestion() throws {
     let fixture = try WorkerFixture(
       time: clock.source, security: Listener.Security.tls.get(),
-      change: { ($0.budget.handshakeTime, $0.timeouts.evictionGrace) = (.zero, .seconds(60)) }
+      change: {
+        $0.budget.handshakeTime = .zero
+        $0.timeouts.evictionGrace = .seconds(60)
+      }
     ) { MisbehavingResponder() }
     let clients = try (0..<6).map { _ in try Greeter(fixture) }
     for client in clients { try client.greet() }

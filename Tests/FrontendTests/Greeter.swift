@@ -98,7 +98,8 @@ extension Listener.Security {
       decoding: template.dropLast().map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
     // system(3) reads the text during the call.
     defer { _ = unsafe system("rm -r \(folder)") }
-    let (certificate, key) = ("\(folder)/certificate", "\(folder)/key")
+    let certificate = "\(folder)/certificate"
+    let key = "\(folder)/key"
     let command = """
       openssl req -x509 -nodes -days 2 -config /dev/null -subj /CN=localhost -newkey ec \
       -pkeyopt ec_paramgen_curve:P-256 -keyout \(key) -out \(certificate) 2>/dev/null

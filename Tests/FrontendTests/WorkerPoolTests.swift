@@ -9,7 +9,8 @@ import Testing
 
 struct WorkerPoolTests {
   @Test func aWorkerThatCannotStartReportsWhy() throws {
-    let (listener, ended) = (try listener(.public), try Wakeup())
+    let listener = try listener(.public)
+    let ended = try Wakeup()
     // The second listener has the same socket, which a poller refuses.
     let pool = try pool([listener, listener])
     #expect(pool.groups[0].error == nil)
@@ -34,7 +35,8 @@ struct WorkerPoolTests {
   @Test func eachWorkerReportsItsBusyRatio() throws {
     let pool = try pool([listener(.public)])
     try pool.start(ended: Wakeup())
-    let (group, families) = (pool.groups[0], pool.groups.metrics)
+    let group = pool.groups[0]
+    let families = pool.groups.metrics
     group.lifecycle.enter(.forceClosing)
     group.wake()
     group.join()

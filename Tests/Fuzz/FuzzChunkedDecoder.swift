@@ -43,7 +43,8 @@ private func decode(
   _ input: Span<UInt8>, upTo ends: [Int], limits: MessageLimits
 ) -> ChunkedResult {
   var decoder = ChunkedDecoder(limits: limits)
-  var (start, data) = (0, 0)
+  var start = 0
+  var data = 0
   for end in ends {
     switch decoder.decode(input.extracting(start..<end)) {
     case .needsMore(let dataBytes):
@@ -61,7 +62,9 @@ private func decode(
 
 /// A second way to find the end of a valid body: line by line, where a line ends at its first CR.
 private func walk(_ body: Span<UInt8>) -> (consumed: Int, dataBytes: Int) {
-  var (offset, data, isTrailer) = (0, 0, false)
+  var offset = 0
+  var data = 0
+  var isTrailer = false
   while true {
     let start = offset
     while body[offset] != 0x0D { offset += 1 }

@@ -54,7 +54,8 @@ private func checkHead(_ head: RequestHead, _ bytes: Span<UInt8>, _ limits: Mess
     bytes.count == count && count <= limits.headBytesMax,
     "a head ends within the input and the limit")
   for index in bytes.indices {
-    let (byte, next) = (bytes[index], index + 1 < count ? bytes[index + 1] : 0)
+    let byte = bytes[index]
+    let next = index + 1 < count ? bytes[index + 1] : 0
     check(byte != 0x0D || next == 0x0A, "LF follows each CR")
     check(byte != 0x0A || (index > 0 && bytes[index - 1] == 0x0D), "CR precedes each LF")
     check(byte >= 0x20 || [0x09, 0x0A, 0x0D].contains(byte), "no control byte is in a head")

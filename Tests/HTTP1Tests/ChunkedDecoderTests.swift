@@ -8,7 +8,8 @@ private func decode(
   _ input: [UInt8], upTo ends: some Sequence<Int>, limits: MessageLimits = MessageLimits()
 ) -> ChunkedResult {
   var decoder = ChunkedDecoder(limits: limits)
-  var (start, data) = (0, 0)
+  var start = 0
+  var data = 0
   for end in ends {
     switch decoder.decode(input.span.extracting(start..<end)) {
     case .needsMore(let dataBytes):

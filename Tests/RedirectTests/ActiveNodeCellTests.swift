@@ -47,7 +47,8 @@ struct ActiveNodeCellTests {
 
   @Test("While discovery hangs, its status is overridden, and its node can be withdrawn")
   func hangs() throws {
-    let (first, wakeups) = (try node("a"), Counter())
+    let first = try node("a")
+    let wakeups = Counter()
     cell.observe { wakeups.add() }
     let latest = Latest(of: cell.destination)
     cell.report(DiscoveryStatus(source: .consul, state: .current))

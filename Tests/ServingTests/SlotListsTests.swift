@@ -8,7 +8,8 @@ struct SlotListsTests {
     var lists = SlotLists(lists: all.count)
     var model = all.map { _ in [Int]() }
     for _ in 0..<5000 {
-      let (slot, list) = (Int.random(in: 0..<20), all[Int.random(in: all.indices)])
+      let slot = Int.random(in: 0..<20)
+      let list = all[Int.random(in: all.indices)]
       for index in model.indices { model[index].removeAll { $0 == slot } }
       switch Int.random(in: 0..<3) {
       case 0:

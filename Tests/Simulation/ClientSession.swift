@@ -241,7 +241,8 @@ extension ClientSession {
     unsafe SSL_get_server_random(ssl, &server, server.count)
     unsafe SSL_get_client_random(ssl, &client, client.count)
     let seed = Array("key expansion".utf8) + server + client
-    var (block, link) = ([UInt8](), seed)
+    var block = [UInt8]()
+    var link = seed
     while block.count < 40 {
       link = RecordForge.hmac(master, link)
       block += RecordForge.hmac(master, link + seed)

@@ -24,7 +24,8 @@ final class Materials {
       let client12 = unsafe SSL_CTX_new(TLS_client_method()),
       let client13 = unsafe SSL_CTX_new(TLS_client_method())
     else { throw Violation("set-up", "OpenSSL cannot create certificates") }
-    (goodClient, badClient) = (good, bad)
+    goodClient = good
+    badClient = bad
     unsafe (self.client12, self.client13) = unsafe (client12, client13)
     unsafe copenssl_set_protocol_versions(client12, TLS1_2_VERSION, TLS1_2_VERSION)
     unsafe copenssl_set_protocol_versions(client13, TLS1_3_VERSION, TLS1_3_VERSION)

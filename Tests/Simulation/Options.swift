@@ -63,7 +63,9 @@ struct Options {
     }
     guard let number = UInt64(value) else { return false }
     switch name {
-    case "--seed": (seed, isSeedGiven) = (number, true)
+    case "--seed":
+      seed = number
+      isSeedGiven = true
     case "--lives": lives = Int(clamping: number)
     case "--seconds": seconds = Int(clamping: number)
     case "--scripts": scripts = Int(clamping: number)

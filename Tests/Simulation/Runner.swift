@@ -101,7 +101,8 @@ struct Child {
   func runSeeds() throws -> Int32 {
     let runner = try Runner()
     let start = processorSeconds()
-    var (scripts, lives) = (0, 0)
+    var scripts = 0
+    var lives = 0
     var seed = options.seed
     while lives < options.lives, scripts < options.scripts,
       processorSeconds() - start < options.seconds

@@ -57,7 +57,8 @@ struct Settings: Equatable {
     limits.budget.sliceBytes = turnBytesMax
     limits.budget.sliceReads = turnReadsMax
     if hasShortIterations {
-      (limits.budget.handshakeTime, limits.budget.resumedConnections) = (.zero, 4)
+      limits.budget.handshakeTime = .zero
+      limits.budget.resumedConnections = 4
     }
     limits.budget.sliceRequests = turnRequestsMax
     limits.buffers.unsentBytesMax = unsentBytesMax

@@ -20,7 +20,8 @@ final class WorkerProbe {
     listeners = configuration.listeners
     time = clock.source
     let group = try WorkerGroup(configuration, FrontendState(lifecycle))
-    (control, capacity) = (group.loops.controls[0], group.capacity)
+    control = group.loops.controls[0]
+    capacity = group.capacity
     worker = try Worker(group, index: 0, time: clock.source)
   }
 
@@ -259,7 +260,8 @@ struct ServerSide {
     id = connection.peer.id
     peer = connection.peer.address.description
     self.listenerIndex = listenerIndex
-    (token, self.table) = (connection.token, table)
+    token = connection.token
+    self.table = table
   }
 
   var isLiving: Bool {

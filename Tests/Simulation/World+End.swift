@@ -30,7 +30,8 @@ extension World {
       setReading(client)
       try pump(client)
     }
-    var (quiet, waits) = (0, 0)
+    var quiet = 0
+    var waits = 0
     for _ in 0..<50_000 {
       let before = progress
       try turn()

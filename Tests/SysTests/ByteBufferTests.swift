@@ -49,7 +49,8 @@ struct ByteBufferTests {
   }
 
   @Test func memoryIsHeldOnlyWhileThereAreBytes() {
-    let (first, second) = (buffer(), buffer())
+    let first = buffer()
+    let second = buffer()
     #expect(append([1, 2, 3], to: first) && append([9, 9, 9, 9], to: second))
     #expect(pool.blocksLent == 2)
     first.consume(1)

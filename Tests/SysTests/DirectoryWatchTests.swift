@@ -47,7 +47,8 @@ import Testing
     scratch.directory("..2026")
     scratch.link("..data", to: "..2026")
     scratch.link("tls.crt", to: "..data/tls.crt")
-    let (top, version) = (scratch.path, "\(scratch.path)/..2026")
+    let top = scratch.path
+    let version = "\(scratch.path)/..2026"
     #expect(directories(of: "\(top)/tls.crt") == [top, top, version])
   }
 

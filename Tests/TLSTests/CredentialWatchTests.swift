@@ -75,7 +75,8 @@ import Testing
   }
 
   @Test mutating func `loads a file that was left out as soon as it stops changing`() throws {
-    let (path, text) = ("\(folder)/chain.pem", try Scratch.read(fixtures.ecdsaChain))
+    let path = "\(folder)/chain.pem"
+    let text = try Scratch.read(fixtures.ecdsaChain)
     for count in 1...25 {
       try Scratch.write(text + String(repeating: "\n", count: count), to: path)
       #expect(watch.poll() == .changing)
@@ -89,7 +90,8 @@ import Testing
   }
 
   @Test mutating func `loads a file that was removed and came back unchanged`() throws {
-    let (path, aside) = ("\(folder)/key.pem", "\(folder)/aside")
+    let path = "\(folder)/key.pem"
+    let aside = "\(folder)/aside"
     #expect(unsafe rename(path, aside) == 0)
     #expect(watch.poll() == .changing)
     #expect(reloaded(watch.poll())?.errors == [.file(path: path, .unreadable(ENOENT))])
@@ -161,7 +163,8 @@ import Testing
     let authority = fixtures.clientAuthority
     let list = try Scratch.write(try Scratch.read(try authority.revocationList()), "kept.crl")
     let tickets = try Scratch.write(keys[0], "kept.keys")
-    let (chain, key) = ("\(folder)/chain.pem", "\(folder)/key.pem")
+    let chain = "\(folder)/chain.pem"
+    let key = "\(folder)/key.pem"
     let configuration = TLSConfiguration(
       credentials: [.init(certificate: chain, key: key), fixtures.rsa],
       clients: ClientVerification(
@@ -211,7 +214,8 @@ import Testing
   }
 
   @Test func `reports a removed client CA`() throws {
-    let (kept, gone) = (fixtures.clientAuthority, try Authority("Gone"))
+    let kept = fixtures.clientAuthority
+    let gone = try Authority("Gone")
     let successor = try Authority("Gone")
     let path = try Scratch.join(kept.pair.certificate, gone.pair.certificate)
     var watch = try watchClients(path, try kept.revocationList())
@@ -239,7 +243,8 @@ import Testing
   }
 
   @Test func `never keeps old client CAs or CRLs, even if all clients are rejected`() throws {
-    let (authority, stolen) = (fixtures.clientAuthority, try Authority("Stolen"))
+    let authority = fixtures.clientAuthority
+    let stolen = try Authority("Stolen")
     let path = try Scratch.join(authority.pair.certificate, stolen.pair.certificate)
     let lists = try Scratch.write(try Scratch.read(try authority.revocationList()), "works.crl")
     var watch = try watchClients(path, lists)

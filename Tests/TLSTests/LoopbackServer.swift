@@ -230,7 +230,9 @@ private final class Dribble {
     if unsafe socketpair(AF_UNIX, type, 0, &pair) != 0 {
       throw Subprocess.Failed(description: "socketpair: \(errno)")
     }
-    (input, end, self.source) = (pair[0], pair[1], source)
+    input = pair[0]
+    end = pair[1]
+    self.source = source
   }
 
   deinit {

@@ -18,7 +18,8 @@ import Testing
   }
 
   private func write(_ bytes: some Sequence<UInt8>) throws -> String {
-    let (path, bytes) = (Scratch.file("variant"), Array(bytes))
+    let path = Scratch.file("variant")
+    let bytes = Array(bytes)
     try replaceFile(at: path, with: bytes.span)
     return path
   }

@@ -40,7 +40,8 @@ import Testing
   @Test func `describes the settings in use`() throws {
     let context = try fixtures.context([fixtures.ecdsa, fixtures.rsa])
     let lines = context.describe()
-    let (ecdsa, rsa) = (context.facts[0], context.facts[1])
+    let ecdsa = context.facts[0]
+    let rsa = context.facts[1]
     #expect(lines[0] == "versions: TLS 1.2, TLS 1.3")
     #expect(
       lines[1] == "TLS 1.3 cipher suites: TLS_AES_128_GCM_SHA256, TLS_AES_256_GCM_SHA384, "

@@ -185,12 +185,14 @@ import Testing
       #expect(output == "")
       return outcomes[0]
     }
-    let (with, without) = (try serve(updates: true), try serve(updates: false))
+    let with = try serve(updates: true)
+    let without = try serve(updates: false)
     #expect(with.received == Array("hi\n".utf8))
     #expect(with.end == .closed)
     // One record: a header of 5 bytes, a message of 5, a content type of 1, and a tag of 16 (RFC
     // 8446 §4.6.3).
-    let (all, rest) = (with.sent - with.sentByHandshake, without.sent - without.sentByHandshake)
+    let all = with.sent - with.sentByHandshake
+    let rest = without.sent - without.sentByHandshake
     #expect(all - rest == 27)
   }
 

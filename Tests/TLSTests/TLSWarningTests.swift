@@ -93,7 +93,9 @@ import Testing
     func chain(_ pair: Authority.Pair) throws -> String {
       try Scratch.join(pair.certificate, fixtures.intermediate)
     }
-    let (oldChain, newChain, namelessChain) = (try chain(old), try chain(new), try chain(nameless))
+    let oldChain = try chain(old)
+    let newChain = try chain(new)
+    let namelessChain = try chain(nameless)
     let expired = TLSWarning.expired(
       path: oldChain, subject: "CN=old,O=Example", notAfter: 1_609_459_200)
     #expect(try warnings(oldChain, old.key) == [expired])
@@ -152,7 +154,8 @@ import Testing
   {
     // The certificates and lists created below are valid by then.
     let later = now + 3600
-    let (root, other) = (try Authority("Unlisted"), try Authority("Other"))
+    let root = try Authority("Unlisted")
+    let other = try Authority("Other")
     let extensions = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign,cRLSign"
     let edwards = try root.issue("Edwards", key: ["ed25519"], extensions: extensions)
     let path = try Scratch.join(

@@ -30,7 +30,8 @@ struct Setting: Equatable {
   static func parse(
     _ token: Token, from origin: Origin, credentialsDirectory: String?, isFile: (String) -> Bool
   ) throws(StartupError) -> [Setting] {
-    let (flag, type) = (token.flag.name, token.flag.valueType)
+    let flag = token.flag.name
+    let type = token.flag.valueType
     guard let written = token.value ?? (type == nil || type is Boolean.Type ? "on" : nil) else {
       throw .usage(flag, "needs a value")
     }

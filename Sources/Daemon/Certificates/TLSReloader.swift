@@ -205,7 +205,8 @@ final class TLSReloader: @unchecked Sendable {
 
   private func report(_ result: TLSReloadResult) {
     watchDirectories()
-    let (expiring, modified) = (contexts?.load().expiring, watch?.ticketKeysModified)
+    let expiring = contexts?.load().expiring
+    let modified = watch?.ticketKeysModified
     status.update {
       $0.listener = expiring
       $0.ticketKeysModified = modified
@@ -216,7 +217,8 @@ final class TLSReloader: @unchecked Sendable {
     loggedWarnings = []
     if logWriter.isEnabled { logErrors() }
     for replaced in result.replaced {
-      let (old, new) = (replaced.old, replaced.new)
+      let old = replaced.old
+      let new = replaced.new
       log.warning(
         new == old ? .certificateUnchanged : .certificateReloaded,
         new == old ? "certificate reloaded: it is the same as before" : "certificate reloaded",
@@ -246,7 +248,8 @@ final class TLSReloader: @unchecked Sendable {
     where !warning.isExpiry && loggedWarnings.insert(warning).inserted {
       log.warning(.tlsFileWarning, "\(warning)")
     }
-    (unlogged.warnings, loggedWarnings) = ([], Set(warnings))
+    unlogged.warnings = []
+    loggedWarnings = Set(warnings)
     expiry.warn(of: status.load().expiring, in: log)
     logStaleTicketKeys()
   }

@@ -81,7 +81,8 @@ struct TicketKeyRotation {
           .ticketStateFailed,
           "--ticket-key-state: \(loadError): new keys replace it, and clients make full handshakes")
       }
-      (nextWrite, writeError) = (nil, nil)
+      nextWrite = nil
+      writeError = nil
     } catch {
       nextWrite = now + Self.retryTime
       if error != writeError {

@@ -20,7 +20,8 @@ package func diagnose(
       }),
     PassthroughCheck(settings: configuration.passthrough, table: table),
   ]
-  let (host, remedy) = (HostCheck(configuration), "correct the setting")
+  let host = HostCheck(configuration)
+  let remedy = "correct the setting"
   let settings =
     host.errors.map { CheckResult.fail("configuration", "\($0)", remedy: remedy) }
     + (configuration.warnings + host.warnings).map { .warn("configuration", $0, remedy: remedy) }

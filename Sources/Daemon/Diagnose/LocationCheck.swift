@@ -60,7 +60,8 @@ struct LocationCheck: DiagnosticCheck {
   private func connection(
     to target: RedirectTarget, _ outcome: LocationProbe.Outcome
   ) -> [CheckResult] {
-    let (name, certificate) = ("location_connection", "location_certificate")
+    let name = "location_connection"
+    let certificate = "location_certificate"
     let connected = CheckResult.ok(name, "\(target.authority) speaks \(target.scheme.rawValue)")
     switch outcome {
     case .unreachable(let reason):
@@ -115,7 +116,8 @@ struct LocationCheck: DiagnosticCheck {
   }
 
   private func health(_ state: NodeState, _ text: String, cluster: String?) -> CheckResult {
-    let (name, message) = ("location_health", "/v1/sys/health there: \(text)")
+    let name = "location_health"
+    let message = "/v1/sys/health there: \(text)"
     let remedy = "the target must be the active node itself: \(otherTarget)"
     if let cluster, let ours = discoveredCluster, cluster != ours {
       return .fail(

@@ -16,7 +16,8 @@ struct ConsulFreshness: Equatable, Sendable {
   init(_ response: OutboundResponse) {
     isStreamed = response.fields["x-consul-query-backend"] == "streaming"
     guard !isStreamed else {
-      (knowsLeader, lastContact) = (nil, nil)
+      knowsLeader = nil
+      lastContact = nil
       return
     }
     knowsLeader = response.fields["x-consul-knownleader"].map { $0 == "true" }

@@ -22,7 +22,8 @@ extension MemberList {
         links[index] = .unusable("another instance has the same target, \(target.authority)\(fix)")
         continue
       }
-      (owners[target], links[index]) = (index, .member(target))
+      owners[target] = index
+      links[index] = .member(target)
       var member = Member(ActiveNode(target: target, name: names[index]), claim: claims[index])
       member.revision = instances[index].modifyIndex
       member.registeredAddress = instances[index].ipAddress

@@ -171,7 +171,10 @@ package struct ConsulEndpoint: Hashable, Sendable {
       guard url.authority.isEmpty, (1...107).contains(url.path.utf8.count) else {
         throw invalid("a Unix socket is written unix:///absolute/path, of at most 107 bytes")
       }
-      (unixSocket, host, port, pathPrefix) = (String(url.path), "localhost", schemePort, "")
+      unixSocket = String(url.path)
+      host = "localhost"
+      port = schemePort
+      pathPrefix = ""
       return
     }
     if let scheme = url.scheme, url.httpScheme == nil {
@@ -189,7 +192,9 @@ package struct ConsulEndpoint: Hashable, Sendable {
     guard let port = port ?? fallback else {
       throw invalid("\(quoted(text)) has no port; write host:port")
     }
-    (self.host, self.port, pathPrefix) = (host, port, String(url.path))
+    self.host = host
+    self.port = port
+    pathPrefix = String(url.path)
   }
 
   /// Names a path that was probably copied from an API call or a browser; nil for any other. It is

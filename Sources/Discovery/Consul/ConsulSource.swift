@@ -43,7 +43,9 @@ struct ConsulSource: MemberSource {
     case .instances(let entries, let completeness, let warning):
       untried = 0
       var list = MemberList(entries, rules: settings.rules)
-      (list.completeness, list.warning, list.index) = (completeness, warning, watch.index)
+      list.completeness = completeness
+      list.warning = warning
+      list.index = watch.index
       if entries.isEmpty { list.hint = emptyHint }
       return .members(list)
     }

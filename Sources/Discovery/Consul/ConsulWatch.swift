@@ -127,7 +127,8 @@ struct ConsulWatch {
   ) -> Outcome {
     isOpen = false
     var reason: String
-    var (isRefused, retryAfter) = (false, Duration?.none)
+    var isRefused = false
+    var retryAfter = Duration?.none
     switch result {
     case .failure(let failure):
       reason = safe(failure.reason)

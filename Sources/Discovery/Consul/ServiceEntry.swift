@@ -11,7 +11,6 @@ struct ServiceEntry: Equatable, Sendable {
   /// Addresses by their tag (`lan`, `wan`, …).
   var nodeTaggedAddresses: [String: String]
 
-  var serviceID: String
   var serviceAddress: String
   /// As sent: -1 for a Unix socket.
   var port: Int
@@ -61,7 +60,7 @@ extension ServiceEntry {
 private enum Key: String, CodingKey {
   case node = "Node", service = "Service", checks = "Checks"
   case address = "Address", datacenter = "Datacenter", taggedAddresses = "TaggedAddresses"
-  case id = "ID", port = "Port", tags = "Tags", modifyIndex = "ModifyIndex"
+  case port = "Port", tags = "Tags", modifyIndex = "ModifyIndex"
   case checkID = "CheckID", status = "Status", serviceID = "ServiceID", output = "Output"
 }
 
@@ -75,7 +74,6 @@ extension ServiceEntry: Decodable {
     nodeTaggedAddresses =
       try node.decodeIfPresent([String: String].self, forKey: .taggedAddresses) ?? [:]
     let service = try parts.nestedContainer(keyedBy: Key.self, forKey: .service)
-    serviceID = try service.decodeIfPresent(String.self, forKey: .id) ?? ""
     serviceAddress = try service.decodeIfPresent(String.self, forKey: .address) ?? ""
     port = try service.decodeIfPresent(Int.self, forKey: .port) ?? 0
     serviceTaggedAddresses =

@@ -16,7 +16,8 @@ struct DNSCache {
   private let context: SourceContext
 
   init(wantsNames: Bool, _ context: SourceContext) {
-    (self.wantsNames, self.context) = (wantsNames, context)
+    self.wantsNames = wantsNames
+    self.context = context
   }
 
   subscript(host: String) -> ResolvedName { names[host] ?? ResolvedName() }

@@ -83,7 +83,8 @@ struct ResolvedName {
   ///
   /// - Returns: whether any was forgotten.
   mutating func forget(_ hosts: [String]) -> Bool {
-    let (last, count) = (found.first?.at, found.count)
+    let last = found.first?.at
+    let count = found.count
     found.removeAll { $0.at != last && hosts.contains($0.address.address.host) }
     return found.count < count
   }
@@ -109,7 +110,8 @@ struct ResolvedName {
     func isRecent(_ time: MonotonicTime?) -> Bool {
       time.map { $0 + Self.retention > now } ?? false
     }
-    let (old, new) = (found, Set(list.map(\.address)))
+    let old = found
+    let new = Set(list.map(\.address))
     found = list.map { resolved in
       // If reverse DNS fails once, the address keeps its known name.
       let known = old.first { $0.address.address == resolved.address }?.address.name

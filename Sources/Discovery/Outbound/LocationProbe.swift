@@ -42,7 +42,8 @@ package struct LocationProbe {
   /// The `cluster_id` of the node at this address, whatever its certificate says.
   package func cluster(at address: SocketAddress) -> String? {
     var request = request(to: [], port: address.port)
-    (request.host, request.security.verifies) = (address.host, false)
+    request.host = address.host
+    request.security.verifies = false
     return HealthReport(Transfer(request).perform()).clusterID
   }
 

@@ -72,7 +72,8 @@ extension OutboundSecurity {
         option: option.name,
         reason: "has no effect with \(verification.variable): unset one of them")
     }
-    let (file, directory) = (variable("CACERT"), variable("CAPATH"))
+    let file = variable("CACERT")
+    let directory = variable("CAPATH")
     var source: (name: String, authorities: ServerAuthorities)?
     if let option {
       source = (option.name, .file(option.path))

@@ -246,7 +246,8 @@ final class Transfer {
   private func failure(_ code: CURLcode) -> OutboundFailure {
     if let overflowed { return OutboundFailure(kind: .tooLarge, reason: overflowed) }
     if let fileError { return OutboundFailure(kind: .local, reason: sanitized("\(fileError)")) }
-    var (error, verifyResult) = (0, 0)
+    var error = 0
+    var verifyResult = 0
     unsafe check(ccurl_get_long(handle, CURLINFO_OS_ERRNO, &error))
     unsafe check(ccurl_get_long(handle, CURLINFO_SSL_VERIFYRESULT, &verifyResult))
     // libcurl ends its text with NUL, within the buffer that it was given.

@@ -54,9 +54,11 @@ struct ProbedNode {
   private enum LeaderQuery { case idle, due, open }
 
   init(_ member: Member, samples: Int) {
-    (self.member, samplesLeft) = (member, samples)
+    self.member = member
+    samplesLeft = samples
     guard case .unresolved(let failure) = member.endpoint else { return }
-    (schedule, samplesLeft) = (.never, 0)
+    schedule = .never
+    samplesLeft = 0
     if let failure { result = .failed(.notSent(failure), misses: 1) }
   }
 
@@ -106,12 +108,15 @@ struct ProbedNode {
     let next = now + (now < throttledUntil ? Probe.backoff(retryAfter: nil) : gap)
     var probes: [Probe] = []
     if let time = healthDueAt, time <= now {
-      (schedule, earliest.health) = (.open(since: now), next)
+      schedule = .open(since: now)
+      earliest.health = next
       timer.start(now: now)
       probes.append(.health(endpoint))
     }
     if let time = leaderDueAt, time <= now {
-      (leaderQuery, leaderSentAt, earliest.leader) = (.open, now, next)
+      leaderQuery = .open
+      leaderSentAt = now
+      earliest.leader = next
       probes.append(.leader(endpoint))
     }
     return probes
@@ -124,7 +129,8 @@ struct ProbedNode {
     let state = report.state
     let oldState = result.state
     let oldClusterID = clusterID
-    (probeTimes, lastSentAt) = (probeTimes.suffix(Self.samples - 1) + [now], sent)
+    probeTimes = probeTimes.suffix(Self.samples - 1) + [now]
+    lastSentAt = sent
     samplesLeft = state.isReported ? max(0, samplesLeft - 1) : 0
     timer.stop(hasResponse: state.status != 0, now: now)
     if state.isReported { respondedAt = sent }
@@ -133,7 +139,9 @@ struct ProbedNode {
     result = ProbeResult(state, after: result, counts: counts)
     if !result.isFailure { clusterID = report.clusterID }
     if state != oldState || clusterID != oldClusterID {
-      (leader, hasLeaderResult, leaderSentAt) = (nil, false, nil)
+      leader = nil
+      hasLeaderResult = false
+      leaderSentAt = nil
     }
     if !state.isServing, leaderQuery == .due { leaderQuery = .idle }
     guard state.isProbeRejected else {
@@ -145,7 +153,9 @@ struct ProbedNode {
   }
 
   mutating func record(leader result: OutboundResult, now: MonotonicTime) {
-    (leader, hasLeaderResult, leaderQuery) = (LeaderReport(result), true, .idle)
+    leader = LeaderReport(result)
+    hasLeaderResult = true
+    leaderQuery = .idle
     if case .success(let response) = result, response.status == 429 {
       earliest.leader = now + Probe.backoff(retryAfter: response.retryAfter)
     }

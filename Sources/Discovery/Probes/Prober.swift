@@ -42,7 +42,8 @@ struct Prober {
 
   /// - Parameter configured: the number of URLs in the options, which add to `nodesMax`.
   init(interval: Duration, configured: Int = 0, followsLeaders: Bool = false) {
-    (self.interval, self.followsLeaders) = (interval, followsLeaders)
+    self.interval = interval
+    self.followsLeaders = followsLeaders
     limit = Self.nodesMax + configured
   }
 
@@ -155,7 +156,8 @@ struct Prober {
   ) {
     // The node may have left the list since.
     guard let index = index(of: endpoint) else { return }
-    let (old, state) = (nodes[index].result, report.state)
+    let old = nodes[index].result
+    let state = report.state
     // A further miss counts only if another node has responded since the first one: otherwise the
     // fault could be on our side.
     let counts = old.misses == 0 || !states(since: nodes[index].failingSince).isEmpty

@@ -154,7 +154,8 @@ package struct TargetPattern: Hashable, Sendable {
 /// Takes time proportional to the product of both lengths at most, so that no pattern can block the
 /// program.
 private func glob(_ pattern: [UInt8], matches text: [UInt8]) -> Bool {
-  var (p, t) = (0, 0)
+  var p = 0
+  var t = 0
   var star: (pattern: Int, text: Int)?
   while t < text.count {
     if p < pattern.count, pattern[p] == UInt8(ascii: "*") {
@@ -168,7 +169,8 @@ private func glob(_ pattern: [UInt8], matches text: [UInt8]) -> Bool {
     } else if let last = star, text[last.text] != UInt8(ascii: ".") {
       // Let the last `*` match one byte more.
       star = (last.pattern, last.text + 1)
-      (p, t) = (last.pattern + 1, last.text + 1)
+      p = last.pattern + 1
+      t = last.text + 1
     } else {
       return false
     }

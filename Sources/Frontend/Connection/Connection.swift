@@ -57,7 +57,8 @@ final class Connection {
     opening = HandshakeStage(transport, peer, service, context)
     exchange = HTTPExchange(transport, peer, service, context)
     phase = service.listener.firstPhase
-    (since, lastProgress) = (context.now, context.now)
+    since = context.now
+    lastProgress = context.now
   }
 
   var token: UInt64 { peer.token }
@@ -135,7 +136,8 @@ final class Connection {
     let wasStarted = transport.hasSentServerHello
     let waited = opening.timeInQueue
     // Time in the queue is not the client's fault.
-    (since, lastProgress) = (since + waited, lastProgress + waited)
+    since = since + waited
+    lastProgress = lastProgress + waited
     enter(.handshaking)
     beginSlice()
     var step = opening.handshake { exchange.refusePlainHTTP() }
@@ -286,7 +288,9 @@ final class Connection {
     }
     if case .closed(let reason) = next { release(reason) }
     if !phase.sharesClock(with: next) {
-      (since, lastProgress, hasExtraTime) = (context.now, context.now, false)
+      since = context.now
+      lastProgress = context.now
+      hasExtraTime = false
     } else if next == .readingHead(.idle), phase != next {
       lastProgress = context.now
     }

@@ -31,7 +31,8 @@ final class ConnectionContext {
   ) {
     limits = configuration.limits
     self.capacity = capacity
-    (self.counts, self.outcomes) = (counts, outcomes)
+    self.counts = counts
+    self.outcomes = outcomes
     buffers = BufferPool(faults: faults)
     log = ConnectionLog(configuration.log)
     accessLog = AccessLog(mode: configuration.accessLog, writer: configuration.logWriter)
@@ -39,7 +40,8 @@ final class ConnectionContext {
       state: state, timeouts: limits.timeouts,
       hasTLS: configuration.listeners.contains(where: \.isTLS))
     orphans = OrphanLimit(capacity.share(of: capacity.slots.limit), for: limits.timeouts.orphan)
-    (self.now, dateSeconds) = (now.monotonic, now.epochSeconds)
+    self.now = now.monotonic
+    dateSeconds = now.epochSeconds
     date = HTTPDate(WallClock.httpText(dateSeconds))
   }
 

@@ -244,7 +244,8 @@ struct HTTPExchange {
           input.consume(used)
           bodyBytesSinceProgress += used
           if bodyBytesSinceProgress >= Self.bodyProgressBytes {
-            (bodyBytesSinceProgress, progress) = (0, context.now)
+            bodyBytesSinceProgress = 0
+            progress = context.now
           }
         case .finished(let used):
           input.consume(used)

@@ -10,8 +10,7 @@ import TLS
 /// memory that is borrowed for one call, and encrypted before that call returns, so clear text is
 /// never stored.
 ///
-/// This is a class, because each access to a structure inside a class would call Swift's runtime to
-/// check that it is exclusive.
+/// This is a class, because the connection's stages share it.
 final class Transport {
   private var socket: StreamSocket
   private let unsent: ByteBuffer
@@ -111,7 +110,8 @@ final class Transport {
     isReadable = false
     switch session?.read(into: &output) {
     case .done(let hasMore):
-      (isReadable, isInRecord) = (hasMore, false)
+      isReadable = hasMore
+      isInRecord = false
       return .bytes
     case .wantsRead, nil:
       isInRecord = session?.isInRecord ?? false

@@ -76,7 +76,8 @@ final class ConnectionTable {
   /// - Parameter stalledBefore: a connection whose last progress is older goes to the front, so
   ///   that a ClientHello sent byte by byte cannot hide behind newer connections.
   func update(_ connection: Connection, stalledBefore: MonotonicTime) {
-    let (slot, time) = (connection.slot, connection.lastProgress)
+    let slot = connection.slot
+    let time = connection.lastProgress
     guard let list = Self.list(of: connection)?.rawValue else { return lists.remove(slot) }
     if lists.list(of: slot) == list, lists.time(of: slot) == time { return }
     lists.move(slot, to: list, time: time, asOldest: time < stalledBefore)

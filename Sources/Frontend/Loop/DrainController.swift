@@ -74,7 +74,9 @@ final class DrainController {
 
   /// The shutdown timeout is over.
   func beginForceClose(now: MonotonicTime) {
-    (isStopping, isForceClosing, holdsEnd) = (true, true, now)
+    isStopping = true
+    isForceClosing = true
+    holdsEnd = now
   }
 
   /// During a stop: when a connection is closed. One that has arrived since stays until no worker

@@ -32,7 +32,9 @@ final class Worker: ConnectionSink {
     _ group: WorkerGroup, index: Int, time: TimeSource = .system, faults: Faults = Faults()
   ) throws(SystemError) {
     let configuration = group.configuration
-    (state, control, self.time) = (group.state, group.loops.controls[index], time)
+    state = group.state
+    control = group.loops.controls[index]
+    self.time = time
     context = ConnectionContext(
       configuration, capacity: group.capacity, counts: group.counts[index],
       outcomes: control.outcomes, state: state,
@@ -109,7 +111,8 @@ final class Worker: ConnectionSink {
 
   /// Closed connections do not count: more of those could join in one iteration than leave.
   private func dequeueRunnable() -> [UInt64] {
-    var (taken, passed) = ([UInt64](), 0)
+    var taken = [UInt64]()
+    var passed = 0
     for token in runQueue where taken.count < context.limits.budget.resumedConnections {
       if connections.find(token: token) != nil { taken.append(token) }
       passed += 1

@@ -18,6 +18,8 @@ package final class WorkerPool: Server {
     }
   }
 
+  private var publicWorkers: WorkerGroup { parts[0] }
+
   package var groups: [LoopGroup] { parts.map(\.loops) }
   package var forceClosedConnections: Int {
     Int(parts.flatMap(\.counts).map(\.closed).sum(.shutdownTimeout))
@@ -25,7 +27,7 @@ package final class WorkerPool: Server {
 
   /// The limits of the public listeners.
   package var sharedLimits: SharedLimits {
-    let capacity = parts[0].capacity
+    let capacity = publicWorkers.capacity
     return SharedLimits(holds: capacity.holds, connectionsPerClient: capacity.connectionsPerClient)
   }
 
@@ -42,12 +44,12 @@ package final class WorkerPool: Server {
     let open = MetricFamily(
       "connections_active", .gauge, help: "Connections open now.",
       parts.flatMap { $0.counts.openConnections(of: $0.name) })
-    let log = parts[0].configuration.logWriter
+    let log = publicWorkers.configuration.logWriter
     return parts.flatMap(\.counts).families(listeners: parts.map(\.name), log: log) + [open]
   }
 
   /// Operators and health checks on ports of their own do not count.
-  package func report(into traffic: inout Traffic) { parts[0].counts.add(to: &traffic) }
+  package func report(into traffic: inout Traffic) { publicWorkers.counts.add(to: &traffic) }
 }
 
 /// The workers that serve the same listeners, and what they share.
@@ -60,8 +62,10 @@ struct WorkerGroup: Sendable {
   let counts: [FrontendCounts]
 
   init(_ configuration: FrontendConfiguration, _ state: FrontendState) throws(SystemError) {
-    let (listeners, limits) = (configuration.listeners, configuration.limits.capacity)
-    (self.configuration, self.state) = (configuration, state)
+    let listeners = configuration.listeners
+    let limits = configuration.limits.capacity
+    self.configuration = configuration
+    self.state = state
     loops = try LoopGroup(
       listeners[0].name.rawValue, sockets: listeners.map(\.socket), loops: configuration.workers,
       slots: limits.connections, lifecycle: state.lifecycle, log: configuration.log)

@@ -11,7 +11,8 @@ final class ConnectionLimits: Sendable {
   private let workers: Int
 
   init(_ capacity: FrontendLimits.Capacity, hasTLS: Bool, _ loops: LoopGroup) {
-    (slots, workers) = (loops.slots, loops.controls.count)
+    slots = loops.slots
+    workers = loops.controls.count
     holds = Semaphore(capacity.heldRequests)
     connectionsPerClient = PerClientSemaphore(capacity.connectionsPerClient)
     handshakesPerClient = PerClientSemaphore(capacity.handshakesPerClient)

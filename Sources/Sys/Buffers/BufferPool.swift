@@ -15,33 +15,26 @@ package final class BufferPool {
   private static let keptMax = 8
 
   package let faults: Faults
-  // Holds `keptMax` pointers, of which the first `keptCount` are initialized. Allocated by hand,
-  // because each access to an array inside a class calls Swift's runtime. Each block is owned by
-  // this object alone while it is here: allocated in `lend`, freed in `recycle` or `deinit`.
-  private let kept: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>>
-  private var keptCount = 0
-  private var lentCount = 0
+  // Each block is owned by this object alone while it is here: allocated in `lend`, freed in
+  // `recycle` or `deinit`.
+  private var kept: [UnsafeMutablePointer<UInt8>]
+  package private(set) var blocksLent = 0
 
   /// - Parameter faults: collects reports of misused buffers.
   package init(faults: Faults) {
     self.faults = faults
-    unsafe kept = .allocate(capacity: Self.keptMax)
+    unsafe kept = unsafe []
   }
 
   deinit {
-    for index in 0..<keptCount { unsafe kept[index].deallocate() }
-    unsafe kept.deallocate()
+    for index in unsafe kept.indices { unsafe kept[index].deallocate() }
   }
-
-  package var blocksLent: Int { lentCount }
 
   /// Lends a block of `blockBytes` zeros. `recycle` takes it back.
   @inline(__always)
   func lend() -> UnsafeMutablePointer<UInt8> {
-    lentCount += 1
-    if keptCount == 0 { return unsafe Self.makeBlock() }
-    keptCount -= 1
-    return unsafe kept[keptCount]
+    blocksLent += 1
+    return unsafe kept.popLast() ?? Self.makeBlock()
   }
 
   @inline(never)
@@ -55,12 +48,11 @@ package final class BufferPool {
   /// have been written.
   @inline(__always)
   func recycle(_ block: UnsafeMutablePointer<UInt8>, used: Int) {
-    lentCount -= 1
+    blocksLent -= 1
     // The block has `blockBytes` bytes, and `used` is never more.
     unsafe explicit_bzero(block, used)
-    if keptCount < Self.keptMax {
-      unsafe (kept + keptCount).initialize(to: block)
-      keptCount += 1
+    if unsafe kept.count < Self.keptMax {
+      unsafe kept.append(block)
     } else {
       unsafe block.deallocate()
     }
@@ -100,9 +92,9 @@ package final class BufferPool {
 
   /// Whether all blocks in the pool hold only zeros. The simulation checks this after each step.
   package var isClean: Bool {
-    (0..<keptCount).allSatisfy { index in
+    unsafe kept.allSatisfy { block in
       // Each block has `blockBytes` initialized bytes.
-      unsafe UnsafeBufferPointer(start: kept[index], count: Self.blockBytes).allSatisfy { $0 == 0 }
+      unsafe UnsafeBufferPointer(start: block, count: Self.blockBytes).allSatisfy { $0 == 0 }
     }
   }
 }

@@ -8,12 +8,11 @@ import Glibc
 /// more. So an idle connection uses no buffer memory, and a block with bytes in it belongs to one
 /// connection.
 ///
-/// This class checks by itself (`isBorrowed`) that its bytes do not change while they are in use.
-/// Every request accesses it a dozen times; for a structure inside a class, each access would call
-/// Swift's runtime for that check.
+/// This class checks by itself (`isBorrowed`) that its bytes do not change while they are in use,
+/// because release builds do not have Swift's exclusivity checks.
 ///
 /// Functions that take a closure are `@inlinable`, or other modules would call them unspecialized.
-/// They touch no property, because only private ones are spared the runtime's check.
+/// Inlinable code cannot see private properties, hence the `begin…` and `end…` functions.
 @safe @usableFromInline
 package final class ByteBuffer {
   private let pool: BufferPool
@@ -108,7 +107,11 @@ package final class ByteBuffer {
   @usableFromInline
   func beginWriting(atLeast bytes: Int) -> UnsafeMutableBufferPointer<UInt8>? {
     let permitted = Int(bytesMax) - count
-    guard bytes <= permitted, freeBytes >= bytes || reserve(for: bytes) else { return nil }
+    guard bytes <= permitted else { return nil }
+    if freeBytes < bytes {
+      let isReserved = reserve(for: bytes)
+      guard isReserved else { return nil }
+    }
     isBorrowed = true
     // end..<capacity is owned or lent, and not in use.
     return unsafe UnsafeMutableBufferPointer(

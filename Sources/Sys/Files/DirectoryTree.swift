@@ -5,7 +5,8 @@ import Glibc
 ///
 /// - Throws: the error of opendir(3), or E2BIG above `entriesMax` directory entries.
 package func files(below root: String, entriesMax: Int) throws(SystemError) -> [String] {
-  var (pending, found) = (try entries(of: root, countMax: entriesMax), [String]())
+  var pending = try entries(of: root, countMax: entriesMax)
+  var found = [String]()
   var seen: Set<[UInt]> = []
   var index = 0
   while index < pending.count {

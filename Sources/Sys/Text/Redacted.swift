@@ -43,7 +43,9 @@ package func looksLikeKey(_ text: String) -> Bool {
   func count(_ range: ClosedRange<Unicode.Scalar>) -> Int {
     bytes.count { range.contains(Unicode.Scalar($0)) }
   }
-  let (capitals, small, digits) = (count("A"..."Z"), count("a"..."z"), count("0"..."9"))
+  let capitals = count("A"..."Z")
+  let small = count("a"..."z")
+  let digits = count("0"..."9")
   return bytes.count >= 40 && capitals > bytes.count / 10 && small > 0
     && capitals + small + digits + bytes.count(where: "+/=".utf8.contains) == bytes.count
 }

@@ -34,7 +34,8 @@ private func masked(_ bytes: [UInt8], _ secrets: [String]) -> [UInt8] {
   }
   // Longest first: one secret may begin with another.
   let secrets = secrets.map(\.utf8).filter { !$0.isEmpty }.sorted { $0.count > $1.count }
-  var (rest, result) = (bytes[...], [UInt8]())
+  var rest = bytes[...]
+  var result = [UInt8]()
   while !rest.isEmpty, result.count < 4096 {
     let secret = secrets.first { rest.starts(with: $0, by: matches) }
     result += secret == nil ? rest.prefix(1) : ArraySlice("[token]".utf8)

@@ -114,7 +114,8 @@ extension ClientVerifier {
   /// each resumption issues a new ticket, so one that was forged with a stolen key would otherwise
   /// outlive that key for ever (RFC 8446 §4.6.1).
   private static func isRecent(_ session: OpaquePointer?) -> Bool {
-    var (bytes, count) = unsafe (UnsafeMutableRawPointer?.none, 0)
+    var bytes: UnsafeMutableRawPointer?
+    var count = 0
     // The session owns the bytes, of which `count` are readable.
     unsafe SSL_SESSION_get0_ticket_appdata(session, &bytes, &count)
     guard let bytes = unsafe bytes, count == Int64.bitWidth / 8 else { return false }

@@ -106,7 +106,8 @@ package struct ClientVerification: Equatable, Sendable {
   func readAuthorities() throws(TLSError) -> (content: CertificateChain, skipped: [TLSWarning]) {
     let file = try PEMFile(path: authoritiesPath)
     let authorities = try file.certificates()
-    let (bytes, bytesMax) = (authorities.namesBytes, Self.namesBytesMax)
+    let bytes = authorities.namesBytes
+    let bytesMax = Self.namesBytesMax
     if bytes <= bytesMax {
       let hasCRLs = authoritiesPath == revocationListsPath
       return (

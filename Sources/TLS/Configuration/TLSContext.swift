@@ -76,7 +76,7 @@ package final class TLSContext: @unchecked Sendable {
     try unsafe pair.install(in: context)
   }
 
-  private static func install(
+  static func install(
     _ credentials: [TLSCredentials], in context: OpaquePointer
   ) throws(TLSError) {
     for (index, one) in credentials.enumerated() {
@@ -135,8 +135,10 @@ extension TLSContext {
     if policy.groups != nil {
       let hasTLS12 = policy.minimumVersion == .tls12 && hasCipherForKeys
       let versions: [TLSVersion] = hasTLS12 ? [.tls12, .tls13] : [.tls13]
-      warnings += versions.filter { groupOfClient(upTo: $0) == nil }.map { .noCommonGroup($0) }
-    } else if hasUncommonSettings, groupOfClient(upTo: .tls13) == nil {
+      warnings += versions.filter { trial.negotiatedGroup(upTo: $0) == nil }.map {
+        .noCommonGroup($0)
+      }
+    } else if hasUncommonSettings, trial.negotiatedGroup(upTo: .tls13) == nil {
       warnings.append(.noCompatibleClient)
     }
     warnings += clients?.load().warnings(at: now) ?? []
@@ -158,7 +160,7 @@ extension TLSContext {
       lines.append("TLS 1.2 ciphers: " + cipherNames { !$0.isTLS13 }.joined(separator: ", "))
     }
     lines.append("groups: " + groups.split { $0 == ":" || $0 == "/" }.joined(separator: ", "))
-    lines.append("a modern client gets: \(groupOfClient(upTo: .tls13) ?? "no connection")")
+    lines.append("a modern client gets: \(trial.negotiatedGroup(upTo: .tls13) ?? "no connection")")
     for one in credentials {
       lines.append(
         "certificate: \(one.facts.key), \(one.facts.subject), serial \(one.facts.serial), "
@@ -168,42 +170,7 @@ extension TLSContext {
     return lines
   }
 
-  /// The group negotiated with a client that offers what Go does. This runs a handshake
-  /// in memory, because the rules for the choice depend on OpenSSL's version.
-  ///
-  /// - Returns: nil if the handshake fails.
-  private func groupOfClient(upTo version: TLSVersion) -> String? {
-    // The callbacks of the real context need a `SocketBIO`. All that is created here is freed here,
-    // and the sessions own the two ends of the pipe.
-    guard let bare = unsafe SSL_CTX_new(TLS_method()) else { return "unknown" }
-    defer { unsafe SSL_CTX_free(bare) }
-    defer { ERR_clear_error() }
-    // `*` marks the key shares that are sent. OpenSSL before 3.5 rejects the first list, and with
-    // FIPS 140 also the second one.
-    let groupLists = ["*X25519MLKEM768:*X25519:", "X25519:", ""]
-    // Policy and certificates were accepted in `init`, so only an allocation can fail.
-    guard (try? unsafe policy.install(in: bare)) != nil,
-      (try? unsafe Self.install(credentials, in: bare)) != nil
-    else { return "unknown" }
-    unsafe copenssl_set_behaviour(bare)
-    let server = unsafe SSL_new(bare)
-    defer { unsafe SSL_free(server) }
-    // Without a list of its own, the server would follow the context's, which changes below.
-    _ = unsafe SSL_set_ciphersuites(server, policy.cipherSuites)
-    _ = groupLists.first { unsafe copenssl_set_groups(bare, $0 + "P-256:P-384:P-521") == 1 }
-    _ = unsafe copenssl_set_protocol_versions(bare, version.rawValue, version.rawValue)
-    _ = unsafe SSL_CTX_set_ciphersuites(bare, OSSL_default_ciphersuites())
-    let client = unsafe SSL_new(bare)
-    defer { unsafe SSL_free(client) }
-    guard unsafe copenssl_join(client, server) == 1 else { return "unknown" }
-    // One more round than usual, for a HelloRetryRequest.
-    for _ in 0..<3 {
-      _ = unsafe SSL_connect(client)
-      guard unsafe SSL_accept(server) == 1 else { continue }
-      return unsafe TLSGroup(nid: copenssl_negotiated_group(server)).rawValue
-    }
-    return nil
-  }
+  private var trial: TrialHandshake { TrialHandshake(credentials: credentials, policy: policy) }
 
   /// Only then is it worth a handshake at each start to see whether clients can connect.
   private var hasUncommonSettings: Bool {

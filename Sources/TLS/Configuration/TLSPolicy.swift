@@ -102,7 +102,8 @@ package struct TLSPolicy: Equatable, Sendable {
     ERR_clear_error()
     defer { ERR_clear_error() }
     // OpenSSL copies all strings.
-    let (oldest, newest) = (minimumVersion.rawValue, TLSVersion.tls13.rawValue)
+    let oldest = minimumVersion.rawValue
+    let newest = TLSVersion.tls13.rawValue
     guard unsafe copenssl_set_protocol_versions(context, oldest, newest) == 1 else {
       throw .policy(option: "--tls-min", value: minimumVersion.label)
     }

@@ -75,7 +75,8 @@ package enum ServerAuthorities: Hashable, Sendable {
   }
 
   private func read() throws(TLSError) -> ([Certificate], [TLSWarning]) {
-    var (certificates, warnings) = ([Certificate](), [TLSWarning]())
+    var certificates = [Certificate]()
+    var warnings = [TLSWarning]()
     func add(_ file: PEMFile) throws(TLSError) {
       certificates += try file.certificates(skipsMisplaced: true).certificates
       warnings += file.skipped(reading: [.certificate])

@@ -27,10 +27,8 @@ package final class SocketBIO {
   /// A non-blocking stream socket. Its owner keeps it open as long as the session exists.
   let descriptor: Int32
   let output: ByteBuffer
-  // `budget` and `handshakeBytes` are private, and other modules read them through `bytesLeft` and
-  // `hasReceived`. Swift then sees that only this class changes them, and leaves out its
-  // exclusivity check at each read.
-  private var budget = 0
+  /// The number of bytes that the session may still read in this time slice.
+  package private(set) var bytesLeft = 0
   /// True if a read in this time slice was deferred because the budget was used up, not because
   /// there were no bytes.
   private(set) var isBudgetSpent = false
@@ -59,9 +57,6 @@ package final class SocketBIO {
     self.output = output
   }
 
-  /// The number of bytes that the session may still read in this time slice.
-  package var bytesLeft: Int { budget }
-
   package var hasReceived: Bool { handshakeBytes > 0 }
 
   /// Whether the server has sent its ServerHello. A HelloRetryRequest (RFC 8446 §4.1.4) does not
@@ -81,7 +76,7 @@ package final class SocketBIO {
   /// Starts a new time slice, in which the session may read `bytes` bytes.
   @inline(__always)
   package func setReadBudget(bytes: Int) {
-    budget = bytes
+    bytesLeft = bytes
     isBudgetSpent = false
   }
 
@@ -115,7 +110,7 @@ package final class SocketBIO {
   @inline(__always)
   @unsafe
   func receive(into pointer: UnsafeMutableRawPointer, room: Int) -> Received {
-    let bytes = min(room, budget)
+    let bytes = min(room, bytesLeft)
     guard bytes > 0 else {
       isBudgetSpent = true
       return .retry
@@ -123,7 +118,7 @@ package final class SocketBIO {
     while true {
       let result = unsafe recv(descriptor, pointer, bytes, 0)
       if result > 0 {
-        budget -= result
+        bytesLeft -= result
         if isHandshaking, isHandshakeTooLong(result) { return .end }
         return .bytes(result)
       }

@@ -31,7 +31,8 @@ struct TicketKeyFile {
 
   private static func keys(in text: Span<UInt8>, path: String) throws(TLSError) -> [TicketKey] {
     var keys: [TicketKey] = []
-    var (start, lineNumber) = (0, 0)
+    var start = 0
+    var lineNumber = 0
     while start <= text.count {
       var end = start
       while end < text.count, text[end] != UInt8(ascii: "\n") { end += 1 }

@@ -43,7 +43,8 @@ package final class TicketKeyRing: Sendable {
   ///
   /// - Throws: `.library` if OpenSSL has no random bytes.
   package init(_ state: TicketKeyState, at now: Int64) throws(TLSError) {
-    var (keys, rotated) = (state.keys, state.rotated)
+    var keys = state.keys
+    var rotated = state.rotated
     for _ in 0..<state.rotationsDue(at: now) {
       keys.insert(try .random(), at: 0)
       rotated += Self.rotationInterval.components.seconds

@@ -79,9 +79,8 @@ final class Certificate: @unchecked Sendable {
 
   /// By name and key alone: `child` may name the serial number of another certificate of its CA.
   func hasSigned(_ child: Certificate) -> Bool {
-    let (subject, issuer) = unsafe (
-      X509_get_subject_name(pointer), X509_get_issuer_name(child.pointer)
-    )
+    let subject = unsafe X509_get_subject_name(pointer)
+    let issuer = unsafe X509_get_issuer_name(child.pointer)
     guard unsafe X509_NAME_cmp(subject, issuer) == 0, let key = unsafe publicKey else {
       return false
     }

@@ -78,17 +78,22 @@ struct PEMScanner {
   }
 
   mutating func scan(text: Span<UInt8>) {
-    var (index, dataBytes, isHexadecimal) = (0, 0, true)
+    var index = 0
+    var dataBytes = 0
+    var isHexadecimal = true
     while index < text.count, items.count <= Self.itemsMax {
       let byte = text[index]
       if byte == UInt8(ascii: "-"), let end = boundary(in: text, at: index) {
-        (index, dataBytes, isHexadecimal) = (end, 0, true)
+        index = end
+        dataBytes = 0
+        isHexadecimal = true
         continue
       }
       index += 1
       switch Unicode.Scalar(byte) {
       case "\n":
-        (line, prefix) = (line + 1, .blank)
+        line = line + 1
+        prefix = .blank
         if !isHexadecimal, dataBytes < Self.dataBytesMin { continue }
       case " ", "\t"..."\r", "[", "\"", "'", ",": break
       case "#" where prefix != .text: prefix = prefix == .comment ? .comment : .hash
@@ -105,7 +110,8 @@ struct PEMScanner {
         continue
       default: noteText()
       }
-      (dataBytes, isHexadecimal) = (0, true)
+      dataBytes = 0
+      isHexadecimal = true
     }
   }
 
@@ -150,7 +156,10 @@ struct PEMScanner {
         reportStray("data after the first object of the block")
       }
       var next = 0
-      while let newline = body.find("\n", from: next) { (line, next) = (line + 1, newline + 1) }
+      while let newline = body.find("\n", from: next) {
+        line = line + 1
+        next = newline + 1
+      }
       isAccountedFor = false
       return end + endLine.utf8.count
     }
@@ -211,7 +220,8 @@ extension Span<UInt8> {
 
   /// The tags of the first elements in `content`.
   private func tags(in content: Range<Int>) -> [UInt8] {
-    var (tags, index) = ([UInt8](), content.lowerBound)
+    var tags = [UInt8]()
+    var index = content.lowerBound
     while index < content.upperBound, tags.count < 5, let child = element(at: index) {
       tags.append(self[index])
       index = child.upperBound
@@ -221,7 +231,10 @@ extension Span<UInt8> {
 
   /// The PEM label for a DER object, by its structure.
   fileprivate func label(ofDER content: Range<Int>) -> String {
-    let (integer, oid, sequence, times): (UInt8, UInt8, UInt8, [UInt8]) = (2, 6, 0x30, [23, 24])
+    let integer: UInt8 = 2
+    let oid: UInt8 = 6
+    let sequence: UInt8 = 0x30
+    let times: [UInt8] = [23, 24]
     let outer = tags(in: content)
     guard let first = element(at: content.lowerBound) else { return "DER" }
     if outer.first == oid { return "PKCS7" }

@@ -230,7 +230,8 @@ final class RevocationList: @unchecked Sendable {
     ) -> Int32 = { list, entry, serial, _ in
       // `indexed` has sorted the entries; afterwards they are only read.
       guard let revoked = unsafe X509_CRL_get_REVOKED(list) else { return 0 }
-      var (low, high) = (Int32(0), unsafe OPENSSL_sk_num(revoked))
+      var low = Int32(0)
+      var high = unsafe OPENSSL_sk_num(revoked)
       while low < high {
         let middle = low + (high - low) / 2
         let candidate = unsafe OpaquePointer(OPENSSL_sk_value(revoked, middle))

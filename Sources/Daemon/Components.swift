@@ -1,0 +1,176 @@
+import Configuration
+import Discovery
+import Frontend
+import Glibc
+import Passthrough
+import Redirect
+import Serving
+import Status
+import Sys
+import Telemetry
+
+/// The parts of the daemon, connected with each other.
+///
+/// ```
+/// main thread     Supervisor: signals, drain
+/// credentials     TLSReloader ── publishes ──► TLSContext ── loaded by ──► workers
+/// discovery       DiscoveryThread ── publishes ──► ActiveNodeCell ── wakes ──► workers
+/// lookup          Resolver ── results ──► DiscoveryThread
+/// worker-0…n      Worker: connections, RedirectResponder ── loads from ──► ActiveNodeCell
+/// relay-0…n       RelayLoop: passthrough connections ── loads from ──► ActiveNodeCell
+/// admin, health   Worker: AdminResponder, for --admin and --health-listen
+/// state           StateFile
+/// log             LogWriter
+/// ```
+final class Components {
+  let signals: SignalReader
+  let logWriter: LogWriter
+  let log: Log
+  /// For the lines about the start and the stop that are logged at every level.
+  let lifecycleLog: Log
+  let cell: ActiveNodeCell
+  let processHealth = Published(ProcessHealth(since: .now()))
+  let lifecycle: Lifecycle
+  let pauses: PauseControl
+  let discovery: DiscoveryThread
+  let stateFile: StateFile?
+  let redirects: WorkerPool
+  let passthrough: PassthroughServer?
+  let loopEnded: Wakeup
+  /// Nil without a TLS listener or an outbound client certificate.
+  let credentials: TLSReloader?
+  /// Nil without `NOTIFY_SOCKET`.
+  let systemd: SystemdNotifier?
+
+  /// Prepares everything and binds the listeners. No thread is started yet.
+  ///
+  /// - Throws: one line that names the option or the file, with its exit code.
+  init(_ configuration: DaemonConfiguration) throws(StartupError) {
+    try Self.setLimits(configuration)
+    logWriter = try Self.openLog(configuration)
+    log = Log.lines(logWriter, level: configuration.logLevel)
+    lifecycleLog = Log.lines(logWriter, level: .info)
+    lifecycle = Lifecycle(log: log)
+    systemd = SystemdNotifier(environment: configuration.environment, log: log)
+    cell = ActiveNodeCell(status: configuration.discovery.initialStatus, time: .system)
+    let metrics = MetricsRegistry()
+    registerProcess(in: metrics)
+    pauses = PauseControl(cell: cell, log: log, metrics: metrics)
+    credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
+    var discoverySettings = configuration.discovery
+    if let path = configuration.stateFile {
+      discoverySettings.saved = StateFile.read(path, or: discoverySettings.saved, log: log)
+    }
+
+    // Until here, SIGTERM ends the process at once, because reading a file may take long. No thread
+    // has started yet: each one inherits the blocked signals.
+    do {
+      signals = try SignalReader(Supervisor.handledSignals)
+    } catch {
+      throw StartupError("signals", failedWith: error)
+    }
+    let sockets = try configuration.bindSockets()
+    for socket in sockets { configuration.logListening(socket, in: lifecycleLog) }
+
+    discoverySettings.targets.listeners = sockets.map(\.socket.address)
+    stateFile = try Self.makeStateFile(configuration, log: log)
+    discovery = DiscoveryThread(
+      discoverySettings, cell: cell, log: log, save: { [stateFile] in stateFile?.update($0) })
+    discovery.register(in: metrics)
+
+    let listeners = configuration.httpListeners(
+      sockets, cell: cell, contexts: credentials?.contexts, tlsStatus: credentials?.status,
+      processHealth: processHealth, lifecycle: lifecycle, pauses: pauses, metrics: metrics, log: log
+    )
+    let frontend = FrontendConfiguration(
+      listeners: listeners, workers: configuration.workers, limits: configuration.limits,
+      accessLog: configuration.accessLog, log: log, logWriter: logWriter)
+    do {
+      loopEnded = try Wakeup()
+      redirects = try WorkerPool(frontend, lifecycle: lifecycle)
+      if let settings = configuration.passthrough {
+        let relaySockets = sockets.filter { $0.endpoint.name == .passthrough }.map(\.socket)
+        passthrough = try PassthroughServer(
+          settings, listeners: relaySockets, beside: redirects.clientLoops,
+          limits: redirects.sharedLimits, cell: cell, log: log, accessLog: logWriter)
+      } else {
+        passthrough = nil
+      }
+    } catch {
+      throw StartupError("workers", failedWith: error)
+    }
+    metrics.register { [servers, groups] in servers.flatMap(\.metrics) + groups.metrics }
+    cell.observe { [servers] in
+      for server in servers { server.clientLoops.announce() }
+    }
+  }
+
+  var servers: [any Server] {
+    guard let passthrough else { return [redirects] }
+    return [redirects, passthrough]
+  }
+
+  var groups: [LoopGroup] { servers.flatMap(\.groups) }
+
+  var areLoopsAlive: Bool { groups.allSatisfy { $0.stuckLoops == 0 } }
+
+  var traffic: Traffic {
+    var traffic = Traffic()
+    for server in servers { server.report(into: &traffic) }
+    traffic.droppedLogLines = logWriter.droppedLines
+    return traffic
+  }
+
+  /// Starts all threads but the log's.
+  func start() throws(SystemError) {
+    // Discovery first, because it waits for other hosts.
+    try discovery.start()
+    try stateFile?.start()
+    try credentials?.start()
+    for server in servers { try server.start(ended: loopEnded) }
+  }
+
+  private static func setLimits(_ configuration: DaemonConfiguration) throws(StartupError) {
+    MemoryLimit.limitArenas(to: configuration.connections.arenasMax(workers: configuration.workers))
+    do {
+      // The limits for connections are calculated from the raised limit.
+      try FileDescriptor.raiseLimit()
+    } catch {
+      let remedy = "RLIMIT_NOFILE: set the soft limit to the hard one (LimitNOFILE= in a unit)"
+      throw StartupError(remedy, failedWith: error)
+    }
+    FileDescriptor.growTable()
+  }
+
+  private static func openLog(_ configuration: DaemonConfiguration) throws(StartupError)
+    -> LogWriter
+  {
+    let journalStream = configuration.environment["JOURNAL_STREAM"]
+    let style = LogWriter.styleOfStandardError(journalStream: journalStream)
+    do {
+      let writer = try LogWriter(
+        descriptor: STDERR_FILENO, style: style, format: configuration.logFormat)
+      writer.write(configuration.startupLine)
+      return writer
+    } catch {
+      throw StartupError("log", failedWith: error)
+    }
+  }
+
+  private static func makeStateFile(_ configuration: DaemonConfiguration, log: Log)
+    throws(StartupError) -> StateFile?
+  {
+    guard let path = configuration.stateFile else { return nil }
+    do {
+      return try StateFile(path: path, log: log)
+    } catch {
+      throw StartupError("--state-file", failedWith: error)
+    }
+  }
+}
+
+extension StartupError {
+  init(_ subject: String, failedWith error: SystemError) {
+    self.init(exitCode: .osError, message: "\(subject): \(error)")
+  }
+}

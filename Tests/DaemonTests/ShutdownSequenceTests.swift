@@ -1,0 +1,40 @@
+@testable import Daemon
+import Serving
+import Sys
+import Testing
+
+struct ShutdownSequenceTests {
+  private let sequence = ShutdownSequence(drainDelay: .seconds(10), timeout: .seconds(20))
+  private let schedule = StopSchedule(start: .zero + .seconds(10), timeout: .seconds(20))
+
+  /// The stages that follow a drain, by the second in which each begins.
+  private func stages(relaysEndAt relaysEnd: Int, isFinal: Bool = true) -> [Int: Lifecycle.Stage] {
+    var stage = Lifecycle.Stage.draining(since: .zero, isFinal: isFinal)
+    var stages: [Int: Lifecycle.Stage] = [:]
+    for second in 0...60 {
+      let now = MonotonicTime.zero + .seconds(second)
+      guard let next = sequence.next(after: stage, hasRelays: second < relaysEnd, now: now) else {
+        continue
+      }
+      stages[second] = next
+      stage = next
+    }
+    return stages
+  }
+
+  @Test func withoutRelaysThePortsCloseAfterTheDrain() {
+    #expect(stages(relaysEndAt: 0) == [10: .stopping(schedule), 30: .forceClosing])
+  }
+
+  @Test(arguments: [(14, 14), (60, 29)])
+  func relaysDelayThatUntilTheLastSecondAtMost(relaysEnd: Int, portsClose: Int) {
+    let expected: [Int: Lifecycle.Stage] = [
+      10: .finishingRelays(schedule), portsClose: .stopping(schedule), 30: .forceClosing,
+    ]
+    #expect(stages(relaysEndAt: relaysEnd) == expected)
+  }
+
+  @Test func anOperatorsDrainNeverEndsByItself() {
+    #expect(stages(relaysEndAt: 0, isFinal: false).isEmpty)
+  }
+}
