@@ -68,7 +68,8 @@ final class SystemdNotifier {
       }
     }
     if let timeout = manager.watchdogTimeout, let next = nextWatchdog, now >= next {
-      let isSent = isAlive && send(["WATCHDOG=1"])
+      var isSent = false
+      if isAlive { isSent = send(["WATCHDOG=1"]) }
       // After a missed ping, retry well before the timeout.
       nextWatchdog = now + (isSent ? timeout / 2 : min(.seconds(1), timeout / 8))
     }
@@ -115,9 +116,10 @@ extension Readiness {
         + (status.lastError.map { ": \($0)" } ?? "")
     }
     let source = status.source == .consul ? "Consul" : "Vault"
-    return "\(drain)redirecting to \(node.target.origin) (\(node.name))\(time)"
-      + ", according to \(source)"
-      + (status.state == .silent ? ", which is not responding: \(status.lastError ?? "")" : "")
-      + (isStale ? "; not confirmed for too long, so health checks fail" : "")
+    var text = "\(drain)redirecting to \(node.target.origin) (\(node.name))\(time)"
+    text += ", according to \(source)"
+    if status.state == .silent { text += ", which is not responding: \(status.lastError ?? "")" }
+    if isStale { text += "; not confirmed for too long, so health checks fail" }
+    return text
   }
 }

@@ -71,16 +71,20 @@ final class DiscoveryLog {
     guard level >= log.logLevel else { return true }
     let now = time.now().monotonic
     if isRetry { suppressed = max(0, suppressed - 1) }
-    guard self[keyPath: limiter].permit(now) != nil else {
+    let isPermitted = self[keyPath: limiter].permit(now) != nil
+    guard isPermitted else {
       suppressed += 1
-      if exchange(&floodEnd, with: now + .seconds(Self.burst)) <= now {
+      let isNewFlood = floodEnd <= now
+      floodEnd = now + .seconds(Self.burst)
+      if isNewFlood {
         log.warning(
           .logRateLimited, "nodes change too often to log every change; see health and metrics")
       }
       return false
     }
     var metadata = metadata
-    if suppressed > 0 { metadata["left_out"] = "\(exchange(&suppressed, with: 0))" }
+    if suppressed > 0 { metadata["left_out"] = "\(suppressed)" }
+    suppressed = 0
     log.log(level, event, message, metadata: metadata)
     return true
   }

@@ -83,7 +83,7 @@ package final class DiscoveryThread: @unchecked Sendable {
     }
     let age = cell.load().status.lastKnown.map { time.now().monotonic - $0.monotonic }
     let limit = configuration.staleLimit
-    let isExpired = limit > .zero && age.map { $0 >= limit } ?? false
+    let isExpired = if let age { limit > .zero && age >= limit } else { false }
     let reason = "a file that discovery reads, or a library, does not return"
     guard cell.overrideState(isExpired ? .expired : .silent, because: "discovery hangs: \(reason)")
     else { return false }
@@ -116,8 +116,10 @@ package final class DiscoveryThread: @unchecked Sendable {
     var nextReload = nextHostsUpdate
     while !isStopping.load(ordering: .acquiring) {
       let start = time.now().monotonic
-      let isRequested =
-        start >= nextReload && isReloading.exchange(false, ordering: .acquiringAndReleasing)
+      var isRequested = false
+      if start >= nextReload {
+        isRequested = isReloading.exchange(false, ordering: .acquiringAndReleasing)
+      }
       if isRequested || start >= nextHostsUpdate {
         nextHostsUpdate = start + LocalHosts.interval
         // If this machine has a new address, the published node could be this redirector itself.

@@ -27,7 +27,9 @@ enum Routing: Equatable {
       addresses.append(registered)
       rejections.append(targets.rejection(ofDialing: registered, named: nil))
     }
-    let permitted = zip(addresses, rejections).filter { $1 == nil }.map(\.0)
+    let permitted = zip(addresses, rejections).compactMap { address, rejection in
+      rejection == nil ? address : nil
+    }
     let reason = rejections.compactMap(\.self).first ?? "\(url.host) does not resolve on this host"
     self = permitted.isEmpty ? .impossible(reason) : .found(permitted)
   }

@@ -38,13 +38,14 @@ struct Flow {
     if state == .finished { return nil }
     state = .reading
     for _ in 0..<Self.blocksMax {
-      let (peeked, sent): (TransferResult, TransferResult) =
-        bytes >= limit
-        ? (.endOfStream, .wouldBlock)
-        : pool.withScratch(atLeast: BufferPool.blockBytes) { block in
-          let peeked = source.socket.peek(into: &block)
-          return (peeked, block.isEmpty ? .wouldBlock : destination.socket.send(block.span))
+      var peeked = TransferResult.endOfStream
+      var sent = TransferResult.wouldBlock
+      if bytes < limit {
+        pool.withScratch(atLeast: BufferPool.blockBytes) { block in
+          peeked = source.socket.peek(into: &block)
+          if !block.isEmpty { sent = destination.socket.send(block.span) }
         }
+      }
       switch (peeked, sent) {
       case (.wouldBlock, _): return nil
       case (.endOfStream, _) where !isBroken:

@@ -238,7 +238,8 @@ final class Relay {
     if result == .wouldBlock { return }
     guard case .bytes = result else { return close(.noData) }
     if let key = opening.fingerprint {
-      guard context.shared.awaitingResponse.tryAcquire(key) else { return waitAsDuplicate() }
+      let hasPermit = context.shared.awaitingResponse.tryAcquire(key)
+      guard hasPermit else { return waitAsDuplicate() }
       fingerprint = key
     }
     if opening.isProxied { failure = .unexpectedProxyHeader }

@@ -31,8 +31,8 @@ package struct Readiness: Sendable {
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
       // Responses may be rare, which is fine as long as the last one has confirmed the node. One
       // that has withdrawn the node confirms that there is none.
-      let isUnconfirmed =
-        snapshot.node != nil && (status.lastSuccess.map { $0.monotonic > last } ?? false)
+      let lastResponse = status.lastSuccess?.monotonic ?? last
+      let isUnconfirmed = snapshot.node != nil && lastResponse > last
       isStale =
         (status.state == .silent || status.state == .expired || isUnconfirmed)
         && now.monotonic - last >= settings.healthStale

@@ -61,7 +61,8 @@ package final class RedirectResponder: Responder {
 
   /// A probe that has come back to us through a load balancer would wait for its own result.
   private func isProbe(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
-    head.field("user-agent", in: bytes).map { bytes.hasPrefix($0, "vault-redirector/") } ?? false
+    guard let userAgent = head.field("user-agent", in: bytes) else { return false }
+    return bytes.hasPrefix(userAgent, "vault-redirector/")
   }
 
   private func mayHold(_ context: ResponseContext) -> Bool {

@@ -83,15 +83,19 @@ package final class Acceptor {
     // A failed accept(2) costs ten times as much as querying the length of the backlog.
     for _ in 0..<min(count ?? batch, max(1, socket.connectionsWaiting)) {
       guard modes[index] == .polling else { return }
-      if !slots.tryAcquire() {
+      let hasSlot = slots.tryAcquire()
+      if !hasSlot {
         // Another loop may have taken the connection. A socket that is shut down is readable too.
         guard socket.isReadable, !group.shutdown.isClosed else { break }
-        if slots.requestEvictionByParent() {
+        let isParentEvicting = slots.requestEvictionByParent()
+        if isParentEvicting {
           return enter(.paused(until: sink.now + Self.evictionTime), index)
         }
-        guard sink.evict() else { return waitForSlot(index, now: sink.now) }
+        let hasEvicted = sink.evict()
+        guard hasEvicted else { return waitForSlot(index, now: sink.now) }
         slots.noteEviction()
-        guard slots.tryAcquire() else { return }
+        let hasFreedSlot = slots.tryAcquire()
+        guard hasFreedSlot else { return }
       }
       switch socket.accept() {
       case .connection(let accepted, let address):
@@ -105,7 +109,9 @@ package final class Acceptor {
         if group.shutdown.isClosed { return pause(index, now: sink.now) }
         report(error, now: sink.now)
         // Only EMFILE is about this process. Closing connections would not cure the others.
-        if error.code != EMFILE || !sink.evict() { return pause(index, now: sink.now) }
+        guard error.code == EMFILE else { return pause(index, now: sink.now) }
+        let hasEvicted = sink.evict()
+        guard hasEvicted else { return pause(index, now: sink.now) }
       }
     }
     if slots.isSaturated, !group.sockets.contains(where: \.isReadable) { slots.endSaturation() }
@@ -132,7 +138,8 @@ package final class Acceptor {
     guard waited >= Self.fullTime else { return }
     // Clients that time out in the backlog are invisible, so count the wait itself.
     outcomes.add(.full)
-    guard limiters.limit.permit(now) != nil else { return }
+    let mayLog = limiters.limit.permit(now) != nil
+    guard mayLog else { return }
     group.log.warning(
       .connectionLimitReached,
       "no connection has been idle long enough to evict, so new ones wait; raise --max-connections",
@@ -168,8 +175,11 @@ package final class Acceptor {
   package func sleepMilliseconds(_ deadlines: DeadlineQueue, now: MonotonicTime) -> Int32 {
     let sleep = deadlines.sleepMilliseconds(now: now)
     guard pausedCount > 0 || stopTime != nil else { return sleep }
-    let ends = modes.map { mode in if case .paused(let time) = mode { time } else { stopTime } }
-    let timer = ((ends + [stopTime]).compactMap(\.self).min().map { $0 - now } ?? .zero)
+    var ends: [MonotonicTime] = []
+    if let stopTime { ends.append(stopTime) }
+    for case .paused(let time) in modes { ends.append(time) }
+    guard let earliest = ends.min() else { return sleep }
+    let timer = earliest - now
     return sleep < 0 ? timer.pollMilliseconds : min(sleep, timer.pollMilliseconds)
   }
 
@@ -218,18 +228,22 @@ package final class Acceptor {
     let shutdown = group.shutdown
     let own = sockets.indices.filter { !sockets[$0].isSocketActivated }
     var backlog: Int { own.reduce(0) { $0 + sockets[$1].connectionsWaiting } }
-    if !exchange(&isReadyToStop, with: true) { shutdown.loopIsReady(backlog: backlog) }
+    if !isReadyToStop { shutdown.loopIsReady(backlog: backlog) }
+    isReadyToStop = true
     for index in own where !isForced && !shutdown.isClosed {
       if case .paused = modes[index] { resume(index, now: sink.now) }
       accept(from: index, count: .max, into: sink)
     }
     // All loops keep accepting: each can only fill the slots that it frees itself.
     guard isForced || own.isEmpty || shutdown.mayClose(backlog: backlog) else {
-      return stopTime = sink.now + Self.backOff
+      stopTime = sink.now + Self.backOff
+      return
     }
     isStopped = true
     stopTime = nil
     for index in modes.indices { enter(.stopped, index) }
-    if shutdown.close(backlog: backlog) { for socket in sockets { socket.stop() } }
+    let isFirstToClose = shutdown.close(backlog: backlog)
+    guard isFirstToClose else { return }
+    for socket in sockets { socket.stop() }
   }
 }

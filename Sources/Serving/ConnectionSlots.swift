@@ -21,10 +21,11 @@ package final class ConnectionSlots: Sendable {
   package var inUse: Int { semaphore.inUse }
 
   func tryAcquire() -> Bool {
-    guard semaphore.tryAcquire() else { return false }
-    if parent?.tryAcquire() != false { return true }
-    semaphore.release()
-    return false
+    let hasOwnSlot = semaphore.tryAcquire()
+    guard hasOwnSlot, let parent else { return hasOwnSlot }
+    let hasParentSlot = parent.tryAcquire()
+    if !hasParentSlot { semaphore.release() }
+    return hasParentSlot
   }
 
   func release() {
@@ -44,9 +45,10 @@ package final class ConnectionSlots: Sendable {
 
   /// - Parameter evict: false if this loop has nothing to evict. The request then stays for others.
   func serveEvictionRequest(_ evict: () -> Bool) {
-    guard wantsEviction.exchange(false, ordering: .acquiringAndReleasing), inUse >= limit, !evict()
-    else { return }
-    wantsEviction.store(true, ordering: .releasing)
+    let isRequested = wantsEviction.exchange(false, ordering: .acquiringAndReleasing)
+    guard isRequested, inUse >= limit else { return }
+    let hasEvicted = evict()
+    if !hasEvicted { wantsEviction.store(true, ordering: .releasing) }
   }
 
   /// New connections wait in the kernel's backlog for a slot.
@@ -55,7 +57,8 @@ package final class ConnectionSlots: Sendable {
   /// The kernel reports a new connection to one loop only. If that one has nothing to evict, the
   /// others are woken, so that they try.
   package func beginSaturation() {
-    if saturated.exchange(true, ordering: .acquiringAndReleasing) { return }
+    let wasSaturated = saturated.exchange(true, ordering: .acquiringAndReleasing)
+    if wasSaturated { return }
     for loop in loops { loop.signal() }
   }
 

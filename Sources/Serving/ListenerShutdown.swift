@@ -36,12 +36,15 @@ package final class ListenerShutdown: Sendable {
   }
 
   func mayClose(backlog: Int) -> Bool {
-    isClosed || state.withLock { $0.remaining.map { min($0, backlog) == 0 } ?? false }
+    if isClosed { return true }
+    guard let remaining = state.withLock({ $0.remaining }) else { return false }
+    return remaining == 0 || backlog == 0
   }
 
   /// - Returns: true for the one loop that must shut the sockets down.
   func close(backlog: Int) -> Bool {
-    if closed.exchange(true, ordering: .acquiringAndReleasing) { return false }
+    let wasClosed = closed.exchange(true, ordering: .acquiringAndReleasing)
+    if wasClosed { return false }
     state.withLock { $0.unaccepted = min($0.remaining ?? backlog, backlog) }
     return true
   }

@@ -81,9 +81,11 @@ package final class LoopGroup: Sendable {
   package func checkHeartbeats() {
     let count = controls.count { !$0.hasEnded.load(ordering: .relaxed) && $0.heartbeat.check() }
     wake()
-    guard (stuckCount.exchange(count, ordering: .relaxed) > 0) != (count > 0) else { return }
+    let wasStuck = stuckCount.exchange(count, ordering: .relaxed) > 0
+    let isStuck = count > 0
+    guard isStuck != wasStuck else { return }
     let metadata: Log.Metadata = ["listener": "\(name)"]
-    guard count > 0 else {
+    guard isStuck else {
       return log.warning(.workerRecovered, "all workers have recovered", metadata: metadata)
     }
     log.error(

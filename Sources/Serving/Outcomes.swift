@@ -21,7 +21,8 @@ struct Outcomes {
     var counts = new.merging(totals, uniquingKeysWith: -).filter { $0.value > 0 }
     totals = new
     // Established connections show that clients work, but must not outweigh all new ones.
-    if counts.removeValue(forKey: .servedAgain) != nil { counts[.served, default: 0] += 1 }
+    if counts[.servedAgain] != nil { counts[.served, default: 0] += 1 }
+    counts[.servedAgain] = nil
     if let last = samples.last, now - last.time >= Self.memory { samples = [] }
     if !counts.isEmpty { samples.append((now, counts)) }
     while let first = samples.first, now - first.time >= Self.window,
@@ -52,12 +53,14 @@ struct OutcomeLog {
 
   mutating func update(_ cause: Outcome?, listener: String, log: Log, now: MonotonicTime) {
     guard let cause else {
-      guard logged.take() != nil else { return }
+      guard logged != nil else { return }
+      logged = nil
       return log.warning(
         .listenerRecovered, "connections no longer fail", metadata: ["listener": "\(listener)"])
     }
     if let logged, logged.cause == cause, now - logged.at < .seconds(60) { return }
-    guard limiter.permit(now) != nil else { return }
+    let mayLog = limiter.permit(now) != nil
+    guard mayLog else { return }
     logged = (cause, now)
     log.warning(
       .listenerFailing, "nearly all connections fail before they are served",

@@ -51,7 +51,10 @@ struct ConsulOptions: ParsableArguments {
   var pollInterval = Delay(seconds: 5)
 
   /// `--checkid` without `--select` means `check`, as in 0.2.0.
-  var selector: Selector { select?.value ?? (checkid == nil ? .auto : .check) }
+  var selector: Selector {
+    if let select { return select.value }
+    return checkid == nil ? .auto : .check
+  }
 
   func source(
     redirect: RedirectOptions, probes: ProbeOptions, environment: Environment

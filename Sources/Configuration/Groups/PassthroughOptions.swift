@@ -41,7 +41,10 @@ extension PassthroughSettings {
       + "clients, in its audit log and in CIDR restrictions"
     let certificates =
       "--client-ca: does not apply to the passthrough port, where TLS ends at Vault"
-    return (outbound == nil ? [address] : []) + (hasClientCA ? [certificates] : [])
+    var warnings: [String] = []
+    if outbound == nil { warnings.append(address) }
+    if hasClientCA { warnings.append(certificates) }
+    return warnings
   }
 
   /// For `--check-config`.

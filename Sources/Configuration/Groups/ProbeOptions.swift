@@ -53,7 +53,9 @@ struct ProbeOptions: ParsableArguments {
 
   /// The option that takes the place of Consul, with its URLs; nil if none does.
   var direct: (option: String, urls: [String])? {
-    [("--vault-addr", vaultAddr), ("--vault-seed", vaultSeed)].first { !$0.1.isEmpty }
+    if !vaultAddr.isEmpty { return ("--vault-addr", vaultAddr) }
+    if !vaultSeed.isEmpty { return ("--vault-seed", vaultSeed) }
+    return nil
   }
 
   func nodeURLs(

@@ -68,9 +68,11 @@ final class AdminResponder: PeerAwareResponder {
     let path = text(bytes, head.target.path)
     switch path {
     case "/drain", "/undrain":
-      return refusal(ofCommand: head, bytes) ?? setDraining(path == "/drain", sources.lifecycle)
+      if let refusal = refusal(ofCommand: head, bytes) { return refusal }
+      return setDraining(path == "/drain", sources.lifecycle)
     case "/pause":
-      return refusal(ofCommand: head, bytes) ?? pause(sources.pauses)
+      if let refusal = refusal(ofCommand: head, bytes) { return refusal }
+      return pause(sources.pauses)
     case "/", "/status", "/livez", "/readyz", "/metrics":
       guard head.method == .get || head.method == .head else {
         return .error(405, "only GET and HEAD are allowed", fields: Self.allow)

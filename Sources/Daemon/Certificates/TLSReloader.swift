@@ -244,9 +244,9 @@ final class TLSReloader: @unchecked Sendable {
     }
     guard logWriter.isEnabled else { return }
     logErrors()
-    for warning in unlogged.warnings + warnings
-    where !warning.isExpiry && loggedWarnings.insert(warning).inserted {
-      log.warning(.tlsFileWarning, "\(warning)")
+    for warning in unlogged.warnings + warnings where !warning.isExpiry {
+      let isNew = loggedWarnings.insert(warning).inserted
+      if isNew { log.warning(.tlsFileWarning, "\(warning)") }
     }
     unlogged.warnings = []
     loggedWarnings = Set(warnings)
@@ -255,7 +255,8 @@ final class TLSReloader: @unchecked Sendable {
   }
 
   private func logErrors() {
-    for error in exchange(&unlogged.errors, with: []) {
+    defer { unlogged.errors = [] }
+    for error in unlogged.errors {
       log.error(
         .tlsReloadFailed, "certificates not reloaded; keeping this file's previous content",
         metadata: ["reason": "\(error)"])

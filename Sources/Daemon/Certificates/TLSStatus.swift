@@ -131,8 +131,9 @@ struct TLSStatus: Sendable {
     var seen: Set<[String]> = []
     var selected: [(Expiring, Labels)] = []
     for one in expiring.sorted(by: { $0.end < $1.end }) where selected.count < samplesMax {
-      guard let labels = labels(one), seen.insert(labels.map(\.value)).inserted else { continue }
-      selected.append((one, labels))
+      guard let labels = labels(one) else { continue }
+      let isNew = seen.insert(labels.map(\.value)).inserted
+      if isNew { selected.append((one, labels)) }
     }
     return selected
   }

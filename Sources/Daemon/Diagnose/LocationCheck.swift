@@ -102,7 +102,11 @@ struct LocationCheck: DiagnosticCheck {
         name, "redirects lead from https to http, which Vault's CLI and Go clients refuse",
         remedy: "enable TLS on the node, and remove --allow-downgrade")
       let transport =
-        target.scheme == .https ? [connected, verified] : [servesTLS ? downgrade : connected]
+        switch target.scheme {
+        case .https: [connected, verified]
+        case .http where servesTLS: [downgrade]
+        case .http: [connected]
+        }
       return transport + [health(state, text, cluster: cluster)]
     }
   }

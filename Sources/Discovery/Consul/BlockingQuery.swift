@@ -31,7 +31,9 @@ struct ConsulFreshness: Equatable, Sendable {
 
   /// The server has no leader, or has not heard from it for more than `lastContactMax`.
   var isOld: Bool {
-    knowsLeader == false || lastContact.map { $0 > Self.lastContactMax } ?? false
+    if knowsLeader == false { return true }
+    guard let lastContact else { return false }
+    return lastContact > Self.lastContactMax
   }
 
   var reason: String {

@@ -187,8 +187,8 @@ package struct ConsulEndpoint: Hashable, Sendable {
     guard !url.path.contains(where: "?#".contains) else {
       throw invalid("\(quoted(text)) has a query or a fragment; only a path may follow the address")
     }
-    let fallback =
-      url.scheme != nil ? schemePort : option == "CONSUL_HOST_PORT" ? nil : Self.defaultPort
+    let defaultPort = option == "CONSUL_HOST_PORT" ? nil : Self.defaultPort
+    let fallback = url.scheme == nil ? defaultPort : schemePort
     guard let port = port ?? fallback else {
       throw invalid("\(quoted(text)) has no port; write host:port")
     }

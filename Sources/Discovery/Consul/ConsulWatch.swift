@@ -72,7 +72,8 @@ struct ConsulWatch {
   /// The next query if it is due, else nil.
   mutating func request(now: MonotonicTime) -> OutboundRequest? {
     guard !isOpen, nextAt <= now else { return nil }
-    if let allowedAt = bucket.take(now: now) {
+    let allowedAt = bucket.take(now: now)
+    if let allowedAt {
       nextAt = allowedAt
       return nil
     }
@@ -144,7 +145,8 @@ struct ConsulWatch {
         reason = safe(
           "this looks like Vault, not Consul: give its URL with --vault-seed; \(reason)")
       } else if response.status == 403 {
-        let cause = (tokenError ?? token.flatMap(ConsulAccess.mistake)).map { "\($0); " } ?? ""
+        let problem = tokenError ?? token.flatMap(ConsulAccess.mistake)
+        let cause = problem.map { "\($0); " } ?? ""
         let what = token == nil ? "a token is required: set" : "consul rejected the token in"
         let variable = if case .file = source.access.token { "_FILE" } else { "" }
         reason = safe("\(cause)\(what) CONSUL_HTTP_TOKEN\(variable); \(reason)")

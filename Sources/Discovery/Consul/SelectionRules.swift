@@ -100,7 +100,9 @@ extension TargetRule {
       // Port 0 means the service's own.
       entry.serviceTaggedAddresses[tag].map { ($0.address, $0.port == 0 ? entry.port : $0.port) }
     }
-    return service(tag) ?? entry.nodeTaggedAddresses[tag].map { ($0, entry.port) }
-      ?? service(tag + "_ipv4") ?? service(tag + "_ipv6") ?? ("", entry.port)
+    if let address = service(tag) { return address }
+    if let host = entry.nodeTaggedAddresses[tag] { return (host, entry.port) }
+    if let address = service(tag + "_ipv4") { return address }
+    return service(tag + "_ipv6") ?? ("", entry.port)
   }
 }

@@ -108,7 +108,8 @@ struct ResolvedName {
 
   private mutating func update(_ list: [ResolvedAddress], now: MonotonicTime) {
     func isRecent(_ time: MonotonicTime?) -> Bool {
-      time.map { $0 + Self.retention > now } ?? false
+      guard let time else { return false }
+      return now - time < Self.retention
     }
     let old = found
     let new = Set(list.map(\.address))

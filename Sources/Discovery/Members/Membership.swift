@@ -40,7 +40,8 @@ struct Membership {
   func members(and others: [Member]) -> [Member] {
     var members = list?.members ?? []
     var seen = Set(indices.keys)
-    for var member in others where seen.insert(member.target).inserted {
+    for var member in others where !seen.contains(member.target) {
+      seen.insert(member.target)
       if member.claim.exclusion == nil { member.claim = claimOfUnlisted }
       member.revision = 0
       members.append(member)

@@ -75,10 +75,14 @@ struct Prober {
   ///
   /// - Returns: whether there are any.
   mutating func advance(to now: MonotonicTime) -> Bool {
-    let late = nodes.indices.filter { nodes[$0].timer.deadline.map { $0 <= now } ?? false }
+    func hasPassed(_ time: MonotonicTime?) -> Bool {
+      guard let time else { return false }
+      return time <= now
+    }
+    let late = nodes.indices.filter { hasPassed(nodes[$0].timer.deadline) }
     for index in late { nodes[index].timer.expire() }
     // An overdue node stays the target, but yields to any other that reports itself active.
-    let overdue = nodes.indices.filter { nodes[$0].lateAt.map { $0 <= now } ?? false }
+    let overdue = nodes.indices.filter { hasPassed(nodes[$0].lateAt) }
     for index in overdue { nodes[index].markOverdue() }
     if !overdue.isEmpty { search(now: now) }
     return !late.isEmpty || !overdue.isEmpty
@@ -261,5 +265,7 @@ struct Prober {
 
 /// Joins the first five texts, and counts the others.
 func abridged(_ texts: [String]) -> String {
-  texts.prefix(5).joined(separator: "; ") + (texts.count > 5 ? "; and \(texts.count - 5) more" : "")
+  var parts = Array(texts.prefix(5))
+  if texts.count > 5 { parts.append("and \(texts.count - 5) more") }
+  return parts.joined(separator: "; ")
 }

@@ -27,8 +27,10 @@ struct ResponseTimer {
 
   mutating func stop(hasResponse: Bool, now: MonotonicTime) {
     hasExpired = false
-    guard let (since, roundTrips) = open.take(), hasResponse else { return }
+    defer { open = nil }
+    guard let (since, roundTrips) = open, hasResponse else { return }
     let sample = (now - since) / roundTrips
-    roundTripTime = roundTripTime.map { $0 + (sample - $0) / 8 } ?? sample
+    let previous = roundTripTime ?? sample
+    roundTripTime = previous + (sample - previous) / 8
   }
 }

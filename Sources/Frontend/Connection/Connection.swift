@@ -80,8 +80,9 @@ final class Connection {
     let drain = context.drain
     guard drain.isStopping else { return usual }
     if phase.isHolding { return min(usual, drain.holdsEnd) }
-    if phase == .readingHead(.idle), case let time = drain.closeTime(of: token), time > since {
-      return min(usual, time)
+    if phase == .readingHead(.idle) {
+      let closeTime = drain.closeTime(of: token)
+      if closeTime > since { return min(usual, closeTime) }
     }
     return isInFlight ? usual : min(usual, since + context.limits.timeouts.shutdownFirstByte)
   }

@@ -206,8 +206,8 @@ struct HTTPExchange {
   ) -> ConnectionPhase.AfterResponse {
     if keepsAlive { return body.isFinished ? .readHead : .discardBody(then: nil) }
     let isTooLarge = isBodyTooLarge(head)
-    let reason: CloseReason =
-      isTooLarge ? .bodyTooLarge : context.drain.isDraining ? .drained : .responded
+    var reason: CloseReason = context.drain.isDraining ? .drained : .responded
+    if isTooLarge { reason = .bodyTooLarge }
     // Many clients read the response only after they have sent the whole body.
     if !body.isFinished, !isTooLarge, !head.expectsContinue { return .discardBody(then: reason) }
     transport.queueCloseNotify()
