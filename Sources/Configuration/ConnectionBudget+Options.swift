@@ -24,7 +24,8 @@ extension ConnectionBudget {
     _ options: Options, limits: FrontendLimits, workers: Int, listeners: Int,
     reservedListeners: Int, discovery: Int, relays: Bool
   ) throws(StartupError) {
-    let loops = workers * (relays ? 2 : 1) + reservedListeners
+    let relayLoops = relays ? workers : 0
+    let loops = workers + relayLoops + reservedListeners
     // Each event loop has a poller and a wakeup, with one descriptor each.
     let needed =
       Self.descriptorsReserved + discovery + listeners + 2 * loops
@@ -33,10 +34,11 @@ extension ConnectionBudget {
     // Half of the connections may be relayed ones, which have two sockets.
     let available = relays ? (allowed - needed - 1) / 3 * 2 : allowed - needed
     guard available > 0 else {
+      let minimum = relays ? needed + 4 : needed + 1
       throw StartupError(
         exitCode: .osError,
         message: "RLIMIT_NOFILE: \(allowed) descriptors are too few for \(workers) workers, "
-          + "\(listeners) listeners and discovery; raise it to \(needed + (relays ? 4 : 1)) at least "
+          + "\(listeners) listeners and discovery; raise it to \(minimum) at least "
           + "(LimitNOFILE= in a unit)")
     }
     let requested = options.limits.maxConnections?.value
@@ -46,9 +48,10 @@ extension ConnectionBudget {
         "\(requested) is not a number from 1 to \(available), which RLIMIT_NOFILE allows")
     }
     let bytes = limits.connectionBytesMax(hasClientCertificates: options.tls.clientCa != nil)
+    let averageWithRelays = (bytes + PassthroughSettings.connectionBytes) / 2
     self.init(
       descriptors: available, memory: .current(threads: loops + Self.otherThreads),
-      bytesEach: relays ? max(bytes, (bytes + PassthroughSettings.connectionBytes) / 2) : bytes,
+      bytesEach: relays ? max(bytes, averageWithRelays) : bytes,
       requested: requested)
   }
 }

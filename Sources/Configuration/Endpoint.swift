@@ -91,9 +91,10 @@ extension Endpoint {
   }
 
   private func overlaps(_ other: Endpoint) -> Bool {
-    address.port != 0 && address.port == other.address.port
-      && (isDualStack || other.isDualStack || address.family == other.address.family)
-      && (address == other.address || address.isUnspecified || other.address.isUnspecified)
+    guard address.port != 0, address.port == other.address.port else { return false }
+    let sharesFamily = isDualStack || other.isDualStack || address.family == other.address.family
+    let hasWildcard = address.isUnspecified || other.address.isUnspecified
+    return sharesFamily && (hasWildcard || address == other.address)
   }
 
   /// The values of `FileDescriptorName=` in a socket unit.

@@ -23,7 +23,8 @@ extension DaemonConfiguration {
       case .commandLine: texts.commandLine.append(text)
       case .variable: texts.environment.append(text)
       case .file(let path, _):
-        texts.files += path == lastFile ? [text] : ["@" + path, text]
+        if path != lastFile { texts.files.append("@" + path) }
+        texts.files.append(text)
         lastFile = path
       }
     }
@@ -56,8 +57,8 @@ extension DaemonConfiguration {
     if discovery.probeSettings != nil {
       names += shared.map(vault)
       names.append(environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY")
-      names.append(
-        unless("--vault-cacert", vault("CACERT") ?? vault("CACERT_BYTES") ?? vault("CAPATH")))
+      let authorities = ["CACERT", "CACERT_BYTES", "CAPATH"].compactMap(vault)
+      names.append(unless("--vault-cacert", authorities.first))
     }
     return names.compactMap(\.self).sorted().compactMap { name in
       let isHidden =

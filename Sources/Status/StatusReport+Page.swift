@@ -96,11 +96,12 @@ extension StatusReport {
   private var nodeList: HTML {
     let items = nodes.items.map { node -> HTML in
       let isActive = isActive(node)
-      let role = isActive ? "active" : node.isHealthy ? "healthy" : "unhealthy"
+      let health = node.isHealthy ? "healthy" : "unhealthy"
+      let role = isActive ? "active" : health
       // A healthy standby needs no rejection reason.
-      let reason: HTML =
-        node.isHealthy && (node.state != .active || node.reason == nil)
-        ? "" : "<small>\(node.reason ?? "")</small>"
+      let isActiveButRejected = node.state == .active && node.reason != nil
+      let showsReason = !node.isHealthy || isActiveButRejected
+      let reason: HTML = showsReason ? "<small>\(node.reason ?? "")</small>" : ""
       let name = label(node.name)
       let isNamed = node.address == name || node.address.hasPrefix(name + ":")
       let address: HTML = isNamed ? "" : "<code>\(node.address)</code>"
@@ -168,8 +169,8 @@ extension StatusReport {
     let ends = changes.dropFirst().map(\.time) + [now]
     let items = zip(changes, ends).reversed().map { change, end -> HTML in
       let isFirst = change == changes.first && changes.count < ActiveNodeSnapshot.changesMax
-      let time =
-        (isFirst ? "at least " : "") + (end.monotonic - change.time.monotonic).humanReadable
+      let duration = (end.monotonic - change.time.monotonic).humanReadable
+      let time = isFirst ? "at least \(duration)" : duration
       let what: HTML =
         change.node.map { "<bdi>\(label($0.name))</bdi>" } ?? "no active node"
       return """
@@ -206,9 +207,12 @@ extension StatusReport {
     let items = list.items.map { one -> HTML in
       let days = one.daysLeft(at: now)
       let left =
-        one.isNotYetValid(at: now)
-        ? "not valid yet"
-        : days < 0 ? "expired" : days == 1 ? "1 day left" : grouped(days) + " days left"
+        switch days {
+        case _ where one.isNotYetValid(at: now): "not valid yet"
+        case ..<0: "expired"
+        case 1: "1 day left"
+        default: "\(grouped(days)) days left"
+        }
       let share = max(0, one.end - now.epochSeconds) * 100 / max(1, one.lifetimeSeconds)
       let severity = one.severity(at: now)
       // The meter is green from `high` on, and red below `low`.

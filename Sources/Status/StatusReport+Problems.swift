@@ -116,10 +116,9 @@ extension StatusReport {
     }
     let groups = Dictionary(grouping: snapshot.status.nodes.filter { !$0.isHealthy }, by: \.state)
     let unhealthy = groups.sorted { $0.key.rawValue < $1.key.rawValue }.map { state, nodes in
-      let count = nodes.count
-      return count <= 1
-        ? "\(label(nodes[0].name)) \(nodes[0].problem)"
-        : "\(count) nodes are \(state == .refusing ? "refusing connections" : state.rawValue)"
+      if nodes.count == 1 { return "\(label(nodes[0].name)) \(nodes[0].problem)" }
+      let condition = state == .refusing ? "refusing connections" : state.rawValue
+      return "\(nodes.count) nodes are \(condition)"
     }
     return (warnings + unhealthy).map { .warning($0) }
   }
@@ -176,9 +175,13 @@ extension StatusReport {
       let what = if case .certificate = one { "certificate" } else { "CRL" }
       let left = Duration.seconds(one.end - now.epochSeconds)
       let end =
-        one.isNotYetValid(at: now)
-        ? "is not valid before \(WallClock.text(one.start))"
-        : left < .zero ? "has expired" : "expires in \(left.humanReadable)"
+        if one.isNotYetValid(at: now) {
+          "is not valid before \(WallClock.text(one.start))"
+        } else if left < .zero {
+          "has expired"
+        } else {
+          "expires in \(left.humanReadable)"
+        }
       return Problem(severity: severity, text: "The \(what) of \(one.name) \(end)")
     }
   }

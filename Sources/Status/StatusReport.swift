@@ -53,10 +53,9 @@ package struct StatusReport: Sendable {
     self.readiness = readiness
     self.process = process
     self.expiring = Set(expiring).sorted { ($0.end, $0.name) < ($1.end, $1.name) }
-    var hosts: Set<String> = []
-    sharedHosts = Set(
-      readiness.snapshot.status.nodes.compactMap { Self.parts(ofURL: $0.name)?.host }
-        .filter { !hosts.insert($0).inserted })
+    let hosts = readiness.snapshot.status.nodes.compactMap { Self.parts(ofURL: $0.name)?.host }
+    let occurrences = Dictionary(grouping: hosts, by: \.self)
+    sharedHosts = Set(occurrences.filter { $0.value.count > 1 }.keys)
   }
 
   var now: Moment { readiness.now }
@@ -137,8 +136,8 @@ extension Expiring {
 
   /// Whole days until it expires; negative after that.
   func daysLeft(at now: Moment) -> Int64 {
-    let left = end - now.epochSeconds
-    return left >= 0 ? left / 86_400 : -1 - (-left - 1) / 86_400
+    let days = Double(end - now.epochSeconds) / 86_400
+    return Int64(days.rounded(.down))
   }
 
   func isNotYetValid(at now: Moment) -> Bool { start > now.epochSeconds }

@@ -47,7 +47,8 @@ struct TimeSliceTests {
   @Test func aHeldRequestIsRetriedAfterAPublication() throws {
     let clock = HandClock()
     let fixture = try WorkerFixture(
-      time: clock.source) { CountingResponder(holds: true) }
+      time: clock.source
+    ) { CountingResponder(holds: true) }
     let worker = fixture.worker
     let responder = try #require(fixture.responder as? CountingResponder)
     let client = try fixture.connect()

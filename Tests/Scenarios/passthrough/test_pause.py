@@ -122,5 +122,6 @@ def test_a_half_closed_request_still_gets_its_redirect(relaying, consul, node, r
 
 def test_the_503_counter_starts_at_zero(relaying, node):
     samples = scrape(relaying(node)).samples
-    counts = {labels["method"]: value for _, labels, value in samples if labels.get("code") == "503"}
+    counts = {
+        labels["method"]: value for _, labels, value in samples if labels.get("code") == "503"}
     assert counts.items() >= {"GET": 0, "PUT": 0, "LIST": 0}.items()

@@ -81,7 +81,8 @@ def reload(run, count=1):
     """Returns the serial number that is served afterwards."""
     run.signal(signal.SIGHUP)
     metrics = wait_for_count(run, "tls_reloads_total", count)
-    return next(labels["serial"] for _, labels, _ in metrics.samples if labels.get("role") == "leaf")
+    return next(
+        labels["serial"] for _, labels, _ in metrics.samples if labels.get("role") == "leaf")
 
 
 def execute(*command, **options):
