@@ -82,8 +82,8 @@ package struct LineHandler: LogHandler {
     guard writer.isEnabled else { return }
     var merged = metadata.merging(event.metadata ?? [:]) { $1 }
     // Only `Log` has this handler, and it always sets the key.
-    guard let name = merged.removeValue(forKey: Log.eventKey), let kind = Event(rawValue: "\(name)")
-    else { return }
+    let name = merged.removeValue(forKey: Log.eventKey)
+    guard let name, let kind = Event(rawValue: "\(name)") else { return }
     var line = LogLine(writer.format, level: event.level, kind, message: "\(event.message)")
     for (key, value) in merged.sorted(by: { $0.key < $1.key }) {
       line.append(key, value.description)

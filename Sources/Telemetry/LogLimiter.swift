@@ -13,7 +13,8 @@ package struct LogLimiter: Sendable {
   /// Returns the number of lines suppressed since the last one, or nil if no line may be written
   /// now.
   package mutating func permit(_ now: MonotonicTime) -> Int? {
-    guard bucket.take(now: now) == nil else {
+    let hasToken = bucket.take(now: now) == nil
+    guard hasToken else {
       suppressed += 1
       return nil
     }

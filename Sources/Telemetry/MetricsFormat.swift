@@ -14,7 +14,8 @@ package enum MetricsFormat: Sendable {
       let parts = range.split(separator: ";").map { $0.filter { $0 != " " && $0 != "\t" } }
       guard let type = parts.first else { continue }
       let weight = parts.dropFirst().first { $0.hasPrefix("q=") }?.dropFirst(2)
-      weights[type] = max(weights[type] ?? 0, Double(weight ?? "1") ?? 0)
+      let quality = Double(weight ?? "1") ?? 0
+      weights[type] = max(weights[type, default: 0], quality)
     }
     let wanted = weights["application/openmetrics-text"] ?? 0
     self = wanted > 0 && wanted >= weights["text/plain"] ?? 0 ? .openMetrics : .prometheus

@@ -9,20 +9,26 @@ extension MemberList {
     let targets = instances.map { rules.target.resolve($0, scheme: rules.scheme) }
     let claims = instances.map(rules.claim)
     let names = instances.map { sanitized($0.nodeName) }
-    func rank(_ index: Int) -> (Int, UInt64, String) {
-      (claims[index] == .active ? 0 : 1, UInt64.max - instances[index].modifyIndex, names[index])
+    func precedes(_ first: Int, _ second: Int) -> Bool {
+      let isFirstActive = claims[first] == .active
+      let isSecondActive = claims[second] == .active
+      if isFirstActive != isSecondActive { return isFirstActive }
+      if instances[first].modifyIndex != instances[second].modifyIndex {
+        return instances[first].modifyIndex > instances[second].modifyIndex
+      }
+      return names[first] < names[second]
     }
     var links = targets.map { Link.unusable($0.rejection ?? "") }
-    var owners: [RedirectTarget: Int] = [:]
+    var taken: Set<RedirectTarget> = []
     self.init(members: [])
-    for index in instances.indices.sorted(by: { rank($0) < rank($1) }) {
+    for index in instances.indices.sorted(by: precedes) {
       guard let target = targets[index].target else { continue }
-      if owners[target] != nil {
+      if taken.contains(target) {
         let fix = rules.target == .service ? "" : "; use --target service"
         links[index] = .unusable("another instance has the same target, \(target.authority)\(fix)")
         continue
       }
-      owners[target] = index
+      taken.insert(target)
       links[index] = .member(target)
       var member = Member(ActiveNode(target: target, name: names[index]), claim: claims[index])
       member.revision = instances[index].modifyIndex

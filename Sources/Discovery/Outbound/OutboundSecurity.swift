@@ -36,10 +36,11 @@ extension OutboundSecurity {
     // empty BAO_CACERT must not widen the trust to the system's CAs.
     let skip = environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY"
     do {
+      let skipsVerification = try environment.flag(skip) ?? false
       var security = try OutboundSecurity(
         environment, variable: name, authorityFile: authorityFile.map { ("--vault-cacert", $0) },
         authorityText: name("CACERT_BYTES"),
-        verification: (skip, isOn: try environment.flag(skip) != true))
+        verification: (skip, isOn: !skipsVerification))
       if environment[skip] == nil, (try? environment.flag("VAULT_SKIP_VERIFY")) == true {
         security.warnings.append("VAULT_SKIP_VERIFY: has no effect beside the empty \(skip)")
       }
@@ -122,10 +123,12 @@ extension OutboundSecurity {
       do {
         warnings += try pair.checkForClient(at: WallClock.now()).map { "\(certificate): \($0)" }
       } catch {
-        let named = [(certificate, certificatePath), (key, keyPath)]
-          .filter { error.path == nil || error.path == $0.1 }
-        let failure = DiscoveryError.credentials(
-          options: named.map(\.0).joined(separator: ", "), error)
+        let files = [
+          (variable: certificate, path: certificatePath), (variable: key, path: keyPath),
+        ]
+        let affected = files.filter { error.path == nil || error.path == $0.path }
+        let variables = affected.map(\.variable).joined(separator: ", ")
+        let failure = DiscoveryError.credentials(options: variables, error)
         switch error {
         // Somebody may be replacing the files one after the other. Both are read again for each
         // connection.

@@ -113,7 +113,7 @@ final class TransferLoop {
       Glibc.poll(nil, 0, Int32(clamping: max(1, pause.wholeMilliseconds)))
       return []
     }
-    let ended = zip(watched, sockets).filter { $0.1.revents != 0 }.map(\.0.key)
+    let ended = watched.indices.filter { sockets[$0].revents != 0 }.map { watched[$0].key }
     for query in ended { idle[query] = nil }
     return ended
   }
@@ -124,8 +124,9 @@ final class TransferLoop {
     let code = unsafe curl_multi_perform(multi, &count)
     precondition(code == CURLM_OK, "libcurl's multi handle is unusable")
     let connecting = running.values.filter { !$0.transfer.newSockets.isEmpty }
-    for socket in connecting.flatMap({ exchange(&$0.transfer.newSockets, with: []) }) {
-      openedAt[socket] = .now()
+    for (_, transfer) in connecting {
+      for socket in transfer.newSockets { openedAt[socket] = .now() }
+      transfer.newSockets = []
     }
     return connecting.map(\.query)
   }
@@ -138,9 +139,9 @@ final class TransferLoop {
       let result = transfer.finish(code)
       if case .success(let response) = result, let socket = transfer.keptSocket {
         let request = transfer.request
-        if let limit = request.connectionAgeMax, .now() - (openedAt[socket] ?? .zero) >= limit,
-          !request.followedStatuses.contains(response.status)
-        {
+        let opened = openedAt[socket] ?? .zero
+        let isNeededNext = request.followedStatuses.contains(response.status)
+        if let limit = request.connectionAgeMax, .now() - opened >= limit, !isNeededNext {
           // libcurl finds it dead before its next use, and closes it.
           shutdown(socket, Int32(SHUT_RDWR))
           idle = idle.filter { $0.value.socket != socket }

@@ -45,7 +45,8 @@ final class ConnectionLog {
   }
 
   func internalError(_ fault: StaticString, _ peer: PeerInfo) {
-    guard reportedFaults.insert("\(fault)").inserted else { return }
+    let isNew = reportedFaults.insert("\(fault)").inserted
+    guard isNew else { return }
     log.error(
       .internalError, "internal error: a connection was closed; please report this",
       metadata: ["fault": "\(fault)", "client": "\(peer.client)", "conn": "\(peer.id)"])

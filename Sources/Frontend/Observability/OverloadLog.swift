@@ -33,7 +33,8 @@ struct OverloadLog {
   }
 
   mutating func finish(shed: UInt64) {
-    guard let (shedBefore, _) = current.take() else { return }
+    guard let (shedBefore, _) = current else { return }
+    current = nil
     log.warning(
       .overloadEnded, "TLS handshake queue has recovered",
       metadata: ["clients_lost": "\(shed - shedBefore)"])

@@ -62,7 +62,10 @@ struct HandshakeQueue {
     position = (position + 1) % (Self.lightPerHeavy + 1)
     let light = oldest(.lightStarted) ?? next(in: .healthChecker) ?? next(in: .light)
     let heavy = oldest(.heavyStarted) ?? next(in: .heavy)
-    guard let slot = position == 0 ? heavy ?? light : light ?? heavy else { return nil }
+    let isHeavyFirst = position == 0
+    let preferred = isHeavyFirst ? heavy : light
+    let other = isHeavyFirst ? light : heavy
+    guard let slot = preferred ?? other else { return nil }
     remove(slot)
     return slot
   }
@@ -76,6 +79,7 @@ struct HandshakeQueue {
   private func oldest(_ lane: Lane) -> Int? { lanes.oldest(lane.rawValue) }
 
   private func isLate(_ lane: Lane, _ now: MonotonicTime) -> Bool {
-    oldest(lane).map { now - lanes.time(of: $0) > delayTarget } ?? false
+    guard let slot = oldest(lane) else { return false }
+    return now - lanes.time(of: slot) > delayTarget
   }
 }

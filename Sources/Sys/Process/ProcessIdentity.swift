@@ -26,7 +26,13 @@ struct Accounts {
 
   /// An ID that a user namespace does not map, as with PrivateUsers=, reads as `nobody`.
   func isMapped(_ id: UInt32) -> Bool {
-    ranges?.contains { $0.count == 3 && ($0[0]..<$0[0] + $0[2]).contains(Int(id)) } ?? true
+    guard let ranges else { return true }
+    return ranges.contains { fields in
+      guard fields.count == 3 else { return false }
+      let first = fields[0]
+      let count = fields[2]
+      return (first..<first + count).contains(Int(id))
+    }
   }
 }
 

@@ -20,9 +20,11 @@ package final class ServiceManager: Sendable {
     self.address = address
     let type = Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
     socket = FileDescriptor(owning: try systemCall("socket") { Glibc.socket(AF_UNIX, type, 0) })
-    let process = environment["WATCHDOG_PID"].map { Int32($0) == getpid() } ?? true
-    watchdogTimeout = environment["WATCHDOG_USEC"].flatMap { Int64($0) }
-      .flatMap { process && $0 > 0 ? min(.microseconds($0), .seconds(86_400)) : nil }
+    let pid = environment["WATCHDOG_PID"]
+    let isForThisProcess = pid == nil || pid.flatMap { Int32($0) } == getpid()
+    let microseconds = environment["WATCHDOG_USEC"].flatMap { Int64($0) } ?? 0
+    let isEnabled = isForThisProcess && microseconds > 0
+    watchdogTimeout = isEnabled ? min(.microseconds(microseconds), .seconds(86_400)) : nil
   }
 
   /// Sends one notification with these assignments, such as `READY=1`. It does not wait.

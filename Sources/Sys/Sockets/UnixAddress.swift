@@ -14,7 +14,8 @@ package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
       return nil
     }
     description = String(text)
-    bytes = (isAbstract ? [0] : []) + Array(text.utf8.dropFirst(isAbstract ? 1 : 0))
+    // An abstract name has a null byte in place of its `@`.
+    bytes = isAbstract ? [0] + Array(text.utf8.dropFirst()) : Array(text.utf8)
   }
 
   /// The size of `sun_path`, including a path's terminating NUL.

@@ -55,8 +55,9 @@ final class TLSCredentials: Sendable {
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {
-    skipped + verdict(at: now).warnings
-      + (permissionWarning.map { [$0] } ?? [])
+    var warnings = skipped + verdict(at: now).warnings
+    if let permissionWarning { warnings.append(permissionWarning) }
+    return warnings
   }
 
   /// Sets the certificate, chain and key that `context` uses for this type of key.

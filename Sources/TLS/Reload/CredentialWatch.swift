@@ -67,7 +67,10 @@ package struct CredentialWatch {
   package var isSettling: Bool { pending != nil }
 
   /// It is time to try a certificate again that was not valid at the last reload.
-  package var isRetryDue: Bool { retryTime.map { $0 <= WallClock.now() } ?? false }
+  package var isRetryDue: Bool {
+    guard let retryTime else { return false }
+    return retryTime <= WallClock.now()
+  }
 
   /// Checks the files for changes. Loads them if they have changed, and are the same as at the last
   /// poll, or if one can be read that could not be read before.
@@ -198,7 +201,8 @@ package struct CredentialWatch {
   /// Returns true if another key encrypts now.
   @discardableResult
   private func applyTicketKeys() -> Bool {
-    files.ticketKeys.map { tickets.replace(with: $0) } ?? false
+    guard let keys = files.ticketKeys else { return false }
+    return tickets.replace(with: keys)
   }
 
   /// When the ticket key file was last written, in Unix time; nil without such a file.

@@ -76,7 +76,9 @@ package struct CertificateFacts: Hashable, Sendable {
 
   private static func commonName(of name: OpaquePointer?) -> String? {
     var last: Int32 = -1
-    while case let next = unsafe X509_NAME_get_index_by_NID(name, NID_commonName, last), next >= 0 {
+    while true {
+      let next = unsafe X509_NAME_get_index_by_NID(name, NID_commonName, last)
+      if next < 0 { break }
       last = next
     }
     if last < 0 { return nil }

@@ -28,7 +28,10 @@ final class DERBytes {
   init(_ bytes: consuming SecretBytes) { self.bytes = bytes }
 
   var hasTrailingData: Bool {
-    bytes.withBytes { ($0.element(at: 0)?.upperBound ?? $0.count) < $0.count }
+    bytes.withBytes { der in
+      guard let element = der.element(at: 0) else { return false }
+      return element.upperBound < der.count
+    }
   }
 
   /// Calls `body` with the start and the number of the bytes, which it must not keep.
@@ -213,7 +216,12 @@ extension Span<UInt8> {
     let first = Int(self[index + 1])
     let start = index + 2 + Swift.max(0, first - 0x80)
     guard first <= 0x84, start <= count else { return nil }
-    var length = first < 0x80 ? first : first == 0x80 ? count - start : 0
+    var length =
+      switch first {
+      case ..<0x80: first  // The short form.
+      case 0x80: count - start  // The indefinite form.
+      default: 0  // The long form, whose digits follow.
+      }
     for digit in index + 2..<start { length = length << 8 | Int(self[digit]) }
     return start + length <= count ? start..<start + length : nil
   }
