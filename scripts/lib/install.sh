@@ -178,7 +178,9 @@ install_conda() {
   command -v micromamba >/dev/null || die "please install micromamba, for conda-forge's $*"
   echo "installing $* (conda-forge, in .tools)" >&2
   rm -rf "$directory.new"
-  quietly micromamba create -y -q -p "$directory.new" -c conda-forge "$@"
+  # Some programs, such as PostgreSQL, find their files by a path that is set during installation.
+  quietly micromamba create -y -q -p "$directory.new" --relocate-prefix "$directory" \
+    -c conda-forge "$@"
   mv "$directory.new" "$directory"
 }
 
@@ -385,7 +387,9 @@ need_tiers() {
         ;;
       slow)
         need_program wrk
+        install_hashicorp
         install_conda nomad nomad
+        install_conda postgresql postgresql
         ;;
       packaging)
         install_conda kubernetes kubernetes-server kubernetes-client etcd
