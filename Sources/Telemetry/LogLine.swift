@@ -20,9 +20,8 @@ package struct LogLine {
   /// The keys whose values are always integers. In JSON these are unquoted.
   package static let numbers: Set<String> = [
     "abandoned", "bytes_each", "bytes_to_client", "bytes_to_node", "clients_lost", "conn",
-    "connections",
-    "dur_us", "gap_ms", "held", "left_out", "lines", "longest_wait_ms", "pid", "refused",
-    "requests", "status", "suppressed", "workers",
+    "connections", "dur_us", "gap_ms", "held", "left_out", "lines", "longest_wait_ms", "pid",
+    "refused", "requests", "status", "suppressed", "workers",
   ]
 
   /// `LogWriter` derives the journal priority from it.
@@ -82,14 +81,15 @@ package struct LogLine {
 
   private func needsNoQuotes(_ value: String, _ key: String) -> Bool {
     let value = value.utf8
-    return switch format {
+    if value.isEmpty { return false }
+    switch format {
     case .logfmt:
-      !value.isEmpty
-        && value.allSatisfy { Self.isVerbatim($0) && $0 != 0x20 && $0 != UInt8(ascii: "=") }
+      return value.allSatisfy { Self.isVerbatim($0) && $0 != 0x20 && $0 != UInt8(ascii: "=") }
     case .json:
+      guard Self.numbers.contains(key) else { return false }
       // JSON has no number with a leading zero.
-      Self.numbers.contains(key) && value.allSatisfy { (0x30...0x39).contains($0) }
-        && (value.count == 1 || value.first.map { $0 != 0x30 } == true)
+      let hasLeadingZero = value.count > 1 && value.first == UInt8(ascii: "0")
+      return !hasLeadingZero && value.allSatisfy { (0x30...0x39).contains($0) }
     }
   }
 

@@ -83,6 +83,18 @@ struct ConfiguredClusterTests {
     #expect(cluster.logged("to=none").count == gapsBefore)
   }
 
+  @Test("The warning about the old cluster is not repeated when the new one fails")
+  func steadyWarning() throws {
+    let cluster = try production()
+    moveSeed(of: cluster, to: "x", id: "green")
+    cluster.run(for: .seconds(35))
+    let warnings = cluster.logged("multiple_clusters").count
+    cluster.nodes["seed"] = .sealed
+    cluster.nodes["x"] = .sealed
+    cluster.run()
+    #expect(cluster.logged("multiple_clusters").count == warnings)
+  }
+
   @Test("A working cluster is kept while the new one has no active node")
   func greenWithoutLeader() throws {
     let cluster = try production()

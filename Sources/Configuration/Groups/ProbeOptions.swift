@@ -21,8 +21,8 @@ struct ProbeOptions: ParsableArguments {
   var vaultSeed: [String] = []
 
   @Option(
-    "Redirect only to nodes with this cluster_id. (default: stay with the first cluster found, "
-      + "while it serves)", valueName: "id")
+    "Redirect only to nodes with this cluster_id; recommended for production. (default: stay "
+      + "with one cluster while the configured addresses lead to it)", valueName: "id")
   var clusterId: Tag?
 
   @Option("File with the CAs of the Vault nodes. (default: VAULT_CACERT, else the system's)")

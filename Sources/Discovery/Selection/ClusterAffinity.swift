@@ -25,6 +25,8 @@ struct ClusterAffinity {
   private(set) var current: ClusterRecord?
   /// The clusters that have serving nodes.
   private(set) var clusters: [String] = []
+  /// Those of them that get no clients.
+  private(set) var others: [String] = []
   private var choice = Choice.undecided
   private var sightings = ClusterSightings()
   /// Since when no node of `current` has been serving; at the first start, since then.
@@ -36,12 +38,6 @@ struct ClusterAffinity {
   init(pinned: String?, current: ClusterRecord?) {
     self.pinned = pinned
     self.current = current
-  }
-
-  /// The serving clusters that get no clients.
-  var others: [String] {
-    guard choice == .undecided else { return clusters.filter { choice != .cluster($0) } }
-    return clusters.filter(wasBeside)
   }
 
   /// The configured addresses show another cluster in place of the one in use.
@@ -71,6 +67,13 @@ struct ClusterAffinity {
       }
       choice = replacement(among: serving, awaited, expectsMore: expectsMore, waited: now - since)
     }
+    others = clusters.filter(isOther)
+  }
+
+  /// While the choice is open, a cluster keeps its last verdict, so that its warning does not flap.
+  private func isOther(_ id: String) -> Bool {
+    guard choice == .undecided else { return choice != .cluster(id) }
+    return others.contains(id) || wasBeside(id)
   }
 
   private mutating func recordSightings(among voters: [Node], now: MonotonicTime) {
