@@ -21,7 +21,8 @@ def literal(text: str, start: int) -> str:
 
 def keys() -> set[str]:
     """The keys in the code: of swift-log's metadata, and of lines that are made without it."""
-    starts = re.finditer(r'metadata: \[(?!:)|\s\(\s*\.\w+,\s+\[(?=\s*"\w+": )', SOURCES)
+    starts = re.finditer(
+        r'(?:metadata:|Metadata =) \[(?!:)|\s\(\s*\.\w+,\s+\[(?=\s*"\w+": )', SOURCES)
     pairs = [literal(SOURCES, match.end() - 1) for match in starts]
     found = {key for pair in pairs for key in re.findall(r'"(\w+)": ', pair)}
     found |= set(re.findall(r'metadata\["(\w+)"\] =', SOURCES))
