@@ -27,12 +27,13 @@ private func fuzz(_ input: Span<UInt8>, limits: MessageLimits) {
     check((0...count).contains(dataBytes), "no more data than bytes")
   case .finished(let consumed, let dataBytes):
     check(consumed <= count, "a body ends within the input")
-    check(walk(input) == (consumed, dataBytes), "a simple decoder finds the same end")
+    check(referenceDecode(input) == (consumed, dataBytes), "a simple decoder finds the same end")
     check(
       decode(input, upTo: [consumed], limits: limits) == whole,
       "the bytes after a body change nothing")
-    let almost = decode(input, upTo: [consumed - 1], limits: limits)
-    check(almost == .needsMore(dataBytes: dataBytes), "a body without its last byte is incomplete")
+    let truncated = decode(input, upTo: [consumed - 1], limits: limits)
+    check(
+      truncated == .needsMore(dataBytes: dataBytes), "a body without its last byte is incomplete")
   case .failed(let error):
     check(error.status == 400, "a broken body gets status 400")
   }
@@ -61,7 +62,7 @@ private func decode(
 }
 
 /// A second way to find the end of a valid body: line by line, where a line ends at its first CR.
-private func walk(_ body: Span<UInt8>) -> (consumed: Int, dataBytes: Int) {
+private func referenceDecode(_ body: Span<UInt8>) -> (consumed: Int, dataBytes: Int) {
   var offset = 0
   var data = 0
   var isTrailer = false

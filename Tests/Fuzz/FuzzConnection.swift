@@ -9,9 +9,10 @@ func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
   let bytes = unsafe Array(UnsafeBufferPointer(start: data, count: count))
   guard let runner = unsafe runner else { fatalError("the simulation cannot be set up") }
   let script = Script(bytes: bytes)
-  // Each crowd makes every later step slower. Dozens take so long that it looks like a hang, and
-  // show nothing that two do not. With -1, libFuzzer does not keep the input.
-  if script.operations.count(where: { $0.code == .crowd }) > 2 { return -1 }
+  // Each burst slows every later step. Dozens look like a hang, and find no more than two do.
+  // Returning -1 keeps the input out of libFuzzer's corpus.
+  let bursts = script.operations.count { $0.code == .burst }
+  if bursts > 2 { return -1 }
   let outcome = runner.run(script)
   if let violation = outcome.violation { fatalError("operation \(outcome.step): \(violation)") }
   return 0

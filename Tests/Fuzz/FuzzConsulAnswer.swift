@@ -31,9 +31,9 @@ func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
   return 0
 }
 
-private let everyRule: [SelectionRules] = [
-  SelectionMode.tag, .check(id: nil), .check(id: "a"), .auto(id: nil),
-].flatMap { mode in
+private let everyMode: [SelectionMode] = [.tag, .check(id: nil), .check(id: "a"), .auto(id: nil)]
+
+private let everyRule: [SelectionRules] = everyMode.flatMap { mode in
   [TargetRule.node, .ip, .service, .wan, .lan].map {
     SelectionRules(mode: mode, target: $0, scheme: .https)
   }
@@ -42,28 +42,28 @@ private let everyRule: [SelectionRules] = [
 private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) {
   let list = MemberList(entries, rules: rules)
   check(list.entries.count == entries.count, "each instance is read")
-  let made = selection(list)
+  let selected = selection(list)
+  let reversed = selection(MemberList(entries.reversed(), rules: rules))
   check(
-    selection(MemberList(entries.reversed(), rules: rules)).candidates.count
-      == made.candidates.count,
+    reversed.candidates.count == selected.candidates.count,
     "the order of the entries does not change the number of candidates")
-  guard case .publish(let chosen) = made.outcome else {
+  guard case .publish(let chosen) = selected.outcome else {
     check(false, "a response leads to a decision")
     return
   }
-  check(made.candidates.isEmpty == (chosen == nil), "a node is chosen if there is a candidate")
-  guard let chosen,
-    list.members.contains(where: { $0.node == chosen && $0.claim == .active }),
+  check(selected.candidates.isEmpty == (chosen == nil), "a node is chosen if there is a candidate")
+  guard let chosen else { return }
+  guard list.members.contains(where: { $0.node == chosen && $0.claim == .active }),
     let index = list.entries.firstIndex(where: { $0.link == .member(chosen.target) })
   else {
-    check(chosen == nil, "the chosen node is registered as active")
+    check(false, "the chosen node is registered as active")
     return
   }
   let entry = entries[index]
   check(!entry.checks.contains { $0.status == "critical" }, "no critical node is chosen")
-  check(
-    rules.mode != .tag || entry.tags.contains(rules.activeTag), "the chosen node has the active tag"
-  )
+  if rules.mode == .tag {
+    check(entry.tags.contains(rules.activeTag), "the chosen node has the active tag")
+  }
   for other in list.members where other.claim == .active {
     check(other.revision <= entry.modifyIndex, "the newest registration wins")
   }
@@ -78,8 +78,6 @@ private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) 
 
 /// The selection from a response without probes.
 private func selection(_ list: MemberList) -> Selection {
-  let nodes = list.members.map {
-    Node(node: $0.node, claim: $0.claim, health: .probesOff, revision: $0.revision)
-  }
+  let nodes = list.members.map { Node($0, health: .probesOff) }
   return Selection(nodes: nodes, published: nil)
 }

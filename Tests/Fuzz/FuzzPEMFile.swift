@@ -6,12 +6,11 @@ func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
   let bytes = unsafe Array(UnsafeBufferPointer(start: data, count: count))
   guard let file = read(bytes) else { return 0 }
   let warnings = file.skipped(reading: [])
-  check(
-    !warnings.isEmpty || file.items.allSatisfy { $0.label == "EC PARAMETERS" },
-    "what is not read is reported")
-  check(
-    warnings.allSatisfy { $0.description.utf8.allSatisfy { $0 >= 0x20 } },
-    "a warning has no control characters")
+  let hasOnlyParameters = file.items.allSatisfy { $0.label == "EC PARAMETERS" }
+  check(!warnings.isEmpty || hasOnlyParameters, "a skipped item causes a warning")
+  for warning in warnings {
+    check(warning.description.utf8.allSatisfy { $0 >= 0x20 }, "a warning has no control characters")
+  }
   _ = try? file.privateKey()
   if let chain = try? file.certificates() {
     check(
@@ -20,8 +19,9 @@ func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
     _ = try? file.revocationLists(of: chain)
   }
   if !bytes.span.isBinaryFormat {
+    let indented = read(Array("\n  ".utf8) + bytes)
     check(
-      read(Array("\n  ".utf8) + bytes)?.items.map(\.label) == file.items.map(\.label),
+      indented?.items.map(\.label) == file.items.map(\.label),
       "leading white space changes nothing")
   }
   return 0

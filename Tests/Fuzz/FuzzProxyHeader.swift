@@ -6,16 +6,16 @@ func fuzz(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
   // libFuzzer owns exactly `count` bytes at `data` during this call. ASan reports any read after
   // them.
   let input = unsafe Span(_unsafeElements: UnsafeBufferPointer(start: data, count: count))
-  let results = [ProxyProtocolMode.v1, .v2, .any].map { fuzz(input, mode: $0) }
-  if case .complete(let header, _) = results[2] {
-    check(
-      results[header.version == .v1 ? 0 : 1] == results[2],
-      "a mode for one version agrees with the mode for any")
-    check(
-      results[header.version == .v1 ? 1 : 0] == .failed(.wrongVersion),
-      "the mode for the other version refuses it")
+  let v1Result = fuzz(input, mode: .v1)
+  let v2Result = fuzz(input, mode: .v2)
+  let anyResult = fuzz(input, mode: .any)
+  if case .complete(let header, _) = anyResult {
+    let sameVersion = header.version == .v1 ? v1Result : v2Result
+    let otherVersion = header.version == .v1 ? v2Result : v1Result
+    check(sameVersion == anyResult, "a mode for one version agrees with the mode for any")
+    check(otherVersion == .failed(.wrongVersion), "the mode for the other version refuses it")
   } else {
-    for result in results.dropLast() {
+    for result in [v1Result, v2Result] {
       if case .complete = result {
         check(false, "a mode for one version agrees with the mode for any")
       }
@@ -37,10 +37,9 @@ private func fuzz(_ input: Span<UInt8>, mode: ProxyProtocolMode) -> ProxyParseRe
     check(
       parser.parse(input.extracting(first: consumed)) == whole,
       "the bytes after a header change nothing")
-    check(
-      (header.source != nil) == (header.command == .proxy),
-      "exactly proxied connections have a source"
-    )
+    let hasSource = header.source != nil
+    let isProxied = header.command == .proxy
+    check(hasSource == isProxied, "a header has a source if and only if its command is PROXY")
     if header.version == .v1 {
       checkLine(header, input.extracting(first: consumed))
     } else if header.command == .proxy {
@@ -75,12 +74,17 @@ private func fuzz(_ input: Span<UInt8>, mode: ProxyProtocolMode) -> ProxyParseRe
 /// Checks a header of version 1. TCP4 addresses and ports have only one valid form.
 private func checkLine(_ header: ProxyHeader, _ line: Span<UInt8>) {
   check(line.count <= 107, "a line has at most 107 bytes")
-  guard let source = header.source, line[9] == 0x34 else { return }
+  guard let source = header.source else { return }
+  let isTCP4 = line[9] == UInt8(ascii: "4")
+  guard isTCP4 else { return }
   let text = String(decoding: line.indices.dropLast(2).map { line[$0] }, as: UTF8.self)
   let words = text.split(separator: " ", omittingEmptySubsequences: false)
   guard words.count == 6, let port = UInt16(words[5]),
     let destination = SocketAddress(numeric: words[3], port: port)
-  else { return check(false, "a line has six words") }
+  else {
+    check(false, "a line has six words")
+    return
+  }
   let canonical =
     "PROXY TCP4 \(source.host) \(destination.host) \(source.port) \(destination.port)"
   check(canonical == text, "a line has its canonical form")
@@ -88,10 +92,13 @@ private func checkLine(_ header: ProxyHeader, _ line: Span<UInt8>) {
 
 /// Checks that the TLVs after TCP addresses end exactly at the end of the header.
 private func checkTLVs(_ header: Span<UInt8>) {
-  var offset = 16 + (header[13] == 0x11 ? 12 : 36)
+  let isTCP4 = header[13] == 0x11
+  let addressBytes = isTCP4 ? 12 : 36
+  var offset = 16 + addressBytes
   while offset < header.count {
     check(offset + 3 <= header.count, "a TLV has a type and a length")
-    offset += 3 + Int(header[offset + 1]) << 8 + Int(header[offset + 2])
+    let valueBytes = Int(header[offset + 1]) << 8 + Int(header[offset + 2])
+    offset += 3 + valueBytes
   }
   check(offset == header.count, "the last TLV ends with the header")
 }

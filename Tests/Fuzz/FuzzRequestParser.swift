@@ -41,9 +41,9 @@ private func fuzz(_ input: Span<UInt8>, limits: MessageLimits) {
     check(
       RequestParser.once(input.extracting(first: head.headBytes), limits) == whole,
       "the bytes after a head change nothing")
-    let almost = input.extracting(first: head.headBytes - 1)
+    let truncated = input.extracting(first: head.headBytes - 1)
     check(
-      RequestParser.once(almost, limits) == .incomplete,
+      RequestParser.once(truncated, limits) == .incomplete,
       "a head without its last byte is incomplete")
   }
 }
@@ -56,8 +56,9 @@ private func checkHead(_ head: RequestHead, _ bytes: Span<UInt8>, _ limits: Mess
   for index in bytes.indices {
     let byte = bytes[index]
     let next = index + 1 < count ? bytes[index + 1] : 0
-    check(byte != 0x0D || next == 0x0A, "LF follows each CR")
-    check(byte != 0x0A || (index > 0 && bytes[index - 1] == 0x0D), "CR precedes each LF")
+    let previous = index > 0 ? bytes[index - 1] : 0
+    if byte == 0x0D { check(next == 0x0A, "LF follows each CR") }
+    if byte == 0x0A { check(previous == 0x0D, "CR precedes each LF") }
     check(byte >= 0x20 || [0x09, 0x0A, 0x0D].contains(byte), "no control byte is in a head")
     check(byte != 0x7F, "no control byte is in a head")
   }
@@ -71,7 +72,9 @@ private func checkHead(_ head: RequestHead, _ bytes: Span<UInt8>, _ limits: Mess
     (target.range.lowerBound...target.range.upperBound).contains(target.pathEnd),
     "the path ends in the target")
   for index in target.range {
-    check(bytes[index] > 0x20 && bytes[index] != 0x23, "a target has no space and no fragment")
+    check(
+      bytes[index] > 0x20 && bytes[index] != UInt8(ascii: "#"),
+      "a target has no space and no fragment")
   }
   check(
     target.range.count { bytes[$0] >= 0x80 } == target.nonASCIICount,
@@ -79,10 +82,10 @@ private func checkHead(_ head: RequestHead, _ bytes: Span<UInt8>, _ limits: Mess
   if target.needsSlash {
     check(target.pathEnd == target.range.lowerBound, "a target that needs a slash has no path")
   } else {
-    check(bytes[target.range.lowerBound] == 0x2F, "a path begins with a slash")
+    check(bytes[target.range.lowerBound] == UInt8(ascii: "/"), "a path begins with a slash")
   }
   if target.pathEnd < target.range.upperBound {
-    check(bytes[target.pathEnd] == 0x3F, "a query begins with a question mark")
+    check(bytes[target.pathEnd] == UInt8(ascii: "?"), "a query begins with a question mark")
   }
 
   check(head.host != nil || head.version == .http10, "HTTP/1.1 has a host")

@@ -34,10 +34,12 @@ struct Attempt {
       throw Violation("set-up", "pipe(2) failed: \(errno)")
     }
     for end in pipe { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
-    let child = try Self.start(arguments, output: pipe[1], isQuiet: isQuiet)
-    close(pipe[1])
-    text = Self.readAll(pipe[0])
-    close(pipe[0])
+    let readEnd = pipe[0]
+    let writeEnd = pipe[1]
+    let child = try Self.start(arguments, output: writeEnd, isQuiet: isQuiet)
+    close(writeEnd)
+    text = Self.readAll(readEnd)
+    close(readEnd)
     var status: Int32 = 0
     while unsafe waitpid(child, &status, 0) < 0, errno == EINTR {}
     reports = text.split(separator: "\n").compactMap { Report(line: $0) }
@@ -51,7 +53,7 @@ struct Attempt {
     let signal = status & 0x7F
     if signal == 0, status == 0 { return nil }
     if signal == SIGALRM || signal == SIGPROF {
-      return Failure(kind: "no turn hangs", detail: "the process hangs", step: nil)
+      return Failure(kind: "no iteration hangs", detail: "the process hangs", step: nil)
     }
     let end = signal != 0 ? "signal \(signal)" : "status \(status >> 8)"
     return Failure(kind: "the process does not crash", detail: "it ended with \(end)", step: nil)
@@ -78,12 +80,12 @@ struct Attempt {
     return child
   }
 
-  private static func readAll(_ number: Int32) -> String {
+  private static func readAll(_ descriptor: Int32) -> String {
     var text: [UInt8] = []
     var buffer = [UInt8](repeating: 0, count: 65_536)
     while true {
       // read(2) writes at most as many bytes as the array has.
-      let count = unsafe read(number, &buffer, buffer.count)
+      let count = unsafe read(descriptor, &buffer, buffer.count)
       if count < 0, errno == EINTR { continue }
       if count <= 0 { break }
       text += buffer[..<count]

@@ -1,7 +1,8 @@
 extension Client: CustomStringConvertible {
   var description: String {
-    "c\(serial) \(address) (\(options)): sent \(hearing.sent) of \(hearing.expectations.count), "
-      + "received \(hearing.answered); ended \(end.map { "\($0)" } ?? "-"), close reason "
-      + (closeReason ?? "-")
+    let ending = end.map { "\($0)" } ?? "-"
+    return "c\(serial) \(address) (\(options)): "
+      + "sent \(checker.sent) of \(checker.expectations.count), received \(checker.answered); "
+      + "ended \(ending), close reason \(closeReason ?? "-")"
   }
 }

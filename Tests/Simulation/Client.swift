@@ -18,32 +18,32 @@ final class Client {
   var readAllowance = 0
 
   /// Bytes to send that are not encrypted yet.
-  private var plain = Queue()
+  private var plain = ByteQueue()
   /// Bytes to send, encrypted if the client uses TLS.
-  private(set) var wire = Queue()
-  var hearing: Hearing
+  private(set) var wire = ByteQueue()
+  var checker: ResponseChecker
 
   /// The server's side of the connection; nil until the server has accepted it.
   var connection: ServerSide?
   var closeReason: String?
   /// How many requests the server had answered when it closed the connection.
   var requestsAnswered = 0
-  /// How many milliseconds the server has waited for the client to take the last answers.
-  var lingered: Int64 = 0
+  /// How many milliseconds the server has waited for the client to read the last responses.
+  var lingerMilliseconds: Int64 = 0
   /// How the server's byte stream ended; nil while it is open.
   private(set) var end: End?
   private(set) var hasFinishedWriting = false
   /// The client sent something other than requests. What it receives is only searched for targets
   /// of other clients.
-  private(set) var isGarbled = false
-  /// The client did something that ordinary clients do not do, but its answers must still be
+  private(set) var hasSentGarbage = false
+  /// The client did something that ordinary clients do not do, but its responses must still be
   /// correct.
-  private(set) var isOdd = false
+  private(set) var hasSentUnusualRecords = false
   /// How many messages without data it sent after its handshake.
-  private(set) var idleMessages = 0
+  private(set) var controlMessages = 0
   private var wasReset = false
   /// Bytes that it sent since the server had last read everything.
-  var onItsWay = 0
+  var bytesInFlight = 0
 
   enum End: Equatable {
     case finished, reset, refused
@@ -62,35 +62,36 @@ final class Client {
     address = "127.0.0.\(2 + options.source):\(localPort)"
     gate = options.gate
     session =
-      options.speaksTLS ? ClientSession(world.materials, options, ticket: ticket) : nil
-    hearing = Hearing(serial: serial)
-    hearing.isDeaf = options.gate.contains(.reading)
+      options.speaksTLS ? ClientSession(world.fixtures, options, ticket: ticket) : nil
+    checker = ResponseChecker(serial: serial)
+    checker.hasPausedReading = options.gate.contains(.reading)
     wire.append(options.proxyHeader(port: localPort))
   }
 
   /// The client's socket is open.
   var isOpen: Bool { descriptor >= 0 }
   /// The connection has ended: nothing more can happen on it.
-  var isOver: Bool { !isOpen || end != nil }
+  var hasEnded: Bool { !isOpen || end != nil }
   var hasSomethingToSend: Bool { !wire.isEmpty || (!plain.isEmpty && !hasFinishedWriting) }
   /// The client has sent part of its next request.
-  var hasBegun: Bool {
-    wire.isEmpty && hearing.sealed < hearing.expectations.count
-      && hearing.expectations[hearing.sealed].start < plain.taken
+  var hasSentPartialRequest: Bool {
+    guard wire.isEmpty, checker.encoded < checker.expectations.count else { return false }
+    let nextRequest = checker.expectations[checker.encoded]
+    return nextRequest.start < plain.consumed
   }
   /// The client behaves like an ordinary one and is still connected.
-  var isHonest: Bool { !isGarbled && isOpen && !isOdd }
+  var isWellBehaved: Bool { !hasSentGarbage && isOpen && !hasSentUnusualRecords }
 
   // MARK: Sending
 
-  /// Queues `count` requests at once, which take turns among `kinds`.
-  func ask(_ kinds: [RequestKind], count: Int, size: UInt8, settings: Settings) {
+  /// Queues `count` requests at once, cycling through `kinds`.
+  func queueRequests(_ kinds: [RequestKind], count: Int, size: UInt8, settings: Settings) {
     guard !hasFinishedWriting else { return }
     let writer = RequestWriter(settings: settings, isAdmin: options.target == .admin)
     var bytes: [UInt8] = []
     // Bodies may be long in this world. More than 2 MiB at once would not find anything new.
     for index in 0..<count where bytes.count < 1 << 21 {
-      let number = hearing.expectations.count
+      let number = checker.expectations.count
       var (expectation, isLast) = writer.write(
         kinds[index % kinds.count], serial: "c\(serial)-r\(number)", size: size, into: &bytes)
       expectation.start += plain.total
@@ -101,38 +102,43 @@ final class Client {
         expectation.isHead = false
         isLast = true
       }
-      hearing.expect(expectation, isLast: isLast)
+      checker.expect(expectation, isLast: isLast)
     }
     plain.append(bytes)
   }
 
   /// Sends bytes below TLS, unchanged. An urgent byte is sent out of band: the server reads it in
-  /// its place in the stream, or not at all.
+  /// its position in the stream, or not at all.
   func sendRaw(_ bytes: [UInt8], isUrgent: Bool = false) {
-    isGarbled = true
-    if isUrgent { return bytes.forEach { Socket.sendUrgent(descriptor, $0) } }
-    wire.append(bytes)
+    hasSentGarbage = true
+    if isUrgent {
+      for byte in bytes { Socket.sendUrgent(descriptor, byte) }
+    } else {
+      wire.append(bytes)
+    }
   }
 
-  func updateKeys(_ count: Int, asks: Bool) {
+  func updateKeys(_ count: Int, requestsUpdate: Bool) {
     guard let session, session.isOpen, !options.isTLS12, !hasFinishedWriting else { return }
-    isOdd = true
-    idleMessages += count
-    session.updateKeys(count, asks: asks)
+    hasSentUnusualRecords = true
+    controlMessages += count
+    session.updateKeys(count, requestsUpdate: requestsUpdate)
   }
 
   /// Sends records that OpenSSL would not send.
   func forge(_ kind: ForgedKind, _ count: Int) {
-    guard let session, !hasFinishedWriting, let forge = session.beginForging() else { return }
-    isOdd = true
-    if kind.isIdle { idleMessages += count }
+    guard let session, !hasFinishedWriting else { return }
+    let forge = session.beginForging()
+    guard let forge else { return }
+    hasSentUnusualRecords = true
+    if kind.isControlMessage { controlMessages += count }
     flush(session)
     if kind == .tinyData {
       // Sends the next bytes of the queue in records of one byte each.
-      for byte in plain.front(min(count, gate.contains(.plain) ? plainAllowance : count)) {
-        wire.append(forge.record(23, [byte]))
-        pass(1)
-        hearing.noteSealed(upTo: plain.taken) { _ in wire.total }
+      for byte in plain.front(min(count, plainBytesMax)) {
+        wire.append(forge.record(.applicationData, [byte]))
+        consumePlaintext(1)
+        checker.noteEncoded(upTo: plain.consumed) { _ in wire.total }
       }
     } else {
       wire.append(kind.records(count, by: forge))
@@ -141,48 +147,49 @@ final class Client {
 
   func renegotiate() {
     guard let session, session.isOpen, !hasFinishedWriting else { return }
-    isGarbled = true
+    hasSentGarbage = true
     session.renegotiate()
   }
 
   /// Moves bytes on as far as the gates allow: into TLS, to the wire queue, to the kernel.
   func pump(_ world: World) throws(Violation) {
     guard isOpen else { return }
-    if let session, !session.isOpen, end == nil { try shake(session) }
-    seal()
-    let before = wire.taken
-    var most = gate.contains(.wire) ? wireAllowance : .max
-    sending: while !wire.isEmpty, most > 0 {
-      switch Socket.send(descriptor, wire.front(most)) {
+    if let session, !session.isOpen, end == nil { try continueHandshake(session) }
+    if let session { encrypt(with: session) } else { copyToWire() }
+    let before = wire.consumed
+    var limit = gate.contains(.wire) ? wireAllowance : .max
+    sending: while !wire.isEmpty, limit > 0 {
+      switch Socket.send(descriptor, wire.front(limit)) {
       case .bytes(let count):
         wire.drop(count)
-        most -= count
+        limit -= count
         if gate.contains(.wire) { wireAllowance -= count }
       case .failed:
         // The kernel reports a reset only once, here or in a read.
         wasReset = true
         break sending
-      case .later, .end: break sending
+      case .wouldBlock, .end: break sending
       }
     }
-    if wire.taken > before {
-      hearing.noteSent(
-        upTo: wire.taken, generation: world.generation, tooLate: connection?.isEnding ?? false)
-      world.noteTraffic(self, bytes: wire.taken - before)
+    if wire.consumed > before {
+      checker.noteSent(
+        upTo: wire.consumed, generation: world.generation, tooLate: connection?.isEnding ?? false)
+      world.noteTraffic(self, bytes: wire.consumed - before)
     }
   }
 
-  private func seal() {
-    guard let session else { return copy() }
+  /// How many bytes the plaintext gate lets through now.
+  private var plainBytesMax: Int { gate.contains(.plain) ? plainAllowance : .max }
+
+  private func encrypt(with session: ClientSession) {
     // One record at a time, so that the server can process a record before the next one is sent.
     while session.isOpen, !plain.isEmpty, !hasFinishedWriting {
-      let most = gate.contains(.plain) ? plainAllowance : .max
-      let piece = plain.front(min(most, 16_384))
+      let piece = plain.front(min(plainBytesMax, 16_384))
       if piece.isEmpty { break }
       session.write(piece)
-      pass(piece.count)
+      consumePlaintext(piece.count)
       flush(session)
-      hearing.noteSealed(upTo: plain.taken) { _ in wire.total }
+      checker.noteEncoded(upTo: plain.consumed) { _ in wire.total }
     }
     flush(session)
   }
@@ -193,16 +200,16 @@ final class Client {
     wire.append(output)
   }
 
-  private func copy() {
-    let piece = plain.front(gate.contains(.plain) ? plainAllowance : .max)
+  private func copyToWire() {
+    let piece = plain.front(plainBytesMax)
     if piece.isEmpty { return }
-    let offset = wire.total - plain.taken
+    let offset = wire.total - plain.consumed
     wire.append(Array(piece))
-    pass(piece.count)
-    hearing.noteSealed(upTo: plain.taken) { $0 + offset }
+    consumePlaintext(piece.count)
+    checker.noteEncoded(upTo: plain.consumed) { $0 + offset }
   }
 
-  private func pass(_ count: Int) {
+  private func consumePlaintext(_ count: Int) {
     plain.drop(count)
     if gate.contains(.plain) { plainAllowance -= count }
   }
@@ -213,17 +220,17 @@ final class Client {
   func receive(_ world: World) throws(Violation) {
     guard isOpen, end == nil else { return }
     while true {
-      let most = gate.contains(.reading) ? readAllowance : world.scratch.count
-      guard most > 0 else { return }
-      switch Socket.receive(descriptor, into: &world.scratch, atMost: most) {
+      let limit = gate.contains(.reading) ? readAllowance : world.scratch.count
+      guard limit > 0 else { return }
+      switch Socket.receive(descriptor, into: &world.scratch, atMost: limit) {
       case .bytes(let count):
         if gate.contains(.reading) { readAllowance -= count }
         world.bytesMoved += count
-        try hear(world.scratch[..<count], world)
+        try handleWireBytes(world.scratch[..<count], world)
         if end != nil { return }
         // A short read means that the socket is empty.
-        if count < most { return }
-      case .later: return
+        if count < limit { return }
+      case .wouldBlock: return
       case .end:
         end = wasReset ? .reset : .finished
         return
@@ -234,18 +241,19 @@ final class Client {
     }
   }
 
-  private func hear(_ bytes: ArraySlice<UInt8>, _ world: World) throws(Violation) {
+  private func handleWireBytes(_ bytes: ArraySlice<UInt8>, _ world: World) throws(Violation) {
     guard let session else {
-      return try take(bytes, world)
+      try handlePlaintext(bytes, world)
+      return
     }
     session.receive(bytes)
-    if !session.isOpen { try shake(session) }
+    if !session.isOpen { try continueHandshake(session) }
     while session.isOpen {
       switch session.read(into: &world.plaintext) {
       case .bytes(let count):
-        try take(world.plaintext[..<count], world)
+        try handlePlaintext(world.plaintext[..<count], world)
         world.keepTicket(of: self)
-      case .later, .closed:
+      case .wouldBlock, .closed:
         try pump(world)
         return
       case .refused:
@@ -258,14 +266,17 @@ final class Client {
     }
   }
 
-  private func take(_ bytes: ArraySlice<UInt8>, _ world: World) throws(Violation) {
-    if isGarbled { return try hearing.lookForOthers(bytes) }
-    try hearing.take(bytes, world)
+  private func handlePlaintext(_ bytes: ArraySlice<UInt8>, _ world: World) throws(Violation) {
+    if hasSentGarbage {
+      try checker.checkForLeakedTargets(bytes)
+    } else {
+      try checker.receive(bytes, world)
+    }
   }
 
-  private func shake(_ session: ClientSession) throws(Violation) {
+  private func continueHandshake(_ session: ClientSession) throws(Violation) {
     switch session.handshake() {
-    case .bytes, .later, .closed: break
+    case .bytes, .wouldBlock, .closed: break
     case .refused: end = .refused
     case .broken(let reason): try fail(reason)
     }
@@ -273,7 +284,7 @@ final class Client {
 
   private func fail(_ reason: String) throws(Violation) {
     end = .refused
-    if isGarbled { return }
+    if hasSentGarbage { return }
     throw Violation(
       "a client receives valid TLS records", "client c\(serial) reports: \(reason)")
   }

@@ -8,7 +8,7 @@ final class ClientSession {
   /// The result of a read or a handshake step.
   enum Read: Equatable {
     case bytes(Int)
-    case later
+    case wouldBlock
     /// close_notify has arrived.
     case closed
     /// The server has ended the session, with an alert or without one.
@@ -19,12 +19,13 @@ final class ClientSession {
 
   // Owned: freed in `deinit`. Freeing the session frees the two BIOs as well.
   private let ssl: OpaquePointer
-  private let source: OpaquePointer
-  private let sink: OpaquePointer
+  private let readBIO: OpaquePointer
+  private let writeBIO: OpaquePointer
   private(set) var isOpen = false
   /// Bytes to send before OpenSSL's next output: first the last handshake messages, later forged
-  /// records. `records` counts the records that OpenSSL has written after the handshake.
-  private var lastFlight: [UInt8] = []
+  /// records.
+  private var pendingOutput: [UInt8] = []
+  /// How many records OpenSSL has written after the handshake.
   private var records: UInt64 = 0
   /// Lines of OpenSSL's key log.
   private var keyLog: [String] = []
@@ -35,19 +36,21 @@ final class ClientSession {
   private var mayForge = true
 
   /// - Parameter ticket: the session to resume; nil for a full handshake.
-  init?(_ materials: Materials, _ options: ConnectOptions, ticket: Ticket?) {
-    let context = unsafe options.isTLS12 ? materials.client12 : materials.client13
+  init?(_ fixtures: TLSFixtures, _ options: ConnectOptions, ticket: Ticket?) {
+    let context = unsafe options.isTLS12 ? fixtures.client12 : fixtures.client13
     // These calls fail only if memory runs out, which ends the run anyway.
-    guard let ssl = unsafe SSL_new(context), let source = unsafe BIO_new(BIO_s_mem()),
-      let sink = unsafe BIO_new(BIO_s_mem())
+    guard let ssl = unsafe SSL_new(context), let readBIO = unsafe BIO_new(BIO_s_mem()),
+      let writeBIO = unsafe BIO_new(BIO_s_mem())
     else { return nil }
-    unsafe (self.ssl, self.source, self.sink) = unsafe (ssl, source, sink)
-    unsafe SSL_set_bio(ssl, source, sink)
+    unsafe self.ssl = ssl
+    unsafe self.readBIO = readBIO
+    unsafe self.writeBIO = writeBIO
+    unsafe SSL_set_bio(ssl, readBIO, writeBIO)
     unsafe SSL_set_connect_state(ssl)
     isTLS12 = options.isTLS12
     // The TLS session does not outlive this object.
     unsafe SSL_set_ex_data(ssl, 0, Unmanaged.passUnretained(self).toOpaque())
-    if let pair = materials.clientPair(options.certificate) {
+    if let pair = fixtures.clientKey(options.certificate) {
       // The TLS session takes references of its own.
       unsafe SSL_use_certificate(ssl, pair.certificate)
       unsafe SSL_use_PrivateKey(ssl, pair.key)
@@ -63,7 +66,7 @@ final class ClientSession {
   func receive(_ bytes: ArraySlice<UInt8>) {
     // BIO_write copies the slice, which is readable during the call.
     unsafe bytes.withUnsafeBufferPointer { buffer in
-      _ = unsafe BIO_write(source, buffer.baseAddress, Int32(buffer.count))
+      _ = unsafe BIO_write(readBIO, buffer.baseAddress, Int32(buffer.count))
     }
   }
 
@@ -72,11 +75,11 @@ final class ClientSession {
     ERR_clear_error()
     let result = unsafe SSL_do_handshake(ssl)
     if result == 1 {
-      takeOutput(into: &lastFlight)
+      takeOutput(into: &pendingOutput)
       isOpen = true
       return .bytes(0)
     }
-    return explain(result)
+    return classifyError(result)
   }
 
   func read(into bytes: inout [UInt8]) -> Read {
@@ -86,13 +89,16 @@ final class ClientSession {
     let result = unsafe bytes.withUnsafeMutableBytes { buffer in
       unsafe SSL_read(ssl, buffer.baseAddress, count)
     }
-    return result > 0 ? .bytes(Int(result)) : explain(result)
+    return result > 0 ? .bytes(Int(result)) : classifyError(result)
   }
 
   /// Encrypts all bytes. After a failure it drops them.
   func write(_ bytes: ArraySlice<UInt8>) {
     guard !bytes.isEmpty else { return }
-    if let forge { return lastFlight += forge.data(bytes) }
+    if let forge {
+      pendingOutput += forge.data(bytes)
+      return
+    }
     ERR_clear_error()
     // SSL_write reads the slice during the call only, and a memory BIO takes all its output.
     unsafe bytes.withUnsafeBufferPointer { buffer in
@@ -102,19 +108,19 @@ final class ClientSession {
 
   /// Sends `count` key updates in a row.
   ///
-  /// - Parameter asks: each one asks the server for a key update as well.
-  func updateKeys(_ count: Int, asks: Bool) {
+  /// - Parameter requestsUpdate: each one asks the server for a key update as well.
+  func updateKeys(_ count: Int, requestsUpdate: Bool) {
     if let forge {
-      let kind = asks ? ForgedKind.keyUpdateAsking : .keyUpdate
-      return lastFlight += kind.records(count, by: forge)
+      let kind = requestsUpdate ? ForgedKind.keyUpdateRequested : .keyUpdate
+      pendingOutput += kind.records(count, by: forge)
+      return
     }
     mayForge = false
     ERR_clear_error()
+    let type = requestsUpdate ? SSL_KEY_UPDATE_REQUESTED : SSL_KEY_UPDATE_NOT_REQUESTED
     for _ in 0..<count {
-      guard
-        unsafe SSL_key_update(ssl, asks ? SSL_KEY_UPDATE_REQUESTED : SSL_KEY_UPDATE_NOT_REQUESTED)
-          == 1
-      else { break }
+      let result = unsafe SSL_key_update(ssl, type)
+      guard result == 1 else { break }
       _ = unsafe SSL_do_handshake(ssl)
     }
   }
@@ -124,11 +130,16 @@ final class ClientSession {
     mayForge = false
     if forge != nil { return }
     ERR_clear_error()
-    if unsafe SSL_renegotiate(ssl) == 1 { _ = unsafe SSL_do_handshake(ssl) }
+    let result = unsafe SSL_renegotiate(ssl)
+    if result == 1 { _ = unsafe SSL_do_handshake(ssl) }
   }
 
   func closeNotify() {
-    if let forge { return lastFlight += forge.record(21, [1, 0]) }
+    if let forge {
+      let closeNotifyAlert: [UInt8] = [1, 0]
+      pendingOutput += forge.record(.alert, closeNotifyAlert)
+      return
+    }
     ERR_clear_error()
     if isOpen { _ = unsafe SSL_shutdown(ssl) }
   }
@@ -136,34 +147,35 @@ final class ClientSession {
   /// Appends the bytes to send next.
   func takeOutput(into bytes: inout [UInt8]) {
     let start = bytes.count
-    readSink(into: &bytes)
+    drainWriteBIO(into: &bytes)
     guard isOpen else { return }
     // Drops OpenSSL's own records: their sequence numbers do not match after forged ones.
     if forge != nil { bytes.removeLast(bytes.count - start) }
     countRecords(bytes[start...])
-    bytes.insert(contentsOf: lastFlight, at: start)
-    lastFlight.removeAll(keepingCapacity: true)
+    bytes.insert(contentsOf: pendingOutput, at: start)
+    pendingOutput.removeAll(keepingCapacity: true)
   }
 
   private func countRecords(_ bytes: ArraySlice<UInt8>) {
     var index = bytes.startIndex
     while index + 5 <= bytes.endIndex {
       records += 1
-      index += 5 + Int(bytes[index + 3]) << 8 + Int(bytes[index + 4])
+      let length = Int(bytes[index + 3]) << 8 + Int(bytes[index + 4])
+      index += 5 + length
     }
   }
 
-  private func readSink(into bytes: inout [UInt8]) {
-    var waiting = unsafe BIO_ctrl_pending(sink)
+  private func drainWriteBIO(into bytes: inout [UInt8]) {
+    var waiting = unsafe BIO_ctrl_pending(writeBIO)
     while waiting > 0 {
       let start = bytes.count
       bytes.append(contentsOf: repeatElement(0, count: waiting))
       // The array has `waiting` bytes after `start`.
       let count = unsafe bytes.withUnsafeMutableBufferPointer { buffer in
-        unsafe BIO_read(sink, buffer.baseAddress.map { unsafe $0 + start }, Int32(waiting))
+        unsafe BIO_read(writeBIO, buffer.baseAddress.map { unsafe $0 + start }, Int32(waiting))
       }
       bytes.removeLast(waiting - max(0, Int(count)))
-      waiting = unsafe BIO_ctrl_pending(sink)
+      waiting = unsafe BIO_ctrl_pending(writeBIO)
     }
   }
 
@@ -174,9 +186,9 @@ final class ClientSession {
     return unsafe SSL_SESSION_is_resumable(session) == 1 ? ticket : nil
   }
 
-  private func explain(_ result: Int32) -> Read {
+  private func classifyError(_ result: Int32) -> Read {
     switch unsafe SSL_get_error(ssl, result) {
-    case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return .later
+    case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return .wouldBlock
     case SSL_ERROR_ZERO_RETURN: return .closed
     default: break
     }
@@ -198,10 +210,10 @@ extension ClientSession {
   /// keys are not known.
   func beginForging() -> RecordForge? {
     if let forge { return forge }
-    guard isOpen, mayForge,
-      unsafe SSL_CIPHER_get_id(SSL_get_current_cipher(ssl)) & 0xFFFF
-        == (isTLS12 ? 0xC02B : 0x1301)
-    else { return nil }
+    guard isOpen, mayForge else { return nil }
+    let cipherSuite = unsafe SSL_CIPHER_get_id(SSL_get_current_cipher(ssl)) & 0xFFFF
+    let aes128GCM: UInt32 = isTLS12 ? 0xC02B : 0x1301
+    guard cipherSuite == aes128GCM else { return nil }
     var output: [UInt8] = []
     takeOutput(into: &output)
     if isTLS12 {
@@ -209,7 +221,7 @@ extension ClientSession {
     } else if let secret = trafficSecret() {
       forge = RecordForge(secret: secret, sequence: records, isTLS13: true)
     }
-    lastFlight = output
+    pendingOutput = output
     return forge
   }
 
@@ -225,10 +237,9 @@ extension ClientSession {
   }
 
   private func trafficSecret() -> [UInt8]? {
-    let words = keyLog.first { $0.hasPrefix("CLIENT_TRAFFIC_SECRET_0 ") }?.split(separator: " ")
-    let digits = words?.last?.compactMap(\.hexDigitValue) ?? []
-    guard digits.count == 64 else { return nil }
-    return (0..<32).map { UInt8(digits[2 * $0] << 4 | digits[2 * $0 + 1]) }
+    let line = keyLog.first { $0.hasPrefix("CLIENT_TRAFFIC_SECRET_0 ") }
+    guard let digits = line?.split(separator: " ").last, digits.count == 64 else { return nil }
+    return [UInt8](hexadecimal: digits)
   }
 
   /// The client's write key and initialization vector in TLS 1.2 (RFC 5246 §6.3).

@@ -15,7 +15,7 @@ final class CloseRecorder: Sendable {
   private let closes = Mutex<[Close]>([])
 
   /// Returns the closes that were logged since the last call.
-  func take() -> [Close] {
+  func takeCloses() -> [Close] {
     closes.withLock { closes in
       if closes.isEmpty { return [] }
       defer { closes.removeAll(keepingCapacity: true) }

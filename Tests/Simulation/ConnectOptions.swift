@@ -1,8 +1,8 @@
 /// The listener that a client connects to.
 enum Target: Int, CaseIterable {
-  case plain, encrypted, certified, proxied, proxiedEncrypted, admin
+  case plain, encrypted, mutualTLS, proxied, proxiedEncrypted, admin
 
-  var isEncrypted: Bool { self == .encrypted || self == .certified || self == .proxiedEncrypted }
+  var isEncrypted: Bool { self == .encrypted || self == .mutualTLS || self == .proxiedEncrypted }
   var isProxied: Bool { self == .proxied || self == .proxiedEncrypted }
 }
 
@@ -24,7 +24,9 @@ struct ConnectOptions: CustomStringConvertible {
   let proxy: ProxyKind
   /// Which of four addresses the client connects from.
   let source: UInt8
-  let hasTinyWindow, isTLS12, resumes: Bool
+  let hasTinyWindow: Bool
+  let isTLS12: Bool
+  let resumes: Bool
   let certificate: ClientCertificate
   let gate: Gate
   /// The client speaks plain HTTP, even to a TLS listener.
@@ -32,7 +34,7 @@ struct ConnectOptions: CustomStringConvertible {
 
   init(_ a: UInt8, _ b: UInt8) {
     let targets: [Target] = [
-      .plain, .encrypted, .certified, .proxied, .proxiedEncrypted, .admin, .plain, .encrypted,
+      .plain, .encrypted, .mutualTLS, .proxied, .proxiedEncrypted, .admin, .plain, .encrypted,
     ]
     target = targets[Int(a & 7)]
     proxy = ProxyKind.allCases[Int(a >> 3) % ProxyKind.allCases.count]
@@ -42,7 +44,10 @@ struct ConnectOptions: CustomStringConvertible {
     resumes = b & 4 != 0
     let certificates: [ClientCertificate] = [.none, .good, .bad, .good]
     certificate = certificates[Int(b >> 3 & 3)]
-    gate = Gate(rawValue: (b & 0x20 != 0 ? 2 : 0) | (b & 0x40 != 0 ? 4 : 0))
+    var gate: Gate = []
+    if b & 0x20 != 0 { gate.insert(.wire) }
+    if b & 0x40 != 0 { gate.insert(.reading) }
+    self.gate = gate
     isPlain = b & 0x80 != 0
   }
 
@@ -53,7 +58,8 @@ struct ConnectOptions: CustomStringConvertible {
     if target.isProxied { words.append("PROXY \(proxy)") }
     if hasTinyWindow { words.append("tiny window") }
     if target.isEncrypted {
-      words.append(isPlain ? "speaks plain HTTP" : isTLS12 ? "TLS 1.2" : "TLS 1.3")
+      let version = isTLS12 ? "TLS 1.2" : "TLS 1.3"
+      words.append(isPlain ? "speaks plain HTTP" : version)
       if resumes { words.append("resumes") }
       if certificate != .none { words.append("\(certificate) certificate") }
     }
@@ -87,31 +93,11 @@ struct ConnectOptions: CustomStringConvertible {
     }
   }
 
+  /// The source port, then the destination port 443, in network byte order.
   private func ports(_ port: UInt16) -> [UInt8] { [UInt8(port >> 8), UInt8(port & 0xFF), 1, 187] }
 
   private func binary(_ command: UInt8, _ family: UInt8, _ rest: [UInt8]) -> [UInt8] {
-    [0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A, command, family, 0]
-      + [UInt8(rest.count)] + rest
-  }
-}
-
-/// Bytes that are neither a valid request nor valid TLS.
-enum RawKind: Int, CaseIterable {
-  case noise, plainRequest, alert, zeros, record, lines, sslv2, proxyLine
-
-  init(_ byte: UInt8) { self = Self.allCases[Int(byte) % Self.allCases.count] }
-
-  func bytes(_ size: UInt8) -> [UInt8] {
-    let count = Int(size) + 1
-    switch self {
-    case .noise: return (0..<count).map { UInt8(truncatingIfNeeded: $0 &* 167 &+ 13) }
-    case .plainRequest: return Array("GET /v1/plain HTTP/1.1\r\nHost: a\r\n\r\n".utf8)
-    case .alert: return [0x15, 3, 3, 0, 2, 2, size]
-    case .zeros: return [UInt8](repeating: 0, count: count * 64)
-    case .record: return [0x17, 3, 3, 0, size] + [UInt8](repeating: 7, count: Int(size))
-    case .lines: return Array(repeatElement(Array("\r\n".utf8), count: count).joined())
-    case .sslv2: return [0x80, 0x2E, 1, 0, 2, 0, 0x15, 0, 0, 0, 0x10, 1, 0, 0x80]
-    case .proxyLine: return Array("PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n".utf8)
-    }
+    let signature = Array("\r\n\r\n\0\r\nQUIT\n".utf8)
+    return signature + [command, family, 0, UInt8(rest.count)] + rest
   }
 }

@@ -30,16 +30,16 @@ enum Descriptors {
   /// Reads up to 64 KiB of a file.
   static func contents(of path: String) -> [UInt8] {
     // open(2) reads the path during the call only.
-    let number = unsafe open(path, O_RDONLY | O_CLOEXEC)
-    guard number >= 0 else { return [] }
-    defer { close(number) }
+    let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard descriptor >= 0 else { return [] }
+    defer { close(descriptor) }
     var bytes = [UInt8](repeating: 0, count: 65_536)
     // read(2) writes at most as many bytes as the array has.
-    let count = unsafe read(number, &bytes, bytes.count)
+    let count = unsafe read(descriptor, &bytes, bytes.count)
     return Array(bytes.prefix(max(0, count)))
   }
 
-  /// Prevents the process from opening more descriptors, until `relieve`.
+  /// Prevents the process from opening more descriptors, until `restoreLimit`.
   static func exhaust() {
     let lowest = dup(0)
     guard lowest >= 0 else { return }
@@ -48,9 +48,9 @@ enum Descriptors {
   }
 
   /// Ends `exhaust`.
-  static func relieve() { setLimit(most) }
+  static func restoreLimit() { setLimit(hardLimit) }
 
-  private static let most: rlim_t = {
+  private static let hardLimit: rlim_t = {
     var limit = rlimit()
     // getrlimit(2) fills the structure.
     _ = unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
@@ -58,7 +58,7 @@ enum Descriptors {
   }()
 
   private static func setLimit(_ soft: rlim_t) {
-    var limit = rlimit(rlim_cur: soft, rlim_max: most)
+    var limit = rlimit(rlim_cur: soft, rlim_max: hardLimit)
     // setrlimit(2) reads the structure during the call only.
     _ = unsafe setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
   }

@@ -1,7 +1,7 @@
 import HTTP1
 import Redirect
 
-/// Replaces the admin listener's responder. Its answers are longer than requests, and contain the
+/// Replaces the admin listener's responder. Its responses are longer than requests, and contain the
 /// target, so that each can be matched with its client.
 final class EchoResponder: Responder {
   let responseBytesMax = 64 << 10

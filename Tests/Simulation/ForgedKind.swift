@@ -1,27 +1,27 @@
 /// Records that OpenSSL would not send.
 enum ForgedKind: Int, CaseIterable {
-  case keyUpdate, keyUpdateAsking, empty, warning, hello, badMAC, tinyData, unknownType
+  case keyUpdate, keyUpdateRequested, empty, warning, hello, badMAC, tinyData, unknownType
 
   init(_ byte: UInt8) { self = Self.allCases[Int(byte) % Self.allCases.count] }
 
   /// The server should count each of these as a message without data.
-  var isIdle: Bool { self == .keyUpdate || self == .keyUpdateAsking || self == .hello }
+  var isControlMessage: Bool { self == .keyUpdate || self == .keyUpdateRequested || self == .hello }
 
   func records(_ count: Int, by forge: RecordForge) -> [UInt8] {
     var bytes: [UInt8] = []
     for _ in 0..<count {
       switch self {
-      case .keyUpdate: bytes += forge.keyUpdate(asks: false)
-      case .keyUpdateAsking: bytes += forge.keyUpdate(asks: true)
-      case .empty: bytes += forge.record(23, [])
-      case .warning: bytes += forge.record(21, [1, 90])
-      case .hello: bytes += forge.record(22, Self.clientHello)
+      case .keyUpdate: bytes += forge.keyUpdate(requestsUpdate: false)
+      case .keyUpdateRequested: bytes += forge.keyUpdate(requestsUpdate: true)
+      case .empty: bytes += forge.record(.applicationData, [])
+      case .warning: bytes += forge.record(.alert, [1, 90])
+      case .hello: bytes += forge.record(.handshake, Self.clientHello)
       case .badMAC:
-        var record = forge.record(23, [65])
+        var record = forge.record(.applicationData, [65])
         record[record.count - 1] ^= 1
         bytes += record
       case .tinyData: break
-      case .unknownType: bytes += forge.record(99, [1])
+      case .unknownType: bytes += forge.record(.unassigned, [1])
       }
     }
     return bytes

@@ -2,6 +2,7 @@
 struct Options {
   var seed: UInt64 = 0
   var isSeedGiven = false
+  /// How many connections, or clusters, to simulate.
   var lives = Int.max
   var seconds = Int.max
   var scripts = Int.max
@@ -9,7 +10,7 @@ struct Options {
   var scriptBytes: [UInt8]?
   var script: Script? { scriptBytes.map { Script(bytes: $0) } }
   /// Simulates clusters instead of connections.
-  var isOfClusters = false
+  var simulatesClusters = false
   /// A directory with one script in each file. These scripts run first.
   var corpus: String?
   var isChild = false
@@ -17,7 +18,7 @@ struct Options {
   /// How many seconds the search for a shorter script may take.
   var shrinkSeconds = 20
   /// After this many seconds a script counts as hanging.
-  var patience: UInt32 = 60
+  var timeoutSeconds: UInt32 = 60
   var needsHelp = false
 
   static let usage = """
@@ -43,10 +44,12 @@ struct Options {
       switch name {
       case "--child": isChild = true
       case "--trace": isTracing = true
-      case "--clusters": isOfClusters = true
+      case "--clusters": simulatesClusters = true
       case "-h", "--help": needsHelp = true
       default:
-        guard let value = rest.popFirst(), set(name, value) else { return nil }
+        guard let value = rest.popFirst() else { return nil }
+        let isValid = set(name, value)
+        guard isValid else { return nil }
       }
     }
     if !isSeedGiven { seed = UInt64.random(in: 1...999_999_999) }
@@ -70,7 +73,7 @@ struct Options {
     case "--seconds": seconds = Int(clamping: number)
     case "--scripts": scripts = Int(clamping: number)
     case "--shrink": shrinkSeconds = Int(clamping: number)
-    case "--patience": patience = UInt32(clamping: number)
+    case "--patience": timeoutSeconds = UInt32(clamping: number)
     default: return false
     }
     return true

@@ -9,10 +9,18 @@ import Glibc
 /// SHA-256, which the server prefers.
 @safe
 final class RecordForge {
+  /// RFC 8446 §5.1.
+  enum ContentType: UInt8 {
+    case alert = 21
+    case handshake = 22
+    case applicationData = 23
+    case unassigned = 99
+  }
+
   private let isTLS13: Bool
   private var secret: [UInt8]
   private var key: [UInt8] = []
-  private var vector: [UInt8] = []
+  private var iv: [UInt8] = []
   private var sequence: UInt64 = 0
   // Owned: freed in `deinit`.
   private let cipher: OpaquePointer?
@@ -29,7 +37,7 @@ final class RecordForge {
       deriveKeys()
     } else {
       key = Array(secret.prefix(16))
-      vector = Array(secret.suffix(4))
+      iv = Array(secret.suffix(4))
     }
     self.sequence = sequence
   }
@@ -40,7 +48,7 @@ final class RecordForge {
 
   private func deriveKeys() {
     key = expand("key", 16)
-    vector = expand("iv", 12)
+    iv = expand("iv", 12)
     sequence = 0
   }
 
@@ -60,8 +68,9 @@ final class RecordForge {
   }
 
   /// Returns a record with this content type and content.
-  func record(_ type: UInt8, _ content: [UInt8], padding: Int = 0) -> [UInt8] {
-    isTLS13 ? record13(type, content, padding: padding) : record12(type, content)
+  func record(_ type: ContentType, _ content: [UInt8], padding: Int = 0) -> [UInt8] {
+    if isTLS13 { return record13(type.rawValue, content, padding: padding) }
+    return record12(type.rawValue, content)
   }
 
   /// Returns application data in records of up to 16,000 bytes.
@@ -69,14 +78,15 @@ final class RecordForge {
     var records: [UInt8] = []
     var rest = bytes
     while !rest.isEmpty {
-      records += record(23, Array(rest.prefix(16_000)))
+      records += record(.applicationData, Array(rest.prefix(16_000)))
       rest = rest.dropFirst(16_000)
     }
     return records
   }
 
-  func keyUpdate(asks: Bool) -> [UInt8] {
-    let bytes = record(22, [24, 0, 0, 1, asks ? 1 : 0], padding: 38)
+  func keyUpdate(requestsUpdate: Bool) -> [UInt8] {
+    let message: [UInt8] = [24, 0, 0, 1, requestsUpdate ? 1 : 0]  // RFC 8446 §4.6.3
+    let bytes = record(.handshake, message, padding: 38)
     // TLS 1.2 has no such message, so its keys stay the same.
     guard isTLS13 else { return bytes }
     secret = expand("traffic upd", 32)
@@ -88,12 +98,12 @@ final class RecordForge {
     let inner = content + [type] + [UInt8](repeating: 0, count: padding)
     let length = inner.count + 16
     let header: [UInt8] = [23, 3, 3, UInt8(length >> 8), UInt8(length & 0xFF)]
-    var nonce = vector
+    var nonce = iv
     for index in 0..<8 {
       nonce[4 + index] ^= UInt8(truncatingIfNeeded: sequence >> (56 - 8 * index))
     }
     sequence += 1
-    return header + seal(inner, nonce: nonce, additional: header)
+    return header + encrypt(inner, nonce: nonce, additional: header)
   }
 
   private func record12(_ type: UInt8, _ content: [UInt8]) -> [UInt8] {
@@ -101,23 +111,23 @@ final class RecordForge {
     sequence += 1
     let additional = number + [type, 3, 3, UInt8(content.count >> 8), UInt8(content.count & 0xFF)]
     let length = content.count + 24
-    return [type, 3, 3, UInt8(length >> 8), UInt8(length & 0xFF)] + number
-      + seal(content, nonce: vector + number, additional: additional)
+    let header = [type, 3, 3, UInt8(length >> 8), UInt8(length & 0xFF)]
+    return header + number + encrypt(content, nonce: iv + number, additional: additional)
   }
 
-  private func seal(_ bytes: [UInt8], nonce: [UInt8], additional: [UInt8]) -> [UInt8] {
-    var sealed = [UInt8](repeating: 0, count: bytes.count + 16)
+  private func encrypt(_ bytes: [UInt8], nonce: [UInt8], additional: [UInt8]) -> [UInt8] {
+    var ciphertext = [UInt8](repeating: 0, count: bytes.count + 16)
     var count: Int32 = 0
     // Each array has the length that AES-128-GCM reads or writes: a key of 16 bytes, a nonce of 12,
     // and an output as long as the input plus a tag of 16.
     _ = unsafe EVP_EncryptInit_ex(cipher, EVP_aes_128_gcm(), nil, key, nonce)
     _ = unsafe EVP_EncryptUpdate(cipher, nil, &count, additional, Int32(additional.count))
-    unsafe sealed.withUnsafeMutableBufferPointer { buffer in
+    unsafe ciphertext.withUnsafeMutableBufferPointer { buffer in
       _ = unsafe EVP_EncryptUpdate(cipher, buffer.baseAddress, &count, bytes, Int32(bytes.count))
       _ = unsafe EVP_EncryptFinal_ex(cipher, buffer.baseAddress, &count)
       let tag = unsafe buffer.baseAddress.map { unsafe $0 + bytes.count }
       _ = unsafe EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_GET_TAG, 16, tag)
     }
-    return sealed
+    return ciphertext
   }
 }

@@ -12,7 +12,7 @@ enum RequestKind: UInt8, CaseIterable {
   }
 }
 
-/// The correct answer to a request.
+/// The correct response to a request.
 enum Outcome: Equatable {
   /// 307 to a node that has been active since the request was sent, or 503 if for a time there was
   /// none.
@@ -28,7 +28,7 @@ enum Outcome: Equatable {
   case refused(Int)
 }
 
-/// A request and its correct answer.
+/// A request and its correct response.
 struct Expectation {
   var target: [UInt8] = []
   var outcome = Outcome.redirect
@@ -44,6 +44,11 @@ struct Expectation {
   var generation: Int?
   /// The server had already decided to end the connection when the end of the head was sent.
   var cameTooLate = false
+
+  /// The whole head was sent before the server decided to end the connection.
+  var wasSentInTime: Bool { generation != nil && !cameTooLate }
+
+  var summary: String { "\(outcome) " + String(decoding: target.prefix(80), as: UTF8.self) }
 }
 
 /// Writes requests, each with its own target.
@@ -80,7 +85,7 @@ private struct Request {
   var head: [UInt8] = []
   var body: [UInt8] = []
   var expectation = Expectation()
-  /// The server answers no request after this one.
+  /// The server responds to no request after this one.
   var isLast = false
 
   private var line = ""
@@ -92,11 +97,11 @@ private struct Request {
     line = "GET \(path) HTTP/1.1"
     switch kind {
     case .get, .head, .close, .http10, .http10KeepAlive, .absolute, .longTarget, .loopHost:
-      shape(kind, path, size, settings)
-    case .healthGet, .healthHead, .healthPost: askHealth(kind)
+      makeBodiless(kind, path, size, settings)
+    case .healthGet, .healthHead, .healthPost: makeHealthCheck(kind)
     case .post, .chunked, .bigPost, .expect, .longBody, .longChunks, .badChunk:
       addBody(kind, path, size, settings)
-    default: spoil(kind, path, settings)
+    default: makeInvalid(kind, path, settings)
     }
     head = Array("\(line)\r\n\(fields)\r\n".utf8)
     if case .bareLineFeed = kind { head = Array("\(line)\n\(fields)\r\n".utf8) }
@@ -104,7 +109,7 @@ private struct Request {
     if !expectation.keepsAlive { isLast = true }
   }
 
-  private mutating func shape(
+  private mutating func makeBodiless(
     _ kind: RequestKind, _ path: String, _ size: UInt8, _ settings: Settings
   ) {
     switch kind {
@@ -135,8 +140,13 @@ private struct Request {
     }
   }
 
-  private mutating func askHealth(_ kind: RequestKind) {
-    let method = kind == .healthGet ? "GET" : kind == .healthHead ? "HEAD" : "POST"
+  private mutating func makeHealthCheck(_ kind: RequestKind) {
+    let method =
+      switch kind {
+      case .healthGet: "GET"
+      case .healthHead: "HEAD"
+      default: "POST"
+      }
     let path = "/vault-redirector-health"
     line = "\(method) \(path) HTTP/1.1"
     expectation.target = Array(path.utf8)
@@ -148,12 +158,15 @@ private struct Request {
     _ kind: RequestKind, _ path: String, _ size: UInt8, _ settings: Settings
   ) {
     line = "PUT \(path) HTTP/1.1"
-    var length = kind == .post ? Int(size) * 8 : kind == .expect ? 10 : Int(size & 31) + 1
-    let isLong = kind == .longBody || kind == .longChunks
-    if kind == .bigPost {
-      length = min(Int(settings.discardBytesMax), 2048 * (Int(size) + 1))
+    let bodyBytesMax = Int(settings.discardBytesMax)
+    let length: Int
+    switch kind {
+    case .post: length = Int(size) * 8
+    case .expect: length = 10
+    case .bigPost: length = min(bodyBytesMax, 2048 * (Int(size) + 1))
+    case .longBody, .longChunks: length = bodyBytesMax + 1 + Int(size) * 16
+    default: length = Int(size & 31) + 1
     }
-    if isLong { length = Int(settings.discardBytesMax) + 1 + Int(size) * 16 }
     let data = [UInt8](repeating: UInt8(ascii: "x"), count: length)
     switch kind {
     case .post, .bigPost, .longBody, .expect:
@@ -166,8 +179,9 @@ private struct Request {
       body = []
     default:
       fields += "Transfer-Encoding: chunked\r\n"
-      let mark = kind == .badChunk ? "X" : "\r\n"
-      body = Array("\(String(length, radix: 16))\r\n".utf8) + data + Array("\(mark)0\r\n\r\n".utf8)
+      let sizeLine = String(length, radix: 16) + "\r\n"
+      let chunkEnd = kind == .badChunk ? "X" : "\r\n"
+      body = Array(sizeLine.utf8) + data + Array("\(chunkEnd)0\r\n\r\n".utf8)
       isLast = kind != .chunked
     }
   }
@@ -177,7 +191,7 @@ private struct Request {
     isLast = true
   }
 
-  private mutating func spoil(_ kind: RequestKind, _ path: String, _ settings: Settings) {
+  private mutating func makeInvalid(_ kind: RequestKind, _ path: String, _ settings: Settings) {
     refuse(400)
     switch kind {
     case .method:
@@ -204,8 +218,8 @@ private struct Request {
       fields += String(repeating: "A: b\r\n", count: settings.limits.message.fieldsMax)
       refuse(431)
     case .longHead, .endless:
-      let most = settings.limits.message.headBytesMax
-      fields += "A: \(String(repeating: "a", count: most))\r\n"
+      let limit = settings.limits.message.headBytesMax
+      fields += "A: \(String(repeating: "a", count: limit))\r\n"
       refuse(431)
     default: break
     }

@@ -1,9 +1,10 @@
 /// The operations of a script. Their order is the encoding: add new ones at the end, or saved
 /// scripts get another meaning.
 enum Code: UInt8, CaseIterable {
-  case connect, request, pipeline, gate, more, read, halfClose, closeNotify, close, reset
-  case keyUpdate, renegotiate, raw, publish, lose, advance, reload, turns, scarce, askForRoom
-  case crowd, rotateTickets, wake, drain, stop, forge, urgent
+  case connect, request, pipeline, gate, release, read, halfClose, closeNotify, close, reset
+  case keyUpdate, renegotiate, raw, publish, unpublish, advance, reload, iterations,
+    exhaustDescriptors, requestEviction
+  case burst, rotateTickets, wake, drain, stop, forge, urgent
 }
 
 /// One step of a script, encoded in four bytes. Any four bytes are valid.
@@ -11,17 +12,19 @@ struct Operation: Equatable {
   static let bytes = 4
 
   var code: Code
-  /// The worker gets no turn after this operation, so the next one happens at the same time.
-  var skipsTurn = false
+  /// The worker gets no iteration after this operation, so the next one happens at the same time.
+  var skipsIteration = false
   /// The number of the client that acts, from 0 to 255.
   var client: UInt8 = 0
   // Their meaning depends on the code.
   var a: UInt8 = 0
   var b: UInt8 = 0
 
-  init(_ code: Code, client: UInt8 = 0, _ a: UInt8 = 0, _ b: UInt8 = 0, skipsTurn: Bool = false) {
+  init(
+    _ code: Code, client: UInt8 = 0, _ a: UInt8 = 0, _ b: UInt8 = 0, skipsIteration: Bool = false
+  ) {
     self.code = code
-    self.skipsTurn = skipsTurn
+    self.skipsIteration = skipsIteration
     self.client = client
     self.a = a
     self.b = b
@@ -32,13 +35,13 @@ struct Operation: Equatable {
       offset < bytes.count ? bytes[bytes.startIndex + offset] : 0
     }
     code = Code.allCases[Int(byte(0) & 0x7F) % Code.allCases.count]
-    skipsTurn = byte(0) & 0x80 != 0
+    skipsIteration = byte(0) & 0x80 != 0
     client = byte(1)
     a = byte(2)
     b = byte(3)
   }
 
-  var encoded: [UInt8] { [code.rawValue | (skipsTurn ? 0x80 : 0), client, a, b] }
+  var encoded: [UInt8] { [code.rawValue | (skipsIteration ? 0x80 : 0), client, a, b] }
 }
 
 /// The settings of a world and what happens in it. Any bytes are a valid script.
@@ -66,31 +69,18 @@ struct Script: Equatable {
   var hexadecimal: String { bytes.hexadecimal }
 }
 
-extension [UInt8] {
-  /// Nil if the text is not an even number of hexadecimal digits.
-  init?(hexadecimal text: some StringProtocol) {
-    let digits = text.utf8.compactMap { Character(UnicodeScalar($0)).hexDigitValue }
-    guard digits.count == text.utf8.count, digits.count % 2 == 0 else { return nil }
-    self = stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
-  }
-
-  var hexadecimal: String {
-    map { byte in
-      let text = String(byte, radix: 16)
-      return byte < 16 ? "0" + text : text
-    }.joined()
-  }
-}
-
 extension Operation: CustomStringConvertible {
   var description: String {
-    let who = actsOnClient ? " client \(client)" : ""
-    return "\(code)\(who) a=\(a) b=\(b)\(meaning)\(skipsTurn ? ", together with the next" : "")"
+    var text = "\(code)"
+    if actsOnClient { text += " client \(client)" }
+    text += " a=\(a) b=\(b)\(meaning)"
+    if skipsIteration { text += ", together with the next" }
+    return text
   }
 
   private var actsOnClient: Bool {
     switch code {
-    case .connect, .request, .pipeline, .gate, .more, .read, .halfClose, .closeNotify, .close,
+    case .connect, .request, .pipeline, .gate, .release, .read, .halfClose, .closeNotify, .close,
       .reset, .keyUpdate, .renegotiate, .raw, .forge, .urgent:
       true
     default: false
@@ -103,17 +93,23 @@ extension Operation: CustomStringConvertible {
     case .request: " (\(RequestKind(a)))"
     case .pipeline: " (\(pipelineCount) × \(pipelineKinds))"
     case .gate: " (\(Gate(rawValue: a)))"
-    case .more: " (\(amount) bytes of \(a & 0x80 == 0 ? "the wire" : "plain text"))"
+    case .release: " (\(amount) bytes of \(releasesWireBytes ? "the wire" : "plain text"))"
     case .read: " (\(amount) bytes)"
-    case .advance: " (\(Leap(a, b)))"
-    case .keyUpdate: " (\(keyUpdates)\(b & 1 == 1 ? ", each asks for a key update" : ""))"
+    case .advance: " (\(ClockStep(a, b)))"
+    case .keyUpdate: " (\(keyUpdates)\(requestsKeyUpdate ? ", each requests a key update" : ""))"
     case .raw: " (\(RawKind(a)))"
     case .publish: " (node \(a % 4))"
-    case .crowd: " (\(Int(a) + 1) × \(ConnectOptions(b, 0)))"
+    case .burst: " (\(Int(a) + 1) × \(ConnectOptions(b, 0)))"
     case .forge: " (\((Int(b) + 1)) × \(ForgedKind(a)))"
     default: ""
     }
   }
+
+  /// A `release` operation lets bytes through the wire gate, not the plaintext gate.
+  var releasesWireBytes: Bool { a & 0x80 == 0 }
+
+  /// Each KeyUpdate message has `update_requested` set.
+  var requestsKeyUpdate: Bool { b & 1 == 1 }
 
   /// How many bytes to send or to read: up to 128, or up to 32 KiB with the high bit of `b`.
   var amount: Int {
@@ -130,10 +126,11 @@ extension Operation: CustomStringConvertible {
     a & 0xC0 == 0x40 ? [.healthGet, RequestKind(a)] : [RequestKind(a)]
   }
 
+  /// Up to 128, or a multiple of 32 up to 4,128 with the high bit of `b`.
   var pipelineCount: Int { b < 128 ? Int(b) + 1 : (Int(b) - 126) * 32 }
 }
 
-/// Where a client's bytes wait until a `more` or `read` operation lets them pass.
+/// Where a client's bytes wait until a `release` or `read` operation lets them pass.
 struct Gate: OptionSet, CustomStringConvertible {
   let rawValue: UInt8
   static let plain = Gate(rawValue: 1)
@@ -141,25 +138,28 @@ struct Gate: OptionSet, CustomStringConvertible {
   static let reading = Gate(rawValue: 4)
 
   var description: String {
-    let names = [(Gate.plain, "plain"), (.wire, "wire"), (.reading, "reading")]
-    let held = names.filter { contains($0.0) }.map(\.1)
+    var held: [String] = []
+    if contains(.plain) { held.append("plain") }
+    if contains(.wire) { held.append("wire") }
+    if contains(.reading) { held.append("reading") }
     return held.isEmpty ? "open" : held.joined(separator: "+") + " held"
   }
 }
 
 /// How far an `advance` operation moves the clock.
-struct Leap: CustomStringConvertible {
+struct ClockStep: CustomStringConvertible {
   let milliseconds: Int64
 
-  /// Either some milliseconds, or about as long as a deadline: up to its end, or a little longer.
+  /// Either a short time, or just less or just more than one of the server's timeouts.
   init(_ a: UInt8, _ b: UInt8) {
-    let deadlines: [Int64] = [1, 2, 3, 5, 10, 20, 30, 60, 75, 100]
-    let small = Int64(b)
+    let timeoutSeconds: [Int64] = [1, 2, 3, 5, 10, 20, 30, 60, 75, 100]
+    let timeout = timeoutSeconds[Int(a >> 2) % timeoutSeconds.count] * 1000
+    let offset = Int64(b)
     switch a & 3 {
-    case 0: milliseconds = small
-    case 1: milliseconds = small * 40
-    case 2: milliseconds = max(0, deadlines[Int(a >> 2) % deadlines.count] * 1000 - small)
-    default: milliseconds = deadlines[Int(a >> 2) % deadlines.count] * 1000 + 40 + small
+    case 0: milliseconds = offset
+    case 1: milliseconds = offset * 40
+    case 2: milliseconds = max(0, timeout - offset)
+    default: milliseconds = timeout + 40 + offset
     }
   }
 

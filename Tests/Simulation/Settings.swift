@@ -14,36 +14,38 @@ struct Settings: Equatable {
     while encoded.count < Self.bytes { encoded.append(0) }
   }
 
-  private func choose<Value>(_ index: Int, _ shift: UInt8, _ values: [Value]) -> Value {
+  private func choose<Value>(byte index: Int, shift: UInt8, from values: [Value]) -> Value {
     values[Int(encoded[index] >> shift) % values.count]
   }
 
-  var connectionsMax: Int { choose(0, 0, [2000, 40, 8, 4]) }
-  var connectionsPerAddressMax: Int { choose(0, 4, [0, 0, 2, 5]) }
-  var requestsPerConnectionMax: Int { choose(1, 0, [0, 0, 3, 1, 100, 65]) }
-  var heldMax: Int { choose(1, 4, [1000, 3, 1, 0]) }
-  var holdSeconds: Int64 { choose(2, 0, [0, 2, 5, 60]) }
-  var discardBytesMax: UInt64 { choose(2, 4, [1 << 20, 4096, 100]) }
-  var hasShortHeads: Bool { choose(3, 0, [false, false, false, true]) }
-  var acceptBudget: Int { choose(3, 4, [32, 32, 2, 1]) }
+  var connectionsMax: Int { choose(byte: 0, shift: 0, from: [2000, 40, 8, 4]) }
+  var connectionsPerAddressMax: Int { choose(byte: 0, shift: 4, from: [0, 0, 2, 5]) }
+  var requestsPerConnectionMax: Int { choose(byte: 1, shift: 0, from: [0, 0, 3, 1, 100, 65]) }
+  var heldMax: Int { choose(byte: 1, shift: 4, from: [1000, 3, 1, 0]) }
+  var holdSeconds: Int64 { choose(byte: 2, shift: 0, from: [0, 2, 5, 60]) }
+  var discardBytesMax: UInt64 { choose(byte: 2, shift: 4, from: [1 << 20, 4096, 100]) }
+  var hasShortHeads: Bool { choose(byte: 3, shift: 0, from: [false, false, false, true]) }
+  var acceptBudget: Int { choose(byte: 3, shift: 4, from: [32, 32, 2, 1]) }
   /// The server's send buffer in bytes; nil for the kernel's default.
-  var sendBytes: Int32? { choose(4, 0, [nil, nil, 4608, 16_384, 65_536]) }
+  var sendBytes: Int32? { choose(byte: 4, shift: 0, from: [nil, nil, 4608, 16_384, 65_536]) }
   /// The server's receive buffer in bytes; nil for the kernel's default.
-  var receiveBytes: Int32? { choose(4, 4, [nil, nil, 2304, 524_288]) }
-  var gatherBytesMax: Int { choose(5, 0, [64 << 10, 64 << 10, 16 << 10, 1024]) }
-  var turnBytesMax: Int { choose(5, 2, [128 << 10, 128 << 10, 32 << 10, 16 << 10]) }
-  var turnReadsMax: Int { choose(5, 4, [16, 16, 4, 1]) }
-  var turnRequestsMax: Int { choose(5, 6, [64, 64, 5, 1]) }
-  var unsentBytesMax: Int { choose(7, 2, [512 << 10, 200 << 10]) }
-  var handshakesPerAddressMax: Int { choose(7, 4, [0, 0, 2]) }
+  var receiveBytes: Int32? { choose(byte: 4, shift: 4, from: [nil, nil, 2304, 524_288]) }
+  var batchBytesMax: Int { choose(byte: 5, shift: 0, from: [64 << 10, 64 << 10, 16 << 10, 1024]) }
+  var sliceBytesMax: Int {
+    choose(byte: 5, shift: 2, from: [128 << 10, 128 << 10, 32 << 10, 16 << 10])
+  }
+  var sliceReadsMax: Int { choose(byte: 5, shift: 4, from: [16, 16, 4, 1]) }
+  var sliceRequestsMax: Int { choose(byte: 5, shift: 6, from: [64, 64, 5, 1]) }
+  var unsentBytesMax: Int { choose(byte: 7, shift: 2, from: [512 << 10, 200 << 10]) }
+  var handshakesPerAddressMax: Int { choose(byte: 7, shift: 4, from: [0, 0, 2]) }
   /// The node that is active at the start; nil for none.
-  var firstNode: UInt8? { choose(6, 0, [0, nil]) }
-  var logsAccess: Bool { choose(6, 1, [false, false, true]) }
-  var healthGraceSeconds: Int64 { choose(6, 4, [0, 5]) }
+  var firstNode: UInt8? { choose(byte: 6, shift: 0, from: [0, nil]) }
+  var logsAccess: Bool { choose(byte: 6, shift: 1, from: [false, false, true]) }
+  var healthGraceSeconds: Int64 { choose(byte: 6, shift: 4, from: [0, 5]) }
   /// The loop runs one handshake step, and resumes four connections, in each iteration.
-  var hasShortIterations: Bool { choose(6, 5, [false, false, true, true]) }
-  var hasLongChain: Bool { choose(7, 0, [false, true]) }
-  var requiresClientCertificates: Bool { choose(7, 1, [false, true]) }
+  var hasShortIterations: Bool { choose(byte: 6, shift: 5, from: [false, false, true, true]) }
+  var hasLongChain: Bool { choose(byte: 7, shift: 0, from: [false, true]) }
+  var requiresClientCertificates: Bool { choose(byte: 7, shift: 1, from: [false, true]) }
 
   var limits: FrontendLimits {
     var limits = FrontendLimits()
@@ -53,14 +55,14 @@ struct Settings: Equatable {
     limits.capacity.heldRequests = heldMax
     limits.bodyBytesMax = discardBytesMax
     limits.budget.accepts = acceptBudget
-    limits.buffers.batchBytes = gatherBytesMax
-    limits.budget.sliceBytes = turnBytesMax
-    limits.budget.sliceReads = turnReadsMax
+    limits.buffers.batchBytes = batchBytesMax
+    limits.budget.sliceBytes = sliceBytesMax
+    limits.budget.sliceReads = sliceReadsMax
     if hasShortIterations {
       limits.budget.handshakeTime = .zero
       limits.budget.resumedConnections = 4
     }
-    limits.budget.sliceRequests = turnRequestsMax
+    limits.budget.sliceRequests = sliceRequestsMax
     limits.buffers.unsentBytesMax = unsentBytesMax
     limits.capacity.handshakesPerClient = handshakesPerAddressMax
     limits.capacity.backlog = 4096
@@ -75,15 +77,30 @@ struct Settings: Equatable {
 
 extension Settings: CustomStringConvertible {
   var description: String {
-    "connections \(connectionsMax), per address \(connectionsPerAddressMax), requests "
-      + "\(requestsPerConnectionMax), held \(heldMax) for \(holdSeconds) s, discard "
-      + "\(discardBytesMax), short heads \(hasShortHeads), accept \(acceptBudget), SO_SNDBUF "
-      + "\(sendBytes.map { "\($0)" } ?? "-"), SO_RCVBUF \(receiveBytes.map { "\($0)" } ?? "-"), "
-      + "gather \(gatherBytesMax), turns of \(turnBytesMax) bytes, \(turnReadsMax) reads and "
-      + "\(turnRequestsMax) requests, short iterations \(hasShortIterations), "
-      + "unsent \(unsentBytesMax), "
-      + "of a client \(handshakesPerAddressMax), "
-      + "node \(firstNode.map { "\($0)" } ?? "none"), grace \(healthGraceSeconds) s, long chain "
-      + "\(hasLongChain), certificates \(requiresClientCertificates ? "required" : "optional")"
+    let sendBuffer = sendBytes?.description ?? "-"
+    let receiveBuffer = receiveBytes?.description ?? "-"
+    let node = firstNode?.description ?? "none"
+    let certificates = requiresClientCertificates ? "required" : "optional"
+    let parts: [String] = [
+      "connections \(connectionsMax)",
+      "per address \(connectionsPerAddressMax)",
+      "requests \(requestsPerConnectionMax)",
+      "held \(heldMax) for \(holdSeconds) s",
+      "discard \(discardBytesMax)",
+      "short heads \(hasShortHeads)",
+      "accept \(acceptBudget)",
+      "SO_SNDBUF \(sendBuffer)",
+      "SO_RCVBUF \(receiveBuffer)",
+      "batch \(batchBytesMax)",
+      "slices of \(sliceBytesMax) bytes, \(sliceReadsMax) reads and \(sliceRequestsMax) requests",
+      "short iterations \(hasShortIterations)",
+      "unsent \(unsentBytesMax)",
+      "handshakes per address \(handshakesPerAddressMax)",
+      "node \(node)",
+      "grace \(healthGraceSeconds) s",
+      "long chain \(hasLongChain)",
+      "certificates \(certificates)",
+    ]
+    return parts.joined(separator: ", ")
   }
 }

@@ -6,14 +6,14 @@ struct Shrinker {
   private(set) var script: Script
   private(set) var failure: Attempt.Failure
   private(set) var attempts = 0
-  private let patience: Int
+  private let timeoutSeconds: Int
   private let end: Int
 
   init(_ script: Script, _ failure: Attempt.Failure, seconds: Int) {
     self.script = script
     self.failure = failure
     // Every attempt that hangs takes this many seconds.
-    patience = failure.detail == "the process hangs" ? 3 : 10
+    timeoutSeconds = failure.detail == "the process hangs" ? 3 : 10
     end = processorSeconds() + seconds
   }
 
@@ -22,7 +22,7 @@ struct Shrinker {
   mutating func shrink() throws {
     // Operations after the failure are rarely needed to reproduce it.
     if let step = failure.step, step + 1 < script.operations.count {
-      _ = try keep(script.operations.prefix(step + 1))
+      _ = try keepIfFailing(script.operations.prefix(step + 1))
     }
     var size = script.operations.count / 2
     while size > 0, hasTime {
@@ -30,42 +30,44 @@ struct Shrinker {
       while start < script.operations.count, hasTime {
         let end = min(start + size, script.operations.count)
         let rest = script.operations[..<start] + script.operations[end...]
-        if try !keep(rest) { start = end }
+        let stillFails = try keepIfFailing(rest)
+        if !stillFails { start = end }
       }
       size /= 2
     }
-    try plainSettings()
-    try plainOperations()
+    try simplifySettings()
+    try simplifyOperations()
   }
 
-  private mutating func plainSettings() throws {
+  private mutating func simplifySettings() throws {
     for index in 0..<Settings.bytes where script.settings.encoded[index] != 0 && hasTime {
-      var plainer = script
-      plainer.settings.encoded[index] = 0
-      _ = try keep(plainer)
+      var simpler = script
+      simpler.settings.encoded[index] = 0
+      _ = try keepIfFailing(simpler)
     }
   }
 
-  private mutating func plainOperations() throws {
+  private mutating func simplifyOperations() throws {
+    let changes: [(inout Operation) -> Void] = [
+      { $0.skipsIteration = false }, { $0.b = 0 }, { $0.a = 0 },
+    ]
     for index in script.operations.indices where hasTime {
-      for change: (inout Operation) -> Void in [
-        { $0.skipsTurn = false }, { $0.b = 0 }, { $0.a = 0 },
-      ] where hasTime {
-        var plainer = script
-        change(&plainer.operations[index])
-        if plainer != script { _ = try keep(plainer) }
+      for change in changes where hasTime {
+        var simpler = script
+        change(&simpler.operations[index])
+        if simpler != script { _ = try keepIfFailing(simpler) }
       }
     }
   }
 
-  private mutating func keep(_ operations: some Sequence<Operation>) throws -> Bool {
-    try keep(Script(settings: script.settings, operations: Array(operations)))
+  private mutating func keepIfFailing(_ operations: some Sequence<Operation>) throws -> Bool {
+    try keepIfFailing(Script(settings: script.settings, operations: Array(operations)))
   }
 
-  private mutating func keep(_ candidate: Script) throws -> Bool {
+  private mutating func keepIfFailing(_ candidate: Script) throws -> Bool {
     attempts += 1
     let attempt = try Attempt(
-      ["--script", candidate.hexadecimal, "--patience", "\(patience)"], isQuiet: true)
+      ["--script", candidate.hexadecimal, "--patience", "\(timeoutSeconds)"], isQuiet: true)
     guard let found = attempt.failure, found.kind == failure.kind else { return false }
     script = candidate
     failure = found

@@ -6,7 +6,7 @@ import Telemetry
 
 @testable import Frontend
 
-/// Runs a worker turn by turn and reads its state. Only this file uses internals of the frontend.
+/// Single-steps a worker and reads its state. Only this file uses internals of the frontend.
 final class WorkerProbe {
   private let worker: Worker
   private let lifecycle = Lifecycle(log: .silent)
@@ -27,17 +27,17 @@ final class WorkerProbe {
 
   /// Sets the buffer sizes that accepted sockets inherit from the listener.
   static func setBuffers(of listener: Listener, _ settings: Settings) {
-    let number = listener.socket.fileDescriptor
-    if let bytes = settings.sendBytes { Socket.set(number, SOL_SOCKET, SO_SNDBUF, bytes) }
-    if let bytes = settings.receiveBytes { Socket.set(number, SOL_SOCKET, SO_RCVBUF, bytes) }
+    let descriptor = listener.socket.fileDescriptor
+    if let bytes = settings.sendBytes { Socket.set(descriptor, SOL_SOCKET, SO_SNDBUF, bytes) }
+    if let bytes = settings.receiveBytes { Socket.set(descriptor, SOL_SOCKET, SO_RCVBUF, bytes) }
   }
 
-  /// Runs one turn of the loop without waiting for events.
-  func turn() throws { try worker.iterate(waiting: 0) }
+  /// Runs one iteration of the loop without waiting for events.
+  func iterate() throws { try worker.iterate(waiting: 0) }
 
   var wakeup: Wakeup { control.wakeup }
-  /// How many held requests the worker will try again in the next turns.
-  var stillToBeAsked: Int { worker.retries.count }
+  /// How many held requests the worker will try again in the next iterations.
+  var pendingRetries: Int { worker.retries.count }
   /// To be called after each publication.
   var announce: @Sendable () -> Void { { [control] in control.announce() } }
   var isFinished: Bool { worker.isFinished }
@@ -51,26 +51,26 @@ final class WorkerProbe {
     lifecycle.enter(.forceClosing)
     control.wakeup.signal()
   }
-  func askForRoom() { capacity.slots.beginSaturation() }
+  func requestEviction() { capacity.slots.beginSaturation() }
 
   // MARK: Budgets
 
-  /// The most bytes that a turn may read from one connection: its budget, the read that exceeds it,
-  /// and a PROXY header.
-  var turnBytesMax: Int {
+  /// The most bytes that a time slice may read from one connection: its budget, the read that
+  /// exceeds it, and a PROXY header.
+  var sliceBytesMax: Int {
     worker.context.limits.budget.sliceBytes + BufferPool.blockBytes
       + ProxyHeaderParser.headerBytesMax
   }
-  /// The most requests of one connection that a turn may answer: its budget, and one that was held
-  /// before.
-  var turnRequestsMax: Int { worker.context.limits.budget.sliceRequests + 1 }
+  /// The most requests of one connection that a time slice may serve: its budget, and one that was
+  /// held before.
+  var sliceRequestsMax: Int { worker.context.limits.budget.sliceRequests + 1 }
 
   // MARK: Counts
 
-  var living: Int { worker.connections.count }
+  var openConnections: Int { worker.connections.count }
   var held: Int { worker.connections.heldCount }
-  var placesTaken: Int { capacity.slots.inUse }
-  var holdsTaken: Int { capacity.holds.inUse }
+  var slotsInUse: Int { capacity.slots.inUse }
+  var holdsInUse: Int { capacity.holds.inUse }
   var connectionsCounted: Int { capacity.connectionsPerClient.inUse }
   var handshakesCounted: Int { capacity.handshakesPerClient.inUse }
   var deadlines: Int { worker.deadlines.count }
@@ -80,8 +80,9 @@ final class WorkerProbe {
   var countedAccepted: Int { sum(worker.context.counts.accepted) }
   var countedClosed: Int { sum(worker.context.counts.closed) }
   var countedRequests: Int {
-    sum(worker.context.counts.redirects) + sum(worker.context.counts.otherResponses)
-      + worker.context.counts.responses.values.reduce(0) { $0 + sum($1) }
+    var total = sum(worker.context.counts.redirects) + sum(worker.context.counts.otherResponses)
+    for counters in worker.context.counts.responses.values { total += sum(counters) }
+    return total
   }
   var countedFaults: Int { Int(worker.context.counts.events[.internalError]) }
 
@@ -89,7 +90,7 @@ final class WorkerProbe {
     Label.allCases.reduce(0) { $0 + Int(counts[$1]) }
   }
 
-  /// Why the pool of empty buffers is not clean between turns; nil if it is.
+  /// Why the pool of empty buffers is not clean between iterations; nil if it is.
   var bufferFault: String? {
     if !worker.context.buffers.isClean { return "a block in the pool has bytes in it" }
     if worker.context.buffers.blocksLent != 0 {
@@ -99,31 +100,33 @@ final class WorkerProbe {
   }
 
   /// Describes an open connection, for a message.
-  var survivor: String {
+  var sampleConnection: String {
     guard let connection = worker.connections.all.first else { return "-" }
-    return
-      "connection \(connection.peer.id) in \(connection.phase), since \(worker.context.now - connection.since), "
-      + "unsent \(connection.transport.unsentBytes), received \(connection.exchange.input.count), queued "
-      + "\(connection.isInRunQueue), answered \(connection.exchange.requests)"
+    let age = worker.context.now - connection.since
+    return "connection \(connection.peer.id) in \(connection.phase), since \(age), "
+      + "unsent \(connection.transport.unsentBytes), received \(connection.exchange.input.count), "
+      + "queued \(connection.isInRunQueue), answered \(connection.exchange.requests)"
   }
 
-  /// The next turn would not wait, because an event or a queued connection is ready.
+  /// The next iteration would not wait, because an event or a queued connection is ready.
   var isAwake: Bool {
     if worker.hasWork { return true }
     // Events are level-triggered: the worker still gets an event that was returned here.
-    return ((try? worker.poller.wait(milliseconds: 0)) ?? 0) > 0
+    guard let eventCount = try? worker.poller.wait(milliseconds: 0) else { return false }
+    return eventCount > 0
   }
 
   /// Bytes have arrived that the worker will read, also from clients that have closed. While it
   /// holds a request, it reads nothing from that client.
   var hasBytesToRead: Bool {
     worker.connections.all.contains {
-      if case .holding = $0.phase { false } else { Socket.unread($0.transport.fileDescriptor) > 0 }
+      if case .holding = $0.phase { return false }
+      return Socket.unread($0.transport.fileDescriptor) > 0
     }
   }
 
   /// A connection is in the queue twice.
-  var isSomebodyQueuedTwice: Bool { Set(worker.runQueue).count != worker.runQueue.count }
+  var hasDuplicateInRunQueue: Bool { Set(worker.runQueue).count != worker.runQueue.count }
 
   // MARK: Connections
 
@@ -140,18 +143,20 @@ final class WorkerProbe {
 
   /// Compares every connection with the worker's counters and lists. Returns the first difference;
   /// nil if there is none.
-  func disagreement() -> String? {
+  func inconsistency() -> String? {
     let connections = worker.connections.all
-    if connections.count != living { return "\(connections.count) connections, counted \(living)" }
+    if connections.count != openConnections {
+      return "\(connections.count) connections, counted \(openConnections)"
+    }
     let counted = connections.count { $0.opening.isConnectionCounted }
     if worker.context.limits.capacity.connectionsPerClient > 0, counted != connectionsCounted {
-      return "\(counted) of clients, counted \(connectionsCounted)"
+      return "\(counted) per-client connections, counted \(connectionsCounted)"
     }
     let handshakes = connections.count { $0.opening.isHandshakeCounted }
     if worker.context.limits.capacity.handshakesPerClient > 0, handshakes != handshakesCounted {
-      return "\(handshakes) handshakes of clients, counted \(handshakesCounted)"
+      return "\(handshakes) per-client handshakes, counted \(handshakesCounted)"
     }
-    if let crowded = crowdedClient(connections) { return crowded }
+    if let excess = clientOverLimit(connections) { return excess }
     for connection in connections {
       if let fault = fault(connection) { return "connection \(connection.peer.id) \(fault)" }
     }
@@ -166,31 +171,33 @@ final class WorkerProbe {
       return "the handshake queue does not match the connections in that phase"
     }
     for list in ConnectionTable.List.allCases {
-      if let disagreement = disagreement(of: list, connections) { return disagreement }
+      if let inconsistency = inconsistency(of: list, connections) { return inconsistency }
     }
     return nil
   }
 
   /// Finds a client with more connections than allowed. An IPv4 address is one client, and so is an
   /// IPv6 network of 64 bits.
-  private func crowdedClient(_ connections: [Connection]) -> String? {
-    let most = worker.context.limits.capacity.connectionsPerClient
-    guard most > 0 else { return nil }
+  private func clientOverLimit(_ connections: [Connection]) -> String? {
+    let limit = worker.context.limits.capacity.connectionsPerClient
+    guard limit > 0 else { return nil }
     let clients = connections.filter { $0.opening.isConnectionCounted }.map { connection in
       (connection.peer.client.family, connection.peer.client.high)
     }
-    for client in clients where clients.count(where: { $0 == client }) > most {
-      return "a client has \(clients.count { $0 == client }) connections, at most \(most)"
+    for client in clients {
+      let count = clients.count { $0 == client }
+      if count > limit { return "a client has \(count) connections, at most \(limit)" }
     }
     return nil
   }
 
-  /// The connection that has been idle for longest; nil where one is not idle, and has been without
-  /// progress for even longer.
+  /// The evictable connection that has gone longest without progress; nil unless it is idle.
   var longestIdle: LongestIdle? {
-    let oldest = [ConnectionTable.List.idle, .handshaking, .active].compactMap { listed($0).first }
-      .min { $0.lastProgress < $1.lastProgress }
-    return oldest?.phase == .readingHead(.idle) ? oldest.map { LongestIdle($0) } : nil
+    let evictable: [ConnectionTable.List] = [.idle, .handshaking, .active]
+    let oldestOfEachList = evictable.compactMap { listed($0).first }
+    let oldest = oldestOfEachList.min { $0.lastProgress < $1.lastProgress }
+    guard let oldest, oldest.phase == .readingHead(.idle) else { return nil }
+    return LongestIdle(oldest)
   }
 
   private func listed(_ list: ConnectionTable.List) -> [Connection] {
@@ -210,7 +217,7 @@ final class WorkerProbe {
   }
 
   /// Checks that a list has exactly the connections of its phase, the oldest first.
-  private func disagreement(of list: ConnectionTable.List, _ all: [Connection]) -> String? {
+  private func inconsistency(of list: ConnectionTable.List, _ all: [Connection]) -> String? {
     let listed = listed(list)
     let count = all.count { ConnectionTable.list(of: $0) == list }
     if listed.count != count { return "\(count) are \(list), and \(listed.count) are in the list" }
@@ -226,7 +233,7 @@ final class WorkerProbe {
   }
 }
 
-/// The connection that must be closed first to make room.
+/// The connection that must be evicted first.
 struct LongestIdle {
   private weak var connection: Connection?
   private let since: MonotonicTime
@@ -264,7 +271,7 @@ struct ServerSide {
     self.table = table
   }
 
-  var isLiving: Bool {
+  var isOpen: Bool {
     guard let connection else { return false }
     if case .closed = connection.phase { return false }
     return true
@@ -274,7 +281,7 @@ struct ServerSide {
     if case .lingering = connection?.phase { true } else { false }
   }
 
-  /// The server has decided on its last answer, or the connection is closed.
+  /// The server has decided on its last response, or the connection is closed.
   var isEnding: Bool {
     switch connection?.phase {
     case .lingering, .closed, .writingResponse(then: .linger), .writingResponse(then: .close): true
@@ -283,9 +290,9 @@ struct ServerSide {
   }
 
   /// The server's socket; nil if it is closed.
-  var descriptor: Int32? { isLiving ? connection?.transport.fileDescriptor : nil }
+  var descriptor: Int32? { isOpen ? connection?.transport.fileDescriptor : nil }
   /// How many bytes the server has read from the socket; nil if it is closed.
-  var bytesTaken: Int? { descriptor.map(Socket.taken) }
+  var bytesRead: Int? { descriptor.map(Socket.bytesRead) }
   var requests: Int { connection?.exchange.requests ?? 0 }
   var phase: String { connection.map { "\($0.phase)" } ?? "gone" }
 }

@@ -3,28 +3,28 @@ import Redirect
 // What each operation does.
 
 extension World {
-  /// Runs an operation, then a turn of the worker's loop unless the operation skips it.
+  /// Runs an operation, then an iteration of the worker's loop unless the operation skips it.
   func run(_ operation: Operation) throws(Violation) {
     switch operation.code {
     case .connect: try connect(operation)
-    case .request, .pipeline, .gate, .more, .read, .halfClose, .closeNotify, .close, .reset,
+    case .request, .pipeline, .gate, .release, .read, .halfClose, .closeNotify, .close, .reset,
       .keyUpdate, .renegotiate, .raw, .forge, .urgent:
-      if let client = places[Int(operation.client)], client.isOpen {
+      if let client = slots[Int(operation.client)], client.isOpen {
         try act(client, operation)
       }
     case .publish: publish(operation.a % 4)
-    case .lose: publish(nil)
-    case .advance: advance(milliseconds: Leap(operation.a, operation.b).milliseconds)
+    case .unpublish: publish(nil)
+    case .advance: advance(milliseconds: ClockStep(operation.a, operation.b).milliseconds)
     case .reload: reload(operation.a)
-    case .turns: for _ in 0..<Int(operation.a % 64) { try turn() }
-    case .scarce:
-      mayLackRoom = true
-      try beScarce(operation)
-    case .askForRoom:
-      mayLackRoom = true
-      probe.askForRoom()
-    case .crowd: try crowd(operation)
-    case .rotateTickets: _ = try? materials.tickets.rotate()
+    case .iterations: for _ in 0..<Int(operation.a % 64) { try iterate() }
+    case .exhaustDescriptors:
+      mayBeSaturated = true
+      try exhaustDescriptors(operation)
+    case .requestEviction:
+      mayBeSaturated = true
+      probe.requestEviction()
+    case .burst: try connectBurst(operation)
+    case .rotateTickets: _ = try? fixtures.tickets.rotate()
     case .wake: probe.wakeup.signal()
     case .drain:
       isDraining = true
@@ -33,29 +33,29 @@ extension World {
       isDraining = true
       probe.stop()
     }
-    if !operation.skipsTurn { try turn() }
+    if !operation.skipsIteration { try iterate() }
   }
 
   /// Moves the clock, and adds the time to connections that linger.
   func advance(milliseconds: Int64) {
     for client in all where client.connection?.isLingering == true {
-      client.lingered += milliseconds
+      client.lingerMilliseconds += milliseconds
     }
     clock.advance(milliseconds: milliseconds)
   }
 
   private func connect(_ operation: Operation) throws(Violation) {
-    let place = Int(operation.client)
-    if let client = places[place] {
-      guard client.isOver else { return }
+    let slot = Int(operation.client)
+    if let client = slots[slot] {
+      guard client.hasEnded else { return }
       try retire(client)
     }
-    places[place] = try connect(ConnectOptions(operation.a, operation.b))
+    slots[slot] = try connect(ConnectOptions(operation.a, operation.b))
   }
 
   /// Checks a client for the last time, then closes and forgets it.
   func retire(_ client: Client) throws(Violation) {
-    try checkAnswered(client)
+    try checkResponses(client)
     client.close()
     forget(client)
   }
@@ -63,15 +63,16 @@ extension World {
   private func act(_ client: Client, _ operation: Operation) throws(Violation) {
     switch operation.code {
     case .request:
-      client.ask([RequestKind(operation.a)], count: 1, size: operation.b, settings: settings)
+      client.queueRequests(
+        [RequestKind(operation.a)], count: 1, size: operation.b, settings: settings)
     case .pipeline:
-      client.ask(
+      client.queueRequests(
         operation.pipelineKinds, count: operation.pipelineCount, size: 0, settings: settings)
     case .gate:
       client.gate = Gate(rawValue: operation.a & 7)
       setReading(client)
-    case .more:
-      if operation.a & 0x80 == 0 {
+    case .release:
+      if operation.releasesWireBytes {
         client.wireAllowance += operation.amount
       } else {
         client.plainAllowance += operation.amount
@@ -87,7 +88,8 @@ extension World {
     case .reset:
       client.reset()
       forget(client)
-    case .keyUpdate: client.updateKeys(operation.keyUpdates, asks: operation.b & 1 == 1)
+    case .keyUpdate:
+      client.updateKeys(operation.keyUpdates, requestsUpdate: operation.requestsKeyUpdate)
     case .renegotiate: client.renegotiate()
     case .raw: client.sendRaw(RawKind(operation.a).bytes(operation.b))
     case .urgent: client.sendRaw([0], isUrgent: true)
@@ -98,34 +100,40 @@ extension World {
   }
 
   private func reload(_ which: UInt8) {
-    let context = which & 1 == 0 ? materials.short : materials.long
+    let context = which & 1 == 0 ? fixtures.shortChain : fixtures.longChain
     stores[.encrypted]?.publish(context)
-    let certified = which & 2 == 0 ? materials.optional : materials.required
-    stores[.certified]?.publish(certified)
+    let mutualTLS = which & 2 == 0 ? fixtures.optionalClientAuth : fixtures.requiredClientAuth
+    stores[.mutualTLS]?.publish(mutualTLS)
   }
 
-  /// Leaves no descriptor free for some turns, while a few clients wait to be accepted.
-  private func beScarce(_ operation: Operation) throws(Violation) {
-    for _ in 0..<Int(operation.b & 7) {
-      if let client = try connect(ConnectOptions(operation.b >> 3, 0)) { crowd.append(client) }
+  /// Leaves no descriptor free for some iterations, while a few clients wait to be accepted.
+  private func exhaustDescriptors(_ operation: Operation) throws(Violation) {
+    let clientCount = Int(operation.b & 7)
+    let options = ConnectOptions(operation.b >> 3, 0)
+    for _ in 0..<clientCount {
+      let client = try connect(options)
+      if let client { burstClients.append(client) }
     }
     Descriptors.exhaust()
-    scarceTurns = Int(operation.a & 15) + 1
+    exhaustedIterationsLeft = Int(operation.a & 15) + 1
   }
 
   /// Connects many clients at once. Each sends a request, unless the high bit of `b` is set.
-  private func crowd(_ operation: Operation) throws(Violation) {
-    var still: [Client] = []
-    for client in crowd {
-      if client.isOver { try retire(client) } else { still.append(client) }
+  private func connectBurst(_ operation: Operation) throws(Violation) {
+    var remaining: [Client] = []
+    for client in burstClients {
+      if client.hasEnded { try retire(client) } else { remaining.append(client) }
     }
-    crowd = still
+    burstClients = remaining
+    let targetAndProxy = operation.b & 0x3F
+    let staysIdle = operation.b & 0x80 != 0
     for index in 0...Int(operation.a) {
       let source = UInt8(index & 3) << 6
-      guard let client = try connect(ConnectOptions(operation.b & 0x3F | source, 0)) else { break }
-      crowd.append(client)
-      if operation.b & 0x80 != 0 { continue }
-      client.ask([.get], count: 1, size: 0, settings: settings)
+      let client = try connect(ConnectOptions(targetAndProxy | source, 0))
+      guard let client else { break }
+      burstClients.append(client)
+      if staysIdle { continue }
+      client.queueRequests([.get], count: 1, size: 0, settings: settings)
       try pump(client)
     }
   }

@@ -3,19 +3,20 @@ extension World {
   /// worker spins.
   func checkSleep() throws(Violation) {
     let progress = self.progress
-    let isAwake = busy.isEmpty && scarceTurns == 0 && probe.isAwake
-    // Bytes that are on their way or unread are a good reason to be awake.
-    let isIdle = idleTurns < 16 || !isSomethingUnderWay
+    let isAwake = busy.isEmpty && exhaustedIterationsLeft == 0 && probe.isAwake
+    // Bytes in flight justify being awake. Looking for them is slow, so it starts only after 16
+    // iterations without progress.
+    let isIdle = idleIterations < 16 || !hasBytesInFlight
     guard progress == lastProgress, isAwake, isIdle else {
       lastProgress = progress
-      idleTurns = 0
+      idleIterations = 0
       return
     }
-    idleTurns += 1
-    if idleTurns > 64 {
+    idleIterations += 1
+    if idleIterations > 64 {
       throw Violation(
         "nothing runs in a busy loop",
-        "awake for \(idleTurns) turns without progress: \(probe.survivor)")
+        "awake for \(idleIterations) iterations without progress: \(probe.sampleConnection)")
     }
   }
 }

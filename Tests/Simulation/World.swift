@@ -9,7 +9,7 @@ import Telemetry
 /// A worker with its listeners, the clients of a script, and a clock, all on one thread.
 final class World {
   let settings: Settings
-  let materials: Materials
+  let fixtures: TLSFixtures
   let clock = HandClock()
   let cell: ActiveNodeCell
   let probe: WorkerProbe
@@ -18,54 +18,59 @@ final class World {
   private let listeners: [Target: Listener]
   private var poller: Poller
 
-  /// The clients that scripts address by number; `crowd` has those of `crowd` operations.
-  var places = [Client?](repeating: nil, count: 256)
-  var crowd: [Client] = []
+  /// The clients that scripts address by number.
+  var slots = [Client?](repeating: nil, count: 256)
+  /// Clients that were connected in bulk. Scripts cannot address them.
+  var burstClients: [Client] = []
   /// Clients that may still receive something, by socket address and by the server's connection
   /// number.
   private var byAddress: [Address: Client] = [:]
   private var byID: [UInt64: Client] = [:]
-  private var serials = 0
+  private var bySerial: [Int: Client] = [:]
+  /// How many connections were started.
+  private(set) var connectionCount = 0
   var tickets: [Ticket] = []
 
   /// All publications in order; nil stands for no active node.
   private(set) var nodes: [UInt8?] = [nil]
-  /// How many turns the loop has taken since the last publication.
-  private var turnsWithNode = 0
-  private var timeAtTurn = MonotonicTime(nanoseconds: 0)
+  /// How many iterations the loop has run since the last publication.
+  private var iterationsSincePublication = 0
+  private var lastIterationTime = MonotonicTime(nanoseconds: 0)
   private(set) var closed = 0
-  private(set) var turns = 0
-  /// How many more turns descriptors stay scarce.
-  var scarceTurns = 0
+  private(set) var iterations = 0
+  /// How many more iterations descriptors stay exhausted.
+  var exhaustedIterationsLeft = 0
   var isDraining = false
-  /// A new connection may have waited for a place, here or at another worker.
-  lazy var mayLackRoom = settings.connectionsMax <= 40
-  /// Clients with much on its way to the server. The budget of each turn is checked for them.
+  /// A new connection may have waited for a slot, here or at another worker.
+  lazy var mayBeSaturated = settings.connectionsMax <= 40
+  /// Clients with enough in flight to exceed a time slice's budget, which is checked for them.
   private(set) var busy: [Int: Client] = [:]
   /// Clients with bytes that the kernel or a gate does not let pass yet.
   private var waiting: [Int: Client] = [:]
   var bytesMoved = 0
-  /// For how many turns the worker has been awake without progress, and `progress` at that time.
-  var idleTurns = 0
+  /// For how many iterations the worker has been awake without progress, and `progress` at that
+  /// time.
+  var idleIterations = 0
   var lastProgress = 0
 
   var scratch = [UInt8](repeating: 0, count: 65_536)
   var plaintext = [UInt8](repeating: 0, count: 16_384)
 
-  /// How many connections were started.
-  var lives: Int { serials }
+  /// The index of the latest publication.
   var generation: Int { nodes.count - 1 }
-  var all: [Client] { places.compactMap { $0 } + crowd }
+  var all: [Client] { slots.compactMap { $0 } + burstClients }
 
-  init(_ settings: Settings, _ materials: Materials) throws {
+  init(_ settings: Settings, _ fixtures: TLSFixtures) throws {
     self.settings = settings
-    self.materials = materials
+    self.fixtures = fixtures
     cell = ActiveNodeCell(status: DiscoveryStatus(source: .probe), time: clock.source)
-    let first = settings.hasLongChain ? materials.long : materials.short
-    let certified = settings.requiresClientCertificates ? materials.required : materials.optional
+    let first = settings.hasLongChain ? fixtures.longChain : fixtures.shortChain
+    let mutualTLS =
+      settings.requiresClientCertificates
+      ? fixtures.requiredClientAuth : fixtures.optionalClientAuth
     let store = Published<TLSContext>(first)
     stores = [
-      .encrypted: store, .proxiedEncrypted: store, .certified: Published<TLSContext>(certified),
+      .encrypted: store, .proxiedEncrypted: store, .mutualTLS: Published<TLSContext>(mutualTLS),
     ]
     var listeners: [Target: Listener] = [:]
     for target in Target.allCases {
@@ -110,8 +115,6 @@ final class World {
     return listener
   }
 
-  func echo(_ target: [UInt8]) -> [UInt8] { EchoResponder.body(target) }
-
   // MARK: Discovery
 
   func publish(_ number: UInt8?) {
@@ -120,9 +123,10 @@ final class World {
         ActiveNode(target: $0, name: "node-\(number)")
       }
     }
-    guard cell.publish(node) else { return }
+    let hasChanged = cell.publish(node)
+    guard hasChanged else { return }
     nodes.append(number)
-    turnsWithNode = 0
+    iterationsSincePublication = 0
   }
 
   // MARK: Clients
@@ -134,10 +138,11 @@ final class World {
     let ticket = options.resumes ? tickets.last : nil
     guard
       let client = Client(
-        serial: serials, options: options, port: listener.socket.address.port, ticket: ticket,
+        serial: connectionCount, options: options, port: listener.socket.address.port,
+        ticket: ticket,
         world: self)
     else { return nil }
-    serials += 1
+    connectionCount += 1
     byAddress[Address(client)] = client
     try? poller.add(
       client.descriptor, options.gate.contains(.reading) ? [] : .read,
@@ -146,8 +151,6 @@ final class World {
     try pump(client)
     return client
   }
-
-  private var bySerial: [Int: Client] = [:]
 
   /// Sends what the client can send now, and remembers the client if something is left.
   func pump(_ client: Client) throws(Violation) {
@@ -160,14 +163,14 @@ final class World {
   }
 
   func setReading(_ client: Client) {
-    if client.gate.contains(.reading) { client.hearing.isDeaf = true }
+    if client.gate.contains(.reading) { client.checker.hasPausedReading = true }
     guard client.isOpen, client.end == nil else { return }
     try? poller.modify(
       client.descriptor, client.gate.contains(.reading) ? [] : .read, token: UInt64(client.serial))
   }
 
   func keepTicket(of client: Client) {
-    guard tickets.count < 8, client.hearing.answered == 1, let session = client.session,
+    guard tickets.count < 8, client.checker.answered == 1, let session = client.session,
       let ticket = session.ticket()
     else { return }
     tickets.append(ticket)
@@ -175,8 +178,10 @@ final class World {
 
   func noteTraffic(_ client: Client, bytes: Int) {
     bytesMoved += bytes
-    client.onItsWay += bytes
-    if client.onItsWay > 24 << 10 || client.hearing.owed > 48 { busy[client.serial] = client }
+    client.bytesInFlight += bytes
+    let hasManyBytes = client.bytesInFlight > 24 * 1024
+    let hasManyRequests = client.checker.outstanding > 48
+    if hasManyBytes || hasManyRequests { busy[client.serial] = client }
   }
 
   /// Forgets a client whose socket is closed.
@@ -190,47 +195,64 @@ final class World {
 
   // MARK: The loop
 
-  /// Runs a turn of the worker's loop, then lets the clients receive and send.
-  func turn() throws(Violation) {
-    turns += 1
-    if scarceTurns > 0 {
-      scarceTurns -= 1
-      if scarceTurns == 0 { Descriptors.relieve() }
+  /// Runs an iteration of the worker's loop, then lets the clients receive and send.
+  func iterate() throws(Violation) {
+    iterations += 1
+    if exhaustedIterationsLeft > 0 {
+      exhaustedIterationsLeft -= 1
+      if exhaustedIterationsLeft == 0 { Descriptors.restoreLimit() }
     }
-    let budgets = busy.values.compactMap { Budget($0) }
+    let budgets = busy.values.compactMap { BudgetSnapshot($0) }
     let wasDraining = probe.isDraining
-    for budget in budgets { budget.client.hearing.busyUntil = turns + 1 }
+    for budget in budgets { budget.client.checker.busyUntil = iterations + 1 }
     let longestIdle = probe.longestIdle
-    do { try probe.turn() } catch { throw Violation("the worker's loop never fails", "\(error)") }
-    turnsWithNode += 1
-    try meet(longestIdle)
-    // Connections get an extra turn when a drain begins, and when their deadline expires.
-    let extra = (probe.isDraining != wasDraining ? 1 : 0) + (clock.now != timeAtTurn ? 1 : 0)
-    timeAtTurn = clock.now
-    for budget in budgets {
-      try budget.check(probe, turns: 1 + extra)
-      if budget.client.hasArrived { busy[budget.client.serial] = nil }
+    do { try probe.iterate() } catch {
+      throw Violation("the worker's loop never fails", "\(error)")
     }
-    // The poller returns at most 128 events at once, so the wakeup may come in a later turn.
-    try checkCounts(hasHadNode: turnsWithNode > 1 + probe.living / 64)
-    if turns % 32 == 0 { try checkConnections() }
-    try hear()
+    iterationsSincePublication += 1
+    matchNewConnections()
+    try checkClosedConnections(longestIdle)
+    // A connection gets an extra time slice when a drain begins, and when its deadline expires.
+    var slices = 1
+    if probe.isDraining != wasDraining { slices += 1 }
+    if clock.now != lastIterationTime { slices += 1 }
+    lastIterationTime = clock.now
+    for budget in budgets {
+      try budget.check(probe, slices: slices)
+      updateBusyState(of: budget.client)
+    }
+    // The poller returns at most 128 events at once, so the wakeup may come in a later iteration.
+    let wakeupDelayMax = 1 + probe.openConnections / 64
+    try checkCounts(hasSeenPublication: iterationsSincePublication > wakeupDelayMax)
+    if iterations % 32 == 0 { try checkConnections() }
+    try pollClients()
     try checkSleep()
   }
 
-  /// Matches new connections with their clients, and checks the connections that closed.
-  private func meet(_ longestIdle: LongestIdle?) throws(Violation) {
+  /// A client is busy until the server has read all its bytes, or the connection is closed.
+  private func updateBusyState(of client: Client) {
+    if let backlog = client.backlog {
+      guard backlog == 0 else { return }
+      client.bytesInFlight = 0
+    }
+    busy[client.serial] = nil
+  }
+
+  /// Matches newly accepted connections with their clients.
+  private func matchNewConnections() {
     for side in probe.newConnections() {
       let target = Target.allCases[side.listenerIndex]
       guard let client = byAddress[Address(text: side.peer, target: target)] else { continue }
       client.connection = side
       byID[side.id] = client
     }
-    for close in recorder.take() {
+  }
+
+  private func checkClosedConnections(_ longestIdle: LongestIdle?) throws(Violation) {
+    for close in recorder.takeCloses() {
       closed += 1
-      guard let client = byID.removeValue(forKey: close.connection) ?? unmet(close.client) else {
-        continue
-      }
+      let matched = byID.removeValue(forKey: close.connection)
+      guard let client = matched ?? unmatchedClient(close.client) else { continue }
       if let earlier = client.closeReason {
         throw Violation(
           "a connection is closed once, for one reason",
@@ -238,22 +260,22 @@ final class World {
       }
       client.closeReason = close.reason
       client.requestsAnswered = close.requests
-      client.hearing.noteClosed()
+      client.checker.noteClosed()
       try checkClose(client, close, longestIdle)
       if !client.isOpen { forget(client) }
     }
   }
 
-  /// The client of a connection that was accepted and closed in one turn; nil if the address is
-  /// ambiguous.
-  private func unmet(_ address: String) -> Client? {
+  /// The client of a connection that was accepted and closed in one iteration; nil if the address
+  /// is ambiguous.
+  private func unmatchedClient(_ address: String) -> Client? {
     let candidates = Target.allCases.compactMap { byAddress[Address(text: address, target: $0)] }
       .filter { $0.connection == nil && $0.closeReason == nil }
     return candidates.count == 1 ? candidates.first : nil
   }
 
   /// Lets every client read what has arrived, and send what it could not send before.
-  private func hear() throws(Violation) {
+  private func pollClients() throws(Violation) {
     while true {
       guard let count = try? poller.wait(milliseconds: 0) else { return }
       for index in 0..<count {
@@ -265,7 +287,7 @@ final class World {
       }
       if count < 128 { break }
     }
-    if !waiting.isEmpty { for client in Array(waiting.values) { try pump(client) } }
+    for client in Array(waiting.values) { try pump(client) }
   }
 }
 

@@ -1,5 +1,5 @@
 /// A queue of bytes that counts what goes in and out.
-struct Queue {
+struct ByteQueue {
   private var bytes: [UInt8] = []
   private var start = 0
   /// How many bytes were ever added.
@@ -7,7 +7,7 @@ struct Queue {
 
   var isEmpty: Bool { start == bytes.count }
   /// How many bytes were ever removed.
-  var taken: Int { total - (bytes.count - start) }
+  var consumed: Int { total - (bytes.count - start) }
 
   mutating func append(_ more: [UInt8]) {
     if start == bytes.count {
@@ -18,7 +18,7 @@ struct Queue {
     total += more.count
   }
 
-  func front(_ most: Int) -> ArraySlice<UInt8> { bytes[start...].prefix(most) }
+  func front(_ limit: Int) -> ArraySlice<UInt8> { bytes[start...].prefix(limit) }
 
   mutating func drop(_ count: Int) { start += count }
 }

@@ -5,28 +5,33 @@ import TLS
 /// Certificates and the TLS contexts of both sides. All worlds share them, because creating them
 /// takes long.
 @safe
-final class Materials {
-  /// The server's contexts: one with a short certificate chain, one with a chain that fills several
-  /// TCP segments.
-  let short, long: TLSContext
-  let optional, required: TLSContext
+final class TLSFixtures {
+  /// A server context with a short certificate chain.
+  let shortChain: TLSContext
+  /// A server context whose chain fills several TCP segments.
+  let longChain: TLSContext
+  let optionalClientAuth: TLSContext
+  let requiredClientAuth: TLSContext
   let tickets: TicketKeyRing
   // Owned: freed in `deinit`. Sessions take references of their own.
-  let client12, client13: OpaquePointer
-  private let goodClient, badClient: Pair
+  let client12: OpaquePointer
+  let client13: OpaquePointer
+  private let goodClient: CertifiedKey
+  private let badClient: CertifiedKey
 
   init() throws {
-    guard let root = Pair("root", isAuthority: true),
-      let leaf = Pair("localhost", issuer: root),
-      let longLeaf = Pair("localhost", issuer: root, padding: 12_000),
-      let clients = Pair("clients", isAuthority: true),
-      let good = Pair("good", issuer: clients), let bad = Pair("bad"),
+    guard let root = CertifiedKey("root", isAuthority: true),
+      let leaf = CertifiedKey("localhost", issuer: root),
+      let longLeaf = CertifiedKey("localhost", issuer: root, padding: 12_000),
+      let clients = CertifiedKey("clients", isAuthority: true),
+      let good = CertifiedKey("good", issuer: clients), let bad = CertifiedKey("bad"),
       let client12 = unsafe SSL_CTX_new(TLS_client_method()),
       let client13 = unsafe SSL_CTX_new(TLS_client_method())
     else { throw Violation("set-up", "OpenSSL cannot create certificates") }
     goodClient = good
     badClient = bad
-    unsafe (self.client12, self.client13) = unsafe (client12, client13)
+    unsafe self.client12 = client12
+    unsafe self.client13 = client13
     unsafe copenssl_set_protocol_versions(client12, TLS1_2_VERSION, TLS1_2_VERSION)
     unsafe copenssl_set_protocol_versions(client13, TLS1_3_VERSION, TLS1_3_VERSION)
     unsafe ClientSession.logKeys(of: client12)
@@ -50,17 +55,17 @@ final class Materials {
     self.tickets = tickets
     func context(_ name: String, _ mode: ClientVerification.Mode? = nil) throws -> TLSContext {
       let path = "\(directory)/\(name)"
-      return try TLSConfiguration(
-        credentials: [.init(certificate: path, key: path)],
-        clients: mode.map {
-          ClientVerification(mode: $0, authoritiesPath: "\(directory)/clients")
-        }
-      ).load(tickets: tickets)
+      let verification = mode.map {
+        ClientVerification(mode: $0, authoritiesPath: "\(directory)/clients")
+      }
+      let configuration = TLSConfiguration(
+        credentials: [.init(certificate: path, key: path)], clients: verification)
+      return try configuration.load(tickets: tickets)
     }
-    short = try context("short")
-    long = try context("long")
-    optional = try context("short", .optional)
-    required = try context("long", .required)
+    shortChain = try context("short")
+    longChain = try context("long")
+    optionalClientAuth = try context("short", .optional)
+    requiredClientAuth = try context("long", .required)
   }
 
   deinit {
@@ -80,7 +85,7 @@ final class Materials {
   }
 
   /// The certificate and key that a client sends; nil for none.
-  func clientPair(_ certificate: ClientCertificate) -> Pair? {
+  func clientKey(_ certificate: ClientCertificate) -> CertifiedKey? {
     switch certificate {
     case .none: nil
     case .good: goodClient

@@ -3,7 +3,7 @@ import Glibc
 
 /// A new certificate and its private key.
 @safe
-final class Pair {
+final class CertifiedKey {
   // Owned: freed in `deinit`. Other users take references of their own.
   let certificate: OpaquePointer
   let key: OpaquePointer
@@ -11,9 +11,10 @@ final class Pair {
   /// - Parameters:
   ///   - issuer: signs the certificate; nil for a self-signed one.
   ///   - padding: length of a comment in bytes, to make the certificate long.
-  init?(_ name: String, issuer: Pair? = nil, isAuthority: Bool = false, padding: Int = 0) {
+  init?(_ name: String, issuer: CertifiedKey? = nil, isAuthority: Bool = false, padding: Int = 0) {
     guard let key = unsafe Self.newKey(), let certificate = unsafe X509_new() else { return nil }
-    unsafe (self.key, self.certificate) = unsafe (key, certificate)
+    unsafe self.key = key
+    unsafe self.certificate = certificate
     // The certificate copies every value that is set, or takes a reference.
     unsafe X509_set_version(certificate, 2)
     unsafe ASN1_INTEGER_set(X509_get_serialNumber(certificate), Int.random(in: 1...Int.max / 2))
@@ -55,18 +56,15 @@ final class Pair {
     return unsafe key
   }
 
-  /// Writes a PEM file with the certificate, those of `issuers`, and with `withKey` the key.
-  func write(to path: String, issuers: [Pair] = [], withKey: Bool = false) -> Bool {
+  /// Writes a PEM file with the certificate, its issuers and, optionally, the key.
+  func write(to path: String, issuers: [CertifiedKey] = [], withKey: Bool = false) -> Bool {
     guard let file = unsafe BIO_new_file(path, "w") else { return false }
     defer { unsafe BIO_free(file) }
-    var isWritten = unsafe PEM_write_bio_X509(file, certificate) == 1
-    for pair in issuers {
-      isWritten = unsafe PEM_write_bio_X509(file, pair.certificate) == 1 && isWritten
+    for pair in [self] + issuers {
+      let result = unsafe PEM_write_bio_X509(file, pair.certificate)
+      guard result == 1 else { return false }
     }
-    if withKey {
-      isWritten =
-        unsafe PEM_write_bio_PrivateKey(file, key, nil, nil, 0, nil, nil) == 1 && isWritten
-    }
-    return isWritten
+    guard withKey else { return true }
+    return unsafe PEM_write_bio_PrivateKey(file, key, nil, nil, 0, nil, nil) == 1
   }
 }

@@ -1,19 +1,19 @@
-/// A complete answer that a client has received.
-struct Answer {
+/// A complete response that a client has received.
+struct ReceivedResponse {
   var status = 0
   var location: [UInt8]?
   var body: [UInt8] = []
-  var asksClose = false
-  var saysKeepAlive = false
+  var hasConnectionClose = false
+  var hasConnectionKeepAlive = false
 }
 
-/// Parses the answers that a client receives, however the bytes are split.
-struct AnswerReader {
+/// Parses the responses that a client receives, however the bytes are split.
+struct ResponseReader {
   private var bytes: [UInt8] = []
   private var start = 0
 
-  /// Part of an answer has arrived.
-  var isInside: Bool { start < bytes.count }
+  /// Part of a response has arrived.
+  var hasUnparsedBytes: Bool { start < bytes.count }
 
   /// The unread bytes, as text for a message.
   var rest: String { String(decoding: bytes[start...].prefix(300), as: UTF8.self) }
@@ -26,42 +26,43 @@ struct AnswerReader {
     bytes += more
   }
 
-  /// Returns the next answer; nil while it is incomplete.
+  /// Returns the next response; nil while it is incomplete.
   ///
   /// - Parameter isHead: the request was HEAD, so no body follows.
-  mutating func next(isHead: Bool) throws(Violation) -> Answer? {
+  mutating func next(isHead: Bool) throws(Violation) -> ReceivedResponse? {
     guard let end = endOfHead() else {
       if bytes.count - start > 65_536 { throw malformed("a head without an end") }
       return nil
     }
-    var answer = Answer()
+    var response = ReceivedResponse()
     var length: Int?
     var line = start
     while line < end {
       let lineEnd = endOfLine(line)
       if line == start {
-        answer.status = try readStatus(line..<lineEnd)
+        response.status = try readStatus(line..<lineEnd)
       } else if let value = value(of: "Location: ", line..<lineEnd) {
-        guard answer.location == nil else { throw malformed("two Location fields") }
-        answer.location = Array(bytes[value])
+        guard response.location == nil else { throw malformed("two Location fields") }
+        response.location = Array(bytes[value])
       } else if let value = value(of: "Content-Length: ", line..<lineEnd) {
         guard length == nil else { throw malformed("two Content-Length fields") }
         length = Int(String(decoding: bytes[value], as: UTF8.self))
       } else if let value = value(of: "Connection: ", line..<lineEnd) {
-        answer.asksClose = bytes[value].elementsEqual("close".utf8)
-        answer.saysKeepAlive = bytes[value].elementsEqual("keep-alive".utf8)
+        response.hasConnectionClose = bytes[value].elementsEqual("close".utf8)
+        response.hasConnectionKeepAlive = bytes[value].elementsEqual("keep-alive".utf8)
       }
       line = lineEnd + 2
     }
     guard let length else { throw malformed("no Content-Length") }
     let bodyStart = end + 2
-    // When a request is late, the server may not know yet that it is HEAD.
-    let hasBody = answer.status == 408 && bodyStart < bytes.count
-    let bodyEnd = bodyStart + (isHead && !hasBody ? 0 : length)
+    // A 408 may have a body even for HEAD, because the server has not parsed the method yet.
+    let isTimeoutWithBody = response.status == 408 && bodyStart < bytes.count
+    let hasBody = !isHead || isTimeoutWithBody
+    let bodyEnd = hasBody ? bodyStart + length : bodyStart
     if bytes.count < bodyEnd { return nil }
-    answer.body = Array(bytes[bodyStart..<bodyEnd])
+    response.body = Array(bytes[bodyStart..<bodyEnd])
     start = bodyEnd
-    return answer
+    return response
   }
 
   /// Returns the index of the empty line that ends the head; nil while it has not arrived.
@@ -102,6 +103,6 @@ struct AnswerReader {
   }
 
   private func malformed(_ what: String) -> Violation {
-    Violation("a client receives only its own answers", "\(what): \(rest)")
+    Violation("a client receives only its own responses", "\(what): \(rest)")
   }
 }
