@@ -2,7 +2,7 @@ import TLS
 
 /// The version of this program, for `--version`, the `Server` field and the health check.
 package enum Version {
-  package static let number = "1.2.0"
+  package static let number = "1.3.0"
   package static let sourceURL = "https://github.com/manheim/vault-redirector"
 
   /// The text that `--version` prints.

@@ -25,7 +25,8 @@ from .vault import StandInVault
 
 ROUTES = [
     "GET /", "GET /status", "GET /metrics", "GET /livez", "GET /readyz", "GET /v1/sys/health",
-    "GET /vault-redirector-health", "HEAD /vault-redirector-health", "POST /undrain", "GET /drain"]
+    "GET /vault-redirector-health", "HEAD /vault-redirector-health", "POST /undrain", "GET /drain",
+    "POST /pause"]
 # The values of these labels are data, and not names.
 DATA_LABELS = {
     "version", "swift", "openssl", "node", "address", "target", "subject", "serial", "issuer",
