@@ -7,16 +7,18 @@ import os
 import pathlib
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 
 from harness import script
 from harness.certs import REPOSITORY, Certificates
 from harness.counter import CLIENTS, Client, Counter
 from harness.http import Connection
-from harness.openbao import Cluster, binary as bao_binary
+from harness.openbao import Cluster, Node, binary as bao_binary
 from harness.polling import wait_until
 from harness.redirector import Redirector
 from harness.roundrobin import RoundRobin
@@ -32,8 +34,10 @@ def say(text: str = ""):
 
 def shorten(line: str) -> str:
     """Shortens a JSON answer of Vault's to its `data`. Other lines stay as they are."""
-    return (
-        f'{{… "data": {json.dumps(json.loads(line)["data"])} …}}' if line.startswith("{") else line)
+    fields = json.loads(line) if line.startswith("{") else {}
+    if "data" not in fields:
+        return line
+    return f'{{… "data": {json.dumps(fields["data"])} …}}'
 
 
 class Demo:
@@ -52,6 +56,7 @@ class Demo:
         self.start_redirector()
         self.write_and_read("before")
         self.count_lost_updates()
+        self.stop_the_active_node()
         self.kill_the_active_node()
         self.write_and_read("after")
 
@@ -65,21 +70,21 @@ class Demo:
         say("   default timing, an election after a crash takes about 7 to 21 s.")
 
     def start_redirector(self):
-        say("\n2. The redirector, over TLS, with the address of each node and default settings")
+        say("\n2. The redirector, over TLS, with each node's address and an admin port")
         addresses = [word for node in self.cluster.nodes for word in ("--vault-addr", node.api)]
         self.redirector = Redirector(
-            "--bind", "127.0.0.1",
+            "--bind", "127.0.0.1", "--admin", "127.0.0.1:0",
             "--cert-path", self.certificates.chain, "--key-path", self.certificates.key,
             *addresses, "--vault-cacert", self.certificates.ca,
             binary=os.environ["REDIRECTOR_BINARY"], log=self.scratch / "redirector.log",
-            holds=True,
+            holds=True, listeners=2,
         )
         say(f"   $ {self.redirector.command_line()}")
         wait_until("the redirector to find the active node", lambda: self.location() is not None)
         self.run("curl", "-sSi", "--cacert", self.certificates.ca, self.address + SECRET)
 
     def write_and_read(self, when: str):
-        step = {"before": 3, "after": 6}[when]
+        step = {"before": 3, "after": 7}[when]
         say(f"\n{step}. A secret, written and read through the redirect: curl -L, then the bao CLI")
         curl = (
             "curl", "-sSfL", "--cacert", self.certificates.ca, "-H", "X-Vault-Token: $BAO_TOKEN")
@@ -111,11 +116,34 @@ class Demo:
             f"the counter is {INCREMENTS - lost}: {lost} lost")
         return lost
 
-    def kill_the_active_node(self):
+    def stop_the_active_node(self) -> None:
+        say(f"\n5. A planned stop: {WRITES_PER_SECOND} new clients a second write once each, "
+            "and never retry")
+        say("   On a server, a drop-in for Vault's unit sends the pause at every stop or restart:")
+        say("   see docs/operations.md#upgrade-vault.")
+        self.fail_over(
+            self.pause_and_stop, "A write that outlasts the second before the stop can fail.")
+
+    def kill_the_active_node(self) -> None:
+        say("\n6. A crash, under the same load")
+        self.fail_over(
+            self.kill, "A write redirected before a probe notices the crash cannot be held.")
+
+    def pause_and_stop(self, node: Node) -> None:
+        url = f"http://127.0.0.1:{self.redirector.admin_port}/pause"
+        self.run("curl", "-sSf", "-X", "POST", url)
+        say(f"   $ sleep 1; kill -INT {node.process.pid}   # {node.name}, the active node")
+        time.sleep(1)
+        node.process.send_signal(signal.SIGINT)
+
+    def kill(self, node: Node) -> None:
+        say(f"   $ kill -9 {node.process.pid}   # {node.name}, the active node")
+        self.cluster.kill(node)
+
+    def fail_over(self, stop: Callable[[Node], None], failure_note: str) -> None:
+        """Calls `stop` on the active node under load, reports the writes, and restarts the node."""
         self.cluster.wait_until_whole()
         old = self.cluster.wait_for_active()
-        say(f"\n5. A crash: {WRITES_PER_SECOND} new clients a second write once each, "
-            "and never retry")
         writes = []
         # A thread for each waiting client, so that a held write does not delay the next one.
         with concurrent.futures.ThreadPoolExecutor(100 * WRITES_PER_SECOND) as pool:
@@ -125,26 +153,26 @@ class Demo:
                     writes.append(pool.submit(self.write_once, len(writes)))
                     time.sleep(1 / WRITES_PER_SECOND)
 
-            def elect():
-                return self.cluster.wait_for_active(other_than=old), time.monotonic()
+            def elect() -> None:
+                stop(old)
+                stopped = time.monotonic()
+                new = self.cluster.wait_for_active(other_than=old)
+                say(f"   {new.name} is active {time.monotonic() - stopped:.1f} s later")
 
             write_for_a_second()
-            say(f"   $ kill -9 {old.process.pid}   # {old.name}, the active node")
-            killed = time.monotonic()
-            self.cluster.kill(old)
             election = pool.submit(elect)
             while not election.done():
                 write_for_a_second()
-            new, elected = election.result()
-            say(f"   {new.name} is active {elected - killed:.1f} s later")
+            election.result()
             write_for_a_second()
         results = [write.result() for write in writes]
         failures = [failure for failure, _ in results if failure]
         say(f"   {len(results)} writes, {len(failures)} failed; "
             f"the slowest waited {max(seconds for _, seconds in results):.1f} s")
         if failures:
-            say(f"   They got: {', '.join(sorted(set(failures)))}. A write that is sent to the old")
-            say("   node before a probe notices the crash cannot be held.")
+            say(f"   They got: {', '.join(sorted(set(failures)))}.")
+            say(f"   {failure_note}")
+        wait_until(f"{old.name} to exit", lambda: old.process.poll() is not None, 60)
         self.cluster.restart(old)
         say(f"   {old.name} is restarted and unsealed, a standby now")
 
@@ -153,7 +181,7 @@ class Demo:
         began = time.monotonic()
         try:
             with Client(self.cluster, self.redirector.port) as client:
-                status = client.call("PUT", f"secret/data/crash-{number}", {"data": {}}).status
+                status = client.call("PUT", f"secret/data/load-{number}", {"data": {}}).status
             failure = None if status == 200 else f"status {status}"
         except (OSError, http.client.HTTPException) as error:
             failure = type(error).__name__
@@ -224,7 +252,7 @@ def main() -> int:
         told = True
         if not keep:
             code = demo.redirector.stop()
-            say(f"\n7. The redirector is stopped with SIGTERM: it exits {code}; "
+            say(f"\n8. The redirector is stopped with SIGTERM: it exits {code}; "
                 "everything is cleaned up")
             return code
         demo.leave_running()

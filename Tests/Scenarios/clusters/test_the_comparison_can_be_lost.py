@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import subprocess
 import sys
 import time
@@ -12,14 +13,25 @@ import pytest
 from harness import handbook
 from harness.certs import REPOSITORY
 from harness.consul import entry
+from harness.http import Connection
 from harness.log import event
+from harness.openbao import Cluster
 
 sys.path += [str(REPOSITORY / "scripts/benchmarks" / name) for name in ("compare", "bench")]
 
 import contenders
 import outages
+import report
 import trials
 from load import OWN_503, Load
+
+
+@pytest.fixture
+def cluster(certificates, tmp_path):
+    """One for each test, because they stop nodes."""
+    with Cluster(tmp_path, certificates) as cluster:
+        cluster.serve()
+        yield cluster
 
 
 def test_a_call_fails_unless_its_write_succeeds(cluster, consul, redirector, certificates):
@@ -68,6 +80,36 @@ def test_clients_arrive_while_earlier_ones_wait(certificates):
             return waiting
 
     assert asyncio.run(offer()) >= 10
+
+
+@pytest.mark.slow
+def test_a_planned_stop_pauses_the_redirector_and_restarts_the_node(
+    cluster, certificates, binary, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("REDIRECTOR_BINARY", binary)
+    cluster.mount_kv()
+    cluster.wait_until_whole()
+    old = cluster.wait_for_active()
+    stopped = old.process
+    with contenders.Ours(tmp_path, certificates, [node.port for node in cluster.nodes]) as ours:
+        _, calls = asyncio.run(
+            outages.fail_over(cluster, outages.PLANNED_STOP, [ours], asyncio.Lock()))
+        with Connection(ours.plain_port) as admin:
+            assert b"redirector_pauses_total 1\n" in admin.request("GET", "/metrics").body
+
+    assert {call.error for call in calls[ours.name]} == {""}
+    assert stopped.returncode == 0
+    assert cluster.health(old) == 429
+
+
+def test_the_readme_has_the_medians_of_the_raw_figures():
+    results = json.loads((contenders.HERE / "measured.json").read_text())
+    rows = [row for row in report.FAILOVERS if row.title.startswith("Vault")]
+    lines = (REPOSITORY / "README.md").read_text().splitlines()
+    for kind in outages.KINDS:
+        [line] = [line for line in lines if line.startswith(f"| {kind.name}")]
+        shown = [cell.strip() for cell in line.split("|")[2:-1]]
+        assert shown == [row.show(row.cells(results)[kind.name]) for row in rows]
 
 
 @pytest.mark.rivals

@@ -26,9 +26,12 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/compare", description=__doc__, epilog="docs/performance.md has the method.")
     parser.add_argument("--quick", action="store_true", help="one round: rough figures")
-    parser.add_argument("--rounds", type=int, default=3, help="of 8 elections; 3 by default")
+    parser.add_argument("--rounds", type=int, default=3, help="of 10 elections; 3 by default")
     parser.add_argument(
         "--trials", type=bench.names(known), default=known, help=f"of {','.join(known)}")
+    parser.add_argument(
+        "--causes", type=bench.names(outages.CAUSES), default=outages.CAUSES,
+        help=f"for the failover trial, of {','.join(outages.CAUSES)}")
     parser.add_argument("--json", **file, default=OUTPUT / "comparison.json", help="raw figures")
     parser.add_argument("--svg", **file, default=OUTPUT / "comparison.svg", help="the chart")
     parser.add_argument(
@@ -38,17 +41,18 @@ def parse_options() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def run_trial(name: str, rounds: int, results: dict):
+def run_trial(name: str, rounds: int, causes: tuple[str, ...], results: dict):
     """Adds the trial's figures to the results, unless it fails."""
     with contextlib.ExitStack() as stack:
         scratch = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="compare.")))
-        stage = trials.Stage(scratch, Certificates.make(scratch / "certs"), stack, rounds)
+        certificates = Certificates.make(scratch / "certs")
+        stage = trials.Stage(scratch, certificates, stack, rounds, causes=causes)
         for figure, contender, value in list(trials.ALL[name](stage)):
             value = round(value, 2) if isinstance(value, float) else value
             results["figures"].setdefault(figure, {}).setdefault(contender, []).append(value)
 
 
-def measure(names: list[str], rounds: int) -> dict:
+def measure(names: list[str], rounds: int, causes: tuple[str, ...]) -> dict:
     """A trial that fails is named in `broken`, and the others still run."""
     bench.build_ours()
     allow_descriptors(16384)
@@ -62,7 +66,7 @@ def measure(names: list[str], rounds: int) -> dict:
     for name in names:
         began = time.monotonic()
         try:
-            run_trial(name, rounds, results)
+            run_trial(name, rounds, causes, results)
         except Exception as error:
             results["broken"].append(name)
             print(f"{name}: {type(error).__name__}: {error}", file=sys.stderr)
@@ -84,7 +88,7 @@ def main() -> int:
     except (OSError, ValueError) as error:
         sys.exit(f"compare: {error}")
     if not options.render:
-        results = measure(options.trials, options.rounds)
+        results = measure(options.trials, options.rounds, tuple(options.causes))
         write(options.json, json.dumps(results) + "\n")
     write(options.svg, report.draw(results))
     print(report.markdown(results))

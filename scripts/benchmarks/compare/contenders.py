@@ -49,6 +49,9 @@ class Contender(servers.Server):
     def arguments(self) -> list[object]:
         raise NotImplementedError
 
+    def announce_stop(self) -> None:
+        """Called before a planned stop of the active node. The alternatives are not told."""
+
     def write_files(self, **values: object):
         for name in self.files:
             template = string.Template((HERE / name).read_text())
@@ -68,7 +71,7 @@ class Contender(servers.Server):
 
 
 class Ours(Contender):
-    """With its defaults."""
+    """With its defaults, and an admin port."""
 
     name, version_flag = "vault-redirector", "-V"
 
@@ -80,7 +83,13 @@ class Ours(Contender):
         nodes = [word for node in self.nodes for word in ("--vault-addr", f"https://{node}")]
         return [
             "--bind", "127.0.0.1", "-P", self.tls_port, "-c", "bundle.pem", "-k", "bundle.pem",
-            "--vault-cacert", "ca.pem", *nodes]
+            "--vault-cacert", "ca.pem", "--admin", f"127.0.0.1:{self.plain_port}", *nodes]
+
+    def announce_stop(self) -> None:
+        with Connection(self.plain_port) as admin:
+            status = admin.request("POST", "/pause").status
+        if status != 200:
+            raise RuntimeError(f"{self.name} responded to POST /pause with {status}")
 
 
 class HAProxy(Contender):

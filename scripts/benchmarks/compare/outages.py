@@ -7,7 +7,7 @@ import pathlib
 import random
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import contenders
@@ -16,8 +16,11 @@ from load import Call, Load
 
 SERVERS = ("Vault", "OpenBao")
 FAULTS = ("step-down", "seal", "kill -9", "freeze")
+PLANNED_STOP = "planned stop"
+CAUSES = (PLANNED_STOP, *FAULTS)
 KINDS = (contenders.Ours, contenders.HAProxy)
 HOLD = 28  # seconds, for HAProxy: the longest that ours waits by default
+NOTICE = 1  # seconds from the pause to a planned stop, as with the drop-in for Vault's unit
 AFTERMATH = 3  # seconds of load after the successor became active
 # Seconds. A node triples Raft's timeouts for up to 30 s after it is unsealed, and stays out of
 # elections for 10 s after a step-down.
@@ -49,36 +52,56 @@ def frozen(node: openbao.Node) -> Iterator[None]:
 
 
 def replace_active(
-    cluster: openbao.Cluster, fault: str, active: openbao.Node, undo: contextlib.ExitStack
+    cluster: openbao.Cluster, cause: str, active: openbao.Node, undo: contextlib.ExitStack,
+    running: Sequence[contenders.Contender] = (),
 ) -> float:
-    """Injects the fault, and returns the seconds until a successor is active."""
+    """Causes a failover, and returns the seconds until a successor is active."""
     prober = undo.enter_context(elections.Prober(cluster, interval=0.1))
     time.sleep(random.uniform(1, 2))  # Each contender is at some point between two checks.
+    if cause == PLANNED_STOP:
+        for contender in running:
+            contender.announce_stop()
+        time.sleep(NOTICE)
     began = time.time()
-    if fault == "freeze":
+    if cause == PLANNED_STOP:
+        active.process.send_signal(signal.SIGINT)  # the KillSignal= of Vault's unit
+    elif cause == "freeze":
         undo.enter_context(frozen(active))
     else:
-        elections.lose(cluster, fault, active)
+        elections.lose(cluster, cause, active)
     elected, _ = polling.wait_until(
-        f"a successor after {fault}", lambda: prober.first_active(began), 120)
+        f"a successor after {cause}", lambda: prober.first_active(began), 120)
     time.sleep(AFTERMATH)
     return float(elected - began)
 
 
+def recover(cluster: openbao.Cluster, cause: str, lost: openbao.Node) -> None:
+    if cause == PLANNED_STOP:
+        lost.process.wait(60)
+        cluster.restart(lost)
+    elections.recover(cluster, cause, lost)
+
+
 async def fail_over(
-    cluster: openbao.Cluster, fault: str, loads: dict[str, Load], cpu: asyncio.Lock
+    cluster: openbao.Cluster, cause: str, running: Sequence[contenders.Contender], cpu: asyncio.Lock
 ) -> tuple[float, dict[str, list[Call]]]:
     """Loads all contenders through one election; returns its duration and their calls.
 
     `cpu` is held while clients arrive, so that one cluster settles while the other is loaded.
     """
+    loads = {
+        contender.name: Load(
+            f"https://127.0.0.1:{contender.tls_port}", cluster.root_token,
+            cluster.certificates.client_context())
+        for contender in running}
     with contextlib.ExitStack() as undo:
         async with cpu:
             active = await asyncio.to_thread(cluster.wait_for_active)
             stop = asyncio.Event()
             offers = {name: asyncio.create_task(load.offer(stop)) for name, load in loads.items()}
             try:
-                seconds = await asyncio.to_thread(replace_active, cluster, fault, active, undo)
+                seconds = await asyncio.to_thread(
+                    replace_active, cluster, cause, active, undo, running)
             finally:
                 stop.set()
             started = {name: await offer for name, offer in offers.items()}
@@ -86,7 +109,7 @@ async def fail_over(
         # A frozen node stays frozen until its clients have timed out.
         calls = {name: await asyncio.gather(*tasks) for name, tasks in started.items()}
         await asyncio.to_thread(undo.close)
-    await asyncio.to_thread(elections.recover, cluster, fault, active)
+    await asyncio.to_thread(recover, cluster, cause, active)
     return seconds, calls
 
 
@@ -97,20 +120,17 @@ async def measure(stage: Any, server: str, cpu: asyncio.Lock) -> list[Value]:
         settings="disable_mlock = true\n" if server == "Vault" else ""))
     for step in (cluster.serve, cluster.wait_until_whole, cluster.mount_kv):
         await asyncio.to_thread(step)
-    loads, ports = {}, [node.port for node in cluster.nodes]
-    for kind in KINDS:
-        contender = stage.stack.enter_context(kind(scratch, stage.certificates, ports, HOLD))
-        loads[kind.name] = Load(
-            f"https://127.0.0.1:{contender.tls_port}", cluster.root_token,
-            stage.certificates.client_context())
+    ports = [node.port for node in cluster.nodes]
+    running = [
+        stage.stack.enter_context(kind(scratch, stage.certificates, ports, HOLD)) for kind in KINDS]
     values: list[Value] = []
     settle = SETTLE_UNSEALED
-    for fault in FAULTS * stage.rounds:
+    for cause in stage.causes * stage.rounds:
         await asyncio.sleep(settle)
-        seconds, calls = await fail_over(cluster, fault, loads, cpu)
-        values.append(("election", f"{server}, {fault}", seconds))
-        values += [(f"{server}, {fault}", name, summarize(each)) for name, each in calls.items()]
-        settle = SETTLE_UNSEALED if fault in ("seal", "kill -9") else SETTLE
+        seconds, calls = await fail_over(cluster, cause, running, cpu)
+        values.append(("election", f"{server}, {cause}", seconds))
+        values += [(f"{server}, {cause}", name, summarize(each)) for name, each in calls.items()]
+        settle = SETTLE_UNSEALED if cause in (PLANNED_STOP, "seal", "kill -9") else SETTLE
     return values
 
 

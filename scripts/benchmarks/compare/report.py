@@ -8,12 +8,13 @@ from statistics import mean, median
 import chart
 import contenders
 from load import OWN_503
-from outages import FAULTS, KINDS, SERVERS
+from outages import CAUSES, KINDS, SERVERS
 
 NAMES = [kind.name for kind in contenders.ALL]
 COLOURS = dict(zip(NAMES, map(chart.COLOURS.get, ("ours", "haproxy", "nginx", "seed"))))
 PANEL, HEIGHT, TOP = 440, 78, 44  # pixels: a panel's width and height, and the room above all
 LABELS, ROOM = 118, 230  # left of the bars, and for the longest one
+PAUSE_NOTE = "Before a planned stop, vault-redirector is paused; HAProxy is not told."
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,7 +42,7 @@ def failed(elections: list[dict]) -> list[int]:
 
 FAILOVERS = [
     Row(f"{server}, {fault}", f"{server}, {fault}", lambda values: median(failed(values)))
-    for fault in FAULTS for server in SERVERS]
+    for fault in CAUSES for server in SERVERS]
 ROWS = [
     Row("Health checks a second, at rest", "checks, rest"),
     Row("Health checks a second, in an election", "checks, election"),
@@ -89,7 +90,7 @@ def markdown(results: dict) -> str:
     caption = (
         "Lower is better. Failed calls are the median and range per election. The last two columns "
         "are vault-redirector / HAProxy over all rounds: calls that got the contender's own `503`, "
-        f"and the slowest successful call. {conditions(results)}")
+        f"and the slowest successful call. {PAUSE_NOTE} {conditions(results)}")
     return "\n\n".join([
         failover_table(results), textwrap.fill(caption, 100, break_on_hyphens=False), table(lines)])
 
@@ -116,7 +117,8 @@ def draw(results: dict) -> str:
         left, top = 16 + number % 2 * PANEL, TOP + number // 2 * HEIGHT
         parts += _panel(row, row.cells(results), left, top)
     bottom = TOP + (len(rows) + 1) // 2 * HEIGHT + 10
-    for line in textwrap.wrap(f"Each panel has its own scale. {conditions(results)}", 140):
+    caption = f"Each panel has its own scale. {PAUSE_NOTE} {conditions(results)}"
+    for line in textwrap.wrap(caption, 140):
         parts.append(chart.text_at(16, bottom, line, "small"))
         bottom += 15
     size = f'width="{chart.WIDTH}" height="{bottom}"'

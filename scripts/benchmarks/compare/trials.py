@@ -30,6 +30,7 @@ class Stage:
     stack: contextlib.ExitStack
     rounds: int
     kinds: tuple[type[Contender], ...] = contenders.ALL
+    causes: tuple[str, ...] = outages.CAUSES
 
     def start(self, kind: type[Contender], nodes: list) -> Contender:
         ports = [node.port for node in nodes]
