@@ -5,11 +5,18 @@ struct ClusterBalancer {
 
   /// The indices of the nodes behind it; nil for all.
   var pool: [Int]?
+  var hidesStandbys = false
   var requests = 0
+
+  /// The indices of the nodes that pass its health check.
+  func backends(_ nodes: [ClusterNode]) -> [Int] {
+    let members = pool ?? Array(nodes.indices)
+    return members.filter { hidesStandbys ? nodes[$0].reportsActive : nodes[$0].isServing }
+  }
 
   /// The index of the node that gets the next request; nil if none serves.
   mutating func pick(_ nodes: [ClusterNode]) -> Int? {
-    let backends = (pool ?? Array(nodes.indices)).filter { nodes[$0].isServing }
+    let backends = backends(nodes)
     requests += 1
     // Two requests each, so that a probe and the request after it do not always split the nodes
     // between them.

@@ -5,9 +5,10 @@
 enum ClusterHistory: CaseIterable {
   case rebootBesideStray, crashBehindBalancer, coldStartBehindBalancer, restoredCopy, listedClone,
     forcedRestore, plannedReplacement, restartedDevServer, balancerAsAPIAddress
+  case reusedAddress, unsealedAfterCutOver, survivorWithoutQuorum, blueGreen, recoveredNode
 
   func run(seed: UInt64, isTracing: Bool) throws {
-    let run = try Run(self, seed: seed)
+    let run = try HistoryRun(self, seed: seed)
     let world = run.world
     world.isTracing = isTracing
     switch self {
@@ -15,19 +16,18 @@ enum ClusterHistory: CaseIterable {
       run.cluster([3], id: "stray", isWrong: true)
       try run.expect(0)
       for index in 0..<3 { try run.step { world.nodes[index].reach = .refusing } }
-      for index in 0..<3 {
-        try run.step { (world.nodes[index].reach, world.nodes[index].state) = (.well, .sealed) }
-      }
+      for index in 0..<3 { try run.step { run.seal([index]) } }
       try run.step(lasting: 40_000) {}
       run.cluster([1, 0, 2])
       try run.expect(1)
     case .crashBehindBalancer:
+      run.crash([3])
       try run.expect(0)
       run.cluster([3], id: "stray", isWrong: true)
       // The balancer may pass only active nodes, and the stray may be new to its pool.
-      if seed & 8 == 0 { try run.step {} }
-      if seed & 16 == 0 { world.balancer.pool = [0, 3] }
-      try run.step(lasting: 15_000) { world.nodes[0].reach = seed & 4 == 0 ? .refusing : .hung }
+      if run.flipCoin() { try run.step {} }
+      if run.flipCoin() { world.balancer.pool = [0, 3] }
+      try run.step(lasting: 15_000) { world.nodes[0].reach = run.flipCoin() ? .refusing : .hung }
       run.cluster([1, 2])
       world.balancer.pool = nil
       try run.expect(1)
@@ -57,6 +57,7 @@ enum ClusterHistory: CaseIterable {
       run.cluster([0, 1, 2], id: "restored")
       try run.expect(0)
     case .plannedReplacement:
+      run.seal([2, 3])
       try run.expect(0)
       run.cluster([2, 3], id: "new")
       try run.step {}
@@ -76,71 +77,74 @@ enum ClusterHistory: CaseIterable {
       try world.advance(5000)
       world.wrongNodes = []
       try world.advance(70_000)
+    case .reusedAddress: try Self.reuseAddress(run)
+    case .unsealedAfterCutOver: try Self.unsealAfterCutOver(run)
+    case .survivorWithoutQuorum: try Self.leaveSurvivor(run)
+    case .blueGreen: try Self.moveToGreen(run)
+    case .recoveredNode: try Self.recoverOutvotedNode(run)
     }
   }
 
-  private final class Run {
-    let world: ClusterWorld
-    private var random: SplitMix
+  /// A past leader's address goes to a staging node. Then production has an election.
+  private static func reuseAddress(_ run: HistoryRun) throws {
+    run.chooseSeed(for: [0, 1, 2])
+    try run.expectTakeover(by: 0)
+    run.crash([0])
+    run.cluster([1, 2])
+    run.moveSeed(to: [1, 2])
+    try run.expect(1)
+    try run.step { run.cluster(run.flipCoin() ? [0, 3] : [3, 0], id: "staging", isWrong: true) }
+    try run.step(lasting: 35_000) { run.crash(run.flipCoin() ? [1] : [1, 2]) }
+    run.cluster([2, 1])
+    try run.expect(2)
+  }
 
-    init(_ history: ClusterHistory, seed: UInt64) throws {
-      random = SplitMix(seed: seed)
-      let (direct, seeds): (UInt8, UInt8) = (2, 3)
-      let either = random.byte() & 1 == 0 ? direct : seeds
-      let (all, balancer): (UInt8, UInt8) = (2 << 5, 3 << 5)
-      let (mode, count, seedKind): (UInt8, UInt8, UInt8) =
-        switch history {
-        case .rebootBesideStray, .listedClone, .plannedReplacement: (either, 4, all)
-        case .crashBehindBalancer, .coldStartBehindBalancer: (seeds, 4, balancer)
-        case .restoredCopy: (seeds, 4, random.byte() & 1 == 0 ? balancer : 0)
-        case .forcedRestore: (either, 3, random.byte() & 1 == 0 ? balancer : all)
-        case .restartedDevServer: (either, 1, all)
-        case .balancerAsAPIAddress: (seeds, 3, balancer)
-        }
-      var settings = ClusterSettings([
-        mode, count - 1, 0, 0, random.byte(), random.byte(), seedKind,
-      ])
-      if history == .restoredCopy, seedKind == 0 { settings.seedCount = 3 }
-      world = try ClusterWorld(settings)
-      (world.wrongNodes, world.checksRecords) = ([], false)
-      world.balancer.requests = random.below(8)
-      for index in world.nodes.indices { world.nodes[index].latency = Int64(2 + random.below(30)) }
-      if history == .crashBehindBalancer { world.nodes[3].reach = .refusing }
-      if history == .plannedReplacement {
-        (world.nodes[2].state, world.nodes[3].state) = (.sealed, .sealed)
-      }
-    }
+  /// The old cluster is unsealed after a cut-over. Then the new one has an election.
+  private static func unsealAfterCutOver(_ run: HistoryRun) throws {
+    run.cluster([2, 3], id: "new")
+    run.chooseSeed(for: [0, 1])
+    try run.expectTakeover(by: 0)
+    try run.step { run.seal([0, 1]) }
+    try run.step { run.moveSeed(to: [2, 3]) }
+    try run.expectTakeover(by: 2)
+    try run.step { run.cluster([0, 1], isWrong: true) }
+    try run.step(lasting: 35_000) { run.crash(run.flipCoin() ? [2] : [2, 3]) }
+    run.cluster([3, 2], id: "new")
+    try run.expect(3)
+  }
 
-    /// The nodes become one cluster, led by the first.
-    func cluster(_ members: [Int], id: String = ClusterNode.firstCluster, isWrong: Bool = false) {
-      world.electionCount += 1
-      for index in members {
-        (world.nodes[index].clusterID, world.nodes[index].leader) = (
-          id, world.nodes[members[0]].name
-        )
-        (world.nodes[index].state, world.nodes[index].reach) = (
-          index == members[0] ? .active : .standby, .well
-        )
-        world.nodes[index].activeSince = world.electionCount * 10
-        if isWrong { world.wrongNodes?.insert(world.nodes[index].name) }
-      }
+  /// Two of three nodes die, and the seed moves to a new cluster. The survivor is a past leader.
+  private static func leaveSurvivor(_ run: HistoryRun) throws {
+    run.cluster([3, 4], id: "new")
+    run.chooseSeed(for: [0, 1, 2])
+    try run.expectTakeover(by: 0)
+    try run.step {
+      run.crash([1, 2])
+      run.world.nodes[0].state = .standby
+      run.world.nodes[0].leader = nil
     }
+    try run.step { run.moveSeed(to: [3, 4]) }
+    try run.expectTakeover(by: 3)
+  }
 
-    func step(lasting: Int64 = 0, _ change: () -> Void) throws {
-      change()
-      try world.advance(Int64(random.below(3000)))
-      if random.below(3) == 0 { try world.restart() }
-      try world.advance(lasting + Int64(random.below(1000)))
-    }
+  /// The seed moves to green while blue runs.
+  private static func moveToGreen(_ run: HistoryRun) throws {
+    run.cluster([2, 3], id: "green")
+    run.chooseSeed(for: [0, 1])
+    try run.expectTakeover(by: 0)
+    try run.step { run.moveSeed(to: [2, 3]) }
+    try Liveness(world: run.world).check()
+    try run.expectTakeover(by: 2)
+  }
 
-    /// This node gets the clients within ten seconds.
-    func expect(_ index: Int) throws {
-      try world.advance(10_000)
-      guard world.publishedKey == world.key(of: world.nodes[index]) else {
-        throw Violation(
-          "each history ends at the right node",
-          "\(world.nodes[index].name), but published is \(world.published?.name ?? "none")")
-      }
-    }
+  /// A node that was recovered with peers.json is outvoted, and later alone.
+  private static func recoverOutvotedNode(_ run: HistoryRun) throws {
+    run.cluster([2], isWrong: true)
+    try run.expect(0)
+    try run.step(lasting: 5000) { run.crash([0, 1]) }
+    try run.expectNoTarget(naming: "--state-file")
+    run.world.wrongNodes = []
+    try run.world.restart(from: SavedState(options: run.world.machine.savedState.options))
+    try run.expect(2)
   }
 }

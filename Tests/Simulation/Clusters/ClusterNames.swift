@@ -18,6 +18,8 @@ struct ClusterNames {
   static let shared = "vault"
 
   var state = State.well
+  /// The indices of the nodes to which the load balancer's name leads, in place of the balancer.
+  var seedRecords: [Int]?
   private var rotation = 0
 
   mutating func happen(_ event: ClusterEvent) {
@@ -47,7 +49,9 @@ struct ClusterNames {
       found = (0..<count).map { found[($0 + rotation) % found.count] }
     }
     if case .only(let number) = state, !found.isEmpty { found = [found[number % found.count]] }
-    if query.host == ClusterBalancer.name,
+    if query.host == ClusterBalancer.name, let seedRecords {
+      found = seedRecords.map { nodes[$0] }
+    } else if query.host == ClusterBalancer.name,
       let address = SocketAddress(numeric: ClusterBalancer.address, port: 0)
     {
       return (.success([ResolvedAddress(address: address, name: nil)]), 2)

@@ -71,6 +71,23 @@ struct ClusterNode {
 
   var namedLeader: String? { leaderAlias ?? (state == .active ? name : leader) }
 
+  /// Responds normally again, unless it has died.
+  mutating func recover() {
+    latency = 2
+    jitter = 0
+    if case .refusing = reach { return }
+    reach = .well
+  }
+
+  /// Has Consul list its real state.
+  mutating func renewRegistration() {
+    isRegistered = true
+    isMaintained = false
+    serfFails = false
+    checkFails = !isServing
+    tag = reportsActive ? "active" : "standby"
+  }
+
   /// The response to `/v1/sys/health` or `/v1/sys/leader`; nil if the node does not respond.
   mutating func respond(to path: String) -> Result<OutboundResponse, OutboundFailure>? {
     requests += 1

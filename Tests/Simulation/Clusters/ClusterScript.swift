@@ -43,6 +43,13 @@ struct ClusterSettings: Equatable {
     encoded = (0..<Self.bytes).map { $0 < bytes.count ? bytes[$0] : 0 }
   }
 
+  /// All other options have their defaults.
+  init(mode: Mode, nodeCount: UInt8, seeds: Seeds, _ random: inout SplitMix) {
+    let modeCode = UInt8(Mode.allCases.firstIndex(of: mode) ?? 0)
+    let seedsCode = UInt8(Seeds.allCases.firstIndex(of: seeds) ?? 0)
+    self.init([modeCode, nodeCount - 1, 0, 0, random.byte(), random.byte(), seedsCode << 5])
+  }
+
   enum Mode: String, CaseIterable {
     /// Consul is queried, and probes are off.
     case consul
@@ -72,6 +79,8 @@ struct ClusterSettings: Equatable {
   var graceSeconds: Int64 { [5, 0][Int(encoded[3] >> 2 & 1)] }
   var agentCount: Int { Int(encoded[3] >> 3 & 1) + 1 }
   var randomSeed: UInt64 { UInt64(encoded[4]) << 8 | UInt64(encoded[5]) }
+  /// The check takes several times as long as a script, so only a sample has it.
+  var checksLiveness: Bool { randomSeed.isMultiple(of: 16) }
 
   /// Nodes can belong to a second cluster, which only `cluster_id` tells apart.
   var hasSecondCluster: Bool { encoded[6] & 1 == 1 && mode != .consul }

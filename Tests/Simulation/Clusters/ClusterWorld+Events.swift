@@ -15,6 +15,27 @@ extension ClusterWorld {
     records.reloaded(in: self)
   }
 
+  /// Ends all outages and elections. Nodes that have died or are sealed stay so.
+  func stabilize() {
+    names.state = .well
+    consul = ClusterConsul(index: consul.index)
+    for index in nodes.indices { nodes[index].recover() }
+    finishElection(in: ClusterNode.firstCluster)
+    finishElection(in: ClusterNode.secondCluster)
+    for index in nodes.indices { change({ $0.renewRegistration() }, index) }
+  }
+
+  private func finishElection(in cluster: String) {
+    let members = nodes.indices.filter { nodes[$0].clusterID == cluster && nodes[$0].isServing }
+    guard let leader = members.max(by: { nodes[$0].activeSince < nodes[$1].activeSince }) else {
+      return
+    }
+    for index in members {
+      nodes[index].state = index == leader ? .active : .standby
+      nodes[index].leader = nodes[leader].name
+    }
+  }
+
   func happen(_ event: ClusterEvent) throws {
     let index = Int(event.a) % nodes.count
     switch event.kind {

@@ -97,11 +97,13 @@ final class ClusterWorld {
   }
 
   /// Replaces the redirector by a process that knows only what the state file holds.
-  func restart() throws {
-    let (saved, hosts) = (machine.savedState, machine.localHosts)
+  func restart(from state: SavedState? = nil) throws {
+    let saved = state ?? machine.savedState
+    let hosts = machine.localHosts
     configuration.saved = try SavedState(json: saved.json, options: saved.options)
     (cell, machine) = Self.start(configuration, clock, seed: settings.randomSeed)
-    (flights, lookups) = ([], [])
+    flights = []
+    lookups = []
     machine.setLocalHosts(hosts, now: moment)
     records.restarted(with: saved.target?.url)
   }
@@ -158,6 +160,16 @@ final class ClusterWorld {
     settings.usesConsul ? nodes.first { $0.name == key } : owners[key].map { nodes[$0] }
   }
 
+  /// The nodes to which the configured addresses lead, and which the redirector may probe.
+  var configuredNodes: [ClusterNode] {
+    if seedHosts == [ClusterBalancer.name] {
+      let indices = names.seedRecords ?? balancer.backends(nodes)
+      return indices.map { nodes[$0] }
+    }
+    if settings.mode == .seed { return nodes.filter { seedHosts.contains($0.name) } }
+    return nodes.filter { $0.isAllowed && !$0.isForeign && !isOurs($0, key: key(of: $0)) }
+  }
+
   /// The key of the node that clients are sent to.
   var publishedKey: String? {
     guard let target = published?.target else { return nil }
@@ -183,6 +195,9 @@ final class ClusterWorld {
         try settle()
       }
     }
+    guard settings.checksLiveness else { return }
+    stabilize()
+    try Liveness(world: self).check()
   }
 
   /// Moves the clock from one event to the next, until `milliseconds` have passed.

@@ -1,0 +1,57 @@
+@testable import Discovery
+
+/// Checks that memory does not outrank the configuration: after 90 stable seconds, a long-running,
+/// a restarted and a new redirector agree. The world does not change, so they run one by one.
+struct Liveness {
+  static let stableTime: Int64 = 90_000
+  private static let comparisonInterval: Int64 = 3000
+
+  let world: ClusterWorld
+
+  func check() throws {
+    guard isConfigurationDecisive else { return }
+    world.checksRecords = false
+    let earlyState = world.machine.savedState
+    try world.advance(Self.stableTime)
+    guard !isLeaderDistrusted else { return }
+    let target = world.publishedKey
+    let lateState = world.machine.savedState
+    try expect(target, from: earlyState, "one restarted at once")
+    try expect(target, from: lateState, "one restarted later")
+    try expect(target, from: SavedState(options: lateState.options), "a new one")
+  }
+
+  private func expect(_ target: String?, from state: SavedState, _ label: String) throws {
+    try world.restart(from: state)
+    let deadline = world.now + Self.stableTime
+    while world.now < deadline {
+      try world.advance(Self.comparisonInterval)
+      if world.publishedKey == target { return }
+    }
+    guard !isLeaderDistrusted else { return }
+    throw Violation(
+      "redirectors agree after 90 stable seconds",
+      "the long-running one has \(target ?? "none"), \(label) \(world.publishedKey ?? "none")")
+  }
+
+  // MARK: The exceptions in docs/discovery.md
+
+  /// The configured addresses show exactly one cluster that may get clients.
+  private var isConfigurationDecisive: Bool {
+    let shown = Set(world.configuredNodes.filter(\.isServing).map(\.clusterID))
+    return world.settings.pinsCluster ? shown.contains(ClusterNode.firstCluster) : shown.count == 1
+  }
+
+  /// The configured addresses lead to a known stray, or to a node that may be a clone.
+  private var isLeaderDistrusted: Bool {
+    let shown = world.configuredNodes.filter(\.isServing)
+    let leaders = world.nodes.filter { node in
+      node.reportsActive && shown.contains { $0.namedLeader == node.name }
+    }
+    if leaders.contains(where: world.isDisowned) { return true }
+    guard !world.settings.pinsCluster, shown.count == 1, shown[0].state == .active else {
+      return false
+    }
+    return world.machine.savedState.cluster?.beside.contains(shown[0].clusterID) == true
+  }
+}
