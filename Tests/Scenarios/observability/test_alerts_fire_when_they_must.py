@@ -104,29 +104,28 @@ CASES = {
         {"*": [Part(5, 0), Part(4.5, None), Part(60, 0)],
          "up": [Part(5, 1), Part(1.75, 0), Part(60, 1)]},
         {5: "", 6.75: "", 9: "", 10: "", 15: ""}),
-    "an untuned election, with all connection slots in use": (
-        {"active_node_known": [Part(5, 1), Part(0.5, 0), *always(1)],
-         "active_candidates": [Part(5, 1), Part(0.75, 0), *always(1)],
-         "active_node_changes_total": [Part(5, 1), Part(0.5, 2), *always(3)],
-         "accept_pauses_total": [Part(5, 0), Part(0.5, 10, 40), *always(30)]},
+    "an election on Consul storage, with all connection slots in use": (
+        {"active_node_known": [Part(5, 1), Part(0.75, 0), *always(1)],
+         "active_candidates": [Part(5, 1), Part(1, 0), *always(1)],
+         "active_node_changes_total": [Part(5, 1), Part(0.75, 2), *always(3)],
+         "accept_pauses_total": [Part(5, 0), Part(0.75, 10, 40), *always(40)]},
         {quarter / 4: "" for quarter in range(20, 48)}),
-    "an election seen by one scrape, and the next is over a minute later": (
-        {"active_node_known": [Part(5, 1), Part(0.25, 0), Part(1, None), *always(1)]},
-        {6: "", 6.25: "", 6.5: ""}),
+    "an election on Consul storage, and no scrape for a minute after it": (
+        {"active_node_known": [Part(5, 1), Part(0.75, 0), Part(1, None), *always(1)]},
+        {6.25: "", 6.5: "", 6.75: "", 7: ""}),
     "no active node": (
         {"active_node_known": [Part(5, 1), Part(5, 0), Part(5, 1)]},
-        {6.25: "", 6.5: "NoActiveNode critical", 9.75: "NoActiveNode critical", 10: ""}),
+        {6.75: "", 7: "NoActiveNode critical", 9.75: "NoActiveNode critical", 10: ""}),
     "no active node, and a failed scrape": (
         {"active_node_known": [Part(5, 1), Part(0.5, 0), Part(0.25, None), Part(5, 0)]},
-        {6.25: "", 6.5: "NoActiveNode critical"}),
+        {6.75: "", 7: "NoActiveNode critical"}),
     "no active node, because nothing answers": (
         {"active_node_known": after(5, 0, before=1), "discovery_stale": after(5, 1)},
-        {6.25: "", 6.5: "NoActiveNode critical",
-         7: "DiscoveryStale warning, NoActiveNode critical"}),
+        {6.75: "", 7: "DiscoveryStale warning, NoActiveNode critical"}),
     "nodes that are sealed and silent in turn": (
         {"active_node_known": after(5, 0, before=1),
          "discovery_stale": [Part(5, 0), *[Part(0.5, each) for each in (1, 0) * 9], *always(0)]},
-        {6.5: "NoActiveNode critical", 9: "NoActiveNode critical"}),
+        {7: "NoActiveNode critical", 9: "NoActiveNode critical"}),
     "silence of Consul": (
         {"discovery_stale": after(5, 1), "active_candidates": after(5, 0, before=1),
          "discovery_confirmation_age_seconds": after(5, 0, 60)},

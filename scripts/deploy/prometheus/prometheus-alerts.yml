@@ -17,9 +17,9 @@ groups:
         expr: >-
           (last_over_time(vault_redirector_active_node_known[5m]) == 0)
           + last_over_time(vault_redirector_discovery_stale[5m])
-        # An election takes up to 30 s, but one scrape during it counts until the next, which by
-        # default is a minute later.
-        for: 90s
+        # An election takes up to 45 s with Consul storage, and the last scrape during it counts
+        # until the next successful one, which can be a minute later.
+        for: 2m
         labels: {severity: critical}
         annotations:
           summary: >-
