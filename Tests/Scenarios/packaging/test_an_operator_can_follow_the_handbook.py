@@ -261,6 +261,10 @@ CAUSES = {
     # With one node only: the status page names a single sealed node, but counts several.
     "Read the status":
         restart_with("OPTIONS=--vault-addr https://vault-a.example.com:8200") + f"; {SEAL}",
+    "After a failover": f"""
+        {SEAL}
+        timeout 60 sh -c 'until {JOURNAL} | grep to=none; do sleep 0.1; done'
+        systemctl restart bao""",
     "VaultRedirectorNoActiveNode": SEAL,
     "VaultRedirectorDiscoveryStale":
         f"sed -i /VAULT_CACERT/d {SETTINGS}; " + restart_with("OPTIONS=-S 127.0.0.1:8500"),
