@@ -18,7 +18,7 @@ UNIT = "lib/systemd/system/vault-redirector.service"
 PROVIDED = r"""
     (ld-linux[\w-]*|libc|libm)\.so\.\d\((GLIBC_2\.([12]?\d|3[0-4])(\.\d)?)?\)\(64bit\)
   | lib(ssl|crypto)\.so\.3\((OPENSSL_3\.0\.0)?\)\(64bit\) | libcurl\.so\.4\(\)\(64bit\)
-  | /bin/sh | /usr/bin/kill | /usr/sbin/groupadd | rtld\(GNU_HASH\) | (rpmlib|config)\(.*
+  | /bin/(ba)?sh | /usr/bin/kill | /usr/sbin/groupadd | rtld\(GNU_HASH\) | (rpmlib|config)\(.*
 """
 
 
@@ -63,7 +63,8 @@ def test_it_follows_a_failover(prefixes, kind, nodes, certificates, tmp_path):
 
 
 @pytest.mark.parametrize("path", [
-    "bin/vault-redirector", "bin/vault-redirector-diagnose", "share/man/man8/vault-redirector.8.gz",
+    "bin/vault-redirector", "bin/vault-redirector-diagnose", "bin/vault-redirector-pause",
+    "share/man/man8/vault-redirector.8.gz",
     "share/bash-completion/completions/vault-redirector", "share/zsh/*/_vault-redirector",
     "share/fish/vendor_completions.d/vault-redirector.fish"])
 def test_all_have_the_same_file(prefixes, path):

@@ -27,6 +27,8 @@ Requires(pre):  /usr/sbin/groupadd
 # For the unit's ExecReload=.
 Requires:       /usr/bin/kill
 Recommends:     ca-certificates
+# For vault-redirector-pause.
+Recommends:     /usr/bin/curl
 
 %description
 A Vault cluster has one active node. This server answers each HTTP(S) request
@@ -68,6 +70,7 @@ fi
 /usr/bin/%{name}
 /usr/bin/%{name}-diagnose
 /usr/bin/%{name}-install-certificate
+/usr/bin/%{name}-pause
 /usr/lib/%{name}
 /usr/lib/systemd/system/%{name}.*
 /usr/share/bash-completion
