@@ -136,16 +136,14 @@ struct ClusterAffinity {
   /// Why this cluster may not replace one that no longer serves; nil if it may.
   private func objection(to cluster: Cluster, waited: Duration) -> String? {
     guard let current else { return nil }
-    guard sightings.timeShownInstead(cluster.id) != nil else {
-      return "is at no configured address"
+    let mayBeStray = cluster.size == 1 && !current.single
+    // A load balancer shows only the active node of a cluster that really replaces the old one.
+    if mayBeStray, wasBeside(cluster.id), !cluster.isBehindSeed {
+      return "is one node that served beside the old cluster"
     }
-    if cluster.size > 1 || current.single { return nil }
-    if wasBeside(cluster.id) {
-      // A load balancer shows only the active node of a cluster that really replaces the old one.
-      guard cluster.isBehindSeed else { return "is one node that served beside the old cluster" }
-    } else if current.sharesAddress(with: cluster) {
-      return nil
-    }
+    guard sightings.timeShownInstead(cluster.id) != nil else { return "is at no configured address" }
+    guard mayBeStray else { return nil }
+    if !wasBeside(cluster.id), current.sharesAddress(with: cluster) { return nil }
     return waited < Self.takeoverDelay ? "is one node, and gets clients only after 30 s" : nil
   }
 
