@@ -141,7 +141,9 @@ struct ClusterAffinity {
     if mayBeStray, wasBeside(cluster.id), !cluster.isBehindSeed {
       return "is one node that served beside the old cluster"
     }
-    guard sightings.timeShownInstead(cluster.id) != nil else { return "is at no configured address" }
+    guard sightings.timeShownInstead(cluster.id) != nil else {
+      return "is at no configured address"
+    }
     guard mayBeStray else { return nil }
     if !wasBeside(cluster.id), current.sharesAddress(with: cluster) { return nil }
     return waited < Self.takeoverDelay ? "is one node, and gets clients only after 30 s" : nil

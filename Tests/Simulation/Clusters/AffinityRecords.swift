@@ -46,7 +46,7 @@ struct AffinityRecords {
   mutating func check(
     _ target: String?, serving: [ClusterNode], voters: [String], _ world: ClusterWorld
   ) throws {
-    hasStalled = hasStalled || world.flights.contains { $0.key.map(world.isWaiting) ?? false }
+    hasStalled = hasStalled || world.openRequests.contains { $0.key.map(world.isWaiting) ?? false }
     servingSince = Dictionary(
       uniqueKeysWithValues: serving.map(world.key(of:)).map { ($0, servingSince[$0] ?? world.now) })
     guard let target, let id = reported[target], id != current else { return }
@@ -57,7 +57,10 @@ struct AffinityRecords {
     }
     if let current {
       let steady = serving.filter { $0.clusterID == current }.map(world.key(of:))
-        .filter { world.now - (servingSince[$0] ?? world.now) > Self.roundTime }
+        .filter { key in
+          guard let since = servingSince[key] else { return false }
+          return world.now - since > Self.roundTime
+        }
       if let key = (voters.filter { reported[$0] == current } + steady).min() {
         throw Violation(
           "no other cluster is published while a node of the present one serves",

@@ -44,7 +44,8 @@ struct BackoffRecords {
   mutating func keep(_ keys: [String]) { nodes = nodes.filter { keys.contains($0.key) } }
 
   func isBackingOff(_ key: String, now: Int64) -> Bool {
-    nodes[key].map { now < max($0.retryAt.health, $0.retryAt.leader) } ?? false
+    guard let retryAt = nodes[key]?.retryAt else { return false }
+    return now < max(retryAt.health, retryAt.leader)
   }
 
   /// How many milliseconds longer a failover may take. While the old active node hides its state,

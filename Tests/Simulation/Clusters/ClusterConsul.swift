@@ -3,10 +3,10 @@
 /// Consul, as the redirector sees it through its agents.
 struct ClusterConsul {
   enum Agent {
-    case well, down, hung
+    case healthy, down, hung
   }
 
-  var agents = [Agent.well, .well]
+  var agents = [Agent.healthy, .healthy]
   var hasLeader = true
   /// Which nodes Consul hides because of the token's permissions.
   var hidden: Hidden = .nothing
@@ -35,12 +35,12 @@ struct ClusterConsul {
     case later(Int64)
   }
 
-  mutating func happen(_ event: ClusterEvent, nodeCount: Int) {
+  mutating func apply(_ event: ClusterEvent, nodeCount: Int) {
     let agent = Int(event.a) % agents.count
     switch event.kind {
     case .agentDown: agents[agent] = .down
     case .agentHung: agents[agent] = .hung
-    case .agentUp: agents = [.well, .well]
+    case .agentUp: agents = [.healthy, .healthy]
     case .loseLeader: hasLeader = false
     case .findLeader: hasLeader = true
     case .hide: hidden = event.b & 1 == 0 ? .everything : .node(Int(event.a) % nodeCount)
@@ -61,7 +61,7 @@ struct ClusterConsul {
     switch agents[request.host == "10.1.0.1" ? 0 : 1] {
     case .down: return .now(.failure(OutboundFailure(kind: .refused, reason: "refused")), nil)
     case .hung: return .never
-    case .well: break
+    case .healthy: break
     }
     let isStale = request.path.contains("?stale")
     if !isStale, !hasLeader {

@@ -5,7 +5,7 @@ import Sys
 /// nodes share one.
 struct ClusterNames {
   enum State: Equatable {
-    case well, failing
+    case healthy, failing
     /// No response comes until the resolver gives up.
     case hung
     /// Each response has at most this many of the addresses, and not the same ones as the last.
@@ -17,18 +17,18 @@ struct ClusterNames {
   /// The name that all nodes share.
   static let shared = "vault"
 
-  var state = State.well
+  var state = State.healthy
   /// The indices of the nodes to which the load balancer's name leads, in place of the balancer.
   var seedRecords: [Int]?
   private var rotation = 0
 
-  mutating func happen(_ event: ClusterEvent) {
+  mutating func apply(_ event: ClusterEvent) {
     switch event.kind {
     case .failNames: state = event.b & 1 == 0 ? .failing : .hung
     case .fewNames:
       let number = Int(event.b) % 6
       state = number < 3 ? .few(number + 1) : .only(Int(event.a))
-    case .findNames: state = .well
+    case .findNames: state = .healthy
     default: break
     }
   }
@@ -41,7 +41,7 @@ struct ClusterNames {
     switch state {
     case .failing: return (failure, 2)
     case .hung: return (failure, 10_000)
-    case .well, .few, .only: break
+    case .healthy, .few, .only: break
     }
     var found = nodes.filter { $0.name == query.host || query.host == Self.shared }
     if case .few(let count) = state, found.count > count {

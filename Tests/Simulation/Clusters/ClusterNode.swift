@@ -11,17 +11,17 @@ struct ClusterNode {
     case standby = 429
     case performanceStandby = 473
     case sealed = 503
-    case stray = 474
+    case standbyWithoutActive = 474
   }
 
   /// How the node responds.
   enum Reach {
-    case well, refusing, hung, untrusted
+    case healthy, refusing, hung, untrusted
     /// Another program runs there. It responds 200 with this body.
     case impostor(String)
     /// The node responds with another state each time, but never as active, as if several nodes
     /// shared an address.
-    case wavering
+    case flapping
     /// A quota refuses all requests, with this `Retry-After` in seconds unless it is 0.
     case rateLimited(retryAfter: Int)
     case rejectingCertificate
@@ -37,7 +37,7 @@ struct ClusterNode {
   var leader: String?
   /// The host in every `api_addr`, if that is not each node's own.
   var leaderAlias: String?
-  var reach = Reach.well
+  var reach = Reach.healthy
   var requests = 0
   /// The round-trip time in milliseconds.
   var latency: Int64 = 2
@@ -63,7 +63,7 @@ struct ClusterNode {
 
   /// The node responds, and is unsealed.
   var isServing: Bool {
-    if case .well = reach { state != .sealed } else { false }
+    if case .healthy = reach { state != .sealed } else { false }
   }
 
   /// The node responds, and reports itself as active.
@@ -76,7 +76,7 @@ struct ClusterNode {
     latency = 2
     jitter = 0
     if case .refusing = reach { return }
-    reach = .well
+    reach = .healthy
   }
 
   /// Has Consul list its real state.
@@ -91,7 +91,7 @@ struct ClusterNode {
   /// The response to `/v1/sys/health` or `/v1/sys/leader`; nil if the node does not respond.
   mutating func respond(to path: String) -> Result<OutboundResponse, OutboundFailure>? {
     requests += 1
-    let state = if case .wavering = reach { Self.waverings[requests % 3] } else { state }
+    let state = if case .flapping = reach { Self.waverings[requests % 3] } else { state }
     return switch reach {
     case .refusing: .failure(OutboundFailure(kind: .refused, reason: "refused"))
     case .untrusted: .failure(OutboundFailure(kind: .tls, reason: "self-signed"))
@@ -104,13 +104,13 @@ struct ClusterNode {
           status: 429, fields: seconds == 0 ? [:] : ["retry-after": "\(seconds)"],
           body: Array(#"{"errors":["rate limit quota exceeded"]}"#.utf8)))
     case .impostor(let body): .success(Self.response(200, body))
-    case .well where path.hasSuffix("leader"), .wavering where path.hasSuffix("leader"):
+    case .healthy where path.hasSuffix("leader"), .flapping where path.hasSuffix("leader"):
       .success(
         Self.response(
           state == .sealed ? 503 : 200,
           #"{"ha_enabled":true,"is_self":\#(state == .active),"active_time":"\#(time)","#
             + #""leader_address":"\#(namedLeader.map { "https://\($0):8200" } ?? "")"}"#))
-    case .well, .wavering:
+    case .healthy, .flapping:
       .success(
         Self.response(
           state.rawValue,
@@ -123,7 +123,8 @@ struct ClusterNode {
   private static let waverings = [State.standby, .sealed, .performanceStandby]
 
   private var time: String {
-    let (minute, second) = (activeSince / 60 % 60, activeSince % 60)
+    let minute = activeSince / 60 % 60
+    let second = activeSince % 60
     return "2026-11-21T\(10 + activeSince / 3600 % 10):\(minute < 10 ? "0" : "")\(minute):"
       + "\(second < 10 ? "0" : "")\(second)Z"
   }

@@ -66,9 +66,9 @@ struct ClusterRecords {
   /// the pause between two lookups.
   private static let namingTime: Int64 = 2500
 
-  mutating func sent(_ flight: ClusterWorld.Flight, now: Int64) throws {
-    guard let key = flight.key else { return try count("consul", now: now) }
-    switch flight.query {
+  mutating func sent(_ pending: ClusterWorld.OpenRequest, now: Int64) throws {
+    guard let key = pending.key else { return try count("consul", now: now) }
+    switch pending.query {
     case .source, .probe(.leader): try count(key + " leader", now: now)
     case .probe(.health):
       try count(key, now: now)
@@ -79,21 +79,27 @@ struct ClusterRecords {
 
   /// Starts the time anew in which an active node must be found.
   mutating func restartDeadlines() {
-    (readySince, nameableSince) = ([:], [:])
+    readySince = [:]
+    nameableSince = [:]
     affinity.restartDeadlines()
   }
 
   /// Keeps what a restart must not lose: the cluster, the past leaders and the target.
   mutating func restarted(with target: String?) {
-    let old = exchange(&self, with: ClusterRecords())
-    (seeds, haveBeenActive, lastKnown) = (old.seeds, old.haveBeenActive, old.lastKnown)
-    (affinity, savedTarget) = (old.affinity.restarted, target)
+    let old = self
+    self = ClusterRecords()
+    seeds = old.seeds
+    haveBeenActive = old.haveBeenActive
+    lastKnown = old.lastKnown
+    affinity = old.affinity.restarted
+    savedTarget = target
   }
 
   /// A reload cancels the probes whose results or timeouts the choice of a cluster waits for.
   mutating func reloaded(in world: ClusterWorld) {
     for node in world.nodes where affinity.allowance(for: node, world) > 0 {
-      (readySince[world.key(of: node)], nameableSince[world.key(of: node)]) = (nil, nil)
+      readySince[world.key(of: node)] = nil
+      nameableSince[world.key(of: node)] = nil
     }
   }
 
@@ -129,19 +135,19 @@ struct ClusterRecords {
   }
 
   mutating func received(
-    _ result: OutboundResult, of flight: ClusterWorld.Flight, in world: ClusterWorld
+    _ result: OutboundResult, of pending: ClusterWorld.OpenRequest, in world: ClusterWorld
   ) throws {
-    guard let key = flight.key else {
-      return try receivedFromConsul(result, flight.listing, in: world)
+    guard let key = pending.key else {
+      return try receivedFromConsul(result, pending.listing, in: world)
     }
-    switch flight.query {
+    switch pending.query {
     case .source, .probe(.leader):
       seeds.received(result, now: world.now)
       backoff.received(result, from: key, isHealth: false, now: world.now)
     case .probe(.health):
       backoff.received(result, from: key, isHealth: true, now: world.now)
-      suspicion.received(result, from: key, sentAt: flight.sentAt, now: world.now)
-      receivedHealth(result, from: key, sentAt: flight.sentAt, in: world)
+      suspicion.received(result, from: key, sentAt: pending.sentAt, now: world.now)
+      receivedHealth(result, from: key, sentAt: pending.sentAt, in: world)
       if health[key] == .active { haveBeenActive.insert(key) }
       if !world.settings.usesConsul, world.published == nil, case .success = result {
         lastKnown = world.now
@@ -165,13 +171,15 @@ struct ClusterRecords {
       // The node could not be found while this probe was open.
       readySince[name] = nil
       guard case .unreachable(let misses)? = health[name], let start = failingSince[name] else {
-        (health[name], failingSince[name]) = (.unreachable(misses: 1), world.now)
+        health[name] = .unreachable(misses: 1)
+        failingSince[name] = world.now
         return
       }
       let counts = health.contains { other, state in
-        other != name && (state == .inactive || state == .active)
-          && respondedAt[other] ?? 0 > start && !isRefusing(other, world)
-          && isListed(other, world) && !isExcluded(other, world)
+        let hasReported = state == .inactive || state == .active
+        let isRecent = respondedAt[other, default: 0] > start
+        guard other != name, hasReported, isRecent, !isRefusing(other, world) else { return false }
+        return isListed(other, world) && !isExcluded(other, world)
       }
       if counts { health[name] = .unreachable(misses: misses + 1) }
     case .success(let response):
@@ -282,22 +290,26 @@ struct ClusterRecords {
     try checkUnlisted(name, world)
     try checkExpiry(name, world)
     try suspicion.check(world)
-    (published, publishedHost) = (name, world.published?.target.host)
+    published = name
+    publishedHost = world.published?.target.host
   }
 
   private func isListed(_ name: String, _ world: ClusterWorld) -> Bool {
     if world.settings.usesConsul { return listed?.contains(name) == true }
     if world.settings.mode == .seed {
       guard let host = world.hostNames[name] else { return false }
-      return seeds.isRemembered(host, now: world.now) && lastFound[host]?.contains(name) == true
-        && (world.seedHosts.contains(host) || foundAt[name] ?? 0 >= seeds.namedSince(host))
+      guard seeds.isRemembered(host, now: world.now) else { return false }
+      guard lastFound[host]?.contains(name) == true else { return false }
+      let isResolvedSinceNamed = foundAt[name, default: 0] >= seeds.namedSince(host)
+      return world.seedHosts.contains(host) || isResolvedSinceNamed
     }
     if lastFound.values.contains(where: { $0.contains(name) }) { return true }
     // For a minute, a name that stands for several nodes keeps addresses that the last response left
     // out, unless the nodes there fail.
     if failed.contains(name) { return false }
     return [foundAt[name], severalAt].allSatisfy { time in
-      time.map { world.now - $0 < 45_000 } ?? false
+      guard let time else { return false }
+      return world.now - time < 45_000
     }
   }
 
@@ -375,7 +387,8 @@ struct ClusterRecords {
 
   private mutating func checkFound(_ name: String?, _ world: ClusterWorld) throws {
     guard world.settings.mode != .consul else { return }
-    var (ready, nameable): ([String: Int64], [String: Int64]) = ([:], [:])
+    var ready: [String: Int64] = [:]
+    var nameable: [String: Int64] = [:]
     for node in world.nodes where node.reportsActive {
       let key = world.key(of: node)
       guard isPrompt(node, world), !doubtful.contains(key), !world.isDisowned(node),
@@ -384,7 +397,8 @@ struct ClusterRecords {
       if isListed(key, world) { ready[key] = readySince[key] ?? world.now }
       if canBeNamed(node, world) { nameable[key] = nameableSince[key] ?? world.now }
     }
-    (readySince, nameableSince) = (ready, nameable)
+    readySince = ready
+    nameableSince = nameable
     try checkSplit(name, world)
     let isServed = world.nodes.contains { world.key(of: $0) == name && $0.reportsActive }
     unservedSince = isServed ? nil : unservedSince ?? world.now
@@ -420,7 +434,7 @@ struct ClusterRecords {
 
   /// A seed or a past leader would name this node, and its name would resolve.
   private func canBeNamed(_ leader: ClusterNode, _ world: ClusterWorld) -> Bool {
-    guard world.settings.mode == .seed, world.names.state == .well, !world.isWaitingForNames
+    guard world.settings.mode == .seed, world.names.state == .healthy, !world.isWaitingForNames
     else { return false }
     func names(_ node: ClusterNode) -> Bool {
       node.namedLeader == leader.name && isPrompt(node, world)
@@ -455,8 +469,8 @@ struct ClusterRecords {
   private func checkSplit(_ name: String?, _ world: ClusterWorld) throws {
     let active = world.nodes.filter { node in
       let key = world.key(of: node)
-      return readySince[key].map { elapsed(since: $0, key, world) > 4 * Self.findTime } ?? false
-        && health[key] == .active
+      guard health[key] == .active, let since = readySince[key] else { return false }
+      return elapsed(since: since, key, world) > 4 * Self.findTime
     }
     guard let served = active.first(where: { world.key(of: $0) == name }),
       !world.nodes.contains(where: { $0.leader == served.name && $0.state != .active }),

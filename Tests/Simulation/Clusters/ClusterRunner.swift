@@ -11,7 +11,8 @@ struct ClusterRunner {
   func run() -> Int32 {
     if let bytes = options.scriptBytes { return explain(ClusterScript(bytes: bytes)) ? 0 : 1 }
     let start = processorSeconds()
-    var (histories, seed) = (0, options.seed)
+    var histories = 0
+    var seed = options.seed
     while histories < options.lives, processorSeconds() - start < options.seconds,
       histories < options.scripts
     {
@@ -71,7 +72,8 @@ struct ClusterRunner {
       guard processorSeconds() < end, let next = failure(of: candidate),
         next.violation.invariant == found.violation.invariant
       else { return false }
-      (shortest, found) = (candidate, next)
+      shortest = candidate
+      found = next
       return true
     }
     _ = keep(shortest)

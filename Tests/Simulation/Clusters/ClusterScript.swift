@@ -146,7 +146,9 @@ struct ClusterEvent: Equatable {
   let b: UInt8
 
   init(_ code: UInt8, _ a: UInt8, _ b: UInt8) {
-    (self.code, self.a, self.b) = (code, a, b)
+    self.code = code
+    self.a = a
+    self.b = b
   }
 
   /// Half of the codes only let time pass.

@@ -25,7 +25,7 @@ final class ClusterWorld {
   /// Open lookups: what each returns, and when.
   private var lookups: [(query: DNSQuery, response: DNSResult, at: Int64)] = []
   /// Open requests.
-  var flights: [Flight] = []
+  var openRequests: [OpenRequest] = []
   var records = ClusterRecords()
   var electionCount = 0
   private var delays = SplitMix(seed: 1)
@@ -36,7 +36,7 @@ final class ClusterWorld {
   var isTracing = false
 
   /// A request on its way to a server, then its response on the way back.
-  struct Flight {
+  struct OpenRequest {
     let query: Query
     let request: OutboundRequest
     /// The key of the node or the load balancer that it goes to; nil for Consul.
@@ -62,14 +62,18 @@ final class ClusterWorld {
         address: Self.address(index, !isLast, 0))
     }
     for (index, node) in nodes.enumerated() {
-      (owners[node.address], hostNames[node.address]) = (index, node.name)
+      owners[node.address] = index
+      hostNames[node.address] = node.name
     }
     let firstStray = nodes.count - settings.strayCount
     for index in nodes.indices {
       let leader = index < firstStray ? 0 : firstStray
       if leader > 0 { nodes[index].clusterID = ClusterNode.secondCluster }
       nodes[index].leader = nodes[leader].name
-      if index == leader { (nodes[index].state, nodes[index].tag) = (.active, "active") }
+      if index == leader {
+        nodes[index].state = .active
+        nodes[index].tag = "active"
+      }
     }
     seedHosts =
       switch settings.seeds {
@@ -102,7 +106,7 @@ final class ClusterWorld {
     let hosts = machine.localHosts
     configuration.saved = try SavedState(json: saved.json, options: saved.options)
     (cell, machine) = Self.start(configuration, clock, seed: settings.randomSeed)
-    flights = []
+    openRequests = []
     lookups = []
     machine.setLocalHosts(hosts, now: moment)
     records.restarted(with: saved.target?.url)
@@ -191,7 +195,7 @@ final class ClusterWorld {
       if event.kind == .advance {
         try advance(event.milliseconds)
       } else {
-        try happen(event)
+        try apply(event)
         try settle()
       }
     }
@@ -220,9 +224,10 @@ final class ClusterWorld {
 
   private var nextAt: Int64 {
     let lookups = lookups.map(\.at).min() ?? .max
-    let flights = flights.map { $0.hasArrived ? $0.deliversAt : $0.arrivesAt }.min() ?? .max
+    let openRequests =
+      openRequests.map { $0.hasArrived ? $0.deliversAt : $0.arrivesAt }.min() ?? .max
     let machine = machine.nextAt.map { ($0.nanoseconds + 999_999) / 1_000_000 } ?? .max
-    return min(flights, lookups, max(now, machine))
+    return min(openRequests, lookups, max(now, machine))
   }
 
   /// Does everything that is due now, and checks the invariants.
@@ -237,7 +242,7 @@ final class ClusterWorld {
         throw Violation("nothing runs in a busy loop", "200 rounds without a pause")
       }
     }
-    if flights.isEmpty, lookups.isEmpty, machine.nextAt == nil {
+    if openRequests.isEmpty, lookups.isEmpty, machine.nextAt == nil {
       throw Violation("something is always due or open", "\(published?.name ?? "none")")
     }
   }
@@ -276,23 +281,24 @@ final class ClusterWorld {
 
   private func depart(_ query: Query, _ request: OutboundRequest) throws {
     let isConsul = if case .source = query { settings.usesConsul } else { false }
-    let key =
-      isConsul ? nil : settings.usesConsul ? request.host : request.addresses.first ?? request.host
-    if case .probe = query, flights.contains(where: { $0.query == query }) {
+    let address = request.addresses.first ?? request.host
+    let nodeKey = settings.usesConsul ? request.host : address
+    let key = isConsul ? nil : nodeKey
+    if case .probe = query, openRequests.contains(where: { $0.query == query }) {
       throw Violation("a node has one open probe at most", "\(query)")
     }
     let latency = index(ofKey: key).map { nodes[$0].latency } ?? consul.latency
     let timeout = Int64(request.timeout.wholeMilliseconds)
-    let flight = Flight(
+    let pending = OpenRequest(
       query: query, request: request, key: key, arrivesAt: now + latency / 2,
       expiresAt: now + timeout, result: nil, deliversAt: now + timeout)
-    try records.sent(flight, now: now)
-    flights.append(flight)
+    try records.sent(pending, now: now)
+    openRequests.append(pending)
   }
 
   /// A request to this node has been open for longer than a response takes.
   func isWaiting(for key: String) -> Bool {
-    flights.contains { $0.key == key && now - $0.sentAt > 100 }
+    openRequests.contains { $0.key == key && now - $0.sentAt > 100 }
   }
 
   /// When the open health probe of the published node was sent.
@@ -300,7 +306,7 @@ final class ClusterWorld {
     let endpoint = published.flatMap {
       machine.inventory.prober?.node(at: $0.target)?.member.knownEndpoint
     }
-    return flights.first { $0.key == key && $0.query == endpoint.map { .probe(.health($0)) } }?
+    return openRequests.first { $0.key == key && $0.query == endpoint.map { .probe(.health($0)) } }?
       .sentAt
   }
 
@@ -343,27 +349,28 @@ final class ClusterWorld {
 
   /// Lets requests arrive, then passes a finished response to the machine; false if there is none.
   private func deliver() throws -> Bool {
-    for index in flights.indices where !flights[index].hasArrived && flights[index].arrivesAt <= now
-    {
+    for index in openRequests.indices
+    where !openRequests[index].hasArrived && openRequests[index].arrivesAt <= now {
       arrive(index)
     }
-    guard let index = flights.firstIndex(where: { $0.hasArrived && $0.deliversAt <= now }) else {
+    guard let index = openRequests.firstIndex(where: { $0.hasArrived && $0.deliversAt <= now })
+    else {
       return false
     }
-    let flight = flights.remove(at: index)
+    let pending = openRequests.remove(at: index)
     let result =
-      flight.result ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
+      pending.result ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
     let wasExpired = machine.health.state == .expired
-    machine.handle(result, of: flight.query, now: moment)
-    if isTracing { trace(flight, result) }
-    try records.received(result, of: flight, in: self)
+    machine.handle(result, of: pending.query, now: moment)
+    if isTracing { trace(pending, result) }
+    try records.received(result, of: pending, in: self)
     if !wasExpired, machine.health.state == .expired {
       throw Violation("a node expires only if no response comes", "it expired with a response")
     }
     return true
   }
 
-  private func trace(_ flight: Flight, _ result: Result<OutboundResponse, OutboundFailure>) {
+  private func trace(_ pending: OpenRequest, _ result: Result<OutboundResponse, OutboundFailure>) {
     let text: String =
       switch result {
       case .failure(let failure): failure.reason
@@ -371,52 +378,53 @@ final class ClusterWorld {
         "\(response.status) \(String(decoding: response.body, as: UTF8.self).prefix(160)) "
           + "\(response.fields.values.sorted())"
       }
-    let peer = flight.key.map { $0 + flight.request.path } ?? "consul"
+    let peer = pending.key.map { $0 + pending.request.path } ?? "consul"
     Main.say("\(now) \(peer): \(text) -> \(published?.name ?? "none")\n")
   }
 
   private func arrive(_ index: Int) {
-    let flight = flights[index]
-    let isBalanced = flight.key == ClusterBalancer.address
-    if let node = isBalanced ? balancer.pick(nodes) : self.index(ofKey: flight.key) {
-      flights[index].hasArrived = true
-      flights[index].result = nodes[node].respond(to: flight.request.path)
-      let (latency, jitter) = (nodes[node].latency, nodes[node].jitter)
+    let pending = openRequests[index]
+    let isBalanced = pending.key == ClusterBalancer.address
+    if let node = isBalanced ? balancer.pick(nodes) : self.index(ofKey: pending.key) {
+      openRequests[index].hasArrived = true
+      openRequests[index].result = nodes[node].respond(to: pending.request.path)
+      let latency = nodes[node].latency
+      let jitter = nodes[node].jitter
       let rest = latency - latency / 2 + Int64(delays.below(Int(jitter) + 1))
-      if flights[index].result != nil {
-        flights[index].deliversAt = min(flight.expiresAt, now + rest)
+      if openRequests[index].result != nil {
+        openRequests[index].deliversAt = min(pending.expiresAt, now + rest)
         // The response would come after the timeout, so it is never received.
-        if now + rest > flight.expiresAt { flights[index].result = nil }
+        if now + rest > pending.expiresAt { openRequests[index].result = nil }
       }
       return
     }
-    guard flight.key == nil else {
-      flights[index].hasArrived = true
+    guard pending.key == nil else {
+      openRequests[index].hasArrived = true
       if isBalanced {
-        flights[index].result = .failure(OutboundFailure(kind: .reset, reason: "no backend"))
-        flights[index].deliversAt = now + 1
+        openRequests[index].result = .failure(OutboundFailure(kind: .reset, reason: "no backend"))
+        openRequests[index].deliversAt = now + 1
       }
       return
     }
-    switch consul.respond(to: flight.request, nodes, expiresAt: flight.expiresAt, now: now) {
+    switch consul.respond(to: pending.request, nodes, expiresAt: pending.expiresAt, now: now) {
     case .now(let result, let listing):
-      flights[index].hasArrived = true
-      flights[index].listing = listing
-      flights[index].result = result
-      flights[index].deliversAt = min(flight.expiresAt, now + consul.latency / 2)
+      openRequests[index].hasArrived = true
+      openRequests[index].listing = listing
+      openRequests[index].result = result
+      openRequests[index].deliversAt = min(pending.expiresAt, now + consul.latency / 2)
     case .never:
-      flights[index].hasArrived = true
+      openRequests[index].hasArrived = true
     case .later(let time):
       // Consul responds at the end of the wait, or when something changes.
-      flights[index].arrivesAt = max(now + 1, time)
+      openRequests[index].arrivesAt = max(now + 1, time)
     }
   }
 
   /// Lets Consul respond to blocking queries, because something has changed.
   func wakeQueries() {
-    for index in flights.indices
-    where !flights[index].hasArrived && flights[index].key == nil {
-      flights[index].arrivesAt = min(flights[index].arrivesAt, now)
+    for index in openRequests.indices
+    where !openRequests[index].hasArrived && openRequests[index].key == nil {
+      openRequests[index].arrivesAt = min(openRequests[index].arrivesAt, now)
     }
   }
 }

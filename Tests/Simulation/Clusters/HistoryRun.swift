@@ -64,7 +64,7 @@ final class HistoryRun {
       world.nodes[index].clusterID = id
       world.nodes[index].leader = world.nodes[members[0]].name
       world.nodes[index].state = index == members[0] ? .active : .standby
-      world.nodes[index].reach = .well
+      world.nodes[index].reach = .healthy
       world.nodes[index].activeSince = world.electionCount * 10
       if isWrong { world.wrongNodes?.insert(world.nodes[index].name) }
     }
@@ -77,7 +77,7 @@ final class HistoryRun {
   /// The nodes run, and are sealed.
   func seal(_ members: [Int]) {
     for index in members {
-      world.nodes[index].reach = .well
+      world.nodes[index].reach = .healthy
       world.nodes[index].state = .sealed
     }
   }

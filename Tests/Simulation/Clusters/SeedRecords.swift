@@ -21,6 +21,7 @@ struct SeedRecords {
   func namedSince(_ host: String) -> Int64 { leaders[host]?.first ?? .max }
 
   func isRemembered(_ host: String, now: Int64) -> Bool {
-    leaders[host].map { now - $0.last < 600_000 } ?? false
+    guard let lastNamed = leaders[host]?.last else { return false }
+    return now - lastNamed < 600_000
   }
 }

@@ -21,9 +21,12 @@ struct SuspicionRecords {
 
   mutating func received(_ result: OutboundResult, from key: String, sentAt: Int64, now: Int64) {
     var probes = nodes[key] ?? Probes()
-    (probes.openSince, probes.timedOut) = (nil, nil)
+    probes.openSince = nil
+    probes.timedOut = nil
     switch result {
-    case .success: (probes.responded, probes.slowest) = (sentAt, max(probes.slowest, now - sentAt))
+    case .success:
+      probes.responded = sentAt
+      probes.slowest = max(probes.slowest, now - sentAt)
     case .failure(let failure): if failure.kind == .timedOut { probes.timedOut = sentAt }
     }
     nodes[key] = probes
@@ -37,11 +40,13 @@ struct SuspicionRecords {
     guard let key = world.publishedKey else { return }
     let probes = nodes[key] ?? Probes()
     if let sentAt = probes.timedOut {
-      if destination.isSuspect, !nodes.values.contains(where: { $0.responded ?? 0 >= sentAt }) {
+      let lastResponse = nodes.values.compactMap(\.responded).max() ?? 0
+      if destination.isSuspect, lastResponse < sentAt {
         throw Violation("a redirector that reaches no node holds nobody after a timeout", key)
       }
     } else if destination.isSuspect {
-      if world.now - (probes.openSince ?? world.now) < 50 {
+      let openSince = probes.openSince ?? world.now
+      if world.now - openSince < 50 {
         throw Violation("clients are held only while a probe is overdue", key)
       }
     } else if let sentAt = world.openProbe(of: key), world.now - sentAt > 51 + 2 * probes.slowest {
