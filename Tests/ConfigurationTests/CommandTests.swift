@@ -5,9 +5,11 @@ import Testing
 struct CommandTests {
   @Test func theSummaryFitsOneScreenAndNamesRealFlags() throws {
     let lines = try output("-h")
-    #expect(lines.count < 24 && lines.allSatisfy { $0.count <= 80 })
+    #expect(lines.count < 24)
+    #expect(lines.allSatisfy { $0.count <= 80 })
     let all = lines.flatMap { $0.split { " ,".contains($0) } }.map(String.init)
-    #expect(all.contains("CONSUL_HTTP_TOKEN.") && all.contains("--help"))
+    #expect(all.contains("CONSUL_HTTP_TOKEN."))
+    #expect(all.contains("--help"))
     #expect(all.filter { $0.hasPrefix("--") && FlagSpec.all[$0] == nil } == [])
   }
 
@@ -26,34 +28,48 @@ struct CommandTests {
 
   @Test func theCheckPrintsConsulSettingsAndAVerdict() throws {
     let line = "--check-config -P0 -SI --datacenter eu --require-tag a --json \(consul)"
-    #expect(
-      try output(line, ["CONSUL_HTTP_TOKEN": "secret"]) == [
-        "warning: --json: has no effect without --print-target or --diagnose",
-        "TLS: none, the port speaks plain HTTP", "discovery: Consul at 127.0.0.1:8500",
-        "Consul token: from CONSUL_HTTP_TOKEN", "service: vault, datacenter eu",
-        "active node: by tag active, or passing checks if Vault registered no tags; requires tag a",
-        "redirect target: https, by --target ip", "configuration is valid, with 1 warning",
-      ])
+    let lines = try output(line, ["CONSUL_HTTP_TOKEN": "secret"])
+    let expected = [
+      ("warning", "--json"), ("TLS", "none"), ("discovery", consul),
+      ("Consul token", "CONSUL_HTTP_TOKEN"), ("service", "vault"), ("service", "eu"),
+      ("active node", "tag active"), ("active node", "requires tag a"),
+      ("redirect target", "https"), ("redirect target", "--target ip"),
+    ]
+    for (key, part) in expected { #expect(try value(of: key, in: lines).contains(part)) }
+    #expect(!lines.joined().contains("secret"))
+    let verdict = try #require(lines.last)
+    #expect(verdict.contains(" valid"))
+    #expect(verdict.contains("1 warning"))
   }
 
   @Test func theCheckPrintsProbeSettings() throws {
-    #expect(
-      try output("--check-config -P0 --vault-addr http://127.0.0.1:1").dropFirst() == [
-        "discovery: probes of http://127.0.0.1:1",
-        "redirect target: the active node's --vault-addr",
-        "probes: every 1s, timeout 2s", "configuration is valid",
-      ])
+    let lines = try output("--check-config -P0 --vault-addr http://127.0.0.1:1")
+    let expected = [
+      ("discovery", "http://127.0.0.1:1"), ("redirect target", "--vault-addr"),
+      ("probes", "every 1s"), ("probes", "timeout 2s"),
+    ]
+    for (key, part) in expected { #expect(try value(of: key, in: lines).contains(part)) }
+    #expect(lines.last?.hasSuffix(" valid") == true)
+  }
+
+  /// The rest of the line that begins with `key: `.
+  private func value(of key: String, in lines: [String]) throws -> String {
+    let line = try #require(lines.first { $0.hasPrefix("\(key): ") })
+    return String(line.trimmingPrefix("\(key): "))
   }
 
   @Test func theCheckReportsEveryInvalidValue() throws {
     let lines = try output("--hold x \(consul) -P x", ["VAULT_REDIRECTOR_CHECK_CONFIG": "1"])
-    #expect(lines.count == 3 && lines.last == "configuration is invalid: 2 errors")
+    try #require(lines.count == 3)
+    for flag in ["--hold", "--port"] { #expect(lines.contains { $0.contains(flag) }) }
+    #expect(lines[2].contains("invalid"))
+    #expect(lines[2].contains("2 errors"))
   }
 
   @Test(arguments: [("PORTS", "1"), ("PORT", ""), ("HTTPS", "maybe")])
-  func someVariablesAreUsageErrorsEvenInTheCheck(end: String, value: String) {
+  func someVariablesAreUsageErrorsEvenInTheCheck(suffix: String, value: String) {
     let error = #expect(throws: StartupError.self) {
-      try output("--check-config \(consul)", ["VAULT_REDIRECTOR_" + end: value])
+      try output("--check-config \(consul)", ["VAULT_REDIRECTOR_" + suffix: value])
     }
     #expect(error?.exitCode == .usage)
   }

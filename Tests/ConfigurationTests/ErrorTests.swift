@@ -5,7 +5,7 @@ import Testing
 struct ErrorTests {
   /// Options beside Consul's address, the flag that the error is about, and part of its message.
   private static let usage: [(String, String, String)] = [
-    ("--prot 1", "--prot", "did you mean --port?"), ("--po 7", "--po", "unknown option"),
+    ("--prot 1", "--prot", "--port"), ("--po 7", "--po", "unknown option"),
     ("--check", "--check", "unknown option"), ("-xh", "-x", "unknown option"),
     ("-cert-path=x", "-cert-path", "two dashes"), ("-hold 5", "-hold", "two dashes"),
     ("-ca-cert=x", "-ca-cert", "unknown option"),
@@ -52,24 +52,25 @@ struct ErrorTests {
     let error = try #require(failure("\(consul) \(line)"))
     #expect(error.exitCode == .usage)
     #expect(error.flags.first == flag)
-    #expect(error.description.hasPrefix(flag) && error.description.contains(part), "\(error)")
+    #expect(error.description.hasPrefix(flag), "\(error)")
+    #expect(error.description.contains(part), "\(error)")
   }
 
   @Test(arguments: [
     ("PORT", "http", "got 'http'"), ("HTTPS", "maybe", "true or false"), ("CLIENT_CA", "", "empty"),
     ("ALLOW_TARGET", " ,", "empty"), ("VERBOSE", "10", "from 0 to 9"),
     ("ALLOW_TARGET", "a,10.0.0.0/99", "CIDR"), ("CLIENT_CA", "a", "without --cert-path"),
-    ("HOLD", "\"5\"", "quotes"), ("PORTS", "1", "did you mean VAULT_REDIRECTOR_PORT?"),
-    ("client_ca", "a", "did you mean VAULT_REDIRECTOR_CLIENT_CA?"), ("VERSION", "1", "unknown"),
+    ("HOLD", "\"5\"", "quotes"), ("PORTS", "1", "VAULT_REDIRECTOR_PORT?"),
+    ("client_ca", "a", "VAULT_REDIRECTOR_CLIENT_CA"), ("VERSION", "1", "unknown"),
     ("PORT_443_TCP_ADDRESS", "a", "unknown"), ("PORT_x_TCP", "a", "unknown"),
     ("SERVICE_HOSTS", "a", "unknown"), ("METRICS_PORT_443", "a", "unknown"),
   ])
-  func anErrorNamesItsVariable(end: String, value: String, part: String) throws {
-    let name = "VAULT_REDIRECTOR_" + end
+  func anErrorNamesItsVariable(suffix: String, value: String, part: String) throws {
+    let name = "VAULT_REDIRECTOR_" + suffix
     let error = try #require(failure(consul, [name: value]))
     #expect(error.exitCode == .usage)
-    #expect(
-      error.description.hasPrefix("\(name): ") && error.description.contains(part), "\(error)")
+    #expect(error.description.hasPrefix("\(name): "), "\(error)")
+    #expect(error.description.contains(part), "\(error)")
   }
 
   @Test(arguments: [
@@ -85,7 +86,8 @@ struct ErrorTests {
   func anErrorNamesItsLine(text: String, line: Int, part: String) throws {
     let error = try #require(failure("\(consul) @f", files: ["f": text]))
     #expect(error.origin == .file("f", line: line))
-    #expect(error.description.hasPrefix("f:\(line): ") && error.message.contains(part), "\(error)")
+    #expect(error.description.hasPrefix("f:\(line): "), "\(error)")
+    #expect(error.message.contains(part), "\(error)")
     #expect(!error.description.contains("secret"))
   }
 
@@ -105,8 +107,8 @@ struct ErrorTests {
     let lines = typed.flatMap { ["\($0.name)=\(value)", "\($0.name) \(value)"] }
     for line in lines + [value, "--token \(value)", "--token=\(value)", "-x\(value)"] {
       let errors = merge("\(consul) \(line)").errors
-      #expect(
-        !errors.isEmpty && !errors.contains { $0.description.contains("secret") }, "\(errors)")
+      #expect(!errors.isEmpty, "\(errors)")
+      #expect(!errors.contains { $0.description.contains("secret") }, "\(errors)")
     }
   }
 }

@@ -11,7 +11,7 @@ struct KeyRedactionTests {
     "-----BEGIN␣PRIVATE␣KEY-----\\n\(body)\\n-----END␣PRIVATE␣KEY-----\\n",
     "-----BEGIN␣PRIVATE␣KEY-----␣\(body)␣-----END␣PRIVATE␣KEY-----␣",
     "\(body)+OF/2NxAp", "\(body)+OF/2Nx==",
-    // With neither sign, it could pass for a host.
+    // Without `+`, `/` or `=`, a key looks like a host name.
     body,
   ]
 

@@ -33,10 +33,11 @@ struct MergeTests {
   func everyFlagIsTheSameFromEveryOrigin(name: String) throws {
     let flag = try #require(FlagSpec.all[name])
     let variable = try #require(flag.variable)
-    let value =
-      flag.valueType.map { $0.allValueStrings.first?.uppercased() ?? Self.samples[$0.valueName] }
-      ?? "TRUE"
-    let text = value ?? "a"
+    var text = "TRUE"
+    if let type = flag.valueType {
+      let sample = Self.samples[type.valueName, default: "a"]
+      text = type.allValueStrings.first?.uppercased() ?? sample
+    }
     let expected = merge("\(name)=\(text)").arguments
     #expect(expected.count == 1)
     _ = try Options.parse(expected)
@@ -44,7 +45,8 @@ struct MergeTests {
     #expect(merge("@f", files: ["f": "\t\(name)='\(text)' # why\r\n"]).arguments == expected)
     // The command line wins, and the variable is not even read.
     let overridden = merge("\(name)=\(text)", [variable: ""])
-    #expect(overridden.arguments == expected && overridden.environmentError == nil)
+    #expect(overridden.arguments == expected)
+    #expect(overridden.environmentError == nil)
   }
 
   @Test(arguments: [
@@ -94,6 +96,8 @@ struct MergeTests {
       "PORT_443_TCP_PROTO": "tcp", "PORT_443_TCP_PORT": "443", "PORT_53_UDP_ADDR": "10.0.0.1",
     ].map { ("VAULT_REDIRECTOR_\(infix)\($0)", $1) }
     let settings = merge("", Dictionary(uniqueKeysWithValues: links))
-    #expect(settings.all == [] && settings.errors == [] && settings.environmentError == nil)
+    #expect(settings.all == [])
+    #expect(settings.errors == [])
+    #expect(settings.environmentError == nil)
   }
 }

@@ -15,7 +15,8 @@ struct SeedOptionTests {
       Issue.record("the source is not seeds")
       return
     }
-    #expect(urls.addresses.count == 3 && https == requiresHTTPS)
+    #expect(urls.addresses.count == 3)
+    #expect(https == requiresHTTPS)
   }
 
   @Test(arguments: [
@@ -39,7 +40,8 @@ struct SeedOptionTests {
   func usageErrors(line: String, flag: String, part: String) throws {
     let error = try #require(failure(line))
     #expect(error.exitCode == .usage)
-    #expect(error.description.hasPrefix(flag) && error.description.contains(part), "\(error)")
+    #expect(error.description.hasPrefix(flag), "\(error)")
+    #expect(error.description.contains(part), "\(error)")
     #expect(!error.description.contains("secret"))
   }
 }

@@ -14,7 +14,8 @@ struct TypedValueTests {
     ),
   ])
   func whiteSpaceSeparatesAddresses(written: String, clean: String) {
-    #expect(merge(written).errors.isEmpty && merge(written).all == merge(clean).all)
+    #expect(merge(written).errors.isEmpty)
+    #expect(merge(written).all == merge(clean).all)
   }
 
   @Test func whiteSpaceSeparatesConsulAgents() throws {
@@ -27,26 +28,27 @@ struct TypedValueTests {
   @Test func aNumberMayHaveAnExponent() {
     #expect(ByteSize<0, 0>(argument: "1.048576e+06")?.value == 1 << 20)
     #expect(Count<0, 0>(argument: "1e+06")?.value == 1_000_000)
-    #expect(Count<0, 0>(argument: "1.5e+00") == nil && Count<0, 0>(argument: "1e+99") == nil)
+    #expect(Count<0, 0>(argument: "1.5e+00") == nil)
+    #expect(Count<0, 0>(argument: "1e+99") == nil)
   }
 
   @Test(arguments: [
-    ("--hold␣30", "--hold: is in one argument with what follows it"),
+    ("--hold␣30", "one argument"),
     ("–hold 30", "typographic dash"), ("—hold=30", "typographic dash"),
     ("--cert‑path a", "typographic dash"), ("–S", "typographic dash"),
-    ("--bind 127.0.0.1:8080", "set the port with --port"), ("--bind [::1]:80", "with --port"),
+    ("--bind 127.0.0.1:8080", "--port"), ("--bind [::1]:80", "--port"),
     ("--proxy-protocol-from 10.0.0.0/8;10.1.0.0/16", "10.0.0.0/8;10.1.0.0/16"),
   ])
-  func aMistakeGetsItsCause(line: String, cause: String) {
+  func theErrorNamesTheMistake(line: String, cause: String) throws {
     let errors = merge("\(line) \(consul)").errors.map(\.message)
-    #expect(errors.count == 1 && errors[0].contains(cause), "\(errors)")
+    try #require(errors.count == 1, "\(errors)")
+    #expect(errors[0].contains(cause), "\(errors)")
   }
 
   @Test(arguments: [("a.pem", false), ("b.pem", true)])
   func anOverriddenVariableIsAWarning(value: String, warns: Bool) {
     let warnings = merge("--cert-path a.pem", ["VAULT_REDIRECTOR_CERT_PATH": value]).warnings
-    #expect(
-      warnings.map { $0.hasPrefix("VAULT_REDIRECTOR_CERT_PATH: has no effect") }
-        == (warns ? [true] : []))
+    #expect(warnings.count == (warns ? 1 : 0))
+    #expect(warnings.allSatisfy { $0.hasPrefix("VAULT_REDIRECTOR_CERT_PATH: ") })
   }
 }

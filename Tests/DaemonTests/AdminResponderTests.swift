@@ -63,9 +63,10 @@ struct AdminResponderTests {
     let bytes = Array(
       "GET / HTTP/1.1\r\nAccept: a \r\nHost: h\r\nACCEPT: \r\naccept:b\r\n\r\n".utf8)
     var parser = RequestParser()
-    let parsed =
-      if case .complete(let head) = parser.parse(bytes.span) { head } else { RequestHead?.none }
-    let head = try #require(parsed)
+    guard case .complete(let head) = parser.parse(bytes.span) else {
+      Issue.record("the request head is not complete")
+      return
+    }
     var values: [Range<Int>] = []
     while let next = head.field("accept", in: bytes.span, after: values.last) {
       values.append(next)
@@ -74,10 +75,13 @@ struct AdminResponderTests {
   }
 
   @Test func aDrainAppliesBeforeItsResponse() throws {
-    #expect(try status("POST /drain") == 200 && lifecycle.isDraining)
-    #expect(try status("POST /undrain") == 200 && !lifecycle.isDraining)
+    #expect(try status("POST /drain") == 200)
+    #expect(lifecycle.isDraining)
+    #expect(try status("POST /undrain") == 200)
+    #expect(!lifecycle.isDraining)
     lifecycle.shutDown(now: .now())
-    #expect(try status("POST /undrain") == 409 && lifecycle.isDraining)
+    #expect(try status("POST /undrain") == 409)
+    #expect(lifecycle.isDraining)
   }
 
   @Test func aDrainNeedsLoopbackAndNoBrowser() throws {

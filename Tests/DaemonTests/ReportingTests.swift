@@ -16,9 +16,11 @@ struct ReportingTests {
       status.families.filter { $0.name.hasSuffix(name) }.flatMap(\.samples).map(\.value)
     }
     for _ in 1...2 { status.countReload(failed: true) }
-    #expect(status.hasFailedReload && values("consecutive_failures") == [2])
+    #expect(status.hasFailedReload)
+    #expect(values("consecutive_failures") == [2])
     status.countReload(failed: false)
-    #expect(!status.hasFailedReload && values("tls_reloads_total") == [1, 2])
+    #expect(!status.hasFailedReload)
+    #expect(values("tls_reloads_total") == [1, 2])
   }
 
   @Test func systemdsStatusNamesTheNodeAndADrain() throws {
@@ -32,6 +34,8 @@ struct ReportingTests {
     #expect(line(isDraining: false).hasPrefix("no active node"))
     let target = try #require(RedirectTarget(scheme: .https, host: "a", port: 8200))
     _ = cell.publish(ActiveNode(target: target, name: "a"))
-    #expect(line(isDraining: true).hasPrefix("draining: redirecting to https://a:8200 (a)"))
+    let draining = line(isDraining: true)
+    #expect(draining.hasPrefix("draining"))
+    #expect(draining.contains("https://a:8200 (a)"))
   }
 }

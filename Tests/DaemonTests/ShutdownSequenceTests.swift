@@ -27,7 +27,7 @@ struct ShutdownSequenceTests {
   }
 
   @Test(arguments: [(14, 14), (60, 29)])
-  func relaysDelayThatUntilTheLastSecondAtMost(relaysEnd: Int, portsClose: Int) {
+  func relaysKeepThePortsOpenUntilTheLastSecondAtMost(relaysEnd: Int, portsClose: Int) {
     let expected: [Int: Lifecycle.Stage] = [
       10: .finishingRelays(schedule), portsClose: .stopping(schedule), 30: .forceClosing,
     ]

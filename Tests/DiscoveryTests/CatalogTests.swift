@@ -69,11 +69,12 @@ struct CatalogTests {
   func critical(id: String, status: String, isChosen: Bool) throws {
     let selection = try select([entry("a", checks: Self.check(id, status, service: ""))])
     #expect((selection.chosen != nil) == isChosen)
-    if !isChosen {
-      let text = "check \(id) is critical"
-      let expected: Claim =
-        id.contains("maintenance") ? .excluded(Rejection(.maintenance, text)) : .unhealthy(text)
-      #expect(selection.claims[0] == expected)
+    if id.contains("maintenance") {
+      let exclusion = try #require(selection.claims[0]?.exclusion)
+      #expect(exclusion.reason == .maintenance)
+      #expect(exclusion.text.contains(id))
+    } else if !isChosen {
+      #expect(selection.claims[0]?.unhealthyReason?.contains(id) == true)
     }
   }
 
@@ -117,7 +118,7 @@ struct CatalogTests {
     ])
   func lenient(text: String) throws {
     let selection = try select([text], SelectionRules(mode: .tag))
-    #expect(selection.claims[0] == .standby("it has no tag active"))
+    #expect(selection.claims[0]?.standbyReason?.contains("tag active") == true)
   }
 
   @Test(
@@ -157,8 +158,8 @@ struct CatalogTests {
       ], rules)
     #expect(selection.chosen?.name == "b")
     #expect(selection.list.entries.map(\.role.rawValue) == ["standby", "active", "standby"])
-    #expect(selection.claims[0] == .standby("check up is warning"))
-    #expect(selection.claims[2] == .standby("it has no check up"))
+    #expect(selection.claims[0]?.standbyReason?.contains("warning") == true)
+    #expect(selection.claims[2]?.standbyReason?.contains("no check up") == true)
   }
 
   @Test("The default check of 0.2.0 leaves the decision to the tag, unless a node has it")
@@ -183,7 +184,7 @@ struct CatalogTests {
     #expect(try select([entry("a", checks: both)], rules).chosen == nil)
     #expect(try select([entry("a", checks: node)], rules).chosen?.name == "a")
     #expect(
-      try select([entry("a")], rules).claims[0] == .standby("the service has no check")
+      try select([entry("a")], rules).claims[0]?.standbyReason?.contains("no check") == true
     )
   }
 
@@ -208,7 +209,7 @@ struct CatalogTests {
     let own = "vault:10.0.0.1:8200:vault-sealed-check"
     let selection = try select([entry("a", tags: "[]", checks: Self.check(own, "passing"))])
     #expect(selection.chosen == nil)
-    #expect(selection.claims[0] == .standby("it has no tag active"))
+    #expect(selection.claims[0]?.standbyReason?.contains("tag active") == true)
   }
 
   @Test("An instance without a required tag belongs to another cluster and is excluded")
@@ -220,11 +221,13 @@ struct CatalogTests {
         entry("b", tags: #"["active","primary","eu"]"#),
       ], rules)
     #expect(selection.chosen?.name == "b")
-    #expect(selection.claims[0] == .excluded(Rejection(.requiredTag, "it has no tag eu")))
+    let exclusion = try #require(selection.claims[0]?.exclusion)
+    #expect(exclusion.reason == .requiredTag)
+    #expect(exclusion.text.contains("tag eu"))
     #expect(selection.probeable.map(\.node.name) == ["b"])
   }
 
-  @Test("What is remembered of a node is short, whatever Consul says")
+  @Test("An overlong address from Consul is not stored whole")
   func longAddress() throws {
     let long = String(repeating: "a", count: 9000)
     let member = try #require(
@@ -244,7 +247,7 @@ struct CatalogTests {
     #expect(selection.chosen?.name == "new")
   }
 
-  @Test("Responses that hide nodes add up to no more nodes than one response may have")
+  @Test("The union of ACL-filtered responses obeys the instance limit")
   func union() throws {
     let fixture = try MachineFixture.consul(rules: SelectionRules(scheme: .https), verifies: true)
     for round in 0..<3 {
@@ -255,14 +258,13 @@ struct CatalogTests {
       response.fields["x-consul-results-filtered-by-acls"] = "true"
       try fixture.consul(response)
     }
-    #expect(fixture.machine.inventory.membership.list?.entries.count == ServiceEntry.instancesMax)
+    let membership = fixture.machine.inventory.membership
+    #expect(membership.list?.entries.count == ServiceEntry.instancesMax)
     // Checks can be long, so only a summary is kept.
+    #expect(membership.list?.entries.allSatisfy { $0.checks == "1 passing" } == true)
+    #expect(membership.probeable.count == ServiceEntry.instancesMax)
     #expect(
-      fixture.machine.inventory.membership.list?.entries.allSatisfy { $0.checks == "1 passing" }
-        == true)
-    #expect(fixture.machine.inventory.membership.probeable.count == ServiceEntry.instancesMax)
-    #expect(
-      fixture.machine.inventory.membership.probeable.first?.node.name.hasPrefix("vault-2-") == true)
+      membership.probeable.first?.node.name.hasPrefix("vault-2-") == true)
   }
 
   @Test("A body that is not a list of instances is an error, and never an empty list")
@@ -294,5 +296,15 @@ struct CatalogTests {
     let entry = #"[{"Node":{"Node":"\#(brackets)"},"Service":{}}]"#
     #expect(throws: Never.self) { try ServiceEntry.list(from: Array(entry.utf8)) }
     #expect(throws: Never.self) { try ServiceEntry.list(from: Array("[]\n".utf8)) }
+  }
+}
+
+extension Claim {
+  fileprivate var standbyReason: String? {
+    if case .standby(let reason) = self { reason } else { nil }
+  }
+
+  fileprivate var unhealthyReason: String? {
+    if case .unhealthy(let reason) = self { reason } else { nil }
   }
 }

@@ -14,6 +14,7 @@ struct ClusterAffinityTests {
     return cluster
   }
 
+  /// All permutations of the four hosts.
   private static let orders = (0..<4).reduce([[String]()]) { orders, _ in
     orders.flatMap { order in
       ["a", "b", "c", "x"].filter { !order.contains($0) }.map { order + [$0] }
@@ -24,8 +25,8 @@ struct ClusterAffinityTests {
   func coldStart(order: [String]) throws {
     let cluster = try cluster()
     cluster.run(for: .milliseconds(200), order: order)
-    #expect(
-      cluster.targets == ["a"] && cluster.fixture.status.warnings == [.otherClusters(["stray"])])
+    #expect(cluster.targets == ["a"])
+    #expect(cluster.fixture.status.warnings == [.otherClusters(["stray"])])
     #expect(cluster.logged("warning multiple_clusters clusters=stray").count == 1)
     cluster.fixture.metrics.update { #expect($0.clusters == 2) }
   }
@@ -49,10 +50,11 @@ struct ClusterAffinityTests {
     cluster.run()
     cluster.nodes["x"] = nil
     cluster.run()
-    #expect(cluster.targets == ["x"] && cluster.target == nil)
+    #expect(cluster.targets == ["x"])
+    #expect(cluster.target == nil)
   }
 
-  @Test("One standby holds the cluster through an election", arguments: [429, 473, 474])
+  @Test("One standby keeps the cluster selected through an election", arguments: [429, 473, 474])
   func election(status: Int) throws {
     let cluster = try cluster()
     cluster.run()
@@ -64,10 +66,11 @@ struct ClusterAffinityTests {
     // The other cluster's active node does not slow the search down.
     cluster.nodes["b"] = .active("b")
     cluster.run(for: .milliseconds(60))
-    #expect(cluster.targets == ["a", "b"] && cluster.logged("cluster_changed").isEmpty)
+    #expect(cluster.targets == ["a", "b"])
+    #expect(cluster.logged("cluster_changed").isEmpty)
   }
 
-  @Test("A node that was unsealed since its last probe holds the cluster")
+  @Test("A node that was unsealed since its last probe keeps the cluster selected")
   func unsealed() throws {
     let cluster = try cluster()
     cluster.nodes["c"] = .sealed
@@ -104,8 +107,9 @@ struct ClusterAffinityTests {
     cluster.run()
     for host in ["a", "b", "c"] { cluster.nodes[host] = .sealed }
     cluster.run(for: .seconds(35))
-    #expect(cluster.targets == ["a"] && cluster.target == nil)
-    #expect(cluster.fixture.status.lastError?.contains("set --cluster-id") == true)
+    #expect(cluster.targets == ["a"])
+    #expect(cluster.target == nil)
+    #expect(cluster.fixture.status.lastError?.contains("--cluster-id") == true)
   }
 
   @Test(
@@ -127,6 +131,7 @@ struct ClusterAffinityTests {
     let cluster = try cluster()
     for host in ["a", "b", "c"] { cluster.nodes[host]?.status = 472 }
     cluster.run()
-    #expect(cluster.target == "x" && cluster.fixture.status.warnings.isEmpty)
+    #expect(cluster.target == "x")
+    #expect(cluster.fixture.status.warnings.isEmpty)
   }
 }

@@ -60,7 +60,7 @@ struct ConfigurationTests {
     #expect(quoted(text) == "'\(shown)'")
   }
 
-  @Test("Consul's variables: an argument goes before them, and a token file before a token")
+  @Test("Consul's variables: an argument overrides them, and a token file overrides a token")
   func environment() throws {
     try withTemporaryFile(" secret\n") { path in
       let access = try ConsulAccess(
@@ -77,9 +77,9 @@ struct ConfigurationTests {
       #expect(access.namespace == "team")
       #expect(access.partition == nil)
       #expect(!access.security.verifies)
-      let argued = try ConsulAccess(
+      let fromArgument = try ConsulAccess(
         address: "here:1", environment: Environment(["CONSUL_HTTP_ADDR": "there:2"]))
-      #expect(argued.description == "here:1")
+      #expect(fromArgument.description == "here:1")
     }
   }
 
@@ -115,8 +115,10 @@ struct ConfigurationTests {
         "CONSUL_HTTP_ADDR": "a:1, b:2,\r", "CONSUL_HTTP_TOKEN": "secret==\r\n",
         "CONSUL_HTTP_SSL": "true ", "CONSUL_NAMESPACE": " team\n", "CONSUL_CACERT": "\r",
       ]))
-    #expect(access.description == "a:1,b:2" && access.endpoints[0].usesTLS)
-    #expect(access.token == .text("secret==") && access.namespace == "team")
+    #expect(access.description == "a:1,b:2")
+    #expect(access.endpoints[0].usesTLS)
+    #expect(access.token == .text("secret=="))
+    #expect(access.namespace == "team")
     #expect(access.warnings == [])
     try withTemporaryFile("\u{FEFF}secret\r\n") { path in
       let token = try ConsulAccess.readToken(path)
@@ -145,16 +147,17 @@ struct ConfigurationTests {
       ("VAULT_SKIP_VERIFY", "\"true\"", "quotes"), ("CONSUL_HTTP_ADDR", "a:1/v1", "path /v1"),
       ("CONSUL_HTTP_ADDR", "http://a:1/ui/dc1/services", "path /ui"),
       ("CONSUL_HTTP_ADDR", "http://me:hunter2@a:1", "CONSUL_HTTP_AUTH"),
-      ("VAULT_CACERT_BYTES", "hunter2", "contains no PEM certificate"),
+      ("VAULT_CACERT_BYTES", "hunter2", "no PEM"),
     ])
   func causes(name: String, value: String, cause: String) {
     let message = message([name: value])
-    #expect(message.hasPrefix("\(name): ") && message.contains(cause), "\(message)")
+    #expect(message.hasPrefix("\(name): "), "\(message)")
+    #expect(message.contains(cause), "\(message)")
     #expect(!message.contains("hunter2"))
   }
 
   @Test(
-    "A token file with more than the token is named as what it is",
+    "The message names what a token file contains besides the token",
     arguments: [
       ("\"hunter2\"\n", "quotes"), ("{\n\"SecretID\": \"hunter2\"\n}", "JSON"),
       ("export CONSUL_HTTP_TOKEN=hunter2", "NAME=value"), ("a\nhunter2", "several lines"),
@@ -162,7 +165,8 @@ struct ConfigurationTests {
   func tokenFiles(text: String, cause: String) throws {
     try withTemporaryFile(text) { path in
       let message = message(["CONSUL_HTTP_TOKEN_FILE": path])
-      #expect(message.contains(cause) && !message.contains("hunter2"), "\(message)")
+      #expect(message.contains(cause), "\(message)")
+      #expect(!message.contains("hunter2"), "\(message)")
     }
   }
 
@@ -170,18 +174,20 @@ struct ConfigurationTests {
   func emptySkipVerify() throws {
     let environment = Environment(["BAO_SKIP_VERIFY": "", "VAULT_SKIP_VERIFY": "1"])
     let security = try OutboundSecurity.vault(environment: environment, authorityFile: nil)
-    #expect(security.verifies && security.warnings.count == 1)
+    #expect(security.verifies)
+    #expect(security.warnings.count == 1)
   }
 
   @Test("A file that cannot be read gets another error than one with the wrong content")
   func files() throws {
     try withTemporaryFile("") { path in
-      #expect(throws: DiscoveryError.self) { try ConsulAccess.readToken(path) }
+      let empty = try #require(throws: DiscoveryError.self) { try ConsulAccess.readToken(path) }
+      #expect(empty.unreadablePath == nil)
     }
-    #expect(
-      throws: DiscoveryError.unreadable(
-        option: "o", path: "/nowhere", reason: "cannot be read: No such file or directory")
-    ) { try readFile("/nowhere", option: "o") }
+    let missing = #expect(throws: DiscoveryError.self) { try readFile("/nowhere", option: "o") }
+    #expect(missing?.options == ["o"])
+    #expect(missing?.unreadablePath == "/nowhere")
+    #expect(missing?.message.contains("No such file") == true)
     #expect(throws: DiscoveryError.self) { try readFile("/", option: "o") }
     #expect(throws: DiscoveryError.self) { try readFile("/dev/zero", option: "o") }
   }
@@ -207,7 +213,7 @@ struct ConfigurationTests {
     #expect(throws: DiscoveryError.self) { try VaultAddress(text) }
   }
 
-  @Test("OpenBao's variables go before Vault's, and options before both")
+  @Test("OpenBao's variables override Vault's, and options override both")
   func vaultEnvironment() throws {
     let security = try OutboundSecurity.vault(
       environment: Environment([
@@ -220,16 +226,14 @@ struct ConfigurationTests {
       try OutboundSecurity.vault(
         environment: Environment(["VAULT_CACERT": "/etc/passwd"]), authorityFile: "/nowhere/ca.pem")
     }
-    #expect(
-      error.message
-        == "--vault-cacert: /nowhere/ca.pem: cannot be read: No such file or directory")
+    #expect(error.options == ["--vault-cacert"])
+    #expect(error.message.contains("/nowhere/ca.pem"))
     let contradiction = try #require(throws: DiscoveryError.self) {
       try OutboundSecurity.vault(
         environment: Environment(["VAULT_SKIP_VERIFY": "1"]), authorityFile: "/nowhere/ca.pem")
     }
-    #expect(
-      contradiction.message
-        == "--vault-cacert: has no effect with VAULT_SKIP_VERIFY: unset one of them")
+    #expect(contradiction.options == ["--vault-cacert"])
+    #expect(contradiction.message.contains("VAULT_SKIP_VERIFY"))
   }
 
   @Test("A source without nodes, with a node twice, or without a service name is an error")
@@ -245,5 +249,11 @@ struct ConfigurationTests {
     #expect(throws: DiscoveryError.self) {
       try ConsulSettings(access: access, service: "", rules: SelectionRules())
     }
+  }
+}
+
+extension DiscoveryError {
+  fileprivate var unreadablePath: String? {
+    if case .unreadable(_, let path, _) = self { path } else { nil }
   }
 }

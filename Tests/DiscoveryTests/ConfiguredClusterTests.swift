@@ -57,7 +57,7 @@ struct ConfiguredClusterTests {
     #expect(cluster.target == nil)
   }
 
-  @Test("A survivor without quorum does not hold the choice", arguments: [false, true])
+  @Test("A survivor without quorum does not block the switch", arguments: [false, true])
   func survivor(restarts: Bool) throws {
     var cluster = try production()
     cluster.nodes = ["a": .standby(of: nil)]

@@ -5,9 +5,9 @@ import Testing
 
 @Suite("Health depends on whether the active node is confirmed")
 struct ConfirmationTests {
-  /// Who is queried, and how often there is a response.
+  /// The discovery source and its interval.
   enum Mode: CaseIterable {
-    case blockingQueries, rarePolls, verifiedTarget, nodesThemselves, rareProbes
+    case blockingQueries, rarePolls, verifiedTarget, directProbes, rareProbes
   }
 
   private func fixture(_ mode: Mode) throws -> MachineFixture {
@@ -15,7 +15,7 @@ struct ConfirmationTests {
     case .blockingQueries: return try .consul()
     case .rarePolls: return try .consul(pollInterval: .seconds(90))
     case .verifiedTarget: return try .consul(rules: SelectionRules(scheme: .https), verifies: true)
-    case .nodesThemselves: return try .probes(["a", "b"])
+    case .directProbes: return try .probes(["a", "b"])
     case .rareProbes:
       let source = try NodeURLs(
         ["a", "b"].map { try VaultAddress("https://\($0):8200") },
@@ -41,17 +41,19 @@ struct ConfirmationTests {
         let time = request.url.contains("index=") ? 10_625 : 2
         open.append((query, fixture.clock.now.monotonic + .milliseconds(time)))
       }
-      let next = try #require((open.map(\.end) + [fixture.machine.nextAt].compactMap(\.self)).min())
+      var wakeups = open.map(\.end)
+      if let timer = fixture.machine.nextAt { wakeups.append(timer) }
+      let next = try #require(wakeups.min())
       fixture.clock.advance(by: max(.milliseconds(1), next - fixture.clock.now.monotonic))
       let now = fixture.clock.now
-      isStale =
-        isStale
-        || Readiness(fixture.cell.load(), settings: settings, now: now, isDraining: false).isStale
-      let isLate = now.monotonic - start > .seconds(10)
+      let readiness = Readiness(
+        fixture.cell.load(), settings: settings, now: now, isDraining: false)
+      if readiness.isStale { isStale = true }
+      let statusOfA = now.monotonic - start > .seconds(10) ? status : 200
       for (query, _) in open.filter({ $0.end <= now.monotonic }) {
         var response = consulResponse(entry("a"), index: mode == .rarePolls ? nil : "7")
         if case .probe(let probe) = query {
-          response = vaultResponse(probe.endpoint.target.host == "b" ? 429 : isLate ? status : 200)
+          response = vaultResponse(probe.endpoint.target.host == "b" ? 429 : statusOfA)
         }
         fixture.machine.handle(.success(response), of: query, now: now)
       }
@@ -61,13 +63,13 @@ struct ConfirmationTests {
     return isStale
   }
 
-  @Test("While all is well, health never fails", arguments: Mode.allCases)
+  @Test("With a healthy cluster, health is never stale", arguments: Mode.allCases)
   func steady(mode: Mode) throws {
     #expect(try !isEverStale(mode, status: 200))
   }
 
   @Test("A standby's responses confirm no active node")
   func unconfirmed() throws {
-    #expect(try isEverStale(.nodesThemselves, status: 500))
+    #expect(try isEverStale(.directProbes, status: 500))
   }
 }

@@ -34,7 +34,8 @@ struct ConsulEdgeCaseTests {
     let fixture = try MachineFixture.consul()
     try fixture.consul(consulResponse(entry("a", tags: Self.standby) + "," + entry("a")))
     let rows = NodeTable(fixture.machine, status: fixture.status).rows
-    #expect(rows.map(\.role) == ["standby", "active"] && rows.map(\.isChosen) == [false, true])
+    #expect(rows.map(\.role) == ["standby", "active"])
+    #expect(rows.map(\.isChosen) == [false, true])
     #expect(rows[0].verdict.contains("--target service"))
   }
 
@@ -53,7 +54,8 @@ struct ConsulEdgeCaseTests {
       fixture.machine.handle(
         .success(OutboundResponse(status: 500)), of: .consul, now: fixture.clock.now)
     }
-    #expect(fixture.node == "a" && fixture.logged.lines(containing: "discovery_expired").isEmpty)
+    #expect(fixture.node == "a")
+    #expect(fixture.logged.lines(containing: "discovery_expired").isEmpty)
   }
 
   @Test("A standby in maintenance is shown as critical", arguments: [false, true])

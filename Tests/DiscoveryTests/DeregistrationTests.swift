@@ -12,16 +12,16 @@ struct DeregistrationTests {
     return fixture
   }
 
-  private let rest = consulResponse(entry("b", tags: #"["standby"]"#), index: "8")
+  private let onlyStandby = consulResponse(entry("b", tags: #"["standby"]"#), index: "8")
 
   @Test("The node stays for the grace period, then it is given up without a further response")
   func grace() throws {
     let fixture = try fixture()
-    try fixture.consul(rest)
+    try fixture.consul(onlyStandby)
     let deregistered = fixture.clock.now.monotonic
     while fixture.clock.now.monotonic < deregistered + .seconds(4) {
       #expect(fixture.node == "a")
-      try fixture.consul(rest)
+      try fixture.consul(onlyStandby)
     }
     fixture.clock.advance(by: deregistered + .milliseconds(4999) - fixture.clock.now.monotonic)
     _ = fixture.due()
@@ -33,10 +33,10 @@ struct DeregistrationTests {
   }
 
   @Test("If the node comes back in time, the next grace period has its full length")
-  func back() throws {
+  func reregistered() throws {
     let fixture = try fixture()
     for _ in 0..<3 {
-      try fixture.consul(rest)
+      try fixture.consul(onlyStandby)
       fixture.clock.advance(by: .seconds(4))
       try fixture.consul(consulResponse(entry("a"), index: "9"))
       #expect(fixture.node == "a")
@@ -65,7 +65,7 @@ struct DeregistrationTests {
   @Test("The grace period does not end while Consul is unreachable: its agent may be restarting")
   func outage() throws {
     let fixture = try fixture()
-    try fixture.consul(rest)
+    try fixture.consul(onlyStandby)
     try fixture.consulFails()
     fixture.clock.advance(by: .seconds(20))
     _ = fixture.due()
@@ -95,7 +95,7 @@ struct DeregistrationTests {
   }
 
   @Test("While Consul rebuilds its catalog, no node counts as missing")
-  func madeAgain() throws {
+  func catalogRebuild() throws {
     let fixture = try fixture()
     try fixture.consul(consulResponse("", index: "3"))
     fixture.clock.advance(by: .seconds(4))

@@ -44,13 +44,14 @@ final class FakeServer: Sendable {
     var length = socklen_t(MemoryLayout<sockaddr_in>.size)
     let descriptor = listener
     // `address` is a sockaddr_in of `length` bytes, as all three calls expect.
-    let code = unsafe withUnsafeMutablePointer(to: &address) { pointer in
+    let isBound = unsafe withUnsafeMutablePointer(to: &address) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { plain in
-        unsafe bind(descriptor, plain, length) | (listens ? listen(descriptor, 16) : 0)
-          | getsockname(descriptor, plain, &length)
+        guard unsafe bind(descriptor, plain, length) == 0 else { return false }
+        if listens, listen(descriptor, 16) != 0 { return false }
+        return unsafe getsockname(descriptor, plain, &length) == 0
       }
     }
-    precondition(code == 0, "cannot listen on the loopback interface")
+    precondition(isBound, "cannot listen on the loopback interface")
     port = UInt16(bigEndian: address.sin_port)
     // The thread ends with the process, or when the listener is closed.
     Self.detach { [self] in accept() }
@@ -116,7 +117,9 @@ final class FakeServer: Sendable {
       }
       switch reply {
       case .bytes(let bytes): send(bytes, to: connection)
-      case .end(let bytes): return send(bytes, to: connection)
+      case .end(let bytes):
+        send(bytes, to: connection)
+        return
       case .reset(let bytes):
         send(bytes, to: connection)
         var abort = linger(l_onoff: 1, l_linger: 0)

@@ -16,11 +16,12 @@ final class LiveFixture {
   ) {
     let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: time)
     let (stream, continuation) = AsyncStream.makeStream(of: String?.self)
-    // Observers also hear of suspicions and of the nodes' states.
+    // Observers also run when a node becomes suspect or changes state. Skip those calls.
     let last = Mutex<ActiveNodeSnapshot.Change?>(nil)
     cell.observe {
       let change = cell.load().changes.last
-      guard last.withLock({ exchange(&$0, with: change) }) != change else { return }
+      let previous = last.withLock { exchange(&$0, with: change) }
+      guard previous != change else { return }
       continuation.yield(change?.node?.target.authority)
     }
     self.cell = cell

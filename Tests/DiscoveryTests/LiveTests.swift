@@ -108,7 +108,7 @@ struct LiveTests {
       findHosts: { gate.found })
   }
 
-  @Test("A thread that hangs is noticed, and speaks for itself again when it turns")
+  @Test("A stuck thread is detected, and its own status applies again when it resumes")
   func hangs() async throws {
     let server = try FakeServer([Self.first])
     let gate = Gate()
@@ -129,7 +129,7 @@ struct LiveTests {
   }
 
   @Test("`stop` does not wait for a thread that hangs")
-  func stopsWithout() throws {
+  func stopWithStuckThread() throws {
     let server = try FakeServer([Self.first])
     let gate = Gate()
     let fixture = try held(by: gate, at: server)
@@ -239,12 +239,12 @@ struct LiveTests {
   func failures() throws {
     let closing = try FakeServer([.end(after: []), .end(after: [])])
     let resetting = try FakeServer([.reset(after: []), .reset(after: [])])
-    let babbling = try FakeServer([.end(after: Array("SSH-2.0\r\n".utf8))])
+    let notHTTP = try FakeServer([.end(after: Array("SSH-2.0\r\n".utf8))])
     let hung = try FakeServer([.hang])
     let requests: [(String, UInt16, String?, OutboundFailure.Kind)] = [
       ("127.0.0.1", try FakeServer.refusing().port, nil, .refused),
       ("127.0.0.1", closing.port, nil, .reset),
-      ("127.0.0.1", resetting.port, nil, .reset), ("127.0.0.1", babbling.port, nil, .broken),
+      ("127.0.0.1", resetting.port, nil, .reset), ("127.0.0.1", notHTTP.port, nil, .broken),
       ("127.0.0.1", hung.port, nil, .timedOut), ("no-such-name.invalid", 1, nil, .unresolved),
       ("localhost", 1, "/no/such.sock", .refused),
       // TCP has no route to the broadcast address.
@@ -252,7 +252,7 @@ struct LiveTests {
     ]
     for (host, port, socket, expected) in requests {
       let loop = TransferLoop()
-      // Only a timeout is to time out, and not a name server or a server that is slow.
+      // The other cases get a long timeout, so that a slow resolver or server does not fail them.
       let timeout = Duration.seconds(expected == .timedOut ? 2 : 60)
       var request = OutboundRequest(
         usesTLS: false, host: host, port: port, path: "/", timeout: timeout,
@@ -292,7 +292,7 @@ struct LiveTests {
     return nil
   }
 
-  /// Whether nothing happens during a short turn.
+  /// Whether nothing happens during a short loop iteration.
   private func isQuiet(_ loop: TransferLoop) -> Bool {
     let events = loop.turn(timeout: .milliseconds(1))
     return events.finished.isEmpty && events.ended.isEmpty
@@ -341,7 +341,7 @@ struct LiveTests {
       var isFinished = false
       while !isFinished {
         let events = loop.turn(timeout: .seconds(60))
-        connecting = connecting + events.connecting
+        connecting += events.connecting
         isFinished = !events.finished.isEmpty
       }
       #expect(connecting == expected)
@@ -384,7 +384,7 @@ struct LiveTests {
   }
 
   @Test("After a reload, nodes are probed over new connections")
-  func reloadForgets() async throws {
+  func reloadReconnects() async throws {
     let node = try FakeServer([], last: .vault(200))
     let source = try NodeURLs(
       [try VaultAddress("http://\(node.authority)")],

@@ -134,13 +134,13 @@ final class MachineFixture {
     lookUp()
     let requests = machine.due(now: clock.now)
     for (query, request) in requests {
-      if query == .consul { consulRequest = request } else { probesOut.append(query) }
+      if query == .consul { consulRequest = request } else { openProbes.append(query) }
     }
     return requests
   }
 
   /// The open probes.
-  private var probesOut: [Query] = []
+  private var openProbes: [Query] = []
 
   /// The open query to Consul.
   private var consulRequest: OutboundRequest?
@@ -178,8 +178,8 @@ final class MachineFixture {
   /// there is none.
   func probes(_ states: [String: Int]) {
     _ = due()
-    let queries = probesOut
-    probesOut = []
+    let queries = openProbes
+    openProbes = []
     for query in queries {
       guard case .probe(.health(let endpoint)) = query else {
         machine.handle(.success(OutboundResponse(status: 404)), of: query, now: clock.now)
@@ -205,7 +205,7 @@ final class MachineFixture {
       status.map { .success(vaultResponse($0)) }
       ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
     let query = health(of: index)
-    probesOut.removeAll { $0 == query }
+    openProbes.removeAll { $0 == query }
     machine.handle(result, of: query, now: clock.now)
   }
 }

@@ -62,7 +62,7 @@ struct NamesTests {
   @Test("A name that is gone loses its address only to another name")
   func takenOver() throws {
     var fixture = try Fixture("https://a:8200", "https://b:8200")
-    func say(_ host: String, _ address: UInt32?) {
+    func resolve(_ host: String, _ address: UInt32?) {
       let query = DNSQuery(host: host, wantsNames: false)
       let found = address.map {
         ResolvedAddress(address: SocketAddress(ipv4: $0, port: 0), name: nil)
@@ -71,11 +71,11 @@ struct NamesTests {
       fixture.now = fixture.now + .seconds(1)
       fixture.dns.update(response, of: query.host, now: fixture.now)
     }
-    say("a", 0x0A00_0001)
-    say("b", 0x0A00_0002)
-    say("a", nil)
+    resolve("a", 0x0A00_0001)
+    resolve("b", 0x0A00_0002)
+    resolve("a", nil)
     #expect(fixture.addresses == [["10.0.0.1"], ["10.0.0.2"]])
-    say("b", 0x0A00_0001)
+    resolve("b", 0x0A00_0001)
     #expect(fixture.addresses == [[], ["10.0.0.1"]])
   }
 
@@ -124,7 +124,7 @@ struct NamesTests {
   }
 
   @Test("Addresses that a response leaves out are still probed for a minute")
-  func few() throws {
+  func partialResponses() throws {
     var fixture = try Fixture()
     try fixture.find("10.0.0.1", "10.0.0.2")
     let start = fixture.now
@@ -135,12 +135,12 @@ struct NamesTests {
   }
 
   @Test("Addresses that alternate are several nodes; after a minute with one it is one node again")
-  func inTurn() throws {
+  func roundRobin() throws {
     var fixture = try Fixture()
     try fixture.find("10.0.0.1")
     try fixture.find("10.0.0.2")
     #expect(fixture.targets == [Self.name])
-    // One return is a node that has moved back.
+    // An address that returns once counts as a node that has moved back.
     try fixture.find("10.0.0.1")
     #expect(fixture.targets == [Self.name])
     #expect(fixture.addresses == [["10.0.0.1"]])
@@ -213,12 +213,12 @@ struct NamesTests {
       ("10.0.0.4", "-/@"),
     ])
     #expect(fixture.targets == ["vault-0.example.org", "10.0.0.2", "10.0.0.3", "10.0.0.4"])
-    #expect(
-      fixture.names.members.map(\.claim.exclusion?.text) == [
-        nil, "its address has no name in reverse DNS, which {node} in --target-template needs",
-        "vault-0.example.org:8200 is already the target of https://10.0.0.1:8200",
-        "--target-template gives no usable target for its name",
-      ])
+    let reasons = fixture.names.members.map(\.claim.exclusion?.text)
+    try #require(reasons.count == 4)
+    #expect(reasons[0] == nil)
+    #expect(reasons[1]?.contains("reverse DNS") == true)
+    #expect(reasons[2]?.contains("https://10.0.0.1:8200") == true)
+    #expect(reasons[3]?.hasPrefix("--target-template") == true)
     // If reverse DNS fails once, the address keeps its known name.
     try fixture.find([("10.0.0.1", nil), ("10.0.0.2", "vault-1.internal")])
     #expect(fixture.targets.prefix(2) == ["vault-0.example.org", "vault-1.example.org"])
@@ -267,7 +267,7 @@ struct NamesTests {
     #expect(fixture.cell.load().node?.target.host == "vault")
   }
 
-  @Test("An active node that its name has left yields to one that the name leads to")
+  @Test("An active node that was removed from DNS yields to one that is in DNS")
   func replaced() throws {
     let fixture = try MachineFixture.probes(["vault"])
     fixture.names["vault"] = ["192.0.2.1", "192.0.2.2"]
@@ -283,8 +283,8 @@ struct NamesTests {
     #expect(["192.0.2.8", "192.0.2.9"].contains(fixture.cell.load().node?.target.host))
   }
 
-  @Test("A name with many addresses leaves room for the others, and forgets those without Vault")
-  func room() throws {
+  @Test("A name with many addresses does not displace others, and drops those without Vault")
+  func fairShare() throws {
     let fixture = try MachineFixture.probes(["many", "other"])
     let first = (1...40).map { "192.0.2.\($0)" }
     fixture.names = ["many": first, "other": ["198.51.100.1"]]

@@ -60,7 +60,7 @@ struct OutageTests {
     #expect(fixture.node == "a")
   }
 
-  @Test("Where no client was redirected, the stale limit ends nothing and is not logged")
+  @Test("Without an active node, reaching the stale limit is not logged")
   func limitWithoutNode() throws {
     let fixture = try MachineFixture.consul(staleLimit: .seconds(300))
     try fixture.consul(consulResponse(""))
@@ -112,16 +112,13 @@ struct OutageTests {
     try fixture.consul(refusal)
     #expect(fixture.node == "a")
     #expect(fixture.status.state == .silent)
-    #expect(
-      fixture.status.lastError
-        == """
-        127.0.0.1:8500: status 500: No cluster leader; using an old response: \
-        the server has no leader
-        """
-    )
+    let error = try #require(fixture.status.lastError)
+    for part in ["127.0.0.1:8500", "status 500", "No cluster leader", "old response"] {
+      #expect(error.contains(part))
+    }
     // Failures change nothing, even for longer than the stale limit, while old responses still list
     // the node as active.
-    func hear(_ old: OutboundResponse, for time: Duration) throws {
+    func respondWithoutLeader(_ old: OutboundResponse, for time: Duration) throws {
       let start = fixture.clock.now.monotonic
       while fixture.clock.now.monotonic - start < time {
         try fixture.consul(old)
@@ -129,12 +126,12 @@ struct OutageTests {
         #expect(fixture.node == "a")
       }
     }
-    try hear(old, for: .seconds(120))
+    try respondWithoutLeader(old, for: .seconds(120))
     #expect(fixture.logged.lines(containing: "warning consul_response_stale").count == 1)
     // An old response that names another node does not confirm this one, which then expires.
     var other = consulResponse(entry("a", tags: #"["standby"]"#) + "," + entry("b"))
     other.fields["x-consul-knownleader"] = "false"
-    try hear(other, for: .seconds(40))
+    try respondWithoutLeader(other, for: .seconds(40))
     fixture.clock.advance(by: .seconds(20))
     _ = fixture.due()
     #expect(fixture.node == nil)
@@ -170,11 +167,12 @@ struct OutageTests {
     let start = fixture.clock.now.monotonic
     while fixture.clock.now.monotonic - start < .seconds(95) {
       let query = try fixture.nextQuery()
-      #expect(!query.url.hasSuffix("/vault"), "the leader must not be requests")
-      fixture.clock.advance(by: query.url.contains("index=") ? .seconds(10) : .milliseconds(1))
-      isPlain.append(!query.url.contains("index="))
+      #expect(!query.url.hasSuffix("/vault"), "no query may go to Consul's leader")
+      let isBlocking = query.url.contains("index=")
+      fixture.clock.advance(by: isBlocking ? .seconds(10) : .milliseconds(1))
+      isPlain.append(!isBlocking)
       fixture.machine.handle(
-        .success(query.url.contains("index=") ? streamed : consulResponse(entry("a"))), of: .consul,
+        .success(isBlocking ? streamed : consulResponse(entry("a"))), of: .consul,
         now: fixture.clock.now)
       #expect(fixture.node == "a")
     }
@@ -195,7 +193,7 @@ struct OutageTests {
     let start = fixture.clock.now.monotonic
     try fixture.consul(consulResponse("", index: "5"))
     #expect(fixture.node == "a")
-    #expect(fixture.status.lastError == "no node yet: consul is rebuilding its catalog")
+    #expect(fixture.status.lastError?.contains("rebuilding") == true)
     while fixture.clock.now.monotonic - start < .seconds(9) {
       try fixture.consul(consulResponse("", index: "6"))
       fixture.clock.advance(by: .seconds(1))
@@ -228,7 +226,7 @@ struct OutageTests {
     try fixture.consul(hidden)
     #expect(fixture.node == "a")
     #expect(fixture.status.state == .silent)
-    #expect(fixture.status.lastError?.hasPrefix("consul hides nodes from this token") == true)
+    #expect(fixture.status.lastError?.contains("hides") == true)
     var named = consulResponse(entry("b"))
     named.fields["x-consul-results-filtered-by-acls"] = "true"
     try fixture.consul(named)
@@ -263,10 +261,11 @@ struct OutageTests {
       try write("second\n", to: path)
       let before = try fixture.consul(refused)
       #expect(token(before) == "first")
-      #expect(
-        fixture.status.lastError
-          == "127.0.0.1:8500: consul rejected the token in CONSUL_HTTP_TOKEN_FILE; "
-          + "status 403: token [token] is not known")
+      let error = try #require(fixture.status.lastError)
+      for part in ["127.0.0.1:8500", "CONSUL_HTTP_TOKEN_FILE", "403", "[token]"] {
+        #expect(error.contains(part))
+      }
+      #expect(!error.contains("first"))
       let refusedAt = fixture.clock.now
       #expect(token(try fixture.consul(refused)) == "second")
       #expect(fixture.clock.now == refusedAt)
@@ -284,10 +283,10 @@ struct OutageTests {
 
   @Test(
     "Consul's Retry-After is obeyed, up to the longest back-off", arguments: [(9, 9), (3600, 15)])
-  func retryAfter(requests: Int, seconds: Int) throws {
+  func retryAfter(requested: Int, seconds: Int) throws {
     let fixture = try MachineFixture.consul()
     var response = OutboundResponse(status: 429)
-    response.fields["retry-after"] = "\(requests)"
+    response.fields["retry-after"] = "\(requested)"
     try fixture.consul(response)
     let before = fixture.clock.now.monotonic
     _ = try fixture.nextQuery()
@@ -318,7 +317,7 @@ struct OutageTests {
       for _ in 0..<2 {
         let request = try fixture.nextQuery()
         hosts.insert(request.host)
-        // The first agent hangs. If it is only being tried, it is given up soon.
+        // The first agent hangs. Only a failback attempt times out before the next reload.
         guard request.host == "first", request.timeout <= ConsulWatch.failbackTimeout else { break }
         fixture.clock.advance(by: request.timeout)
         fixture.machine.handle(

@@ -16,7 +16,7 @@ struct OwnFailureTests {
 
   @Test(
     "While our own network fails, the active node stays, whichever node responds first after it")
-  func cutOff() throws {
+  func localOutage() throws {
     let fixture = try fixture()
     fixture.probe(0, nil)
     // This probe was sent before the failure.
@@ -51,7 +51,7 @@ struct OwnFailureTests {
     #expect(fixture.logged.lines(containing: "unreachable: no route").count == 1)
   }
 
-  @Test("An address that left its name is forgotten even if it fails for a reason on our side")
+  @Test("An address that was removed from DNS is dropped even after a local failure")
   func forgotten() throws {
     let fixture = try MachineFixture.probes(["vault"])
     fixture.names["vault"] = ["192.0.2.8", "192.0.2.9"]

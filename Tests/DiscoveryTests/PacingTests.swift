@@ -96,7 +96,8 @@ struct PacingTests {
     _ = watch.handle(
       .failure(OutboundFailure(kind: kind, reason: "no response")), now: now, random: 0.999)
     let pause = watch.nextAt - before
-    #expect(pause < .seconds(seconds) && pause > .seconds(seconds) * 0.9)
+    #expect(pause < .seconds(seconds))
+    #expect(pause > .seconds(seconds) * 0.9)
   }
 
   @Test(
@@ -208,7 +209,7 @@ struct PacingTests {
     #expect(logged.lines.last?.hasPrefix("warning active_node_changed") == true)
   }
 
-  @Test("The last change of the active node is logged, if later")
+  @Test("A rate-limited change of the active node is logged later if it was the last one")
   func lastChange() {
     let logged = LogCapture()
     let clock = ManualClock()

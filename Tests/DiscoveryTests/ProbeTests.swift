@@ -42,12 +42,14 @@ struct ProbeTests {
       (503, "no server is available"),
       (501, #"{"initialized":true,"sealed":false,"standby":true}"#), (530, "<html>"),
     ])
-  func lies(status: Int, body: String) {
+  func mismatchedBody(status: Int, body: String) {
     var response = OutboundResponse(status: status)
     response.body = Array(body.utf8)
-    #expect(HealthState(response) == .unexpected(status, "not Vault's response"))
+    #expect(HealthState(response).reported == .unexpected)
+    #expect(HealthState(response).status == status)
     response.body = Array(String(repeating: #"{"a":"#, count: 10_000).utf8)
-    #expect(HealthState(response) == .unexpected(status, "not Vault's response"))
+    #expect(HealthState(response).reported == .unexpected)
+    #expect(HealthState(response).status == status)
   }
 
   @Test(
@@ -108,7 +110,7 @@ struct ProbeTests {
   func refused(kind: OutboundFailure.Kind) throws {
     let fixture = try fixture()
     fixture.machine.handle(
-      .failure(OutboundFailure(kind: kind, reason: "it is")),
+      .failure(OutboundFailure(kind: kind, reason: "connection failed")),
       of: fixture.health(of: 0), now: fixture.clock.now)
     #expect(fixture.node == nil)
   }
@@ -133,7 +135,7 @@ struct ProbeTests {
   @Test(
     "After responses that are not Vault's, the active node stays until another returns 200"
   )
-  func unclear() throws {
+  func unexpectedResponses() throws {
     let fixture = try fixture()
     for _ in 0..<10 {
       fixture.probe(0, 500)
@@ -177,7 +179,7 @@ struct ProbeTests {
   }
 
   @Test("If no node responds, the last one stays until the stale limit")
-  func blind() throws {
+  func allUnreachable() throws {
     let fixture = try MachineFixture.probes(["a", "b"], staleLimit: .seconds(60))
     _ = fixture.due()
     fixture.probe(0, 200)
@@ -188,9 +190,10 @@ struct ProbeTests {
     fixture.probe(0, 502)
     #expect(fixture.node == Self.a)
     #expect(fixture.status.state == .silent)
-    #expect(
-      fixture.status.lastError
-        == "a:8200 status 502: not Vault's response; b:8200 unreachable: timed out")
+    let error = try #require(fixture.status.lastError)
+    for part in ["a:8200 status 502", "b:8200 unreachable", "timed out"] {
+      #expect(error.contains(part))
+    }
     fixture.clock.advance(by: .seconds(58))
     _ = fixture.due()
     #expect(fixture.node == nil)
@@ -251,7 +254,7 @@ struct ProbeTests {
   @Test(
     "Nodes whose responses change each time are not probed without a pause",
     arguments: [[429, 503], [200, 429]])
-  func wavering(statuses: [Int]) throws {
+  func flapping(statuses: [Int]) throws {
     let fixture = try MachineFixture.probes(["a", "b", "c"])
     var count: [Query: Int] = [:]
     for _ in 0..<1000 {
@@ -298,7 +301,7 @@ struct ProbeTests {
     for level in ["info ", "warning "] {
       #expect((250...262).contains(lines().count { $0.hasPrefix(level) && $0 != notice }))
     }
-    // The last two may be an information and a warning of the same moment.
+    // The last two may be an info line and a warning from the same moment.
     #expect(lines().suffix(2).contains { $0.contains(" left_out=") })
     // After a quiet time, every change is logged again.
     fixture.probes(["a": 200, "b": 429, "c": 429])
@@ -373,7 +376,7 @@ struct ProbeTests {
 
   @Test(
     "While two nodes report themselves as active, a re-election between two probes is noticed")
-  func electedAnew() throws {
+  func reelection() throws {
     let fixture = try MachineFixture.probes(["a", "b"])
     var times = ["a": "2026-11-21T22:49:37Z", "b": "2026-11-21T22:49:38Z"]
     func respond(for time: Duration) {

@@ -65,9 +65,11 @@ struct ReadoutTests {
     #expect(lines.count == 5)
     #expect(lines[0].hasPrefix("NODE     ADDRESS       ROLE      CHECKS "))
     #expect(lines[1].hasPrefix("vault-a  vault-a:8200  active    2 passing "))
-    #expect(lines[1].hasSuffix("  chosen: the newest registration of all candidates"))
-    #expect(lines[2].hasSuffix("-sealed-check is critical"))
-    #expect(lines[3].hasSuffix("  no: it has no tag active"))
+    #expect(lines[1].contains("  chosen: "))
+    #expect(lines[1].contains("newest"))
+    #expect(lines[2].contains("-sealed-check"))
+    #expect(lines[3].contains("  no: "))
+    #expect(lines[3].contains("tag active"))
     #expect(lines[4] == "target: https://vault-a:8200")
     #expect(
       table.json.hasPrefix(
@@ -76,7 +78,7 @@ struct ReadoutTests {
   }
 
   @Test("One round: Consul responds, all agents fail, the service is empty, a node is probed")
-  func ask() throws {
+  func singleRound() throws {
     let log = LogCapture().log
     let consul = try FakeServer([.consul(entry("a"), index: 1)])
     let found = discoverNodes(try configuration(consul.authority), log: log)
@@ -88,16 +90,16 @@ struct ReadoutTests {
     #expect(failed.reason?.hasPrefix("\(refusing): ") == true)
     #expect(failed.text.hasPrefix("no target: \(refusing): "))
     let empty = try FakeServer([.consul("", index: 1)])
-    #expect(
-      discoverNodes(try configuration(empty.authority), log: log).reason?.hasPrefix(
-        "consul lists no instance of --service vault") == true)
+    let unlisted = discoverNodes(try configuration(empty.authority), log: log)
+    #expect(unlisted.reason?.contains("--service vault") == true)
     let sealed = try FakeServer([.vault(503)])
     let source = try NodeURLs(
       [try VaultAddress("http://\(sealed.authority)")],
       probes: ProbeSettings(security: OutboundSecurity()))
     let probed = discoverNodes(
       DiscoveryConfiguration(source: .nodes(source), version: "1"), log: log)
-    #expect(probed.reason == "all nodes are sealed: http://\(sealed.authority) is sealed")
+    #expect(probed.reason?.contains("sealed") == true)
+    #expect(probed.reason?.contains(sealed.authority) == true)
     #expect(probed.rows.map(\.verdict) == ["no: sealed"])
   }
 

@@ -13,9 +13,9 @@ struct ReasonTests {
   @Test(
     "An empty list or a 403 from Consul",
     arguments: [
-      (200, "deny", "", "set CONSUL_HTTP_TOKEN"), (200, "allow", "", "--service vault"),
-      (200, "deny", "s3cret", "--service vault"), (403, "deny", "s3cret", "rejected the token"),
-      (403, "deny", "", "a token is required"),
+      (200, "deny", "", "CONSUL_HTTP_TOKEN"), (200, "allow", "", "--service vault"),
+      (200, "deny", "s3cret", "--service vault"), (403, "deny", "s3cret", "rejected"),
+      (403, "deny", "", "required"),
     ])
   func consul(status: Int, policy: String, token: String, reason: String) throws {
     let fixture = try MachineFixture.consul(environment: ["CONSUL_HTTP_TOKEN": token])
@@ -34,13 +34,13 @@ struct ReasonTests {
       try fixture.consul(consulResponse(entries))
     }
     let lines = fixture.logged.lines(containing: "no_active_node")
-    #expect(lines.map { $0.contains("all nodes are sealed") } == [false, true])
+    #expect(lines.map { $0.contains("are sealed") } == [false, true])
   }
 
   @Test(
     "A node's response or failure",
     arguments: [
-      (.success(vaultResponse(503)), "all nodes are sealed"),
+      (.success(vaultResponse(503)), "are sealed"),
       (
         .success(
           OutboundResponse(

@@ -55,10 +55,9 @@ struct RejectedProbeTests {
     let cluster = try cluster(rejectingWith: result)
     cluster.run(for: .seconds(10))
     #expect(cluster.target == "a")
-    #expect(
-      cluster.logged("warning discovery_warning").map {
-        $0.contains(HealthReport(result).state.text)
-      } == [true])
+    let warnings = cluster.logged("warning discovery_warning")
+    try #require(warnings.count == 1)
+    #expect(warnings[0].contains(HealthReport(result).state.text))
     cluster.fixture.clock.advance(by: .seconds(290))
     cluster.run()
     #expect(cluster.target == nil)

@@ -17,7 +17,7 @@ struct ResolverTests {
     let hosts = (0...Resolver.threadsMax + Resolver.waitingMax).map { "n\($0).example" }
     for host in hosts { lookups.start(DNSQuery(host: host, wantsNames: false)) }
     gate.awaitArrivals(Resolver.threadsMax)
-    // One was too many.
+    // The queue has overflowed by one, so its oldest lookup has failed.
     var responded = lookups.takeFinished().map(\.query.host)
     #expect(responded == [hosts[Resolver.threadsMax]])
     gate.open(for: hosts.count)
@@ -57,7 +57,10 @@ private final class Gate: Sendable {
   var mostAtOnce: Int { inside.withLock { $0.most } }
 
   func pass() {
-    inside.withLock { $0 = ($0.now + 1, max($0.most, $0.now + 1)) }
+    inside.withLock { count in
+      count.now += 1
+      count.most = max(count.most, count.now)
+    }
     arrivals.write(1)
     passes.read(1)
     inside.withLock { $0.now -= 1 }

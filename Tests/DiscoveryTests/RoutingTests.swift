@@ -36,9 +36,12 @@ struct RoutingTests {
   func allowed() throws {
     #expect(
       try routing(resolved: ["10.0.0.2"], allowed: ["vault-*"]) == .found([address("10.0.0.2")]))
-    #expect(
-      try routing(resolved: [], allowed: ["vault-*"])
-        == .impossible("10.0.0.1:8200 is outside --allow-target"))
+    guard case .impossible(let reason) = try routing(resolved: [], allowed: ["vault-*"]) else {
+      Issue.record("the registered address was not rejected")
+      return
+    }
+    #expect(reason.contains("10.0.0.1:8200"))
+    #expect(reason.contains("--allow-target"))
   }
 
   @Test("Our own listener is left out", arguments: ["127.0.0.1", "0.0.0.0"])

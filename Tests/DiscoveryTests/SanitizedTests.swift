@@ -7,15 +7,15 @@ import Testing
 struct SanitizedTests {
   private static let token = "3f2b8c1a-77d0-4e6f-9b15-c0ffee00beef"
 
-  private func shown(_ text: String, _ secrets: [String] = [token]) -> String {
+  private func masked(_ text: String, _ secrets: [String] = [token]) -> String {
     sanitized(text, hiding: secrets)
   }
 
   @Test("A complete token is hidden each time, in any letter case")
   func whole() {
-    #expect(shown("token \(Self.token) is not known") == "token [token] is not known")
-    #expect(shown(Self.token.uppercased() + ", " + Self.token) == "[token], [token]")
-    #expect(shown("nothing", []) == "nothing")
+    #expect(masked("token \(Self.token) is not known") == "token [token] is not known")
+    #expect(masked(Self.token.uppercased() + ", " + Self.token) == "[token], [token]")
+    #expect(masked("nothing", []) == "nothing")
   }
 
   @Test("Clipping leaves no part of a token")
@@ -24,10 +24,10 @@ struct SanitizedTests {
     // The query string is dropped, which brings the end of the input into view.
     for padding in 4050..<4100 {
       #expect(
-        !shown("/?" + String(repeating: "x", count: padding) + " " + Self.token).contains("3"))
+        !masked("/?" + String(repeating: "x", count: padding) + " " + Self.token).contains("3"))
     }
     for padding in 0..<600 {
-      let text = shown(String(repeating: "x", count: padding) + Self.token)
+      let text = masked(String(repeating: "x", count: padding) + Self.token)
       for start in 0..<(bytes.count - 5) {
         #expect(!text.contains(String(bytes[start..<start + 5])))
       }
@@ -36,8 +36,8 @@ struct SanitizedTests {
 
   @Test("Words that share a part with a secret stay, and the longest secret wins")
   func wholeOnly() {
-    #expect(shown("service vault", ["vault-token"]) == "service vault")
-    #expect(shown("old-and-new", ["old", "old-and-new"]) == "[token]")
+    #expect(masked("service vault", ["vault-token"]) == "service vault")
+    #expect(masked("old-and-new", ["old", "old-and-new"]) == "[token]")
   }
 
   @Test(
@@ -63,8 +63,8 @@ struct SanitizedTests {
 
   @Test("Short secrets are hidden only as a whole, and empty ones are ignored")
   func short() {
-    #expect(shown("root is root", ["root"]) == "[token] is [token]")
-    #expect(shown("abc", [""]) == "abc")
+    #expect(masked("root is root", ["root"]) == "[token] is [token]")
+    #expect(masked("abc", [""]) == "abc")
   }
 
   @Test("Passwords, their encoded form, old tokens and URL-encoded tokens are hidden")
@@ -73,7 +73,7 @@ struct SanitizedTests {
     secrets.add("old+token")
     secrets.add("new token")
     for text in ["pass word", "dXNlcjpwYXNzIHdvcmQ=", "old+token", "old%2Btoken", "new token"] {
-      #expect(shown("is \(text).", secrets.texts) == "is [token].")
+      #expect(masked("is \(text).", secrets.texts) == "is [token].")
     }
   }
 
@@ -84,7 +84,7 @@ struct SanitizedTests {
       secrets.add("back-again")
       secrets.add("token-\(number)")
       for text in ["pass word", "dXNlcjpwYXNzIHdvcmQ=", "back-again", "token-\(number)"] {
-        #expect(shown("is \(text).", secrets.texts) == "is [token].")
+        #expect(masked("is \(text).", secrets.texts) == "is [token].")
       }
     }
   }

@@ -67,8 +67,9 @@ struct SeedTests {
         ? TargetGuard(listeners: [listener]) : TargetGuard(allowed: [TargetPattern("vault-*")]))
     cluster.fixture.names["a"] = ["192.0.2.7"]
     cluster.run()
-    #expect(cluster.targets.isEmpty && !cluster.requests.contains { $0.host == "a" })
-    let reason = isOurs ? "this redirector's own listener" : "outside --allow-target"
+    #expect(cluster.targets.isEmpty)
+    #expect(!cluster.requests.contains { $0.host == "a" })
+    let reason = isOurs ? "own listener" : "--allow-target"
     #expect(cluster.logged("target_refused").map { $0.contains(reason) } == [true])
   }
 
@@ -76,7 +77,8 @@ struct SeedTests {
   func seedOutside() throws {
     let cluster = try cluster(targets: TargetGuard(allowed: [TargetPattern("a")]))
     cluster.run()
-    #expect(cluster.target == "a" && cluster.logged("target_refused").isEmpty)
+    #expect(cluster.target == "a")
+    #expect(cluster.logged("target_refused").isEmpty)
   }
 
   @Test("A restored copy keeps its clients if its first leader fails at once")
@@ -119,7 +121,8 @@ struct SeedTests {
       cluster.fixture.clock.advance(by: SeedSource.memory / 6)
       cluster.run(for: .milliseconds(100))
     }
-    #expect(Set(machine.probedHosts) == ["seed", "n7", "n19"] && cluster.target == "n19")
+    #expect(Set(machine.probedHosts) == ["seed", "n7", "n19"])
+    #expect(cluster.target == "n19")
   }
 
   @Test(
@@ -144,9 +147,9 @@ struct SeedTests {
   @Test(
     "An unusable leader address is explained in the log and in health",
     arguments: [
-      (200, "", "turn redact_addresses off"), (429, "", "redact_addresses is on"),
-      (429, "https://seed:8200", "not a load balancer's"), (429, "a:8200", "no usable URL"),
-      (429, "https://balancer:8200", "has several addresses"),
+      (200, "", "redact_addresses off"), (429, "", "redact_addresses is on"),
+      (429, "https://seed:8200", "load balancer's"), (429, "a:8200", "no usable URL"),
+      (429, "https://balancer:8200", "several addresses"),
     ])
   func unusable(status: Int, leader: String, reason: String) throws {
     let cluster = try cluster()

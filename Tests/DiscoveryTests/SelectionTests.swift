@@ -135,7 +135,7 @@ struct SelectionTests {
   }
 
   @Test("Without a candidate the published node stays or goes, and nothing is decided too early")
-  func nobody() throws {
+  func noCandidate() throws {
     #expect(try chosen([known("a", .active, .unreachable)], published: "a") == "keep")
     #expect(try chosen([known("a", .active, .notActive)], published: "a") == "none")
     #expect(try chosen([known("b", .active, .notActive)], published: "a") == "none")

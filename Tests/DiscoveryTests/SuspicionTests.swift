@@ -32,8 +32,11 @@ struct SuspicionTests {
     wait(49)
     #expect(!destination.isSuspect)
     wait(1)
-    #expect(destination.isSuspect && fixture.cell.load() == before)
-    #expect(fixture.logged.lines[lines...].map { $0.prefix(25) } == ["debug active_node_suspect"])
+    #expect(destination.isSuspect)
+    #expect(fixture.cell.load() == before)
+    let logged = Array(fixture.logged.lines[lines...])
+    #expect(logged.count == 1)
+    #expect(logged.allSatisfy { $0.hasPrefix("debug active_node_suspect") })
     respond(0, 200)
     #expect(destination == before.node.map(Destination.active))
   }
@@ -58,14 +61,14 @@ struct SuspicionTests {
     #expect(timer.deadline == .milliseconds(4250))
   }
 
-  @Test func aReloadDoesNotEndIt() {
+  @Test func aNodeStaysSuspectAfterAReload() {
     wait(50)
     fixture.machine.reload(now: fixture.clock.now)
     wait(0)
     #expect(destination.isSuspect)
   }
 
-  @Test func afterATimeoutItLastsOnlyIfAnotherNodeHasResponded() {
+  @Test func afterATimeoutANodeStaysSuspectOnlyIfAnotherNodeHasResponded() {
     wait(1000)
     respond(1, 429)
     wait(1000)
@@ -79,7 +82,8 @@ struct SuspicionTests {
     respond(0, nil)
     wait(1000)
     wait(1000)
-    #expect(!destination.isSuspect && destination.node != nil)
+    #expect(!destination.isSuspect)
+    #expect(destination.node != nil)
   }
 
   @Test func aLostNodeIsPublishedWithItsLastConfirmation() {

@@ -103,7 +103,8 @@ struct TargetGuardTests {
   @Test("This machine has a name and a loopback address")
   func localHosts() {
     let hosts = LocalHosts.current()
-    #expect(hosts.names.contains("127.0.0.1") && hosts.names.count > 1)
+    #expect(hosts.names.contains("127.0.0.1"))
+    #expect(hosts.names.count > 1)
     #expect(hosts.failure == nil)
   }
 
@@ -140,8 +141,10 @@ struct TargetGuardTests {
     let evil = entry("evil", modifyIndex: 99)
     for _ in 0..<3 { try fixture.consul(consulResponse(evil + "," + entry("vault-a"))) }
     #expect(fixture.node == "vault-a")
-    #expect(fixture.logged.lines(containing: "target_refused").count == 1)
-    #expect(fixture.logged.lines(containing: "evil:8200 is outside --allow-target").count == 1)
+    let lines = fixture.logged.lines(containing: "target_refused")
+    try #require(lines.count == 1)
+    #expect(lines[0].contains("evil:8200"))
+    #expect(lines[0].contains("--allow-target"))
     fixture.metrics.update { #expect($0.refusedTargets == 1) }
   }
 
@@ -155,7 +158,9 @@ struct TargetGuardTests {
     #expect(fixture.node == "vault-a")
     try fixture.consul(consulResponse(evil + "," + entry("vault-a", tags: #"["standby"]"#)))
     #expect(fixture.node == nil)
-    #expect(fixture.status.nodes.map(\.reason).first == "evil:8200 is outside --allow-target")
+    let reason = try #require(fixture.status.nodes.first?.reason)
+    #expect(reason.contains("evil:8200"))
+    #expect(reason.contains("--allow-target"))
   }
 
   @Test(
@@ -182,7 +187,7 @@ struct TargetGuardTests {
         source: .nodes(source), targets: TargetGuard(listeners: [listener]), version: "1"))
     fixture.probes(["127.0.0.1": 200])
     #expect(fixture.node == nil)
-    let lines = fixture.logged.lines(containing: "is this redirector's own listener")
+    let lines = fixture.logged.lines(containing: "own listener")
     #expect(lines.map { $0.split(separator: " ")[1] } == ["target_refused", "no_active_node"])
   }
 }

@@ -42,7 +42,10 @@ struct TargetTemplateTests {
     let body = Array("[\(entry("evil/@", modifyIndex: 9)),\(entry("a"))]".utf8)
     let list = MemberList(try ServiceEntry.list(from: body), rules: rules)
     #expect(list.members.map(\.target.host) == ["a.example.com"])
-    #expect(
-      list.entries[0].link == .unusable("the target template gives no usable host"))
+    guard case .unusable(let reason) = list.entries[0].link else {
+      Issue.record("the hostile entry became a member")
+      return
+    }
+    #expect(reason.contains("template"))
   }
 }

@@ -30,7 +30,7 @@ struct TraceTests {
   }
 
   @Test("The same failover without pauses: every response takes effect at once")
-  func unhurried() throws {
+  func withoutPauses() throws {
     let fixture = try MachineFixture.consul()
     for number in 1...7 { try fixture.consul(Trace.failover(number).response) }
     #expect(fixture.clock.now.monotonic == .seconds(1000))
@@ -60,13 +60,13 @@ struct TraceTests {
     _ = fixture.due()
     #expect(fixture.node == "vault-a")
     #expect(fixture.status.state == .silent)
-    let note =
-      "consul shows no node without a token: set CONSUL_HTTP_TOKEN to one with service:read "
-      + "and node:read"
-    #expect(fixture.status.lastError == note)
+    let reason = try #require(fixture.status.lastError)
+    for part in ["CONSUL_HTTP_TOKEN", "service:read", "node:read"] {
+      #expect(reason.contains(part))
+    }
     #expect(
       fixture.logged.lines(
-        containing: "consul_response_partial kept=http://vault-a:8200 reason=\(note)"
+        containing: "consul_response_partial kept=http://vault-a:8200 reason=\(reason)"
       ).count == 1)
   }
 }

@@ -43,7 +43,7 @@ struct BodyDiscardTests {
   }
 
   @Test(arguments: [(256, 4096), (1, 1 << 20), (1024, 1024)])
-  func whatCountsIsContent(count: Int, size: Int) {
+  func theBodyLimitCountsOnlyContent(count: Int, size: Int) {
     guard case .finished = discard(chunks: count, of: size, max: 1 << 20) else {
       Issue.record("one mebibyte of content was refused")
       return
@@ -54,14 +54,14 @@ struct BodyDiscardTests {
     }
   }
 
-  @Test func framingIsBoundedBesideIt() {
+  @Test func chunkFramingHasItsOwnLimit() {
     guard case .tooLarge = discard(chunks: 1 << 18, of: 1, max: 1 << 20) else {
       Issue.record("chunks of one byte evaded the limit")
       return
     }
   }
 
-  @Test func aBrokenChunkIsSeen() {
+  @Test func aMalformedChunkIsRejected() {
     var body = BodyDiscard(.chunked, limits: FrontendLimits())
     let bytes = Array("zz\r\n".utf8)
     guard case .malformed = body.discard(bytes.span) else {

@@ -12,12 +12,15 @@ struct ConnectionBudgetTests {
       bytesEach: each, requested: requested)
   }
 
-  @Test func theLesserOfBoth() {
+  @Test func theLowerOfTheMemoryAndDescriptorLimitsApplies() {
     let byMemory = limit(1000, 1 << 30)
-    #expect(byMemory.connections == 896 && byMemory.source == "memory")
+    #expect(byMemory.connections == 896)
+    #expect(byMemory.source == "memory")
     let byDescriptors = limit(500, 1 << 30)
-    #expect(byDescriptors.connections == 500 && byDescriptors.source == "RLIMIT_NOFILE")
-    #expect(!byMemory.exceedsMemory && !byDescriptors.exceedsMemory)
+    #expect(byDescriptors.connections == 500)
+    #expect(byDescriptors.source == "RLIMIT_NOFILE")
+    #expect(!byMemory.exceedsMemory)
+    #expect(!byDescriptors.exceedsMemory)
   }
 
   @Test(arguments: [UInt64(0), 1, 4096, 1 << 20, 128 << 20])
@@ -27,13 +30,14 @@ struct ConnectionBudgetTests {
   }
 
   @Test(arguments: [UInt64.max, 1 << 62, 9_223_372_036_854_771_712])
-  func hugeMemoryLeavesItToDescriptors(bytes: UInt64) {
+  func withHugeMemoryTheDescriptorLimitApplies(bytes: UInt64) {
     #expect(limit(Int.max, bytes, each: 1).connections > 1 << 60)
     #expect(limit(65_000, bytes).connections == 65_000)
   }
 
   @Test func aMinimumThatDoesNotFitExceedsMemory() {
-    #expect(limit(1000, 127 << 20).exceedsMemory && !limit(1000, 128 << 20).exceedsMemory)
+    #expect(limit(1000, 127 << 20).exceedsMemory)
+    #expect(!limit(1000, 128 << 20).exceedsMemory)
   }
 
   @Test(arguments: [(3, 128, nil), (4, 128, 2), (16, 1024, 4), (16, 4096, nil)])
@@ -41,16 +45,18 @@ struct ConnectionBudgetTests {
     #expect(limit(1000, mebibytes << 20).arenasMax(workers: workers) == arenas)
   }
 
-  @Test func unknownMemoryLeavesItToDescriptors() {
+  @Test func withUnknownMemoryTheDescriptorLimitApplies() {
     #expect(limit(77, nil).connections == 77)
     #expect(limit(77, nil).byMemory == nil)
     #expect(!limit(77, nil, requested: 70).exceedsMemory)
   }
 
   @Test func aRequestedLimitAppliesAndIsChecked() {
-    let much = limit(10_000, 1 << 30, requested: 897)
-    #expect(much.connections == 897 && much.source == "--max-connections")
-    #expect(much.exceedsMemory && much.byMemory == 896)
+    let tooHigh = limit(10_000, 1 << 30, requested: 897)
+    #expect(tooHigh.connections == 897)
+    #expect(tooHigh.source == "--max-connections")
+    #expect(tooHigh.exceedsMemory)
+    #expect(tooHigh.byMemory == 896)
     #expect(!limit(10_000, 1 << 30, requested: 896).exceedsMemory)
   }
 

@@ -6,9 +6,9 @@ import Testing
 @testable import Frontend
 @testable import Serving
 
-/// Tests over which time a drain closes idle connections.
+/// Tests when a drain closes idle connections.
 struct DrainTests {
-  private let clock = HandClock()
+  private let clock = ManualClock()
 
   /// A worker with ten idle clients, which begins to drain.
   private func drain(
@@ -42,7 +42,7 @@ struct DrainTests {
     }
   }
 
-  /// Their clients come back until the load balancer has noticed, each with a handshake.
+  /// Until the load balancer notices the drain, each closed client reconnects with a handshake.
   @Test func aDrainPacesClosesByTheCostOfReconnects() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let worker = fixture.worker
@@ -57,11 +57,12 @@ struct DrainTests {
     #expect(worker.connections.count(.idle) == 5)
   }
 
-  /// Ten clients that come back keep the worker busy for one second, and it has two.
-  @Test func theyCloseOverTheTimeThatTheirClientsNeed() throws {
+  /// Ten reconnects cost one second of handshakes, so the closes are spread over two seconds.
+  @Test func aStopSpreadsClosesByTheCostOfReconnects() throws {
     let (fixture, clients) = try drain(handshakeCost: .milliseconds(100))
     let worker = fixture.worker
-    #expect(worker.context.drain.isStopping && worker.connections.count(.idle) == 9)
+    #expect(worker.context.drain.isStopping)
+    #expect(worker.connections.count(.idle) == 9)
     // A deadline may fire a little late.
     clock.advance(.milliseconds(500))
     try worker.iterate(waiting: 0)
@@ -70,8 +71,9 @@ struct DrainTests {
     let new = try Client(fixture)
     #expect(try new.send().hasPrefix("HTTP/1.1 200"))
     #expect(try clients[9].send().hasPrefix("HTTP/1.1 200"))
-    #expect(worker.connections.count(.idle) == 8 && !worker.acceptor.isStopped)
-    // But in the second before that, the response closes the connection.
+    #expect(worker.connections.count(.idle) == 8)
+    #expect(!worker.acceptor.isStopped)
+    // In the last second before a connection's scheduled close, its response closes it.
     #expect(try clients[7].send().hasPrefix("HTTP/1.1 200"))
     #expect(worker.connections.count(.idle) == 7)
     for left in [5, 3] {
@@ -84,28 +86,31 @@ struct DrainTests {
     clock.advance(.milliseconds(900))
     let late = try (0..<3).map { _ in try Client(fixture) }
     try worker.iterate(waiting: 60_000)
-    #expect(worker.connections.count(.idle) == 1 && worker.acceptor.isStopped)
+    #expect(worker.connections.count(.idle) == 1)
+    #expect(worker.acceptor.isStopped)
     for client in late + [new] { #expect(try client.send().hasPrefix("HTTP/1.1 200")) }
     #expect(worker.connections.count(.idle) == 0)
   }
 
-  /// - Parameter others: for so many milliseconds after this worker, another one accepts.
+  /// - Parameter extraMilliseconds: how much longer another worker accepts connections.
   @Test(arguments: [0, 3000], [true, false])
-  func aReconnectedClientStaysUntilAcceptingEnds(others: Int, requestsAgain: Bool) throws {
+  func aReconnectedClientStaysUntilAcceptingEnds(extraMilliseconds: Int, requestsAgain: Bool) throws
+  {
     let (fixture, _) = try drain(handshakeCost: .milliseconds(100))
     let worker = fixture.worker
-    let end = worker.context.drain.scheduleEnd + .milliseconds(others)
-    if others > 0 { fixture.state.extendSchedules(to: end) }
+    let end = worker.context.drain.scheduleEnd + .milliseconds(extraMilliseconds)
+    if extraMilliseconds > 0 { fixture.state.extendSchedules(to: end) }
     let new = try Client(fixture)
     #expect(try new.send().hasPrefix("HTTP/1.1 200"))
     clock.advance(end - worker.context.now - .milliseconds(1))
-    #expect(try new.send().hasPrefix("HTTP/1.1 200") && worker.connections.count(.idle) == 1)
+    #expect(try new.send().hasPrefix("HTTP/1.1 200"))
+    #expect(worker.connections.count(.idle) == 1)
     clock.advance(requestsAgain ? .milliseconds(1) : .milliseconds(1200))
     if requestsAgain { _ = try new.send() } else { try worker.iterate(waiting: 0) }
     #expect(worker.connections.count(.idle) == 0)
   }
 
-  @Test func andBeforeAShortDrainIsOver() throws {
+  @Test func aReconnectedClientIsClosedBeforeAShortTimeout() throws {
     let (fixture, _) = try drain(handshakeCost: .milliseconds(50), timeout: .seconds(2))
     let new = try Client(fixture)
     #expect(try new.send().hasPrefix("HTTP/1.1 200"))
@@ -119,34 +124,36 @@ struct DrainTests {
     let fixture = try WorkerFixture(time: clock.source, security: Listener.Security.tls.get()) {
       MisbehavingResponder()
     }
-    let client = try Greeter(fixture)
+    let client = try RawClient(fixture)
     client.disconnect()
     while !client.connection.transport.hasPeerFinished { sched_yield() }
     fixture.worker.with(client.connection) { $0.forceClose() }
-    #expect(client.end == .drained)
+    #expect(client.closeReason == .drained)
   }
 
-  /// The worker hears that the time is over before it hears of the request.
+  /// The worker handles the shutdown timeout before the request's read event.
   @Test func aRequestThatALateWorkerHasNotSeenIsServed() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let worker = fixture.worker
-    let client = try Greeter(fixture)
+    let client = try RawClient(fixture)
     fixture.lifecycle.enter(.forceClosing)
     fixture.control.wakeup.signal()
     try client.send(Array("GET /ok HTTP/1.1\r\nHost: a\r\n\r\n".utf8))
     while !client.connection.transport.hasUnreadBytes { sched_yield() }
     try worker.iterate(waiting: 60_000)
-    #expect(client.connection.exchange.requests == 1 && worker.isFinished)
+    #expect(client.connection.exchange.requests == 1)
+    #expect(worker.isFinished)
   }
 
-  @Test func whenTheTimeIsOverThePortClosesThoughAnotherWorkerHangs() throws {
+  @Test func atTheShutdownTimeoutThePortClosesThoughAnotherWorkerHangs() throws {
     let fixture = try WorkerFixture(time: clock.source, workers: 2) { MisbehavingResponder() }
     let worker = fixture.worker
     fixture.lifecycle.enter(.forceClosing)
     fixture.control.wakeup.signal()
     try worker.iterate(waiting: 60_000)
     // A socket that no longer listens is readable.
-    #expect(fixture.listener.isReadable && fixture.group.loops.shutdown.unaccepted == 0)
+    #expect(fixture.listener.isReadable)
+    #expect(fixture.group.loops.shutdown.unaccepted == 0)
   }
 
   /// - Parameter isInTime: a slot becomes free before the drain is over.
@@ -155,7 +162,7 @@ struct DrainTests {
       MisbehavingResponder()
     }
     let worker = fixture.worker
-    let slow = try Greeter(fixture)
+    let slow = try RawClient(fixture)
     try slow.send(Array("G".utf8))
     let waiting = try Client(fixture)
     while !worker.context.capacity.slots.isSaturated { try worker.iterate(waiting: 60_000) }
@@ -171,14 +178,14 @@ struct DrainTests {
       clock.advance(.milliseconds(100))
       try worker.iterate(waiting: 0)
     }
-    #expect(
-      worker.acceptor.isStopped && fixture.group.loops.shutdown.unaccepted == (isInTime ? 0 : 1))
+    #expect(worker.acceptor.isStopped)
+    #expect(fixture.group.loops.shutdown.unaccepted == (isInTime ? 0 : 1))
   }
 
   @Test func noRequestIsEvictedAfterAcceptingEnds() throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     let worker = fixture.worker
-    let slow = try Greeter(fixture)
+    let slow = try RawClient(fixture)
     try slow.send(Array("G".utf8))
     fixture.lifecycle.enter(fixture.stopping)
     fixture.control.wakeup.signal()
@@ -186,7 +193,8 @@ struct DrainTests {
     clock.advance(.seconds(2))
     worker.context.capacity.slots.beginSaturation()
     try worker.iterate(waiting: 60_000)
-    #expect(worker.acceptor.isStopped && slow.end == nil)
+    #expect(worker.acceptor.isStopped)
+    #expect(slow.closeReason == nil)
   }
 
   @Test(arguments: [true, false]) func onlyTheLastWorkerClosesThePort(isLast: Bool) throws {
@@ -195,17 +203,19 @@ struct DrainTests {
     if isLast { fixture.group.loops.shutdown.loopIsReady(backlog: 0) }
     worker.acceptor.stop(into: worker)
     // A socket that no longer listens is readable.
-    #expect(worker.acceptor.isStopped == isLast && fixture.listener.isReadable == isLast)
+    #expect(worker.acceptor.isStopped == isLast)
+    #expect(fixture.listener.isReadable == isLast)
     if isLast { return }
-    // The other worker has closed it, and this one does not wait for its next look.
+    // The other worker has closed the port, and this one notices without waiting for a timer.
     #expect(fixture.group.loops.shutdown.close(backlog: 0))
     try worker.iterate(waiting: 0)
     #expect(worker.acceptor.isStopped)
   }
 
-  @Test func aFewCloseAtOnce() throws {
+  @Test func connectionsCloseAtOnceIfReconnectsAreCheap() throws {
     let (fixture, _) = try drain(handshakeCost: .microseconds(100))
-    #expect(fixture.worker.connections.count == 0 && !fixture.worker.isFinished)
+    #expect(fixture.worker.connections.count == 0)
+    #expect(!fixture.worker.isFinished)
     clock.advance(.milliseconds(7))
     try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.isFinished)

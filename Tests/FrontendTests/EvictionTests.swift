@@ -21,7 +21,7 @@ struct EvictionPolicyTests {
 
 /// A worker at its connection limit, and under other pressure.
 struct EvictionTests {
-  private let clock = HandClock()
+  private let clock = ManualClock()
 
   private func fixture(isTLS: Bool = false) throws -> WorkerFixture {
     try WorkerFixture(
@@ -34,10 +34,10 @@ struct EvictionTests {
   }
 
   /// Three clients that have connected 100 ms after each other.
-  private func fill(_ fixture: WorkerFixture) throws -> [Greeter] {
+  private func fill(_ fixture: WorkerFixture) throws -> [RawClient] {
     try (0..<3).map { _ in
       clock.advance(.milliseconds(100))
-      return try Greeter(fixture)
+      return try RawClient(fixture)
     }
   }
 
@@ -46,11 +46,11 @@ struct EvictionTests {
     let clients = try fill(fixture)
     let new = try fixture.connect()
     while !fixture.group.capacity.slots.isSaturated { try fixture.worker.iterate(waiting: 60_000) }
-    #expect(clients.allSatisfy { $0.end == nil })
+    #expect(clients.allSatisfy { $0.closeReason == nil })
     clock.advance(.seconds(1))
     #expect(try fixture.send(new, "/ok").hasPrefix("HTTP/1.1 200"))
-    #expect(
-      clients.map(\.end) == [.evicted, nil, nil] && !fixture.group.capacity.slots.isSaturated)
+    #expect(clients.map(\.closeReason) == [.evicted, nil, nil])
+    #expect(!fixture.group.capacity.slots.isSaturated)
   }
 
   @Test func aConnectionWithUnreadInputIsNotStalled() throws {
@@ -59,18 +59,20 @@ struct EvictionTests {
     clock.advance(.seconds(2))
     try fixture.worker.iterate(waiting: 0)
     try clients[0].send(Array("G".utf8))
-    #expect(fixture.worker.evict() && clients.map(\.end) == [nil, .evicted, nil])
+    #expect(fixture.worker.evict())
+    #expect(clients.map(\.closeReason) == [nil, .evicted, nil])
   }
 
   @Test(arguments: [true, false]) func sendingByteByByteIsNoProgress(isTLS: Bool) throws {
     let fixture = try fixture(isTLS: isTLS)
     let clients = try fill(fixture)
-    for byte in (isTLS ? Greeter.hello : Array("GET /".utf8)).prefix(4) {
+    for byte in (isTLS ? RawClient.clientHello : Array("GET /".utf8)).prefix(4) {
       clock.advance(.milliseconds(500))
       try clients[0].send([byte])
       try fixture.worker.iterate(waiting: 60_000)
     }
-    #expect(fixture.worker.evict() && clients.map { $0.end != nil } == [true, false, false])
+    #expect(fixture.worker.evict())
+    #expect(clients.map { $0.closeReason != nil } == [true, false, false])
   }
 
   @Test func queuedHandshakesAreShedOnlyAfterTenSecondsOfCongestion() throws {
@@ -81,41 +83,43 @@ struct EvictionTests {
         $0.timeouts.evictionGrace = .seconds(60)
       }
     ) { MisbehavingResponder() }
-    let clients = try (0..<6).map { _ in try Greeter(fixture) }
-    for client in clients { try client.greet() }
+    let clients = try (0..<6).map { _ in try RawClient(fixture) }
+    for client in clients { try client.sendClientHello() }
     // One handshake runs in each iteration.
     for pause in [0, 51, 9999] {
       clock.advance(.milliseconds(pause))
       try fixture.worker.iterate(waiting: 0)
     }
-    #expect(clients.map(\.isBegun) == [true, false, false, false, true, true])
+    #expect(clients.map(\.hasServerHello) == [true, false, false, false, true, true])
     #expect(!fixture.worker.evict())
     clock.advance(.milliseconds(1))
     try fixture.worker.iterate(waiting: 0)
-    #expect(fixture.worker.evict() && clients[1].end == .overload)
+    #expect(fixture.worker.evict())
+    #expect(clients[1].closeReason == .overload)
   }
 
   @Test func aDisconnectedClientCostsNoHandshake() throws {
     let fixture = try fixture(isTLS: true)
     let clients = try fill(fixture)
-    for client in clients { try client.greet() }
+    for client in clients { try client.sendClientHello() }
     try fixture.worker.iterate(waiting: 60_000)
     clock.advance(.milliseconds(51))
     clients[2].disconnect()
     while !clients[2].connection.transport.hasPeerFinished { sched_yield() }
     try fixture.worker.iterate(waiting: 0)
-    #expect(clients[2].end == .abandonedHandshake && !clients[2].isBegun)
+    #expect(clients[2].closeReason == .abandonedHandshake)
+    #expect(!clients[2].hasServerHello)
   }
 
   @Test func aListenerThatWasShutDownMakesNothingSpin() throws {
     let fixture = try fixture()
-    let client = try Greeter(fixture)
+    let client = try RawClient(fixture)
     clock.advance(.seconds(2))
     try #require(shutdown(fixture.listener.fileDescriptor, Int32(SHUT_RDWR)) == 0)
     try fixture.worker.iterate(waiting: 60_000)
     // A pause wakes every worker once.
     try fixture.worker.iterate(waiting: 0)
     #expect(try fixture.worker.poller.wait(milliseconds: 0) == 0)
-    #expect(client.end == nil)
+    #expect(client.closeReason == nil)
   }
 }

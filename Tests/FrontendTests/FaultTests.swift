@@ -27,11 +27,11 @@ struct FaultTests {
     #expect(fixture.worker.context.log.reportedFaults.count == 1)
     #expect(try fixture.send(bystander, "/ok").hasPrefix("HTTP/1.1 200"))
     #expect(fixture.worker.connections.count == 1)
-    #expect(
-      fixture.worker.context.buffers.blocksLent == 0 && fixture.worker.context.buffers.isClean)
+    #expect(fixture.worker.context.buffers.blocksLent == 0)
+    #expect(fixture.worker.context.buffers.isClean)
   }
 
-  @Test func itTrapsWhereThatFindsTheCause() async {
+  @Test func aFaultTrapsIfTrappingIsEnabled() async {
     await #expect(processExitsWith: .failure) {
       let fixture = try WorkerFixture(faults: Faults(traps: true)) { MisbehavingResponder() }
       _ = try fixture.send(try fixture.connect(), "/too-long")
@@ -41,7 +41,8 @@ struct FaultTests {
   @Test func anUnreadResponseEndsItsConnection() throws {
     let fixture = try fixture { $0.buffers.unsentBytesMax = 200 }
     #expect(try fixture.send(try fixture.connect(), "/ok") == "")
-    #expect(fixture.closed(.overflow) == 1 && fixture.internalErrors == 0)
+    #expect(fixture.closed(.overflow) == 1)
+    #expect(fixture.internalErrors == 0)
     #expect(fixture.worker.connections.count == 0)
   }
 
@@ -51,7 +52,8 @@ struct FaultTests {
     #expect(try fixture.send(client, "/ok").hasPrefix("HTTP/1.1 200"))
     let connection = try #require(fixture.worker.connections.all.last)
     for _ in 0..<2 { fixture.worker.with(connection) { $0.close(.reset) } }
-    #expect(fixture.closed(.reset) == 1 && fixture.group.capacity.slots.inUse == 0)
+    #expect(fixture.closed(.reset) == 1)
+    #expect(fixture.group.capacity.slots.inUse == 0)
   }
 
   @Test func nothingIsReadOrWrittenAfterTheEnd() throws {
@@ -61,7 +63,8 @@ struct FaultTests {
     let connection = try #require(fixture.worker.connections.all.last)
     connection.transport.end()
     let written: Void? = connection.transport.write(atLeast: 1) { $0.append(1) }
-    #expect(written == nil && connection.transport.unsentBytes == 0)
+    #expect(written == nil)
+    #expect(connection.transport.unsentBytes == 0)
     #expect(fixture.worker.context.buffers.faults.take() != nil)
     connection.transport.becomeReadable()
     connection.transport.beginSlice(fixture.worker.context.limits.budget)

@@ -22,15 +22,18 @@ struct HandshakeQueueTests {
   @Test func isFIFOUpToTheDelayTarget() {
     fixture.push(0..<4)
     fixture.advance(50)
-    #expect(fixture.pop(3) == [0, 1, 2] && !fixture.queue.isCongested)
+    #expect(fixture.pop(3) == [0, 1, 2])
+    #expect(!fixture.queue.isCongested)
   }
 
-  @Test func isLIFOAfterItUntilEmptyAndDropsNothing() {
+  @Test func isLIFOAfterTheDelayTargetUntilEmptyAndDropsNothing() {
     fixture.push(0..<3)
     fixture.advance(51)
-    #expect(fixture.pop(1) == [2] && fixture.queue.congestedSince == fixture.now)
+    #expect(fixture.pop(1) == [2])
+    #expect(fixture.queue.congestedSince == fixture.now)
     fixture.push(3..<5)
-    #expect(fixture.pop(9) == [4, 3, 1, 0] && !fixture.queue.isCongested)
+    #expect(fixture.pop(9) == [4, 3, 1, 0])
+    #expect(!fixture.queue.isCongested)
     fixture.push(5..<7)
     #expect(fixture.pop(2) == [5, 6])
   }
@@ -40,7 +43,8 @@ struct HandshakeQueueTests {
     fixture.advance(51)
     #expect(fixture.pop(1) == [1])
     fixture.queue.remove(0)
-    #expect(!fixture.queue.isCongested && fixture.pop(1) == [])
+    #expect(!fixture.queue.isCongested)
+    #expect(fixture.pop(1) == [])
   }
 
   @Test func sixLightClientsRunForEachHeavyOne() {

@@ -45,7 +45,7 @@ struct TimeSliceTests {
 
   /// A held request is tried again only after a publication, whatever else wakes the worker.
   @Test func aHeldRequestIsRetriedAfterAPublication() throws {
-    let clock = HandClock()
+    let clock = ManualClock()
     let fixture = try WorkerFixture(
       time: clock.source
     ) { CountingResponder(holds: true) }
@@ -74,14 +74,16 @@ struct TimeSliceTests {
 
     fixture.control.announce()
     try worker.iterate(waiting: 60_000)
-    #expect(responder.calls == 2 && worker.connections.heldCount == 1)
+    #expect(responder.calls == 2)
+    #expect(worker.connections.heldCount == 1)
     for _ in 0..<3 { try worker.iterate(waiting: 0) }
     #expect(responder.calls == 2)
 
     responder.holds = false
     fixture.control.announce()
     try worker.iterate(waiting: 60_000)
-    #expect(responder.calls == 3 && worker.connections.heldCount == 0)
+    #expect(responder.calls == 3)
+    #expect(worker.connections.heldCount == 0)
   }
 }
 

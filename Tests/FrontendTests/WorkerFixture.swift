@@ -25,7 +25,7 @@ final class WorkerFixture {
 
   /// - Parameters:
   ///   - faults: must not trap if the test checks what happens after a fault.
-  ///   - workers: how many the frontend believes to have.
+  ///   - workers: the configured number. Only the first worker is created.
   init(
     faults: Faults = Faults(), time: TimeSource = .system, security: Listener.Security = .plain,
     proxyProtocol: ProxyPolicy = .off, workers: Int = 1,
@@ -62,11 +62,11 @@ final class WorkerFixture {
   func connect(from source: UInt32 = 0x7F00_0001) throws -> FileDescriptor {
     let client = FileDescriptor(owning: socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0))
     // The pointers are valid during the calls.
-    let isBound = unsafe withAddress(source, port: 0) { unsafe bind(client.rawValue, $0, $1) }
-    let isConnected = unsafe withAddress(Self.address, port: listener.address.port) {
+    let bindResult = unsafe withAddress(source, port: 0) { unsafe bind(client.rawValue, $0, $1) }
+    let connectResult = unsafe withAddress(Self.address, port: listener.address.port) {
       unsafe Glibc.connect(client.rawValue, $0, $1)
     }
-    try #require(isBound == 0 && isConnected == 0)
+    try #require(bindResult == 0 && connectResult == 0)
     return client
   }
 
@@ -117,11 +117,11 @@ final class MisbehavingResponder: Responder {
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome {
     let path = bytes.extracting(head.target.range)
-    if path.count == 3 {
+    if path.count == "/ok".utf8.count {
       output.append("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
       return .responded(status: 200)
     }
-    if path.count == 5 { return .hold }
+    if path.count == "/hold".utf8.count { return .hold }
     while !output.isFull { output.append(UInt8(ascii: "x")) }
     return .responded(status: 200)
   }

@@ -16,7 +16,8 @@ struct WorkerPoolTests {
     #expect(pool.groups[0].error == nil)
     try pool.start(ended: ended)
     pool.groups[0].join()
-    #expect(pool.groups[0].hasEnded && pool.groups[0].error?.code == EEXIST)
+    #expect(pool.groups[0].hasEnded)
+    #expect(pool.groups[0].error?.code == EEXIST)
   }
 
   private func pool(_ listeners: [Listener]) throws -> WorkerPool {
@@ -29,7 +30,7 @@ struct WorkerPoolTests {
   private func listener(_ name: Listener.Name) throws -> Listener {
     let socket = try ListeningSocket(
       binding: SocketAddress(ipv4: 0x7F00_0001, port: 0), dualStack: false, backlog: 1)
-    return Listener(name: name, socket: socket, security: .plain) { Mute() }
+    return Listener(name: name, socket: socket, security: .plain) { UnusedResponder() }
   }
 
   @Test func eachWorkerReportsItsBusyRatio() throws {
@@ -56,18 +57,19 @@ struct WorkerPoolTests {
       accessLog: .off, log: .lines(writer, level: .critical), logWriter: writer)
     let clients = try #require(all.part(.public))
     #expect(clients.listeners.map(\.name) == [.public])
-    #expect(clients.workers == 4 && clients.limits.capacity.connections == 5)
+    #expect(clients.workers == 4)
+    #expect(clients.limits.capacity.connections == 5)
     #expect(clients.part(.health) == nil)
 
-    let apart = try #require(all.part(.health))
-    #expect(apart.listeners.map(\.name) == [.health] && apart.workers == 1)
-    #expect(apart.limits.capacity.connections == 3)
-    #expect(apart.limits.capacity.connectionsPerClient == 0)
+    let health = try #require(all.part(.health))
+    #expect(health.listeners.map(\.name) == [.health])
+    #expect(health.workers == 1)
+    #expect(health.limits.capacity.connections == 3)
+    #expect(health.limits.capacity.connectionsPerClient == 0)
   }
 }
 
-/// A responder that is never used.
-private final class Mute: Responder {
+private final class UnusedResponder: Responder {
   func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>

@@ -107,7 +107,7 @@ private func brokenBody(_ text: String, _ error: RequestError) {
 }
 
 @Test("After an error, the decoder accepts nothing more")
-func brokenForGood() {
+func errorIsFinal() {
   var decoder = ChunkedDecoder()
   let broken = bytes("x")
   let fine = bytes("0\r\n\r\n")

@@ -58,12 +58,16 @@ struct ActiveNodeCellTests {
     #expect(!cell.overrideState(.silent, because: "it hangs"))
     #expect(cell.load().status.state == .silent)
     #expect(cell.load().status.lastError == "it hangs")
-    #expect(latest.refresh() && latest.value.node == first)
+    #expect(latest.refresh())
+    #expect(latest.value.node == first)
     #expect(cell.overrideState(.expired, because: "it hangs"))
-    #expect(latest.refresh() && latest.value.node == nil)
-    #expect(cell.load().node == nil && cell.load().previous == first)
+    #expect(latest.refresh())
+    #expect(latest.value.node == nil)
+    #expect(cell.load().node == nil)
+    #expect(cell.load().previous == first)
     #expect(cell.overrideState(nil))
-    #expect(latest.refresh() && latest.value.node == first)
+    #expect(latest.refresh())
+    #expect(latest.value.node == first)
     #expect(cell.load().status.state == .current)
     #expect(wakeups.value == 4)
   }
@@ -88,7 +92,8 @@ struct ActiveNodeCellTests {
     // The new node has just been confirmed, and can be used for the whole stale limit.
     #expect(cell.load().status.lastKnown == clock.source.now())
     #expect(cell.overrideState(.expired, because: "it hangs"))
-    #expect(cell.load().node == nil && cell.destination.load().node == nil)
+    #expect(cell.load().node == nil)
+    #expect(cell.destination.load().node == nil)
     #expect(!cell.overrideState(.expired, because: "it hangs"))
   }
 

@@ -49,8 +49,8 @@ struct HealthTests {
     fixture.cell.publish(try node("vault-a"))
     let response = fixture.send(.init(target: path, isDraining: true))
     #expect(response.outcome == .responded(status: 503))
-    #expect(
-      response.text.contains(#""healthy":false"#) && response.text.contains(#""stopping":true"#))
+    #expect(response.text.contains(#""healthy":false"#))
+    #expect(response.text.contains(#""stopping":true"#))
   }
 
   @Test("HEAD gets no body, other methods get 405, and no health request is held")
@@ -138,8 +138,8 @@ struct HealthTests {
     #expect(fixture.send(request).outcome == .responded(status: 200))
   }
 
-  @Test("A response that withdraws the active node begins the grace period, however old that was")
-  func graceAfterSilence() throws {
+  @Test("Withdrawing the active node begins the grace period, even if the node was stale")
+  func graceAfterStale() throws {
     let fixture = Fixture(grace: .seconds(15), stale: .seconds(5))
     var status = DiscoveryStatus(source: .consul, state: .current)
     status.lastKnown = fixture.clock.source.now()

@@ -22,7 +22,8 @@ struct HoldTests {
     #expect(fixture.cell.setSuspect(true))
     fixture.cell.publish(try node("b"))
     #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
-    #expect(fixture.cell.setSuspect(true) && fixture.cell.overrideState(.silent))
+    #expect(fixture.cell.setSuspect(true))
+    #expect(fixture.cell.overrideState(.silent))
     #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
   }
 

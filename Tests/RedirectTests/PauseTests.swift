@@ -30,7 +30,7 @@ struct PauseTests {
     #expect(pausedSeconds == 50)
   }
 
-  @Test func aFailoverIsReportedOnceFromItsPauseOn() throws {
+  @Test func aFailoverIsReportedOnceAndIncludesItsPause() throws {
     cell.publish(try node("a"))
     _ = cell.pause()
     fixture.clock.advance(by: .seconds(1))

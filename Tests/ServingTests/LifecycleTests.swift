@@ -10,13 +10,16 @@ struct LifecycleTests {
   @Test func aShutdownKeepsTheTimeOfAnEarlierDrainAndCannotBeCancelled() {
     lifecycle.setDraining(true, now: .zero)
     lifecycle.shutDown(now: .zero + .seconds(5))
-    #expect(!lifecycle.setDraining(false, now: .zero) && lifecycle.setDraining(true, now: .zero))
-    #expect(lifecycle.stage == .draining(since: .zero, isFinal: true) && lifecycle.isDraining)
+    #expect(!lifecycle.setDraining(false, now: .zero))
+    #expect(lifecycle.setDraining(true, now: .zero))
+    #expect(lifecycle.stage == .draining(since: .zero, isFinal: true))
+    #expect(lifecycle.isDraining)
   }
 
   @Test func theEndOfAStallDoesNotEndADrain() {
     lifecycle.setStalled(true)
-    #expect(lifecycle.isDraining && lifecycle.stage == .running)
+    #expect(lifecycle.isDraining)
+    #expect(lifecycle.stage == .running)
     lifecycle.setDraining(true, now: .zero)
     lifecycle.setStalled(false)
     #expect(lifecycle.isDraining)
@@ -29,10 +32,16 @@ struct ConnectionSlotsTests {
   @Test func aConnectionTakesASlotOfTheParentToo() {
     let parent = ConnectionSlots(3, within: nil, loops: [])
     let child = ConnectionSlots(2, within: parent, loops: [])
-    #expect(child.tryAcquire() && child.tryAcquire() && !child.tryAcquire())
-    #expect(parent.inUse == 2 && !child.requestEvictionByParent())
+    #expect(child.tryAcquire())
+    #expect(child.tryAcquire())
+    #expect(!child.tryAcquire())
+    #expect(parent.inUse == 2)
+    #expect(!child.requestEvictionByParent())
     child.release()
-    #expect(parent.tryAcquire() && parent.tryAcquire() && !child.tryAcquire() && child.inUse == 1)
+    #expect(parent.tryAcquire())
+    #expect(parent.tryAcquire())
+    #expect(!child.tryAcquire())
+    #expect(child.inUse == 1)
     #expect(child.requestEvictionByParent())
     // The child then evicts a connection of its own, or reports the limit.
     #expect(!child.requestEvictionByParent())

@@ -2,7 +2,7 @@
 import Sys
 import Testing
 
-@Suite("A listener is judged by its recent connections")
+@Suite("A listener's health follows from its recent connections")
 struct OutcomesTests {
   private final class Listener {
     private var outcomes = Outcomes()
@@ -14,14 +14,16 @@ struct OutcomesTests {
       return ListenerProblem(listener: "public", cause: cause, failuresPerSecond: rate)
     }
 
-    /// Has these outcomes in each second, and returns the last verdict.
+    /// Counts these outcomes in each second. Returns the cause of the problem at the end, if any.
     @discardableResult
     func run(seconds: Int, _ counts: [Outcome: UInt64] = [:]) -> Outcome? {
-      (0..<seconds).map { _ in
+      var cause: Outcome?
+      for _ in 0..<seconds {
         totals.merge(counts, uniquingKeysWith: +)
         now = now + .seconds(1)
-        return outcomes.update(totals, now: now)
-      }.last ?? nil
+        cause = outcomes.update(totals, now: now)
+      }
+      return cause
     }
   }
 
@@ -54,7 +56,8 @@ struct OutcomesTests {
     }
   }
 
-  @Test("Scanners beside working clients raise nothing", arguments: [Outcome.served, .servedAgain])
+  @Test(
+    "Scanners beside working clients raise no alarm", arguments: [Outcome.served, .servedAgain])
   func scanners(success: Outcome) {
     #expect(Listener().run(seconds: 30, [success: 1, .badRequest: 10, .plainHTTP: 10]) == nil)
   }

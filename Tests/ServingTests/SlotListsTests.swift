@@ -21,8 +21,10 @@ struct SlotListsTests {
       default: lists.remove(slot)
       }
       for (list, slots) in zip(all, model) {
-        #expect(Array(lists.slots(list)) == slots && lists.count(list) == slots.count)
-        #expect(lists.oldest(list) == slots.first && lists.newest(list) == slots.last)
+        #expect(Array(lists.slots(list)) == slots)
+        #expect(lists.count(list) == slots.count)
+        #expect(lists.oldest(list) == slots.first)
+        #expect(lists.newest(list) == slots.last)
       }
       #expect(lists.total == model.joined().count)
     }

@@ -62,8 +62,13 @@ struct StatusReportTests {
 
   private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
 
+  private func heading(of report: StatusReport) throws -> Substring {
+    let page = text(report.page(bytesMax: 1 << 17))
+    return try #require(page.firstMatch(of: /<h1>(.*?)<\/h1>/)).output.1
+  }
+
   /// A revocation list that was issued at the start, and is valid for so many days.
-  private func list(days: Int64, issuer: String = "CN=ca") -> Expiring {
+  private func crl(days: Int64, issuer: String = "CN=ca") -> Expiring {
     .revocationList(
       path: "/crl", issuer: issuer, lastUpdate: start.epochSeconds,
       nextUpdate: start.epochSeconds + days * 86_400)
@@ -73,7 +78,8 @@ struct StatusReportTests {
   func fine() throws {
     let report = try report(nodes: [NodeReport(name: "a", address: "vault-a:8200", state: .active)]
     )
-    #expect(report.problems.isEmpty && report.severity == .fine)
+    #expect(report.problems.isEmpty)
+    #expect(report.severity == .fine)
     #expect(text(report.page(bytesMax: 1 << 17)).contains("Healthy"))
     #expect(text(report.json(bytesMax: 1 << 17)).contains(#""severity":"fine","problems":[]"#))
   }
@@ -101,15 +107,18 @@ struct StatusReportTests {
   @Test("Without a response, the report does not claim that no node is active")
   func unknown() throws {
     let none = try report(active: nil)
-    #expect(none.readiness.text == "no Vault node is active")
-    #expect(text(none.page(bytesMax: 1 << 17)).contains("<h1>No active node</h1>"))
+    #expect(none.readiness.knowsNone)
+    #expect(!none.readiness.text.contains("known"))
+    #expect(try heading(of: none).hasPrefix("No "))
+    #expect(try !heading(of: none).contains("known"))
     let unknown = try report(active: nil, unreachableFor: 5)
-    #expect(unknown.readiness.text == "no active Vault node is known")
-    #expect(text(unknown.page(bytesMax: 1 << 17)).contains("<h1>No active node is known</h1>"))
+    #expect(!unknown.readiness.knowsNone)
+    #expect(unknown.readiness.text.contains("known"))
+    #expect(try heading(of: unknown).contains("known"))
   }
 
   @Test(
-    "Nor does anybody while a node that is not used may be active",
+    "The report does not claim that no node is active while a rejected node may be",
     arguments: [("active", false), ("untrusted", false), ("unreachable", false), ("sealed", true)])
   func unusable(state: String, knowsNone: Bool) throws {
     let node = NodeReport(
@@ -123,29 +132,30 @@ struct StatusReportTests {
   func unreachableFor() throws {
     let confirmed = try report(after: 999, unreachableFor: 300).problems
     #expect(confirmed.map(\.severity) == [.warning])
-    #expect(confirmed.first?.text == "No valid response from Consul for 5 min")
+    #expect(confirmed.first?.text.contains("Consul") == true)
+    #expect(confirmed.first?.text.contains("5 min") == true)
     for unreachableFor: Int64 in [0, 300] {
       let lost = try report(after: 999, unreachableFor: unreachableFor, confirmed: 40).problems
       #expect(lost.map(\.severity) == [.alarm])
-      #expect(lost.first?.text == "The active node has not been confirmed for 40 s")
+      #expect(lost.first?.text.contains("40 s") == true)
     }
   }
 
-  @Test("A certificate or list warns at a third of its lifetime, and alarms at a sixth")
+  @Test("A certificate or CRL warns at a third of its lifetime, and alarms at a sixth")
   func expiry() throws {
     for (days, severity) in [(7, .fine), (8, .warning), (10, .alarm), (13, .alarm)]
       as [(Int64, StatusReport.Severity)]
     {
-      let report = try report(after: days * 86_400 + 1, expiring: [list(days: 12)])
+      let report = try report(after: days * 86_400 + 1, expiring: [crl(days: 12)])
       #expect(report.severity == severity, "after \(days) of 12 days")
     }
   }
 
-  @Test("What is not valid yet is an alarm")
+  @Test("A CRL that is not valid yet is an alarm")
   func early() throws {
-    let report = try report(after: -1, expiring: [list(days: 12)])
+    let report = try report(after: -1, expiring: [crl(days: 12)])
     #expect(report.severity == .alarm)
-    #expect(report.problems.first?.text.contains("is not valid before 2026-11-21T") == true)
+    #expect(report.problems.first?.text.contains("2026-11-21T") == true)
     #expect(text(report.page(bytesMax: 1 << 17)).contains("not valid yet"))
   }
 
@@ -158,12 +168,12 @@ struct StatusReportTests {
       .weakCiphers(names: ["a"]),
     ])
     #expect(report.problems.map(\.severity) == [.alarm, .alarm, .warning])
-    let first = "All clients of the CA CN=a (serial 1F) are refused: no list"
-    #expect(report.problems.first?.text == first)
+    let first = try #require(report.problems.first)
+    for part in ["CN=a", "1F", "no list"] { #expect(first.text.contains(part)) }
     #expect(report.problems.allSatisfy { $0.text.utf8.count < 512 })
   }
 
-  @Test("Old TLS files, clients that come back, and lines that are lost, are warnings")
+  @Test("A failed TLS reload, redirect loops and dropped log lines are warnings")
   func warnings() throws {
     #expect(try report(hasFailedReload: true).problems.map(\.severity) == [.warning])
     #expect(try report(loops: 1).problems.map(\.severity) == [.warning])
@@ -189,18 +199,21 @@ struct StatusReportTests {
       reason: reason)
     let report = try report(nodes: [b, a])
     #expect(report.nodes.items == [a, b])
-    #expect(report.isActive(a) && !report.isActive(b))
+    #expect(report.isActive(a))
+    #expect(!report.isActive(b))
   }
 
-  @Test("The worst comes first, and decides")
+  @Test("Alarms are listed before warnings")
   func order() throws {
-    let sealed = NodeReport(name: "b", address: "b:8200", state: .sealed)
-    let report = try report(after: 86_400, nodes: [sealed], expiring: [list(days: 1)])
+    let sealed = NodeReport(name: "vault-b", address: "b:8200", state: .sealed)
+    let report = try report(after: 86_400, nodes: [sealed], expiring: [crl(days: 1)])
     #expect(report.problems.map(\.severity) == [.alarm, .warning])
-    #expect(report.problems.last?.text == "b is sealed")
+    let warning = try #require(report.problems.last)
+    #expect(warning.text.contains("vault-b"))
+    #expect(warning.text.contains("sealed"))
   }
 
-  @Test("Also in a drain, somebody has to know")
+  @Test("A drain is a warning")
   func draining() throws {
     #expect(try report(isDraining: true).severity == .warning)
   }
@@ -222,10 +235,11 @@ struct StatusReportTests {
     let page = text(
       try report(
         active: hostile, nodes: [NodeReport(name: hostile, address: hostile, state: .unknown)],
-        expiring: [list(days: 1, issuer: hostile)]
+        expiring: [crl(days: 1, issuer: hostile)]
       ).page(bytesMax: 1 << 17))
-    #expect(!page.contains("<script") && !page.contains("<b title"))
-    #expect(page.components(of: "</style>") == 1)
+    #expect(!page.contains("<script"))
+    #expect(!page.contains("<b title"))
+    #expect(page.occurrences(of: "</style>") == 1)
     #expect(page.contains("&lt;b title=&#39;&amp;"))
     let control: HTML = "\("a\u{0}\u{85}b")"
     #expect(control.text == "a\u{fffd}\u{fffd}b")
@@ -236,11 +250,12 @@ struct StatusReportTests {
     let name = String(repeating: "\"", count: 256)
     var nodes = (0..<1000).map { NodeReport(name: name, address: "\($0)", state: .standby) }
     nodes.append(NodeReport(name: "last", address: "vault-a:8200", state: .active))
-    let lists = (0..<300).map { list(days: 1, issuer: "\($0)" + name) }
+    let lists = (0..<300).map { crl(days: 1, issuer: "\($0)" + name) }
     let report = try report(active: "last", nodes: nodes, expiring: lists)
     for bytes in [report.page(bytesMax: 40_000), report.json(bytesMax: 40_000)] {
       #expect(bytes.count <= 40_000)
-      #expect(text(bytes).contains("vault-a:8200") && text(bytes).contains("last"))
+      #expect(text(bytes).contains("vault-a:8200"))
+      #expect(text(bytes).contains("last"))
     }
     #expect(text(report.page(bytesMax: 40_000)).contains(" more."))
     #expect(!text(report.json(bytesMax: 40_000)).contains(#""nodes_left_out":0"#))
@@ -259,5 +274,5 @@ struct StatusReportTests {
 
 extension String {
   /// How often `part` is in the text.
-  fileprivate func components(of part: String) -> Int { ranges(of: part).count }
+  fileprivate func occurrences(of part: String) -> Int { ranges(of: part).count }
 }

@@ -15,7 +15,7 @@ struct AddressTests {
   @Test(arguments: [
     "", "localhost", "1.2.3", "1.2.3.4.5", "1.2.3.256", "::1%lo", "[::1", "1.2.3.4 ",
   ])
-  func whatIsNoAddressIsRefused(text: String) {
+  func anInvalidAddressIsRejected(text: String) {
     #expect(SocketAddress(numeric: text, port: 80) == nil)
   }
 
@@ -44,7 +44,7 @@ struct AddressTests {
   }
 
   @Test(arguments: ["", "10.0.0.0/33", "10.0.0.0/", "10.0.0.0/-1", "10.0.0.0/+8", "::/129", "x/8"])
-  func whatIsNoBlockIsRefused(text: String) {
+  func anInvalidCIDRBlockIsRejected(text: String) {
     #expect(AddressBlock(text) == nil)
   }
 }

@@ -45,23 +45,28 @@ struct ByteBufferTests {
       #expect(contents(buffer) == expected)
     }
     buffer.removeAll()
-    #expect(pool.blocksLent == 0 && pool.isClean)
+    #expect(pool.blocksLent == 0)
+    #expect(pool.isClean)
   }
 
   @Test func memoryIsHeldOnlyWhileThereAreBytes() {
     let first = buffer()
     let second = buffer()
-    #expect(append([1, 2, 3], to: first) && append([9, 9, 9, 9], to: second))
+    #expect(append([1, 2, 3], to: first))
+    #expect(append([9, 9, 9, 9], to: second))
     #expect(pool.blocksLent == 2)
     first.consume(1)
     first.returnBlock(spare: 10)
-    #expect(pool.blocksLent == 1 && pool.isClean)
+    #expect(pool.blocksLent == 1)
+    #expect(pool.isClean)
     #expect(contents(first) == [2, 3])
     #expect(contents(second) == [9, 9, 9, 9])
     second.consume(4)
-    #expect(pool.blocksLent == 0 && pool.isClean)
+    #expect(pool.blocksLent == 0)
+    #expect(pool.isClean)
     first.consume(2)
-    #expect(first.isEmpty && contents(first) == [])
+    #expect(first.isEmpty)
+    #expect(contents(first) == [])
     // A writer that writes nothing borrows no block.
     first.withFreeSpace(atLeast: 10) { _ in }
     #expect(pool.blocksLent == 0)
@@ -72,7 +77,8 @@ struct ByteBufferTests {
       let buffer = buffer()
       #expect(append([1, 2, 3], to: buffer))
     }
-    #expect(pool.blocksLent == 0 && pool.isClean)
+    #expect(pool.blocksLent == 0)
+    #expect(pool.isClean)
   }
 
   @Test func nothingIsAppendedBeyondTheLimit() {
@@ -105,7 +111,8 @@ struct ByteBufferTests {
         return output.count
       }
       #expect(sum == 10)
-      #expect(pool.blocksLent == 0 && pool.isClean)
+      #expect(pool.blocksLent == 0)
+      #expect(pool.isClean)
     }
   }
 

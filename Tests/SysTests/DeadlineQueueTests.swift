@@ -50,10 +50,11 @@ struct DeadlineQueueTests {
   @Test func theSleepIsNeverLongerThanTheNextDeadline() {
     let queue = DeadlineQueue(now: start)
     #expect(queue.sleepMilliseconds(now: start) == -1)
-    for seconds in [40, 7, 300] {
+    for (seconds, earliest) in [(40, 40), (7, 7), (300, 7)] {
       queue.set(seconds, at: start + .seconds(seconds))
       let sleep = Int(queue.sleepMilliseconds(now: start))
-      #expect(sleep >= 0 && sleep <= 7_000 + 2 * 32 || seconds == 40)
+      #expect(sleep >= 0)
+      #expect(sleep <= earliest * 1000 + 64)
     }
   }
 
@@ -96,7 +97,8 @@ struct DeadlineQueueTests {
         #expect(sleep == -1)
         continue
       }
-      #expect(sleep >= 0 && now + .milliseconds(Int(sleep)) <= max(next, now) + .milliseconds(64))
+      #expect(sleep >= 0)
+      #expect(now + .milliseconds(Int(sleep)) <= max(next, now) + .milliseconds(64))
     }
   }
 

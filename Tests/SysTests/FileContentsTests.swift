@@ -45,7 +45,8 @@ struct FileContentsTests {
     let bytes = (0..<count).map { UInt8($0) }
     let contents = try FileContents(path: try folder.file("file", bytes), bytesMax: 100)
     #expect(contents.withBytes { span in span.indices.map { span[$0] } } == bytes)
-    #expect(contents.count == count && contents.mode == 0o640)
+    #expect(contents.count == count)
+    #expect(contents.mode == 0o640)
   }
 
   @Test(
@@ -59,7 +60,7 @@ struct FileContentsTests {
     #expect(try FileContents(path: folder.file("file", bytes), bytesMax: 100).text == "a\né😀\n")
   }
 
-  @Test func aLargerOneIsRefused() throws {
+  @Test func aFileAboveTheLimitIsRefused() throws {
     let folder = try Folder()
     let path = try folder.file("file", [UInt8](repeating: 1, count: 101))
     #expect(failure(path) == .tooLarge(bytesMax: 100))
@@ -76,7 +77,7 @@ struct FileContentsTests {
     #expect(failure("\(folder.path)/absent") == .unreadable(ENOENT))
   }
 
-  @Test func aLinkLeadsToWhatItNames() throws {
+  @Test func aSymbolicLinkIsFollowed() throws {
     let folder = try Folder()
     let path = try folder.file("file", [1, 2, 3])
     try #require(unsafe symlink(path, "\(folder.path)/link") == 0)

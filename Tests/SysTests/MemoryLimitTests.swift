@@ -25,11 +25,11 @@ struct MemoryLimitTests {
         folder += "/\(part)"
         if unsafe mkdir(folder, 0o700) == 0 { made.append((folder, true)) }
       }
-      let number = unsafe open("\(path)/\(name)", O_WRONLY | O_CREAT, 0o600)
-      defer { close(number) }
+      let descriptor = unsafe open("\(path)/\(name)", O_WRONLY | O_CREAT, 0o600)
+      defer { close(descriptor) }
       let bytes = Array(text.utf8)
       // The array is readable during the call.
-      try #require(unsafe write(number, bytes, bytes.count) == bytes.count)
+      try #require(unsafe write(descriptor, bytes, bytes.count) == bytes.count)
       made.append(("\(path)/\(name)", false))
     }
 
@@ -56,7 +56,7 @@ struct MemoryLimitTests {
     ("9:name=systemd:/\n4:pids:/x\n3:memory_of_another_kind:/\n0", []),
     ("", []),
   ])
-  func ownAndAllAround(membership: String, directories: [String]) throws {
+  func theCgroupAndItsAncestorsAreFound(membership: String, directories: [String]) throws {
     let folder = try Folder(["member": membership])
     let groups = ControlGroups(membershipFile: "\(folder.path)/member", mountPoint: "/c")
     #expect(groups.directories(of: "memory") == directories)
@@ -67,7 +67,7 @@ struct MemoryLimitTests {
     ("9223372036854771712\n", 9_223_372_036_854_771_712),
     ("max\n", nil), ("", nil), ("-1\n", nil), ("1G\n", nil), ("99999999999999999999\n", nil),
   ])
-  func aNumberOrNone(text: String, bytes: UInt64?) throws {
+  func onlyAPlainNumberIsALimit(text: String, bytes: UInt64?) throws {
     let folder = try Folder(["file": text])
     #expect(kernelNumbers(in: "\(folder.path)/file").first == bytes)
   }
@@ -88,7 +88,7 @@ struct MemoryLimitTests {
     #expect(usableProcessors(groups: folder.groups()) == min(all, limit ?? all))
   }
 
-  @Test func theLeastCounts() throws {
+  @Test func theLowestLimitApplies() throws {
     let groups = try Folder([
       "member": "0::/a/b\n", "a/b/memory.max": "max\n", "a/memory.max": "16777216\n",
       "memory.max": "33554432\n",
@@ -97,7 +97,7 @@ struct MemoryLimitTests {
     #expect(limit == MemoryLimit(bytes: 16_777_216, source: "\(groups.path)/a/memory.max"))
   }
 
-  @Test func aHiddenParentOfVersion1Counts() throws {
+  @Test func theHierarchicalLimitOfCgroupV1Applies() throws {
     let groups = try Folder([
       "member": "7:memory:/\n", "memory/memory.limit_in_bytes": "9223372036854771712\n",
       "memory/memory.stat": "cache 0\nhierarchical_memory_limit 16777216\ntotal_cache 0\n",
@@ -116,7 +116,7 @@ struct MemoryLimitTests {
 
   /// If no group has a limit, or none can be read, the machine's memory is the limit. That does not
   /// need /proc.
-  @Test func theMachineHasMemory() throws {
+  @Test func physicalMemoryIsTheFallback() throws {
     let folder = try Folder(["member": "0::/a\n", "long": String(repeating: "1", count: 65_536)])
     for member in ["member", "long", "missing", ""] {
       let limit = try #require(

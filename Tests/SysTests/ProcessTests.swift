@@ -2,7 +2,7 @@ import Glibc
 import Sys
 import Testing
 
-/// What concerns the whole process: each test has one of its own.
+/// Tests that change process-wide state run in a child process.
 struct ProcessTests {
   @Test func blockedSignalsWaitUntilTheyAreRead() async {
     await #expect(processExitsWith: .exitCode(7)) {
@@ -59,7 +59,8 @@ struct ProcessTests {
         exit(1)
       }
       try FileDescriptor.raiseLimit()
-      exit(unsafe getrlimit(resource, &limit) == 0 && limit.rlim_cur == 128 ? 7 : 2)
+      guard unsafe getrlimit(resource, &limit) == 0 else { exit(1) }
+      exit(limit.rlim_cur == 128 ? 7 : 2)
     }
   }
 

@@ -6,7 +6,8 @@ import Testing
 @Test func `the usage of the process is read from the kernel`() throws {
   let usage = ProcessUsage.current()
   let memory = try #require(usage.memory)
-  #expect(memory.resident > 1 << 20 && memory.resident < memory.mapped)
+  #expect(memory.resident > 1 << 20)
+  #expect(memory.resident < memory.mapped)
   #expect((3...usage.descriptorsMax).contains(try #require(usage.descriptors)))
 }
 

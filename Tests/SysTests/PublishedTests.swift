@@ -11,7 +11,8 @@ struct PublishedTests {
     published.update { $0 += "c" }
     #expect(latest.value == "a")
     #expect(latest.refresh())
-    #expect(latest.value == "bc" && published.load() == "bc")
+    #expect(latest.value == "bc")
+    #expect(published.load() == "bc")
     #expect(!latest.refresh())
   }
 
@@ -24,7 +25,8 @@ struct PublishedTests {
           var last = 0
           while last < 10_000 {
             _ = latest.refresh()
-            #expect(latest.value[0] == latest.value[1] && latest.value[0] >= last)
+            #expect(latest.value[0] == latest.value[1])
+            #expect(latest.value[0] >= last)
             last = latest.value[0]
           }
         }

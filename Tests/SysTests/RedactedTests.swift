@@ -2,7 +2,7 @@ import Testing
 
 @testable import Sys
 
-@Suite("The name of a file, or a secret in its place")
+@Suite("A secret given instead of a file path is redacted")
 struct RedactedTests {
   @Test(arguments: [
     "/etc/ssl/private/vault.example.com/key", "./key", "../certs/prod/vault-redirector/key",

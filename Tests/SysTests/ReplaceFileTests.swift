@@ -29,7 +29,8 @@ struct ReplaceFileTests {
       try replaceFile(at: path, with: bytes.span)
     }
     // Both directories must be empty, or they could not be removed.
-    #expect(unsafe rmdir(path) == 0 && rmdir(folder.path) == 0)
+    #expect(unsafe rmdir(path) == 0)
+    #expect(unsafe rmdir(folder.path) == 0)
     #expect(throws: SystemError("open", code: ENOENT)) {
       try replaceFile(at: path, with: bytes.span)
     }
@@ -46,7 +47,8 @@ struct ReplaceFileTests {
     }
     for _ in 0..<200 {
       let found = try bytes(of: path)
-      #expect(found.count == 5000 && Set(found).count == 1)
+      #expect(found.count == 5000)
+      #expect(Set(found).count == 1)
     }
     for writer in writers { writer.join() }
     #expect(try bytes(of: path).first != 0)

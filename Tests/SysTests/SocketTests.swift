@@ -30,7 +30,8 @@ struct SocketTests {
     let poller = try Poller()
     try poller.add(fd, .read, token: 9)
     try #require(try poller.wait(milliseconds: 60_000) == 1)
-    #expect(poller.event(0).token == 9 && poller.event(0).isReadable)
+    #expect(poller.event(0).token == 9)
+    #expect(poller.event(0).isReadable)
   }
 
   @Test func bytesGoBothWaysAndTheEndIsSeen() throws {
@@ -107,7 +108,8 @@ struct SocketTests {
     wakeup.signal()
     wakeup.signal()
     #expect(try poller.wait(milliseconds: 60_000) == 1)
-    #expect(poller.event(0).token == 7 && poller.event(0).isReadable)
+    #expect(poller.event(0).token == 7)
+    #expect(poller.event(0).isReadable)
     wakeup.clear()
     #expect(try poller.wait(milliseconds: 0) == 0)
   }

@@ -58,10 +58,16 @@ struct UnixSocketTests {
       Issue.record("no connection was accepted")
       return
     }
-    #expect(peer == .unix && peer.isLoopback && !peer.isUnspecified && "\(peer)" == "unix")
-    #expect(listener.address == .unix && AddressBlock("0.0.0.0/0")?.contains(peer) == false)
+    #expect(peer == .unix)
+    #expect(peer.isLoopback)
+    #expect(!peer.isUnspecified)
+    #expect("\(peer)" == "unix")
+    #expect(listener.address == .unix)
+    #expect(AddressBlock("0.0.0.0/0")?.contains(peer) == false)
     let text = Array("hello".utf8)
-    #expect(server.send(text.span) == .bytes(5) && server.isFlushed)
+    #expect(server.send(text.span) == .bytes(5))
+    let isFlushed = server.isFlushed
+    #expect(isFlushed)
     #expect(unsafe write(client.rawValue, text, 5) == 5)
     #expect(server.unreadBytes == 5)
     #expect(server.discard(3) == .bytes(3))
@@ -80,7 +86,7 @@ struct UnixSocketTests {
     #expect(mode == nil)
   }
 
-  @Test func aSocketThatIsServedStays() throws {
+  @Test func aSocketInUseIsNotReplaced() throws {
     let listener = try listen(at: path)
     #expect(throws: SystemError("bind", code: EADDRINUSE)) { _ = try listen(at: path) }
     _ = try connect(to: path)
@@ -114,7 +120,7 @@ struct UnixSocketTests {
     listener.stop()
   }
 
-  @Test func anotherFileStays() throws {
+  @Test func aRegularFileIsNeverRemoved() throws {
     close(unsafe creat(path, 0o600))
     #expect(throws: SystemError("bind", code: EADDRINUSE)) { _ = try listen(at: path) }
     #expect(mode == S_IFREG | 0o600)
@@ -130,7 +136,8 @@ struct UnixSocketTests {
     let manager = try listen(at: path)
     for _ in 0..<2 {
       let activated = ActivatedSocket(dup(manager.fileDescriptor), name: "admin")
-      #expect(activated.kind == .listening && activated.address == .unix)
+      #expect(activated.kind == .listening)
+      #expect(activated.address == .unix)
       let client = try connect(to: path)
       let listener = try ListeningSocket(activated, backlog: 8)
       guard case .connection = listener.accept() else {

@@ -15,7 +15,8 @@ struct WallClockTests {
     let text = WallClock.preciseText()
     let after = WallClock.now()
     let fraction = try #require(text.split(separator: ".").last)
-    #expect(fraction.utf8.count == 4 && fraction.hasSuffix("Z"))
+    #expect(fraction.utf8.count == 4)
+    #expect(fraction.hasSuffix("Z"))
     let whole = "\(text.dropLast(5))Z"
     #expect((before...after).contains { WallClock.text($0) == whole })
   }

@@ -13,7 +13,7 @@ struct CertificateMessageTests {
     return [11, 0, 0, UInt8(body.count)] + body
   }
 
-  /// A rejected message has a list that is longer than itself.
+  /// The check rejects a message by overwriting its list's length with one that is too large.
   @Test(arguments: [false, true], [0, 1, 10, 11, 20])
   func aLongListIsRejected(isTLS13: Bool, count: Int) {
     let original = message(count, isTLS13: isTLS13)
@@ -95,7 +95,7 @@ struct CertificateMessageTests {
     return (isConnected, unsafe elements(of: SSL_get_peer_cert_chain(client)).count)
   }
 
-  /// Every prefix: the lengths in it reach beyond its end.
+  /// Each prefix of a message has length fields that point past its end.
   @Test func aBrokenMessageIsLeftToOpenSSL() {
     let original = message(9, isTLS13: true)
     for length in 0..<original.count {

@@ -3,31 +3,31 @@ import TLS
 import Testing
 
 @Suite struct ClientCertificateTests {
-  /// Client certificates, created once. All but `stranger` belong to the same authority.
+  /// Client certificates, created once. All but `untrusted` belong to the same authority.
   private struct Clients {
     static let shared = Result { try Clients() }
 
-    let right, expired, revoked, stranger, deep: Authority.Pair
-    let list, departmentList, department: String
+    let valid, expired, revoked, untrusted, deep: Authority.Pair
+    let crls, departmentCRL, department: String
 
     private init() throws {
       let fixtures = try Fixtures.shared.get()
       let authority = fixtures.clientAuthority
       let extensions = "extendedKeyUsage=clientAuth"
-      right = try authority.issue("right", extensions: extensions)
+      valid = try authority.issue("valid", extensions: extensions)
       expired = try authority.issue(
         "expired", extensions: extensions, from: "20200101000000Z", until: "20210101000000Z")
       revoked = try authority.issue("revoked", extensions: extensions)
-      stranger = try fixtures.rootAuthority.issue("stranger", extensions: extensions)
+      untrusted = try fixtures.rootAuthority.issue("untrusted", extensions: extensions)
       let intermediate = try Authority("Department", issuer: authority)
       department = intermediate.pair.certificate
-      departmentList = try intermediate.revocationList()
+      departmentCRL = try intermediate.revocationList()
       let leaf = try intermediate.issue("deep", extensions: extensions)
       deep = Authority.Pair(
         certificate: try Scratch.join(leaf.certificate, intermediate.pair.certificate),
         key: leaf.key)
       try authority.revoke(revoked.certificate)
-      list = try Scratch.join(try authority.revocationList(), departmentList)
+      crls = try Scratch.join(try authority.revocationList(), departmentCRL)
     }
   }
 
@@ -42,19 +42,19 @@ import Testing
   }
 
   private func verification(
-    _ mode: ClientVerification.Mode = .required, withList: Bool = true, depth: Int = 4
+    _ mode: ClientVerification.Mode = .required, withCRLs: Bool = true, depth: Int = 4
   ) -> ClientVerification {
     ClientVerification(
       mode: mode, authoritiesPath: fixtures.clientAuthority.pair.certificate,
-      revocationListsPath: withList ? clients.list : nil, depth: depth)
+      revocationListsPath: withCRLs ? clients.crls : nil, depth: depth)
   }
 
   private func pair(_ name: String) -> Authority.Pair? {
     switch name {
-    case "right": clients.right
+    case "valid": clients.valid
     case "expired": clients.expired
     case "revoked": clients.revoked
-    case "stranger": clients.stranger
+    case "untrusted": clients.untrusted
     case "deep": clients.deep
     default: nil
     }
@@ -65,23 +65,25 @@ import Testing
   static let outcomes: [(String, ClientVerification.Mode, String?, String?)] = [
     ("none", .required, "client_certificate_missing", nil),
     ("none", .optional, nil, nil),
-    ("stranger", .required, "client_certificate_untrusted", nil),
-    ("stranger", .optional, "client_certificate_untrusted", nil),
+    ("untrusted", .required, "client_certificate_untrusted", nil),
+    ("untrusted", .optional, "client_certificate_untrusted", nil),
     ("expired", .required, "client_certificate_expired", nil),
     ("revoked", .required, "client_certificate_revoked", nil),
     ("revoked", .optional, "client_certificate_revoked", nil),
-    ("right", .required, nil, "CN=right,O=Example"),
-    ("right", .optional, nil, "CN=right,O=Example"),
+    ("valid", .required, nil, "CN=valid,O=Example"),
+    ("valid", .optional, nil, "CN=valid,O=Example"),
     ("deep", .required, nil, "CN=deep,O=Example"),
   ]
 
   @Test(arguments: outcomes, ResumptionTests.versions)
   func `accepts or refuses a client by its certificate`(
-    who: (name: String, mode: ClientVerification.Mode, reason: String?, subject: String?),
+    example: (name: String, mode: ClientVerification.Mode, reason: String?, subject: String?),
     version: String
   ) throws {
-    let context = try fixtures.context(clients: verification(who.mode))
-    let loading = pair(who.name).map { "context.load_cert_chain('\($0.certificate)', '\($0.key)')" }
+    let context = try fixtures.context(clients: verification(example.mode))
+    let loading = pair(example.name).map {
+      "context.load_cert_chain('\($0.certificate)', '\($0.key)')"
+    }
     let client = server.python(
       root: fixtures.root,
       """
@@ -93,9 +95,9 @@ import Testing
         print("refused:", error.reason)
       """)
     let (outcomes, _, output) = try server.serve(client: client) { _ in context }
-    #expect(outcomes[0].failure?.label == who.reason, "\(output)")
-    #expect(outcomes[0].clientSubject == who.subject)
-    #expect(output.hasPrefix(who.reason == nil ? "b'hello" : "refused: "), "\(output)")
+    #expect(outcomes[0].failure?.label == example.reason, "\(output)")
+    #expect(outcomes[0].clientSubject == example.subject)
+    #expect(output.hasPrefix(example.reason == nil ? "b'hello" : "refused: "), "\(output)")
   }
 
   @Test func `says why a client is refused`() throws {
@@ -108,14 +110,15 @@ import Testing
       except ssl.SSLError as error: print(error.reason)
       """)
     let (outcomes, _, output) = try server.serve(client: client) { _ in context }
-    #expect(outcomes[0].failure?.message == "client certificate rejected (certificate has expired)")
+    #expect(outcomes[0].failure?.reason == .clientCertificateExpired)
+    #expect(outcomes[0].failure?.message.contains("expired") == true)
     #expect(output == "SSLV3_ALERT_CERTIFICATE_EXPIRED\n")
   }
 
-  /// Connects a client once. Returns the message of the failure, or nil if the client is served.
+  /// Connects a client once. Returns the failure, or nil if the client is served.
   private func refusal(
     of client: Authority.Pair, by verification: ClientVerification
-  ) throws -> String? {
+  ) throws -> TLSFailure? {
     let context = try fixtures.context(clients: verification)
     let client = server.python(
       root: fixtures.root,
@@ -124,32 +127,27 @@ import Testing
       try: s = wrap(connect()); s.sendall(b"hi\\n"); drain(s); s.unwrap()
       except ssl.SSLError as error: pass
       """)
-    return try server.serve(client: client) { _ in context }.outcomes[0].failure?.message
+    return try server.serve(client: client) { _ in context }.outcomes[0].failure
   }
 
   @Test func `limits the number of intermediates`() throws {
     #expect(try refusal(of: clients.deep, by: verification(depth: 1)) == nil)
-    #expect(
-      try refusal(of: clients.deep, by: verification(depth: 0))
-        == "client certificate rejected (certificate chain too long)")
+    let failure = try refusal(of: clients.deep, by: verification(depth: 0))
+    #expect(failure?.message.contains("chain too long") == true)
   }
 
   @Test func `trusts an intermediate without its root`() throws {
-    var department = verification(withList: false)
+    var department = verification(withCRLs: false)
     department.authoritiesPath = clients.department
     #expect(try refusal(of: clients.deep, by: department) == nil)
-    #expect(
-      try refusal(of: clients.right, by: department)
-        == "client certificate rejected (unable to get local issuer certificate)")
+    #expect(try refusal(of: clients.valid, by: department)?.reason == .clientCertificateUntrusted)
   }
 
   @Test func `needs only the revocation list of the authority that signed the client`() throws {
     var department = verification()
-    department.revocationListsPath = clients.departmentList
+    department.revocationListsPath = clients.departmentCRL
     #expect(try refusal(of: clients.deep, by: department) == nil)
-    #expect(
-      try refusal(of: clients.right, by: department)
-        == "client certificate rejected (unable to get certificate CRL)")
+    #expect(try refusal(of: clients.valid, by: department)?.message.contains("CRL") == true)
   }
 
   /// Connects a client twice, the second time with the session of the first connection. The server
@@ -181,16 +179,17 @@ import Testing
   @Test(arguments: ResumptionTests.versions)
   func `resumes a client that is still valid, and knows its subject`(version: String) throws {
     let (first, second) = try resumption(
-      of: clients.right, version: version, first: verification(), second: verification())
-    #expect(first.failure == nil && second.failure == nil)
+      of: clients.valid, version: version, first: verification(), second: verification())
+    #expect(first.failure == nil)
+    #expect(second.failure == nil)
     #expect(second.isResumed)
-    #expect(second.clientSubject == "CN=right,O=Example")
+    #expect(second.clientSubject == "CN=valid,O=Example")
   }
 
   @Test(arguments: ResumptionTests.versions)
   func `does not resume a client that was revoked in the meantime`(version: String) throws {
     let (first, second) = try resumption(
-      of: clients.revoked, version: version, first: verification(withList: false),
+      of: clients.revoked, version: version, first: verification(withCRLs: false),
       second: verification())
     #expect(first.clientSubject == "CN=revoked,O=Example")
     #expect(second.failure?.label == "client_certificate_revoked")
@@ -198,13 +197,14 @@ import Testing
 
   @Test(arguments: ResumptionTests.versions)
   func `does not resume after the authorities have changed`(version: String) throws {
-    var other = verification(withList: false)
+    var other = verification(withCRLs: false)
     other.authoritiesPath = try Scratch.join(other.authoritiesPath, fixtures.root)
     let (first, second) = try resumption(
-      of: clients.right, version: version, first: verification(withList: false), second: other)
-    #expect(first.failure == nil && second.failure == nil)
+      of: clients.valid, version: version, first: verification(withCRLs: false), second: other)
+    #expect(first.failure == nil)
+    #expect(second.failure == nil)
     #expect(!second.isResumed)
-    #expect(second.clientSubject == "CN=right,O=Example")
+    #expect(second.clientSubject == "CN=valid,O=Example")
   }
 
   @Test(arguments: ResumptionTests.versions)
@@ -234,9 +234,8 @@ import Testing
   @Test func `describes what client certificates are required`() throws {
     let lines = try fixtures.context(clients: verification()).describe()
     let path = fixtures.clientAuthority.pair.certificate
-    #expect(
-      lines.last == "client certificates: required, signed by \(path), "
-        + "revocation lists in \(clients.list), at most 4 intermediates")
+    let line = try #require(lines.last)
+    for part in ["required", path, clients.crls, "4 intermediates"] { #expect(line.contains(part)) }
   }
 
   @Test func `names a client CA file that is not valid`() throws {

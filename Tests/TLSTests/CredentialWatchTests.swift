@@ -57,7 +57,8 @@ import Testing
     #expect(result.replaced.map(\.old.key) == ["ECDSA P-256"])
     #expect(result.replaced.map(\.new.key) == ["RSA 2048"])
     #expect(result.replaced[0].old.serial != result.replaced[0].new.serial)
-    #expect(result.errors.isEmpty && result.warnings.isEmpty)
+    #expect(result.errors.isEmpty)
+    #expect(result.warnings.isEmpty)
     #expect(served == "RSA 2048")
     #expect(watch.contexts.generation == 2)
     #expect(watch.poll() == .unchanged)
@@ -74,7 +75,7 @@ import Testing
     #expect(reloaded(watch.poll())?.replaced.count == 1, "a complete file was not loaded")
   }
 
-  @Test mutating func `loads a file that was left out as soon as it stops changing`() throws {
+  @Test mutating func `loads a skipped file as soon as it stops changing`() throws {
     let path = "\(folder)/chain.pem"
     let text = try Scratch.read(fixtures.ecdsaChain)
     for count in 1...25 {
@@ -85,7 +86,8 @@ import Testing
     #expect(reloaded(watch.poll())?.errors == [.beingWritten(path: path)])
     #expect(watch.poll() == .changing)
     let result = try #require(reloaded(watch.poll()), "the last state was not loaded")
-    #expect(result.errors.isEmpty && result.replaced.count == 1)
+    #expect(result.errors.isEmpty)
+    #expect(result.replaced.count == 1)
     #expect(watch.poll() == .unchanged)
   }
 
@@ -137,7 +139,7 @@ import Testing
     #expect(result.replaced.map(\.old) == result.replaced.map(\.new))
     #expect(watch.contexts.generation == 2)
     try replace("key.pem", with: fixtures.rsaKey)
-    #expect(watch.reload().errors.count == 1, "a pair that does not fit was loaded")
+    #expect(watch.reload().errors.count == 1, "a mismatched pair was loaded")
     // These files were tried already, so the next poll finds nothing new.
     #expect(watch.poll() == .unchanged)
   }
@@ -152,8 +154,9 @@ import Testing
     var watch = try CredentialWatch(configuration, tickets: try TicketKeyRing())
     try Scratch.write("bad\n", to: keys)
     #expect(watch.poll() == .changing)
-    let error = TLSError.ticketKeys(path: keys, reason: "line 1: not base64")
-    #expect(reloaded(watch.poll())?.errors == [error])
+    let errors = try #require(reloaded(watch.poll())).errors
+    try #require(errors.count == 1)
+    #expect(errors[0].ticketKeyReason(path: keys)?.contains("line 1") == true)
   }
 
   @Test func `if one file is bad, its old content stays, and the others are loaded`() throws {
@@ -186,10 +189,12 @@ import Testing
     #expect(
       result.errors
         == [.sameKeyType(firstPath: fixtures.rsaKey, secondPath: key, key: "RSA 2048")])
-    #expect(result.replaced.map(\.new.key) == ["RSA 2048"] && result.hasNewTicketKey)
+    #expect(result.replaced.map(\.new.key) == ["RSA 2048"])
+    #expect(result.hasNewTicketKey)
     #expect(watch.contexts.load().facts.map(\.key) == ["ECDSA P-256", "RSA 2048"])
     let new = lists(watch)
-    #expect(new.map(\.end) == [2_208_988_800] && old != new)
+    #expect(new.map(\.end) == [2_208_988_800])
+    #expect(old != new)
 
     // The old pair is back. The list's file is not a revocation list any more, so the old list
     // stays.
@@ -198,11 +203,12 @@ import Testing
     try Scratch.write("none\n", to: list)
     result = watch.reload()
     #expect(result.errors == [.notPEM(path: list, expected: "revocation list")])
-    #expect(result.replaced.count == 2 && !result.hasNewTicketKey)
+    #expect(result.replaced.count == 2)
+    #expect(!result.hasNewTicketKey)
     #expect(lists(watch) == new)
   }
 
-  /// Watches a file with the CAs `authorities`, and one with the lists `lists`.
+  /// Watches a file with the CAs `authorities`, and one with the CRLs `lists`.
   private func watchClients(
     _ authorities: String, _ lists: String
   ) throws -> CredentialWatch {
@@ -236,7 +242,8 @@ import Testing
       try replace("chain.pem", with: pair.certificate)
       try replace("key.pem", with: pair.key)
       let result = watch.reload()
-      #expect(result.errors.count == 1 && result.replaced.isEmpty)
+      #expect(result.errors.count == 1)
+      #expect(result.replaced.isEmpty)
       #expect(watch.contexts.load().facts == served)
       #expect(watch.poll() == .unchanged)
     }

@@ -41,3 +41,10 @@ struct Fixtures: Sendable {
     ).load(tickets: ring)
   }
 }
+
+extension TLSError {
+  /// The reason, if this is an error about the ticket keys at `path`.
+  func ticketKeyReason(path: String) -> String? {
+    if case .ticketKeys(path, let reason) = self { reason } else { nil }
+  }
+}

@@ -43,15 +43,15 @@ final class LoopbackServer {
   /// How many bytes may wait to be sent.
   var outputBytesMax = 1 << 20
   /// How many bytes a session may read from its socket before it yields.
-  var turnBytes = 1 << 20
+  var readBudgetBytes = 1 << 20
 
-  /// If set, another connection with this context is served between an answer and the next read. It
-  /// closes when that read has to wait.
-  var intruderContext: TLSContext?
-  private(set) var intruder: Outcome?
+  /// If set, another connection with this context is served between a response and the next read.
+  /// It closes when that read has to wait.
+  var interleavedContext: TLSContext?
+  private(set) var interleaved: Outcome?
   /// If true, the session receives one byte at a time, however much the client sends at once.
-  var dribbles = false
-  private var intruderDescriptor: Int32?
+  var readsByteByByte = false
+  private var interleavedDescriptor: Int32?
 
   init() throws {
     let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | O_CLOEXEC, 0)
@@ -103,32 +103,32 @@ final class LoopbackServer {
     return descriptor
   }
 
-  private func serveIntruder() throws {
-    guard let context = intruderContext else { return }
-    intruderContext = nil
+  private func serveInterleaved() throws {
+    guard let context = interleavedContext else { return }
+    interleavedContext = nil
     let descriptor = try nextConnection()
-    intruderDescriptor = descriptor
-    intruder = try serve(context, descriptor, [])
+    interleavedDescriptor = descriptor
+    interleaved = try serve(context, descriptor, [])
   }
 
   private func serve(
     _ context: TLSContext, _ descriptor: Int32, _ response: [UInt8]
   ) throws -> Outcome {
-    let dribble = dribbles ? try Dribble(from: descriptor) : nil
-    let bio = SocketBIO(descriptor: dribble?.input ?? descriptor, output: output)
-    bio.setReadBudget(bytes: turnBytes)
+    let relay = readsByteByByte ? try ByteRelay(from: descriptor) : nil
+    let bio = SocketBIO(descriptor: relay?.input ?? descriptor, output: output)
+    bio.setReadBudget(bytes: readBudgetBytes)
     var session = try TLSSession(context: context, bio: bio, now: .now())
     var outcome = Outcome()
     repeat {
       if outcome.waits > 0 {
         try wait(for: descriptor)
-        dribble?.handOn()
-        bio.setReadBudget(bytes: turnBytes)
+        relay?.forwardByte()
+        bio.setReadBudget(bytes: readBudgetBytes)
       }
       outcome.handshake = session.handshake()
       while outcome.handshake == .budgetSpent {
         outcome.yields += 1
-        bio.setReadBudget(bytes: turnBytes)
+        bio.setReadBudget(bytes: readBudgetBytes)
         outcome.handshake = session.handshake()
       }
       try flush(to: descriptor, &outcome)
@@ -139,7 +139,7 @@ final class LoopbackServer {
     outcome.version = session.protocolVersion
     outcome.isResumed = session.isResumed
     outcome.clientSubject = session.clientSubject
-    var hasAnswered = false
+    var hasResponded = false
     while true {
       var chunk = [UInt8](repeating: 0, count: 1000)
       let (progress, count) = read(&session, into: &chunk)
@@ -148,23 +148,23 @@ final class LoopbackServer {
       switch progress {
       case .done(let hasMore):
         outcome.hadPendingBytes = outcome.hadPendingBytes || hasMore
-        if outcome.received.last != UInt8(ascii: "\n") || hasAnswered { continue }
-        hasAnswered = true
+        if outcome.received.last != UInt8(ascii: "\n") || hasResponded { continue }
+        hasResponded = true
         guard case .done = session.write(response.span) else {
           throw Subprocess.Failed(description: "a write did not take everything")
         }
         session.closeNotify()
         try flush(to: descriptor, &outcome)
-        try serveIntruder()
+        try serveInterleaved()
       case .wantsRead:
         outcome.waits += 1
-        if let held = intruderDescriptor.take() { close(held) }
+        if let held = interleavedDescriptor.take() { close(held) }
         try wait(for: descriptor)
-        dribble?.handOn()
-        bio.setReadBudget(bytes: turnBytes)
+        relay?.forwardByte()
+        bio.setReadBudget(bytes: readBudgetBytes)
       case .budgetSpent:
         outcome.yields += 1
-        bio.setReadBudget(bytes: turnBytes)
+        bio.setReadBudget(bytes: readBudgetBytes)
       case .closed, .failed:
         outcome.end = progress
         return outcome
@@ -217,7 +217,7 @@ final class LoopbackServer {
 }
 
 /// Passes on the bytes of a client one at a time, through a pair of sockets.
-private final class Dribble {
+private final class ByteRelay {
   /// The socket that the session reads from.
   let input: Int32
   private let end: Int32
@@ -241,7 +241,7 @@ private final class Dribble {
   }
 
   /// Passes on the client's next byte, or the end of its stream.
-  func handOn() {
+  func forwardByte() {
     var byte: UInt8 = 0
     // recv(2) writes one byte, and send(2) reads one.
     if unsafe recv(source, &byte, 1, 0) == 1 {

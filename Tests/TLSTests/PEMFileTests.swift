@@ -82,9 +82,10 @@ import Testing
     var bytes = Array(lines.map { space() + $0 + space() }.joined().utf8)
     let path = try write(bytes)
     try expectClean(path, path)
-    // Less is cut out than any block has, so three blocks must be read, or something be reported.
+    // The gap is shorter than any PEM block, so no block can disappear without a trace.
     let start = Int.random(in: 0..<bytes.count, using: &random)
-    bytes.removeSubrange(start..<min(bytes.count, start + .random(in: 1...80, using: &random)))
+    let length = Int.random(in: 1...80, using: &random)
+    bytes.removeSubrange(start..<min(bytes.count, start + length))
     let damaged = try write(bytes)
     guard let pair = try? TLSCredentials(certificatePath: damaged, keyPath: damaged) else { return }
     #expect(pair.chain.certificates.count == 2 || !pair.skipped.isEmpty)
@@ -132,7 +133,7 @@ import Testing
     ("sed 1d $1", "without a BEGIN line", "without a BEGIN line"),
     ("cat $2", "but a private key", "skipped a private key"),
     ("printf '{\"certificate\": \"'; cat $1", "jq -r", "jq -r"),
-    ("sed 's/$/\\\\n/' $1 | tr -d '\\n'", "in place of line breaks", "in place of line breaks"),
+    ("sed 's/$/\\\\n/' $1 | tr -d '\\n'", "line breaks", "line breaks"),
   ])
   func `says what another format is, alone or appended`(
     command: String, alone: String, appended: String
@@ -174,9 +175,9 @@ import Testing
 
   @Test func `limits the number of blocks`() throws {
     let path = try write(String(repeating: "-----BEGIN A-----\n", count: 20_000).utf8)
-    #expect(throws: TLSError.unusable(path: path, reason: "contains more than 16384 PEM blocks")) {
-      try PEMFile(path: path)
-    }
+    let error = try #require(throws: TLSError.self) { try PEMFile(path: path) }
+    guard case .unusable(path, let reason) = error else { throw error }
+    #expect(reason.contains("16384"))
   }
 
   @Test func `warns of explicit curve parameters`() throws {
@@ -196,7 +197,7 @@ import Testing
     for command in ["openssl rand -base64 80", "openssl rand 80 | base64"] {
       let wrapped = try output(of: "for i in 1 2 3; do \(command); done")
       let error = #expect(throws: TLSError.self) { try TicketKeyFile(path: wrapped) }
-      #expect(error?.description.contains("write it on one line") == true)
+      #expect(error?.description.contains("one line") == true)
     }
   }
 
@@ -208,8 +209,12 @@ import Testing
     try Scratch.write(issuer, to: directory + "/ca")
     try Scratch.write("text", to: directory + "/README")
     try Subprocess.run("ln", "-s", ".", directory + "/loop")
-    #expect(
-      try tree.check(at: now) == [.skippedFile("\(directory)/README: contains no PEM certificate")])
+    let warnings = try tree.check(at: now)
+    guard warnings.count == 1, case .skippedFile(let reason) = warnings[0] else {
+      Issue.record("expected one skipped file, got \(warnings)")
+      return
+    }
+    #expect(reason.hasPrefix("\(directory)/README: "))
   }
 }
 

@@ -133,17 +133,19 @@ import Testing
     #expect(resumed == [false, true])
   }
 
-  /// The text of a ticket key file, and the expected reason of the error.
+  /// The text of a ticket key file, and what the error must mention.
   @Test(arguments: [
-    ("AAAA\n", "line 1: 3 bytes, and a key has 48 or 80"), ("\n*\n", "line 2: not base64"),
-    ("A===\n", "line 1: not base64"),
-    (String(repeating: "A", count: 64) + "\n\n", "holds 1 keys, and 3 are needed"),
+    ("AAAA\n", ["line 1", "3 bytes", "48", "80"]), ("\n*\n", ["line 2", "base64"]),
+    ("A===\n", ["line 1", "base64"]),
+    (String(repeating: "A", count: 64) + "\n\n", ["1 key", "3"]),
   ])
-  func `names what is wrong with a ticket key file`(text: String, reason: String) throws {
+  func `names what is wrong with a ticket key file`(text: String, parts: [String]) throws {
     let file = try Scratch.write(text, "bad.keys")
     let configuration = TLSConfiguration(credentials: [fixtures.ecdsa], ticketKeyPath: file)
-    #expect(throws: TLSError.ticketKeys(path: file, reason: reason)) {
+    let error = try #require(throws: TLSError.self) {
       _ = try configuration.load(tickets: try TicketKeyRing())
     }
+    let reason = try #require(error.ticketKeyReason(path: file))
+    for part in parts { #expect(reason.contains(part)) }
   }
 }

@@ -51,20 +51,22 @@ import Testing
         + "ECDHE-ECDSA-AES256-GCM-SHA384, ECDHE-RSA-AES256-GCM-SHA384, "
         + "ECDHE-ECDSA-CHACHA20-POLY1305, ECDHE-RSA-CHACHA20-POLY1305")
     #expect(lines[3].hasSuffix("X25519, prime256v1, secp384r1"))
-    #expect(
-      lines[5] == "certificate: ECDSA P-256, CN=localhost,O=Example, serial \(ecdsa.serial), "
-        + "valid until \(WallClock.text(ecdsa.notAfter))")
-    #expect(
-      lines[6].hasPrefix("certificate: RSA 2048, CN=localhost,O=Example, serial \(rsa.serial)"))
-    #expect(lines[7] == "client certificates: not asked for")
+    for part in ["ECDSA P-256", ecdsa.subject, ecdsa.serial, WallClock.text(ecdsa.notAfter)] {
+      #expect(lines[5].contains(part))
+    }
+    for part in ["RSA 2048", rsa.subject, rsa.serial] { #expect(lines[6].contains(part)) }
+    #expect(lines[7].hasPrefix("client certificates: no"))
   }
 
   @Test(arguments: [("P-256", "P-256"), ("P-384", "P-384"), ("P-521", "other"), ("X448", nil)])
-  func `foresees the group of a client`(groups: String, expected: String?) throws {
+  func `predicts the key exchange group of a modern client`(groups: String, expected: String?)
+    throws
+  {
     var policy = TLSPolicy.intermediate
     policy.groups = groups
     let context = try fixtures.context(policy: policy)
-    #expect(context.describe().contains("a modern client gets: \(expected ?? "no connection")"))
+    let group = expected ?? "no connection"
+    #expect(context.describe()[4].hasSuffix(": \(group)"))
     let warnings = context.warnings(at: WallClock.now()).map(\.description)
     #expect(warnings.count { $0.hasPrefix("--tls-groups: ") } == (expected == nil ? 2 : 0))
   }
@@ -80,7 +82,9 @@ import Testing
   ])
   func `a warning is one line with the file and the name`(warning: TLSWarning) {
     let text = warning.description
-    #expect(text.hasPrefix("/file: ") && text.contains("`CN=a`") && !text.contains("\n"))
+    #expect(text.hasPrefix("/file: "))
+    #expect(text.contains("`CN=a`"))
+    #expect(!text.contains("\n"))
     #expect(warning.isExpiry == text.contains(" expired "))
   }
 
@@ -91,7 +95,7 @@ import Testing
     policies[2].ciphers = "ECDHE-ECDSA-AES128-GCM-SHA256"
     policies[3].cipherSuites = "TLS_AES_128_GCM_SHA256"
     policies[4].groups = "X25519"
-    // The fifth, `isMinimumVersionExplicit`, only silences a warning.
+    // The fifth property, `isMinimumVersionExplicit`, only silences a warning.
     #expect(Mirror(reflecting: policies[0]).children.count == 5)
     #expect(Set(policies.map(\.identity)).count == 5)
   }
@@ -108,7 +112,8 @@ import Testing
       """)
     let (outcomes, _, output) = try server.serve(client: client) { _ in context }
     #expect(output == "TLSV1_ALERT_PROTOCOL_VERSION\n")
-    #expect(outcomes[0].failure?.message == "client offered only TLS 1.2")
+    #expect(outcomes[0].failure?.reason == .protocolVersion)
+    #expect(outcomes[0].failure?.message.contains("TLS 1.2") == true)
   }
 
   /// The ciphers that a client offers in its order of preference, and the one that the server

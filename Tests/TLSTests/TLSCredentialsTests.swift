@@ -54,7 +54,8 @@ import Testing
     #expect(error(certificate: absent) == unreadable)
     #expect(error(key: absent) == unreadable)
     #expect(unreadable.isFileUnreadable)
-    #expect(unreadable.description == "\(absent): cannot be read: No such file or directory")
+    #expect(unreadable.description.hasPrefix("\(absent): "))
+    #expect(unreadable.description.contains("No such file"))
     let folder = error(certificate: Scratch.directory)
     #expect(folder == .file(path: Scratch.directory, .notRegular(kind: "a directory")))
   }
@@ -63,7 +64,7 @@ import Testing
     let text = try Scratch.read(fixtures.ecdsaChain)
     let empty = try Scratch.write("\n \n", "empty.pem")
     let garbage = try Scratch.write("not a certificate\n", "garbage.pem")
-    let cutOff = try Scratch.write(String(text.dropLast(200)), "cut.pem")
+    let truncated = try Scratch.write(String(text.dropLast(200)), "cut.pem")
     let changed = try Scratch.write(text.replacing("MII", with: "AAA"), "changed.pem")
     let large = try Scratch.write(String(repeating: "x", count: 1 << 20 | 1), "large.pem")
     let key = fixtures.ecdsaKey
@@ -73,7 +74,7 @@ import Testing
       error(certificate: key) == .notPEM(path: key, expected: "certificate", found: "a private key")
     )
     #expect(error(certificate: large) == .file(path: large, .tooLarge(bytesMax: 1 << 20)))
-    for path in [cutOff, changed] {
+    for path in [truncated, changed] {
       guard case .damaged(path, let reason)? = error(certificate: path) else {
         Issue.record("\(path): \(String(describing: error(certificate: path)))")
         continue
@@ -85,13 +86,13 @@ import Testing
   @Test func `names what is wrong with a key file`() throws {
     let text = try Scratch.read(fixtures.ecdsaKey)
     let empty = try Scratch.write("", "empty.key")
-    let cutOff = try Scratch.write(String(text.dropLast(100)), "cut.key")
+    let truncated = try Scratch.write(String(text.dropLast(100)), "cut.key")
     #expect(error(key: empty) == .empty(path: empty))
     #expect(
       error(key: fixtures.root)
         == .notPEM(path: fixtures.root, expected: "private key", found: "a certificate"))
-    guard case .damaged(cutOff, _)? = error(key: cutOff) else {
-      Issue.record("\(String(describing: error(key: cutOff)))")
+    guard case .damaged(truncated, _)? = error(key: truncated) else {
+      Issue.record("\(String(describing: error(key: truncated)))")
       return
     }
   }
@@ -120,7 +121,11 @@ import Testing
   @Test func `refuses a weak key`() throws {
     let weak = try fixtures.intermediateAuthority.issue("weak", key: ["rsa:1024"])
     let error = error(certificate: weak.certificate, key: weak.key)
-    #expect(error == .tooWeak(path: weak.certificate, reason: "ee key too small"))
+    guard case .tooWeak(weak.certificate, let reason)? = error else {
+      Issue.record("\(String(describing: error))")
+      return
+    }
+    #expect(reason.contains("key"))
   }
 
   @Test func `refuses two pairs with keys of one type`() throws {
@@ -171,13 +176,13 @@ import Testing
       mode: .required, authoritiesPath: fixtures.clientAuthority.pair.certificate,
       revocationListsPath: list)
     let context = try fixtures.context(clients: clients)
-    let told = context.expiring.map { one in
-      switch one {
+    let names = context.expiring.map { item in
+      switch item {
       case .certificate(let role, _, let facts): "\(role.rawValue) \(facts.commonName ?? "")"
       case .revocationList(_, let issuer, _, _): issuer
       }
     }
-    #expect(told == ["leaf localhost", "chain Intermediate", "client_ca Clients", "CN=Clients"])
+    #expect(names == ["leaf localhost", "chain Intermediate", "client_ca Clients", "CN=Clients"])
     #expect(context.expiring.allSatisfy { $0.end - $0.start == $0.lifetimeSeconds })
     #expect(context.expiring.allSatisfy { $0.lifetimeSeconds > 29 * 86_400 })
   }

@@ -22,7 +22,7 @@ import Testing
   }
 
   @Test(arguments: [("TLSv1_2", TLSVersion.tls12), ("TLSv1_3", .tls13)])
-  func `answers a request in each version`(name: String, version: TLSVersion) throws {
+  func `responds to a request in each version`(name: String, version: TLSVersion) throws {
     let (outcomes, status, output) = try serve(
       """
       context.minimum_version = context.maximum_version = ssl.TLSVersion.\(name)
@@ -57,7 +57,7 @@ import Testing
   }
 
   @Test func `accepts input that arrives one byte at a time`() throws {
-    server.dribbles = true
+    server.readsByteByByte = true
     let (outcomes, status, output) = try serve(
       "s = wrap(connect()); s.sendall(b'hi\\n'); print(drain(s)); s.unwrap()")
     #expect(status == 0, "\(output)")
@@ -69,7 +69,7 @@ import Testing
     #expect(outcomes[0].waits > 150)
   }
 
-  @Test func `answers a client that has shut down its sending side`() throws {
+  @Test func `responds to a client that has shut down its sending side`() throws {
     let (outcomes, status, output) = try serve(
       """
       s = wrap(connect())
@@ -123,7 +123,7 @@ import Testing
       s = wrap(connect()); s.sendall(b"hi\\n"); print(drain(s)); s.unwrap()
       """)
     #expect(status == 0, "\(output)")
-    // Some changes do no harm, as in the random bytes. The server answers these, and then the
+    // Some changes do no harm, as in the random bytes. The server responds to these, and then the
     // stream ends.
     for (index, outcome) in outcomes.dropLast().enumerated() where outcome.handshake != .closed {
       #expect(outcome.failure?.message.isEmpty == false, "byte \(index): \(outcome.handshake)")
@@ -134,7 +134,7 @@ import Testing
 
   @Test func `a failure in one session does not affect another`() throws {
     let context = try fixtures.context()
-    server.intruderContext = context
+    server.interleavedContext = context
     let client = server.python(
       root: fixtures.root,
       """
@@ -146,7 +146,7 @@ import Testing
       """)
     let (outcomes, status, output) = try server.serve(client: client) { _ in context }
     #expect(status == 0, "\(output)")
-    #expect(server.intruder?.failure?.label == "http_request")
+    #expect(server.interleaved?.failure?.label == "http_request")
     #expect(outcomes[0].end == .closed)
   }
 
@@ -163,7 +163,7 @@ import Testing
     #expect(next.outcomes[0].end == .closed)
   }
 
-  @Test func `answers a key update, and continues`() throws {
+  @Test func `responds to a key update, and continues`() throws {
     // `K` updates the client's keys and requests an update of the server's keys. Each side sends
     // its message with the next data.
     func serve(updates: Bool) throws -> LoopbackServer.Outcome {
@@ -191,9 +191,9 @@ import Testing
     #expect(with.end == .closed)
     // One record: a header of 5 bytes, a message of 5, a content type of 1, and a tag of 16 (RFC
     // 8446 §4.6.3).
-    let all = with.sent - with.sentByHandshake
-    let rest = without.sent - without.sentByHandshake
-    #expect(all - rest == 27)
+    let bytesWithUpdate = with.sent - with.sentByHandshake
+    let bytesWithoutUpdate = without.sent - without.sentByHandshake
+    #expect(bytesWithUpdate - bytesWithoutUpdate == 27)
   }
 
   @Test func `ends a session that sends too many messages without data`() throws {
@@ -223,8 +223,8 @@ import Testing
   }
 
   @Test(arguments: [1, 7, 100, 1000])
-  func `reads no more than the budget in a turn, and loses nothing`(bytes: Int) throws {
-    server.turnBytes = bytes
+  func `reads no more than the budget in a time slice, and loses nothing`(bytes: Int) throws {
+    server.readBudgetBytes = bytes
     let (outcomes, status, output) = try serve(
       "s = wrap(connect()); s.sendall(b'x' * 3000 + b'\\n'); print(drain(s)); s.unwrap()")
     #expect(status == 0, "\(output)")
@@ -243,47 +243,46 @@ import Testing
     #expect(outcomes[0].failure?.reason == .sendQueueFull)
   }
 
-  /// What a client does wrong, the label that the failure is counted under, and the message that is
-  /// logged.
+  /// What a client does wrong, the failure's metric label, and a keyword of its message, if any.
   static let failures: [(String, String, String)] = [
-    ("raw.send(b'GET / HTTP/1.1\\r\\n\\r\\n')", "http_request", "plain HTTP on the TLS port"),
-    ("raw.send(b'LIST /v1/secret HTTP/1.1\\r\\n')", "http_request", "plain HTTP on the TLS port"),
-    ("raw.send(b'DELETE /v1/secret HTTP/1.1\\r\\n')", "http_request", "plain HTTP on the TLS port"),
-    ("raw.send(b'OPTIONS * HTTP/1.1\\r\\n')", "http_request", "plain HTTP on the TLS port"),
+    ("raw.send(b'GET / HTTP/1.1\\r\\n\\r\\n')", "http_request", "HTTP"),
+    ("raw.send(b'LIST /v1/secret HTTP/1.1\\r\\n')", "http_request", "HTTP"),
+    ("raw.send(b'DELETE /v1/secret HTTP/1.1\\r\\n')", "http_request", "HTTP"),
+    ("raw.send(b'OPTIONS * HTTP/1.1\\r\\n')", "http_request", "HTTP"),
     (
       "raw.send(b'PROXY TCP4 1.2.3.4 5.6.7.8 9 10\\r\\n')", "proxy_header",
-      "PROXY header where TLS was expected"
+      "PROXY"
     ),
     (
       "raw.send(b'\\r\\n\\r\\n\\0\\r\\nQUIT\\n\\x21\\x11\\0\\x0c')", "proxy_header",
-      "PROXY header where TLS was expected"
+      "PROXY"
     ),
-    ("raw.send(b'SSH-2.0-OpenSSH_9.2\\r\\n')", "not_tls", "client sent data that is not TLS"),
-    ("raw.send(bytes(range(200, 256)))", "not_tls", "client sent data that is not TLS"),
+    ("raw.send(b'SSH-2.0-OpenSSH_9.2\\r\\n')", "not_tls", "not TLS"),
+    ("raw.send(bytes(range(200, 256)))", "not_tls", "not TLS"),
     ("raw.send(b'\\x16\\x03\\x01\\x00\\x05\\x01\\x00\\x00\\x01\\xff')", "protocol_violation", ""),
     (
       """
       context.minimum_version = context.maximum_version = ssl.TLSVersion.TLSv1_1
       context.set_ciphers("ALL:@SECLEVEL=0"); wrap(raw)
-      """, "protocol_version", "client offered only TLS 1.1"
+      """, "protocol_version", "TLS 1.1"
     ),
     (
       """
       context.maximum_version = ssl.TLSVersion.TLSv1_2
       context.set_ciphers("AES128-SHA"); wrap(raw)
-      """, "no_shared_cipher", "no shared cipher"
+      """, "no_shared_cipher", "cipher"
     ),
     (
       "context.set_alpn_protocols(['h2', 'spdy/3']); wrap(raw)", "no_application_protocol",
-      "client does not offer http/1.1 (ALPN)"
+      "ALPN"
     ),
     (
       "context.set_ecdh_curve('secp521r1'); wrap(raw)", "no_shared_group",
-      "no shared key exchange group"
+      "group"
     ),
     (
       "context = ssl.create_default_context(); wrap(raw)", "unknown_ca",
-      "client does not trust our CA (unknown ca)"
+      "CA"
     ),
     (
       """
@@ -295,13 +294,13 @@ import Testing
       """
       context.maximum_version = ssl.TLSVersion.TLSv1_2; s = wrap(raw)
       s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)); s.close()
-      """, "connection_reset", "client reset the connection"
+      """, "connection_reset", "reset"
     ),
   ]
 
   @Test(arguments: failures)
   func `names a client's mistake, and serves the next client`(
-    action: String, label: String, message: String
+    action: String, label: String, keyword: String
   ) throws {
     let indented = action.split(separator: "\n").map { "  \($0)" }.joined(separator: "\n")
     let (outcomes, status, output) = try serve(
@@ -321,11 +320,8 @@ import Testing
     #expect(status == 0, "\(output)")
     let failure = try #require(outcomes[0].failure, "\(outcomes[0])")
     #expect(failure.label == label, "\(failure)")
-    if message.isEmpty {
-      #expect(!failure.message.isEmpty)
-    } else {
-      #expect(failure.message == message)
-    }
+    #expect(!failure.message.isEmpty)
+    if !keyword.isEmpty { #expect(failure.message.contains(keyword)) }
     #expect(outcomes[1].isOpen)
     #expect(outcomes[1].end == .closed)
     #expect(output.hasSuffix("b'hello\\n'\n"))

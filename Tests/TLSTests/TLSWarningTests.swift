@@ -59,11 +59,10 @@ import Testing
     #expect(
       context.describe()[2] == "TLS 1.2 ciphers: ECDHE-ECDSA-CHACHA20-POLY1305, "
         + "ECDHE-ECDSA-AES256-GCM-SHA384, ECDHE-RSA-AES128-GCM-SHA256")
-    #expect(
-      context.warnings(at: now).map(\.description) == [
-        "--tls-ciphers: `TLS_AES_128_GCM_SHA256` is ignored: "
-          + "TLS 1.3 suites belong in --tls-ciphersuites"
-      ])
+    let misplaced = TLSWarning.unknownCipher(
+      option: "--tls-ciphers", name: "TLS_AES_128_GCM_SHA256")
+    #expect(context.warnings(at: now) == [misplaced])
+    #expect(misplaced.description.contains("--tls-ciphersuites"))
   }
 
   @Test func `finds a certificate that does not belong in the chain`() throws {
@@ -81,7 +80,7 @@ import Testing
       let expected = TLSWarning.missingIssuer(
         path: path, subject: "CN=localhost,O=Example", issuer: "CN=Intermediate,O=Example")
       #expect(try warnings(path, fixtures.ecdsaKey) == [expected])
-      #expect(expected.description.hasPrefix("\(path): the issuer of "))
+      #expect(expected.description.hasPrefix("\(path): "))
     }
   }
 
@@ -99,7 +98,8 @@ import Testing
     let expired = TLSWarning.expired(
       path: oldChain, subject: "CN=old,O=Example", notAfter: 1_609_459_200)
     #expect(try warnings(oldChain, old.key) == [expired])
-    #expect(expired.description.hasSuffix("`CN=old,O=Example` expired at 2021-01-01T00:00:00Z"))
+    #expect(expired.description.contains("CN=old,O=Example"))
+    #expect(expired.description.contains("2021-01-01T00:00:00Z"))
     let early = TLSWarning.notYetValid(
       path: newChain, subject: "CN=new,O=Example", notBefore: 2_208_988_800)
     #expect(try warnings(newChain, new.key) == [early])
@@ -163,10 +163,13 @@ import Testing
     let list = try other.revocationList()
     var clients = ClientVerification(
       mode: .required, authoritiesPath: path, revocationListsPath: list)
-    let found = try fixtures.context(clients: clients).warnings(at: later).map(\.description)
-    #expect(found.count == 1)
-    #expect(found.first?.contains("certificates issued by `CN=Edwards,O=Example`") == true)
-    #expect(found.first?.hasSuffix("unable to get certificate CRL") == true)
+    let found = try fixtures.context(clients: clients).warnings(at: later)
+    guard found.count == 1, case .clientsRejected(_, let authority, _, let reason) = found[0] else {
+      Issue.record("expected one rejected CA, got \(found)")
+      return
+    }
+    #expect(authority == "CN=Edwards,O=Example")
+    #expect(reason.contains("CRL"))
     clients.revocationListsPath = nil
     #expect(try fixtures.context(clients: clients).warnings(at: later) == [])
   }

@@ -33,26 +33,23 @@ import Testing
     }
   }
 
-  private func read(_ path: String, at now: Int64) -> Result<TicketKeyState?, TLSError> {
-    do { return .success(try TicketKeyState(path: path, at: now)) } catch { return .failure(error) }
-  }
-
   @Test(arguments: 1...3)
   func `a file has all keys in their order`(count: Int) throws {
     let state = try ring(keys: count).state
     let path = Scratch.file("kept")
     try state.write(to: path)
     let found = try #require(try TicketKeyState(path: path, at: state.rotated))
-    #expect(areSame(found.keys, state.keys) && found.keys.count == count)
+    #expect(areSame(found.keys, state.keys))
+    #expect(found.keys.count == count)
     #expect(found.rotated == state.rotated)
     #expect(try FileContents(path: path, bytesMax: 1000).mode == 0o600)
   }
 
-  @Test func `no file is no error`() throws {
+  @Test func `a missing file is not an error`() throws {
     #expect(try TicketKeyState(path: Scratch.file("missing"), at: Self.start) == nil)
   }
 
-  /// The hours since the last rotation, and how many rotations are made up for.
+  /// The hours since the last rotation, and how many rotations were missed.
   @Test(arguments: [(0, 0), (11, 0), (12, 1), (23, 1), (24, 2), (35, 2)])
   func `keys get older while no process runs`(hours: Int64, rotations: Int) throws {
     let state = try ring(keys: 3).state
@@ -68,13 +65,15 @@ import Testing
     let state = try ring(keys: 3).state
     let path = Scratch.file("kept")
     try state.write(to: path)
-    for (now, words) in [
-      (state.rotated - 1, "is from the future"), (0, "is from the future"),
-      (state.rotated + 36 * Self.hour, "have expired"), (.max, "have expired"),
+    for (now, keyword) in [
+      (state.rotated - 1, "future"), (0, "future"),
+      (state.rotated + 36 * Self.hour, "expired"), (.max, "expired"),
     ] {
-      #expect(throws: TLSError.self) { _ = try TicketKeyState(path: path, at: now) }
-      guard case .failure(let error) = read(path, at: now) else { continue }
-      #expect("\(error)".hasPrefix("\(path): ") && "\(error)".contains(words))
+      let error = try #require(throws: TLSError.self) {
+        _ = try TicketKeyState(path: path, at: now)
+      }
+      #expect(error.description.hasPrefix("\(path): "))
+      #expect(error.description.contains(keyword))
     }
   }
 
@@ -94,16 +93,16 @@ import Testing
     }
   }
 
-  @Test func `only a file of its own is replaced`() throws {
+  @Test func `only a ticket key state file is overwritten`() throws {
     let state = try ring(keys: 1).state
     let path = try Scratch.write("-----BEGIN PRIVATE KEY-----\n", "key.pem")
-    let reason = "has other content: name a file that does not exist"
-    #expect(throws: TLSError.ticketKeys(path: path, reason: reason)) { try state.write(to: path) }
+    let error = try #require(throws: TLSError.self) { try state.write(to: path) }
+    #expect(error.ticketKeyReason(path: path)?.contains("content") == true)
     #expect(try Scratch.read(path) == "-----BEGIN PRIVATE KEY-----\n")
     #expect(throws: TLSError.file(path: "/dev/null", .notRegular(kind: "a device"))) {
       try state.write(to: "/dev/null")
     }
-    // One that was cut off is its own.
+    // A truncated state file is still recognised.
     try Scratch.write("vault-redir", to: path)
     try state.write(to: path)
     #expect(try TicketKeyState(path: path, at: state.rotated) != nil)

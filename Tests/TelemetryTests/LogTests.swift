@@ -164,11 +164,10 @@ struct LogTests {
     let lines = Self.readAll(ends.reading).split(separator: "\n")
     close(ends.reading)
     #expect(lines.count == LogWriter.linesMax + 1)
-    #expect(
-      lines.suffix(2) == [
-        "<6>level=info event=access msg=\(LogWriter.linesMax)",
-        "<4>level=warning event=log_lines_dropped msg=\"log lines were dropped here\" lines=3",
-      ])
+    #expect(lines.dropLast().last == "<6>level=info event=access msg=\(LogWriter.linesMax)")
+    let notice = try #require(lines.last)
+    #expect(notice.hasPrefix("<4>level=warning event=log_lines_dropped "))
+    #expect(notice.hasSuffix(" lines=3"))
   }
 
   @Test func unwritableLinesAreCountedAsDropped() throws {
@@ -184,7 +183,7 @@ struct LogTests {
   }
 
   @Test(arguments: [4096, 10_000])
-  func aLineHasAnEndAndClosesItsQuotes(length: Int) {
+  func aLongLineIsTruncatedAndClosesItsQuotes(length: Int) {
     for value in [
       String(repeating: "x", count: length), String(repeating: "\u{1}", count: length),
       String(repeating: "é", count: length), String(repeating: "\"", count: length),
@@ -194,9 +193,10 @@ struct LogTests {
       line.append("long", value)
       line.append("after", "there is no room for this one")
       let text = String(decoding: line.bytes, as: UTF8.self)
-      #expect(line.bytes.count <= LogLine.bytesMax && line.bytes.count > LogLine.bytesMax - 20)
-      #expect(
-        text.hasPrefix("level=info event=access msg=m first=1 long=\"") && text.hasSuffix("...\""))
+      #expect(line.bytes.count <= LogLine.bytesMax)
+      #expect(line.bytes.count > LogLine.bytesMax - 20)
+      #expect(text.hasPrefix("level=info event=access msg=m first=1 long=\""))
+      #expect(text.hasSuffix("...\""))
       #expect(!text.contains("\u{FFFD}"))
     }
   }

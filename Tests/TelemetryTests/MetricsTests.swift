@@ -50,8 +50,10 @@ struct MetricsTests {
         # TYPE vault_redirector_wait_seconds histogram
 
         """))
-    #expect(text.contains("_bucket{le=\"1.0\"} 1\n") && text.contains("{le=\"0.5\"} 0\n"))
-    #expect(text.contains("{le=\"+Inf\"} 1\n") && text.hasSuffix("\n# EOF\n"))
+    #expect(text.contains("_bucket{le=\"1.0\"} 1\n"))
+    #expect(text.contains("{le=\"0.5\"} 0\n"))
+    #expect(text.contains("{le=\"+Inf\"} 1\n"))
+    #expect(text.hasSuffix("\n# EOF\n"))
   }
 
   @Test(

@@ -2,7 +2,7 @@ import Sys
 import Synchronization
 
 /// A clock that moves only when `advance` is called, or with each reading by `step`.
-final class HandClock: Sendable {
+final class ManualClock: Sendable {
   private let nanoseconds = Atomic<Int64>(1_000_000_000)
   private let step: Int64
 

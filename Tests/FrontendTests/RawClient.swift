@@ -7,9 +7,9 @@ import Testing
 
 /// A client that reads nothing, such as one that begins a TLS handshake and never finishes it, and
 /// the worker's side of it.
-final class Greeter {
+final class RawClient {
   private var socket: FileDescriptor?
-  private let number: Int32
+  private let descriptor: Int32
   let connection: Connection
 
   /// Connects, and lets the worker accept the connection. No handshake may wait meanwhile.
@@ -19,7 +19,7 @@ final class Greeter {
     let worker = fixture.worker
     let count = worker.connections.count
     let socket = try fixture.connect(from: address ?? 0x7F01_0000 + UInt32(count))
-    number = socket.rawValue
+    descriptor = socket.rawValue
     self.socket = consume socket
     while worker.connections.count == count { try worker.iterate(waiting: 60_000) }
     connection = try #require(worker.connections.all.max { $0.peer.id < $1.peer.id })
@@ -28,35 +28,14 @@ final class Greeter {
   /// Sends bytes, and waits until the worker's kernel has them.
   func send(_ bytes: [UInt8]) throws {
     // The array is readable during the call.
-    try #require(unsafe Glibc.send(number, bytes, bytes.count, 0) == bytes.count)
+    try #require(unsafe Glibc.send(descriptor, bytes, bytes.count, 0) == bytes.count)
     while !connection.transport.hasUnreadBytes { sched_yield() }
   }
 
-  /// Sends the first message of a TLS 1.2 handshake.
-  ///
-  /// - Parameter afterEach: called after each part.
-  func greet(
-    inParts parts: Int = 1, _ afterEach: () throws -> Void = {}
-  ) throws {
-    var rest = Self.hello[...]
-    for left in (1...parts).reversed() {
-      let part = rest.prefix(rest.count / left)
-      rest = rest.dropFirst(part.count)
-      try send(Array(part))
-      try afterEach()
-    }
-  }
+  /// Sends a TLS 1.2 ClientHello.
+  func sendClientHello() throws { try send(Self.clientHello) }
 
-  /// Connects, greets and closes, without a loop iteration.
-  static func greetAndDisconnect(_ fixture: WorkerFixture, from address: UInt32) throws {
-    let socket = try fixture.connect(from: address)
-    let bytes = hello
-    // The array is readable during the call.
-    let sent = unsafe Glibc.send(socket.rawValue, bytes, bytes.count, 0)
-    try #require(sent == bytes.count)
-  }
-
-  static var hello: [UInt8] {
+  static var clientHello: [UInt8] {
     // Groups: P-256. Point formats: uncompressed. Signatures: ECDSA with P-256 and SHA-256.
     let extensions: [UInt8] = [
       0, 10, 0, 4, 0, 2, 0, 23, 0, 11, 0, 2, 1, 0, 0, 13, 0, 4, 0, 2, 4, 3,
@@ -73,15 +52,14 @@ final class Greeter {
     var value = linger(l_onoff: withReset ? 1 : 0, l_linger: 0)
     let size = socklen_t(MemoryLayout<linger>.size)
     // The kernel reads the structure.
-    unsafe setsockopt(number, SOL_SOCKET, SO_LINGER, &value, size)
+    unsafe setsockopt(descriptor, SOL_SOCKET, SO_LINGER, &value, size)
     socket = nil
   }
 
-  /// The worker has responded to the first message.
-  var isBegun: Bool { connection.transport.hasSentServerHello }
+  var hasServerHello: Bool { connection.transport.hasSentServerHello }
 
   /// Why the worker has closed the connection; nil while it is open.
-  var end: CloseReason? {
+  var closeReason: CloseReason? {
     if case .closed(let reason) = connection.phase { reason } else { nil }
   }
 }
