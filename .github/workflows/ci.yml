@@ -18,7 +18,7 @@ defaults:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     container:
       image: swift:6.3-bookworm
       # The tests make namespaces and boot systemd. --init reaps their orphans.
@@ -43,26 +43,44 @@ jobs:
         run: |
           scripts/check --lint
           scripts/test --all
+      - name: The package on Debian 13, nightly
+        if: ${{ !cancelled() && github.event_name == 'schedule' }}
+        run: scripts/test-in debian:13
 
   # The files are not signed: the release key stays with the publisher.
   release:
     if: github.ref_type == 'tag'
     needs: test
     strategy:
+      fail-fast: false
       matrix:
         include:
           - {architecture: amd64, runner: ubuntu-24.04}
           - {architecture: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
-    container: swift:6.3-bookworm
+    timeout-minutes: 180
+    container:
+      image: swift:6.3-bookworm
+      options: --privileged --init
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # The release tests clone the checkout.
       - name: Trust the checkout, which belongs to the runner's user
-        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+        run: |
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+          git config --system --add safe.directory "$GITHUB_WORKSPACE/.git"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: scripts/release
+      - name: Test the released program on its architecture
+        run: |
+          dpkg --extract .build/release-files/vault-redirector_*.deb /opt/released
+          REDIRECTOR_BINARY=/opt/released/usr/bin/vault-redirector scripts/test
+      - run: scripts/test-release
       - uses: actions/upload-artifact@v4
         with:
           name: vault-redirector-${{ matrix.architecture }}

@@ -343,7 +343,7 @@ gnutls_curl_package() {
 need_tiers() {
   local tier build systemd=systemd:systemd-analyze packages=(
     openssl:openssl curl:curl gnutls-bin:gnutls-cli sslscan:sslscan iproute2:ss bubblewrap:bwrap
-    binutils:readelf)
+    binutils:readelf procps:pgrep) # procps has the /bin/kill of the unit's ExecReload=.
   need_toolchains
   build=gcc:gcc # Some scenarios compile a library to preload.
   [ -n "${REDIRECTOR_BINARY:-}" ] || build=$(build_packages) || exit 1

@@ -66,6 +66,9 @@ def provenance(subjects: dict[str, str], found: list[parts.Part], homepage: str)
 
 def main():
     directory = pathlib.Path(sys.argv[1])
+    # GitHub would make this change to a release's assets, after their names are in the checksums.
+    for path in sorted(directory.glob("*~*")):
+        path.rename(path.with_name(path.name.replace("~", ".")))
     (package,) = directory.glob(f"{NAME}_*.deb")
     image = Image(Package(package))
     with tempfile.TemporaryDirectory() as scratch:
