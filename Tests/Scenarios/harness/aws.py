@@ -19,6 +19,7 @@ MODULE = REPOSITORY / "scripts/deploy/aws"
 TOOLS = REPOSITORY / ".tools"
 REGION = "eu-west-1"
 SECRETS_MANAGER = f"secretsmanager.{REGION}.amazonaws.com"
+S3 = f"s3.{REGION}.amazonaws.com"
 CREDENTIALS = {
     "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test",
     "AWS_EC2_METADATA_DISABLED": "true"}
@@ -49,7 +50,7 @@ class Moto:
     cidrs = ["10.0.1.0/24", "10.0.2.0/24"]
 
     def __init__(self, directory: pathlib.Path, port: int | None = None):
-        self.certificates = Certificates.make(directory, SECRETS_MANAGER)
+        self.certificates = Certificates.make(directory, SECRETS_MANAGER, S3)
         self._port = port
 
     def __enter__(self) -> "Moto":

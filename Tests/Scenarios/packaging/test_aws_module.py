@@ -24,13 +24,21 @@ resource "aws_launch_template" "vault" {
   user_data              = base64encode(module.redirector.user_data)
   vpc_security_group_ids = [module.redirector.security_group_id]
 }
+data "aws_subnet" "vault" { id = var.subnet_ids[0] }
+resource "aws_lb_target_group" "vault" {
+  name     = "own"
+  vpc_id   = data.aws_subnet.vault.vpc_id
+  protocol = "TCP"
+  port     = 8200
+}
 resource "aws_autoscaling_group" "vault" {
   name_prefix         = "vault-"
   min_size            = 1
   max_size            = 1
   vpc_zone_identifier = var.subnet_ids
+  target_group_arns   = [aws_lb_target_group.vault.arn]
   launch_template { id = aws_launch_template.vault.id }
-  lifecycle { ignore_changes = [health_check_type] }
+  # LIFECYCLE
 }
 output "module" { value = module.redirector }
 """
@@ -100,6 +108,8 @@ def assert_load_balancer(moto: Moto, check: tuple[str, str], proxy: bool):
         for action in each["DefaultActions"]
     } == {("TCP", 443, 8080), ("TCP", 8200, 8082)}
     for arn, target in targets.items():
+        if target["TargetGroupName"] == "own":
+            continue
         assert target.items() >= {
             "Protocol": "TCP", "HealthCheckProtocol": check[0], "HealthCheckPort": check[1],
             "HealthCheckPath": "/vault-redirector-health", "Matcher": {"HttpCode": "200"},
@@ -111,6 +121,7 @@ def assert_load_balancer(moto: Moto, check: tuple[str, str], proxy: bool):
             "proxy_protocol_v2.enabled": json.dumps(proxy),
             "preserve_client_ip.enabled": json.dumps(not proxy),
             "deregistration_delay.timeout_seconds": "300",
+            "target_health_state.unhealthy.draining_interval_seconds": "300",
             "target_health_state.unhealthy.connection_termination.enabled": "false"}.items()
     (group,) = groups(moto)
     assert set(group["TargetGroupARNs"]) == set(targets)
@@ -157,9 +168,10 @@ def test_example_creates_a_group(moto, tmp_path):
 
 def test_manual_attaches_to_a_group_unless_it_uses_elb_checks(moto, tmp_path):
     tofu = Tofu(tmp_path, moto, "user")
-    (block,) = handbook.blocks("aws", language="hcl")
-    (tofu.directory / "main.tf").write_text(
-        re.sub(r'(source *= )".*"', r'\1"../"', block) + VAULT_NODES)
+    module, lifecycle = handbook.blocks("aws", language="hcl")
+    configuration = re.sub(r'(source *= )".*"', r'\1"../"', module) + VAULT_NODES
+    main = tofu.directory / "main.tf"
+    main.write_text(configuration.replace("# LIFECYCLE", lifecycle))
     set_variables(tofu.init(), moto)
     tofu.run("apply", "-auto-approve")
     assert_load_balancer(moto, ("HTTPS", "8080"), proxy=True)
@@ -169,6 +181,11 @@ def test_manual_attaches_to_a_group_unless_it_uses_elb_checks(moto, tmp_path):
     assert '_DRAIN_DELAY="60"' in outputs["user_data"]
     assert_only_the_instances_read_the_secret(moto, tofu, json.loads(outputs["iam_policy"]))
 
+    tofu.run("plan", "-detailed-exitcode")  # Fails unless the plan is empty.
+    main.write_text(configuration)
+    assert "~ target_group_arns" in tofu.run("plan")
+
+    main.write_text(configuration.replace("# LIFECYCLE", "lifecycle { ignore_changes = all }"))
     moto.call(
         "autoscaling", "update_auto_scaling_group", HealthCheckType="ELB",
         AutoScalingGroupName=groups(moto)[0]["AutoScalingGroupName"])
@@ -198,6 +215,18 @@ def test_passthrough_is_off_by_default(planning):
     assert set(re.findall(r"port += \"?(\d+)", tofu.run("plan"))) == {"443", "8080"}
 
 
+def test_policy_allows_only_the_package_in_s3(planning):
+    moto, tofu = planning
+    tofu.set(**moto.inputs(
+        existing_group="EC2", package_url="s3://bucket/a b/c~1.deb",
+        secret_arn=moto.secret.replace(":aws:", ":aws-us-gov:")))
+    tofu.run("plan", "-out=plan")
+    outputs = json.loads(tofu.run("show", "-json", "plan"))["planned_values"]["outputs"]
+    assert json.loads(outputs["iam_policy"]["value"])["Statement"][1:] == [{
+        "Effect": "Allow", "Action": "s3:GetObject",
+        "Resource": "arn:aws-us-gov:s3:::bucket/a b/c~1.deb"}]
+
+
 SEED = {"VAULT_REDIRECTOR_VAULT_SEED": "https://vault-nodes.example.com:8200"}
 
 
@@ -208,7 +237,8 @@ SEED = {"VAULT_REDIRECTOR_VAULT_SEED": "https://vault-nodes.example.com:8200"}
     ({"name": 21 * "a"}, "at most 20"),
     ({"client_cidrs": []}, "at least one network"),
     ({"client_cidrs": ["10.0.0.1"]}, "IPv4 CIDR block"),
-    ({"package_url": "s3://bucket/a.deb"}, "http or https URL"),
+    ({"package_url": "ftp://host/a.deb"}, "http or https URL"),
+    ({"package_url": "s3://bucket/*.deb"}, "s3://BUCKET/KEY"),
     ({"package_sha256": 64 * "a" + "  a.deb"}, "without a file name"),
     ({"secret_arn": "vault/redirector"}, "complete ARN"),
     ({"vault_ca_pem": "BEGIN CERTIFICATE BEGIN PRIVATE KEY"}, "no private key"),

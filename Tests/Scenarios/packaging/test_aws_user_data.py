@@ -1,6 +1,6 @@
 """The user data that scripts/deploy/aws renders, in a fresh Debian with systemd and the AWS CLI.
 
-The container has no way out. moto listens on its loopback, under the name of Secrets Manager.
+The container has no way out. moto listens on its loopback, under the names of AWS's services.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ import pytest
 
 from harness import handbook, proxy
 from harness.authority import Authority
-from harness.aws import CREDENTIALS, REGION, SECRETS_MANAGER, Moto, Tofu, aws_tools
+from harness.aws import CREDENTIALS, REGION, S3, SECRETS_MANAGER, Moto, Tofu, aws_tools
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.systemd import FreshSystem, obstacle
@@ -33,8 +33,22 @@ FILE = "/etc/vault-redirector/secret.pem"
 BALANCER = "10.0.1.5"  # In the first of Moto.cidrs.
 TEXT = """it's "a" \\n \\\\ $HOME ${HOME} $(touch /root/ran) `touch /root/ran` %n # ü\\"""
 DAY = datetime.timedelta(days=1)
-# Debian has no dnf that knows its libraries.
-DNF = '#!/bin/sh\nshift 2\nexec rpm --upgrade --replacepkgs --nodeps "$@"'
+# Debian has no dnf that knows its libraries. The first call fails, as when the RPM lock is held.
+DNF = """#!/bin/sh
+mkdir /run/dnf-was-locked 2>/dev/null && exit 1
+shift 2
+exec rpm --upgrade --replacepkgs --nodeps "$@"
+"""
+# Makes Debian's package unavailable, as in Ubuntu 24.04.
+NO_AWSCLI = "Package: awscli\nPin: version *\nPin-Priority: -1"
+# The Snap Store is out of reach. This puts Debian's CLI where the snap's would be.
+SNAP = """#!/bin/sh -e
+test "$*" = "install aws-cli --classic"
+rm /etc/apt/preferences
+apt-get install -y --no-install-recommends awscli
+mkdir -p /snap/bin
+mv /usr/bin/aws /snap/bin
+"""
 
 pytestmark = [pytest.mark.packaging, pytest.mark.usefixtures(aws_tools.__name__)]
 
@@ -77,7 +91,7 @@ class Instance:
               >/etc/systemd/system/vault-redirector.service.d/role.conf""")
 
     def resolve_secrets_manager(self, address: str):
-        self.type(f"printf '127.0.0.1 localhost\\n{address} {SECRETS_MANAGER}\\n' >/etc/hosts")
+        self.type(f"printf '127.0.0.1 localhost {S3}\\n{address} {SECRETS_MANAGER}\\n' >/etc/hosts")
 
     def render(self, package: pathlib.Path, **changes):
         """Puts the user data in /root/user-data."""
@@ -94,6 +108,14 @@ class Instance:
         script.chmod(0o700)
         self.system.put(script, "/root/user-data")
         self.has_proxy = "existing_group" in changes
+
+    def upload(self, package: pathlib.Path) -> str:
+        """Returns its URL in S3. The dot keeps the bucket's name out of the host name."""
+        bucket = "example.packages"
+        self.moto.call("s3", "create_bucket", Bucket=bucket,
+                       CreateBucketConfiguration={"LocationConstraint": REGION})
+        self.moto.call("s3", "upload_file", Filename=str(package), Bucket=bucket, Key=package.name)
+        return f"s3://{bucket}/{package.name}"
 
     def store(self, secret: str):
         self.moto.call(
@@ -130,6 +152,20 @@ def test_wrong_checksum_installs_nothing(tmp_path):
         before = instance.type(listing)
         assert "does not match package_sha256" in instance.type("! ./user-data")
         assert instance.type(listing) == before
+
+
+def test_installs_from_s3_with_the_snap_if_apt_has_no_cli(tmp_path):
+    with contextlib.ExitStack() as stack:
+        instance = Instance(stack, tmp_path)
+        package = pathlib.Path(PACKAGE)
+        instance.render(
+            package, new_group=instance.moto.new_group(), package_url=instance.upload(package))
+        instance.type(f"echo '{NO_AWSCLI}' >/etc/apt/preferences")
+        assert "cannot install the AWS CLI" in instance.type(
+            f"! {instance.environment} ./user-data")
+        instance.type(f"install /dev/stdin /usr/local/bin/snap <<<'{SNAP}'")
+        instance.type(f"{instance.environment} ./user-data")
+        instance.assert_redirects()
 
 
 @pytest.fixture(scope="module", params=["deb-existing-group", "rpm-new-group"])
@@ -204,8 +240,8 @@ def test_diagnose_works(booted):
 
 def test_restart_rotates_to_a_pasted_secret(instance, tmp_path):
     authority = Authority(tmp_path / "new")
-    pair = authority.issue(
-        extensions=f"subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1,DNS:{SECRETS_MANAGER}\n")
+    names = f"DNS:localhost,IP:127.0.0.1,IP:::1,DNS:{SECRETS_MANAGER},DNS:{S3}"
+    pair = authority.issue(extensions=f"subjectAltName={names}\n")
     secret = pair.key.read_text() + pair.certificate.read_text() + authority.certificate.read_text()
     instance.store(secret.replace("\n", "\r\n") + "\r\n")
     instance.assert_redirects()

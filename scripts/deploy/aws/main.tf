@@ -65,8 +65,10 @@ resource "aws_lb_target_group" "this" {
     healthy_threshold   = 2
     unhealthy_threshold = 2
   }
+  # A draining redirector fails its health check on purpose, and still finishes its requests.
   target_health_state {
     enable_unhealthy_connection_termination = false
+    unhealthy_draining_interval             = 300
   }
 }
 
@@ -116,6 +118,7 @@ data "aws_autoscaling_group" "existing" {
   }
 }
 
+# A group that sets target_group_arns itself removes these again, unless it has ignore_changes.
 resource "aws_autoscaling_attachment" "existing" {
   for_each               = { for name, listener in local.listeners : name => listener if local.attached }
   autoscaling_group_name = var.existing_group

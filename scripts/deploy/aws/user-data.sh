@@ -11,21 +11,50 @@ case ${package_url%%\?*} in
 esac
 command -v $manager >/dev/null || die "package_url is a .$format, but this image has no $manager"
 
+# At the first boot, another program, such as the SSM agent, may hold the package manager's lock.
+# snapd and a new IAM policy may not be ready either.
+retry() {
+  for _ in {1..30}; do
+    "$@" && return
+    sleep 5
+  done
+  return 1
+}
+
+install_package() {
+  if [ $format = deb ]; then
+    retry apt-get -q update || true # One broken repository need not stop the installation.
+    DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 \
+      -o DPkg::Options::=--force-confold install --no-install-recommends "$1"
+  else
+    retry dnf -y install "$1"
+  fi
+}
+
+need_aws_cli() {
+  command -v aws >/dev/null && return
+  install_package $cli && return
+  # Ubuntu 24.04 has it only as a snap.
+  command -v snap >/dev/null && retry snap install aws-cli --classic && return
+  die "cannot install the AWS CLI as the package $cli or as a snap; use an image that has it"
+}
+
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-packages=("$scratch/vault-redirector.$format")
-curl -fsSL --globoff --retry 8 --retry-connrefused -o "${packages[0]}" "$package_url"
-sha256sum --check --status <<<"$package_sha256  ${packages[0]}" ||
-  die "the download does not match package_sha256; nothing was installed"
-command -v aws >/dev/null || packages+=("$cli")
-if [ $format = deb ]; then
-  # At the first boot, another apt may hold the locks. `update` has no option to wait.
-  for _ in {1..30}; do apt-get -q update && break; sleep 5; done
-  DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 \
-    -o DPkg::Options::=--force-confold install --no-install-recommends "${packages[@]}"
+package=$scratch/vault-redirector.$format
+if [[ $package_url == s3://* ]]; then
+  need_aws_cli
+  region=$(cut -d: -f4 <<<"$secret_arn")
+  HOME=/root retry aws s3 cp --only-show-errors --region "$region" "$package_url" "$package" ||
+    die "cannot download package_url; check that it exists, and that the role has iam_policy"
 else
-  dnf -y install "${packages[@]}"
+  curl -fsSL --globoff --retry 8 --retry-connrefused -o "$package" "$package_url" ||
+    die "cannot download package_url; if it is a presigned URL, which expires, use s3:// instead"
 fi
+sha256sum --check --status <<<"$package_sha256  $package" ||
+  die "the download does not match package_sha256, and was not installed"
+need_aws_cli
+install_package "$package"
 
 printf '%s\n' "$settings" >$environment/vault-redirector
 [ -z "$vault_ca" ] || printf '%s\n' "$vault_ca" >/etc/vault-redirector/ca.pem

@@ -30,8 +30,15 @@ locals {
     [for name, value in local.inputs : "${name}='${replace(value, "'", "'\\''")}'"],
     [file("${path.module}/user-data.sh")],
   )), "\r\n", "\n")
+  partition   = split(":", var.secret_arn)[1]
+  read_secret = { Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = var.secret_arn }
+  read_package = {
+    Effect   = "Allow"
+    Action   = "s3:GetObject"
+    Resource = "arn:${local.partition}:s3:::${trimprefix(var.package_url, "s3://")}"
+  }
   iam_policy = jsonencode({
     Version   = "2012-10-17"
-    Statement = [{ Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = var.secret_arn }]
+    Statement = concat([local.read_secret], startswith(var.package_url, "s3://") ? [local.read_package] : [])
   })
 }

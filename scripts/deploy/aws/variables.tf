@@ -57,11 +57,15 @@ variable "new_group" {
 }
 
 variable "package_url" {
-  description = "Where instances download the .deb or .rpm, without credentials."
+  description = "Where instances download the .deb or .rpm: s3://BUCKET/KEY, or a URL that needs no credentials and does not expire."
   type        = string
   validation {
-    condition     = can(regex("^https?://[^\\s?]+\\.(deb|rpm)(\\?\\S*)?$", var.package_url))
-    error_message = "Expected the http or https URL of a .deb or .rpm file."
+    condition = anytrue([
+      can(regex("^https?://[^\\s?]+\\.(deb|rpm)(\\?\\S*)?$", var.package_url)),
+      # In the IAM policy, * and ? would be wildcards, and $ would start a variable.
+      can(regex("^s3://[a-z0-9.-]+/[^*?$\\r\\n]+\\.(deb|rpm)$", var.package_url)),
+    ])
+    error_message = "Expected the http or https URL of a .deb or .rpm file, or its s3://BUCKET/KEY without *, ? or $."
   }
 }
 
