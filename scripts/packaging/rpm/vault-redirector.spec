@@ -43,13 +43,24 @@ mkdir -p usr/share/licenses/%{name}
 (cd usr/share/doc/%{name} && mv copyright Apache-* GPL-* ../../licenses/%{name})
 find etc usr/lib usr/share/doc/%{name}/examples -type f -exec sed -i \
   -e 's/ssl-cert/%{key_group}/g' -e 's,/etc/default/,/etc/sysconfig/,g' {} +
+mkdir usr/lib/tmpfiles.d
+cat >usr/lib/tmpfiles.d/%{name}.conf <<END
+# DynamicUser= with RuntimeDirectoryPreserve= needs this link, and SELinux may not let systemd
+# create it. The target must exist too, or a unit with DynamicUser=no would not start.
+d /run/private 0700 root root
+d /run/private/%{name}
+L /run/%{name} - - - - private/%{name}
+END
 
 %pre
 groupadd --system --force %{key_group}
 
 # Installing enables nothing: a certificate must be there first.
 %post
-[ ! -d /run/systemd/system ] || systemctl daemon-reload || :
+if [ -d /run/systemd/system ]; then
+  systemd-tmpfiles --create %{name}.conf || :
+  systemctl daemon-reload || :
+fi
 
 # The socket stops first: it would start the service again.
 %preun
@@ -73,6 +84,7 @@ fi
 /usr/bin/%{name}-pause
 /usr/lib/%{name}
 /usr/lib/systemd/system/%{name}.*
+/usr/lib/tmpfiles.d/%{name}.conf
 /usr/share/bash-completion
 /usr/share/fish
 /usr/share/zsh
