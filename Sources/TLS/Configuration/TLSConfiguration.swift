@@ -1,5 +1,5 @@
 package struct TLSConfiguration: Equatable, Sendable {
-  /// The paths of a PEM certificate chain, leaf first, and of its PEM key.
+  /// The paths of a PEM certificate chain, in any order, and of its PEM key.
   package struct CredentialPaths: Equatable, Sendable {
     package var certificate: String
     package var key: String
