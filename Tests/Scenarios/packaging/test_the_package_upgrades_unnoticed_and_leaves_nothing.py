@@ -35,14 +35,19 @@ pytestmark = pytest.mark.packaging
 
 
 @pytest.fixture
-def system():
+def consul():
+    """`system` starts it, in the container's network."""
+    consul = StandInConsul()
+    consul.port = 8500  # The unit asks this one, and nobody else has it in that network.
+    return consul
+
+
+@pytest.fixture
+def system(consul):
     assert obstacle() is None
-    with FreshSystem(SYSTEM) as system:
-        consul = StandInConsul()
-        consul.port = 8500  # The unit asks this one, and nobody else has it in this network.
-        with consul:
-            consul.set([entry("vault-a", address="192.0.2.1")])
-            yield system
+    with FreshSystem(SYSTEM) as system, consul:
+        consul.set([entry("vault-a", address="192.0.2.1")])
+        yield system
 
 
 def older(folder: pathlib.Path) -> pathlib.Path:
@@ -98,21 +103,42 @@ def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
     assert states(system) == 2 * ["disabled", "inactive"]
 
 
-def test_the_upgrade_from_1_1_0_refuses_nobody_and_resumes_sessions(system, certificates):
-    install(system, os.environ["REDIRECTOR_OLD_PACKAGE"])
-    assert system.run("vault-redirector", "--version").startswith("vault-redirector 1.1.0\n")
+def test_the_upgrade_from_1_2_0_and_the_rollback_keep_state_and_tickets(
+    system, consul, certificates,
+):
+    """Consul fails during both, so the next process has its target only from the state file."""
+    old_package = pathlib.Path(os.environ["REDIRECTOR_OLD_PACKAGE"])
+    install(system, old_package)
     # With an edited file, dpkg would stop to ask if the package had changed it, too.
-    system.run("sh", "-c", "echo VAULT_REDIRECTOR_HOLD=30 >>/etc/default/vault-redirector")
+    system.run("sh", "-c", f"echo VAULT_REDIRECTOR_HOLD=30 >>{DEFAULT}")
     start(system, certificates, HOOK)
+    assert running_version(system) == "1.2.0"
+    wait_until("the state file", lambda: has_state(system))
 
-    def upgrade():
-        checksums = system.run("sha256sum", DEFAULT, TICKET_KEYS)
-        assert not has_state(system)
-        install(system, PACKAGE)
-        wait_until("the state file", lambda: has_state(system))
-        assert system.run("sha256sum", DEFAULT, TICKET_KEYS) == checksums
+    consul.status(500)
+    assert_upgrade_is_unnoticed(system, certificates, lambda: install(system, PACKAGE))
 
-    assert_upgrade_is_unnoticed(system, certificates, upgrade)
+    # After a failover, the rollback must read a file that the new release has written.
+    consul.set([entry("vault-b", address="192.0.2.2")])
+    consul.answer()
+    system.run("systemctl", "start", *UNITS)
+    assert running_version(system) != "1.2.0"
+    wait_until("the new target", lambda: "vault-b" in system.run("cat", STATE))
+
+    consul.status(500)
+    system.put(old_package, f"/srv/{old_package.name}")
+    system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
+    rollback = "cd /srv\n" + "".join(handbook.blocks("install", "Roll back"))
+    assert_upgrade_is_unnoticed(system, certificates, lambda: system.run("sh", "-ec", rollback))
+    system.run("systemctl", "start", *UNITS)
+    assert running_version(system) == "1.2.0"
+    assert system.run("tail", "-n", "1", DEFAULT) == "VAULT_REDIRECTOR_HOLD=30\n"
+    assert "state_file_ignored" not in system.journal()
+
+
+def running_version(system: FreshSystem) -> str:
+    (process,) = system.show("MainPID")
+    return system.run(f"/proc/{process}/exe", "--version").split()[1]
 
 
 def has_state(system: FreshSystem) -> bool:
@@ -129,11 +155,14 @@ def start(system: FreshSystem, certificates, hook: str):
 
 
 def assert_upgrade_is_unnoticed(system: FreshSystem, certificates, upgrade):
+    """Ends with a stop of the units, which discards the ticket keys."""
     tls = certificates.client_context()
     before, session, _ = fetch(system, tls)
     load = UnitClients(system, tls, keep_alive=0)
     replaced = system.show("MainPID")
+    checksum = system.run("sha256sum", TICKET_KEYS)
     upgrade()
+    assert system.run("sha256sum", TICKET_KEYS) == checksum
     assert system.show("MainPID") != replaced
     after, _, resumed = fetch(system, tls, session)
     assert (after.status, after["Location"], resumed) == (307, before["Location"], True)
