@@ -33,6 +33,15 @@ def test_each_alert_links_to_its_entry():
         assert quoted(r"runbook_url: (.*)", rule) == {f"{page}#{name.lower()}"}
 
 
+def test_each_cause_of_a_failing_listener_has_a_remedy(every_metric):
+    causes = {
+        labels["cause"] for name, labels, _ in series(every_metric)
+        if name == "vault_redirector_listener_failing"}
+    (entry,) = quoted(r"(?s)### VaultRedirectorListenerFailing\n(.*?)\n### ")
+    first_cells = " ".join(quoted(r"\n\| (`[^|]*)", entry))
+    assert quoted(r"`(\w+)`", first_cells) == causes
+
+
 def test_the_metrics_exist(every_metric):
     assert quoted(r"vault_redirector_\w+") <= {name for name, _, _ in series(every_metric)}
 

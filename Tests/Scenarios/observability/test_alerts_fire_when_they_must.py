@@ -350,18 +350,6 @@ def test_texts_expand_and_depend_on_the_value(every_metric, tmp_path):
         assert first != second, alert
 
 
-def test_each_cause_of_a_failing_listener_has_its_own_remedy(every_metric, tmp_path):
-    causes = {labels["cause"] for _, labels, _ in every_metric.samples if "cause" in labels}
-    output = play(tmp_path, 60, {
-        "interval": "1m",
-        "input_series": [
-            {"series": written(f"{PREFIX}listener_failing", {"listener": "public", "cause": cause}),
-             "values": "1x5"} for cause in causes],
-        "alert_rule_test": [
-            {"alertname": "VaultRedirectorListenerFailing", "eval_time": "5m", "exp_alerts": []}]})
-    assert len(set(re.findall(r'runbook="(\w[^"]+\.)"', output))) == len(causes) > 0, output
-
-
 def test_absence_is_per_job_and_ignores_other_targets(tmp_path):
     start, stays, leaves = f"{PREFIX}start_time_seconds", "1x20", "1x4 stale"
     values = {
@@ -387,13 +375,13 @@ def test_each_alert_has_a_case():
     assert {" ".join(rule) for rule in rules} == fired
 
 
-def test_each_says_what_to_do(every_metric):
+def test_each_has_only_a_summary_and_a_link(every_metric):
     for rule in ALERTS.read_text().split("- alert: ")[1:]:
         assert "for: " in rule
         expression, _, annotations = rule.partition("annotations:")
         # One that begins with `*` repeats those of the rule before.
-        assert annotations.startswith(" *") or all(
-            f"{part}: " in annotations for part in ("summary", "description", "runbook"))
+        keys = re.findall(r"(?m)^ {10}(\w+): ", annotations)
+        assert annotations.startswith(" *") or keys == ["summary", "runbook_url"]
         known = set(TARGET_LABELS)
         for name, labels, _ in series(every_metric):
             if re.search(rf"\b{name}\b", expression):
