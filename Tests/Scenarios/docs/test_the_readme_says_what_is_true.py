@@ -71,7 +71,7 @@ def test_flags_and_variables_exist(help_text, page):
 
 
 def test_the_check_shows_a_redirect(serving, certificates, tmp_path):
-    (curl,) = [command for command in commands() if command.startswith("curl ")]
+    (curl,) = [command for command in commands() if command.startswith("curl -i --cacert ")]
     (tmp_path / "certs").symlink_to(certificates.directory)
     curl = curl.replace(":8080", f":{serving().port}")
     assert subprocess.check_output(curl, shell=True, cwd=tmp_path).startswith(b"HTTP/1.1 307 ")

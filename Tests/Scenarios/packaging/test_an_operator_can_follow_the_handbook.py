@@ -183,6 +183,26 @@ def test_preserved_addresses_are_rejected_with_proxy_protocol(terminal):
         f"{CLIENT} curl -s {URL} || {JOURNAL}", "…--proxy-protocol-from… peer=198.51.100.7:…")
 
 
+def test_a_host_can_be_tested_locally_with_proxy_protocol(terminal):
+    balance(terminal, "nlb")
+    terminal.expect(steps("install")["First redirect"][-1].typed, "curl: (35) …")
+    terminal.follow(BALANCERS["Test one host"])
+    terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
+
+
+def test_the_socket_moves_to_port_443(terminal):
+    request = f"{CLIENT} {STATUS} {URL}/v1/sys/health --connect-to vault.example.com:443:192.0.2.10"
+    try:
+        terminal.follow(steps("install")["Serve on port 443"])
+        terminal.expect(f"{request}:443", "200")
+        terminal.expect(f"{request}:8080", "curl: (7) …")
+        terminal.type("vault-redirector-diagnose")
+    finally:
+        terminal.type("""
+            rm -rf /etc/systemd/system/vault-redirector.socket.d
+            systemctl daemon-reload""")
+
+
 def test_the_drop_in_for_an_nlb_sets_the_drain_delay(terminal):
     try:
         terminal.follow(BALANCERS["AWS Network Load Balancer"])
