@@ -101,8 +101,9 @@ def conditions(results: dict) -> str:
     sentences = [
         f"{elections} elections",
         ", ".join(f"{name} {version}" for name, version in results["versions"].items()),
-        f"{machine['processor']}, {machine['virtual cores']} virtual cores, of which other "
-        f"programs took {results['cores taken by others']}"]
+        f"{machine['processor']}, {machine['virtual cores']} virtual cores"]
+    if results["cores taken by others"] > 0.25:
+        sentences.append(f"Not a quiet machine: {results['cores taken by others']} cores were busy")
     if results["broken"]:
         sentences.append(f"Trials that failed: {', '.join(results['broken'])}")
     return ". ".join(sentences) + "."
