@@ -10,9 +10,8 @@ extension ProxyHeader.Version {
     let port = destination?.port ?? 0
     let unspecified =
       isIPv4 ? SocketAddress(ipv4: 0, port: port) : SocketAddress(ipv6High: 0, low: 0, port: port)
-    let ends = [
-      source, destination?.family == source.family ? destination ?? unspecified : unspecified,
-    ]
+    var ends = [source, unspecified]
+    if let destination, destination.family == source.family { ends[1] = destination }
     guard self == .v2 else {
       let words =
         ["PROXY", isIPv4 ? "TCP4" : "TCP6"] + ends.map(\.host) + ends.map { "\($0.port)" }
@@ -27,8 +26,10 @@ extension ProxyHeader.Version {
         : bigEndian(end.high, bytes: 8) + bigEndian(end.low, bytes: 8)
     }
     let body = addresses + ends.flatMap { bigEndian(UInt64($0.port), bytes: 2) }
-    // The signature; version 2 and PROXY; the family and TCP; the length.
-    return Array("\r\n\r\n\0\r\nQUIT\n".utf8) + [0x21, isIPv4 ? 0x11 : 0x21, 0, UInt8(body.count)]
-      + body
+    let signature = Array("\r\n\r\n\0\r\nQUIT\n".utf8)
+    let versionAndCommand: UInt8 = 0x21
+    let familyAndTransport: UInt8 = isIPv4 ? 0x11 : 0x21
+    let length = bigEndian(UInt64(body.count), bytes: 2)
+    return signature + [versionAndCommand, familyAndTransport] + length + body
   }
 }

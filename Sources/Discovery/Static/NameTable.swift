@@ -36,8 +36,9 @@ struct NameTable {
       }
       return all[start...]
     }
-    return (0..<(lists.map(\.count).max() ?? 0)).flatMap { turn in
-      lists.compactMap { $0.dropFirst(turn).first }
+    let longest = lists.map(\.count).max() ?? 0
+    return (0..<longest).flatMap { position in
+      lists.compactMap { $0.dropFirst(position).first }
     }
   }
 
@@ -82,10 +83,9 @@ struct NameTable {
   /// is gone. Otherwise clients of the node there would be sent to a name that does not exist.
   private func isTakenOver(_ url: RedirectTarget) -> Bool {
     guard dns[url.host].failure != nil else { return false }
-    let taken = urls.filter { $0.port == url.port }.map { dns[$0.host] }.filter {
-      $0.failure == nil
-    }
-    .flatMap(\.current).map(\.address)
+    let namesOnPort = urls.filter { $0.port == url.port }.map { dns[$0.host] }
+    let resolvedNames = namesOnPort.filter { $0.failure == nil }
+    let taken = resolvedNames.flatMap(\.current).map(\.address)
     return dns[url.host].current.allSatisfy { taken.contains($0.address) }
   }
 
@@ -102,9 +102,8 @@ struct NameTable {
     let endpoint = Member.Resolution.known(NodeEndpoint(url, addresses: addresses))
     let node = ActiveNode(target: target, name: target.origin)
     guard let template else { return Member(node, endpoint) }
-    let name = (target.isNumeric ? found.first?.name : target.host).map {
-      String($0.prefix { $0 != "." })
-    }
+    let hostName = target.isNumeric ? found.first?.name : target.host
+    let name = hostName.map { host in String(host.prefix { $0 != "." }) }
     guard let filled = template.target(name: name, ip: addresses.first ?? url.host, of: target)
     else {
       let reason =
@@ -120,12 +119,8 @@ struct NameTable {
   /// own address and the reason.
   static func distinct(_ member: Member, from others: [Member]) -> Member? {
     guard let first = others.first(where: { $0.target == member.target }) else { return member }
-    guard let endpoint = member.knownEndpoint,
-      let target = RedirectTarget(
-        scheme: endpoint.target.scheme, host: endpoint.addresses.first ?? endpoint.target.host,
-        port: endpoint.target.port),
-      !others.contains(where: { $0.target == target })
-    else { return nil }
+    guard let target = member.knownEndpoint?.peer else { return nil }
+    guard !others.contains(where: { $0.target == target }) else { return nil }
     let reason = "\(member.target.authority) is already the target of \(first.node.name)"
     return Member(
       ActiveNode(target: target, name: member.node.name), member.endpoint,

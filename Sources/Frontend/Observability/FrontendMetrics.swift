@@ -15,9 +15,8 @@ extension [FrontendCounts] {
       traffic.connections += Int(counts.gauges[.connections])
       traffic.heldRequests += Int(counts.gauges[.heldRequests])
       traffic.redirects += counts.redirects.total
-      traffic.requests += counts.responses.values.reduce(
-        counts.redirects.total + counts.otherResponses.total
-      ) { $0 + $1.total }
+      traffic.requests += counts.redirects.total + counts.otherResponses.total
+      for responses in counts.responses.values { traffic.requests += responses.total }
       traffic.loops += counts.responses[508]?.total ?? 0
       traffic.handshakes += counts.handshakes.total
       traffic.shed += counts.shedHandshakes
@@ -33,7 +32,8 @@ extension [FrontendCounts] {
       ("active", nil),
     ]
     return states.map { state, gauge in
-      let count = gauge.map { Swift.min(rest, map(\.gauges).sum($0)) } ?? rest
+      var count = rest
+      if let gauge { count = Swift.min(rest, map(\.gauges).sum(gauge)) }
       rest -= count
       return MetricSample(count, [("listener", listener.rawValue), ("state", state)])
     }
@@ -113,7 +113,7 @@ extension [FrontendCounts] {
     ]
   }
 
-  /// Samples above 0, and in any case GETs that alerts look at: a rate needs a 0 before the first.
+  /// The samples above zero, and those that alerts look at.
   private var responseSamples: [MetricSample] {
     let statuses = (first?.responses.keys.sorted() ?? []).map { status in
       ("\(status)", compactMap { $0.responses[status] })

@@ -56,10 +56,10 @@ package struct CertificateFacts: Hashable, Sendable {
     // The certificate owns the extension.
     let index = unsafe X509_get_ext_by_NID(certificate, NID_subject_alt_name, -1)
     guard let names = unsafe X509_get_ext(certificate, index) else { return [] }
-    return unsafe printed { unsafe X509V3_EXT_print($0, names, 0, 0) == 1 }
-      .utf8.split(separator: UInt8(ascii: ",")).map {
-        String(decoding: $0.drop { $0 == 0x20 }, as: UTF8.self)
-      }
+    let list = unsafe printed { unsafe X509V3_EXT_print($0, names, 0, 0) == 1 }
+    return list.utf8.split(separator: UInt8(ascii: ",")).map { name in
+      String(decoding: name.drop { $0 == UInt8(ascii: " ") }, as: UTF8.self)
+    }
   }
 
   /// What `print` writes to a BIO, which it must not keep; empty if it returns false.
