@@ -175,7 +175,7 @@ extension StatusReport {
         change.node.map { "<bdi>\(label($0.name))</bdi>" } ?? "no active node"
       return """
         <li class="\(change.node == nil ? "none" : "some")">\(clock(change.time))
-        <span>\(what)\(cost(of: change.failover))</span> <small>for \(time)</small></li>
+        <span>\(what)</span> <small>for \(time)</small>\(cost(of: change.failover))</li>
 
         """
     }
@@ -192,8 +192,8 @@ extension StatusReport {
     guard let failover else { return "" }
     let clients = failover.clients
     return """
-      <br>
-      <small>after a gap of \(failover.gap.humanReadable): \(grouped(clients.held)) held,
+
+      <small class="cost">after a gap of \(failover.gap.humanReadable): \(grouped(clients.held)) held,
       \(grouped(clients.abandoned)) gave up, \(grouped(clients.refused)) refused,
       longest wait \(clients.longestWait.humanReadable)</small>
       """

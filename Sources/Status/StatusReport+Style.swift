@@ -3,7 +3,7 @@ extension StatusReport {
   /// scenario test prints the new digest when `style` changes.
   package static let pageFields: StaticString = """
     Content-Security-Policy: default-src 'none'; \
-    style-src 'sha256-SxlhVzfwVOoh3buPflxn6ea6ndDFUSXrSeSxlJHLtU8='; \
+    style-src 'sha256-qNmLo6owOaoYwvwUcwuYbUVo5hPSb25YMoo+aKf8xJ0='; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r
     X-Content-Type-Options: nosniff\r
     Referrer-Policy: no-referrer\r\n
@@ -63,6 +63,7 @@ extension StatusReport {
     dd small{display:block}
     .none span{color:var(--warning)}
     ol small{margin-left:auto}
+    ol .cost{flex-basis:100%}
     .expiring .role{border:0;padding:0}
     meter{appearance:none;flex:1 0 100%;height:.375rem;border:0;border-radius:1rem;\
     background:var(--line);overflow:hidden}
