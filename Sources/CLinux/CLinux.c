@@ -54,13 +54,24 @@ __attribute__((constructor)) static void keep_arguments(int count, char **list) 
 
 char **clinux_arguments(void) { return arguments; }
 
-int clinux_join(pthread_t thread, int64_t nanoseconds) {
+static struct timespec deadline(clockid_t clock, int64_t nanoseconds) {
   struct timespec end;
-  clock_gettime(CLOCK_MONOTONIC, &end);
+  clock_gettime(clock, &end);
   nanoseconds += end.tv_nsec;
   end.tv_sec += nanoseconds / 1000000000;
   end.tv_nsec = nanoseconds % 1000000000;
+  return end;
+}
+
+int clinux_join(pthread_t thread, int64_t nanoseconds) {
+#if __has_feature(thread_sanitizer)
+  // The sanitizer does not see pthread_clockjoin_np, and aborts when the thread's ID is reused.
+  struct timespec end = deadline(CLOCK_REALTIME, nanoseconds);
+  return pthread_timedjoin_np(thread, NULL, &end);
+#else
+  struct timespec end = deadline(CLOCK_MONOTONIC, nanoseconds);
   return pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, &end);
+#endif
 }
 
 void clinux_name_thread(const char *name) { pthread_setname_np(pthread_self(), name); }

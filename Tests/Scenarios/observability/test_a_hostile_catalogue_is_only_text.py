@@ -17,6 +17,7 @@ def test_markup_in_the_names_of_nodes(watch, consul):
         entry("c", "\"><script>", tags=("standby",)),
     ])
     run = watch().run
+    run.wait_for_event("active_node_changed")
     shown = wait_until("the nodes", lambda: len((found := status(run))["nodes"]) == 4 and found)
     assert shown["active_node"] == "vault-a"
     page = Page(run)
