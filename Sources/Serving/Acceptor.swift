@@ -97,11 +97,13 @@ package final class Acceptor {
         let hasFreedSlot = slots.tryAcquire()
         guard hasFreedSlot else { return }
       }
+      // Read first: a backlog that is measured after accept(2) no longer has this connection.
+      let isInMeasuredBacklog = group.shutdown.hasMeasuredBacklog
       switch socket.accept() {
       case .connection(let accepted, let address):
         lastServed = index
         sink.open(accepted, from: address, listener: index)
-        group.shutdown.noteAccepted()
+        if isInMeasuredBacklog { group.shutdown.noteAccepted() }
       case .aborted: slots.release()
       case .none: slots.release()
       case .failed(let error):

@@ -20,6 +20,8 @@ package final class ListenerShutdown: Sendable {
 
   var isClosed: Bool { closed.load(ordering: .acquiring) }
 
+  var hasMeasuredBacklog: Bool { state.withLock { $0.remaining != nil } }
+
   /// How many connections of that backlog were reset when the listeners closed.
   package var unaccepted: Int { state.withLock { $0.unaccepted } }
 
