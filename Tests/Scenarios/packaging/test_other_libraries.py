@@ -30,7 +30,9 @@ let package = Package(
     .target(name: "CLinux"),
     .target(name: "Sys", dependencies: ["CLinux"], swiftSettings: safety),
     .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
-    .testTarget(name: "TLSTests", dependencies: ["TLS", "Sys"], swiftSettings: safety),
+    .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: safety),
+    .testTarget(
+      name: "TLSTests", dependencies: ["TLS", "Sys", "TestSupport"], swiftSettings: safety),
   ])
 """
 
@@ -108,7 +110,7 @@ def test_the_tls_module_passes_its_unit_tests_with_openssl_4(tmp_path):
     openssl = tool("openssl-4")
     for directory in (
         "Sources/COpenSSL", "Sources/CLinux", "Sources/Sys", "Sources/TLS", "Tests/TLSTests",
-        "scripts",
+        "Tests/TestSupport", "scripts",
     ):
         shutil.copytree(REPOSITORY / directory, tmp_path / directory)
     (tmp_path / "Package.swift").write_text(TLS_PACKAGE)
