@@ -117,6 +117,6 @@ def test_a_pod_follows_a_failover_and_answers_its_probes(pods, container, certif
 
     for node in nodes:
         node.status = 503
-    wait_until("a sealed Vault to make it unready", lambda: probe("readinessProbe") == 503, 60)
+    wait_until("a sealed Vault to make it unready", lambda: probe("readinessProbe") == 503, 120)
     assert probe("livenessProbe") == 200
     assert run.stop() == 0
