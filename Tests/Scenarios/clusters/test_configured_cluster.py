@@ -1,6 +1,7 @@
 """Only configured addresses introduce a cluster, with real OpenBao. `-rP` shows the figures."""
 
 import contextlib
+import json
 import time
 
 import pytest
@@ -130,3 +131,44 @@ def test_a_moved_seed_outranks_a_survivor_without_quorum(
         assert production.health(survivor) == 429
         assert logged(runs["running"], "cluster_changed")
         assert logged(runs["restarted"], "cluster_changed")
+
+
+def test_the_manuals_blue_green_move(production, start, hosts, named, seed_port, tmp_path):
+    blue_leader = production.wait_for_active()
+    hosts.say(*(node.own_host for node in production.nodes))
+    run = start("running")
+    wait_for_target(run, blue_leader.api)
+
+    with Cluster(tmp_path / "green", named, shared_port=seed_port) as green:
+        for node in green.nodes:
+            node.configure("127.0.2.", "127.0.3.")
+        green_leader = green.serve()
+        hosts.say("127.0.3.1", "127.0.3.2", "127.0.3.3")
+        moved = time.monotonic()
+
+        def has_moved():
+            origin = run.origin()
+            assert origin in (blue_leader.api, green_leader.api)
+            return origin == green_leader.api
+
+        wait_until("the move to green", has_moved, 150, interval=0.1)
+        print(f"The redirector followed after {time.monotonic() - moved:.1f} s.")
+        assert production.active() is blue_leader
+
+
+def test_the_manuals_recovery_with_peers_json(production, start, hosts):
+    leader = production.wait_for_active()
+    hosts.say(*(node.own_host for node in production.nodes))
+    run = start("running")
+    wait_for_target(run, leader.api)
+    for node in production.nodes:
+        production.kill(node)
+    wait_for_target(run, None)
+
+    survivor = next(node for node in production.nodes if node is not leader)
+    peers = [{"id": survivor.name, "address": f"127.0.0.1:{survivor.cluster_port}"}]
+    (survivor.directory / "data/raft/peers.json").write_text(json.dumps(peers))
+    production.restart(survivor)
+    assert production.wait_for_active() is survivor
+    follow({"running": run}, survivor.api, since=time.monotonic())
+    assert not logged(run, "cluster_changed")
