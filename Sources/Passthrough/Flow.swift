@@ -29,12 +29,10 @@ struct Flow {
   /// Relays what has arrived. The poller reports the source again if more is left.
   /// The caller passes the end of the stream on.
   ///
-  /// - Parameter isBroken: the source was reset, which its end must not hide.
+  /// - Parameter isBroken: the source was reset, so its end of stream counts as a failure.
   mutating func pump(
     from source: RelaySocket, to destination: RelaySocket, _ pool: BufferPool, isBroken: Bool
-  )
-    -> Failure?
-  {
+  ) -> Failure? {
     if state == .finished { return nil }
     state = .reading
     for _ in 0..<Self.blocksMax {
@@ -55,8 +53,13 @@ struct Flow {
       case (.bytes(let available), .bytes(let taken)):
         bytes += taken
         guard source.socket.discard(taken) == .bytes(taken) else { return .source }
-        if taken < available { state = .blocked }
-        if state == .blocked || (taken < BufferPool.blockBytes && bytes < limit) { return nil }
+        if taken < available {
+          state = .blocked
+          return nil
+        }
+        let isSourceEmpty = taken < BufferPool.blockBytes
+        // At the limit, the next iteration ends the stream.
+        if isSourceEmpty, bytes < limit { return nil }
       case (.bytes, .wouldBlock):
         state = .blocked
         return nil

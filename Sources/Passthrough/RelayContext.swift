@@ -27,7 +27,8 @@ final class RelayContext {
   }
 
   func warn(_ event: Event, _ message: Log.Message, _ metadata: Log.Metadata) {
-    guard let suppressed = limiters[event, default: LogLimiter()].permit(now) else { return }
+    let suppressed = limiters[event, default: LogLimiter()].permit(now)
+    guard let suppressed else { return }
     shared.log.warning(
       event, message, metadata: metadata.merging(["suppressed": "\(suppressed)"]) { $1 })
   }

@@ -121,7 +121,8 @@ package final class Acceptor {
 
   private func report(_ error: SystemError, now: MonotonicTime) {
     counts.add(.error)
-    guard let suppressed = limiters.errors.permit(now) else { return }
+    let suppressed = limiters.errors.permit(now)
+    guard let suppressed else { return }
     group.log.warning(
       .acceptFailed,
       error.code == EMFILE
@@ -190,7 +191,8 @@ package final class Acceptor {
       try poll(index)
     } catch {
       modes[index] = .paused(until: now + Self.backOff)
-      guard let suppressed = limiters.errors.permit(now) else { return }
+      let suppressed = limiters.errors.permit(now)
+      guard let suppressed else { return }
       group.log.error(
         .listenerFailed, "cannot poll a listening socket; retrying",
         metadata: ["reason": "\(error)", "suppressed": "\(suppressed)"])

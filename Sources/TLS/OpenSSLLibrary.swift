@@ -25,7 +25,7 @@ package func startOpenSSL() {
 /// Starts OpenSSL as `startOpenSSL` does; false if that fails, as with a wrong openssl.cnf.
 package let isOpenSSLStarted: Bool = {
   WipedMemory.install()
-  // Ciphers are fetched from providers. To register their old names too is 2 % of the start.
+  // Ciphers are fetched from providers. Registering their legacy names would only slow the start.
   let options = OPENSSL_INIT_NO_ATEXIT | OPENSSL_INIT_NO_ADD_ALL_CIPHERS
   return OPENSSL_init_ssl(UInt64(options), nil) == 1
 }()
@@ -53,8 +53,8 @@ enum WipedMemory {
   /// is used for anything else; otherwise that fails (CRYPTO_set_mem_functions(3)), nothing is
   /// wiped, and everything else works.
   static func install() {
-    // Each function behaves as malloc(3) specifies. OpenSSL keeps its own first function, which
-    // calls malloc, and expects null for 0 bytes.
+    // Each function behaves as malloc(3) specifies. With nil, OpenSSL keeps its own allocation
+    // function, which calls malloc. It expects null for a size of 0.
     _ = unsafe CRYPTO_set_mem_functions(
       nil,
       { pointer, size, _, _ in unsafe WipedMemory.resize(pointer, to: size) },

@@ -105,8 +105,13 @@ struct DrainTests {
     clock.advance(end - worker.context.now - .milliseconds(1))
     #expect(try new.send().hasPrefix("HTTP/1.1 200"))
     #expect(worker.connections.count(.idle) == 1)
-    clock.advance(requestsAgain ? .milliseconds(1) : .milliseconds(1200))
-    if requestsAgain { _ = try new.send() } else { try worker.iterate(waiting: 0) }
+    if requestsAgain {
+      clock.advance(.milliseconds(1))
+      _ = try new.send()
+    } else {
+      clock.advance(.milliseconds(1200))
+      try worker.iterate(waiting: 0)
+    }
     #expect(worker.connections.count(.idle) == 0)
   }
 
@@ -166,7 +171,9 @@ struct DrainTests {
     try slow.send(Array("G".utf8))
     let waiting = try Client(fixture)
     while !worker.context.capacity.slots.isSaturated { try worker.iterate(waiting: 60_000) }
-    for stage in [fixture.stopping] + (isInTime ? [] : [.forceClosing]) {
+    var stages = [fixture.stopping]
+    if !isInTime { stages.append(.forceClosing) }
+    for stage in stages {
       #expect(!worker.acceptor.isStopped)
       fixture.lifecycle.enter(stage)
       fixture.control.wakeup.signal()

@@ -90,7 +90,7 @@ final class WorkerProbe {
     Label.allCases.reduce(0) { $0 + Int(counts[$1]) }
   }
 
-  /// Why the pool of empty buffers is not clean between iterations; nil if it is.
+  /// Between iterations, every block must be empty and back in the pool. Nil if that is so.
   var bufferFault: String? {
     if !worker.context.buffers.isClean { return "a block in the pool has bytes in it" }
     if worker.context.buffers.blocksLent != 0 {

@@ -100,9 +100,11 @@ extension World {
   }
 
   private func reload(_ which: UInt8) {
-    let context = which & 1 == 0 ? fixtures.shortChain : fixtures.longChain
+    let usesLongChain = which & 1 != 0
+    let requiresClientAuth = which & 2 != 0
+    let context = usesLongChain ? fixtures.longChain : fixtures.shortChain
     stores[.encrypted]?.publish(context)
-    let mutualTLS = which & 2 == 0 ? fixtures.optionalClientAuth : fixtures.requiredClientAuth
+    let mutualTLS = requiresClientAuth ? fixtures.requiredClientAuth : fixtures.optionalClientAuth
     stores[.mutualTLS]?.publish(mutualTLS)
   }
 

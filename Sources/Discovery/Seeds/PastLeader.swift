@@ -2,6 +2,9 @@ import Redirect
 import Sys
 
 /// A URL that a node has named as its leader.
+///
+/// If the active node and a standby take turns to respond at this URL, it is a load balancer's.
+/// Each such turn is an alternation.
 struct PastLeader {
   /// How long an alternation counts. A URL that is excluded is not probed, so only time can clear it.
   static let evidenceTime = Duration.seconds(120)
@@ -53,7 +56,7 @@ struct PastLeader {
 
   mutating func forgetAlternations() { alternations = [] }
 
-  /// Whether both give the same member.
+  /// Whether `SeedSource` lists the same member for both.
   func isEquivalent(to other: PastLeader) -> Bool {
     url == other.url && clusterID == other.clusterID && hasStandby == other.hasStandby
       && isBalancer == other.isBalancer

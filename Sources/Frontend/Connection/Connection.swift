@@ -273,7 +273,8 @@ final class Connection {
 
   @discardableResult
   private func reportFault() -> Bool {
-    guard let fault = context.buffers.faults.take() else { return false }
+    let fault = context.buffers.faults.take()
+    guard let fault else { return false }
     context.counts.events.add(.internalError)
     context.log.internalError(fault, peer)
     return true

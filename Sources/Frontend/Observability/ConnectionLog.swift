@@ -18,7 +18,8 @@ final class ConnectionLog {
   }
 
   func proxyHeaderRefused(_ error: ProxyHeaderError, _ peer: PeerInfo, now: MonotonicTime) {
-    guard let suppressed = proxyLimiter.permit(now) else { return }
+    let suppressed = proxyLimiter.permit(now)
+    guard let suppressed else { return }
     log.warning(
       .proxyHeaderRefused, "PROXY header refused",
       metadata: [
@@ -27,7 +28,8 @@ final class ConnectionLog {
   }
 
   func proxySourceRefused(_ peer: PeerInfo, now: MonotonicTime) {
-    guard let suppressed = proxyLimiter.permit(now) else { return }
+    let suppressed = proxyLimiter.permit(now)
+    guard let suppressed else { return }
     log.warning(
       .proxySourceRefused, "connection refused: its address is not in --proxy-protocol-from",
       metadata: ["peer": "\(peer.address)", "suppressed": "\(suppressed)"])

@@ -46,7 +46,8 @@ package final class NamedThread: Sendable {
 
   /// A second call returns at once.
   package func join() {
-    guard let thread = thread.withLock({ $0.take() }) else { return }
+    let thread = thread.withLock { $0.take() }
+    guard let thread else { return }
     // The thread is joinable, and its id was just removed from `thread`, so it is joined only once.
     _ = pthread_join(thread, nil)
   }
@@ -55,7 +56,8 @@ package final class NamedThread: Sendable {
   ///
   /// - Returns: whether the thread has ended. A second call returns true at once.
   package func join(within limit: Duration) -> Bool {
-    guard let thread = thread.withLock({ $0.take() }) else { return true }
+    let thread = thread.withLock { $0.take() }
+    guard let thread else { return true }
     // The thread is joinable, and its id was just removed from `thread`, so it is joined or
     // detached only once.
     if clinux_join(thread, limit.wholeNanoseconds) == 0 { return true }
@@ -64,7 +66,8 @@ package final class NamedThread: Sendable {
   }
 
   package func detach() {
-    guard let thread = thread.withLock({ $0.take() }) else { return }
+    let thread = thread.withLock { $0.take() }
+    guard let thread else { return }
     // The thread is joinable, and its id was just removed from `thread`, so nothing joins or
     // detaches it again.
     _ = pthread_detach(thread)
