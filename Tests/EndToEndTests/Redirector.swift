@@ -71,15 +71,8 @@ final class Redirector {
 
   func requireCleanExit() throws {
     try waitForExit()
-    let (status, log) = try process.wait()
-    if log.contains("WARNING: ThreadSanitizer") {
-      // A contended `Mutex` is locked inside Swift's runtime, where the sanitizer cannot see it.
-      withKnownIssue("possibly a false report") { Issue.record("\(log)") }
-      // The sanitizer has replaced the exit code.
-      try waitForEvent("stopped")
-    } else {
-      try #require(status == 0)
-    }
+    let (status, _) = try process.wait()
+    try #require(status == 0)
   }
 
   func kill() {
