@@ -83,6 +83,7 @@ def test_clients_arrive_while_earlier_ones_wait(certificates):
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 def test_a_planned_stop_pauses_the_redirector_and_restarts_the_node(
     cluster, certificates, binary, tmp_path, monkeypatch
 ):

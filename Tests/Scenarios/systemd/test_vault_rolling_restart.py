@@ -162,6 +162,7 @@ def wait_for_more(calls):
     wait_until("more calls", lambda: len(calls) > last and calls[last].done())
 
 
+@pytest.mark.alone
 def test_a_rolling_restart_fails_no_call(many_descriptors, machines, cluster):
     active = cluster.wait_for_active()
     standbys = [node for node in cluster.nodes if node is not active]
