@@ -55,6 +55,8 @@ final class DiscoveryMachine {
     inventory.isComplete && !decision.selection.nodes.contains(where: \.isClusterUndecided)
   }
 
+  var hasTarget: Bool { memory.target != nil }
+
   var savedState: SavedState {
     var state = SavedState(options: configuration.saved.options)
     if let target = memory.target, let confirmed = health.lastKnown {
@@ -101,7 +103,7 @@ final class DiscoveryMachine {
   // MARK: Timers
 
   private var expiry: MonotonicTime? {
-    health.expiry(staleLimit: configuration.staleLimit, hasTarget: memory.target != nil)
+    health.expiry(staleLimit: configuration.staleLimit, hasTarget: hasTarget)
   }
 
   private var graceEnd: MonotonicTime? {
@@ -143,6 +145,8 @@ final class DiscoveryMachine {
     if isAllowed { inventory.probeAll(now: now.monotonic) }
   }
 
+  func resampleSeeds() { inventory.resampleSeeds() }
+
   /// Rereads the token, and makes all requests and lookups due. The caller has cancelled the open
   /// requests.
   func reload(now: Moment) {
@@ -183,13 +187,13 @@ final class DiscoveryMachine {
     let outcome = ProbeOutcome(
       endpoint: endpoint, report: report, current: memory.target?.knownEndpoint)
     inventory.record(outcome, sent: sent, now: now.monotonic)
-    health.record(probe: report.state, hasTarget: memory.target != nil, now: now)
+    health.record(probe: report.state, hasTarget: hasTarget, now: now)
   }
 
   private func handleSource(_ result: OutboundResult, now: Moment) {
     let previous = inventory.membership.list
     let update = inventory.record(
-      source: result, hasTarget: memory.target != nil, now: now.monotonic)
+      source: result, hasTarget: hasTarget, now: now.monotonic)
     switch update {
     case .failure(let reason):
       health.fail(reason)

@@ -83,6 +83,8 @@ struct Inventory {
 
   mutating func probeAll(now: MonotonicTime) { prober?.scheduleNow(now) }
 
+  mutating func resampleSeeds() { prober?.resampleSeeds() }
+
   // MARK: Events
 
   /// - Returns: whether the facts have changed since the last pass.

@@ -111,6 +111,13 @@ struct Prober {
     for index in nodes.indices { nodes[index].scheduleNow(now) }
   }
 
+  /// Starts another series of samples of each seed whose last one reached no serving node.
+  mutating func resampleSeeds() {
+    for (index, node) in nodes.enumerated() where node.mayBeBalancer {
+      if !node.result.state.isServing { nodes[index].samplesLeft = ProbedNode.samples }
+    }
+  }
+
   mutating func beganConnecting(to endpoint: NodeEndpoint) {
     if let index = index(of: endpoint) { nodes[index].timer.allowForConnecting() }
   }

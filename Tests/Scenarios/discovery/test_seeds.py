@@ -415,6 +415,22 @@ def test_print_target_follows_the_hint(binary, certificates, fake_node):
     assert result.stdout.splitlines()[-1] == f"target: {leader.origin}"
 
 
+@pytest.mark.parametrize("status", [501, 503])
+@pytest.mark.parametrize("unlucky_turns, exit_code", [(6, 0), (29, 0), (40, 69)])
+def test_print_target_samples_a_balancer_until_a_node_serves(
+        binary, certificates, fake_node, status, unlucky_turns, exit_code):
+    """Other clients take the turns of the good node."""
+    leader = fake_node(cluster_id="ours")
+    elect(leader)
+    balancer = fake_node(pool=[fake_node(status)] * unlucky_turns + [leader])
+    result = subprocess.run(
+        [binary, "--print-target", "--vault-cacert", certificates.ca, "--probe-timeout", "60",
+         "--vault-seed", balancer.origin],
+        capture_output=True, text=True, timeout=60)
+    assert result.returncode == exit_code, result.stdout
+    assert (f"target: {leader.origin}" in result.stdout) == (exit_code == 0)
+
+
 @pytest.mark.parametrize("other", ["--vault-addr", "consul"])
 def test_a_second_source_is_a_usage_error(binary, vault, consul, other):
     words = [consul.address] if other == "consul" else [other, vault.origin]
