@@ -100,14 +100,14 @@ class Cluster:
     def __init__(
         self, scratch: pathlib.Path, certificates: Certificates, size: int = 3,
         program: str | None = None, settings: str = "", tuned: bool = True,
-        shared_port: int | None = None,
+        shared_port: int | None = None, autopilot_tick: str = "200ms",
     ):
         self.certificates, self._shared_port = certificates, shared_port
         self._program, self._settings = program or binary(), settings
         self._timing = "performance_multiplier = 1" if tuned else ""
         # Vault 2.0.1 deadlocks if it stops autopilot during a tick, as a restore may: StopAutopilot
         # holds the Raft backend's lock and waits for the tick, which needs it. One node needs none.
-        self._autopilot_tick = "24h" if size == 1 else "200ms"
+        self._autopilot_tick = "24h" if size == 1 else autopilot_tick
         self.root_token = ""
         self._unseal_key = ""
         self._opener = urllib.request.build_opener(

@@ -123,6 +123,7 @@ class RelayFailover:
         cluster = stack.enter_context(Cluster(
             tempfile.mkdtemp(dir=base.scratch), base.certificates,
             program=outages.program(self.server), tuned=False,
+            autopilot_tick=outages.AUTOPILOT_TICK,
             settings="disable_mlock = true\n" if self.server == "Vault" else ""))
         cluster.serve()
         cluster.wait_until_whole()

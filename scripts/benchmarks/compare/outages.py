@@ -25,6 +25,8 @@ AFTERMATH = 3  # seconds of load after the successor became active
 # Seconds. A node triples Raft's timeouts for up to 30 s after it is unsealed, and stays out of
 # elections for 10 s after a step-down.
 SETTLE_UNSEALED, SETTLE = 31, 11
+# Vault can deadlock if it is sealed during a tick, which the tests' short interval makes likely.
+AUTOPILOT_TICK = "5s"
 
 Value = tuple[str, str, object]
 
@@ -117,6 +119,7 @@ async def measure(stage: Any, server: str, cpu: asyncio.Lock) -> list[Value]:
     scratch: pathlib.Path = stage.scratch / server
     cluster = stage.stack.enter_context(openbao.Cluster(
         scratch, stage.certificates, program=program(server), tuned=False,
+        autopilot_tick=AUTOPILOT_TICK,
         settings="disable_mlock = true\n" if server == "Vault" else ""))
     for step in (cluster.serve, cluster.wait_until_whole, cluster.mount_kv):
         await asyncio.to_thread(step)
