@@ -218,7 +218,6 @@ struct LiveTests {
 
   @Test("Probes use one connection to each node, even if there are many nodes")
   func keepAlive() async throws {
-    // One is active: as long as none is, connections are replaced after a second.
     let nodes = try (0..<8).map { try FakeServer([], last: .vault($0 == 7 ? 200 : 429)) }
     let source = try NodeURLs(
       try nodes.map { try VaultAddress("http://\($0.authority)") },
@@ -228,9 +227,12 @@ struct LiveTests {
     let fixture = LiveFixture(DiscoveryConfiguration(source: .nodes(source), version: "1.2.3"))
     try fixture.watcher.start()
     #expect(await fixture.nextChange() == nodes[7].authority)
-    for node in nodes { await node.reached(requests: 6) }
+    // Until the active node is found, connections are replaced after a second.
+    for node in nodes { await node.reached(requests: node.heads.count + 1) }
+    let connections = nodes.map(\.connections)
+    for node in nodes { await node.reached(requests: node.heads.count + 6) }
     fixture.watcher.stop()
-    #expect(nodes.map(\.connections) == Array(repeating: 1, count: 8))
+    #expect(nodes.map(\.connections) == connections)
   }
 
   @Test(
