@@ -161,7 +161,7 @@ def test_a_balancer_as_api_addr_stays_rejected(seeded, fake_node, clock):
         node.leader = balancer.origin
     seed = fake_node(429, cluster_id="ours", leader=balancer.origin)
     run = seeded(seed, environment=clock.environment)
-    wait_for_reason(run, "load balancer")
+    wait_for_reason(run, "a standby responds there")
     wait_for_requests(seed, 20)
     wait_for_target(run, None)
     # Connections are renewed each minute, and may all reach the active node.
