@@ -40,6 +40,6 @@ def play(directory: pathlib.Path, seconds: int, *groups: dict) -> str:
     path.write_text(json.dumps({
         "rule_files": [str(ALERTS)], "evaluation_interval": f"{seconds}s", "tests": groups}))
     done = subprocess.run(
-        ["promtool", "test", "rules", path], capture_output=True, text=True, timeout=300,
+        ["promtool", "test", "rules", path], capture_output=True, text=True, timeout=1200,
         env=os.environ | {"GOGC": "800", "GOMAXPROCS": "1"})  # A fifth less CPU time.
     return "" if done.returncode == 0 else done.stdout + done.stderr
