@@ -391,10 +391,10 @@ final class Relay {
     dialer.endHold(isAbandoned: end == .abandonedHold || end == .clientReset)
     releaseFingerprint()
     if hasClientPermit { context.shared.limits.connectionsPerClient.release(clientAddress) }
-    if streams == nil {
-      client.prepareClose(resets: resets)
+    if let streams {
+      streams.prepareClose(resets: resets)
     } else {
-      streams?.prepareClose(resets: resets)
+      client.prepareClose(resets: resets)
     }
     context.closed(self, end)
   }

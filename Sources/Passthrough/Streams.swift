@@ -3,7 +3,9 @@ import Sys
 import Telemetry
 
 /// The two byte streams of a relay that has reached its node, and how their ends are passed on.
-struct Streams {
+///
+/// It is a class because its loop reads it several times for each event, which would copy a struct.
+final class Streams {
   /// How a relay has ended by its peers' own doing.
   enum End {
     case orderly
@@ -66,7 +68,7 @@ struct Streams {
   /// - Parameter isBroken: `side` has reset the connection. What it had sent before is still
   ///   relayed, since that may be an error response.
   /// - Returns: nil while the relay goes on.
-  mutating func pump(from side: Relay.Side, isBroken: Bool) -> End? {
+  func pump(from side: Relay.Side, isBroken: Bool) -> End? {
     let (failure, hasEnded) = transfer(from: side, isBroken: isBroken)
     if isBroken || failure == .source {
       // A client that has closed its socket responds to the node's close_notify with a reset.
@@ -89,7 +91,7 @@ struct Streams {
 
   /// Whoever sends the first FIN keeps its port for a minute, in TIME_WAIT. If that were the relay,
   /// a client that connects for each request would use up the local ports.
-  private mutating func handleClientFIN() -> End? {
+  private func handleClientFIN() -> End? {
     let isDrained = !isBlocked && node.socket.unreadBytes == 0 && node.socket.isFlushed
     if activity.lastSender == .node, isDrained {
       node.socket.resetOnClose()
@@ -105,7 +107,7 @@ struct Streams {
   }
 
   /// - Returns: with whether the stream has ended in this call.
-  private mutating func transfer(from side: Relay.Side, isBroken: Bool)
+  private func transfer(from side: Relay.Side, isBroken: Bool)
     -> (Flow.Failure?, hasEnded: Bool)
   {
     let source = side == .client ? client : node
@@ -150,7 +152,7 @@ struct Streams {
   // MARK: Closing
 
   /// Ends the stream to the client after what the node has sent so far.
-  mutating func beginFlush() {
+  func beginFlush() {
     toClient.limit = toClient.bytes + node.socket.unreadBytes
   }
 
@@ -163,7 +165,7 @@ struct Streams {
 
   /// Sends the rest to the client, and discards its input. This goes on while the kernel has unsent
   /// bytes, because input after a close would make it drop them.
-  mutating func flush() -> End? {
+  func flush() -> End? {
     let (failure, hasEnded) = transfer(from: .node, isBroken: false)
     if let failure { return .reset(by: failure == .source ? .node : .client) }
     if hasEnded { client.socket.shutdownWriting() }
@@ -174,7 +176,7 @@ struct Streams {
   }
 
   /// Returns the buffers to the budget, and sets how the sockets will close.
-  mutating func prepareClose(resets: Bool) {
+  func prepareClose(resets: Bool) {
     toNode.tuning.release(context.shared.bufferBudget)
     toClient.tuning.release(context.shared.bufferBudget)
     // A reset would discard the rest of a complete stream.
