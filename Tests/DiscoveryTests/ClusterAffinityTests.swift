@@ -31,6 +31,21 @@ struct ClusterAffinityTests {
     cluster.fixture.metrics.update { #expect($0.clusters == 2) }
   }
 
+  @Test(
+    "The first choice waits a second for distant nodes, in case the nearest is a clone",
+    arguments: [(900, nil), (1000, "x")] as [(Int, String?)])
+  func distantNodes(milliseconds: Int, target: String?) throws {
+    let cluster = try cluster(pinned: "ours")
+    let fixture = cluster.fixture
+    let probes = fixture.due()
+    let nearest = try #require(probes.first { $0.request.host == "x" })
+    let response = FakeCluster.Node.active("x").respond(to: nearest.request.path)
+    fixture.machine.handle(response, of: nearest.query, now: fixture.clock.now)
+    fixture.clock.advance(by: .milliseconds(milliseconds))
+    _ = fixture.due()
+    #expect(cluster.target == target)
+  }
+
   @Test("On a tie there is no target, and the reason names --cluster-id")
   func tie() throws {
     let cluster = try cluster()

@@ -5,6 +5,8 @@ import Sys
 struct ResponseTimer {
   /// Covers the scheduling jitter of a busy node, and is half the pause between two probes.
   private static let slack = Duration.milliseconds(50)
+  /// Applies until the first response, as in the RFC: the node may be far away.
+  private static let initialTimeout = Duration.seconds(1)
   /// The round trips of a probe that has to connect: TCP, TLS 1.3, and the request.
   private static let connectingRoundTrips = 3
 
@@ -16,7 +18,8 @@ struct ResponseTimer {
 
   var deadline: MonotonicTime? {
     guard let open, !hasExpired else { return nil }
-    return open.since + (Self.slack + (roundTripTime ?? .zero) * 2) * open.roundTrips
+    guard let roundTripTime else { return open.since + Self.initialTimeout }
+    return open.since + (Self.slack + roundTripTime * 2) * open.roundTrips
   }
 
   mutating func start(now: MonotonicTime) { open = (now, 1) }

@@ -116,7 +116,7 @@ struct ClusterAffinity {
     among serving: [Cluster], _ awaited: [ProbedNode], expectsMore: Bool, waited: Duration
   ) -> Choice {
     let isFirstChoice = current == nil
-    // Only a node that hangs or is far away does not delay the first choice.
+    // A node that hangs delays the first choice only until its response is overdue.
     let isResultImminent = awaited.contains { $0.mayBeBalancer || $0.timer.deadline != nil }
     if let pinned { return isFirstChoice && isResultImminent ? .undecided : .cluster(pinned) }
 
