@@ -64,7 +64,7 @@ def test_it_follows_a_failover(prefixes, kind, nodes, certificates, tmp_path):
 
 @pytest.mark.parametrize("path", [
     "bin/vault-redirector", "bin/vault-redirector-diagnose", "bin/vault-redirector-pause",
-    "share/man/man8/vault-redirector.8.gz",
+    "share/man/man8/vault-redirector.8.gz", "share/man/man8/vault-redirector-setup.8.gz",
     "share/bash-completion/completions/vault-redirector", "share/zsh/*/_vault-redirector",
     "share/fish/vendor_completions.d/vault-redirector.fish"])
 def test_all_have_the_same_file(prefixes, path):
@@ -76,6 +76,16 @@ def test_the_hook_is_also_a_command(prefixes, kind):
     command = prefixes[kind] / "bin/vault-redirector-install-certificate"
     assert command.samefile(prefixes[kind] / "lib/vault-redirector/install-certificate")
     assert "CHAIN KEY" in said(command, "--help")
+
+
+def test_setup_knows_the_paths_and_the_group_of_its_package(prefixes, checkout):
+    script = (checkout / "scripts/deploy/systemd/vault-redirector-setup").read_text()
+    shipped = {
+        kind: (prefix / "bin/vault-redirector-setup").read_text()
+        for kind, prefix in prefixes.items()}
+    assert shipped["deb"] == shipped["tarball"] == script
+    assert {"environment_file=/etc/sysconfig/vault-redirector", "group=vault-redirector-keys"} <= (
+        set(shipped["rpm"].splitlines()))
 
 
 def test_the_units_differ_only_in_paths_and_the_group(prefixes, checkout):

@@ -102,6 +102,11 @@ def manual(command: dict) -> str:
         if option.default:
             lines.append(f"Default: {text(option.default)}.")
     lines += [
+        ".SH PRODUCTION SETUP", f".B {text(name)}\\-setup",
+        text("--balancer nlb|classic-elb|haproxy [--pause NAME[:PORT]]... [--dry-run] [--force]"),
+        "\\fIOPTIONS\\fR",
+        text("checks the options above, installs their files, configures the systemd service"),
+        text("for that load balancer, pins the cluster, and starts and diagnoses the service."),
         ".SH DIAGNOSIS", f".B {text(name)}\\-diagnose", "[\\fB\\-\\-json\\fR]",
         text("runs --diagnose with the options, user and sandbox of the systemd service."),
         ".SH CERTIFICATE ROTATION", f".B {text(name)}\\-install\\-certificate",

@@ -108,11 +108,12 @@ def test_the_upgrade_from_1_2_0_and_the_rollback_keep_state_and_tickets(
 ):
     """Consul fails during both, so the next process has its target only from the state file."""
     old_package = pathlib.Path(os.environ["REDIRECTOR_OLD_PACKAGE"])
+    old_version = re.search(r"_([\d.]+)-", old_package.name)[1]
     install(system, old_package)
     # With an edited file, dpkg would stop to ask if the package had changed it, too.
     system.run("sh", "-c", f"echo VAULT_REDIRECTOR_HOLD=30 >>{DEFAULT}")
     start(system, certificates, HOOK)
-    assert running_version(system) == "1.2.0"
+    assert running_version(system) == old_version
     wait_until("the state file", lambda: has_state(system))
 
     consul.status(500)
@@ -122,18 +123,55 @@ def test_the_upgrade_from_1_2_0_and_the_rollback_keep_state_and_tickets(
     consul.set([entry("vault-b", address="192.0.2.2")])
     consul.answer()
     system.run("systemctl", "start", *UNITS)
-    assert running_version(system) != "1.2.0"
+    assert running_version(system) != old_version
     wait_until("the new target", lambda: "vault-b" in system.run("cat", STATE))
 
     consul.status(500)
     system.put(old_package, f"/srv/{old_package.name}")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     rollback = "cd /srv\n" + "".join(handbook.blocks("install", "Roll back"))
+    rollback = re.sub(r"_[\d.]+-", f"_{old_version}-", rollback)
     assert_upgrade_is_unnoticed(system, certificates, lambda: system.run("sh", "-ec", rollback))
     system.run("systemctl", "start", *UNITS)
-    assert running_version(system) == "1.2.0"
+    assert running_version(system) == old_version
     assert system.run("tail", "-n", "1", DEFAULT) == "VAULT_REDIRECTOR_HOLD=30\n"
     assert "state_file_ignored" not in system.journal()
+
+
+def set_up(system: FreshSystem, certificates, *options: str):
+    """The nodes that Consul lists do not exist, so they are not probed."""
+    system.put(certificates.chain, "/srv/fullchain.pem")
+    system.put(certificates.key, "/srv/privkey.pem")
+    system.run(
+        "vault-redirector-setup", "--balancer", "haproxy", "--drain-delay", "0", "-S",
+        "--verify-target=false", "-c", "/srv/fullchain.pem", "-k", "/srv/privkey.pem", *options,
+        "127.0.0.1:8500", check=False)
+    system.run("rm", "/srv/fullchain.pem", "/srv/privkey.pem")
+    assert states(system) == 2 * ["enabled", "active"]
+
+
+def test_a_rollback_keeps_what_setup_wrote(system, certificates):
+    """dpkg has never seen this environment file, which the older package has as a conffile."""
+    install(system, PACKAGE)
+    set_up(system, certificates)
+    settings = system.run("cat", DEFAULT)
+    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.3.0-1.deb")
+    system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
+    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
+    assert system.run("cat", DEFAULT) == settings
+    wait_until("a redirect", lambda: fetch(system, certificates.client_context())[0].status == 307)
+
+
+def test_a_purge_removes_what_setup_wrote(system, certificates):
+    system.run("apt-get", "install", "-y", "--no-install-recommends", "curl")
+    system.run("sh", "-c", "printf '[Service]\\nExecStart=sleep infinity\\n' "
+               ">/etc/systemd/system/vault.service")
+    install(system, PACKAGE)
+    set_up(system, certificates, "--pause", "localhost", "--passthrough-listen", ":8082")
+    assert "vault-redirector-pause" in system.run("systemctl", "cat", "vault")
+    system.run("dpkg", "--purge", "vault-redirector")
+    assert system.run("find", "/etc", "-name", "*redirector*") == ""
+    assert system.run("systemctl", "list-sockets", "--no-legend", "vault-redirector*") == ""
 
 
 def running_version(system: FreshSystem) -> str:

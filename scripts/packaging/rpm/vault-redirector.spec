@@ -38,10 +38,10 @@ which one that is.
 %install
 cp -a %{_sourcedir}/etc %{_sourcedir}/usr %{buildroot}
 cd %{buildroot}
-mv etc/default etc/sysconfig
+install -D -m 644 usr/share/doc/%{name}/examples/%{name}.env etc/sysconfig/%{name}
 mkdir -p usr/share/licenses/%{name}
 (cd usr/share/doc/%{name} && mv copyright Apache-* GPL-* ../../licenses/%{name})
-find etc usr/lib usr/share/doc/%{name}/examples -type f -exec sed -i \
+find etc usr/bin/%{name}-setup usr/lib usr/share/doc/%{name}/examples -type f -exec sed -i \
   -e 's/ssl-cert/%{key_group}/g' -e 's,/etc/default/,/etc/sysconfig/,g' {} +
 mkdir usr/lib/tmpfiles.d
 cat >usr/lib/tmpfiles.d/%{name}.conf <<END
@@ -82,6 +82,7 @@ fi
 /usr/bin/%{name}-diagnose
 /usr/bin/%{name}-install-certificate
 /usr/bin/%{name}-pause
+/usr/bin/%{name}-setup
 /usr/lib/%{name}
 /usr/lib/systemd/system/%{name}.*
 /usr/lib/tmpfiles.d/%{name}.conf
