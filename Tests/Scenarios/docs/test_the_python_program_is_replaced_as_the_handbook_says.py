@@ -118,7 +118,7 @@ def test_there_and_back_again(launch, free_port, binary, consul, certificates):
         "8443": str(port), "127.0.0.1:8500": consul.address, "/usr/bin/vault-redirector": binary}
     options, *checks, new, old = [
         re.sub("|".join(here), lambda match: here[match[0]], command)
-        for command in handbook.commands("migration")]
+        for command in handbook.commands("migration") if "-setup " not in command]
     shell = lambda command: ["sh", "-ec", f"{options}; exec {command}"]
 
     run = launch(shell(old), port)
@@ -136,7 +136,8 @@ def test_every_old_flag_and_every_flag_of_the_page_exists(start):
     flags = lambda text: set(re.findall(r"(?<![\w|-])--?[a-zA-Z][a-z-]*", text))
     old, new = (start(which, "--help").log.read_text() for which in BOTH)
     assert flags(old) <= flags(new)
-    assert flags(re.sub(r"(?s)```.*?```", "", handbook.text("migration"))) <= flags(new)
+    named = flags(re.sub(r"(?s)```.*?```", "", handbook.text("migration")))
+    assert named - {"--pause", "--force"} <= flags(new)  # Those are vault-redirector-setup's.
 
 
 @pytest.mark.parametrize("options, origin", [

@@ -67,7 +67,14 @@ def test_flags_and_variables_exist(help_text, page):
     named = flags(" ".join(re.findall(r"`(-[^`]*)`", text))) - {"--connect-to", "--fail", "--retry"}
     for name in re.findall(r"VAULT_REDIRECTOR_(\w+)", handbook.text(page)):
         named.add("--" + name.lower().replace("_", "-"))
-    assert named <= flags(help_text)
+    assert named - {"--balancer", "--pause", "--force-confold"} <= flags(help_text)
+
+
+def test_one_setup_command_is_shown_everywhere():
+    (command,) = [each for each in commands() if each.startswith("vault-redirector-setup ")]
+    assert command == handbook.commands("install", "First redirect")[0]
+    example = (ROOT / "scripts/deploy/systemd/vault-redirector.env").read_text()
+    assert command in re.sub(r"\\\n# *", "", example)
 
 
 def test_the_check_shows_a_redirect(serving, certificates, tmp_path):

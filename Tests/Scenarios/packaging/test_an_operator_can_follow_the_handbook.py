@@ -81,12 +81,20 @@ systemd-run --unit bao --service-type notify \
 PRESERVE = """ip netns exec nlb nft 'table ip preserve { chain arriving {
   type nat hook prerouting priority dstnat
   ip daddr 198.51.100.1 tcp dport 443 dnat to 192.0.2.10:8080; }; }'"""
-# For each layout: the section with the redirector's settings, and HAProxy in the balancer's role.
+# The drain delay would only make each restart slow.
+SETUP = """#!/bin/sh
+export VAULT_REDIRECTOR_DRAIN_DELAY=0 VAULT_REDIRECTOR_ACCESS_LOG=on
+exec /usr/bin/vault-redirector-setup "$@"
+"""
+(PROXY_V2,), (CLASSIC,) = BALANCERS["PROXY protocol"], BALANCERS["AWS Classic Load Balancer"]
+# For each layout: the redirector's set-up, and HAProxy in the balancer's role.
 LAYOUTS = {
-    "haproxy": ("PROXY protocol", HAPROXY),
+    "haproxy": (
+        PROXY_V2.typed.replace("nlb", "haproxy"), HAPROXY.replace("fall 2", "fall 2 send-proxy-v2")),
     "nlb": (
-        "PROXY protocol", HAPROXY.replace("port 8081", "check-ssl verify none check-send-proxy")),
-    "classic": ("AWS Classic Load Balancer", HAPROXY.replace("send-proxy-v2", "send-proxy"))}
+        PROXY_V2.typed,
+        HAPROXY.replace("port 8081", "check-ssl verify none check-send-proxy send-proxy-v2")),
+    "classic": (CLASSIC.typed, HAPROXY.replace("fall 2", "fall 2 send-proxy"))}
 
 pytestmark = pytest.mark.packaging
 
@@ -113,9 +121,12 @@ def installed():
         terminal.type(f"apt-get install -y ./vault-redirector_1.deb {TOOLS}")
         terminal.type(LAB)
         terminal.type("systemctl start dbus")  # As a boot does.
+        terminal.type(f"install /dev/stdin /usr/local/bin/vault-redirector-setup <<<'{SETUP}'")
         terminal.follow(steps("install")["First redirect"])
-        terminal.type(f"echo VAULT_REDIRECTOR_ACCESS_LOG=on >>{SETTINGS}")
-        terminal.type(f"tar -cPf installed.tar {SETTINGS} {KEY} /root/bao.hcl")
+        # OpenBao's development server is a new cluster after each restart.
+        terminal.type(f"""
+            sed -i /^VAULT_REDIRECTOR_CLUSTER_ID=/d {SETTINGS}
+            tar -cPf installed.tar {SETTINGS} /etc/vault-redirector /root/bao.hcl""")
         yield terminal
 
 
@@ -136,15 +147,15 @@ def terminal(installed):
 
 
 def balance(terminal, layout: str):
-    section, configuration = LAYOUTS[layout]
-    terminal.follow(BALANCERS[section])
+    setup, configuration = LAYOUTS[layout]
+    terminal.type(f"rm {SETTINGS}\n{setup}")
     terminal.type(f"""echo '{configuration.replace("inter 5s", "inter 500ms")}' >nlb.cfg
         systemd-run --unit nlb --service-type notify \
           ip netns exec nlb haproxy -Ws -f /root/nlb.cfg""")
     terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 
 
-@pytest.mark.parametrize("page", ["install", "load-balancers", "runbook"])
+@pytest.mark.parametrize("page", ["install", "setup", "load-balancers", "runbook"])
 def test_the_package_has_the_page(installed, page):
     assert installed.type(f"cat /usr/share/doc/vault-redirector/docs/{page}.md").startswith("# ")
 
@@ -193,6 +204,7 @@ def test_a_host_can_be_tested_locally_with_proxy_protocol(terminal):
 def test_the_socket_moves_to_port_443(terminal):
     request = f"{CLIENT} {STATUS} {URL}/v1/sys/health --connect-to vault.example.com:443:192.0.2.10"
     try:
+        terminal.type(f"rm {SETTINGS}")
         terminal.follow(steps("install")["Serve on port 443"])
         terminal.expect(f"{request}:443", "200")
         terminal.expect(f"{request}:8080", "curl: (7) …")
@@ -203,15 +215,15 @@ def test_the_socket_moves_to_port_443(terminal):
             systemctl daemon-reload""")
 
 
-def test_the_drop_in_for_an_nlb_sets_the_drain_delay(terminal):
+def test_the_set_up_by_hand_gets_no_advice(terminal):
+    (step,) = steps("setup")["By hand"]
+    cluster = "$(curl -s https://vault-a.example.com:8200/v1/sys/health | jq -r .cluster_id)"
+    terminal.type(f"systemctl disable --now {UNITS}")
     try:
-        terminal.follow(BALANCERS["AWS Network Load Balancer"])
-        terminal.expect("systemctl show -p Environment vault-redirector", "…_DRAIN_DELAY=60…")
+        assert "ADVICE" not in terminal.type(step.typed.replace("=CLUSTER_ID", f"={cluster}"))
+        terminal.follow(steps("install")["First redirect"][1:])
     finally:
-        terminal.type("""
-            rm -f /etc/systemd/system/vault-redirector.service.d/nlb.conf
-            systemctl daemon-reload
-            systemctl kill -s KILL vault-redirector""")
+        terminal.type("systemctl kill -s KILL vault-redirector")
 
 
 @pytest.mark.parametrize(("authorized", "answer"), [
@@ -271,11 +283,12 @@ def test_rotation_by_restart(terminal, key):
 def restart_with(*settings: str) -> str:
     """Commands that add settings. Of two with one name, the later one wins."""
     lines = "\n".join(settings)
-    return f"echo '{lines}' >>{SETTINGS}; systemctl restart vault-redirector"
+    unset = f"sed -i /VAULT_SEED/d {SETTINGS}; " if "OPTIONS=" in lines else ""
+    return f"{unset}echo '{lines}' >>{SETTINGS}; systemctl restart vault-redirector"
 
 
 SEAL = "BAO_TOKEN=root bao operator seal -address https://vault-a.example.com:8200"
-DRAIN = "curl -fsS -X POST http://127.0.0.1:9090/drain"
+DRAIN = "systemctl kill -s RTMIN+1 vault-redirector"
 # What causes the trouble of an entry. The commands of the other entries run while all is well.
 CAUSES = {
     # With one node only: the status page names a single sealed node, but counts several.
@@ -314,6 +327,9 @@ def test_the_runbook(terminal, entry):
     """The first step shows the trouble. Further ones work only when its cause is fixed."""
     (typed, shown), *remedies = RUNBOOK[entry]
     balance(terminal, "nlb")
+    terminal.type(f"sed -i /^VAULT_REDIRECTOR_CLUSTER_ID=/d {SETTINGS}")
+    terminal.type("systemctl restart vault-redirector")
+    terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
     terminal.type(f"tar -cPf working.tar {SETTINGS} {KEY}")
     terminal.type(CAUSES.get(entry, ""))
     terminal.expect(f"{CLIENT} {typed}" if entry.startswith("Clients") else typed, shown)
