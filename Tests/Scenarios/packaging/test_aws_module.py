@@ -178,7 +178,7 @@ def test_manual_attaches_to_a_group_unless_it_uses_elb_checks(moto, tmp_path):
     assert rules(moto) == rules_for([443, 8200], [8080, 8082])
     outputs = json.loads(tofu.run("output", "-json", "module"))
     assert f'_PROXY_PROTOCOL_FROM="{",".join(moto.cidrs)}"' in outputs["user_data"]
-    assert '_DRAIN_DELAY="60"' in outputs["user_data"]
+    assert "vault-redirector-setup --balancer nlb" in outputs["user_data"]
     assert_only_the_instances_read_the_secret(moto, tofu, json.loads(outputs["iam_policy"]))
 
     tofu.run("plan", "-detailed-exitcode")  # Fails unless the plan is empty.

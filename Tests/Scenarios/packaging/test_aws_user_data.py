@@ -22,6 +22,7 @@ import pytest
 from harness import handbook, proxy
 from harness.authority import Authority
 from harness.aws import CREDENTIALS, REGION, S3, SECRETS_MANAGER, Moto, Tofu, aws_tools
+from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.systemd import FreshSystem, obstacle
@@ -86,9 +87,10 @@ class Instance:
         self.type(f"""
             echo 'Acquire::Retries "0";' >/etc/apt/apt.conf.d/no-network
             apt-get install -y --no-install-recommends curl
-            mkdir -p /etc/systemd/system/vault-redirector.service.d
-            printf '[Service]\\nEnvironment={self.environment}\\n' \
-              >/etc/systemd/system/vault-redirector.service.d/role.conf""")
+            for directory in /etc/systemd/system/vault-redirector{{,-aws}}.service.d; do
+              mkdir -p $directory
+              printf '[Service]\\nEnvironment={self.environment}\\n' >$directory/role.conf
+            done""")
 
     def resolve_secrets_manager(self, address: str):
         self.type(f"printf '127.0.0.1 localhost {S3}\\n{address} {SECRETS_MANAGER}\\n' >/etc/hosts")
@@ -168,6 +170,33 @@ def test_installs_from_s3_with_the_snap_if_apt_has_no_cli(tmp_path):
         instance.assert_redirects()
 
 
+def test_an_instance_that_boots_before_its_secret_serves_later(tmp_path):
+    with contextlib.ExitStack() as stack:
+        instance = Instance(stack, tmp_path)
+        instance.render(pathlib.Path(PACKAGE), new_group=instance.moto.new_group())
+        instance.store("not yet")
+        assert "tries again" in instance.type("! ./user-data")
+        certificates = instance.certificates
+        instance.store(certificates.chain.read_text() + certificates.key.read_text())
+        Terminal(instance.system).expect(
+            "systemctl is-enabled vault-redirector-aws", "disabled")
+        instance.assert_redirects()
+
+
+def test_consul_without_a_ca_for_vault_is_not_verified(tmp_path):
+    """The node's certificate is from a CA that the instance does not know."""
+    with contextlib.ExitStack() as stack:
+        instance = Instance(stack, tmp_path)
+        consul = stack.enter_context(StandInConsul())
+        consul.set([entry("localhost", address="127.0.0.1", port=instance.vault.port)])
+        instance.render(
+            pathlib.Path(PACKAGE), new_group=instance.moto.new_group(), vault_ca_pem="",
+            settings={"CONSUL_HTTP_ADDR": consul.address, "VAULT_REDIRECTOR_HTTPS": "true"})
+        instance.type("./user-data")
+        response = instance.get(8080, "/v1/a")
+        assert response["Location"] == f"https://localhost:{instance.vault.port}/v1/a"
+
+
 @pytest.fixture(scope="module", params=["deb-existing-group", "rpm-new-group"])
 def booted(request, tmp_path_factory):
     with contextlib.ExitStack() as stack:
@@ -221,9 +250,9 @@ def test_sandbox_is_intact_and_settings_stay_text(booted):
     assert "Uid:\t0" not in status and "Seccomp:\t2" in status and "NoNewPrivs:\t1" in status
     assert booted.type(f"stat -c '%U %a' {FILE}") == "root 640\n"
     # The service is not dumpable, so another unit reads its environment file.
-    (file,) = booted.system.show("EnvironmentFiles")
+    files = booted.type("systemctl show -P EnvironmentFiles vault-redirector").splitlines()
     assert booted.type(f"""
-        printf '[Service]\\nType=oneshot\\nEnvironmentFile={file.split()[0]}
+        printf '[Service]\\nType=oneshot\\nEnvironmentFile={files[-1].split()[0]}
           ExecStart=printenv TEXT\\nStandardOutput=file:/root/text' \
           >/run/systemd/system/text.service
         systemctl start text

@@ -6,8 +6,8 @@ PATH=$PATH:/usr/local/bin:/snap/bin
 die() { echo "vault-redirector: $*" >&2; exit 1; }
 
 case ${package_url%%\?*} in
-  *.deb) format=deb manager=apt-get environment=/etc/default group=ssl-cert cli=awscli ;;
-  *) format=rpm manager=dnf environment=/etc/sysconfig group=vault-redirector-keys cli=awscli2 ;;
+  *.deb) format=deb manager=apt-get group=ssl-cert cli=awscli ;;
+  *) format=rpm manager=dnf group=vault-redirector-keys cli=awscli2 ;;
 esac
 command -v $manager >/dev/null || die "package_url is a .$format, but this image has no $manager"
 
@@ -55,36 +55,51 @@ sha256sum --check --status <<<"$package_sha256  $package" ||
   die "the download does not match package_sha256, and was not installed"
 need_aws_cli
 install_package "$package"
+[ -x /usr/bin/vault-redirector-setup ] || die "this module needs a package of 1.4.0 or later"
 
-printf '%s\n' "$settings" >$environment/vault-redirector
+environment=/etc/vault-redirector/aws.env
+fetch=/usr/local/sbin/vault-redirector-fetch-secret
+printf '%s\n' "$settings" >$environment
 [ -z "$vault_ca" ] || printf '%s\n' "$vault_ca" >/etc/vault-redirector/ca.pem
-install -D -m 755 /dev/stdin /usr/local/sbin/vault-redirector-fetch-secret <<<"$fetch_secret"
+install -D -m 755 /dev/stdin $fetch <<<"$fetch_secret"
 
-# These are not copied from the package's examples: minimal images leave out /usr/share/doc.
 cd /etc/systemd/system
 install -D -m 644 /dev/stdin vault-redirector.service.d/aws.conf <<END
 [Service]
+# Set-up carries over only the variables that it knows.
+EnvironmentFile=$environment
 TimeoutStopSec=90s
 # "+" runs only this command as root, outside the sandbox. After a failure, "-" starts the service
 # with the previous secret. The unit's own check is moved behind it.
 ExecStartPre=
-ExecStartPre=-+/usr/local/sbin/vault-redirector-fetch-secret $secret_arn $group \$OPTIONS
+ExecStartPre=-+$fetch $secret_arn $group \$OPTIONS
 ExecStartPre=-/usr/bin/vault-redirector --check-config \$OPTIONS
 END
-units=(vault-redirector.socket vault-redirector.service)
-if [ "$passthrough" = true ]; then
-  units=(vault-redirector-passthrough.socket "${units[@]}") # A running service takes no new socket.
-  cat >vault-redirector-passthrough.socket <<END
-[Socket]
-ListenStream=8082
-FileDescriptorName=passthrough
-Service=vault-redirector.service
-TriggerLimitIntervalSec=1min
-TriggerLimitBurst=100
+setup="vault-redirector-setup --balancer nlb --port 8080 --force"
+[ "$passthrough" = false ] || setup+=" --passthrough-listen :8082"
+cat >vault-redirector-aws.service <<END
+# Repeats set-up until the service runs: the secret or a token may come later.
+[Unit]
+After=network-online.target
+[Service]
+Type=oneshot
+EnvironmentFile=$environment
+ExecStartPre=-$fetch $secret_arn $group
+ExecStart=/bin/sh -c '$setup || systemctl is-active vault-redirector'
+ExecStartPost=systemctl disable %n
+Restart=on-failure
+RestartSec=15s
 [Install]
-WantedBy=sockets.target
+WantedBy=multi-user.target
 END
-fi
 systemctl daemon-reload
-systemctl stop "${units[@]}" # In case this host has run it before.
-systemctl enable --now "${units[@]}"
+before=$(systemctl show -p InvocationID vault-redirector)
+since=$(date +%s)
+systemctl enable vault-redirector-aws
+status=0
+systemctl restart vault-redirector-aws || status=$?
+journalctl -u vault-redirector-aws -o cat --since "@$since" --no-pager
+[ $status = 0 ] || die "set-up failed; vault-redirector-aws.service tries again every 15 s"
+# On a second run, set-up does not notice every change of aws.env.
+[ "$(systemctl show -p InvocationID vault-redirector)" != "$before" ] ||
+  systemctl restart vault-redirector

@@ -1,17 +1,19 @@
 locals {
+  # With Consul, set-up verifies the target, which fails if nothing names the nodes' CA.
+  has_vault_ca = var.vault_ca_pem != "" || anytrue([for name in keys(var.settings) : can(regex("(VAULT|BAO)_CA(CERT|PATH)$", name))])
+  uses_consul  = !anytrue([for name in keys(var.settings) : can(regex("^VAULT_REDIRECTOR_VAULT_(SEED|ADDR)$", name))])
   settings = merge(
     {
-      OPTIONS                           = "-v"
-      VAULT_REDIRECTOR_CERT_PATH        = "/etc/vault-redirector/secret.pem"
-      VAULT_REDIRECTOR_TICKET_KEY_STATE = "/run/vault-redirector/ticket-keys"
-      VAULT_REDIRECTOR_ADMIN            = "127.0.0.1:9090"
-      VAULT_REDIRECTOR_DRAIN_DELAY      = "60"
+      VAULT_REDIRECTOR_CERT_PATH = "/etc/vault-redirector/secret.pem"
+      # The first secret is checked before set-up adds its defaults, and other settings may need this.
+      VAULT_REDIRECTOR_ADMIN = "127.0.0.1:9090"
     },
     local.attached ? {
       VAULT_REDIRECTOR_PROXY_PROTOCOL      = "v2"
       VAULT_REDIRECTOR_PROXY_PROTOCOL_FROM = join(",", data.aws_subnet.balancer[*].cidr_block)
-    } : { VAULT_REDIRECTOR_HEALTH_LISTEN = "0.0.0.0:8081" },
+    } : {},
     var.vault_ca_pem == "" ? {} : { VAULT_CACERT = "/etc/vault-redirector/ca.pem" },
+    local.uses_consul ? { VAULT_REDIRECTOR_VERIFY_TARGET = tostring(local.has_vault_ca) } : {},
     var.settings,
   )
   inputs = {
