@@ -112,7 +112,10 @@ let package = Package(
       swiftSettings: safety),
     .testTarget(
       name: "ConfigurationTests",
-      dependencies: ["Configuration", "Discovery", "Frontend", "Sys", "TLS", "Telemetry"],
+      dependencies: [
+        "Configuration", "Discovery", "Frontend", "Redirect", "Sys", "TLS", "Telemetry",
+        "TestSupport",
+      ],
       swiftSettings: safety),
     .testTarget(
       name: "DaemonTests",

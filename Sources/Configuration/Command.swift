@@ -9,9 +9,14 @@ package enum Command {
   case checkConfiguration(ConfigurationCheck)
   case printTarget(DaemonConfiguration, asJSON: Bool)
   case diagnose(DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool)
+  case planSetup(SetupRequest, stage: String)
   case serve(DaemonConfiguration)
 
   package init(arguments: [String], environment: [String: String]) throws(StartupError) {
+    if arguments.first == Self.setupFlag {
+      self = try Command(setupArguments: Array(arguments.dropFirst()), environment: environment)
+      return
+    }
     let flags = arguments.prefix { $0 != "--" }
     let builtIn = ["--generate-completion-script", "--experimental-dump-help", "--help-hidden"]
     if let start = flags.firstIndex(where: { word in builtIn.contains { word.hasPrefix($0) } }) {

@@ -94,6 +94,8 @@ package struct DaemonConfiguration {
     isLogDisabled = options.logging.logDisable
   }
 
+  package var probesNodes: Bool { discovery.probeSettings != nil }
+
   package var environment: [String: String] { settings.environment }
 
   /// Warnings about options, limits, and TLS towards Consul and Vault.

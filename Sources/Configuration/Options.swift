@@ -32,7 +32,8 @@ struct Options: ParsableCommand {
     Redirects every request to the active node of a Vault or OpenBao cluster.
 
       vault-redirector -S --target service --verify-target 127.0.0.1:8500  # Consul
-      vault-redirector -c chain.pem -k key.pem --vault-seed https://vault-lb:8200
+      vault-redirector-setup --balancer nlb -c chain.pem -k key.pem --pause nodes \\
+        --vault-cacert ca.pem --vault-seed https://nodes:8200     # as a service
 
       -P, --port <number>     Port to listen on (default: 8080)
       --bind <address>        Addresses to listen on (default: all)
@@ -40,7 +41,6 @@ struct Options: ParsableCommand {
       -k, --key-path <file>   Its private key
       -S, --https             Redirect to https
       -I, --ip                Redirect to the node's IP address, not its name
-      --service <name>        Vault's service in Consul (default: vault)
       --vault-seed <url>      Query these nodes for the leader, not Consul
       --vault-addr <url>      Probe these nodes instead of querying Consul
       --vault-cacert <file>   CA certificates of the nodes

@@ -32,13 +32,19 @@ extension DaemonConfiguration {
       if !words.isEmpty { line.append(key, words.joined(separator: " ")) }
     }
     append("command_line", texts.commandLine)
-    append("environment", texts.environment + clientVariables)
+    let variables = clientVariables.map { name, value in
+      let isHidden = Self.secretVariables.contains(name) || name.hasSuffix("_BYTES")
+      return "\(name)=\(isHidden ? "***" : shellQuoted(value))"
+    }
+    append("environment", texts.environment + variables)
     append("files", texts.files)
     return line
   }
 
-  /// The variables of the Consul and Vault CLIs that are in effect, with their values.
-  private var clientVariables: [String] {
+  static let secretVariables = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"]
+
+  /// The variables of the Consul and Vault CLIs that are in effect.
+  var clientVariables: [(name: String, value: String)] {
     let environment = Environment(settings.environment)
     func first(_ names: String...) -> String? { names.first { environment[$0] != nil } }
     func unless(_ flag: String, _ name: String?) -> String? { settings[flag] == nil ? name : nil }
@@ -54,16 +60,14 @@ extension DaemonConfiguration {
         unless("--namespace", "CONSUL_NAMESPACE"), unless("--partition", "CONSUL_PARTITION"),
       ]
     }
-    if discovery.probeSettings != nil {
+    if probesNodes {
       names += shared.map(vault)
       names.append(environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY")
       let authorities = ["CACERT", "CACERT_BYTES", "CAPATH"].compactMap(vault)
       names.append(unless("--vault-cacert", authorities.first))
     }
     return names.compactMap(\.self).sorted().compactMap { name in
-      let isHidden =
-        ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"].contains(name) || name.hasSuffix("_BYTES")
-      return environment[name].map { "\(name)=\(isHidden ? "***" : shellQuoted($0))" }
+      environment[name].map { (name, $0) }
     }
   }
 }

@@ -30,6 +30,8 @@ package struct NodeTable: Equatable, Sendable {
   package let route: Route?
   /// The target's `cluster_id`; nil without probes.
   package let cluster: String?
+  /// The clusters that have serving nodes.
+  package let clusters: [String]
   /// The target's address in Consul.
   package let registeredAddress: SocketAddress?
 
@@ -56,6 +58,7 @@ extension NodeTable {
     registeredAddress = decision.target?.registeredAddress
     route = decision.routing?.route(to: node?.target)
     cluster = decision.cluster
+    clusters = decision.clusters
     rows = views.map { Row($0, decision.selection, chosen: decision.target?.node) }
   }
 }

@@ -2,6 +2,7 @@ package import Sys
 
 /// Whether connections begin with a PROXY header, and who may send one.
 package struct ProxyPolicy: Sendable {
+  package let mode: ProxyProtocolMode
   /// Nil where no header is expected.
   package let parser: ProxyHeaderParser?
   private let sources: [AddressBlock]
@@ -10,6 +11,7 @@ package struct ProxyPolicy: Sendable {
 
   /// - Parameter sources: the load balancers' addresses.
   package init(mode: ProxyProtocolMode, sources: [AddressBlock]) {
+    self.mode = mode
     parser = ProxyHeaderParser(mode: mode)
     self.sources = sources
   }

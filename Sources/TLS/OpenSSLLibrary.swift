@@ -41,6 +41,11 @@ func sha256(_ bytes: Span<UInt8>) -> [UInt8] {
   return isDone ? digest : []
 }
 
+/// In hexadecimal, as sha256sum(1) prints it.
+package func sha256Text(_ bytes: Span<UInt8>) -> String {
+  sha256(bytes).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+}
+
 /// Wipes the memory that OpenSSL frees while it reads a key. Its decoders would otherwise leave a
 /// line of the PEM text and the whole DER form of the key in freed memory. The same goes for a
 /// failed session, whose buffer may hold a token.

@@ -18,6 +18,8 @@ struct Main {
         exit(try printTarget(configuration, asJSON: asJSON).rawValue)
       case .diagnose(let configuration, let security, let asJSON):
         exit(try diagnose(configuration, vaultSecurity: security, asJSON: asJSON).rawValue)
+      case .planSetup(let request, let stage):
+        exit(try planSetup(request, stage: stage).rawValue)
       case .serve(let configuration):
         exit(try serve(configuration).rawValue)
       }

@@ -10,7 +10,8 @@ struct CommandTests {
     let all = lines.flatMap { $0.split { " ,".contains($0) } }.map(String.init)
     #expect(all.contains("CONSUL_HTTP_TOKEN."))
     #expect(all.contains("--help"))
-    #expect(all.filter { $0.hasPrefix("--") && FlagSpec.all[$0] == nil } == [])
+    let ofSetup = ["--balancer", "--pause"]
+    #expect(all.filter { $0.hasPrefix("--") && FlagSpec.all[$0] == nil } == ofSetup)
   }
 
   @Test func helpHasEveryFlagWithItsLetter() throws {

@@ -25,7 +25,9 @@ package func diagnose(
   let settings =
     host.errors.map { CheckResult.fail("configuration", "\($0)", remedy: remedy) }
     + (configuration.warnings + host.warnings).map { .warn("configuration", $0, remedy: remedy) }
-  let report = DiagnosticReport(checks: settings + checks.flatMap { $0.run() })
+  let report = DiagnosticReport(
+    checks: settings + checks.flatMap { $0.run() },
+    advice: Advice.all(for: configuration, cluster: table.cluster))
   try Console.print(asJSON ? jsonLine(report) : report.text)
   return report.status == .fail ? .unavailable : .success
 }

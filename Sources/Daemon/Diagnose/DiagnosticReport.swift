@@ -29,17 +29,23 @@ struct DiagnosticReport: Encodable {
   /// The worst status of any check.
   let status: CheckResult.Status
   let checks: [CheckResult]
+  let advice: [Advice]
 
-  init(checks: [CheckResult]) {
+  init(checks: [CheckResult], advice: [Advice] = []) {
     self.checks = checks
+    self.advice = advice
     status = [.fail, .warn].first(where: checks.map(\.status).contains) ?? .ok
   }
 
   var text: String {
-    checks.map { result in
+    let results = checks.map { result in
       let status = result.status == .ok ? "OK  " : result.status.rawValue.uppercased()
       let remedy = result.remedy.map { "      remedy: \($0)\n" } ?? ""
       return "\(status)  \(result.check): \(result.message)\n" + remedy
-    }.joined()
+    }
+    let suggestions = advice.map {
+      "ADVICE  \($0.check): \($0.message)\n      remedy: \($0.remedy)\n"
+    }
+    return (results + suggestions).joined()
   }
 }

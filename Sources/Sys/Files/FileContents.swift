@@ -12,6 +12,8 @@ package final class FileContents {
     case notRegular(kind: String)
     case tooLarge(bytesMax: Int)
 
+    package var isMissing: Bool { self == .unreadable(ENOENT) }
+
     /// It follows the path and a colon.
     package var description: String {
       switch self {

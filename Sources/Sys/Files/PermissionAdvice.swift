@@ -5,7 +5,7 @@ func permissionAdvice(for path: String) -> String {
   let identity = ProcessIdentity()
   let group = identity.readerGroup
   let note = identity.hasHiddenGroups ? " (with the unit's SupplementaryGroups=)" : ""
-  let file = shellWord(path)
+  let file = shellWord(redacted(path))
   guard let status = status(of: path) else {
     // Opening the directory would expose its other files, and ProtectHome= would still hide it.
     return "\(closedDirectory(above: path)); use a copy: "
@@ -26,8 +26,8 @@ private func closedDirectory(above path: String) -> String {
     guard unsafe access(directory, X_OK) != 0, let status = status(of: directory) else { continue }
     // systemd hides a directory by mounting one without any permission over it.
     return status.st_mode & 0o777 == 0
-      ? "\(shellWord(directory)) is closed to everybody, as by a unit's ProtectHome="
-      : "\(shellWord(directory)) has \(ownership(status))"
+      ? "\(shellWord(redacted(directory))) is closed to everybody, as by a unit's ProtectHome="
+      : "\(shellWord(redacted(directory))) has \(ownership(status))"
   }
   return "it leads into a directory that this user cannot enter"
 }
@@ -45,10 +45,4 @@ private func ownership(_ status: stat) -> String {
   }
   return part("owner", status.st_uid, in: .users) + part("group", status.st_gid, in: .groups)
     + "mode \(String(status.st_mode & 0o777, radix: 8))"
-}
-
-private func shellWord(_ path: String) -> String {
-  let shown = redacted(path)
-  if shown.allSatisfy({ $0.isLetter || $0.isNumber || "/._-".contains($0) }) { return shown }
-  return "'" + shown.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
 }

@@ -28,7 +28,7 @@ package enum ReplaceableFile {
       file = try FileContents(
         path: path, bytesMax: bytesMax, followsLink: followsLink, advises: false)
     } catch {
-      if error == .unreadable(ENOENT) { return nil }
+      if error.isMissing { return nil }
       throw .unread(error)
     }
     guard isOurs(file) else { throw .otherContent }

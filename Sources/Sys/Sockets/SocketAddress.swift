@@ -180,6 +180,12 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
+  /// Whether a socket listens on this address, or on one that overlaps it.
+  package var isInUse: Bool {
+    do { try checkBindable() } catch { return error.code == EADDRINUSE }
+    return false
+  }
+
   private var in6Address: in6_addr {
     var address = in6_addr()
     // An in6_addr has 16 bytes, which the two halves fill.

@@ -1,0 +1,24 @@
+import Glibc
+
+/// The absolute path without symbolic links; nil if there is no such file.
+package func resolvedPath(_ path: String) -> String? {
+  // realpath(3) allocates the result, which is copied before it is freed.
+  guard let resolved = unsafe realpath(path, nil) else { return nil }
+  defer { unsafe free(resolved) }
+  return unsafe String(cString: resolved)
+}
+
+/// Whether a user who owns nothing, and is only in this group, may read the file or directory at an
+/// absolute path. It goes by the modes alone, and not by ACLs.
+package func isReadable(_ path: String, byGroup group: String) -> Bool {
+  let groupID = Accounts.groups.id(of: group)
+  func allows(_ path: String, group groupBit: mode_t, others othersBit: mode_t) -> Bool {
+    var status = stat()
+    // stat(2) fills `status` if it returns 0.
+    guard unsafe stat(path, &status) == 0 else { return false }
+    return status.st_mode & (status.st_gid == groupID ? groupBit : othersBit) != 0
+  }
+  let directories = path.indices.dropFirst().filter { path[$0] == "/" }.map { String(path[..<$0]) }
+  return directories.allSatisfy { allows($0, group: S_IXGRP, others: S_IXOTH) }
+    && allows(path, group: S_IRGRP, others: S_IROTH)
+}
