@@ -56,8 +56,11 @@ package enum Command {
 
   private init(_ options: Options, settings: Settings) throws(StartupError) {
     if let live = options.commands.checkReplacement {
-      let check = try ReplacementCheck(options.tls, livePath: live.path)
-      self = .show(check.lines.joined(separator: "\n"), check.exitCode)
+      guard let tls = try options.tlsConfiguration(environment: settings.environment) else {
+        throw .usage("--check-replacement", "needs --cert-path, with the new certificate")
+      }
+      let check = ReplacementCheck(tls, livePath: live.path)
+      self = .show(check.text, check.exitCode)
       return
     }
     let configuration = try DaemonConfiguration(options, settings: settings)

@@ -49,7 +49,7 @@ package struct ConfigurationCheck {
     }
     warnings = configuration?.warnings ?? []
     do {
-      if let tls = try options.tls.configuration() { check(tls) }
+      if let tls = try options.tlsConfiguration(environment: settings.environment) { check(tls) }
     } catch {
       add(error)
     }

@@ -45,7 +45,7 @@ package struct DaemonConfiguration {
     self.settings = settings
     let environment = Environment(settings.environment)
     endpoints = try Endpoint.all(options, environment: settings.environment)
-    tls = try options.tls.configuration()
+    tls = try options.tlsConfiguration(environment: settings.environment)
     watchesCredentials = options.tls.certWatch.value
     proxyProtocol = try options.listeners.proxyPolicy()
     allowsUnsafeRedirects = options.redirect.allowUnsafeRedirects

@@ -1,4 +1,6 @@
 import ArgumentParser
+import Discovery
+import TLS
 
 /// All options. The groups are the topics of `--help`, the manual page and docs/configuration.md.
 struct Options: ParsableCommand {
@@ -14,6 +16,15 @@ struct Options: ParsableCommand {
   @OptionGroup(title: "Shutdown") var shutdown: ShutdownOptions
   @OptionGroup(title: "Logging") var logging: LogOptions
   @OptionGroup(title: "Commands") var commands: CommandOptions
+
+  /// TLS towards clients; nil without a certificate.
+  func tlsConfiguration(environment: [String: String]) throws(StartupError) -> TLSConfiguration? {
+    let environment = Environment(environment)
+    var configuration = try tls.configuration()
+    configuration?.knownRootsPath =
+      probes.vaultCacert?.path ?? environment["BAO_CACERT"] ?? environment["VAULT_CACERT"]
+    return configuration
+  }
 
   static let configuration = CommandConfiguration(
     commandName: "vault-redirector",

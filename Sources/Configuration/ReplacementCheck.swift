@@ -2,23 +2,45 @@ import Sys
 import TLS
 
 /// `--check-replacement`: whether the configured certificate can replace the one that is live.
+///
+/// The exit code is for a person, who can correct any fault. The last line is for scripts that nobody
+/// watches, and says what a reload would do.
 struct ReplacementCheck {
+  /// The raw value is in the last line. With several certificates, the latest case applies.
+  private enum Action: String, CaseIterable {
+    case install, wait, skip, refuse
+  }
+
   private(set) var lines: [String] = []
   private(set) var exitCode = ExitCode.success
+  private var actions: Set<Action> = []
 
-  init(_ options: TLSOptions, livePath: String) throws(StartupError) {
-    guard let tls = try options.configuration() else {
-      throw .usage("--check-replacement", "needs --cert-path, with the new certificate")
-    }
+  init(_ tls: TLSConfiguration, livePath: String) {
     do {
       let context = try tls.load(tickets: TicketKeyRing())
-      for verdict in try context.verdicts(replacing: livePath, at: WallClock.now()) {
+      for (verdict, renewal) in try context.verdicts(replacing: livePath, at: WallClock.now()) {
         report(verdict)
+        report(renewal)
       }
     } catch {
       report(error, in: tls)
+      actions.insert(.refuse)
     }
     if exitCode == .success { lines.append("the certificate can replace the live one") }
+  }
+
+  var text: String {
+    let action = Action.allCases.last(where: actions.contains) ?? .refuse
+    return (lines + ["renewal: \(action.rawValue)"]).joined(separator: "\n")
+  }
+
+  private mutating func report(_ renewal: Renewal) {
+    switch renewal {
+    case .install: actions.insert(.install)
+    case .wait: actions.insert(.wait)
+    case .skip: actions.insert(.skip)
+    case .refuse: actions.insert(.refuse)
+    }
   }
 
   private mutating func report(_ verdict: CertificateVerdict) {

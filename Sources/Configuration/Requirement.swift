@@ -33,8 +33,10 @@ struct Requirement {
     let isPlain = { (url: String) in url.lowercased().hasPrefix("http:") }
     let targets = options.redirect.targetTemplate.map { [$0] } ?? nodes
     var probeFlags = ["--probe-interval", "--probe-timeout"]
-    // `--diagnose` connects to the target even without probes.
-    if !options.commands.diagnose { probeFlags.insert("--vault-cacert", at: 0) }
+    // Without probes, `--diagnose` still connects to the target, and the roots can excuse a chain.
+    if !options.commands.diagnose, options.commands.checkReplacement == nil {
+      probeFlags.insert("--vault-cacert", at: 0)
+    }
     return [
       Requirement(
         isMet: direct == nil, otherwise: "with \(direct ?? "")",

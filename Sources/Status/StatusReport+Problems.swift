@@ -142,7 +142,7 @@ extension StatusReport {
       case .revocationListUnverified(_, let issuer):
         name = issuer.clipped(to: 256)
         reason = "its CRL is not signed by a client CA"
-      case .lostNames, .noCipherForKeys, .noCommonGroup, .noCompatibleClient:
+      case .lostNames, .rejectedBySome, .noCipherForKeys, .noCommonGroup, .noCompatibleClient:
         return .warning("\(warning)".clipped(to: 400))
       default: return nil
       }

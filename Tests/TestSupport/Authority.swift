@@ -56,18 +56,21 @@ package struct Authority: Sendable {
       """, "\(name).cnf")
   }
 
-  /// Issues a certificate for `/O=Example/CN=name` with a new key. Dates have the form that
-  /// `openssl ca` reads: `20200101000000Z`.
+  /// Issues a certificate for `/O=Example/CN=name`, with a new key unless `existingKey` names one.
+  /// Dates have the form that `openssl ca` reads: `20200101000000Z`.
   package func issue(
-    _ name: String, key: [String] = Authority.p256, extensions: String = leafExtensions,
-    from start: String? = nil, until end: String? = nil
+    _ name: String, organization: String? = "Example", key: [String] = Authority.p256,
+    extensions: String = leafExtensions, from start: String? = nil, until end: String? = nil,
+    existingKey: String? = nil
   ) throws -> Pair {
-    let new = Pair(certificate: Scratch.file("\(name).pem"), key: Scratch.file("\(name).key"))
+    let new = Pair(
+      certificate: Scratch.file("\(name).pem"), key: existingKey ?? Scratch.file("\(name).key"))
     let request = Scratch.file("\(name).csr")
-    let subject = "/O=Example/CN=\(name)"
+    let subject = (organization.map { "/O=\($0)" } ?? "") + "/CN=\(name)"
+    let keyOptions = existingKey.map { ["-key", $0] } ?? ["-newkey"] + key + ["-keyout", new.key]
     try Self.openssl(
-      ["req", "-new", "-nodes", "-config", "/dev/null", "-subj", subject, "-newkey"] + key
-        + ["-keyout", new.key, "-out", request])
+      ["req", "-new", "-nodes", "-config", "/dev/null", "-subj", subject, "-out", request]
+        + keyOptions)
     var arguments = ["ca", "-batch", "-notext", "-config", configuration, "-in", request]
     arguments += [
       "-out", new.certificate, "-extfile", try Scratch.write(extensions, "\(name).ext"),

@@ -1,4 +1,5 @@
 import Sys
+import TLS
 
 /// Decides what set-up does, from the request, the host and one run of discovery. It changes
 /// nothing, and makes every check before the first step.
@@ -68,10 +69,9 @@ package struct SetupPlan {
       if !isSame || !host.isReadableByService(live) { isInstalled = false }
     }
     if isInstalled { return }
-    var pair = request.options.tls
-    pair.certPath = [InputFile(argument: chain)]
-    pair.keyPath = [InputFile(argument: key)]
-    let check = try ReplacementCheck(pair, livePath: FilePlacement.chainPath)
+    var tls = TLSConfiguration(credentials: [.init(certificate: chain, key: key)])
+    tls.knownRootsPath = request.configuration.tls?.knownRootsPath
+    let check = ReplacementCheck(tls, livePath: FilePlacement.chainPath)
     guard check.exitCode == .success else {
       let override = ["vault-redirector-install-certificate", "--force", chain, key].map(shellWord)
       let lines = check.lines + ["to use it anyway, first run: \(override.joined(separator: " "))"]

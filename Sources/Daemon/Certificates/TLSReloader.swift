@@ -235,10 +235,12 @@ final class TLSReloader: @unchecked Sendable {
   /// Logs each warning once, and again after a reload. While the log is off, warnings wait for the
   /// first check after it is turned on. The admin listener shows them regardless.
   private func warn() {
-    // These change without a reload too: a clock that is set back can make a certificate invalid.
+    // These change without a reload too, as certificates become valid and expire.
     let warnings = contexts?.load().warnings(at: WallClock.now()).filter { !$0.isExpiry } ?? []
     let rejections = contexts?.load().rejections(at: WallClock.now()) ?? []
+    let expiring = contexts?.load().expiring
     status.update {
+      $0.listener = expiring
       $0.warnings = warnings
       $0.rejections = rejections
     }

@@ -22,6 +22,8 @@ package struct TLSConfiguration: Equatable, Sendable {
   package var ticketKeyPath: String?
   /// Where this process keeps its random ticket keys for the next one.
   package var ticketStatePath: String?
+  /// A file with roots that clients probably trust, beside the system's. It is read when needed.
+  package var knownRootsPath: String?
 
   package init(
     credentials: [CredentialPaths], policy: TLSPolicy = .intermediate,

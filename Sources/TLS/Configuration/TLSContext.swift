@@ -97,7 +97,7 @@ extension TLSContext {
   package var facts: [CertificateFacts] { credentials.map(\.facts) }
 
   package var expiring: [Expiring] {
-    credentials.flatMap(\.expiring) + (clients?.load().expiring ?? [])
+    credentials.flatMap { $0.expiring(at: WallClock.now()) } + (clients?.load().expiring ?? [])
   }
 
   /// Why clients reject its certificates at `now`, in Unix time.
@@ -105,12 +105,12 @@ extension TLSContext {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
 
-  /// The verdict on each certificate as the successor of the chain in a file. A file that is
-  /// missing or unusable counts as no predecessor.
+  /// The verdict on each certificate as the successor of the chain in a file, and what a reload
+  /// would do. A file that is missing or unusable counts as no predecessor.
   ///
   /// - Throws: that the file exists, but cannot be read.
   package func verdicts(replacing path: String, at now: Int64) throws(TLSError)
-    -> [CertificateVerdict]
+    -> [(verdict: CertificateVerdict, renewal: Renewal)]
   {
     var previous: CertificateChain?
     do {
@@ -120,8 +120,10 @@ extension TLSContext {
       let isMissing = unsafe access(path, F_OK) != 0 && errno == ENOENT
       if error.isFileUnreadable, !isMissing { throw error }
     }
-    return credentials.map {
-      CertificateVerdict($0.chain, path: $0.certificatePath, replacing: previous, now: now)
+    return credentials.map { new in
+      let verdict = CertificateVerdict(
+        new.chain, file: new.certificatePath, replacing: previous, roots: new.roots, now: now)
+      return (verdict, new.renewal(of: previous, at: now))
     }
   }
 

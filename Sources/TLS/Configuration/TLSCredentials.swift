@@ -10,6 +10,7 @@ final class TLSCredentials: Sendable {
   let chain: CertificateChain
   /// The last different chain that was served in its place.
   private let previousChain: CertificateChain?
+  let roots: KnownRoots
   private let key: PrivateKey
   private let permissionWarning: TLSWarning?
   let skipped: [TLSWarning]
@@ -17,9 +18,11 @@ final class TLSCredentials: Sendable {
   /// Reads a chain, in any order, and a key. Both may be in one file.
   ///
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
-  init(certificatePath: String, keyPath: String, replacing old: TLSCredentials? = nil)
-    throws(TLSError)
-  {
+  init(
+    certificatePath: String, keyPath: String, replacing old: TLSCredentials? = nil,
+    roots: KnownRoots = KnownRoots(path: nil)
+  ) throws(TLSError) {
+    self.roots = roots
     let keyFile = try PEMFile(path: keyPath)
     self.certificatePath = certificatePath
     self.keyPath = keyPath
@@ -35,23 +38,37 @@ final class TLSCredentials: Sendable {
     previousChain = isUnchanged ? old?.previousChain : old?.chain
     facts = chain.leaf.facts
     permissionWarning = keyFile.permissionWarning
-    skipped =
-      isOneFile
-      ? file.skipped(reading: [.certificate, .privateKey])
-      : file.skipped(reading: [.certificate]) + keyFile.skipped(reading: [.privateKey])
+    if isOneFile {
+      skipped = file.skipped(reading: [.certificate, .privateKey])
+      return
+    }
+    // Vault Agent keeps the certificate beside the key, to know when to renew it.
+    let repeats = (try? keyFile.certificates())?.certificates.allSatisfy { other in
+      chain.certificates.contains(where: other.isSame)
+    }
+    let keyFileKinds: [PEMFile.Kind] =
+      repeats == true ? [.privateKey, .certificate] : [.privateKey]
+    skipped = file.skipped(reading: [.certificate]) + keyFile.skipped(reading: keyFileKinds)
   }
 
   /// `EVP_PKEY_RSA`, `EVP_PKEY_EC`, and so on.
   var keyType: Int32 { unsafe EVP_PKEY_get_base_id(key.pointer) }
 
-  var expiring: [Expiring] {
-    chain.facts.enumerated().map { index, facts in
-      .certificate(index == 0 ? .leaf : .chain, path: certificatePath, facts)
+  /// The certificates that a server's clients need at `now`, in Unix time.
+  func expiring(at now: Int64) -> [Expiring] {
+    chain.neededByClients(at: now, roots: roots).map { certificate in
+      .certificate(
+        certificate === chain.leaf ? .leaf : .chain, path: certificatePath, certificate.facts)
     }
   }
 
   func verdict(at now: Int64) -> CertificateVerdict {
-    CertificateVerdict(chain, path: certificatePath, replacing: previousChain, now: now)
+    CertificateVerdict(
+      chain, file: certificatePath, replacing: previousChain, roots: roots, now: now)
+  }
+
+  func renewal(of live: CertificateChain?, at now: Int64) -> Renewal {
+    Renewal(of: chain, file: certificatePath, replacing: live, roots: roots, now: now)
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {

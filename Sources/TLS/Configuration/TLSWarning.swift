@@ -15,8 +15,13 @@ package enum TLSWarning: Hashable, Sendable {
   case notYetValid(path: String, subject: String, notBefore: Int64)
   /// Clients have ignored the common name for years.
   case noSubjectAlternativeName(path: String)
-  /// By its extended key usage (RFC 5280 §4.2.1.12).
-  case notForServers(path: String)
+  /// A certificate that no client needs is expired, or not valid yet.
+  case invalidSpare(path: String, subject: String)
+  /// `reason` is OpenSSL's text.
+  case unverified(path: String, subject: String, reason: String)
+  case rejectedBySome(path: String, trait: String)
+  /// A reload keeps the previous certificate until the new one is valid.
+  case renewalWaits(path: String, until: Int64)
   /// The previous leaf was valid for these DNS names or IP addresses.
   case lostNames(path: String, names: [String])
   /// The host's openssl.cnf asks for TLS 1.3, and nobody has asked us for 1.2.
@@ -69,9 +74,17 @@ extension TLSWarning: CustomStringConvertible {
     case .notYetValid(let path, let subject, let notBefore):
       "\(path): `\(subject)` is not valid before \(WallClock.text(notBefore))"
     case .noSubjectAlternativeName(let path):
-      "\(path): the leaf has no subject alternative name: clients reject it"
-    case .notForServers(let path):
-      "\(path): the leaf is not for servers (extended key usage): clients reject it"
+      "\(path): the leaf has no DNS name or IP address as a subject alternative name: "
+        + "clients reject it"
+    case .invalidSpare(let path, let subject):
+      "\(path): `\(subject)` is expired or not valid yet, but clients do not need it"
+    case .unverified(let path, let subject, let reason):
+      "\(path): `\(subject)` fails verification: \(reason)"
+    case .rejectedBySome(let path, let trait):
+      "\(path): some clients reject a chain with \(trait): test yours, or issue another certificate"
+    case .renewalWaits(let path, let until):
+      "\(path): the previous certificate is served until the new one is valid, at "
+        + "\(WallClock.text(until)): a restart before that would serve it too early"
     case .lostNames(let path, let names):
       "\(path): the new certificate lacks \(names.joined(separator: ", ").clipped(to: 200)), which "
         + "the previous one had: clients that use such a name reject it; issue it for every name"

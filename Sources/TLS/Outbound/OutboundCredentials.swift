@@ -105,7 +105,10 @@ extension TLSConfiguration.CredentialPaths {
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
   package func checkForClient(at now: Int64) throws(TLSError) -> [TLSWarning] {
     let credentials = try TLSCredentials(certificatePath: certificate, keyPath: key)
-    return credentials.skipped + credentials.expiring.compactMap { $0.warning(at: now) }
+    let expiring = credentials.chain.facts.map {
+      Expiring.certificate(.outbound, path: certificate, $0)
+    }
+    return credentials.skipped + expiring.compactMap { $0.warning(at: now) }
   }
 
   /// Reads the files, and makes `context`, an `SSL_CTX` for clients, present this certificate.

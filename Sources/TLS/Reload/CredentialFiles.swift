@@ -33,7 +33,8 @@ struct CredentialFiles {
         try read(or: kept, &errors) { () throws(TLSError) in
           try check(pair.certificate, pair.key)
           let new = try TLSCredentials(
-            certificatePath: pair.certificate, keyPath: pair.key, replacing: kept)
+            certificatePath: pair.certificate, keyPath: pair.key, replacing: kept,
+            roots: KnownRoots(path: configuration.knownRootsPath))
           // Without old content, the context that is made next rejects the pair as well.
           if kept != nil { try TLSContext.check(new, under: configuration.policy) }
           return new

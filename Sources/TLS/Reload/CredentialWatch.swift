@@ -146,8 +146,8 @@ package struct CredentialWatch {
     result.hasNewTicketKey = applyTicketKeys()
   }
 
-  /// Keeps the old pair if clients would reject the new one, but not the old one. Client CAs and
-  /// CRLs have no such rule: the old ones could accept a client that is rejected now.
+  /// Keeps the old pair if the new one is worse. Client CAs and CRLs have no such rule: the old ones
+  /// could accept a client that is rejected now.
   private mutating func revertRejectedCertificates(
     _ next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) {
@@ -155,8 +155,13 @@ package struct CredentialWatch {
     for (index, old) in files.credentials.enumerated() {
       let new = next.credentials[index]
       if new.chain.isSame(as: old.chain) { continue }
-      guard let rejection = new.verdict(at: now).regressions.first else { continue }
-      result.errors.append(.rejectedByClients(rejection))
+      switch new.renewal(of: old.chain, at: now) {
+      case .install: continue
+      case .wait(let start):
+        result.warnings.append(.renewalWaits(path: new.certificatePath, until: start))
+      case .skip(let rejection), .refuse(let rejection):
+        result.errors.append(.rejectedByClients(rejection))
+      }
       next.credentials[index] = old
       var times = new.chain.facts.map(\.notBefore) + [old.facts.notAfter + 1]
       if let retryTime { times.append(retryTime) }

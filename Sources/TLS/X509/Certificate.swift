@@ -55,15 +55,17 @@ final class Certificate: @unchecked Sendable {
 
   var isSelfSigned: Bool { unsafe X509_self_signed(pointer, 0) == 1 }
 
-  var isForServers: Bool { unsafe X509_check_purpose(pointer, X509_PURPOSE_SSL_SERVER, 0) == 1 }
+  /// - Parameter now: Unix time.
+  func isValid(at now: Int64) -> Bool { facts.invalidity(at: now, path: "") == nil }
+
+  /// By its key usage. Without that extension, OpenSSL sets every bit.
+  var maySign: Bool { unsafe X509_get_key_usage(pointer) & UInt32(KU_DIGITAL_SIGNATURE) != 0 }
+
+  var hasP224Key: Bool { facts.key == "ECDSA secp224r1" }
 
   var hasExplicitCurve: Bool {
     guard let key = unsafe publicKey else { return false }
     return unsafe copenssl_has_explicit_curve(key) == 1
-  }
-
-  var hasAlternativeNames: Bool {
-    unsafe X509_get_ext_by_NID(pointer, NID_subject_alt_name, -1) >= 0
   }
 
   /// The DNS names and IP addresses among its alternative names, in lower case.
@@ -73,6 +75,12 @@ final class Certificate: @unchecked Sendable {
       guard let prefix = ["DNS:", "IP Address:"].first(where: name.hasPrefix) else { return nil }
       return name.dropFirst(prefix.count).lowercased()
     }
+  }
+
+  /// Whether it has this name of `hostNames`, or a wildcard for it.
+  func covers(_ name: String) -> Bool {
+    let wildcard = "*" + name.drop { $0 != "." }
+    return hostNames.contains { $0 == name || $0 == wildcard }
   }
 
   func isSame(as other: Certificate) -> Bool { unsafe X509_cmp(pointer, other.pointer) == 0 }

@@ -71,12 +71,28 @@ struct CertificateChain: Sendable {
     certificates.filter { $0.hasSigned(certificate) }
   }
 
+  /// Those of a server's certificates whose expiry makes clients fail, the leaf first.
+  ///
+  /// - Parameter now: Unix time.
+  func neededByClients(at now: Int64, roots: KnownRoots) -> [Certificate] {
+    let path = CertificationPath(in: self, at: now)
+    var needed = path.certificates
+    if let issuer = path.invalidIssuer { needed.append(issuer) }
+    let causesAlarm = needed.dropFirst().contains { issuer in
+      let stage = Expiring.certificate(.chain, path: "", issuer.facts).stage(at: now)
+      return stage != .farOff || !issuer.isValid(at: now)
+    }
+    guard causesAlarm, let verified = roots.verify(self, at: now) else { return needed }
+    return needed.filter { verified.contains(where: $0.isSame) }
+  }
+
   /// For a server's chain whose key is not at hand: its leaf is the one that has signed no other.
   var withLeafFirst: CertificateChain {
-    let leaf = certificates.first { candidate in
+    let ends = certificates.filter { candidate in
       !certificates.contains { $0 !== candidate && candidate.hasSigned($0) }
     }
-    guard let leaf else { return self }
+    // A spare CA has signed none either.
+    guard let leaf = ends.first(where: { !$0.hostNames.isEmpty }) ?? ends.first else { return self }
     return CertificateChain(certificates: [leaf] + certificates.filter { $0 !== leaf })
   }
 

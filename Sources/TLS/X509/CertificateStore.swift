@@ -10,9 +10,12 @@ final class CertificateStore: @unchecked Sendable {
   /// Retained because OpenSSL calls back into them.
   private let crls: [RevocationList]
 
-  /// - Parameter flags: `X509_V_FLAG_…`.
+  /// - Parameters:
+  ///   - andSystem: also trust the CAs in OpenSSL's default file and directory.
+  ///   - flags: `X509_V_FLAG_…`.
   init(
-    trusting anchors: [Certificate], crls: [RevocationList] = [], flags: Int32
+    trusting anchors: [Certificate], andSystem: Bool = false, crls: [RevocationList] = [],
+    flags: Int32
   ) throws(TLSError) {
     guard let store = unsafe X509_STORE_new() else { throw .fromErrorQueue() }
     unsafe pointer = store
@@ -22,6 +25,7 @@ final class CertificateStore: @unchecked Sendable {
     unsafe X509_STORE_set_verify_cb(store, RevocationPolicy.verifyCallback)
     guard anchors.allSatisfy({ unsafe X509_STORE_add_cert(store, $0.pointer) == 1 }),
       crls.allSatisfy({ unsafe X509_STORE_add_crl(store, $0.pointer) == 1 }),
+      unsafe !andSystem || X509_STORE_set_default_paths(store) == 1,
       unsafe X509_STORE_set_flags(store, UInt(flags)) == 1
     else { throw .fromErrorQueue() }
   }
@@ -41,6 +45,8 @@ final class CertificateStore: @unchecked Sendable {
 struct VerificationError: Error, CustomStringConvertible {
   /// `X509_V_ERR_…`.
   let code: Int32
+  /// Of the certificate at fault, if that is known.
+  var subject: String?
 
   // OpenSSL returns a constant, null-terminated string for every code.
   var description: String { unsafe String(cString: X509_verify_cert_error_string(Int(code))) }
@@ -78,6 +84,12 @@ final class StoreContext {
     unsafe X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(pointer), securityLevel)
   }
 
+  func requireServer() throws(VerificationError) {
+    guard unsafe X509_STORE_CTX_set_default(pointer, "ssl_server") == 1 else {
+      throw VerificationError(code: X509_V_ERR_UNSPECIFIED)
+    }
+  }
+
   /// Replaces the store's trust anchors. Its CRLs still apply.
   func trustOnly(_ anchors: CertificateStack) {
     borrowed.append(anchors)
@@ -86,15 +98,17 @@ final class StoreContext {
 
   /// Returns the verified chain, leaf first. Leaves OpenSSL's error queue as it was.
   ///
-  /// - Parameter now: Unix time.
-  func verify(at now: Int64) throws(VerificationError) -> [Certificate] {
+  /// - Parameter now: Unix time; nil with `X509_V_FLAG_NO_CHECK_TIME`, which a time would override.
+  func verify(at now: Int64?) throws(VerificationError) -> [Certificate] {
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
-    unsafe X509_VERIFY_PARAM_set_time(X509_STORE_CTX_get0_param(pointer), Int(now))
+    if let now { unsafe X509_VERIFY_PARAM_set_time(X509_STORE_CTX_get0_param(pointer), Int(now)) }
     if unsafe X509_verify_cert(pointer) == 1 {
       return unsafe Certificate.all(in: X509_STORE_CTX_get0_chain(pointer))
     }
     let code = unsafe X509_STORE_CTX_get_error(pointer)
-    throw VerificationError(code: code == X509_V_OK ? X509_V_ERR_UNSPECIFIED : code)
+    let culprit = unsafe Certificate(retaining: X509_STORE_CTX_get_current_cert(pointer))
+    throw VerificationError(
+      code: code == X509_V_OK ? X509_V_ERR_UNSPECIFIED : code, subject: culprit?.facts.subject)
   }
 }

@@ -1,14 +1,20 @@
+import COpenSSL
+
 /// What clients will make of a server's chain. The start, the reload, the checks and the status page
 /// all use this one verdict.
 ///
-/// The clients' trust anchors are unknown here, so a chain that might work is never rejected: a leaf
-/// without its issuer may come straight from a private root.
+/// The clients' trust anchors are unknown here, so there are two rules. OpenSSL verifies the path as
+/// far as the file has it. And that path must not have lost a link that the previous chain had.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
-    package enum Cause: Sendable {
+    package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
-      case explicitCurve, noSubjectAlternativeName, notForServers
+      case explicitCurve, noSubjectAlternativeName
+      /// With OpenSSL's `X509_V_ERR_…`.
+      case verification(Int32)
+      /// Only as a replacement: it has none of the names that clients use.
+      case otherNames
     }
 
     package let cause: Cause
@@ -18,10 +24,18 @@ package struct CertificateVerdict: Sendable {
       switch cause {
       case .leafValidity: "issue a new certificate, or correct this host's clock"
       case .intermediateValidity: "put the CA's current intermediate into the chain's file"
-      case .missingIntermediate: "use the full chain, with the intermediate that signed the leaf"
+      case .missingIntermediate: "use the full chain, with every intermediate up to the root"
       case .explicitCurve: "issue a certificate for a key with a named curve, such as P-256"
       case .noSubjectAlternativeName: "issue it with each name that clients use as a DNS SAN"
-      case .notForServers: "issue it with the extended key usage serverAuth"
+      case .otherNames: "it is no renewal; if the names have changed, restart to serve it"
+      case .verification(X509_V_ERR_INVALID_PURPOSE):
+        "issue it with the extended key usage serverAuth, from a CA that may issue that"
+      case .verification(X509_V_ERR_PERMITTED_VIOLATION),
+        .verification(X509_V_ERR_EXCLUDED_VIOLATION):
+        "issue it only for names that its CA's name constraints allow"
+      case .verification(X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION):
+        "issue it without that extension, or do not mark the extension as critical"
+      case .verification: "have the CA correct that certificate; `openssl verify` shows more"
       }
     }
   }
@@ -29,29 +43,33 @@ package struct CertificateVerdict: Sendable {
   /// Everything that is wrong with the chain, the rejections included.
   package private(set) var warnings: [TLSWarning] = []
   package private(set) var rejections: [Rejection] = []
-  /// The rejections that make the previous chain the better one to serve.
-  private(set) var regressions: [Rejection] = []
 
   private let chain: CertificateChain
-  private let path: String
+  private let file: String
+  private let path: CertificationPath
+  private let roots: KnownRoots
+  private let now: Int64
 
   /// - Parameters:
+  ///   - file: where the chain is from, for messages.
   ///   - previous: the chain that this one replaces.
   ///   - now: Unix time.
-  init(_ chain: CertificateChain, path: String, replacing previous: CertificateChain?, now: Int64) {
+  init(
+    _ chain: CertificateChain, file: String, replacing previous: CertificateChain?,
+    roots: KnownRoots, now: Int64
+  ) {
     self.chain = chain
-    self.path = path
-    checkIssuer(replacing: previous)
-    checkValidity(at: now)
-    checkContents()
-    guard let previous else { return }
-    checkNames(of: previous.leaf)
-
-    let previousVerdict = CertificateVerdict(previous, path: path, replacing: nil, now: now)
-    let previousCauses = previousVerdict.rejections.map(\.cause)
-    // No client accepts an expired leaf, so nothing is worse than keeping it.
-    if previousCauses.contains(.leafValidity) { return }
-    regressions = rejections.filter { !previousCauses.contains($0.cause) }
+    self.file = file
+    self.roots = roots
+    self.now = now
+    path = CertificationPath(in: chain, at: now)
+    checkLinks(since: previous)
+    checkDates()
+    verify()
+    checkWhatOpenSSLAccepts()
+    // A name may have been dropped on purpose, so this is no rejection.
+    let lost = previous?.leaf.hostNames.filter { !chain.leaf.covers($0) } ?? []
+    if !lost.isEmpty { warnings.append(.lostNames(path: file, names: lost)) }
   }
 
   private mutating func reject(_ cause: Rejection.Cause, _ warning: TLSWarning) {
@@ -59,39 +77,54 @@ package struct CertificateVerdict: Sendable {
     rejections.append(Rejection(cause: cause, warning: warning))
   }
 
-  private mutating func checkIssuer(replacing previous: CertificateChain?) {
-    if let previous, hasLostIntermediate(since: previous) {
-      let leaf = chain.leaf.facts
+  private var reachesKnownRoot: Bool { roots.verify(chain, at: now) != nil }
+
+  private mutating func verify() {
+    guard let error = path.verificationError() else { return }
+    let subject = error.subject ?? chain.leaf.facts.subject
+    reject(.verification(error.code), .unverified(path: file, subject: subject, reason: "\(error)"))
+  }
+
+  private mutating func checkLinks(since previous: CertificateChain?) {
+    if let previous, hasLostLink(since: previous) || hasWrongIntermediate(since: previous),
+      !reachesKnownRoot
+    {
+      let top = path.top.facts
       reject(
-        .missingIntermediate, .missingIssuer(path: path, subject: leaf.subject, issuer: leaf.issuer)
-      )
-    } else if let warning = chain.brokenLink(path: path) {
+        .missingIntermediate, .missingIssuer(path: file, subject: top.subject, issuer: top.issuer))
+    } else if let warning = chain.brokenLink(path: file) {
       warnings.append(warning)
     }
   }
 
-  private func hasLostIntermediate(since previous: CertificateChain) -> Bool {
-    guard chain.issuers(of: chain.leaf).isEmpty else { return false }
-    let knownIssuers = previous.issuers(of: chain.leaf)
-    if !knownIssuers.isEmpty { return !knownIssuers.contains(where: \.isSelfSigned) }
-    // The issuer is new. An intermediate in the file shows that one is needed, but it is wrong.
-    let hasOtherIntermediate = chain.certificates.dropFirst().contains { !$0.isSelfSigned }
-    let wasComplete = !previous.issuers(of: previous.leaf).isEmpty
-    return hasOtherIntermediate && wasComplete
+  private func hasLostLink(since previous: CertificateChain) -> Bool {
+    // Above a root, that is a cross-certificate.
+    func hasLinkAboveTop(_ chain: CertificateChain) -> Bool {
+      chain.issuers(of: path.top).contains { !$0.isSelfSigned && $0.isValid(at: now) }
+    }
+    return hasLinkAboveTop(previous) && !hasLinkAboveTop(chain)
   }
 
-  /// Clients ignore an expired root or cross-certificate if they have another path, so only the
-  /// leaf and its intermediate count.
-  private mutating func checkValidity(at now: Int64) {
-    let issuers = chain.issuers(of: chain.leaf)
-    let hasUsableIssuer = issuers.contains { issuer in
-      issuer.isSelfSigned || issuer.facts.invalidity(at: now, path: path) == nil
-    }
+  /// The leaf's issuer is new. An intermediate in the file shows that one is needed, but it has not
+  /// signed the leaf.
+  private func hasWrongIntermediate(since previous: CertificateChain) -> Bool {
+    let isIssuerUnknown = [chain, previous].allSatisfy { $0.issuers(of: chain.leaf).isEmpty }
+    let hasIntermediate = chain.certificates.dropFirst().contains { !$0.isSelfSigned }
+    let wasComplete = !previous.issuers(of: previous.leaf).isEmpty
+    return isIssuerUnknown && hasIntermediate && wasComplete
+  }
+
+  /// An invalid issuer further up may be a cross-certificate that clients no longer need. That of
+  /// the leaf itself almost never is.
+  private mutating func checkDates() {
+    let needed = chain.neededByClients(at: now, roots: roots)
     for certificate in chain.certificates {
-      guard let warning = certificate.facts.invalidity(at: now, path: path) else { continue }
+      guard let warning = certificate.facts.invalidity(at: now, path: file) else { continue }
       if certificate === chain.leaf {
         reject(.leafValidity, warning)
-      } else if !hasUsableIssuer, certificate.hasSigned(chain.leaf) {
+      } else if !needed.contains(where: certificate.isSame) {
+        warnings.append(.invalidSpare(path: file, subject: certificate.facts.subject))
+      } else if path.top === chain.leaf, !certificate.isSelfSigned {
         reject(.intermediateValidity, warning)
       } else {
         warnings.append(warning)
@@ -99,25 +132,21 @@ package struct CertificateVerdict: Sendable {
     }
   }
 
-  private mutating func checkContents() {
+  private mutating func checkWhatOpenSSLAccepts() {
+    let leaf = chain.leaf
+    // Go parses every certificate that it is sent.
     for certificate in chain.certificates where certificate.hasExplicitCurve {
-      reject(.explicitCurve, .explicitCurve(path: path, subject: certificate.facts.subject))
+      reject(.explicitCurve, .explicitCurve(path: file, subject: certificate.facts.subject))
     }
-    if !chain.leaf.hasAlternativeNames {
-      reject(.noSubjectAlternativeName, .noSubjectAlternativeName(path: path))
+    if leaf.hostNames.isEmpty {
+      reject(.noSubjectAlternativeName, .noSubjectAlternativeName(path: file))
     }
-    if !chain.leaf.isForServers {
-      reject(.notForServers, .notForServers(path: path))
+    var traits: [String] = []
+    if path.certificates.contains(where: \.hasP224Key) { traits.append("a P-224 key") }
+    if !leaf.maySign { traits.append("no digitalSignature in the leaf's key usage") }
+    if path.certificates.contains(where: \.facts.issuer.isEmpty) {
+      traits.append("an empty issuer name")
     }
-  }
-
-  /// A name may have been dropped on purpose, so this is no rejection.
-  private mutating func checkNames(of previousLeaf: Certificate) {
-    let names = Set(chain.leaf.hostNames)
-    let lost = previousLeaf.hostNames.filter { name in
-      let wildcard = "*" + name.drop { $0 != "." }
-      return !names.contains(name) && !names.contains(wildcard)
-    }
-    if !lost.isEmpty { warnings.append(.lostNames(path: path, names: lost)) }
+    warnings += traits.map { .rejectedBySome(path: file, trait: $0) }
   }
 }

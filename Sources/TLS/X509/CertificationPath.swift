@@ -1,0 +1,52 @@
+import COpenSSL
+
+/// The way from a server's leaf towards a root, through the certificates of its file, as a client
+/// would choose it (RFC 5280 §6). A file may also have spare, expired or unrelated certificates.
+struct CertificationPath {
+  /// The leaf, and then each one's issuer, as far as the file has one that is valid.
+  private(set) var certificates: [Certificate]
+  /// The issuer of `top`, if the file has it only as a certificate that is expired or not valid yet.
+  private(set) var invalidIssuer: Certificate?
+
+  var top: Certificate { certificates[certificates.count - 1] }
+
+  /// - Parameter now: Unix time.
+  init(in chain: CertificateChain, at now: Int64) {
+    certificates = [chain.leaf]
+    while !top.isSelfSigned {
+      let issuers = chain.issuers(of: top).filter { issuer in
+        !certificates.contains(where: issuer.isSame)
+      }
+      guard let issuer = Self.best(of: issuers.filter { $0.isValid(at: now) }) else {
+        invalidIssuer = Self.best(of: issuers)
+        return
+      }
+      certificates.append(issuer)
+    }
+  }
+
+  /// A root before its cross-certificate, and a reissue before the certificate that it replaces.
+  private static func best(of issuers: [Certificate]) -> Certificate? {
+    let roots = issuers.filter(\.isSelfSigned)
+    return (roots.isEmpty ? issuers : roots).max { $0.facts.notAfter < $1.facts.notAfter }
+  }
+
+  /// Has OpenSSL verify the path for a TLS server, with `top` as the trust anchor. It leaves out the
+  /// leaf's dates, because OpenSSL reports only its first error, and waiting can cure that one.
+  ///
+  /// - Returns: nil if the path is valid.
+  func verificationError() -> VerificationError? {
+    let flags = X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME
+    guard let store = try? CertificateStore(trusting: [top], flags: flags) else {
+      return VerificationError(code: X509_V_ERR_OUT_OF_MEM)
+    }
+    do {
+      let context = try StoreContext(store, leaf: certificates[0], untrusted: certificates)
+      try context.requireServer()
+      _ = try context.verify(at: nil)
+      return nil
+    } catch {
+      return error
+    }
+  }
+}

@@ -1,0 +1,285 @@
+import Glibc
+import TestSupport
+import Testing
+
+@testable import TLS
+
+private let ca = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign,cRLSign\n"
+private let names = "subjectAltName=DNS:vault.example.com,DNS:vault\n"
+private let past = (from: "20200101000000Z", until: "20210101000000Z")
+private let future = (from: "20400101000000Z", until: "20410101000000Z")
+/// The first second of `future`.
+private let futureStart: Int64 = 2_208_988_800
+
+/// A root, and `depth - 1` intermediates below each other.
+private struct Hierarchy: Sendable {
+  static let all = Result { try (1...3).map { try Hierarchy(depth: $0) } }
+
+  /// The issuing CA first, and the root last.
+  let authorities: [Authority]
+  let leaf: String
+
+  init(depth: Int) throws {
+    var authorities = [try Authority("Root \(depth)")]
+    for level in (1..<depth).reversed() {
+      authorities.insert(try Authority("CA \(level)", issuer: authorities[0]), at: 0)
+    }
+    self.authorities = authorities
+    leaf = try authorities[0].issue("live", extensions: names).certificate
+  }
+
+  static func of(depth: Int) throws -> Hierarchy { try all.get()[depth - 1] }
+
+  var root: String { authorities[authorities.count - 1].pair.certificate }
+  /// What a server sends: the leaf at level 0, and no root.
+  var files: [String] { [leaf] + authorities.dropLast().map(\.pair.certificate) }
+
+  /// `files`, with the one at `level` issued anew. A CA keeps its name and its key.
+  func files(
+    changing level: Int, extensions: String? = nil, dates: (from: String, until: String)? = nil,
+    key: [String] = Authority.p256
+  ) throws -> [String] {
+    var files = files
+    files[level] = try authorities[level].issue(
+      level == 0 ? "new" : "CA \(level)", key: key,
+      extensions: extensions ?? (level == 0 ? names : ca),
+      from: dates?.from, until: dates?.until,
+      existingKey: level == 0 ? nil : authorities[level - 1].pair.key
+    ).certificate
+    return files
+  }
+}
+
+private func chain(_ files: [String]) throws -> CertificateChain {
+  CertificateChain(
+    certificates: try files.flatMap { try PEMFile(path: $0).certificates().certificates })
+}
+
+private func renewal(
+  _ new: [String], of live: [String], knowing roots: String? = nil, at time: Int64? = nil
+) throws -> Renewal {
+  Renewal(
+    of: try chain(new), file: "new", replacing: try chain(live), roots: KnownRoots(path: roots),
+    now: time ?? now)
+}
+
+private func verdict(_ files: [String], knowing roots: String? = nil) throws -> CertificateVerdict {
+  CertificateVerdict(
+    try chain(files), file: "new", replacing: nil, roots: KnownRoots(path: roots), now: now)
+}
+
+/// The common names of the certificates that have expiry alarms.
+private func alarmed(_ files: [String], knowing roots: String? = nil) throws -> [String?] {
+  try chain(files).neededByClients(at: now, roots: KnownRoots(path: roots)).map(\.facts.commonName)
+}
+
+/// Read each time, because a certificate is not valid before the second in which it was created.
+private var now: Int64 { Int64(time(nil)) }
+
+extension Renewal {
+  /// Why it is refused, in words; nil if it is not.
+  fileprivate var refusal: String? {
+    if case .refuse(let rejection) = self { "\(rejection.warning)" } else { nil }
+  }
+}
+
+@Suite struct CertificateVerdictTests {
+  enum Fault: CaseIterable {
+    case expired, notYetValid, unknownCriticalExtension, forClients
+    case noName, onlyURI, onlyUPN
+    case missing, notCA, nameConstraints, pathLength
+
+    func applies(at level: Int) -> Bool {
+      switch self {
+      case .expired, .notYetValid, .unknownCriticalExtension, .forClients: true
+      case .noName, .onlyURI, .onlyUPN: level == 0
+      case .missing, .notCA, .nameConstraints: level > 0
+      case .pathLength: level > 1
+      }
+    }
+
+    fileprivate func files(of hierarchy: Hierarchy, at level: Int) throws -> [String] {
+      let usual = level == 0 ? names : ca
+      let extensions: String
+      switch self {
+      case .expired: return try hierarchy.files(changing: level, dates: past)
+      case .notYetValid: return try hierarchy.files(changing: level, dates: future)
+      case .missing: return hierarchy.files.filter { $0 != hierarchy.files[level] }
+      case .unknownCriticalExtension: extensions = usual + "1.3.6.1.4.1.32473.1=critical,DER:05:00"
+      case .forClients: extensions = usual + "extendedKeyUsage=clientAuth"
+      case .noName: extensions = "basicConstraints=CA:FALSE"
+      case .onlyURI: extensions = "subjectAltName=URI:spiffe://example.com/vault"
+      case .onlyUPN: extensions = "subjectAltName=otherName:msUPN;UTF8:vault@example.com"
+      case .notCA: extensions = "basicConstraints=critical,CA:FALSE"
+      case .nameConstraints: extensions = ca + "nameConstraints=critical,permitted;DNS:example.org"
+      case .pathLength: extensions = "basicConstraints=critical,CA:TRUE,pathlen:0"
+      }
+      return try hierarchy.files(changing: level, extensions: extensions)
+    }
+
+    /// A part of the message.
+    func reason(at level: Int) -> String {
+      switch self {
+      case .expired where level == 0: "expired at"
+      case .notYetValid where level == 0: "is not valid before"
+      case .expired, .notYetValid, .missing: "is missing: add the certificate of `CN=CA \(level),"
+      case .unknownCriticalExtension: "unhandled critical extension"
+      case .forClients: "certificate purpose"
+      case .noName, .onlyURI, .onlyUPN: "no DNS name or IP address"
+      case .notCA: "invalid CA certificate"
+      case .nameConstraints: "permitted subtree violation"
+      case .pathLength: "path length constraint exceeded"
+      }
+    }
+  }
+
+  static let positions = (1...3).flatMap { depth in (0..<depth).map { (depth: depth, level: $0) } }
+  static let faults = positions.flatMap { depth, level in
+    Fault.allCases.filter { $0.applies(at: level) }.map { ($0, depth, level) }
+  }
+
+  @Test(arguments: faults)
+  func `refuses each fault at each level`(fault: Fault, depth: Int, level: Int) throws {
+    let hierarchy = try Hierarchy.of(depth: depth)
+    let files = try fault.files(of: hierarchy, at: level)
+    for new in [files, files + [hierarchy.root]] {
+      let refusal = try #require(try renewal(new, of: hierarchy.files).refusal)
+      #expect(refusal.contains(fault.reason(at: level)))
+    }
+  }
+
+  @Test(arguments: positions)
+  func `installs a reissue at each level, also beside the expired one`(depth: Int, level: Int)
+    throws
+  {
+    let hierarchy = try Hierarchy.of(depth: depth)
+    let new = try hierarchy.files(changing: level)
+    #expect(try renewal(new, of: hierarchy.files + [hierarchy.root]) == .install)
+    guard level > 0 else { return }
+    let both = try hierarchy.files(changing: level, dates: past) + [new[level]]
+    #expect(try renewal(both, of: hierarchy.files) == .install)
+    #expect(try verdict(both).warnings.allSatisfy { !$0.isExpiry })
+    #expect(try alarmed(both).count == depth)
+  }
+
+  @Test(arguments: 1...3, 1...3)
+  func `installs a move to another CA`(from: Int, to: Int) throws {
+    #expect(
+      try renewal(Hierarchy.of(depth: to).files, of: Hierarchy.of(depth: from).files) == .install)
+  }
+
+  @Test func `refuses a new leaf with the old CA's intermediate`() throws {
+    let old = try Hierarchy.of(depth: 2).files
+    #expect(try renewal([Hierarchy.of(depth: 3).leaf, old[1]], of: old).refusal != nil)
+  }
+
+  /// The root of `hierarchy`, signed by an older one.
+  private func crossCertificate(
+    of hierarchy: Hierarchy, dates: (from: String, until: String)? = nil
+  ) throws -> String {
+    let root = hierarchy.authorities[hierarchy.authorities.count - 1]
+    return try Authority("Older root").issue(
+      "Root \(hierarchy.authorities.count)", organization: nil, extensions: ca, from: dates?.from,
+      until: dates?.until, existingKey: root.pair.key
+    ).certificate
+  }
+
+  @Test(arguments: 1...3)
+  func `installs a chain that drops or keeps an expired cross-certificate`(depth: Int) throws {
+    let hierarchy = try Hierarchy.of(depth: depth)
+    let cross = try crossCertificate(of: hierarchy, dates: past)
+    let new = try hierarchy.files(changing: 0)
+    #expect(try renewal(new, of: hierarchy.files + [cross]) == .install)
+    #expect(try renewal(new + [cross], of: hierarchy.files + [cross]) == .install)
+    // Without a root to tell by, it could be an intermediate.
+    #expect(try alarmed(new + [cross]).count == depth + 1)
+    #expect(try alarmed(new + [cross], knowing: hierarchy.root).count == depth)
+    #expect(try verdict(new + [cross], knowing: hierarchy.root).rejections == [])
+  }
+
+  @Test func `lets a valid cross-certificate go only if the host knows the new root`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let live = try hierarchy.files + [crossCertificate(of: hierarchy)]
+    #expect(try renewal(hierarchy.files, of: live).refusal != nil)
+    #expect(try renewal(hierarchy.files, of: live, knowing: hierarchy.root) == .install)
+    #expect(try renewal(live + [hierarchy.root], of: live) == .install)
+  }
+
+  @Test func `does not take a known intermediate for one that clients have`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let bundle = try Scratch.join(hierarchy.files[1], hierarchy.root)
+    #expect(try renewal([hierarchy.leaf], of: hierarchy.files, knowing: bundle).refusal != nil)
+  }
+
+  @Test func `raises no alarm for an expired root beside its reissue`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let expired = try hierarchy.authorities[1].issue(
+      "Root 2", organization: nil, extensions: ca, from: past.from, until: past.until,
+      existingKey: hierarchy.authorities[1].pair.key)
+    let files = hierarchy.files + [expired.certificate, hierarchy.root]
+    #expect(try verdict(files).warnings == [.invalidSpare(path: "new", subject: "CN=Root 2")])
+    #expect(
+      try chain(files).neededByClients(at: now, roots: KnownRoots(path: nil)).allSatisfy {
+        $0.isValid(at: now)
+      })
+  }
+
+  @Test func `waits up to an hour for a leaf`() throws {
+    let hierarchy = try Hierarchy.of(depth: 1)
+    let live = try hierarchy.files(changing: 0, dates: (past.from, future.until))
+    let new = try hierarchy.files(changing: 0, dates: future)
+    #expect(try renewal(new, of: live, at: futureStart - 3601).refusal != nil)
+    #expect(try renewal(new, of: live, at: futureStart - 3600) == .wait(until: futureStart))
+    #expect(try renewal(new, of: live, at: futureStart) == .install)
+    let faulty = try hierarchy.files(
+      changing: 0, extensions: names + "extendedKeyUsage=clientAuth", dates: future)
+    #expect(try renewal(faulty, of: live, at: futureStart - 8).refusal != nil)
+  }
+
+  @Test func `refuses only what is worse than the live chain`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let expired = try hierarchy.files(changing: 0, dates: past)
+    let forClients = try Fault.forClients.files(of: hierarchy, at: 0)
+    #expect(try renewal([hierarchy.leaf], of: expired) == .install)
+    #expect(try renewal(forClients, of: forClients) == .install)
+    #expect(try renewal(expired, of: forClients).refusal != nil)
+  }
+
+  @Test(arguments: [("other.example.org", true), ("vault", false), ("*.example.com", false)])
+  func `skips a certificate that shares no name, even beside an expired one`(
+    name: String, isSkipped: Bool
+  ) throws {
+    let hierarchy = try Hierarchy.of(depth: 1)
+    let new = try hierarchy.files(changing: 0, extensions: "subjectAltName=DNS:\(name)")
+    for live in [hierarchy.files, try hierarchy.files(changing: 0, dates: past)] {
+      let warning = TLSWarning.lostNames(path: "new", names: ["vault.example.com", "vault"])
+      let skip = Renewal.skip(.init(cause: .otherNames, warning: warning))
+      #expect(try renewal(new, of: live) == (isSkipped ? skip : .install))
+    }
+  }
+
+  @Test func `only warns about what some clients reject`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let p224 = ["ec", "-pkeyopt", "ec_paramgen_curve:P-224"]
+    let cases = [
+      "a P-224 key": try hierarchy.files(changing: 0, key: p224),
+      "no digitalSignature in the leaf's key usage": try hierarchy.files(
+        changing: 0, extensions: names + "keyUsage=keyAgreement"),
+    ]
+    for (trait, files) in cases {
+      #expect(try verdict(files).warnings == [.rejectedBySome(path: "new", trait: trait)])
+      #expect(try renewal(files, of: hierarchy.files) == .install)
+    }
+  }
+
+  @Test func `does not warn about the chain repeated in the key's file`() throws {
+    let fixtures = try Fixtures.shared.get()
+    func skipped(beside certificates: String) throws -> [TLSWarning] {
+      try TLSCredentials(
+        certificatePath: fixtures.ecdsaChain, keyPath: Scratch.join(certificates, fixtures.ecdsaKey)
+      ).skipped
+    }
+    #expect(try skipped(beside: fixtures.ecdsaChain) == [])
+    #expect(try skipped(beside: fixtures.rsaChain) != [])
+  }
+}
