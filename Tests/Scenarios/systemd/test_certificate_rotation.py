@@ -52,6 +52,7 @@ def candidates(tmp_path_factory):
         "not-yet-valid": [old.issue(start=DAY), old],
         "another-name": [old.issue(extensions="subjectAltName=DNS:other.example.com"), old],
         "lost-name": [old.issue(extensions="subjectAltName=DNS:localhost"), old],
+        "valid-soon": [old.issue(start=DAY / 48), old],
         "mismatched-key": [old.issue(), old],
     }
     directory = tmp_path_factory.mktemp("candidates")
@@ -139,6 +140,8 @@ def test_force_hooks_and_arguments(systemd):
         ("expired", force, 0),
         ("mismatched-key", force, 78),
         ("lost-name", certbot, 0),
+        ("valid-soon", certbot, 0),
+        ("valid-soon", f"{INSTALL} chain.pem key.pem", 69),
         ("intermediate-missing", certbot, 69),
         ("same-ca", f"LEGO_CERT_PATH=chain.pem LEGO_CERT_KEY_PATH=key.pem {INSTALL}", 0),
         ("same-ca", f"LEGO_HOOK_CERT_PATH=chain.pem LEGO_HOOK_CERT_KEY_PATH=key.pem {INSTALL}", 0),
@@ -154,6 +157,13 @@ def test_force_hooks_and_arguments(systemd):
         assert code == expected, (name, command, text)
         assert is_installed(systemd, name if code == 0 else "first"), (name, command)
 
+    code, text = run(systemd, "another-name", certbot)
+    assert code == 0 and "skipped /root/fullchain.pem" in text, text
+    assert is_installed(systemd, "first")
+    assert run(systemd, "expired", force)[0] == 0
+    assert run(systemd, "intermediate-missing", certbot)[0] == 0
+    assert is_installed(systemd, "intermediate-missing")
+
 
 def test_aws_fetch_keeps_a_working_secret(systemd, tmp_path):
     """With a fake AWS CLI. The packaging tier has the real one."""
@@ -166,14 +176,14 @@ def test_aws_fetch_keeps_a_working_secret(systemd, tmp_path):
     compare = f"cat chain.pem key.pem | cmp - {LIVE}/secret.pem"
 
     # A first boot takes whatever loads.
-    for name in ["expired", *GOOD, "first"]:
+    for name in ["expired", *GOOD, "lost-name", "first"]:
         code, text = run(systemd, name, f"{fetch} && {compare}")
         assert code == 0, (name, text)
     before = live_files(systemd)
-    for name in BAD:
+    for name in BAD.keys() - {"lost-name"} | {"valid-soon"}:
         assert "secret not installed" in run(systemd, name, fetch)[1], name
         assert live_files(systemd) == before, name
 
     override = f"mv {LIVE}/secret.pem{{,~}}"
     assert override in handbook.text("aws")
-    assert run(systemd, "lost-name", f"{override} && {fetch} && {compare}")[0] == 0
+    assert run(systemd, "another-name", f"{override} && {fetch} && {compare}")[0] == 0

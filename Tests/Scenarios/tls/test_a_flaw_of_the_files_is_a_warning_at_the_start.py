@@ -31,10 +31,10 @@ FLAWS = {
     "future": (
         {"start": DAYS, "end": 9 * DAYS}, ("between",), 0o600,
         "`CN=localhost` is not valid before "),
-    "name": ({"extensions": NAMELESS}, ("between",), 0o600, "no subject alternative name"),
+    "name": ({"extensions": NAMELESS}, ("between",), 0o600, "as a subject alternative name"),
     "purpose": (
         {"extensions": f"{CLIENT}subjectAltName=DNS:localhost\n"}, ("between",), 0o600,
-        "the leaf is not for servers"),
+        "certificate purpose"),
     "key": (
         {}, ("between",), 0o644,
         "every user can read or change this secret (mode 0644): use chmod 0600"),

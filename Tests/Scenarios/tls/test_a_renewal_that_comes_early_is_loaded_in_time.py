@@ -6,6 +6,7 @@ import os
 import signal
 
 from harness.authority import Authority
+from harness.log import event
 
 HOUR = datetime.timedelta(hours=1)
 
@@ -19,6 +20,6 @@ def test_without_another_signal(serving, clock, tmp_path):
     os.replace(new.certificate, old.certificate)
     os.replace(new.key, old.key)
     run.signal(signal.SIGHUP)
-    run.wait_for_event("tls_reload_failed")
+    run.wait_for_line(event("tls_file_warning", "until the new one is valid"))
     clock.move(2 * HOUR)
     run.wait_for_event("certificate_reloaded")

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness.authority import AUTHORITY, CLIENT, NAMELESS, RSA, Authority
+from harness.authority import NAMELESS, RSA, Authority
 from harness.log import event
 from harness.metrics import wait_for_count
 from harness.polling import wait_until
@@ -15,14 +15,9 @@ from harness.status import status
 
 DAYS = datetime.timedelta(days=1)
 NAMES = "subjectAltName=DNS:vault.example.com,IP:127.0.0.1\n"
-PAST = {"start": -9 * DAYS, "end": -2 * DAYS}
 # The exit code of --check-replacement.
-CANDIDATES = {
-    "same CA": 0, "new CA": 0, "other key type": 0, "straight from a root": 0, "wildcard": 0,
-    "expired spare intermediate": 0, "another name": 65, "no SAN": 69, "for clients": 69,
-    "expired": 69, "intermediate missing": 69, "intermediate wrong": 69,
-    "intermediate of the old CA": 69, "intermediate expired": 69,
-}
+# CertificateVerdictTests.swift has every fault.
+CANDIDATES = {"same CA": 0, "other key type": 0, "another name": 65, "intermediate missing": 69}
 
 
 @pytest.fixture(scope="module")
@@ -31,8 +26,6 @@ def bundles(tmp_path_factory):
     directory = tmp_path_factory.mktemp("verdict")
     root = Authority(directory / "root")
     old = Authority(directory / "old", "Old", root)
-    new = Authority(directory / "new", "New", root)
-    expired = root.issue("Old", extensions=AUTHORITY, key=old.pair.key, **PAST)
 
     def bundle(issuer, chain, extensions=NAMES, **options):
         leaf = issuer.issue(extensions=extensions, **options)
@@ -42,20 +35,10 @@ def bundles(tmp_path_factory):
     return {
         "live": bundle(old, [old]),
         "same CA": bundle(old, [old]),
-        "new CA": bundle(new, [new]),
         "other key type": bundle(old, [old], kind=RSA),
-        "straight from a root": bundle(root, []),
-        "wildcard": bundle(old, [old], NAMES.replace("vault.", "*.")),
-        "expired spare intermediate": bundle(old, [expired, old]),
         "another name": bundle(old, [old], NAMES.replace("vault.", "other.")),
         "no SAN": bundle(old, [old], NAMELESS),
-        "no SAN, renewed": bundle(old, [old], NAMELESS),
-        "for clients": bundle(old, [old], CLIENT + NAMES),
-        "expired": bundle(old, [old], **PAST),
         "intermediate missing": bundle(old, []),
-        "intermediate wrong": bundle(old, [new]),
-        "intermediate of the old CA": bundle(new, [old]),
-        "intermediate expired": bundle(old, [expired]),
         "54 days left": bundle(old, [old], start=-311 * DAYS, end=54 * DAYS),
         "6 days left": bundle(old, [old], start=-359 * DAYS, end=6 * DAYS),
     }
@@ -105,17 +88,6 @@ def test_check_replacement(binary, write, name):
 def test_check_replacement_needs_no_live_file(binary, write, tmp_path):
     result = execute(binary, "--check-replacement", tmp_path / "none", "-c", write("live"))
     assert result.returncode == 0, result
-
-
-@pytest.mark.parametrize("old, new, served", [
-    ("no SAN", "no SAN, renewed", "no SAN, renewed"),
-    ("no SAN", "expired", "no SAN"),
-    ("expired", "intermediate missing", "intermediate missing"),
-])
-def test_a_reload_takes_a_certificate_that_is_no_worse(start, write, bundles, old, new, served):
-    run = start(old)
-    write(new)
-    assert reload(run) == bundles[served][0]
 
 
 def test_a_lost_name_is_reported_through_further_reloads(start, write):

@@ -18,11 +18,15 @@ report=$(VAULT_REDIRECTOR_CERT_PATH=$file.new vault-redirector --check-config "$
   echo "$report" >&2
   keep "--check-config failed (the secret must be PEM text with the chain and its key)"
 }
-# Without a previous file, any certificate that loads is better than none.
-if [ -e $file ]; then
-  VAULT_REDIRECTOR_CERT_PATH=$file.new vault-redirector --check-replacement $file "${@:3}" ||
-    keep "--check-replacement failed (correct the secret, or move the file away to override)"
-fi
+# As in a reload, only what is worse than the previous file is refused. A start follows, which would
+# serve a certificate before it is valid, so this cannot wait for one.
+report=$(VAULT_REDIRECTOR_CERT_PATH=$file.new vault-redirector --check-replacement $file "${@:3}" 2>&1) ||
+  echo "$report" >&2
+case ${report##*$'\n'} in
+  'renewal: install') ;;
+  'renewal: wait') keep "it is not valid yet (restart again once it is)" ;;
+  *) keep "--check-replacement failed (correct the secret, or move the file away to override)" ;;
+esac
 sync $file.new
 mv $file.new $file
 echo "secret installed: $1"

@@ -7,11 +7,15 @@ template {
   destination = "/etc/vault-redirector/key.pem"
   group       = "ssl-cert"
   perms       = "0640"
-  contents    = <<-TEMPLATE
+  # .CA would be only the issuing CA, and .CAChain fails in OpenBao. The path ca_chain has the chain
+  # of the engine's default issuer: if the role has another, use pki/issuer/NAME/json, and join its list.
+  contents = <<-TEMPLATE
+    {{- $issuers := "" -}}
+    {{- with secret "pki/cert/ca_chain" }}{{ $issuers = .Data.ca_chain }}{{ end -}}
     {{- with pkiCert "pki/issue/vault-redirector" "common_name=vault.example.com" "ttl=720h" -}}
     {{ .Cert }}{{ .CA }}{{ .Key }}
-    {{- .Cert | writeToFile "/etc/vault-redirector/chain.pem" "root" "ssl-cert" "0640" }}
-    {{- .CA | writeToFile "/etc/vault-redirector/chain.pem" "root" "ssl-cert" "0640" "append" }}
+    {{- $higher := $issuers | replaceAll (trimSpace .CA) "" }}
+    {{- printf "%s\n%s\n%s\n" .Cert .CA $higher | writeToFile "/etc/vault-redirector/chain.pem" "root" "ssl-cert" "0640" }}
     {{- end -}}
   TEMPLATE
 }
