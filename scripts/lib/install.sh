@@ -190,9 +190,9 @@ install_hashicorp() {
 
 # fresh_system VERSION CODENAME PACKAGE: makes a small Debian in .tools, with systemd and with all
 # that this package depends on, but without the package. Prints its path. VERSION only names the
-# directory.
+# directory. What the package recommends is only in apt's cache, for an offline `apt install`.
 fresh_system() {
-  local system=$root/.tools/debian-$1 mirror depends
+  local system=$root/.tools/debian-$1 mirror depends recommends
   if [ ! -d "$system" ]; then
     echo "making a fresh Debian $1 (in .tools)" >&2
     mirror=$(apt-get indextargets --format '$(REPO_URI)' \
@@ -203,12 +203,14 @@ fresh_system() {
     mv "$system.new" "$system"
   fi
   depends=$(dpkg-deb --field "$3" Depends)
-  if [ "$(cat "$system.depends" 2>/dev/null)" != "$depends" ]; then
+  recommends=$(dpkg-deb --field "$3" Recommends)
+  if [ "$(cat "$system.depends" 2>/dev/null)" != "$depends; $recommends" ]; then
     echo "installing $depends (in $system)" >&2
     quietly as_root chroot "$system" apt-get -q update
     quietly as_root env DEBIAN_FRONTEND=noninteractive \
       chroot "$system" apt-get -qy satisfy --no-install-recommends "$depends"
-    echo "$depends" >"$system.depends"
+    quietly as_root chroot "$system" apt-get -qy satisfy --download-only "$recommends"
+    echo "$depends; $recommends" >"$system.depends"
   fi
   echo "$system"
 }
@@ -392,6 +394,8 @@ need_tiers() {
         install_conda postgresql postgresql
         ;;
       packaging)
+        install_hashicorp
+        need_program haproxy
         install_conda kubernetes kubernetes-server kubernetes-client etcd
         install_conda glibc-2.34 sysroot_linux-64=2.34
         install_conda libcurl-7 libcurl=7.79.1 openssl=3.0

@@ -1,11 +1,15 @@
 """Boots systemd as the first process of a container, until standard input ends.
 
     unshare --mount --propagation private python3 -B -m harness.boot ETC USR...
-    unshare --mount --propagation private python3 -B -m harness.boot --system DIRECTORY
+    unshare --mount --propagation private python3 -B -m harness.boot --system DIRECTORY...
 
 ETC is the container's /etc. Its /usr is the machine's, with the files of each USR in front, the
 first one foremost. Both are read-only, and everything else is in memory. DIRECTORY has a whole
-system of its own: the container may change everything, in memory. Prints systemd's process ID.
+system of its own: the container may change everything, in memory. Several are laid over each other,
+the first one foremost. Prints systemd's process ID.
+
+A line on standard input is the reset button: it kills the container, boots it again with its files
+as they are, and prints the new process ID.
 
 Standard input ends with the process that holds its other end, however that ends. So nothing of the
 container outlives a test, not even after a SIGKILL.
@@ -41,14 +45,16 @@ def stage(etc: str, *usr: str):
     _mount("-t", "cgroup2", "cgroup2", STAGE / "groups")
 
 
-def stage_system(directory: str):
+def stage_system(*directories: str):
     """Mounts a copy of a whole system, whose files belong to the container's users."""
-    give(pathlib.Path(directory))
+    for directory in directories:
+        give(pathlib.Path(directory))
     _mount("-t", "tmpfs", "-o", "mode=755", "tmpfs", STAGE)
     for name in ("system", "changes", "work", "sys", "groups"):
         (STAGE / name).mkdir()
     os.chown(STAGE / "changes", FIRST_ID, FIRST_ID)
-    layers = f"lowerdir={directory},upperdir={STAGE / 'changes'},workdir={STAGE / 'work'}"
+    lower = ":".join(directories)
+    layers = f"lowerdir={lower},upperdir={STAGE / 'changes'},workdir={STAGE / 'work'}"
     _mount("-t", "overlay", "-o", layers, "overlay", STAGE / "system")
     _mount("-t", "sysfs", "sysfs", STAGE / "sys")
     _mount("-t", "cgroup2", "cgroup2", STAGE / "groups")
@@ -129,9 +135,11 @@ def boot(group: pathlib.Path) -> int:
 
 if __name__ == "__main__":
     if sys.argv[1] == "--system":
-        stage_system(sys.argv[2])
+        stage_system(*sys.argv[2:])
     else:
         stage(*sys.argv[1:])
-    with control_group() as group:
-        print(boot(group), flush=True)
-        sys.stdin.read()
+    while True:
+        with control_group() as group:
+            print(boot(group), flush=True)
+            if not sys.stdin.readline():
+                break

@@ -74,13 +74,16 @@ class Systemd:
         with contextlib.ExitStack() as stack:
             self._process = stack.enter_context(self._boot())
             stack.enter_context(_network_of(self._process))
-            wait_until("systemd's start", lambda: self.run(
-                "systemctl", "is-system-running", check=False).strip() in ("running", "degraded"))
+            self._wait_for_start()
             self._end = stack.pop_all().close
         return self
 
     def __exit__(self, *_):
         self._end()
+
+    def _wait_for_start(self):
+        wait_until("systemd's start", lambda: self.run(
+            "systemctl", "is-system-running", check=False).strip() in ("running", "degraded"))
 
     def _contents(self) -> list[object]:
         """What the container has, as arguments for harness.boot."""
@@ -93,6 +96,7 @@ class Systemd:
             ["unshare", "--mount", "--propagation", "private", sys.executable, "-B", "-m",
              "harness.boot", *self._contents()], cwd=pathlib.Path(__file__).parents[1],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
+        self._booted = booted
         try:
             yield int(booted.stdout.readline())
         finally:
@@ -132,19 +136,38 @@ class FreshSystem(Systemd):
     """A whole system of its own, without the program: everything in it may be changed.
 
     Units and files come from packages, or with `put`, and not from `install`, `replace` and `add`.
+    The files of `layers` are added to it, and take no memory as those of `put` do.
     """
 
-    def __init__(self, directory: str):
-        self._directory = directory
+    def __init__(self, directory: str, *layers: pathlib.Path):
+        self._directories = [*layers, directory]
+
+    @property
+    def pid(self) -> int:
+        """Of its systemd, on the machine."""
+        return self._process
 
     def _contents(self) -> list[object]:
-        return ["--system", self._directory]
+        return ["--system", *self._directories]
 
     def put(self, source: pathlib.Path | str, path: str):
         """Copies a file of the machine into the container, whose root then owns it."""
         copy = f"/proc/{self._process}/root{path}"
         shutil.copy(source, copy)
         os.chown(copy, FIRST_ID, FIRST_ID)
+
+    def shut_down(self):
+        """Returns when systemd has stopped every unit, and has ended."""
+        self.run("systemctl", "start", "--no-block", "--job-mode=replace-irreversibly",
+                 "reboot.target")
+        wait_until("the shutdown", lambda: not os.path.exists(f"/proc/{self._process}"), 120)
+
+    def reset(self):
+        """Kills what still runs, and boots to basic.target with the same disk. The system has a
+        new network, which this thread does not enter."""
+        print(file=self._booted.stdin, flush=True)
+        self._process = int(self._booted.stdout.readline())
+        self._wait_for_start()
 
 
 def _own_version() -> int:

@@ -1,0 +1,495 @@
+"""`apt install` and `vault-redirector-setup` are all that routine operations need to fail no call.
+
+Three fresh hosts each run Vault or OpenBao with Raft's default timing, the redirector and, in one
+variant, a Consul server. The manual's HAProxy is in front of them. The tests of a variant share
+its hosts, and each leaves them healthy.
+"""
+
+import concurrent.futures
+import contextlib
+import csv
+import dataclasses
+import json
+import os
+import re
+import shutil
+import socket
+import ssl
+import statistics
+import subprocess
+import threading
+import time
+import urllib.parse
+
+import pytest
+
+from harness import handbook, openbao, real
+from harness.certs import Certificates
+from harness.http import Connection
+from harness.lan import Lan
+from harness.network import private_network
+from harness.polling import wait_until
+from harness.systemd import FreshSystem, obstacle
+
+pytestmark = pytest.mark.packaging
+
+PACKAGE = os.environ.get("REDIRECTOR_PACKAGE")
+SYSTEM = os.environ.get("REDIRECTOR_SYSTEM")
+ADDRESSES = {
+    "vault-a.example.com": "192.0.2.1",
+    "vault-b.example.com": "192.0.2.2",
+    "vault-c.example.com": "192.0.2.3"}
+ALL_NODES = "vault-nodes.example.com"
+BALANCER_NAME = "vault.example.com"
+BALANCER = "192.0.2.21"
+CLIENTS_PER_SECOND = 10
+
+SETUP_WITH_SEED = (
+    "vault-redirector-setup --balancer haproxy --cert-path chain.pem --key-path key.pem"
+    f" --vault-cacert ca.pem --vault-seed https://{ALL_NODES}:8200 --pause {ALL_NODES}")
+# The Python program's command line, and what a migration adds to it.
+SETUP_WITH_CONSUL = (
+    "vault-redirector-setup --balancer haproxy -S -P 8443 -c chain.pem -k key.pem 127.0.0.1:8500"
+    f" --vault-cacert ca.pem --pause {ALL_NODES}")
+
+# These two follow the units of HashiCorp's packages, which do not order Vault after Consul.
+VAULT_UNIT = """
+[Unit]
+Requires=network-online.target
+After=network-online.target
+
+[Service]
+Type=notify
+User=vault
+ProtectSystem=full
+ProtectHome=read-only
+PrivateTmp=yes
+PrivateDevices=yes
+NoNewPrivileges=yes
+ExecStart=/usr/bin/{program} server -config=/etc/vault.d/vault.json
+{exec_stop}
+KillMode=process
+KillSignal=SIGINT
+Restart=on-failure
+RestartSec=5
+TimeoutStopSec=30
+
+[Install]
+WantedBy=multi-user.target
+"""
+CONSUL_UNIT = """
+[Unit]
+Requires=network-online.target
+After=network-online.target
+
+[Service]
+User=consul
+ExecStart=/usr/bin/consul agent -config-file=/etc/consul.json
+KillMode=process
+KillSignal=SIGTERM
+Restart=on-failure
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@dataclasses.dataclass(frozen=True)
+class Variant:
+    program: str = "vault"
+    unit: str = "vault"
+    exec_stop: str = ""
+    has_consul: bool = False
+    setup: str = SETUP_WITH_SEED
+    port: int = 8080
+
+
+VARIANTS = {
+    "vault-seed": Variant(exec_stop="ExecStop=/bin/kill -INT $MAINPID"),
+    "vault-consul": Variant(has_consul=True, setup=SETUP_WITH_CONSUL, port=8443),
+    "openbao-seed": Variant(program="bao", unit="openbao")}
+
+
+def wait(what, probe):
+    """Polls slowly, to leave the CPU to the servers."""
+    return wait_until(what, probe, seconds=180, interval=0.5)
+
+
+class Host(openbao.Node):
+    """A Vault node and the system that it runs on."""
+
+    def __init__(self, name, system, directory):
+        super().__init__(name, 8200, directory)
+        directory.mkdir()
+        self.address = ADDRESSES[name]
+        self.system = system
+
+    @property
+    def api(self):
+        return f"https://{self.address}:{self.port}"
+
+    def shell(self, command):
+        """Runs a command as root in /root, where it must succeed."""
+        return self.system.run(
+            "env", "--ignore-environment", "--chdir=/root", "HOME=/root", "PATH=/usr/sbin:/usr/bin",
+            "bash", "-ec", command)
+
+    def write(self, path, text):
+        file = self.directory / os.path.basename(path)
+        file.write_text(text)
+        self.system.put(file, path)
+
+    def upload(self, certificates):
+        for file in (certificates.ca, certificates.chain, certificates.key):
+            self.system.put(file, f"/root/{file.name}")
+
+    def install_consul(self):
+        self.write("/etc/consul.json", json.dumps({
+            "server": True, "bootstrap_expect": 3, "retry_join": list(ADDRESSES.values()),
+            "node_name": self.name, "bind_addr": self.address, "client_addr": "0.0.0.0",
+            "data_dir": "/opt/consul", "disable_update_check": True}))
+        self.write("/etc/systemd/system/consul.service", CONSUL_UNIT)
+        self.shell("useradd --system --create-home --home-dir /opt/consul consul")
+        self.shell("systemctl enable --now consul")
+
+    def install_vault(self, variant):
+        settings = {
+            "api_addr": f"https://{self.name}:8200", "cluster_addr": f"https://{self.name}:8201",
+            "disable_mlock": True,
+            "storage": {"raft": {"path": "/opt/vault", "node_id": self.name}},
+            "listener": [{"tcp": {
+                "address": "0.0.0.0:8200", "tls_cert_file": "/etc/vault.d/chain.pem",
+                "tls_key_file": "/etc/vault.d/key.pem"}}]}
+        if variant.has_consul:
+            settings["service_registration"] = {"consul": {"address": "127.0.0.1:8500"}}
+        self.shell("""
+            useradd --system --create-home --home-dir /opt/vault vault
+            install -D -o vault -m 600 -t /etc/vault.d chain.pem key.pem""")
+        self.write("/etc/vault.d/vault.json", json.dumps(settings))
+        self.write(
+            f"/etc/systemd/system/{variant.unit}.service",
+            VAULT_UNIT.format(program=variant.program, exec_stop=variant.exec_stop))
+        self.shell(f"systemctl enable --now {variant.unit}")
+
+
+class Balancer:
+    """HAProxy with the manual's configuration, and a socket that reports its health checks."""
+
+    def __init__(self, directory, port):
+        self._socket = f"haproxy-{port}"  # An abstract one, private to this network namespace.
+        self._file = directory / "haproxy.cfg"
+        servers = "".join(f"  server {name} {each}:{port}\n" for name, each in ADDRESSES.items())
+        manual = handbook.blocks("load-balancers", "HAProxy", "haproxy")[0]
+        text, count = re.subn(r"(?m)^ *server .*\n", servers, manual)
+        assert count == 1
+        self._file.write_text(f"global\n  maxconn 2000\n  stats socket abns@{self._socket}\n{text}")
+
+    def __enter__(self):
+        with self._file.with_suffix(".log").open("w") as log:
+            self._process = subprocess.Popen(["haproxy", "-db", "-f", self._file], stderr=log)
+        return self
+
+    def __exit__(self, *_):
+        self._process.kill()
+        self._process.wait()
+
+    def healthy(self):
+        """The names of the servers that get clients, and have passed their last check."""
+        with socket.socket(socket.AF_UNIX) as connection:
+            # HAProxy pads an abstract name to the full size of sun_path.
+            if connection.connect_ex(f"\0{self._socket}".ljust(108, "\0")) != 0:
+                return set()
+            connection.sendall(b"show stat\n")
+            with connection.makefile() as report:
+                return {row["svname"] for row in csv.DictReader(report)
+                        if row["status"] == "UP" and row["check_status"].endswith("L7OK")}
+
+
+@dataclasses.dataclass
+class Site:
+    variant: Variant
+    lan: Lan
+    cluster: openbao.Cluster
+    balancer: Balancer
+
+    @property
+    def hosts(self):
+        return self.cluster.nodes
+
+    def active(self):
+        return wait("an active node", self.cluster.active)
+
+    def standbys(self):
+        active = self.active()
+        return [host for host in self.hosts if host is not active]
+
+    def boot(self, host):
+        """Brings the network up before the services, as network-online.target would."""
+        self.lan.connect(host.address, host.system.pid)
+        host.shell("systemctl start multi-user.target")
+
+    def consul_leader(self):
+        """The leader's host, once every server has a vote and is healthy; otherwise None."""
+        with contextlib.suppress(OSError), Connection(8500, self.hosts[0].address) as connection:
+            connection.send(b"GET /v1/operator/autopilot/health HTTP/1.0\r\n\r\n")
+            head, _, body = connection.read_to_end().partition(b"\r\n\r\n")
+            if b" 200 " in head and json.loads(body)["FailureTolerance"] == 1:
+                leaders = [each["Name"] for each in json.loads(body)["Servers"] if each["Leader"]]
+                return next((host for host in self.hosts if host.name in leaders), None)
+        return None
+
+    def make_active_host_lead_consul(self):
+        """The worst case: Consul cannot record Vault's failover while it has no leader itself."""
+        if not self.variant.has_consul:
+            return
+        while (leader := wait("Consul's leader", self.consul_leader)) is not self.active():
+            leader.shell("systemctl restart consul")
+        self.wait_until_healthy()
+
+    def is_vault_healthy(self):
+        active = self.cluster.active()
+        state = active and self.cluster.call(active, "GET", "sys/storage/raft/autopilot/state")
+        return state and state.status == 200 and state.body["data"]["failure_tolerance"] == 1
+
+    def wait_until_healthy(self):
+        """What an operator waits for before the next host."""
+        wait("Vault's autopilot", self.is_vault_healthy)
+        if self.variant.has_consul:
+            wait("Consul's autopilot", self.consul_leader)
+        wait("HAProxy's checks", lambda: self.balancer.healthy() == set(ADDRESSES))
+
+
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory):
+    return Certificates.make(
+        tmp_path_factory.mktemp("certs"), BALANCER_NAME, ALL_NODES, *ADDRESSES, *ADDRESSES.values())
+
+
+@pytest.fixture(scope="module")
+def renewed(certificates, tmp_path_factory):
+    """Another certificate and key, from the same CA."""
+    directory = tmp_path_factory.mktemp("renewed")
+    shutil.copytree(certificates.directory, directory, dirs_exist_ok=True)
+    (directory / certificates.chain.name).unlink()
+    (directory / certificates.key.name).unlink()
+    return Certificates.make(directory, BALANCER_NAME, ALL_NODES, *ADDRESSES, *ADDRESSES.values())
+
+
+@contextlib.contextmanager
+def server_programs(variant, layer):
+    """A layer for FreshSystem, which the hosts share because the programs are large."""
+    programs = layer / "usr/bin"
+    programs.mkdir(parents=True)
+    server = openbao.binary() if variant.program == "bao" else real.program("vault")
+    shutil.copy(server, programs / variant.program)
+    if variant.has_consul:
+        shutil.copy(real.program("consul"), programs / "consul")
+    try:
+        yield layer
+    finally:
+        shutil.rmtree(layer)
+
+
+def start_servers(site, certificates):
+    """All that the hosts have before the redirector comes."""
+    names = "".join(f"{each} {name}\n{each} {ALL_NODES}\n" for name, each in ADDRESSES.items())
+    for host in site.hosts:
+        host.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
+        host.write("/etc/host.conf", "multi on\n")
+        host.write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n")
+        host.upload(certificates)
+        site.boot(host)
+        if site.variant.has_consul:
+            host.install_consul()
+    if site.variant.has_consul:
+        # The first node becomes the active one, which saves elections in the first test.
+        leader = wait("Consul's leader", site.consul_leader)
+        site.hosts.sort(key=lambda host: host is not leader)
+    for host in site.hosts:
+        host.install_vault(site.variant)
+    site.cluster.initialize()
+    site.cluster.unseal_all()
+    assert site.cluster.call(site.active(), "POST", "sys/mounts/kv", {"type": "kv"}).status == 204
+    assert site.cluster.call(site.active(), "PUT", "kv/x", {"value": "x"}).status == 204
+
+
+@pytest.fixture(scope="module", params=VARIANTS)
+def site(request, certificates, tmp_path_factory):
+    """The test itself runs on the balancer's host."""
+    assert obstacle() is None
+    variant = VARIANTS[request.param]
+    directory = tmp_path_factory.mktemp(request.param)
+    with contextlib.ExitStack() as stack:
+        layer = stack.enter_context(server_programs(variant, directory / "layer"))
+        cluster = openbao.Cluster(directory, certificates, size=0)
+        for name in ADDRESSES:
+            system = stack.enter_context(FreshSystem(SYSTEM, layer))
+            cluster.nodes.append(Host(name, system, directory / name))
+        stack.enter_context(private_network())
+        site = Site(variant, Lan(BALANCER), cluster, Balancer(directory, variant.port))
+        stack.callback(save_journals, site, directory)
+        start_servers(site, certificates)
+        for host in site.hosts:
+            host.system.put(PACKAGE, "/root/package.deb")
+            host.shell("apt install --yes ./package.deb")
+            print(host.shell(variant.setup))
+        stack.enter_context(site.balancer)
+        yield site
+
+
+def save_journals(site, directory):
+    for host in site.hosts:
+        journal = host.system.run("journalctl", "--output=short-precise", check=False)
+        (directory / f"{host.name}.log").write_text(journal)
+    print(f"The hosts' journals and HAProxy's log are in {directory}.")
+
+
+class Load:
+    """Starts calls at a fixed rate, however many wait. None of them is retried."""
+
+    def __init__(self, site, event):
+        self._site = site
+        self._event = event
+        self._tls = site.cluster.certificates.client_context()
+        self._tls.set_ecdh_curve("prime256v1")
+        self._calls = []
+        self._durations = []
+        self._stopped = threading.Event()
+        self.failures = []
+
+    def __enter__(self):
+        self._site.wait_until_healthy()
+        self._pool = concurrent.futures.ThreadPoolExecutor(1000)
+        self._arrivals = self._pool.submit(self._arrive)
+        self.wait_for_more()
+        return self
+
+    def __exit__(self, *_):
+        self._stopped.set()
+        self._arrivals.result()
+        self._pool.shutdown()
+        durations = self._durations or [0]
+        print(f"{self._event}: {len(self.failures)} of {len(self._calls)} calls failed;"
+              f" median {statistics.median(durations):.3f} s, slowest {max(durations):.1f} s")
+        for failure in self.failures:
+            print(failure)
+
+    def wait_for_more(self):
+        last = len(self._calls) + 2 * CLIENTS_PER_SECOND
+        wait("more calls", lambda: len(self._calls) > last and self._calls[last].done())
+
+    def wait_for_pending(self):
+        concurrent.futures.wait(list(self._calls))
+
+    def wait_for_recovery(self):
+        self._site.wait_until_healthy()
+        self.wait_for_more()
+
+    def _arrive(self):
+        began = time.monotonic()
+        calls = self._calls
+        while not self._stopped.wait(began + len(calls) / CLIENTS_PER_SECOND - time.monotonic()):
+            calls.append(self._pool.submit(self._call, is_write=len(calls) % 5 == 0))
+
+    def _call(self, is_write):
+        began = time.time()
+        name = BALANCER_NAME
+        try:
+            redirect = self._send(name, BALANCER, 443, is_write)
+            assert redirect.status == 307, redirect.body
+            node = urllib.parse.urlsplit(redirect["Location"])
+            name = node.hostname
+            response = self._send(name, ADDRESSES.get(name, name), node.port, is_write)
+            assert response.status == (204 if is_write else 200), response.body
+            self._durations.append(time.time() - began)
+        except Exception as error:
+            # In the journals' format, to find its cause there.
+            clock = f"{time.strftime('%T', time.localtime(began))}.{int(began % 1 * 1000):03}"
+            self.failures.append(f"{clock} +{time.time() - began:.1f} s at {name}: {error!r}")
+
+    def _send(self, name, address, port, is_write):
+        with Connection(port, address, self._tls, server_hostname=name) as connection:
+            return connection.request(
+                "PUT" if is_write else "GET", "/v1/kv/x", b'{"value": "x"}' if is_write else b"",
+                X_Vault_Token=self._site.cluster.root_token)
+
+
+def test_reboot_of_each_host_fails_no_call(site):
+    site.make_active_host_lead_consul()
+    with Load(site, "reboots") as load:
+        for host in [site.active(), *site.standbys()]:
+            host.system.shut_down()
+            site.lan.disconnect(host.address)
+            host.system.reset()
+            # A real boot outlasts the election and the balancer's checks.
+            site.active()
+            wait("HAProxy's checks", lambda name=host.name: name not in site.balancer.healthy())
+            load.wait_for_more()
+            site.boot(host)
+            site.cluster.unseal(host)
+            load.wait_for_recovery()
+    assert load.failures == []
+
+
+def test_rolling_restart_of_vault_fails_no_call(site):
+    with Load(site, "rolling restart") as load:
+        for host in [*site.standbys(), site.active()]:
+            host.shell(f"systemctl restart {site.variant.unit}")
+            site.cluster.unseal(host)
+            load.wait_for_recovery()
+    assert load.failures == []
+
+
+def test_certificate_rotation_fails_no_call(site, certificates, renewed):
+    def leaf(pair):
+        return ssl.PEM_cert_to_DER_cert(re.match(r"(?s).*?END.*?\n", pair.chain.read_text())[0])
+
+    assert leaf(renewed) != leaf(certificates)
+    with Load(site, "rotation") as load:
+        for host in site.hosts:
+            host.upload(renewed)
+            host.shell(
+                "vault-redirector-install-certificate chain.pem key.pem"
+                " && systemctl restart vault-redirector")
+            load.wait_for_recovery()
+    assert load.failures == []
+    for host in site.hosts:
+        with Connection(site.variant.port, host.address, certificates.client_context()) as client:
+            assert client.socket.getpeercert(binary_form=True) == leaf(renewed)
+
+
+def test_step_down_fails_no_call(site):
+    with Load(site, "step-down") as load:
+        active = site.active()
+
+        # Vault can accept a step-down and stay active.
+        def has_stepped_down():
+            print(active.shell(f"""
+                export VAULT_CACERT=ca.pem VAULT_TOKEN={site.cluster.root_token}
+                vault-redirector-pause {ALL_NODES} &&
+                  VAULT_ADDR=https://{active.name}:8200 {site.variant.program} operator step-down
+                """))
+            with contextlib.suppress(TimeoutError):
+                return site.cluster.wait_for_active(other_than=active, seconds=30)
+
+        wait("another active node", has_stepped_down)
+        load.wait_for_recovery()
+    assert load.failures == []
+
+
+def test_power_loss_of_the_active_host_fails_at_most_three_calls(site):
+    site.make_active_host_lead_consul()
+    with Load(site, "power loss") as load:
+        host = site.active()
+        site.lan.disconnect(host.address)
+        site.active()
+        # Its peers cannot tell when it is killed. An earlier boot would take their CPU.
+        host.system.reset()
+        wait("HAProxy's checks", lambda: host.name not in site.balancer.healthy())
+        load.wait_for_more()
+        # An early return of the host must not rescue calls that are still trying to reach it.
+        load.wait_for_pending()
+        site.boot(host)
+        site.cluster.unseal(host)
+        load.wait_for_recovery()
+    assert len(load.failures) <= 3
