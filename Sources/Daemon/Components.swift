@@ -55,7 +55,7 @@ final class Components {
     cell = ActiveNodeCell(status: configuration.discovery.initialStatus, time: .system)
     let metrics = MetricsRegistry()
     registerProcess(in: metrics)
-    pauses = PauseControl(cell: cell, log: log, metrics: metrics)
+    pauses = PauseControl(cell: cell, hold: configuration.hold, log: log, metrics: metrics)
     credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
     var discoverySettings = configuration.discovery
     if let path = configuration.stateFile {

@@ -18,6 +18,7 @@ final class DiscoveryMachine {
   private var memory: DecisionMemory
   /// The result of the last pass.
   private(set) var decision = Decision()
+  private let cell: ActiveNodeCell
   private let publisher: Publisher
   private let configuration: DiscoveryConfiguration
   private let context: SourceContext
@@ -36,6 +37,7 @@ final class DiscoveryMachine {
     let now = cell.time.now()
     let pinnedCluster = configuration.probeSettings?.clusterID?.lowercased()
     self.configuration = configuration
+    self.cell = cell
     context = SourceContext(
       log: DiscoveryLog(log, time: cell.time), metrics: metrics,
       userAgent: "vault-redirector/\(configuration.version)", random: random)
@@ -107,7 +109,9 @@ final class DiscoveryMachine {
   }
 
   private var graceEnd: MonotonicTime? {
-    health.state == .current ? inventory.membership.graceEnd : nil
+    guard health.state == .current, let end = inventory.membership.graceEnd else { return nil }
+    // The grace is for an agent that restarts. A node that has announced its stop is gone.
+    return cell.isPaused ? .zero : end
   }
 
   private func handleTimers(now: Moment) {

@@ -164,6 +164,8 @@ package final class ActiveNodeCell: Sendable {
     return result
   }
 
+  package var isPaused: Bool { snapshots.withLock { $0.pause.isActive } }
+
   /// When to call `expirePause`.
   package var pauseDeadline: MonotonicTime? { snapshots.withLock { $0.pause.deadline } }
 
@@ -173,6 +175,7 @@ package final class ActiveNodeCell: Sendable {
     let hasExpired = snapshots.withLock { snapshots in
       guard let deadline = snapshots.pause.deadline, deadline <= now else { return false }
       snapshots.pause.end(now: now)
+      snapshots.failovers.notePauseExpired(now: now)
       publishDestination(&snapshots, now: now)
       return true
     }

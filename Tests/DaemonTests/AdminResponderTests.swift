@@ -20,7 +20,8 @@ struct AdminResponderTests {
     let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: .system)
     let sources = AdminResponder.Sources(
       metrics: metrics, processHealth: Published(ProcessHealth(since: .now())),
-      lifecycle: lifecycle, pauses: PauseControl(cell: cell, log: .silent, metrics: metrics),
+      lifecycle: lifecycle,
+      pauses: PauseControl(cell: cell, hold: .standard, log: .silent, metrics: metrics),
       tlsStatus: nil,
       unsafeRedirects: UnsafeRedirectReporter(log: .silent, metrics: metrics),
       setup: .init(version: "1", started: TimeSource.system.now(), connectionsMax: 8, heldMax: 4))

@@ -32,6 +32,17 @@ struct DeregistrationTests {
     #expect(fixture.node == nil)
   }
 
+  @Test("A paused node has no grace period", arguments: [true, false])
+  func paused(isPausedFirst: Bool) throws {
+    let fixture = try fixture()
+    if isPausedFirst { #expect(fixture.cell.pause() == .started) }
+    try fixture.consul(onlyStandby)
+    if !isPausedFirst { #expect(fixture.cell.pause() == .started) }
+    #expect(try #require(fixture.machine.nextAt) <= fixture.clock.now.monotonic)
+    _ = fixture.due()
+    #expect(fixture.node == nil)
+  }
+
   @Test("If the node comes back in time, the next grace period has its full length")
   func reregistered() throws {
     let fixture = try fixture()

@@ -51,6 +51,23 @@ struct PauseTests {
     #expect(cell.finishFailoverReports().isEmpty)
   }
 
+  @Test(arguments: [(1, 1, 7), (5, 0, 1)])
+  func aFailoverSoonAfterAnExpiredPauseIncludesIt(after seconds: Int, held: Int, gap: Int) throws {
+    cell.publish(try node("a"))
+    _ = cell.pause()
+    fixture.clock.advance(by: .seconds(5))
+    #expect(cell.expirePause())
+    cell.countHold(waited: .seconds(5), isAbandoned: false)
+    fixture.clock.advance(by: .seconds(seconds))
+    cell.publish(nil)
+    fixture.clock.advance(by: .seconds(1))
+    cell.publish(try node("b"))
+    fixture.clock.advance(by: .seconds(1))
+    let report = try #require(cell.finishFailoverReports().first)
+    #expect(report.gap == .seconds(gap))
+    #expect(report.clients.held == held)
+  }
+
   @Test func neitherAStartNorAnExpiredPauseIsAFailover() throws {
     cell.publish(nil)
     cell.publish(try node("a"))

@@ -155,7 +155,7 @@ final class AdminResponder: PeerAwareResponder {
     }
     let result = pauses.start(by: peer)
     return switch result {
-    case .started, .alreadyPaused: Self.done
+    case .started, .alreadyPaused: pauses.holdsClients ? Self.done : Self.nobodyIsHeld
     case .noActiveNode: .error(409, "no node is active, so there is nothing to pause")
     case .tooSoon: .error(429, "the last pause has only just ended", fields: "Retry-After: 5\r\n")
     }
@@ -185,5 +185,8 @@ final class AdminResponder: PeerAwareResponder {
   }
 
   private static let done = Response(status: 200, body: Array("{}\n".utf8))
+  /// `vault-redirector-pause` looks for these words.
+  private static let nobodyIsHeld = Response(
+    status: 200, body: Array((#"{"warnings":["nobody is held: --hold is 0"]}"# + "\n").utf8))
   private static let allow: StaticString = "Allow: GET, HEAD\r\n"
 }

@@ -8,9 +8,12 @@ final class PauseControl: Sendable {
   private let cell: ActiveNodeCell
   private let log: Log
   private let started = Atomic(0)
+  /// False with `--hold 0`.
+  let holdsClients: Bool
 
-  init(cell: ActiveNodeCell, log: Log, metrics: MetricsRegistry) {
+  init(cell: ActiveNodeCell, hold: HoldPolicy, log: Log, metrics: MetricsRegistry) {
     self.cell = cell
+    holdsClients = hold.isEnabled
     self.log = log
     metrics.register { [self] in
       let count = Double(started.load(ordering: .relaxed))
@@ -36,7 +39,10 @@ final class PauseControl: Sendable {
     guard result == .started else { return result }
     started.add(1, ordering: .relaxed)
     log.warning(
-      .pauseStarted, "paused: new clients wait for the active node to stop",
+      .pauseStarted,
+      holdsClients
+        ? "paused: new clients wait for the active node to stop"
+        : "paused, but nobody is held: --hold is 0",
       metadata: ["node": "\(nodeName)", "peer": "\(peer)"])
     return result
   }

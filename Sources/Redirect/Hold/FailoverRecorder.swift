@@ -30,7 +30,8 @@ package struct HoldTally: Equatable, Sendable {
 }
 
 /// Follows the destination, and makes a report of each failover. A suspicion or a pause that ends
-/// with the same node still active is no failover.
+/// with the same node still active is no failover. But one that follows an expired pause closely
+/// began with that pause.
 struct FailoverRecorder {
   /// A client is counted when its hold ends, which is shortly after the gap.
   static let settleTime = Duration.seconds(1)
@@ -39,25 +40,39 @@ struct FailoverRecorder {
   private var lastNode: ActiveNode?
   private var gapStart: MonotonicTime?
   private var isNodeLost = false
+  /// The gap that a pause began, and until when a new one continues it.
+  private var expiredPause: (gapStart: MonotonicTime, until: MonotonicTime)?
   /// The last failover, while its clients are still being counted.
   private var settling: FailoverReport?
   private var finished: [FailoverReport] = []
 
   mutating func observe(_ destination: Destination, now: MonotonicTime) {
     let isUndisturbed = lastNode.map(Destination.active) == destination
-    if gapStart == nil, !isUndisturbed {
-      gapStart = now
-      if settling == nil { tally = HoldTally() }
-    }
+    if gapStart == nil, !isUndisturbed { beginGap(now: now) }
     if destination.node != lastNode { isNodeLost = true }
     guard case .active(let node) = destination else { return }
     if isNodeLost, let lastNode, let gapStart {
       finishReport()
+      expiredPause = nil
       settling = FailoverReport(from: lastNode, to: node, gap: now - gapStart, endedAt: now)
     }
     lastNode = node
     gapStart = nil
     isNodeLost = false
+  }
+
+  /// Call it before `observe` gets the destination without the pause.
+  mutating func notePauseExpired(now: MonotonicTime) {
+    expiredPause = gapStart.map { ($0, now + Pause.timeMax) }
+  }
+
+  private mutating func beginGap(now: MonotonicTime) {
+    if let expiredPause, now < expiredPause.until {
+      gapStart = expiredPause.gapStart
+      return
+    }
+    gapStart = now
+    if settling == nil { tally = HoldTally() }
   }
 
   /// Returns each report once.

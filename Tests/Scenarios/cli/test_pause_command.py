@@ -20,11 +20,11 @@ def start(redirector):
     """Starts a redirector in a private network, where all ports are free."""
     addresses = [f"{OWN}/24", f"{SECOND}/24", f"{OWN_V6}/64"]
     with private_network(lan=addresses), StandInConsul() as consul:
-        def start(admin, active=OWN):
+        def start(admin, active=OWN, hold=30):
             consul.set([entry("vault-a", active)] if active else [])
             run = redirector(
                 "--bind", "127.0.0.1", "--admin", admin, "--admin-allow-remote", "-I",
-                consul.address, listeners=2)
+                "--hold", hold, consul.address, listeners=2)
             if active:
                 run.wait_for_event("active_node_changed")
             return run
@@ -55,6 +55,12 @@ def test_the_active_node_pauses_a_redirector_on_its_host(start, admin, name, act
     run = start(admin, active)
     assert pause(name) == {f"{name}:9090": "paused"}
     run.wait_for_event("pause_started")
+
+
+def test_without_a_hold_it_says_that_nobody_is_held(start):
+    run = start(f"{OWN}:9090", hold=0)
+    assert "failed: nobody is held" in subprocess.check_output([COMMAND, OWN], text=True)
+    assert "nobody is held" in run.wait_for_event("pause_started")
 
 
 @pytest.mark.parametrize(("host", "active"), [
