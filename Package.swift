@@ -81,6 +81,10 @@ let package = Package(
     // What tests of two modules share.
     .target(name: "GuardPage", path: "Tests/GuardPage", swiftSettings: safety),
     .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: safety),
+    .target(
+      name: "RelaySimulation",
+      dependencies: ["Passthrough", "Redirect", "Serving", "Sys", "Telemetry", "TestSupport"],
+      path: "Tests/RelaySimulation", exclude: ["defects"], swiftSettings: safety),
 
     .testTarget(name: "SysTests", dependencies: ["Sys"], swiftSettings: safety),
     .testTarget(
@@ -98,10 +102,11 @@ let package = Package(
       dependencies: ["Frontend", "HTTP1", "ProxyProtocol", "Serving", "Sys", "TLS", "Telemetry"],
       swiftSettings: safety),
     .testTarget(
-      name: "ServingTests", dependencies: ["Serving", "Sys", "Telemetry"], swiftSettings: safety),
+      name: "ServingTests", dependencies: ["Serving", "Sys", "Telemetry", "TestSupport"],
+      swiftSettings: safety),
     .testTarget(
       name: "PassthroughTests",
-      dependencies: ["Passthrough", "Redirect", "Serving", "Sys", "Telemetry"],
+      dependencies: ["Passthrough", "Redirect", "RelaySimulation", "Serving", "Sys", "Telemetry"],
       swiftSettings: safety),
     .testTarget(
       name: "DiscoveryTests", dependencies: ["Discovery", "Redirect", "Sys", "Telemetry"],
@@ -139,7 +144,8 @@ if isSimulation {
       name: "Simulation",
       dependencies: [
         "Frontend", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys", "HTTP1", "Telemetry",
-        "Serving", "COpenSSL", .product(name: "Logging", package: "swift-log"),
+        "Serving", "COpenSSL", "RelaySimulation", "TestSupport",
+        .product(name: "Logging", package: "swift-log"),
       ],
       path: "Tests/Simulation", exclude: ["defects", "Clusters/defects"], swiftSettings: safety))
 }

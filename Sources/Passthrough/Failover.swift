@@ -1,26 +1,38 @@
 import Redirect
 import Sys
 
-/// How long a relay may stay with a node that is no longer active.
-enum Failover {
-  /// A node reports that it is sealed before it responds to the `seal` request. If that response
-  /// were cut, the client's retry would seal the successor.
+/// What is known against the node of a relay, once new connections no longer go there.
+///
+/// No state closes a relay that awaits a response. A stopping Vault closes its listener and blocks its
+/// health check while it finishes its calls, and a dead process closes its own sockets.
+struct Failover: Equatable {
+  /// How long a node may still respond once it has a successor. If the response to `seal` were cut,
+  /// the client's retry would seal the successor.
   static let responseTime = Duration.seconds(5)
+
+  /// When the relay closes in any case; nil until there is a successor.
+  private(set) var end: MonotonicTime?
 
   /// Nil unless the node is known not to be active. A missing registration or an overdue probe
   /// proves nothing.
   ///
-  /// - Parameter state: nil if discovery no longer lists the node.
-  static func grace(for state: NodeState?, hasSuccessor: Bool) -> Duration? {
+  /// - Parameters:
+  ///   - state: nil if discovery no longer lists the node.
+  ///   - earlier: what was known before.
+  init?(state: NodeState?, hasSuccessor: Bool, after earlier: Failover?, now: MonotonicTime) {
+    guard earlier != nil || hasSuccessor || Self.isInactive(state) else { return nil }
+    end = earlier?.end
+    if hasSuccessor, end == nil { end = now + Self.responseTime }
+  }
+
+  private static func isInactive(_ state: NodeState?) -> Bool {
     switch state {
-    case .refusing, .unreachable:
-      return .zero
     case .standby, .performanceStandby, .standbyWithoutActive, .disasterRecoverySecondary, .sealed,
-      .uninitialized, .removed:
-      return responseTime
-    // A critical check in Consul does not mean that the node is down: a sealed node has one too.
+      .uninitialized, .removed, .refusing, .unreachable:
+      true
+    // A critical check in Consul does not mean that the node is down: its agent may be.
     case .active, .critical, .unexpected, .untrusted, .unauthorized, .rateLimited, .unknown, nil:
-      return hasSuccessor ? responseTime : nil
+      false
     }
   }
 }

@@ -27,8 +27,23 @@ package final class PassthroughServer: Server {
   package func start(ended: Wakeup) throws(SystemError) {
     try clientLoops.start(named: { "relay-\($0)" }, ended: ended) {
       [self] index throws(SystemError) in
-      try RelayLoop(clientLoops, index: index, shared, counts: counts[index]).run()
+      try makeLoop(index, time: .system).run()
     }
+  }
+
+  /// For `start`, or for a simulation that runs the loop itself.
+  package func makeLoop(_ index: Int, time: TimeSource) throws(SystemError) -> RelayLoop {
+    try RelayLoop(clientLoops, index: index, shared, counts: counts[index], time: time)
+  }
+
+  /// All that a relay has to return when it ends, by name.
+  package var resourcesInUse: [String: Int] {
+    [
+      "slots": clientLoops.slots.inUse, "holds": shared.limits.holds.inUse,
+      "permits of clients": shared.limits.connectionsPerClient.inUse,
+      "fingerprints": shared.awaitingResponse.inUse,
+      "buffer bytes": shared.bufferBudget.chargedBytes,
+    ]
   }
 
   package var forceClosedConnections: Int { Int(counts.map(\.closed).sum(.shutdownTimeout)) }

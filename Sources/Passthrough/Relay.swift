@@ -176,7 +176,7 @@ final class Relay {
     case .connecting where !isCurrent, .held: redial()
     case .relaying where isCurrent:
       target = route?.target
-      retirement.failoverEnd = nil
+      retirement.failover = nil
     case .relaying: beginFailover()
     default: break
     }
@@ -344,10 +344,10 @@ final class Relay {
     let newTarget = routes.destination.node?.target
     let hasSuccessor = routes.route != nil || (newTarget != nil && newTarget != target)
     let state = target.flatMap { routes.states[$0.authority] }
-    guard let grace = Failover.grace(for: state, hasSuccessor: hasSuccessor) else { return }
-    let end = context.now + grace
-    if let earlierEnd = retirement.failoverEnd, earlierEnd <= end { return }
-    retirement.failoverEnd = end
+    let failover = Failover(
+      state: state, hasSuccessor: hasSuccessor, after: retirement.failover, now: context.now)
+    guard failover != retirement.failover else { return }
+    retirement.failover = failover
     measureRoundTripTime()
     retireIfDue()
   }
@@ -362,7 +362,7 @@ final class Relay {
     pump(from: .client)
     guard phase == .relaying, let retirementTime, retirementTime <= context.now else { return }
     streams?.beginFlush()
-    enter(.flushing(retirement.failoverEnd == nil ? .shutdown : .nodeChanged))
+    enter(.flushing(retirement.failover == nil ? .shutdown : .nodeChanged))
     flush()
   }
 

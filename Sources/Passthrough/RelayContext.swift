@@ -12,13 +12,14 @@ final class RelayContext {
   let outcomes: Counters<Outcome>
   let buffers = BufferPool(faults: Faults())
   /// The time at the start of this loop iteration.
-  var now = MonotonicTime.now()
+  var now: MonotonicTime
   var routes: RouteTable
   /// Nil until a stop begins.
   var stop: StopSchedule?
   private var limiters: [Event: LogLimiter] = [:]
 
-  init(_ shared: RelayState, counts: RelayCounts, outcomes: Counters<Outcome>) {
+  init(_ shared: RelayState, counts: RelayCounts, outcomes: Counters<Outcome>, now: MonotonicTime) {
+    self.now = now
     self.outcomes = outcomes
     self.shared = shared
     settings = shared.settings

@@ -1,14 +1,15 @@
 import Redirect
 import Serving
 import Synchronization
-import Sys
+package import Sys
 import Telemetry
 
 /// An event loop on its own thread: it passes events and timers to its connections.
-final class RelayLoop: ConnectionSink {
+package final class RelayLoop: ConnectionSink {
   private static let wakeupToken = UInt64.max
 
   private let context: RelayContext
+  private let time: TimeSource
   private let group: LoopGroup
   private let control: LoopControl
   private let poller: Poller
@@ -18,49 +19,63 @@ final class RelayLoop: ConnectionSink {
   private var relays: [(relay: Relay, state: RelayCounts.State?)?] = []
   private var freeSlots: [Int] = []
   private var closedSlots: [Int] = []
+  /// Empty between iterations. It is kept for its capacity.
+  private var expiredSlots: [Int] = []
   /// One list: the connections that are quiet, the longest first.
   private var idle = SlotLists(lists: 1)
 
-  init(_ group: LoopGroup, index: Int, _ shared: RelayState, counts: RelayCounts)
+  init(_ group: LoopGroup, index: Int, _ shared: RelayState, counts: RelayCounts, time: TimeSource)
     throws(SystemError)
   {
+    self.time = time
     self.group = group
     control = group.controls[index]
-    context = RelayContext(shared, counts: counts, outcomes: group.controls[index].outcomes)
+    context = RelayContext(
+      shared, counts: counts, outcomes: control.outcomes, now: time.monotonic())
     deadlines = DeadlineQueue(now: context.now)
     poller = try Poller()
     try poller.add(control.wakeup.fileDescriptor, .read, token: Self.wakeupToken)
     acceptor = try Acceptor(group, control: control, poller: poller, batch: 64)
   }
 
-  var now: MonotonicTime { context.now }
+  package var now: MonotonicTime { context.now }
 
-  /// Runs until it has been stopped and its last connection is closed.
+  /// It has been stopped, and its last connection is closed.
+  package var isFinished: Bool { acceptor.isStopped && relays.count == freeSlots.count }
+
   func run() throws(SystemError) {
-    var expired: [Int] = []
-    while !acceptor.isStopped || relays.count > freeSlots.count {
-      let events = try poller.wait(milliseconds: acceptor.sleepMilliseconds(deadlines, now: now))
-      context.now = .now()
-      for index in 0..<events {
-        let event = poller.event(index)
-        if event.token == Self.wakeupToken {
-          wake()
-        } else if let listener = Acceptor.listenerIndex(of: event.token) {
-          acceptor.accept(from: listener, into: self)
-        } else {
-          with(Int(event.token >> 1)) {
-            $0.handle(event, on: event.token & 1 == 0 ? .client : .node)
-          }
+    while !isFinished { try iterate(waits: true) }
+  }
+
+  /// Handles the events that have come, and the timers that are due.
+  ///
+  /// - Parameter waits: false if the caller moves the clock, which waiting would not.
+  /// - Returns: the number of events and expired deadlines.
+  @discardableResult
+  package func iterate(waits: Bool) throws(SystemError) -> Int {
+    let sleep = waits ? acceptor.sleepMilliseconds(deadlines, now: now) : 0
+    let events = try poller.wait(milliseconds: sleep)
+    context.now = time.monotonic()
+    for index in 0..<events {
+      let event = poller.event(index)
+      if event.token == Self.wakeupToken {
+        wake()
+      } else if let listener = Acceptor.listenerIndex(of: event.token) {
+        acceptor.accept(from: listener, into: self)
+      } else {
+        with(Int(event.token >> 1)) {
+          $0.handle(event, on: event.token & 1 == 0 ? .client : .node)
         }
       }
-      deadlines.expire(now: now, into: &expired)
-      for slot in expired { with(slot) { $0.expire() } }
-      expired.removeAll(keepingCapacity: true)
-      if context.stop != nil { stopAcceptingIfDrained() }
-      acceptor.runTimers(into: self)
-      freeSlots += closedSlots
-      closedSlots.removeAll(keepingCapacity: true)
     }
+    deadlines.expire(now: now, into: &expiredSlots)
+    defer { expiredSlots.removeAll(keepingCapacity: true) }
+    for slot in expiredSlots { with(slot) { $0.expire() } }
+    if context.stop != nil { stopAcceptingIfDrained() }
+    acceptor.runTimers(into: self)
+    freeSlots += closedSlots
+    closedSlots.removeAll(keepingCapacity: true)
+    return events + expiredSlots.count
   }
 
   private func wake() {
@@ -81,7 +96,9 @@ final class RelayLoop: ConnectionSink {
   private func beginStop(_ schedule: StopSchedule) {
     guard context.stop == nil else { return }
     context.stop = schedule
-    acceptor.stop(at: schedule.acceptEnd)
+    // Only systemd's socket keeps new clients for the next process. Ours would refuse them.
+    let keepsBacklog = group.sockets.allSatisfy(\.isSocketActivated)
+    acceptor.stop(at: keepsBacklog ? schedule.acceptEnd : schedule.lastSecond)
     for slot in relays.indices { with(slot) { $0.beginStop() } }
   }
 
@@ -97,7 +114,7 @@ final class RelayLoop: ConnectionSink {
     acceptor.stop(at: now)
   }
 
-  func open(_ socket: consuming StreamSocket, from address: SocketAddress, listener: Int) {
+  package func open(_ socket: consuming StreamSocket, from address: SocketAddress, listener: Int) {
     context.counts.events.add(.accepted)
     let slot = freeSlots.popLast() ?? relays.count
     if slot == relays.count { relays.append(nil) }
@@ -105,7 +122,7 @@ final class RelayLoop: ConnectionSink {
     with(slot) { _ in }
   }
 
-  func evict() -> Bool {
+  package func evict() -> Bool {
     // A request that is still in the kernel makes its connection busy again.
     let candidates = idle.slots(0).prefix(16).filter {
       now - idle.time(of: $0) >= StopSchedule.backlogWaitMax

@@ -8,9 +8,9 @@ package struct StopSchedule: Equatable, Sendable {
 
   /// A relay that has been quiet for this long is closed.
   package let quietTime: Duration
-  /// The passthrough port accepts no connection after this.
+  /// After this, passthrough clients wait in an activated socket for the next process.
   package let acceptEnd: MonotonicTime
-  /// From here on, a relay closes after its next response, and the HTTP ports stop in any case.
+  /// From here on, a relay closes after its next response, and all ports stop in any case.
   package let lastSecond: MonotonicTime
   /// Every relay that is quiet at all closes now, so that only requests in flight are force-closed.
   package let quietEnd: MonotonicTime

@@ -22,16 +22,8 @@ private let laterResponse = activity([0: .client, 30: .node, 2000: .client, 2030
 struct FailoverTests {
   private var retirement = Retirement()
 
-  init() { retirement.failoverEnd = at(7000) }
-
-  @Test func onlyANodeThatIsDownGetsNoGrace() {
-    #expect(Failover.grace(for: .refusing, hasSuccessor: false) == .zero)
-    #expect(Failover.grace(for: .unreachable, hasSuccessor: false) == .zero)
-    #expect(Failover.grace(for: .sealed, hasSuccessor: false) == .seconds(5))
-    #expect(Failover.grace(for: .standby, hasSuccessor: true) == .seconds(5))
-    #expect(Failover.grace(for: .critical, hasSuccessor: true) == .seconds(5))
-    #expect(Failover.grace(for: .critical, hasSuccessor: false) == nil)
-    #expect(Failover.grace(for: nil, hasSuccessor: false) == nil)
+  init() {
+    retirement.failover = Failover(state: .sealed, hasSuccessor: true, after: nil, now: at(2000))
   }
 
   @Test func aRequestInFlightGetsTheWholeGrace() {

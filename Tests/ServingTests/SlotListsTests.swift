@@ -1,5 +1,6 @@
 import Serving
 import Sys
+import TestSupport
 import Testing
 
 struct SlotListsTests {
@@ -7,11 +8,12 @@ struct SlotListsTests {
     let all = Array(0..<5)
     var lists = SlotLists(lists: all.count)
     var model = all.map { _ in [Int]() }
+    var random = SplitMix(seed: 1)
     for _ in 0..<5000 {
-      let slot = Int.random(in: 0..<20)
-      let list = all[Int.random(in: all.indices)]
+      let slot = random.below(20)
+      let list = random.pick(all)
       for index in model.indices { model[index].removeAll { $0 == slot } }
-      switch Int.random(in: 0..<3) {
+      switch random.below(3) {
       case 0:
         lists.move(slot, to: list, time: .zero)
         model[list].append(slot)

@@ -1,3 +1,5 @@
+import TestSupport
+
 /// Makes a script from a seed. Each script uses only a few kinds of operations, and some of them
 /// often (swarm testing, Groce et al. 2012). This finds bugs that other operations would hide.
 struct Generator {

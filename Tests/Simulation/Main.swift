@@ -9,6 +9,7 @@ enum Main {
       exit(options == nil ? 64 : 0)
     }
     if options.simulatesClusters { exit(ClusterRunner(options: options).run()) }
+    if options.simulatesRelays { exit(RelayRunner(options: options).run()) }
     do {
       if options.isChild { exit(try runChild(options)) }
       exit(try Supervisor(options: options).run())

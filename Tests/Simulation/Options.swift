@@ -11,6 +11,8 @@ struct Options {
   var script: Script? { scriptBytes.map { Script(bytes: $0) } }
   /// Simulates clusters instead of connections.
   var simulatesClusters = false
+  /// Simulates the passthrough port instead.
+  var simulatesRelays = false
   /// A directory with one script in each file. These scripts run first.
   var corpus: String?
   var isChild = false
@@ -32,6 +34,7 @@ struct Options {
       --script HEX   runs only this script
       --shrink S     looks for a shorter script for S seconds (20)
       --clusters     simulates clusters instead of connections
+      --relays       simulates the passthrough port instead
       --trace        with --script: prints what happened to each client
       --patience S   treats a script as hanging after S seconds of processor time (60)
 
@@ -45,6 +48,7 @@ struct Options {
       case "--child": isChild = true
       case "--trace": isTracing = true
       case "--clusters": simulatesClusters = true
+      case "--relays": simulatesRelays = true
       case "-h", "--help": needsHelp = true
       default:
         guard let value = rest.popFirst() else { return nil }

@@ -31,13 +31,6 @@ def test_a_held_connection_goes_to_the_next_active_node(relaying, consul, node, 
     assert wait_for_held(run, 0)("passthrough_holds_total") == 1
 
 
-@pytest.mark.parametrize("hold, holds", [(0, 0), ("200ms", 1)])
-def test_it_is_closed_after_the_hold(relaying, connect, hold, holds):
-    run = relaying(None, "--hold", hold)
-    assert is_dropped(connect(run))
-    assert wait_for_passthrough_closes(run, no_active_node=1)("passthrough_holds_total") == holds
-
-
 def test_a_client_that_resets_frees_its_hold(relaying, connect):
     run = relaying(None, *HOLD, "--hold-max", 1)
     client = connect(run)
@@ -101,12 +94,6 @@ def test_a_refused_dial_is_held(relaying, consul, tcp_node, connect, recovery):
     metrics = scrape(run)
     assert metrics("passthrough_holds_total") == 1
     assert metrics("passthrough_connect_failures_total") >= 1
-
-
-def test_a_dial_that_keeps_failing_ends_with_the_hold(relaying, tcp_node, connect):
-    run = relaying(tcp_node(listens=False), "--hold", "300ms")
-    assert is_dropped(connect(run))
-    wait_for_passthrough_closes(run, connect_failed=1)
 
 
 @pytest.fixture
@@ -192,14 +179,6 @@ def test_a_flap_of_serf_health_closes_nothing(relaying, consul, node, served):
     exchange(client, server)
 
 
-def test_a_successor_frees_the_clients_of_a_frozen_node(relaying, consul, tcp_node, node, connect):
-    run = relaying(node)
-    client, _ = connect(run), node.accept_request()
-    consul.set([flapping(node), tcp_node().entry()])
-    assert read_to_end(client) == b""
-    wait_for_passthrough_closes(run, node_changed=1)
-
-
 @pytest.fixture
 def in_flight(relaying, consul, tcp_node, node, connect, served):
     """A run whose node is now a standby, and both ends of a request that it still has."""
@@ -229,12 +208,6 @@ def test_a_sealed_node_may_respond_after_its_ticket(relaying, consul, tcp_node, 
     server.sendall(RESPONSE)
     assert read_to_end(client) == RESPONSE
     wait_for_passthrough_closes(run, node_changed=1)
-
-
-def test_a_standby_that_does_not_respond_is_closed(in_flight):
-    run, client, server = in_flight
-    assert (read_to_end(client), read_to_end(server)) == (b"", b"")
-    wait_for_passthrough_closes(run, node_changed=2)
 
 
 def test_what_the_old_node_has_sent_reaches_a_slow_reader(relaying, consul, tcp_node, node, stack):

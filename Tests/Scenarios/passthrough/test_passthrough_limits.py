@@ -39,17 +39,6 @@ def test_the_limit_is_reported(relaying, node, connect):
     assert status(run)["passthrough"].items() >= {"open": 2, "max": 2}.items()
 
 
-def test_the_longest_idle_relay_is_evicted(relaying, node, connect, served):
-    run = relaying(node, "--max-connections", 6, "--workers", 1)
-    waiting = connect(run), node.accept_request()
-    oldest, younger = served(run), served(run)
-    served(run)
-    assert [read_to_end(end) for end in oldest] == [b"", b""]
-    exchange(*younger)
-    transfer(waiting[1], waiting[0], RESPONSE)
-    wait_for_passthrough_closes(run, evicted=1)
-
-
 def test_a_slow_first_request_is_not_evicted_for_its_ticket(relaying, node, connect):
     run = relaying(node, "--max-connections", 2)
     client = connect(run, data=HELLO)

@@ -2,7 +2,6 @@
 
 import contextlib
 import signal
-import socket
 import time
 
 import pytest
@@ -26,11 +25,6 @@ def run(relaying, node):
 def begin_stop(run):
     run.signal(signal.SIGTERM)
     run.wait_for_event("stopping")
-
-
-def is_refused(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) != 0
 
 
 @pytest.mark.parametrize("number", [DRAIN, signal.SIGTERM])
@@ -121,16 +115,6 @@ def test_redirects_are_held_while_a_relay_remains(relaying, consul, node, connec
         wait_for_count(run, "http_requests_held", 1)
         consul.set([node.entry()])
         assert redirected.response().status == 307
-
-
-def test_the_passthrough_port_closes_before_the_redirect_port(relaying, node, connect):
-    run = relaying(node, "--shutdown-timeout", 7)
-    connect(run)
-    node.accept_request()
-    begin_stop(run)
-    wait_until("the port to close", lambda: is_refused(run.passthrough_port))
-    with Connection(run.port) as redirected:
-        assert redirected.request("GET", "/v1/x").status == 307
 
 
 @pytest.mark.parametrize("size", [200, 20_000])

@@ -1,3 +1,5 @@
+import TestSupport
+
 /// The history of a cluster. Any bytes are a valid script.
 struct ClusterScript: Equatable {
   /// The settings of the cluster, of Consul and of the redirector.

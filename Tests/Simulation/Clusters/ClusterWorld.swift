@@ -3,6 +3,7 @@ import Logging
 import Redirect
 import Sys
 import Telemetry
+import TestSupport
 
 /// A cluster, its Consul, and a redirector that watches both. Only `DiscoveryMachine` is real code,
 /// and the clock moves by hand.

@@ -1,3 +1,5 @@
+import TestSupport
+
 @testable import Discovery
 
 /// The world of one `ClusterHistory`, and the steps from which histories are built.
