@@ -22,7 +22,6 @@ package struct DaemonConfiguration {
   private let hasClientCA: Bool
   package let allowsUnsafeRedirects: Bool
   package let discovery: DiscoveryConfiguration
-  package let stateFile: String?
   /// How long the health check passes without an active node.
   package let healthGrace: Duration
   /// How long it passes while Consul and Vault are unreachable; zero: as long as a node is in use.
@@ -54,10 +53,10 @@ package struct DaemonConfiguration {
     var discovery = try DiscoveryConfiguration(options, environment: environment)
     discovery.findsRoutes = relays
     discovery.saved = SavedState(options: settings.discoveryDigest(options, environment))
-    self.discovery = discovery
     // systemd separates several directories by colons.
     let directory = environment["STATE_DIRECTORY"]?.split(separator: ":").first
-    stateFile = options.failover.stateFile?.path ?? directory.map { "\($0)/state.json" }
+    discovery.stateFile = options.failover.stateFile?.path ?? directory.map { "\($0)/state.json" }
+    self.discovery = discovery
     healthGrace = options.failover.healthGrace.value
     healthStale = options.failover.healthStale.value
     hold = options.failover.holdPolicy
@@ -94,6 +93,7 @@ package struct DaemonConfiguration {
     isLogDisabled = options.logging.logDisable
   }
 
+  package var stateFile: String? { discovery.stateFile }
   package var probesNodes: Bool { discovery.probeSettings != nil }
 
   package var environment: [String: String] { settings.environment }

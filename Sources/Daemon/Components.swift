@@ -74,9 +74,6 @@ final class Components {
 
     discoverySettings.targets.listeners = sockets.map(\.socket.address)
     stateFile = try Self.makeStateFile(configuration, log: log)
-    discovery = DiscoveryThread(
-      discoverySettings, cell: cell, log: log, save: { [stateFile] in stateFile?.update($0) })
-    discovery.register(in: metrics)
 
     let listeners = configuration.httpListeners(
       sockets, cell: cell, contexts: credentials?.contexts, tlsStatus: credentials?.status,
@@ -99,6 +96,12 @@ final class Components {
     } catch {
       throw StartupError("workers", failedWith: error)
     }
+    discovery = DiscoveryThread(
+      discoverySettings, cell: cell, log: log, save: { [stateFile] in stateFile?.update($0) },
+      countClients: { [requests = redirects.clientLoops, relays = passthrough?.clientLoops] in
+        requests.total(.served) + requests.total(.servedAgain) + (relays?.total(.served) ?? 0)
+      })
+    discovery.register(in: metrics)
     metrics.register { [servers, groups] in servers.flatMap(\.metrics) + groups.metrics }
     cell.observe { [servers] in
       for server in servers { server.clientLoops.announce() }

@@ -8,7 +8,7 @@ struct Decision {
   var target: Member?
   /// False while results are still to come without which "no node is active" would be premature.
   var isConclusive = false
-  var isSuspect = false
+  var suspicion = Suspicion.none
   /// When the target itself last reported being active; nil without probes.
   var activeAt: MonotonicTime?
   /// The IP addresses at which the target is probed or registered, or to which its name leads.
@@ -64,16 +64,17 @@ extension Decision {
     let url = member.target
     addresses = member.knownEndpoint?.addresses ?? []
     addresses += [url, member.url].filter(\.isNumeric).map(\.host)
-    addresses += facts.dns.pinned(url.host)
+    let name = facts.names[url.host]
+    addresses += name?.addresses ?? []
     if let registered = member.registeredAddress { addresses.append(registered.host) }
-    if let prober = facts.prober {
-      isSuspect = prober.isSuspect(url)
-      activeAt = prober.node(at: url)?.activeAt
-      if prober.isLastKnownNode(url) { warnings.append(.lastKnownNode) }
+    if let probes = facts.nodes.first(where: { $0.target == url })?.probes {
+      suspicion = probes.suspicion
+      activeAt = probes.activeAt
+      if probes.isLastKnownNode { warnings.append(.lastKnownNode) }
     }
-    if facts.dns[url.host].failure != nil { warnings.append(.unresolvedTarget(url.host)) }
+    if name?.hasFailed == true { warnings.append(.unresolvedTarget(url.host)) }
     if let routeGuard = facts.routeGuard {
-      routing = Routing(member, routeGuard) { facts.dns[$0].isComplete }
+      routing = Routing(member, routeGuard) { facts.names[$0]?.isComplete ?? false }
     }
   }
 }

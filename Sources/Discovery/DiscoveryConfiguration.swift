@@ -23,6 +23,8 @@ package struct DiscoveryConfiguration: Sendable {
   package var findsRoutes = false
   /// What the last process knew.
   package var saved = SavedState(options: "")
+  /// Where that is stored, for messages.
+  package var stateFile: String?
   /// This program's version, for `User-Agent`.
   package var version: String
 

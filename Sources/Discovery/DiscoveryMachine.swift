@@ -43,7 +43,8 @@ final class DiscoveryMachine {
       userAgent: "vault-redirector/\(configuration.version)", random: random)
     inventory = Inventory(configuration, context, now: now.monotonic)
     health = SourceHealth(isMeasuredByProbes: !inventory.source.isRegistry)
-    memory = DecisionMemory(configuration.saved, pinnedCluster: pinnedCluster)
+    memory = DecisionMemory(
+      configuration.saved, stateFile: configuration.stateFile, pinnedCluster: pinnedCluster)
     publisher = Publisher(configuration.initialStatus, health, cell: cell, context)
     savedTarget = configuration.saved.restoredTarget(
       pinnedCluster: pinnedCluster, staleLimit: configuration.staleLimit, now: now)
@@ -116,17 +117,18 @@ final class DiscoveryMachine {
 
   private func handleTimers(now: Moment) {
     var hasChanged = inventory.advance(to: now.monotonic)
+    var cause = Cause.other
     if let expiry, expiry <= now.monotonic {
       inventory.expire()
       health.expire()
-      memory.target = nil
+      cause = .expiry
       hasChanged = true
     }
     if let graceEnd, graceEnd <= now.monotonic {
       inventory.endGrace()
       hasChanged = true
     }
-    if hasChanged { update(now: now) }
+    if hasChanged { update(after: cause, now: now) }
   }
 
   // MARK: Events
@@ -149,6 +151,11 @@ final class DiscoveryMachine {
     if isAllowed { inventory.probeAll(now: now.monotonic) }
   }
 
+  /// - Parameter clients: all requests and relays since the start.
+  func record(clients: UInt64, now: Moment) {
+    inventory.record(clients: clients, now: now.monotonic)
+  }
+
   func resampleSeeds() { inventory.resampleSeeds() }
 
   /// Rereads the token, and makes all requests and lookups due. The caller has cancelled the open
@@ -160,24 +167,25 @@ final class DiscoveryMachine {
 
   func handle(_ result: OutboundResult, of query: Query, now: Moment) {
     let sent = sentAt.removeValue(forKey: query) ?? now.monotonic
+    var cause = Cause.other
     switch query {
     case .source:
       handleSource(result, now: now)
     case .probe(.health(let endpoint)):
-      handleHealth(HealthReport(result), at: endpoint, sent: sent, now: now)
+      cause = handleHealth(HealthReport(result), at: endpoint, sent: sent, now: now)
     case .probe(.leader(let endpoint)):
       inventory.record(leader: result, at: endpoint, now: now.monotonic)
     }
     let label = query.metricLabel(in: configuration.initialStatus.source)
     context.metrics.count(result, of: label, took: now.monotonic - sent)
-    update(now: now)
+    update(after: cause, now: now)
   }
 
   /// Handles several lookups at once, because each decision looks at all members.
   func handle(_ lookups: [Resolver.Finished], now: Moment) {
     guard !lookups.isEmpty else { return }
     for (query, result) in lookups {
-      context.metrics.count(result)
+      if inventory.reportsLookups(of: query.host) { context.metrics.count(result) }
       inventory.record(lookup: result, of: query.host, now: now.monotonic)
     }
     update(now: now)
@@ -185,13 +193,14 @@ final class DiscoveryMachine {
 
   private func handleHealth(
     _ report: HealthReport, at endpoint: NodeEndpoint, sent: MonotonicTime, now: Moment
-  ) {
-    guard let node = inventory.prober?.node(at: endpoint) else { return }
+  ) -> Cause {
+    guard let node = inventory.prober?.node(at: endpoint) else { return .other }
     publisher.logProbe(of: node, report.state, now: now.monotonic)
     let outcome = ProbeOutcome(
       endpoint: endpoint, report: report, current: memory.target?.knownEndpoint)
     inventory.record(outcome, sent: sent, now: now.monotonic)
     health.record(probe: report.state, hasTarget: hasTarget, now: now)
+    return report.state == .active ? .reportedActive(endpoint) : .other
   }
 
   private func handleSource(_ result: OutboundResult, now: Moment) {
@@ -211,31 +220,42 @@ final class DiscoveryMachine {
 
   // MARK: The pass
 
-  private func update(now: Moment) {
-    memory.target = inventory.refresh(target: memory.target, now: now.monotonic)
-    health.review(inventory.prober, warning: inventory.membership.list?.warning)
-    fallBackToSavedTarget(now: now.monotonic)
+  /// The event that starts a pass, as far as the inventory does not show it.
+  private enum Cause: Equatable {
+    case reportedActive(NodeEndpoint)
+    case expiry
+    case other
+  }
 
-    let result = decide(inventory.facts(target: memory.target), memory, now: now.monotonic)
+  private func update(after cause: Cause = .other, now: Moment) {
+    let lastTarget = inventory.refresh(target: memory.target, now: now.monotonic)
+    health.review(inventory.prober, warning: inventory.membership.list?.warning)
+    let saved = offerSavedTarget(isNeeded: lastTarget == nil, now: now.monotonic)
+    var facts = inventory.facts(target: lastTarget ?? saved)
+    facts.lastTarget = lastTarget
+    facts.savedTarget = saved
+    facts.hasExpired = cause == .expiry
+
+    let result = decide(facts, memory, now: now.monotonic)
     decision = result.decision
     memory = result.memory
     inventory.apply(result.hints, now: now.monotonic)
-    if decision.activeAt == now.monotonic { health.confirm(at: now) }
+    if case .reportedActive(let endpoint) = cause, endpoint == decision.target?.knownEndpoint {
+      health.confirm(at: now)
+    }
     publisher.publish(decision, health)
   }
 
-  /// Uses the last process's target if the first query or probes have failed.
-  private func fallBackToSavedTarget(now: MonotonicTime) {
-    guard let saved = savedTarget, health.state != .starting else { return }
+  /// The last process's target, once, if the first query or probes have failed.
+  private func offerSavedTarget(isNeeded: Bool, now: MonotonicTime) -> Member? {
+    guard let saved = savedTarget, health.state != .starting else { return nil }
     savedTarget = nil
-    guard health.state == .silent, memory.target == nil else { return }
+    guard health.state == .silent, isNeeded else { return nil }
     let member = inventory.add(saved: saved.member)
     // With probes, a node that has never passed one has to do that first.
-    if saved.isVerified || inventory.prober == nil {
-      memory.target = member
-      health.restore(confirmed: saved.confirmed)
-    }
-    memory.target = inventory.refresh(target: memory.target, now: now)
+    let isUsable = saved.isVerified || inventory.prober == nil
+    if isUsable { health.restore(confirmed: saved.confirmed) }
+    return inventory.refresh(target: isUsable ? member : nil, now: now)
   }
 }
 

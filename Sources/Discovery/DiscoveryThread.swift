@@ -22,6 +22,7 @@ package final class DiscoveryThread: @unchecked Sendable {
   private let time: TimeSource
   private let findHosts: @Sendable () -> LocalHosts
   private let save: @Sendable (SavedState) -> Void
+  private let countClients: @Sendable () -> UInt64
   private let driver: Driver
   private let metrics = DiscoveryMetrics()
   private var hasWarnedOfHosts = false
@@ -35,11 +36,13 @@ package final class DiscoveryThread: @unchecked Sendable {
   ///
   /// - Parameters:
   ///   - save: gets the state after each event, and must not block.
+  ///   - countClients: returns the number of requests and relays since the start.
   ///   - findHosts: returns this machine's names and addresses; called at the start, every minute,
   ///     and after `reload`.
   package init(
     _ configuration: DiscoveryConfiguration, cell: ActiveNodeCell, log: Log,
     time: TimeSource = .system, save: @escaping @Sendable (SavedState) -> Void = { _ in },
+    countClients: @escaping @Sendable () -> UInt64 = { 0 },
     findHosts: @escaping @Sendable () -> LocalHosts = LocalHosts.current
   ) {
     self.configuration = configuration
@@ -47,6 +50,7 @@ package final class DiscoveryThread: @unchecked Sendable {
     self.log = log
     self.time = time
     self.save = save
+    self.countClients = countClients
     self.findHosts = findHosts
     driver = Driver(time: time)
   }
@@ -130,6 +134,7 @@ package final class DiscoveryThread: @unchecked Sendable {
           machine.reload(now: time.now())
         }
       }
+      machine.record(clients: countClients(), now: time.now())
       driver.send(machine)
       // Only now: `send` has withdrawn a target that expired while the thread hung.
       heartbeat.beat()

@@ -10,6 +10,8 @@ struct Inventory {
   private(set) var prober: Prober?
   private(set) var targets: TargetGuard
   private var dns: DNSCache
+  /// The DNS cache as of the last `refresh`, for `facts`.
+  private var names: [String: Facts.Name] = [:]
   private let configuration: DiscoveryConfiguration
   private let context: SourceContext
   /// `refresh` has to list the members again. Most probes repeat their last result, and skip that.
@@ -81,6 +83,8 @@ struct Inventory {
 
   mutating func lookupsDue(now: MonotonicTime) -> [DNSQuery] { dns.due(now: now) }
 
+  func reportsLookups(of host: String) -> Bool { dns[host].isReported }
+
   mutating func probeAll(now: MonotonicTime) { prober?.scheduleNow(now) }
 
   mutating func resampleSeeds() { prober?.resampleSeeds() }
@@ -97,6 +101,10 @@ struct Inventory {
   mutating func expire() {
     membership.expire()
     prober?.markAllOverdue()
+  }
+
+  mutating func record(clients: UInt64, now: MonotonicTime) {
+    prober?.pace.record(clients: clients, now: now)
   }
 
   mutating func endGrace() { membership.endGrace() }
@@ -175,10 +183,6 @@ struct Inventory {
       if let host = hints.targetHost { dns.resolveSoon(host, now: now) }
       isOutdated = true
     }
-    for url in hints.leadersToForget {
-      let wasKnown = source.forget(url)
-      if wasKnown { isOutdated = true }
-    }
   }
 
   // MARK: Facts
@@ -194,6 +198,7 @@ struct Inventory {
       if let list = source.list(dns) { _ = membership.update(list, hasTarget: target != nil) }
       target = updateProbedNodes(target: target)
       updateResolvedNames(target: target)
+      names = dns.facts
     }
     membership.track(target?.target, now: now)
     return target
@@ -205,9 +210,11 @@ struct Inventory {
     let nodes = membership.members(and: others).map { member in
       Node(prepared(member), prober, isClaimedActive: member.claim == .active)
     }
+    let isIncomplete =
+      membership.list == nil || !source.isComplete(dns) || prober?.isComplete == false
     return Facts(
       nodes: Aliases.merge(nodes, target: target?.target), list: membership.list,
-      isSourceComplete: source.isComplete(dns), prober: prober, dns: dns,
+      names: names, areProbesOn: prober != nil, isIncomplete: isIncomplete,
       routeGuard: configuration.findsRoutes ? targets : nil)
   }
 
@@ -249,6 +256,8 @@ struct Inventory {
       // Those of standbys too, so that a failover waits for no lookup.
       others += all.prefix(Resolver.threadsMax + 1).compactMap(Routing.name)
     }
-    dns.replace(dialed: Set(source.hosts(dns) + dialed), others: Set(others))
+    var reported = Set(source.configuredHosts(dns))
+    if let target { reported.formUnion([target.target.host, target.url.host]) }
+    dns.replace(dialed: Set(source.hosts(dns) + dialed), others: Set(others), reported: reported)
   }
 }

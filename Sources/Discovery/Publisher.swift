@@ -82,8 +82,8 @@ final class Publisher {
     if old.target != nil { lastActive = old.activeAt ?? health.lastKnown?.monotonic }
     let route = decision.routing?.route(to: published?.target)
     cell.publish(published, route: route, lastActive: lastActive)
-    let hasSuspicionChanged = cell.setSuspect(decision.isSuspect)
-    if hasSuspicionChanged, decision.isSuspect {
+    let hasSuspicionChanged = cell.setSuspicion(decision.suspicion)
+    if hasSuspicionChanged, decision.suspicion == .lasting {
       metrics.update { $0.suspicions += 1 }
       log.debug(
         .activeNodeSuspect, "a probe of the active node is overdue; holding new clients",

@@ -29,6 +29,10 @@ package protocol Responder: AnyObject {
   /// - Parameter waited: how long ago it arrived.
   func holdTime(waited: Duration) -> Duration
 
+  /// Whether the last `.hold` counts in metrics and reports. If not, a later one for the same request
+  /// may.
+  var isHoldCounted: Bool { get }
+
   /// - Parameter isAbandoned: the client has closed its connection.
   func countHold(waited: Duration, isAbandoned: Bool)
 
@@ -43,6 +47,8 @@ extension Responder {
   package func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool { false }
 
   package func holdTime(waited: Duration) -> Duration { .zero }
+
+  package var isHoldCounted: Bool { true }
 
   package func countHold(waited: Duration, isAbandoned: Bool) {}
 

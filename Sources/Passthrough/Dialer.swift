@@ -21,6 +21,8 @@ struct Dialer {
   private var failed: [SocketAddress] = []
   private var heldSince: MonotonicTime?
   private var hasHoldPermit = false
+  /// False while the hold is too brief for the metrics and the failover report.
+  private var isHoldCounted = false
 
   init(_ context: RelayContext) {
     self.context = context
@@ -85,17 +87,20 @@ struct Dialer {
   private mutating func hold() -> Bool {
     guard holdEnd > context.now else { return false }
     if !hasHoldPermit { hasHoldPermit = context.shared.limits.holds.tryAcquire() }
-    if hasHoldPermit, heldSince == nil {
-      heldSince = context.now
+    guard hasHoldPermit else { return false }
+    if heldSince == nil { heldSince = context.now }
+    if !isHoldCounted, context.routes.destination.suspicion != .brief {
+      isHoldCounted = true
       context.counts.events.add(.held)
     }
-    return hasHoldPermit
+    return true
   }
 
   mutating func endHold(isAbandoned: Bool) {
     guard hasHoldPermit, let heldSince else { return }
     hasHoldPermit = false
     context.shared.limits.holds.release()
+    guard isHoldCounted else { return }
     context.shared.cell.countHold(waited: context.now - heldSince, isAbandoned: isAbandoned)
   }
 }

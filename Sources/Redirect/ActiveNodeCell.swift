@@ -21,7 +21,7 @@ package final class ActiveNodeCell: Sendable {
     /// Replaces `reported` while the discovery thread hangs.
     var override: ActiveNodeSnapshot?
     var route: Route?
-    var isSuspect = false
+    var suspicion = Suspicion.none
     var pause = Pause()
     var failovers = FailoverRecorder()
     var lastActive: MonotonicTime?
@@ -32,9 +32,13 @@ package final class ActiveNodeCell: Sendable {
 
     var destination: Destination {
       guard let node = current.node else { return .missing(lastActive: lastActive) }
-      // A discovery thread that hangs could never clear `isSuspect`.
-      let isOverdue = isSuspect && override == nil
-      return isOverdue || pause.isActive ? .suspect(node) : .active(node)
+      if pause.isActive { return .suspect(node) }
+      // A discovery thread that hangs could never end its suspicion.
+      return switch override == nil ? suspicion : .none {
+      case .none: .active(node)
+      case .brief: .brieflySuspect(node)
+      case .lasting: .suspect(node)
+      }
     }
 
     /// Call it after each change of a node.
@@ -64,7 +68,7 @@ package final class ActiveNodeCell: Sendable {
       snapshots.reported.replace(with: node, at: now)
       snapshots.override?.replace(with: node, at: now)
       snapshots.noteChange(at: now)
-      snapshots.isSuspect = false
+      snapshots.suspicion = .none
       snapshots.lastActive = lastActive
       publishDestination(&snapshots, now: now.monotonic)
       return true
@@ -74,10 +78,10 @@ package final class ActiveNodeCell: Sendable {
   }
 
   /// - Returns: whether something changed. If so, the observers have been called on this thread.
-  package func setSuspect(_ isSuspect: Bool) -> Bool {
+  package func setSuspicion(_ suspicion: Suspicion) -> Bool {
     let isNew = snapshots.withLock { snapshots in
-      guard snapshots.isSuspect != isSuspect else { return false }
-      snapshots.isSuspect = isSuspect
+      guard snapshots.suspicion != suspicion else { return false }
+      snapshots.suspicion = suspicion
       publishDestination(&snapshots, now: time.monotonic())
       return true
     }

@@ -6,15 +6,30 @@ package enum Destination: Equatable, Sendable {
   /// A probe of the node is overdue, or it is paused. Clients wait if they may, and otherwise go
   /// there.
   case suspect(ActiveNode)
+  /// The same, for less than 50 ms so far. That is usually jitter, so the wait is not counted.
+  case brieflySuspect(ActiveNode)
   /// With the time at which the lost node was last known to be active; nil if there was none.
   case missing(lastActive: MonotonicTime?)
 
   package var node: ActiveNode? {
     switch self {
-    case .active(let node), .suspect(let node): node
+    case .active(let node), .suspect(let node), .brieflySuspect(let node): node
     case .missing: nil
     }
   }
 
-  package var isSuspect: Bool { if case .suspect = self { true } else { false } }
+  package var suspicion: Suspicion {
+    switch self {
+    case .suspect: .lasting
+    case .brieflySuspect: .brief
+    case .active, .missing: .none
+    }
+  }
+
+  package var isSuspect: Bool { suspicion != .none }
+}
+
+/// Whether new clients should wait before they go to a node.
+package enum Suspicion: Sendable {
+  case none, brief, lasting
 }

@@ -74,6 +74,8 @@ package final class RedirectResponder: Responder {
     return settings.hold.deadline(for: latest.value, arrival: arrival) - arrival
   }
 
+  package var isHoldCounted: Bool { latest.value.suspicion != .brief }
+
   package func countHold(waited: Duration, isAbandoned: Bool) {
     cell.countHold(waited: waited, isAbandoned: isAbandoned)
   }

@@ -60,7 +60,7 @@ package final class LoopGroup: Sendable {
   package var problem: ListenerProblem? { health.withLock { $0.problem } }
 
   /// How many connections have had this outcome since the start.
-  func total(_ outcome: Outcome) -> UInt64 {
+  package func total(_ outcome: Outcome) -> UInt64 {
     controls.reduce(0) { $0 + $1.outcomes[outcome] }
   }
 

@@ -33,7 +33,7 @@ struct ClusterAffinityTests {
 
   @Test(
     "The first choice waits a second for distant nodes, in case the nearest is a clone",
-    arguments: [(900, nil), (1000, "x")] as [(Int, String?)])
+    arguments: [(900, nil), (1050, "x")] as [(Int, String?)])
   func distantNodes(milliseconds: Int, target: String?) throws {
     let cluster = try cluster(pinned: "ours")
     let fixture = cluster.fixture

@@ -1,8 +1,9 @@
 @testable import Discovery
 import Redirect
 import Sys
+import Telemetry
 
-/// A `DiscoveryMachine` with fake nodes that respond at once. Any other host refuses connections.
+/// A `DiscoveryMachine` with fake nodes that respond at once, or after `delay`. Any other host refuses connections.
 final class FakeCluster {
   struct Node {
     var status: Int
@@ -21,6 +22,11 @@ final class FakeCluster {
     }
 
     static let sealed = Node(status: 503)
+
+    static var unreachable: Node {
+      Node(
+        status: 0, override: ("", .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))))
+    }
 
     static var withoutStorage: Node {
       let response = OutboundResponse(status: 500, body: Array(#"{"errors":[]}"#.utf8))
@@ -45,6 +51,12 @@ final class FakeCluster {
   /// Every host that has been the target.
   private(set) var targets: Set<String> = []
 
+  /// Called once for each request.
+  var delay: (OutboundRequest) -> Duration = { _ in .zero }
+  var clientsPerSecond = 0
+  private var clients = 0.0
+  private var open: [(query: Query, request: OutboundRequest, end: MonotonicTime)] = []
+
   /// - Parameter hosts: of `--vault-seed` if `areSeeds`, else of `--vault-addr`.
   init(
     _ hosts: [String], areSeeds: Bool = false, scheme: String = "https",
@@ -59,10 +71,20 @@ final class FakeCluster {
       source: areSeeds ? .seeds(urls, requiresHTTPS: requiresHTTPS) : .nodes(urls),
       targets: targets, version: "1")
     configuration.saved = saved
+    configuration.stateFile = "/var/state.json"
     fixture = MachineFixture(configuration)
   }
 
   var target: String? { fixture.cell.load().node?.target.host }
+
+  var failedLookups: Double {
+    let families = fixture.metrics.families(fixture.cell.load(), at: fixture.clock.now)
+    let samples = families.first { $0.name == "discovery_lookups_total" }?.samples
+    return samples?.first { $0.labels[0].value == "error" }?.value ?? 0
+  }
+
+  /// A long history then takes fewer probes.
+  func slowDown() { delay = { _ in .seconds(1) } }
 
   func logged(_ text: String) -> [String] { fixture.logged.lines(containing: text) }
 
@@ -71,9 +93,16 @@ final class FakeCluster {
     requests = []
     let end = fixture.clock.now.monotonic + time
     while fixture.clock.now.monotonic < end {
+      let now = fixture.clock.now.monotonic
+      fixture.machine.record(clients: UInt64(clients), now: fixture.clock.now)
       let due = fixture.due().map { (rank: hosts.firstIndex(of: $0.request.host) ?? 0, sent: $0) }
       for (query, request) in due.sorted(by: { $0.rank < $1.rank }).map(\.sent) {
         requests.append(request)
+        open.append((query, request, now + delay(request)))
+      }
+      let finished = open.filter { $0.end <= now }
+      open.removeAll { $0.end <= now }
+      for (query, request, _) in finished {
         let atAddress = request.addresses.compactMap { nodes[$0] }.first
         let node = atAddress ?? nodes[request.host]
         let result =
@@ -82,8 +111,10 @@ final class FakeCluster {
         fixture.machine.handle(result, of: query, now: fixture.clock.now)
         if let target { targets.insert(target) }
       }
-      let next = min(fixture.machine.nextAt ?? end, end)
-      fixture.clock.advance(by: max(.milliseconds(1), next - fixture.clock.now.monotonic))
+      let next = open.map(\.end).reduce(min(fixture.machine.nextAt ?? end, end), min)
+      let step = max(.milliseconds(1), next - now)
+      clients += Double(clientsPerSecond) * (step / .seconds(1))
+      fixture.clock.advance(by: step)
     }
   }
 }

@@ -109,9 +109,12 @@ final class MachineFixture {
   /// own.
   var names: [String: [String]] = [:]
 
+  /// Their lookups never end.
+  var hangingNames: Set<String> = []
+
   /// Responds to the lookups that are due.
   func lookUp() {
-    for query in machine.lookupsDue(now: clock.now) {
+    for query in machine.lookupsDue(now: clock.now) where !hangingNames.contains(query.host) {
       lookups += 1
       if !others.contains(query.host) { others.append(query.host) }
       let number = (targets.map(\.host) + others).firstIndex(of: query.host) ?? 0

@@ -26,7 +26,7 @@ struct NamesTests {
       }
       self.template = try template.map { try TargetTemplate($0) }
       dns = DNSCache(wantsNames: template != nil, context)
-      dns.replace(dialed: Set(names.hosts), others: [])
+      dns.replace(dialed: Set(names.hosts), others: [], reported: Set(names.hosts))
     }
 
     /// Waits until a lookup is due and responds to it with these addresses and their names. An empty

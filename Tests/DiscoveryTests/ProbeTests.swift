@@ -159,7 +159,7 @@ struct ProbeTests {
     fixture.clock.advance(by: .seconds(2))
     #expect(fixture.due().count == 2)
     fixture.probe(1, 429)
-    fixture.clock.advance(by: .milliseconds(50))
+    fixture.clock.advance(by: .milliseconds(55))
     #expect(fixture.due().isEmpty)
     #expect(fixture.machine.nextAt == fixture.clock.now.monotonic + .milliseconds(200))
     fixture.clock.advance(by: .milliseconds(200))

@@ -148,7 +148,7 @@ struct SeedTests {
     "An unusable leader address is explained in the log and in health",
     arguments: [
       (200, "", "redact_addresses off"), (429, "", "redact_addresses is on"),
-      (429, "https://seed:8200", "load balancer's"), (429, "a:8200", "no usable URL"),
+      (429, "https://seed:8200", "until its lock expires"), (429, "a:8200", "no usable URL"),
       (429, "https://balancer:8200", "several addresses"),
     ])
   func unusable(status: Int, leader: String, reason: String) throws {

@@ -28,11 +28,15 @@ struct SuspicionTests {
   @Test func anOverdueProbeMakesTheNodeSuspectUntilItResponds() {
     let before = fixture.cell.load()
     let lines = fixture.logged.lines.count
-    #expect(fixture.machine.nextAt == fixture.clock.now.monotonic + .milliseconds(50))
-    wait(49)
+    #expect(fixture.machine.nextAt == fixture.clock.now.monotonic + .milliseconds(5))
+    wait(4)
     #expect(!destination.isSuspect)
     wait(1)
-    #expect(destination.isSuspect)
+    #expect(destination.suspicion == .brief)
+    wait(49)
+    #expect(fixture.logged.lines.count == lines)
+    wait(1)
+    #expect(destination.suspicion == .lasting)
     #expect(fixture.cell.load() == before)
     let logged = Array(fixture.logged.lines[lines...])
     #expect(logged.count == 1)
@@ -43,7 +47,7 @@ struct SuspicionTests {
 
   @Test func aProbeThatHasToConnectGetsThreeTimesAsLong() {
     fixture.machine.beganConnecting(fixture.health(of: 0))
-    wait(149)
+    wait(14)
     #expect(!destination.isSuspect)
     wait(1)
     #expect(destination.isSuspect)
@@ -54,11 +58,21 @@ struct SuspicionTests {
     timer.start(now: .zero)
     timer.stop(hasResponse: true, now: .milliseconds(100))
     timer.start(now: .seconds(1))
-    #expect(timer.deadline == .milliseconds(1250))
+    #expect(timer.deadline == .milliseconds(1300))
     // A timeout says nothing about the round trip.
     timer.stop(hasResponse: false, now: .seconds(3))
     timer.start(now: .seconds(4))
-    #expect(timer.deadline == .milliseconds(4250))
+    #expect(timer.deadline == .milliseconds(4300))
+    timer.stop(hasResponse: true, now: .milliseconds(4180))
+    timer.start(now: .seconds(5))
+    #expect(timer.deadline == .milliseconds(5000 + 110 + 230))
+  }
+
+  @Test func theSearchDoesNotBeginWithTheSuspicion() {
+    wait(254)
+    #expect(fixture.machine.decision.selection.nodes[0].health == .active)
+    wait(1)
+    #expect(fixture.machine.decision.selection.nodes[0].health == .overdue)
   }
 
   @Test func aNodeStaysSuspectAfterAReload() {
@@ -68,20 +82,12 @@ struct SuspicionTests {
     #expect(destination.isSuspect)
   }
 
-  @Test func afterATimeoutANodeStaysSuspectOnlyIfAnotherNodeHasResponded() {
-    wait(1000)
-    respond(1, 429)
-    wait(1000)
-    respond(0, nil)
-    #expect(destination.isSuspect)
-  }
-
-  @Test func aRedirectorThatReachesNoNodeStopsHoldingAfterTheTimeout() {
+  @Test func aRedirectorThatReachesNoNodeHoldsUntil28SecondsAfterTheLastResponse() {
     wait(2000)
-    #expect(destination.isSuspect)
     respond(0, nil)
-    wait(1000)
-    wait(1000)
+    wait(25_899)
+    #expect(destination.isSuspect)
+    wait(1)
     #expect(!destination.isSuspect)
     #expect(destination.node != nil)
   }

@@ -64,8 +64,17 @@ struct RelayFailoverTests {
     #expect(client.isServed && !client.isDisconnected)
   }
 
+  @Test(arguments: [([Suspicion.none], 0), ([.lasting, .none], 1)])
+  func aHoldCountsOnlyIfTheSuspicionLasts(sequel: [Suspicion], holds: Int) throws {
+    try world.setSuspicion(.brief)
+    let client = try world.call()
+    #expect(client.node == nil)
+    for suspicion in sequel { try world.setSuspicion(suspicion) }
+    #expect(client.isServed && world.holds == holds)
+  }
+
   @Test func aSuspectNodeGetsNoNewClient() throws {
-    try world.setSuspect(true)
+    try world.setSuspicion(.lasting)
     let client = try world.call()
     try world.advance(by: .seconds(5))
     #expect(client.node == nil)

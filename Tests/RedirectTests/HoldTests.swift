@@ -8,21 +8,29 @@ struct HoldTests {
 
   @Test func aSuspectNodeGetsOnlyRequestsThatCannotWait() throws {
     fixture.cell.publish(try node("a"))
-    #expect(fixture.cell.setSuspect(true))
+    #expect(fixture.cell.setSuspicion(.lasting))
     #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
-    #expect(fixture.responder.holdTime(waited: .zero) == .seconds(10))
+    #expect(fixture.responder.holdTime(waited: .zero) == .seconds(28))
     #expect(fixture.send(.init(mayHold: false)).outcome.status == 307)
     let probe = Fixture.Request(mayHold: true, fields: "User-Agent: vault-redirector/1.2.3\r\n")
     #expect(fixture.send(probe).outcome.status == 307)
     #expect(fixture.send(.init(target: "/vault-redirector-health")).outcome.status == 200)
   }
 
+  @Test(arguments: [(Suspicion.brief, false), (.lasting, true)])
+  func aBriefSuspicionHoldsWithoutCounting(suspicion: Suspicion, isCounted: Bool) throws {
+    fixture.cell.publish(try node("a"))
+    #expect(fixture.cell.setSuspicion(suspicion))
+    #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
+    #expect(fixture.responder.isHoldCounted == isCounted)
+  }
+
   @Test func suspicionEndsWithItsNodeAndWhenDiscoveryHangs() throws {
     fixture.cell.publish(try node("a"))
-    #expect(fixture.cell.setSuspect(true))
+    #expect(fixture.cell.setSuspicion(.lasting))
     fixture.cell.publish(try node("b"))
     #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
-    #expect(fixture.cell.setSuspect(true))
+    #expect(fixture.cell.setSuspicion(.lasting))
     #expect(fixture.cell.overrideState(.silent))
     #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
   }

@@ -46,7 +46,9 @@ package struct RelayHistory {
       try world.advance(by: time)
     case 16..<19: try actAsCluster()
     default:
-      guard random.once(in: 4) else { return try world.setSuspect(random.once(in: 2)) }
+      guard random.once(in: 4) else {
+        return try world.setSuspicion(random.pick([.none, .none, .brief, .lasting]))
+      }
       trace("stop")
       try world.beginStop()
     }

@@ -1,5 +1,5 @@
 package import Passthrough
-import Redirect
+package import Redirect
 import Serving
 import Synchronization
 package import Sys
@@ -81,6 +81,11 @@ package final class RelayWorld {
     return Dictionary(uniqueKeysWithValues: counts.filter { $0.1 > 0 })
   }
 
+  /// `passthrough_holds_total`.
+  package var holds: Int {
+    Int(server.metrics.first { $0.name == "passthrough_holds_total" }?.samples[0].value ?? 0)
+  }
+
   // MARK: Actions
 
   package func connect(isTLS: Bool = false) throws -> RelayClient {
@@ -135,8 +140,8 @@ package final class RelayWorld {
     try settle()
   }
 
-  package func setSuspect(_ isSuspect: Bool) throws {
-    _ = cell.setSuspect(isSuspect)
+  package func setSuspicion(_ suspicion: Suspicion) throws {
+    _ = cell.setSuspicion(suspicion)
     try settle()
   }
 

@@ -29,8 +29,8 @@ struct ProbeOptions: ParsableArguments {
   var vaultCacert: InputFile?
 
   @Option(
-    "Interval between probes of a standby. The active node is probed every 100ms, and all nodes "
-      + "every 50ms to 250ms while none is active.")
+    "Interval between probes of a standby. The active node is probed every 20ms to 100ms, and "
+      + "all nodes every 50ms to 250ms while none is active.")
   var probeInterval = TimeLimit(seconds: 1)
 
   @Option("Timeout of a probe.")

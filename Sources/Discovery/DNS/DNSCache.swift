@@ -28,6 +28,17 @@ struct DNSCache {
     names.lazy.filter { !running.contains($0.key) }.compactMap(\.value.dueAt).min()
   }
 
+  var facts: [String: Facts.Name] {
+    let pairs = names.map { host, name in
+      (
+        host,
+        Facts.Name(
+          addresses: pinned(host), isComplete: name.isComplete, hasFailed: name.failure != nil)
+      )
+    }
+    return Dictionary(uniqueKeysWithValues: pairs)
+  }
+
   /// Where to connect to for `host`; empty if that is unknown.
   func pinned(_ host: String) -> [String] {
     let hosts = self[host].current.map(\.address.host)
@@ -49,12 +60,13 @@ struct DNSCache {
   }
 
   /// Sets the names to keep resolved.
-  mutating func replace(dialed: Set<String>, others: Set<String>) {
+  mutating func replace(dialed: Set<String>, others: Set<String>, reported: Set<String>) {
     names = Dictionary(
       uniqueKeysWithValues: dialed.union(others).map { host in
         var name = self[host]
         let wasDialed = name.isDialed
         name.isDialed = dialed.contains(host)
+        name.isReported = reported.contains(host)
         if name.isDialed, !wasDialed { name.dueAt = .zero }
         return (host, name)
       })
@@ -115,11 +127,11 @@ struct DNSCache {
   }
 
   private func log(_ host: String, from old: ResolvedName, to new: ResolvedName) {
-    if let failure = new.failure, old.failure == nil {
+    if new.isReported, let failure = new.failure, old.failure == nil {
       context.log.warning(
         .dnsFailed, "cannot resolve a name; keeping its known addresses",
         metadata: ["name": "\(host)", "reason": "\(sanitized(failure))"])
-    } else if new.failure == nil, old.failure != nil {
+    } else if new.isReported, new.failure == nil, old.failure != nil {
       context.log.warning(.dnsRecovered, "a name resolves again", metadata: ["name": "\(host)"])
     }
     if Set(new.current.map(\.address)) != Set(old.current.map(\.address)) {

@@ -11,6 +11,9 @@ struct ResolvedName {
 
   /// Whether discovery connects to it. Other names only locate a target, and need not resolve.
   var isDialed = false
+  /// Whether its lookups are logged and counted: it is in the options, or the target's. A node that
+  /// has been replaced often loses its name, and that is no fault.
+  var isReported = false
   /// Nil while a lookup is running, unless another one has to follow it.
   var dueAt: MonotonicTime? = .zero
   /// Why the last lookup failed. The known addresses stay in use; probes show whether they work.
@@ -22,16 +25,12 @@ struct ResolvedName {
   /// back. Nil once that is longer ago than `retention`.
   private var sharedAt: MonotonicTime?
   private var returnedAt: MonotonicTime?
-  /// When it last turned out to return one of several addresses in turn; nil after `retention`.
-  private var rotatedAt: MonotonicTime?
   private var family = FamilyChoice()
 
   /// Whether it stands for a node at each address, like a headless service.
   var isShared: Bool { sharedAt != nil }
-  /// The same, without the memory of a record that has been removed.
-  var isSharedNow: Bool { hasSeveralAddresses || rotatedAt != nil }
-  /// One address of each family belongs to one node.
-  private var hasSeveralAddresses: Bool {
+  /// By the last response alone. One address of each family belongs to one node.
+  var hasSeveralAddresses: Bool {
     let addresses = Set(current.map(\.address))
     return addresses.count > Set(addresses.map(\.family)).count
   }
@@ -123,8 +122,6 @@ struct ResolvedName {
     let hasReturned = old.contains { $0.at != old.first?.at && new.contains($0.address.address) }
     let rotates = hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))
     if hasSeveralAddresses || rotates { sharedAt = now }
-    if rotates, !hasSeveralAddresses { rotatedAt = now }
-    if !isRecent(rotatedAt) { rotatedAt = nil }
     if hasReturned { returnedAt = now }
     if !isRecent(sharedAt) { sharedAt = nil }
   }

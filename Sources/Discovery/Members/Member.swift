@@ -13,7 +13,7 @@ struct Member: Equatable, Sendable {
   /// Its IP address and port in a registry.
   var registeredAddress: SocketAddress?
   var role = Role.registered
-  /// DNS has recently stopped returning its address.
+  /// The last lookup of its name has not returned its address.
   var hasLeftDNS = false
   /// False for the current target once its source no longer lists it.
   var isListed = true

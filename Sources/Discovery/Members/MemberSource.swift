@@ -16,6 +16,8 @@ protocol MemberSource {
 
   /// The names that it needs resolved.
   func hosts(_ dns: DNSCache) -> [String]
+  /// Those of them that are in the options.
+  func configuredHosts(_ dns: DNSCache) -> [String]
   /// Whether everything has been tried once.
   func isComplete(_ dns: DNSCache) -> Bool
   /// Nil for a registry, whose lists come from `handle`.
@@ -29,12 +31,10 @@ protocol MemberSource {
   /// Starts over. Its open request has been cancelled.
   mutating func reload(now: MonotonicTime)
 
-  /// Learns from a health probe. This and the next two return whether `list` may have changed.
+  /// Learns from a health probe. This and the next one return whether `list` may have changed.
   mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool
   mutating func observe(leader: OutboundResult, from endpoint: NodeEndpoint, now: MonotonicTime)
     -> Bool
-  /// Forgets a past leader that the other nodes have disowned.
-  mutating func forget(_ url: RedirectTarget) -> Bool
 }
 
 extension MemberSource {
@@ -42,6 +42,7 @@ extension MemberSource {
   var followsLeaders: Bool { false }
   var leaders: [RedirectTarget] { [] }
   var nextAt: MonotonicTime? { nil }
+  func configuredHosts(_ dns: DNSCache) -> [String] { hosts(dns) }
   func list(_ dns: DNSCache) -> MemberList? { nil }
   func unlisted(_ member: Member, _ dns: DNSCache) -> Member { member }
   func request(now: MonotonicTime) -> OutboundRequest? { nil }
@@ -51,7 +52,6 @@ extension MemberSource {
   func observe(leader: OutboundResult, from endpoint: NodeEndpoint, now: MonotonicTime) -> Bool {
     false
   }
-  func forget(_ url: RedirectTarget) -> Bool { false }
 }
 
 typealias OutboundResult = Result<OutboundResponse, OutboundFailure>

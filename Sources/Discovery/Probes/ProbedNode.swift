@@ -3,12 +3,8 @@ import Sys
 
 /// One member's probe results, and when to probe it next.
 struct ProbedNode {
-  /// An active node's response is late after this time.
-  static let lateAfter = Duration.milliseconds(250)
   /// So many probes, each on a new connection, show which nodes are behind a load balancer.
   static let samples = 6
-  /// A slow address gets no longer than this for them.
-  private static let samplingTime = Duration.seconds(2)
   /// How long probes stay slow after a rate limit. The quota refills in between, and fast probes
   /// would use it up again.
   private static let throttleTime = Duration.seconds(60)
@@ -26,8 +22,6 @@ struct ProbedNode {
   var samplesLeft = 0
   /// When the last probe was sent to which Vault responded.
   private(set) var respondedAt = MonotonicTime.zero
-  /// When the last probe was sent that has ended.
-  private(set) var lastSentAt = MonotonicTime.zero
   var timer = ResponseTimer()
   /// When it last reported itself active.
   private(set) var activeAt: MonotonicTime?
@@ -46,7 +40,7 @@ struct ProbedNode {
   /// A node has one open health probe at most.
   private enum Schedule: Equatable {
     case due(MonotonicTime)
-    case open(since: MonotonicTime)
+    case open
     /// It has no address.
     case never
   }
@@ -71,19 +65,14 @@ struct ProbedNode {
 
   /// When the next request is due, or a response is late.
   var nextAt: MonotonicTime? {
-    [healthDueAt, leaderDueAt, lateAt, timer.deadline].compactMap(\.self).min()
-  }
-
-  var lateAt: MonotonicTime? {
-    guard case .open(let time) = schedule, result == .active else { return nil }
-    return time + Self.lateAfter
+    [healthDueAt, leaderDueAt, timer.deadline].compactMap(\.self).min()
   }
 
   private var healthDueAt: MonotonicTime? {
     guard case .due(let time) = schedule else { return nil }
     guard samplesLeft > 0, leaderQuery != .idle else { return max(time, earliest.health) }
     // A sample ends with the leader query, on the same connection. A target's probe cannot wait.
-    let latest = (probeTimes.last ?? time) + Prober.activeInterval
+    let latest = (probeTimes.last ?? time) + ProbePace.longestPause
     return mayBeBalancer ? nil : max(time, earliest.health, latest)
   }
 
@@ -92,12 +81,12 @@ struct ProbedNode {
   /// A seed may be a load balancer, and one response then says little about the nodes behind it.
   var mayBeBalancer: Bool { member.role == .seed && result.state.isReported }
 
-  /// Whether all that serves at its address has been probed since `time`.
-  func isProbed(since time: MonotonicTime) -> Bool {
-    guard let last = probeTimes.last else { return schedule == .never && result != .pending }
-    guard mayBeBalancer else { return last >= time }
-    return (probeTimes.count { $0 >= time } == Self.samples && leaderQuery == .idle)
-      || last >= time + Self.samplingTime
+  func history(suspicion: Suspicion, isLastKnownNode: Bool) -> ProbeHistory {
+    ProbeHistory(
+      endTimes: probeTimes, respondedAt: respondedAt, activeAt: activeAt,
+      isUnresolvable: schedule == .never && result != .pending, hasCluster: clusterID != nil,
+      mayBeBalancer: mayBeBalancer, hasLeaderQuery: leaderQuery != .idle,
+      isResultImminent: timer.isWaiting, suspicion: suspicion, isLastKnownNode: isLastKnownNode)
   }
 
   /// The requests that are due.
@@ -108,7 +97,7 @@ struct ProbedNode {
     let next = now + (now < throttledUntil ? Probe.backoff(retryAfter: nil) : gap)
     var probes: [Probe] = []
     if let time = healthDueAt, time <= now {
-      schedule = .open(since: now)
+      schedule = .open
       earliest.health = next
       timer.start(now: now)
       probes.append(.health(endpoint))
@@ -130,7 +119,6 @@ struct ProbedNode {
     let oldState = result.state
     let oldClusterID = clusterID
     probeTimes = probeTimes.suffix(Self.samples - 1) + [now]
-    lastSentAt = sent
     samplesLeft = state.isReported ? max(0, samplesLeft - 1) : 0
     timer.stop(hasResponse: state.status != 0, now: now)
     if state.isReported { respondedAt = sent }

@@ -6,8 +6,6 @@ import Sys
 struct Prober {
   /// Further members are not probed. A cluster usually has five, but a registry may list any number.
   static let nodesMax = 64
-  /// The pause between two probes of the active node.
-  static let activeInterval = Duration.milliseconds(100)
   /// While no node is active: the first pause, how long it is used, and the pause after that.
   static let searchInterval = Duration.milliseconds(50)
   static let searchTime = Duration.seconds(20)
@@ -16,6 +14,10 @@ struct Prober {
   static let shortestInterval = Duration.milliseconds(5)
   /// A node is down after this many misses.
   private static let missesMax = 2
+
+  /// How long clients wait after the last response of any node, if the target is unreachable. It is
+  /// the longest default hold. After that, the fault is more likely on our side.
+  private static let silenceMax = Duration.seconds(28)
 
   /// What the last decision has found.
   struct Hints {
@@ -37,6 +39,9 @@ struct Prober {
   /// Whether every node is queried for its leader, as with seeds. Otherwise only a dispute causes that.
   private let followsLeaders: Bool
   var hints = Hints()
+  var pace = ProbePace()
+  /// When the nodes will have been silent for `silenceMax`; nil after that, and before any response.
+  private var silenceEnd: MonotonicTime?
   /// When the search for an active node began, or last saw a change. Nil while a node is active.
   private var searchingSince: MonotonicTime? = .zero
 
@@ -69,23 +74,31 @@ struct Prober {
 
   // MARK: Schedule
 
-  var nextAt: MonotonicTime? { nodes.lazy.compactMap(\.nextAt).min() }
+  var nextAt: MonotonicTime? {
+    [nodes.lazy.compactMap(\.nextAt).min(), silenceEnd].compactMap(\.self).min()
+  }
 
   /// Notes the responses that have become late.
   ///
-  /// - Returns: whether there are any.
+  /// - Returns: whether anything has changed.
   mutating func advance(to now: MonotonicTime) -> Bool {
-    func hasPassed(_ time: MonotonicTime?) -> Bool {
-      guard let time else { return false }
-      return time <= now
+    var hasChanged = false
+    if let end = silenceEnd, end <= now {
+      silenceEnd = nil
+      hasChanged = true
     }
-    let late = nodes.indices.filter { hasPassed(nodes[$0].timer.deadline) }
-    for index in late { nodes[index].timer.expire() }
-    // An overdue node stays the target, but yields to any other that reports itself active.
-    let overdue = nodes.indices.filter { hasPassed(nodes[$0].lateAt) }
-    for index in overdue { nodes[index].markOverdue() }
-    if !overdue.isEmpty { search(now: now) }
-    return !late.isEmpty || !overdue.isEmpty
+    for index in nodes.indices {
+      let oldStage = nodes[index].timer.stage
+      nodes[index].timer.advance(to: now)
+      guard nodes[index].timer.stage != oldStage else { continue }
+      hasChanged = true
+      // An overdue node stays the target, but yields to any other that reports itself active.
+      if nodes[index].timer.stage == .overdue, nodes[index].result == .active {
+        nodes[index].markOverdue()
+        search(now: now)
+      }
+    }
+    return hasChanged
   }
 
   /// The age up to which a probe of the node may reuse a connection.
@@ -103,7 +116,7 @@ struct Prober {
     // The active node may also have left the list.
     if searchingSince == nil, !hasActive { search(now: now) }
     // Without a gap, two nodes that change their state each time would be probed without a pause.
-    let gap = min(searchPause, Self.activeInterval) / 2
+    let gap = min(searchPause, pace.pause) / 2
     return nodes.indices.flatMap { nodes[$0].due(now: now, gap: gap) }
   }
 
@@ -125,6 +138,7 @@ struct Prober {
   /// Forgets all open requests, and makes all probes due.
   mutating func restart(now: MonotonicTime) {
     for index in nodes.indices { nodes[index].restart(now: now) }
+    pace.isRateLimited = false
     search(now: now)
   }
 
@@ -152,7 +166,7 @@ struct Prober {
   private func pause(for node: ProbedNode, now: MonotonicTime) -> Duration {
     if node.samplesLeft > 0 { return .zero }
     guard let searchingSince else {
-      return isUsableActive(node) ? min(interval, Self.activeInterval) : interval
+      return isUsableActive(node) ? min(interval, pace.pause) : interval
     }
     let isLong = now - searchingSince >= Self.searchTime
     return max(min(interval, isLong ? Self.longSearchInterval : .zero), searchPause)
@@ -173,13 +187,17 @@ struct Prober {
     // fault could be on our side.
     let counts = old.misses == 0 || !states(since: nodes[index].failingSince).isEmpty
     nodes[index].record(report, sent: sent, now: now, counts: counts)
+    if state.isReported { silenceEnd = now + Self.silenceMax }
+    if case .rateLimited = state { pace.isRateLimited = true }
     // The leader's address may be a load balancer's.
     let hasBecomeActive = state == .active && old.state != .active && old != .pending
     if followsLeaders, hasBecomeActive, !nodes[index].mayBeBalancer {
       nodes[index].samplesLeft = ProbedNode.samples
     }
-    // When one node's state changes, others have often changed too.
-    let isChange = old != .pending && old.state.reported != state.reported
+    // When one node's state changes, others have often changed too. That of a seed may only mean
+    // that a load balancer has chosen another node.
+    let isNode = nodes[index].member.role != .seed
+    let isChange = isNode && old != .pending && old.state.reported != state.reported
     if isChange, !state.isProbeRejected, !old.state.isProbeRejected {
       search(now: now)
     } else if hasActive {
@@ -232,17 +250,22 @@ struct Prober {
     }
   }
 
-  /// Whether clients should wait before they go to a node: its response is overdue. Once a probe
-  /// has failed, that holds only if another node responded meanwhile, or the fault may be ours.
-  func isSuspect(_ target: RedirectTarget) -> Bool {
-    guard let node = node(at: target) else { return false }
-    guard case .unreachable = node.result.state else { return node.timer.hasExpired }
-    return !states(since: node.lastSentAt).isEmpty
+  func history(of node: ProbedNode) -> ProbeHistory {
+    node.history(suspicion: suspicion(of: node), isLastKnownNode: isLastKnownNode(node))
   }
 
-  /// With seeds: whether nothing else responds that could name a successor of this node.
-  func isLastKnownNode(_ target: RedirectTarget) -> Bool {
-    guard followsLeaders, node(at: target)?.leader?.ha_enabled == true else { return false }
+  private func suspicion(of node: ProbedNode) -> Suspicion {
+    if case .unreachable = node.result.state { return silenceEnd == nil ? .none : .lasting }
+    return switch node.timer.stage {
+    case .onTime: .none
+    case .timedOut: .brief
+    case .late, .overdue: .lasting
+    }
+  }
+
+  private func isLastKnownNode(_ last: ProbedNode) -> Bool {
+    let target = last.member.target
+    guard followsLeaders, last.leader?.ha_enabled == true else { return false }
     return !nodes.contains { node in
       let state = node.result.state
       return node.member.target != target

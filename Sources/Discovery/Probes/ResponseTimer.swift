@@ -1,39 +1,72 @@
 import Sys
 
-/// Notices when a probe has been open much longer than the node's probes usually take. Like TCP's
-/// retransmission timer (RFC 6298), it follows a smoothed round-trip time.
+/// Notices when a probe has been open longer than the node's probes usually take. Its timeout is that
+/// of TCP's retransmission timer: `srtt + max(5 ms, 4 × rttvar)` (RFC 6298 §2).
+///
+/// That timeout is often wrong, so the stages that follow it cost more only as they become surer.
 struct ResponseTimer {
-  /// Covers the scheduling jitter of a busy node, and is half the pause between two probes.
-  private static let slack = Duration.milliseconds(50)
+  enum Stage: Comparable {
+    case onTime
+    /// The timeout has passed. Clients wait, but nothing is counted or logged.
+    case timedOut
+    /// They have waited for `lateDelay`.
+    case late
+    /// The node yields to another active one, and the search for that begins.
+    case overdue
+  }
+
+  private static let marginMin = Duration.milliseconds(5)
+  private static let lateDelay = Duration.milliseconds(50)
+  private static let overdueDelay = Duration.milliseconds(250)
   /// Applies until the first response, as in the RFC: the node may be far away.
   private static let initialTimeout = Duration.seconds(1)
   /// The round trips of a probe that has to connect: TCP, TLS 1.3, and the request.
   private static let connectingRoundTrips = 3
 
   /// Nil before the first response.
-  private var roundTripTime: Duration?
+  private var estimate: (smoothed: Duration, variation: Duration)?
   private var open: (since: MonotonicTime, roundTrips: Int)?
-  /// It stays set until a probe ends, also if a reload replaces that probe.
-  private(set) var hasExpired = false
+  /// It does not go back until a probe ends, also if a reload replaces that probe.
+  private(set) var stage = Stage.onTime
 
-  var deadline: MonotonicTime? {
-    guard let open, !hasExpired else { return nil }
-    guard let roundTripTime else { return open.since + Self.initialTimeout }
-    return open.since + (Self.slack + roundTripTime * 2) * open.roundTrips
+  /// A response can be expected at any moment.
+  var isWaiting: Bool { open != nil && stage < .late }
+
+  /// When the next stage begins.
+  var deadline: MonotonicTime? { next?.time }
+
+  private var next: (stage: Stage, time: MonotonicTime)? {
+    guard let open else { return nil }
+    var timeout = Self.initialTimeout
+    if let (smoothed, variation) = estimate {
+      timeout = (smoothed + max(Self.marginMin, variation * 4)) * open.roundTrips
+    }
+    return switch stage {
+    case .onTime: (.timedOut, open.since + timeout)
+    case .timedOut: (.late, open.since + timeout + Self.lateDelay)
+    case .late: (.overdue, open.since + timeout + Self.overdueDelay)
+    case .overdue: nil
+    }
   }
 
   mutating func start(now: MonotonicTime) { open = (now, 1) }
 
   mutating func allowForConnecting() { open?.roundTrips = Self.connectingRoundTrips }
 
-  mutating func expire() { hasExpired = true }
+  mutating func advance(to now: MonotonicTime) {
+    while let next, next.time <= now { stage = next.stage }
+  }
 
   mutating func stop(hasResponse: Bool, now: MonotonicTime) {
-    hasExpired = false
+    stage = .onTime
     defer { open = nil }
     guard let (since, roundTrips) = open, hasResponse else { return }
     let sample = (now - since) / roundTrips
-    let previous = roundTripTime ?? sample
-    roundTripTime = previous + (sample - previous) / 8
+    guard let (smoothed, variation) = estimate else {
+      estimate = (sample, sample / 2)
+      return
+    }
+    let deviation = max(sample - smoothed, smoothed - sample)
+    estimate = (smoothed + (sample - smoothed) / 8, variation + (deviation - variation) / 4)
   }
 }

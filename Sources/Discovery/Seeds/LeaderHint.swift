@@ -50,7 +50,7 @@ struct LeaderHint: Equatable {
       if url == node, !isSelf {
         problem =
           "\(url.authority) is a standby but names itself as leader, as after a storage "
-          + "outage until its lock expires; if this lasts, \(Self.fix)"
+          + "outage until its lock expires"
       }
     } else {
       problem = "\(node.authority) names \(quoted(text)) as leader, which is no usable URL"

@@ -13,7 +13,7 @@ struct PastLeader {
 
   let url: RedirectTarget
   /// When it was last named, or responded.
-  private(set) var seenAt: MonotonicTime
+  var seenAt: MonotonicTime
   private(set) var clusterID: String?
   private(set) var hasStandby = false
   private var wasActive = false
@@ -28,7 +28,6 @@ struct PastLeader {
   var isBalancer: Bool { alternations.count >= Self.alternationsMin }
 
   mutating func recordMention(byStandby: Bool, now: MonotonicTime) {
-    seenAt = now
     if byStandby { hasStandby = true }
     alternations.removeAll { now - $0 >= Self.evidenceTime }
   }
@@ -44,8 +43,7 @@ struct PastLeader {
   }
 
   /// Its own response to `/v1/sys/health`.
-  mutating func record(_ report: HealthReport, now: MonotonicTime) {
-    if report.state.isVaultRunning { seenAt = now }
+  mutating func record(_ report: HealthReport) {
     if report.state == .active { wasActive = true }
     // After it has lost its storage, a former leader names itself until its lock expires.
     if case .internalError = report.state { wasActive = false }

@@ -5,7 +5,8 @@ import Sys
 /// the latter can become the target. Past leaders stay members, so every seed can be replaced.
 struct SeedSource: MemberSource {
   static let leadersMax = 16
-  /// A past leader is forgotten if it has not responded for this time, while others do.
+  /// A past leader is forgotten if it has not responded for this time, while others do. That of
+  /// another cluster is forgotten if no seed has named it for this time.
   static let memory = Duration.seconds(600)
 
   private let settings: NodeURLs
@@ -27,6 +28,7 @@ struct SeedSource: MemberSource {
   var leaders: [RedirectTarget] { known.map(\.url) }
 
   func hosts(_ dns: DNSCache) -> [String] { seedNames(dns).hosts + leaderNames(dns).hosts }
+  func configuredHosts(_ dns: DNSCache) -> [String] { seedNames(dns).hosts }
   func isComplete(_ dns: DNSCache) -> Bool { true }
 
   private func seedNames(_ dns: DNSCache) -> NameTable {
@@ -47,7 +49,11 @@ struct SeedSource: MemberSource {
     let oldLeaders = known
     hints.removeAll { $0.from == endpoint }
     hints = hints.suffix(Prober.nodesMax) + [(endpoint, hint)]
-    if let url = hint.leader { remember(url, byStandby: !hint.isSelf, now: now) }
+    if let url = hint.leader {
+      remember(url, byStandby: !hint.isSelf, now: now)
+      if !isForeignLeader(endpoint.target), let index = index(of: url) { known[index].seenAt = now }
+      forgetOldLeaders(sparing: url, now: now)
+    }
     if let index = index(of: endpoint.target) { known[index].record(hint, now: now) }
     return hint != oldHint || differs(from: oldLeaders)
   }
@@ -58,16 +64,11 @@ struct SeedSource: MemberSource {
     let oldHintCount = hints.count
     let oldLeaders = known
     if !state.isServing, !state.isProbeRejected { hints.removeAll { $0.from == probe.endpoint } }
-    if let index = index(of: probe.endpoint.target) { known[index].record(probe.report, now: now) }
+    if let index = index(of: probe.endpoint.target) {
+      known[index].record(probe.report)
+      if state.isVaultRunning, !isForeignLeader(probe.endpoint.target) { known[index].seenAt = now }
+    }
     return hints.count != oldHintCount || differs(from: oldLeaders)
-  }
-
-  /// The past leaders that follow it go too, or they would name it again.
-  mutating func forget(_ url: RedirectTarget) -> Bool {
-    let followers = hints.filter { $0.hint.leader == url }.map(\.from.target)
-    let oldCount = known.count
-    known.removeAll { $0.url == url || followers.contains($0.url) }
-    return known.count < oldCount
   }
 
   mutating func reload(now: MonotonicTime) {
@@ -76,6 +77,13 @@ struct SeedSource: MemberSource {
 
   private func index(of url: RedirectTarget) -> Int? { known.firstIndex { $0.url == url } }
 
+  /// Whether it is a past leader of another cluster than the target's.
+  private func isForeignLeader(_ url: RedirectTarget) -> Bool {
+    func cluster(of url: RedirectTarget?) -> String? { known.first { $0.url == url }?.clusterID }
+    guard let own = cluster(of: current?.target), let other = cluster(of: url) else { return false }
+    return own != other
+  }
+
   private func differs(from old: [PastLeader]) -> Bool {
     !known.elementsEqual(old) { $0.isEquivalent(to: $1) }
   }
@@ -83,7 +91,9 @@ struct SeedSource: MemberSource {
   private mutating func remember(_ url: RedirectTarget, byStandby: Bool, now: MonotonicTime) {
     if !leaders.contains(url) { known.append(PastLeader(url, now: now)) }
     if let index = index(of: url) { known[index].recordMention(byStandby: byStandby, now: now) }
+  }
 
+  private mutating func forgetOldLeaders(sparing url: RedirectTarget, now: MonotonicTime) {
     let others = known.filter { $0.url != current?.target && $0.url != url }
     let excessCount = max(0, known.count - Self.leadersMax)
     let excess = others.sorted { $0.seenAt < $1.seenAt }.prefix(excessCount)
@@ -113,7 +123,7 @@ struct SeedSource: MemberSource {
     if let balancer = named.first(where: \.isBalancer) {
       list.warning = LeaderHint.balancerProblem(balancer.url)
     } else {
-      list.warning = hints.compactMap(\.problem).min() ?? leaderNames(dns).warning
+      list.warning = hints.compactMap(\.problem).min()
     }
     let hasSeenLeader = known.contains { $0.clusterID != nil }
     if named.isEmpty, !hasSeenLeader, hints.contains(where: \.isBlank) {
@@ -156,7 +166,7 @@ struct SeedSource: MemberSource {
     let reason: String
     if leader.isBalancer {
       reason = LeaderHint.balancerProblem(url)
-    } else if names.dns[url.host].isSharedNow {
+    } else if names.dns[url.host].hasSeveralAddresses {
       reason = "\(url.host) has several addresses: \(LeaderHint.fix)"
     } else {
       return names.singleMember(of: url)

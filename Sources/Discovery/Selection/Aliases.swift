@@ -27,10 +27,11 @@ enum Aliases {
   private static func isSame(_ first: Node, _ second: Node) -> Bool {
     guard first.addresses.contains(where: second.addresses.contains) else { return false }
     guard !first.isExcluded, !second.isExcluded else { return false }
+    guard first.clusterID == second.clusterID else { return false }
     let hasSeed = first.role == .seed || second.role == .seed
     let haveResponded = first.state?.isReported == true && second.state?.isReported == true
     if hasSeed, haveResponded { return true }
-    return first.state?.reported == second.state?.reported && first.clusterID == second.clusterID
+    return first.state?.reported == second.state?.reported
   }
 
   /// Which URL stands for the node. The first criterion that differs decides.

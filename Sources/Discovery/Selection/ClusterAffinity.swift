@@ -45,10 +45,7 @@ struct ClusterAffinity {
 
   // MARK: Choosing
 
-  /// - Parameter expectsMore: the source may be about to list another node.
-  mutating func chooseCluster(
-    among nodes: [Node], _ prober: Prober, expectsMore: Bool, now: MonotonicTime
-  ) {
+  mutating func chooseCluster(among nodes: [Node], now: MonotonicTime) {
     let voters = nodes.filter(\.mayVote)
     let serving = Cluster.all(among: voters)
     clusters = serving.map(\.id)
@@ -56,15 +53,15 @@ struct ClusterAffinity {
 
     if let own = serving.first(where: { $0.id == current?.id }) {
       absentSince = nil
-      remember(own, prober)
+      remember(own)
       let successor = successor(among: serving)
       choice = .cluster(pinned ?? (successor ?? own).id)
     } else {
       let since = absentSince ?? now
       absentSince = since
-      let awaited = voters.compactMap { prober.node(at: $0.target) }.filter {
-        isAwaited($0, since: since)
-      }
+      let awaited = voters.compactMap(\.probes).filter { isAwaited($0, since: since) }
+      // A node may be about to name another one.
+      let expectsMore = nodes.contains(where: \.awaitsLeader)
       choice = replacement(among: serving, awaited, expectsMore: expectsMore, waited: now - since)
     }
     others = clusters.filter(isOther)
@@ -84,10 +81,10 @@ struct ClusterAffinity {
     sightings.record(shown, own: current?.id, now: now)
   }
 
-  private mutating func remember(_ own: Cluster, _ prober: Prober) {
+  private mutating func remember(_ own: Cluster) {
     let configured = own.nodes.filter(\.isAtConfiguredAddress)
     // A result from before the other cluster appeared may be of a node that has gone since.
-    let confirmed = configured.compactMap { prober.node(at: $0.target)?.respondedAt }.max() ?? .zero
+    let confirmed = configured.compactMap { $0.probes?.respondedAt }.max() ?? .zero
     let beside = sightings.others(firstShownBefore: confirmed)
     current?.update(own, beside: beside)
   }
@@ -105,19 +102,19 @@ struct ClusterAffinity {
 
   /// A node that was sealed or down at its last probe may be serving the old cluster by now, and a
   /// load balancer may have more nodes to show.
-  private func isAwaited(_ node: ProbedNode, since: MonotonicTime) -> Bool {
+  private func isAwaited(_ node: ProbeHistory, since: MonotonicTime) -> Bool {
     if node.mayBeBalancer { return !node.isProbed(since: since) }
-    guard node.clusterID == nil else { return false }
+    guard !node.hasCluster else { return false }
     return !node.isProbed(since: current == nil ? .zero : since)
   }
 
   /// The choice at the first start, or when no node of the cluster in use serves.
   private func replacement(
-    among serving: [Cluster], _ awaited: [ProbedNode], expectsMore: Bool, waited: Duration
+    among serving: [Cluster], _ awaited: [ProbeHistory], expectsMore: Bool, waited: Duration
   ) -> Choice {
     let isFirstChoice = current == nil
-    // A node that hangs delays the first choice only until its response is overdue.
-    let isResultImminent = awaited.contains { $0.mayBeBalancer || $0.timer.deadline != nil }
+    // A node that hangs delays the first choice only until its response is late.
+    let isResultImminent = awaited.contains { $0.mayBeBalancer || $0.isResultImminent }
     if let pinned { return isFirstChoice && isResultImminent ? .undecided : .cluster(pinned) }
 
     var pending = awaited.count

@@ -3,31 +3,42 @@ import Sys
 
 /// All that is known at one moment.
 struct Facts {
+  /// What the lookups of one name have found.
+  struct Name {
+    var addresses: [String] = []
+    /// A lookup has ended.
+    var isComplete = false
+    var hasFailed = false
+  }
+
   /// Each node once.
   let nodes: [Node]
   /// Nil while a registry has not responded, or not for too long.
   let list: MemberList?
-  /// The source has tried everything once.
-  let isSourceComplete: Bool
-  /// Nil if probes are off.
-  let prober: Prober?
-  let dns: DNSCache
+  let names: [String: Name]
+  let areProbesOn: Bool
+  /// Results are still to come without which "no node is active" would be premature.
+  let isIncomplete: Bool
   /// What the passthrough port may connect to; nil without that port.
   let routeGuard: TargetGuard?
-
-  /// Results are still to come without which "no node is active" would be premature.
-  var isIncomplete: Bool { list == nil || !isSourceComplete || prober?.isComplete == false }
+  /// The last decision's target as it is described now; nil if its URL leads to another host now.
+  var lastTarget: Member?
+  /// The last process's target, in the one pass in which the first query or probes have failed.
+  var savedTarget: Member?
+  /// `--stale-limit` has just passed without a confirmation of the target.
+  var hasExpired = false
 }
 
 /// What one decision passes on to the next.
 struct DecisionMemory {
-  var target: Member?
-  var affinity: ClusterAffinity
-  var vote: LeaderVote
+  fileprivate(set) var target: Member?
+  fileprivate(set) var affinity: ClusterAffinity
+  fileprivate(set) var vote: LeaderVote
 
-  init(_ saved: SavedState, pinnedCluster: String?) {
+  init(_ saved: SavedState, stateFile: String?, pinnedCluster: String?) {
     affinity = ClusterAffinity(pinned: pinnedCluster, current: saved.cluster)
-    vote = LeaderVote(disowned: Set(saved.disowned.compactMap { URLParts($0).origin }))
+    vote = LeaderVote(
+      disowned: Set(saved.disowned.compactMap { URLParts($0).origin }), stateFile: stateFile)
   }
 }
 
@@ -36,52 +47,51 @@ struct DecisionHints {
   var probes = Prober.Hints()
   var isTargetNew = false
   var targetHost: String?
-  /// Past leaders that have turned out to be clones.
-  var leadersToForget: [RedirectTarget] = []
 }
 
-/// Chooses the cluster, then its leader, and then the target. It has no side effects.
+/// Chooses the cluster, then its leader, and then the target. It has no side effects, and nothing else
+/// writes the target.
 func decide(_ facts: Facts, _ previous: DecisionMemory, now: MonotonicTime)
   -> (decision: Decision, memory: DecisionMemory, hints: DecisionHints)
 {
   var memory = previous
   var nodes = facts.nodes
-  let oldTarget = previous.target
-  if let prober = facts.prober {
-    let expectsMore = !facts.isSourceComplete || nodes.contains(where: \.awaitsLeader)
-    memory.affinity.chooseCluster(among: nodes, prober, expectsMore: expectsMore, now: now)
-    nodes = nodes.map { memory.affinity.applied(to: $0, target: oldTarget?.target) }
-    memory.vote.count(nodes, target: oldTarget?.target, now: now)
+  let incumbent = facts.hasExpired ? nil : facts.lastTarget ?? facts.savedTarget
+  if facts.areProbesOn {
+    memory.affinity.chooseCluster(among: nodes, now: now)
+    nodes = nodes.map { memory.affinity.applied(to: $0, target: incumbent?.target) }
+    memory.vote.count(nodes, target: incumbent?.target, now: now)
     nodes = nodes.map(memory.vote.applied)
   }
 
+  // Without the times, most selections equal the last one, and need not be published.
   let selection = Selection(
-    nodes: nodes, published: oldTarget?.node, isIncomplete: facts.isIncomplete)
+    nodes: nodes.map(\.withoutProbeHistory), published: incumbent?.node,
+    isIncomplete: facts.isIncomplete)
   let outcome = selection.outcome
-  if case .publish(let winner) = outcome {
+  switch outcome {
+  case .keep:
+    memory.target = incumbent
+  case .publish(let winner):
     let chosen = nodes.first { $0.target == winner?.target }
     memory.target = chosen?.member
     if let chosen { memory.affinity.follow(chosen, among: nodes) }
   }
 
   let decision = Decision(selection, isConclusive: outcome != .keep, facts, memory, after: previous)
-  return (decision, memory, DecisionHints(decision, memory, oldTarget: oldTarget, now: now))
+  var hints = DecisionHints(decision, memory)
+  hints.isTargetNew = [incumbent, previous.target].contains { $0?.node != memory.target?.node }
+  return (decision, memory, hints)
 }
 
 extension DecisionHints {
-  fileprivate init(
-    _ decision: Decision, _ memory: DecisionMemory, oldTarget: Member?, now: MonotonicTime
-  ) {
+  fileprivate init(_ decision: Decision, _ memory: DecisionMemory) {
     let nodes = decision.selection.nodes
     probes = Prober.Hints(
       hasTarget: decision.target != nil,
       isClusterChallenged: memory.affinity.isChallenged,
       foreign: Set(nodes.filter(\.isForeign).flatMap(\.allTargets)),
       disowned: Set(nodes.filter(memory.vote.isDisowned).flatMap(\.allTargets)))
-    isTargetNew = decision.target?.node != oldTarget?.node
     targetHost = decision.target?.target.host
-    leadersToForget = decision.disowned
-      .filter { $0.role == .learned && memory.vote.isLongDisowned($0.target, now: now) }
-      .map(\.member.url)
   }
 }

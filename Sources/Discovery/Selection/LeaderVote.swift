@@ -29,22 +29,19 @@ struct LeaderVote {
   /// The active nodes that lost the last count.
   private var outvoted: Set<RedirectTarget> = []
   private var outvotedSince: [RedirectTarget: MonotonicTime] = [:]
-  private var disownedSince: [RedirectTarget: MonotonicTime]
+  private(set) var disowned: Set<RedirectTarget>
+  /// How an operator readmits a disowned node.
+  private let remedy: String
 
-  init(disowned: Set<RedirectTarget>) {
-    disownedSince = Dictionary(uniqueKeysWithValues: disowned.map { ($0, .zero) })
+  init(disowned: Set<RedirectTarget>, stateFile: String?) {
+    self.disowned = disowned
+    remedy =
+      stateFile.map { "stop the redirector and delete its --state-file, \(redacted($0))" }
+      ?? "restart the redirector"
   }
-
-  var disowned: Set<RedirectTarget> { Set(disownedSince.keys) }
 
   func isDisowned(_ node: Node) -> Bool {
-    !disownedSince.isEmpty && node.allTargets.contains { disownedSince[$0] != nil }
-  }
-
-  /// A real leader that has been replaced would have stepped down by now.
-  func isLongDisowned(_ target: RedirectTarget, now: MonotonicTime) -> Bool {
-    guard let since = disownedSince[target] else { return false }
-    return now - since >= Self.disownTime
+    !disowned.isEmpty && node.allTargets.contains(where: disowned.contains)
   }
 
   mutating func count(_ nodes: [Node], target: RedirectTarget?, now: MonotonicTime) {
@@ -60,7 +57,7 @@ struct LeaderVote {
     if !voters.contains(where: \.awaitsLeader) { disownLosers(target: target, now: now) }
     // Before the first list, no node is known.
     guard !nodes.isEmpty else { return }
-    disownedSince = disownedSince.filter { url, _ in
+    disowned = disowned.filter { url in
       guard let node = nodes.first(where: { $0.allTargets.contains(url) }) else { return false }
       return !hasRejoined(node, voters: voters)
     }
@@ -72,8 +69,8 @@ struct LeaderVote {
     node.isOutvoted = outvoted.contains(node.target)
     if node.mayBeTarget, isDisowned(node) {
       let reason =
-        "other nodes have named another leader, so it may be a clone or a restored copy; "
-        + "if it is the right one, stop the redirector and delete its --state-file"
+        "\(node.target.authority) may be a clone, as others named another leader; "
+        + "if it is the right one, \(remedy)"
       node.claim = .excluded(Rejection(.cluster, reason))
     }
     return node
@@ -85,7 +82,7 @@ struct LeaderVote {
       let since = outvotedSince[loser] ?? now
       outvotedSince[loser] = since
       let isFinal = loser == target || now - since >= Self.disownTime
-      if isFinal, disownedSince[loser] == nil { disownedSince[loser] = since }
+      if isFinal { disowned.insert(loser) }
     }
   }
 

@@ -31,6 +31,8 @@ struct Node: Equatable {
   var isForeign = false
   /// More nodes name another active node.
   var isOutvoted = false
+  /// Nil if it is not probed.
+  var probes: ProbeHistory?
 
   init(_ member: Member, health: Selection.Health) {
     self.member = member
@@ -47,6 +49,7 @@ struct Node: Equatable {
     guard let prober, let probed = prober.node(at: member.target) else { return }
     health = prober.health(of: probed)
     state = probed.result.state
+    probes = prober.history(of: probed)
     isClaiming = isClaimedActive || health == .active
     activeSince = probed.leader?.activeSince
     awaitsLeader = probed.awaitsLeader && health != .overdue
@@ -57,6 +60,12 @@ struct Node: Equatable {
     guard let endpoint = probed.member.knownEndpoint else { return }
     let hosts = endpoint.addresses.isEmpty ? [endpoint.target.host] : endpoint.addresses
     addresses = hosts.map { "\(bracketed($0)):\(endpoint.target.port)" }
+  }
+
+  var withoutProbeHistory: Node {
+    var copy = self
+    copy.probes = nil
+    return copy
   }
 
   var node: ActiveNode { member.node }

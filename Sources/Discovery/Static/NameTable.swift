@@ -47,7 +47,8 @@ struct NameTable {
     guard name.isShared, isResolved(url) else { return [singleMember(of: url)] }
     return name.onePerNode.compactMap { address in
       var member = member(at: address, url: url)
-      member?.hasLeftDNS = !name.current.contains { $0.address == address.address }
+      let isCurrent = name.current.contains { $0.address == address.address }
+      member?.hasLeftDNS = !isCurrent || name.failure != nil
       return member
     }
   }
@@ -58,7 +59,9 @@ struct NameTable {
     guard isResolved(url) else {
       return Member(ActiveNode(target: url, name: url.origin), .unresolved(dns[url.host].failure))
     }
-    return member(url, url: url, dns[url.host].current)
+    var member = member(url, url: url, dns[url.host].current)
+    member.hasLeftDNS = dns[url.host].failure != nil
+    return member
   }
 
   private func isResolved(_ url: RedirectTarget) -> Bool {

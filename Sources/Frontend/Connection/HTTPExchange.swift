@@ -24,6 +24,8 @@ struct HTTPExchange {
   private(set) var holdTimeout = Timeout.zero
   /// The client has closed, or at least half-closed, its connection during a hold.
   private(set) var hasAbandonedHold = false
+  /// False while the hold is too brief for the metrics and the failover report.
+  private var isHoldCounted = false
 
   init(
     _ transport: Transport, _ peer: PeerInfo, _ service: HTTPService, _ context: ConnectionContext
@@ -134,13 +136,15 @@ struct HTTPExchange {
       context.buffers.faults.report("a responder holds a request that it must respond to")
       return .close(.internalError)
     case .hold where heldSince != nil:
+      countHoldIfDue()
       return .wait
     case .hold:
       let hasPermit = holds.tryAcquire()
       guard hasPermit else {
         return respond(to: head, heldSince: nil, mayHold: false, followsBatch: followsBatch)
       }
-      context.counts.events.add(.hold)
+      isHoldCounted = false
+      countHoldIfDue()
       return .enter(.holding(isHalfClosed: false))
     case .rejected(let status, let reason):
       service.listener.reportRejection(reason, peer.client)
@@ -282,15 +286,23 @@ struct HTTPExchange {
     return respond(to: head, heldSince: since, mayHold: mayHold, followsBatch: false)
   }
 
+  private mutating func countHoldIfDue() {
+    guard !isHoldCounted, service.responder.isHoldCounted else { return }
+    isHoldCounted = true
+    context.counts.events.add(.hold)
+  }
+
   /// A close looks like a half-close until something is sent, so both count.
   mutating func abandonHold(since: MonotonicTime) {
     if hasAbandonedHold { return }
     hasAbandonedHold = true
+    guard isHoldCounted else { return }
     service.responder.countHold(waited: context.now - since, isAbandoned: true)
   }
 
   func endHold(since: MonotonicTime) {
     context.capacity.holds.release()
+    guard isHoldCounted else { return }
     context.counts.holdDurations.add(context.now - since)
     if !hasAbandonedHold {
       service.responder.countHold(waited: context.now - since, isAbandoned: false)

@@ -19,9 +19,10 @@ package struct HoldPolicy: Equatable, Sendable {
 
   package var isEnabled: Bool { maximum > .zero }
 
-  /// When a client stops waiting, unless the destination changes first. Only a node that was lost
-  /// extends the minimum.
+  /// When a client stops waiting, unless the destination changes first. A suspicion ends by itself,
+  /// and may last as long as an election. Otherwise only a node that was lost extends the minimum.
   package func deadline(for destination: Destination, arrival: MonotonicTime) -> MonotonicTime {
+    if destination.isSuspect { return arrival + maximum }
     let earliest = arrival + minimum
     guard case .missing(let lastActive?) = destination else { return earliest }
     let electionEnd = lastActive + electionTime

@@ -142,9 +142,7 @@ struct ClusterRecords {
     }
     switch pending.query {
     case .source, .probe(.leader):
-      seeds.received(result, from: world.hostNames[key] ?? key, now: world.now)
-      let activeHosts = health.filter { $0.value == .active }.compactMap { world.hostNames[$0.key] }
-      seeds.forgetOutvoted(among: activeHosts, seedHosts: Set(world.seedHosts))
+      seeds.received(result, now: world.now)
       backoff.received(result, from: key, isHealth: false, now: world.now)
     case .probe(.health):
       backoff.received(result, from: key, isHealth: true, now: world.now)

@@ -139,7 +139,7 @@ final class ClusterWorld {
             requiredTags: settings.requiresTag ? ["mine"] : [], scheme: .https),
           verification: settings.mode == .verified ? probes : nil))
     }
-    return DiscoveryConfiguration(
+    var configuration = DiscoveryConfiguration(
       source: source, staleLimit: .seconds(settings.staleSeconds),
       vanishGrace: .seconds(settings.graceSeconds),
       targets: TargetGuard(
@@ -147,6 +147,8 @@ final class ClusterWorld {
           ? [try TargetPattern("vault*"), try TargetPattern("10.0.0.0/16")] : nil,
         listeners: SocketAddress(numeric: "0.0.0.0", port: 8200).map { [$0] } ?? []),
       version: "1")
+    configuration.stateFile = "state.json"
+    return configuration
   }
 
   /// Only allowed nodes have addresses in 10.0.0.0/16.

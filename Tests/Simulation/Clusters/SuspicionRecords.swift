@@ -1,7 +1,8 @@
 @testable import Discovery
 import Redirect
 
-/// Checks that suspicion only delays clients, and no longer than a probe of their node is open.
+/// Checks that suspicion only delays clients, and no longer than a probe of their node is open, or
+/// than 28 s after the last response.
 struct SuspicionRecords {
   private struct Probes {
     /// When the oldest probe was sent that has no result. A reload does not change that.
@@ -9,11 +10,11 @@ struct SuspicionRecords {
     var slowest: Int64 = 0
     /// When the last probe was sent, if it timed out.
     var timedOut: Int64?
-    /// When the last probe was sent to which the node responded.
-    var responded: Int64?
   }
 
   private var nodes: [String: Probes] = [:]
+  /// When any node last responded.
+  private var lastResponse: Int64?
 
   mutating func sent(to key: String, now: Int64) {
     if nodes[key]?.openSince == nil { nodes[key, default: Probes()].openSince = now }
@@ -25,7 +26,7 @@ struct SuspicionRecords {
     probes.timedOut = nil
     switch result {
     case .success:
-      probes.responded = sentAt
+      lastResponse = now
       probes.slowest = max(probes.slowest, now - sentAt)
     case .failure(let failure): if failure.kind == .timedOut { probes.timedOut = sentAt }
     }
@@ -39,17 +40,16 @@ struct SuspicionRecords {
     }
     guard let key = world.publishedKey else { return }
     let probes = nodes[key] ?? Probes()
-    if let sentAt = probes.timedOut {
-      let lastResponse = nodes.values.compactMap(\.responded).max() ?? 0
-      if destination.isSuspect, lastResponse < sentAt {
-        throw Violation("a redirector that reaches no node holds nobody after a timeout", key)
+    if probes.timedOut != nil {
+      if destination.isSuspect, world.now > (lastResponse ?? 0) + 28_000 {
+        throw Violation("a redirector that reaches no node holds nobody after 28 s", key)
       }
     } else if destination.isSuspect {
       let openSince = probes.openSince ?? world.now
-      if world.now - openSince < 50 {
+      if world.now - openSince < (destination.suspicion == .brief ? 5 : 55) {
         throw Violation("clients are held only while a probe is overdue", key)
       }
-    } else if let sentAt = world.openProbe(of: key), world.now - sentAt > 51 + 2 * probes.slowest {
+    } else if let sentAt = world.openProbe(of: key), world.now - sentAt > 6 + 5 * probes.slowest {
       throw Violation("clients are held while a probe is overdue", key)
     }
   }

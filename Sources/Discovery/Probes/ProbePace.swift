@@ -1,0 +1,28 @@
+import Sys
+
+/// The pause between two probes of the active node. A fault costs the calls that are redirected until
+/// the next probe, so the node is probed as often as clients have arrived in the last second. That is
+/// never more than one extra probe for each of them.
+struct ProbePace {
+  static let longestPause = Duration.milliseconds(100)
+  private static let shortestPause = Duration.milliseconds(20)
+  private static let period = Duration.seconds(1)
+
+  /// A node has rate-limited a probe. Extra ones would use up the quota of the clients.
+  var isRateLimited = false
+  private var pauseOfClients = longestPause
+  private var periodStart: (time: MonotonicTime, clients: UInt64)?
+
+  var pause: Duration { isRateLimited ? Self.longestPause : pauseOfClients }
+
+  /// - Parameter clients: all requests and relays since the start.
+  mutating func record(clients: UInt64, now: MonotonicTime) {
+    let start = periodStart ?? (now, clients)
+    periodStart = start
+    let elapsed = now - start.time
+    guard elapsed >= Self.period else { return }
+    let mean = elapsed / max(1, clients - start.clients)
+    pauseOfClients = min(max(mean, Self.shortestPause), Self.longestPause)
+    periodStart = (now, clients)
+  }
+}
