@@ -25,16 +25,16 @@ package enum Command {
     }
     var settings = Settings(arguments: arguments, environment: environment)
     // Help and the version win over any error.
-    if settings["--help"] != nil {
+    if settings[.help] != nil {
       let isShort = !flags.contains { $0.hasPrefix("--he") && "--help".hasPrefix($0) }
       self = .show(isShort ? Options.summary : Options.helpMessage())
-    } else if settings["--version"] != nil {
+    } else if settings[.version] != nil {
       self = .show(Version.text)
     } else if let error = settings.environmentError {
       throw error
     } else if let reason = CurlLibrary.incompatibility {
       throw StartupError(exitCode: .configuration, message: reason)
-    } else if settings["--check-config"] != nil {
+    } else if settings[.checkConfig] != nil {
       self = .checkConfiguration(ConfigurationCheck(settings))
     } else if let error = settings.errors.first {
       throw error
@@ -45,7 +45,7 @@ package enum Command {
       } catch {
         var located = settings.locate(error)
         let wantsHelp = settings.all.isEmpty || arguments == ["help"]
-        if wantsHelp, error.flags == [FlagSpec.consulAddress.name] {
+        if wantsHelp, error.flags == [OptionKey.consulHostPort.name] {
           if !arguments.isEmpty { located.message = "`help` is not a command: use -h or --help" }
           located.usage = Options.summary
         }
@@ -57,7 +57,7 @@ package enum Command {
   private init(_ options: Options, settings: Settings) throws(StartupError) {
     if let live = options.commands.checkReplacement {
       guard let tls = try options.tlsConfiguration(environment: settings.environment) else {
-        throw .usage("--check-replacement", "needs --cert-path, with the new certificate")
+        throw .usage(.checkReplacement, "needs --cert-path, with the new certificate")
       }
       let check = ReplacementCheck(tls, livePath: live.path)
       self = .show(check.text, check.exitCode)

@@ -44,7 +44,7 @@ extension ConnectionBudget {
     let requested = options.limits.maxConnections?.value
     if let requested, !(1...available).contains(requested) {
       throw .usage(
-        "--max-connections",
+        .maxConnections,
         "\(requested) is not a number from 1 to \(available), which RLIMIT_NOFILE allows")
     }
     let bytes = limits.connectionBytesMax(hasClientCertificates: options.tls.clientCa != nil)

@@ -17,7 +17,7 @@ extension DiscoveryConfiguration {
         throw .usage(option, "cannot be used with Consul's address (CONSUL_HOST_PORT): \(remedy)")
       }
       guard probes.vaultAddr.isEmpty || probes.vaultSeed.isEmpty else {
-        throw .usage("--vault-seed", "cannot be used with --vault-addr: remove one of them")
+        throw .usage(.vaultSeed, "cannot be used with --vault-addr: remove one of them")
       }
       let urls = try probes.nodeURLs(
         urls, option: option, redirect: options.redirect, environment: environment)
@@ -53,17 +53,17 @@ extension Settings {
   /// Identifies the options that decide which nodes are found, and by which URLs. A saved state from
   /// other ones would lead to another cluster. This is part of a stored format: FNV-1a, of 64 bits.
   func discoveryDigest(_ options: Options, _ environment: Environment) -> String {
-    let flags = [
-      FlagSpec.consulAddress.name, "--vault-addr", "--vault-seed", "--service", "--datacenter",
-      "--namespace", "--partition", "--require-tag", "--target", "--target-template", "--ip",
-      "--https",
+    let flags: [OptionKey] = [
+      .consulHostPort, .vaultAddr, .vaultSeed, .service, .datacenter,
+      .namespace, .partition, .requireTag, .target, .targetTemplate, .ip,
+      .https,
     ]
-    var lines = all.filter { flags.contains($0.flag) && !$0.isOff }.map {
-      "\($0.flag)=\($0.value ?? "")"
+    var lines = all.filter { flags.contains($0.key) && !$0.isOff }.map {
+      "\($0.key)=\($0.value ?? "")"
     }
-    let variables = [
-      (FlagSpec.consulAddress.name, "CONSUL_HTTP_ADDR"), ("--namespace", "CONSUL_NAMESPACE"),
-      ("--partition", "CONSUL_PARTITION"),
+    let variables: [(OptionKey, String)] = [
+      (.consulHostPort, "CONSUL_HTTP_ADDR"), (.namespace, "CONSUL_NAMESPACE"),
+      (.partition, "CONSUL_PARTITION"),
     ]
     for (flag, name) in variables where options.probes.direct == nil && self[flag] == nil {
       if let value = environment[name] { lines.append("\(flag)=\(value)") }

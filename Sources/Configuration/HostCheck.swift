@@ -15,7 +15,7 @@ package struct HostCheck {
       warnings.append("--ticket-key-state: \(warning)")
     }
     // systemd provides the default file's directory.
-    if configuration.settings["--state-file"] != nil, let path = configuration.stateFile,
+    if configuration.settings[.stateFile] != nil, let path = configuration.stateFile,
       let problem = Self.stateFileProblem(path)
     {
       warnings.append("--state-file: \(redacted(path)): \(problem)")

@@ -7,8 +7,8 @@ struct Requirement {
   let isMet: Bool
   /// Completes "has no effect …".
   let otherwise: String
-  var warns: [String] = []
-  var refuses: [String] = []
+  var warns: [OptionKey] = []
+  var refuses: [OptionKey] = []
 
   func report(in settings: inout Settings) throws(StartupError) {
     let reason = "has no effect \(otherwise)"
@@ -32,31 +32,31 @@ struct Requirement {
     let direct = options.probes.direct?.option
     let isPlain = { (url: String) in url.lowercased().hasPrefix("http:") }
     let targets = options.redirect.targetTemplate.map { [$0] } ?? nodes
-    var probeFlags = ["--probe-interval", "--probe-timeout"]
+    var probeFlags: [OptionKey] = [.probeInterval, .probeTimeout]
     // Without probes, `--diagnose` still connects to the target, and the roots can excuse a chain.
     if !options.commands.diagnose, options.commands.checkReplacement == nil {
-      probeFlags.insert("--vault-cacert", at: 0)
+      probeFlags.insert(.vaultCacert, at: 0)
     }
     return [
       Requirement(
         isMet: direct == nil, otherwise: "with \(direct ?? "")",
         warns: [
-          "--ip", "--poll-interval", "--checkid", "--service", "--active-tag", "--select",
-          "--target", "--datacenter", "--namespace", "--partition", "--vanish-grace",
-        ], refuses: ["--require-tag", "--verify-target"]),
+          .ip, .pollInterval, .checkid, .service, .activeTag, .select,
+          .target, .datacenter, .namespace, .partition, .vanishGrace,
+        ], refuses: [.requireTag, .verifyTarget]),
       Requirement(
         isMet: direct != nil || options.probes.verifyTarget,
         otherwise: "without --vault-addr, --vault-seed or --verify-target",
-        warns: probeFlags, refuses: ["--cluster-id"]),
+        warns: probeFlags, refuses: [.clusterId]),
       Requirement(
         isMet: nodes.isEmpty || !nodes.allSatisfy(isPlain),
-        otherwise: "with http:// in each --vault-addr", refuses: ["--vault-cacert"]),
+        otherwise: "with http:// in each --vault-addr", refuses: [.vaultCacert]),
       Requirement(
         isMet: !targets.contains(where: isPlain),
-        otherwise: "with http:// in --target-template or --vault-addr", refuses: ["--https"]),
+        otherwise: "with http:// in --target-template or --vault-addr", refuses: [.https]),
       Requirement(
         isMet: options.consul.selector != .check,
-        otherwise: "with --select check, or --checkid alone", warns: ["--active-tag"]),
+        otherwise: "with --select check, or --checkid alone", warns: [.activeTag]),
     ]
   }
 
@@ -64,9 +64,9 @@ struct Requirement {
     [
       Requirement(
         isMet: options.commands.printTarget || options.commands.diagnose,
-        otherwise: "without --print-target or --diagnose", warns: ["--json"]),
+        otherwise: "without --print-target or --diagnose", warns: [.json]),
       Requirement(
-        isMet: !options.commands.diagnose, otherwise: "with --diagnose", warns: ["--print-target"]),
+        isMet: !options.commands.diagnose, otherwise: "with --diagnose", warns: [.printTarget]),
     ]
   }
 
@@ -77,20 +77,20 @@ struct Requirement {
       Requirement(
         isMet: !tls.certPath.isEmpty, otherwise: "without --cert-path",
         warns: [
-          "--tls-policy", "--tls-min", "--tls-ciphers", "--tls-ciphersuites", "--tls-groups",
-          "--cert-watch", "--ticket-key-file", "--ticket-key-state", "--allow-downgrade",
-        ], refuses: ["--client-ca"]),
+          .tlsPolicy, .tlsMin, .tlsCiphers, .tlsCiphersuites, .tlsGroups,
+          .certWatch, .ticketKeyFile, .ticketKeyState, .allowDowngrade,
+        ], refuses: [.clientCa]),
       Requirement(
         isMet: tls.ticketKeyFile == nil, otherwise: "with --ticket-key-file",
-        warns: ["--ticket-key-state"]),
+        warns: [.ticketKeyState]),
       // A security level in the list, as in `@SECLEVEL=3`, applies to TLS 1.3 as well.
       Requirement(
         isMet: tls.policy.minimumVersion == .tls12 || tls.policy.ciphers.contains("@"),
-        otherwise: "with --tls-policy modern or --tls-min 1.3", warns: ["--tls-ciphers"]),
+        otherwise: "with --tls-policy modern or --tls-min 1.3", warns: [.tlsCiphers]),
       Requirement(
         isMet: tls.clientCa != nil, otherwise: "without --client-ca",
-        warns: ["--client-depth", "--client-verify"],
-        refuses: ["--client-crl"] + (needsCertificate ? ["--client-verify"] : [])),
+        warns: [.clientDepth, .clientVerify],
+        refuses: [.clientCrl] + (needsCertificate ? [.clientVerify] : [])),
     ]
   }
 
@@ -98,12 +98,12 @@ struct Requirement {
     [
       Requirement(
         isMet: options.listeners.proxyProtocol.value != .off, otherwise: "without --proxy-protocol",
-        warns: ["--proxy-header-timeout"], refuses: ["--proxy-protocol-from"]),
+        warns: [.proxyHeaderTimeout], refuses: [.proxyProtocolFrom]),
       Requirement(
         isMet: options.passthrough.passthroughListen != nil
           || sockets.contains { $0.name == "passthrough" },
         otherwise: "without --passthrough-listen",
-        warns: ["--passthrough-proxy-protocol", "--passthrough-idle-timeout"]),
+        warns: [.passthroughProxyProtocol, .passthroughIdleTimeout]),
     ]
   }
 
@@ -111,29 +111,29 @@ struct Requirement {
     [
       Requirement(
         isMet: options.failover.holdPolicy.isEnabled, otherwise: "with --hold 0",
-        warns: ["--hold-max"]),
+        warns: [.holdMax]),
       Requirement(
         isMet: options.logging.accessLog.value, otherwise: "without --access-log",
-        warns: ["--log-path"]),
+        warns: [.logPath]),
       Requirement(
         isMet: options.limits.maxRequestLine.value <= options.limits.maxHead.value,
-        otherwise: "above --max-head", warns: ["--max-request-line"]),
+        otherwise: "above --max-head", warns: [.maxRequestLine]),
       Requirement(
         isMet: options.failover.effectiveStaleLimit == options.failover.staleLimit.value,
-        otherwise: "below 2s, which is used instead", warns: ["--stale-limit"]),
+        otherwise: "below 2s, which is used instead", warns: [.staleLimit]),
     ]
   }
 
   /// An address restricts who can connect, so ignoring one is an error. A port does not.
   private static func ofActivatedSocket(_ socket: ActivatedSocket) -> Requirement? {
-    let addressFlags = [
-      "https": "--bind", "http": "--bind", "admin": "--admin", "health": "--health-listen",
-      "passthrough": "--passthrough-listen",
+    let addressFlags: [String: OptionKey] = [
+      "https": .bind, "http": .bind, "admin": .admin, "health": .healthListen,
+      "passthrough": .passthroughListen,
     ]
     guard let flag = addressFlags[socket.name] else { return nil }
     return Requirement(
       isMet: false,
       otherwise: "with systemd's socket `\(socket.name)`: set ListenStream= in its unit",
-      warns: flag == "--bind" ? ["--port"] : [], refuses: [flag])
+      warns: flag == .bind ? [.port] : [], refuses: [flag])
   }
 }

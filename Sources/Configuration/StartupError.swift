@@ -25,6 +25,8 @@ package struct StartupError: Error, Equatable, CustomStringConvertible {
     StartupError(exitCode: .usage, message: "\(flag): \(reason)", flags: [flag], value: value)
   }
 
+  static func usage(_ key: OptionKey, _ reason: String) -> StartupError { usage(key.name, reason) }
+
   func at(_ origin: Origin) -> StartupError {
     var error = self
     error.origin = origin
@@ -40,7 +42,7 @@ extension StartupError {
     if case .notPEM(_, let expected, _) = error, expected.hasSuffix("key"),
       tls.credentials.contains(where: { $0.isKeyImplied && $0.key == path })
     {
-      self = .usage("--cert-path", "needs --key-path as well: \(error)")
+      self = .usage(.certPath, "needs --key-path as well: \(error)")
       return
     }
     let files: [(flag: String, paths: [String?])] = [

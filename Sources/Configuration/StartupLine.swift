@@ -17,7 +17,7 @@ extension DaemonConfiguration {
     var lastFile = ""
     for setting in settings.all {
       let value = setting.isOff ? "false" : setting.value.map(shellQuoted)
-      let flag = setting.flag == FlagSpec.consulAddress.name ? nil : setting.flag
+      let flag = setting.key == .consulHostPort ? nil : setting.key.name
       let text = [flag, value].compactMap(\.self).joined(separator: "=")
       switch setting.origin {
       case .commandLine: texts.commandLine.append(text)
@@ -47,7 +47,7 @@ extension DaemonConfiguration {
   var clientVariables: [(name: String, value: String)] {
     let environment = Environment(settings.environment)
     func first(_ names: String...) -> String? { names.first { environment[$0] != nil } }
-    func unless(_ flag: String, _ name: String?) -> String? { settings[flag] == nil ? name : nil }
+    func unless(_ key: OptionKey, _ name: String?) -> String? { settings[key] == nil ? name : nil }
     func vault(_ end: String) -> String? { first("BAO_" + end, "VAULT_" + end) }
     let shared = ["CLIENT_CERT", "CLIENT_KEY", "TLS_SERVER_NAME"]
     var names: [String?] = []
@@ -56,15 +56,15 @@ extension DaemonConfiguration {
       names += [
         first("CONSUL_CACERT", "CONSUL_CAPATH"),
         first("CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN"),
-        unless(FlagSpec.consulAddress.name, "CONSUL_HTTP_ADDR"),
-        unless("--namespace", "CONSUL_NAMESPACE"), unless("--partition", "CONSUL_PARTITION"),
+        unless(.consulHostPort, "CONSUL_HTTP_ADDR"),
+        unless(.namespace, "CONSUL_NAMESPACE"), unless(.partition, "CONSUL_PARTITION"),
       ]
     }
     if probesNodes {
       names += shared.map(vault)
       names.append(environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY")
       let authorities = ["CACERT", "CACERT_BYTES", "CAPATH"].compactMap(vault)
-      names.append(unless("--vault-cacert", authorities.first))
+      names.append(unless(.vaultCacert, authorities.first))
     }
     return names.compactMap(\.self).sorted().compactMap { name in
       environment[name].map { (name, $0) }

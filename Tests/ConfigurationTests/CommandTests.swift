@@ -17,7 +17,7 @@ struct CommandTests {
   @Test func helpHasEveryFlagWithItsLetter() throws {
     let lines = try output("--help")
     for name in FlagSpec.all.keys {
-      let letter = FlagSpec.letters.first { $0.value == name }.map { "-\($0.key), " } ?? ""
+      let letter = FlagSpec.letters.first { $0.value.name == name }.map { "-\($0.key), " } ?? ""
       #expect(lines.contains { ($0 + " ").hasPrefix("  \(letter)\(name) ") }, "\(name)")
     }
   }

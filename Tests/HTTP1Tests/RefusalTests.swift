@@ -28,6 +28,8 @@ private let refusals: [(String, RequestError, Int)] = [
   ("GET .evil.example/" + rest, .malformedTarget, 400),
   ("GET :80/" + rest, .malformedTarget, 400),
   ("GET ?q" + rest, .malformedTarget, 400),
+  ("GET \\evil.example" + rest, .malformedTarget, 400),
+  ("GET javascript:alert(1)" + rest, .malformedTarget, 400),
   ("GET x/y" + rest, .malformedTarget, 400),
   ("GET \r\n", .malformedTarget, 400),
   ("GET ftp://a/" + rest, .malformedTarget, 400),

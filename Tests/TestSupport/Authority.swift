@@ -103,7 +103,8 @@ package struct Authority: Sendable {
 
   private static func openssl(_ arguments: [String]) throws {
     let (status, output) = try lock.withLock { _ in
-      try Subprocess(["openssl"] + arguments).wait()
+      // The command spends most of its time loading the system's CAs, even where it verifies nothing.
+      try Subprocess(["env", "SSL_CERT_FILE=/dev/null", "openssl"] + arguments).wait()
     }
     if status != 0 { throw Subprocess.Failed(description: output) }
   }

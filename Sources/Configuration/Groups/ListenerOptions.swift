@@ -37,7 +37,7 @@ struct ListenerOptions: ParsableArguments {
     if proxyProtocol.value == .off { return .off }
     guard !proxyProtocolFrom.isEmpty else {
       throw .usage(
-        "--proxy-protocol", "needs the load balancers' addresses in --proxy-protocol-from")
+        .proxyProtocol, "needs the load balancers' addresses in --proxy-protocol-from")
     }
     return ProxyPolicy(mode: proxyProtocol.value, sources: proxyProtocolFrom.map(\.value))
   }

@@ -69,8 +69,8 @@ struct TLSOptions: ParsableArguments {
   /// Nil without a certificate.
   func configuration() throws(StartupError) -> TLSConfiguration? {
     let keys = keyPath.isEmpty ? certPath.map { _ in nil } : keyPath.map(Optional.some)
-    if certPath.count < keys.count { throw .usage("--key-path", "needs --cert-path as well") }
-    if certPath.count > keys.count { throw .usage("--cert-path", "needs --key-path as well") }
+    if certPath.count < keys.count { throw .usage(.keyPath, "needs --cert-path as well") }
+    if certPath.count > keys.count { throw .usage(.certPath, "needs --key-path as well") }
     if certPath.isEmpty { return nil }
     let clients = clientCa.map { authorities in
       ClientVerification(

@@ -9,32 +9,36 @@ struct FlagSpec: Sendable {
   }
 
   static let variablePrefix = "VAULT_REDIRECTOR_"
-  static let consulAddress = FlagSpec(name: "CONSUL_HOST_PORT", kind: .single(String.self))
+  static let consulAddress = FlagSpec(key: .consulHostPort, kind: .single(String.self))
 
   /// All flags by their long names.
   static let all: [String: FlagSpec] = {
     let groups = Mirror(reflecting: Options()).children.compactMap { $0.value as? any Group }
     let declared = groups.flatMap { $0.members }.compactMap { label, value in
-      (value as? any Declarable).map { FlagSpec(name: name(of: label), kind: type(of: $0).kind) }
+      (value as? any Declarable).map { FlagSpec(key: key(of: label), kind: type(of: $0).kind) }
     }
-    let flags = declared + [FlagSpec(name: "--help", kind: .boolean)]
+    let flags = declared + [FlagSpec(key: .help, kind: .boolean)]
     return Dictionary(uniqueKeysWithValues: flags.map { ($0.name, $0) })
   }()
 
   /// The flags of 0.2.0, which alone have letters and abbreviations. ArgumentParser does not expose
   /// short names; a test compares these with `--help`.
-  static let letters: [Character: String] = [
-    "h": "--help", "v": "--verbose", "l": "--log-disable", "V": "--version", "S": "--https",
-    "I": "--ip", "p": "--poll-interval", "P": "--port", "c": "--cert-path", "k": "--key-path",
-    "C": "--checkid",
+  static let letters: [Character: OptionKey] = [
+    "h": .help, "v": .verbose, "l": .logDisable, "V": .version, "S": .https,
+    "I": .ip, "p": .pollInterval, "P": .port, "c": .certPath, "k": .keyPath,
+    "C": .checkid,
   ]
 
-  let name: String
+  let key: OptionKey
   let kind: Kind
+
+  var name: String { key.name }
+  var isList: Bool { if case .list = kind { true } else { false } }
+  var isCounter: Bool { if case .counter = kind { true } else { false } }
 
   /// Nil for `--help` and `--version`: a service that printed them would exit as if it had served.
   var variable: String? {
-    if name == "--help" || name == "--version" { return nil }
+    if key == .help || key == .version { return nil }
     return Self.variablePrefix + name.dropFirst(2).uppercased().map { $0 == "-" ? "_" : $0 }
   }
 
@@ -46,12 +50,12 @@ struct FlagSpec: Sendable {
     }
   }
 
-  /// `--max-head` for `_maxHead`. By bytes, since Unicode's tables are slow to load at startup.
-  private static func name(of label: String?) -> String {
-    let bytes = (label ?? "").utf8.dropFirst().flatMap { byte in
-      (0x41...0x5A).contains(byte) ? [UInt8(ascii: "-"), byte | 0x20] : [byte]
+  /// - Parameter label: that of a property wrapper, such as `_maxHead`.
+  private static func key(of label: String?) -> OptionKey {
+    guard let key = OptionKey(rawValue: String((label ?? "").dropFirst())) else {
+      preconditionFailure("OptionKey has no case for \(label ?? "")")
     }
-    return "--" + String(decoding: bytes, as: UTF8.self)
+    return key
   }
 }
 

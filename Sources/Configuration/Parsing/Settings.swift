@@ -40,29 +40,28 @@ package struct Settings {
     for setting in all {
       guard let value = setting.value else { continue }
       if let hint = leftoverSyntax(in: value) { warn(setting, hint) }
-      if setting.flag == "--require-tag", value.contains(",") {
+      if setting.key == .requireTag, value.contains(",") {
         warn(setting, "the comma is part of the tag; repeat the flag to require several tags")
       }
     }
   }
 
   /// The last setting of a flag, unless that turns it off.
-  subscript(flag: String) -> Setting? { all.last { $0.flag == flag && !$0.isOff } }
+  subscript(key: OptionKey) -> Setting? { all.last { $0.key == key && !$0.isOff } }
 
   /// The settings in the one spelling that ArgumentParser gets.
   var arguments: [String] {
-    let address = FlagSpec.consulAddress.name
-    let options = all.filter { !$0.isOff && $0.flag != address }
-    return options.map { $0.flag + ($0.value.map { "=" + $0 } ?? "") }
-      + (self[address]?.value.map { ["--", $0] } ?? [])
+    let options = all.filter { !$0.isOff && $0.key != .consulHostPort }
+    return options.map { $0.key.name + ($0.value.map { "=" + $0 } ?? "") }
+      + (self[.consulHostPort]?.value.map { ["--", $0] } ?? [])
   }
 
   /// Adds the origin to an error that was found after the merge.
   package func locate(_ error: StartupError) -> StartupError {
-    let named = error.flags.flatMap { flag in all.filter { $0.flag == flag } }
+    let named = error.flags.flatMap { flag in all.filter { $0.key.name == flag } }
     let exact = named.first { error.value != nil && $0.value == error.value }
     guard let setting = exact ?? named.first,
-      exact != nil || named.allSatisfy({ $0.flag != setting.flag || $0.origin == setting.origin })
+      exact != nil || named.allSatisfy({ $0.key != setting.key || $0.origin == setting.origin })
     else { return error }
     var error = error.at(setting.origin)
     if let hint = setting.value.flatMap(leftoverSyntax) { error.message += "; \(hint)" }
@@ -70,14 +69,14 @@ package struct Settings {
   }
 
   mutating func warn(_ setting: Setting, _ reason: String) {
-    let warning = "\(setting.origin.prefix)\(setting.flag): \(reason)"
+    let warning = "\(setting.origin.prefix)\(setting.key): \(reason)"
     if !warnings.contains(warning) { warnings.append(warning) }
   }
 
   private func parse(_ token: Token, from origin: Origin) throws(StartupError) -> [Setting] {
-    try Setting.parse(
-      token, from: origin, credentialsDirectory: environment["CREDENTIALS_DIRECTORY"],
-      isFile: files.exists)
+    let context = ValueContext(
+      credentialsDirectory: environment["CREDENTIALS_DIRECTORY"], isFile: files.exists)
+    return try Setting.parse(token, from: origin, in: context)
   }
 
   private mutating func add(from origin: Origin, _ tokens: () throws(StartupError) -> [Token]) {
@@ -98,8 +97,8 @@ package struct Settings {
     case .list, .counter: return
     case .boolean, .single: break
     }
-    guard let index = all.firstIndex(where: { $0.flag == flag.name }) else { return }
-    if flag.name == FlagSpec.consulAddress.name {
+    guard let index = all.firstIndex(where: { $0.key == flag.key }) else { return }
+    if flag.key == .consulHostPort {
       let shown = new.origin == .commandLine ? " " + quoted(new.value ?? "") : ""
       throw .usage(flag.name, "unexpected second argument\(shown); separate addresses by commas")
     }
@@ -139,7 +138,7 @@ package struct Settings {
         environmentError = .usage(name, "unknown variable; \(hint)")
         continue
       }
-      let overriding = given.filter { $0.flag == flag.name }
+      let overriding = given.filter { $0.key == flag.key }
       guard overriding.isEmpty else {
         let own = try? parse(Token(flag: flag, value: value), from: .variable(name))
         if own?.elementsEqual(overriding, by: { ($0.value, $0.isOff) == ($1.value, $1.isOff) })

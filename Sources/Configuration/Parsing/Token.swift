@@ -62,16 +62,17 @@ struct Token {
     return switch flag.kind {
     case .counter: false
     case .boolean: Boolean(argument: next) != nil
-    case .single(is Boolean.Type): !next.contains(":") && !next.hasPrefix("@")
+    case .single(let type) where type.implicitValue != nil:
+      !next.contains(":") && !next.hasPrefix("@")
     case .single, .list: true
     }
   }
 
   private static func long(_ word: String) throws(StartupError) -> Token {
     let name = String(word.prefix { $0 != "=" })
-    let matches = FlagSpec.letters.values.filter { $0.hasPrefix(name) }
+    let matches = FlagSpec.letters.values.map(\.name).filter { $0.hasPrefix(name) }
     // `--check` may be meant as `--check-config`, and must not start a server.
-    let isAbbreviation = matches.count == 1 && !"--check-config".hasPrefix(name)
+    let isAbbreviation = matches.count == 1 && !OptionKey.checkConfig.name.hasPrefix(name)
     guard let flag = FlagSpec.all[name] ?? (isAbbreviation ? FlagSpec.all[matches[0]] : nil) else {
       let shown = String(name.prefix { !$0.isWhitespace })
       throw .usage(shown, "unknown option; \(suggestion(for: name, among: FlagSpec.all.keys))")
@@ -94,7 +95,7 @@ struct Token {
     var rest = word.dropFirst()
     repeat {
       let letter = rest.popFirst() ?? "-"
-      guard let flag = FlagSpec.letters[letter].flatMap({ FlagSpec.all[$0] }) else {
+      guard let flag = FlagSpec.letters[letter]?.flag else {
         throw .usage("-\(letter)", "unknown option; a long option needs two dashes")
       }
       if rest.first == "=" || (flag.valueType != nil && !rest.isEmpty) {

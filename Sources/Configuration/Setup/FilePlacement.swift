@@ -9,11 +9,13 @@ struct FilePlacement {
   static let chainPath = "\(SetupHost.directory)/chain.pem"
   static let keyPath = "\(SetupHost.directory)/key.pem"
 
-  /// The name of the copy, by flag or variable.
-  private static let copyNames = [
-    "--cert-path": "other-chain.pem", "--key-path": "other-key.pem", "--vault-cacert": "ca.pem",
-    "--client-ca": "client-ca.pem", "--client-crl": "client-crl.pem",
-    "--ticket-key-file": "ticket-keys", "VAULT_CACERT": "ca.pem", "BAO_CACERT": "ca.pem",
+  /// The name of the copy, by flag and by variable.
+  private static let copiesOfFlags: [OptionKey: String] = [
+    .certPath: "other-chain.pem", .keyPath: "other-key.pem", .vaultCacert: "ca.pem",
+    .clientCa: "client-ca.pem", .clientCrl: "client-crl.pem", .ticketKeyFile: "ticket-keys",
+  ]
+  private static let copiesOfVariables = [
+    "VAULT_CACERT": "ca.pem", "BAO_CACERT": "ca.pem",
     "VAULT_CLIENT_CERT": "vault-client.pem", "BAO_CLIENT_CERT": "vault-client.pem",
     "VAULT_CLIENT_KEY": "vault-client-key.pem", "BAO_CLIENT_KEY": "vault-client-key.pem",
     "CONSUL_CACERT": "consul-ca.pem", "CONSUL_CLIENT_CERT": "consul-client.pem",
@@ -44,24 +46,33 @@ struct FilePlacement {
       placed = ([Self.chainPath], [Self.keyPath])
     }
     for (chain, key) in zip(chains, keys).dropFirst() {
-      placed.chains.append(try place(chain, of: "--cert-path"))
-      placed.keys.append(try place(key, of: "--key-path"))
+      placed.chains.append(try place(chain, of: .certPath))
+      placed.keys.append(try place(key, of: .keyPath))
     }
     // A key in its certificate's file needs no flag.
     return placed.chains == placed.keys ? (placed.chains, []) : placed
   }
 
-  /// The value that the service gets for a flag or variable, which need not name a file.
-  mutating func place(_ value: String, of name: String) throws(StartupError) -> String {
+  /// The value that the service gets for a flag, which need not name a file.
+  mutating func place(_ value: String, of key: OptionKey) throws(StartupError) -> String {
+    if [.stateFile, .ticketKeyState].contains(key), !value.hasPrefix("/") {
+      throw .usage(key, "the service needs an absolute path")
+    }
+    return try place(value, as: Self.copiesOfFlags[key], namedBy: key.name)
+  }
+
+  /// The same for a variable of the Consul or Vault CLI.
+  mutating func place(_ value: String, ofVariable name: String) throws(StartupError) -> String {
     if name.hasSuffix("_CAPATH"), !host.isReadableByService(value) {
       throw .usage(name, "the service cannot read this directory; name a file with the CAs instead")
     }
-    if FlagSpec.all[name]?.valueType is OutputFile.Type, !value.hasPrefix("/") {
-      throw .usage(name, "the service needs an absolute path")
-    }
-    guard let copyName = Self.copyNames[name], !host.isReadableByService(value) else {
-      return value
-    }
+    return try place(value, as: Self.copiesOfVariables[name], namedBy: name)
+  }
+
+  private mutating func place(
+    _ value: String, as copyName: String?, namedBy name: String
+  ) throws(StartupError) -> String {
+    guard let copyName, !host.isReadableByService(value) else { return value }
     let path = "\(SetupHost.directory)/\(copyName)"
     if copies.contains(where: { $0.path == path }) {
       throw .usage(name, "set-up copies two certificates at most; put the others in place yourself")

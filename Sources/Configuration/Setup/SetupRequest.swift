@@ -6,14 +6,14 @@ import TLS
 package struct SetupRequest {
   /// A setting that applies unless its flag is given.
   struct Default {
-    let flag: String
+    let key: OptionKey
     let value: String
     /// Becomes a comment in the environment file.
     let reason: String
   }
 
-  private static let commandFlags = [
-    "--check-config", "--check-replacement", "--print-target", "--diagnose", "--json", "--version",
+  private static let commandFlags: [OptionKey] = [
+    .checkConfig, .checkReplacement, .printTarget, .diagnose, .json, .version,
   ]
 
   let arguments: SetupArguments
@@ -41,10 +41,10 @@ package struct SetupRequest {
     self.host = host
     self.given = given.all
     defaults = try Self.defaults(for: arguments, given, host: host).filter { candidate in
-      !given.all.contains { $0.flag == candidate.flag }
+      !given.all.contains { $0.key == candidate.key }
     }
     var settings = Settings(
-      arguments: defaults.map { "\($0.flag)=\($0.value)" } + arguments.daemonArguments,
+      arguments: defaults.map { "\($0.key)=\($0.value)" } + arguments.daemonArguments,
       environment: environment)
     if let error = settings.errors.first { throw error }
     do {
@@ -61,52 +61,52 @@ package struct SetupRequest {
   ) throws(StartupError) -> [Default] {
     let balancer = arguments.balancer
     var defaults: [Default] = []
-    func add(_ flag: String, _ value: String, _ reason: String) {
-      defaults.append(Default(flag: flag, value: value, reason: reason))
+    func add(_ key: OptionKey, _ value: String, _ reason: String) {
+      defaults.append(Default(key: key, value: value, reason: reason))
     }
 
-    add("--verbose", "1", "Log each change of the active node.")
+    add(.verbose, "1", "Log each change of the active node.")
     add(
-      "--drain-delay", "\(balancer.drainSeconds)",
+      .drainDelay, "\(balancer.drainSeconds)",
       "A stop keeps serving until the load balancer (\(balancer.rawValue)) has moved on.")
-    let proxyProtocol = given["--proxy-protocol"]?.value
+    let proxyProtocol = given[.proxyProtocol]?.value
     let usesProxyProtocol = proxyProtocol.map { Boolean(argument: $0)?.value != false } ?? false
     if !(usesProxyProtocol && balancer.sendsProxyHeaderInChecks) {
-      add("--health-listen", ":8081", "Health checks on this port never queue behind clients.")
+      add(.healthListen, ":8081", "Health checks on this port never queue behind clients.")
     }
     if !balancer.failsOpen {
       add(
-        "--health-stale", "0",
+        .healthStale, "0",
         "This load balancer serves nobody once all checks fail, so they pass while redirects work.")
     }
     if arguments.redirectors.isEmpty {
-      add("--admin", "127.0.0.1:9090", "The status page and /metrics.")
+      add(.admin, "127.0.0.1:9090", "The status page and /metrics.")
     } else {
-      add("--admin", ":9090", "The status page, /metrics and POST /pause.")
-      add("--admin-allow-remote", "true", "For --pause. The port has no authentication.")
+      add(.admin, ":9090", "The status page, /metrics and POST /pause.")
+      add(.adminAllowRemote, "true", "For --pause. The port has no authentication.")
     }
-    if given["--cert-path"] != nil, given["--ticket-key-file"] == nil {
+    if given[.certPath] != nil, given[.ticketKeyFile] == nil {
       add(
-        "--ticket-key-state", "/run/vault-redirector/ticket-keys",
+        .ticketKeyState, "/run/vault-redirector/ticket-keys",
         "Clients resume their TLS sessions after a restart.")
     }
 
-    var probesNodes = given["--vault-addr"] != nil || given["--vault-seed"] != nil
+    var probesNodes = given[.vaultAddr] != nil || given[.vaultSeed] != nil
     if !probesNodes {
       // It verifies a certificate, which an http target does not have.
-      let template = given["--target-template"]?.value?.lowercased()
-      let canVerify = template?.hasPrefix("https:") ?? (given["--https"] != nil)
+      let template = given[.targetTemplate]?.value?.lowercased()
+      let canVerify = template?.hasPrefix("https:") ?? (given[.https] != nil)
       if canVerify {
         add(
-          "--verify-target", "true", "Probes notice a failover before Consul does, and without it.")
+          .verifyTarget, "true", "Probes notice a failover before Consul does, and without it.")
       }
-      let explicit = given.all.first { $0.flag == "--verify-target" }
+      let explicit = given.all.first { $0.key == .verifyTarget }
       probesNodes = explicit.map { !$0.isOff } ?? canVerify
     }
     // A later run must not follow the addresses to another cluster, or forget it while it is down.
     let previous = try host.text(host.environmentFile) ?? ""
     if probesNodes, let id = EnvironmentFile.value(of: clusterVariable, in: previous) {
-      add("--cluster-id", id, clusterComment)
+      add(.clusterId, id, clusterComment)
     }
     return defaults
   }

@@ -4,7 +4,7 @@ enum SocketUnits {
   static let passthroughPath = "\(SystemdUnit.directory)/\(SystemdUnit.passthroughSocket)"
 
   /// The flags that these files take the place of.
-  static let flags = ["--port", "--bind", "--passthrough-listen"]
+  static let flags: [OptionKey] = [.port, .bind, .passthroughListen]
 
   static func files(for configuration: DaemonConfiguration) -> [ManagedFile] {
     func listenLines(_ name: Endpoint.Name) -> [String] {

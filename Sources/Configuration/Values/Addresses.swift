@@ -12,6 +12,10 @@ struct IPAddress: OptionValue {
     self.address = address
   }
 
+  static func hint(forInvalid text: String) -> String? {
+    TCPAddress(argument: text) == nil ? nil : "set the port with --port"
+  }
+
   func with(port: UInt16) -> SocketAddress {
     var result = address
     result.port = port

@@ -7,10 +7,43 @@ protocol OptionValue: ExpressibleByArgument, Declarable, Sendable {
   static var valueName: String { get }
   /// Completes the message "expected …".
   static var expected: String { get }
+  /// What the flag means without a value; nil if it needs one.
+  static var implicitValue: String? { get }
+  /// If not, white space separates the items of a list.
+  static var mayContainSpaces: Bool { get }
+  /// If so, commas separate the items of a list only in a variable.
+  static var mayContainCommas: Bool { get }
+
+  /// Whether `text` is one value exactly as it stands, which must be neither trimmed nor split.
+  static func isLiteral(_ text: String, in context: ValueContext) -> Bool
+  /// What the writer of an invalid value has probably meant.
+  static func hint(forInvalid text: String) -> String?
+  /// What a valid value stands for on this host.
+  static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
+    throws(StartupError) -> String
 }
 
 extension OptionValue {
   static var kind: FlagSpec.Kind { .single(Self.self) }
+  static var implicitValue: String? { nil }
+  static var mayContainSpaces: Bool { false }
+  static var mayContainCommas: Bool { false }
+
+  static func isLiteral(_ text: String, in context: ValueContext) -> Bool { false }
+  static func hint(forInvalid text: String) -> String? { nil }
+
+  static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
+    throws(StartupError) -> String
+  {
+    text
+  }
+}
+
+/// What the meaning of a value can depend on.
+struct ValueContext {
+  /// systemd's `CREDENTIALS_DIRECTORY`.
+  let credentialsDirectory: String?
+  let isFile: (_ path: String) -> Bool
 }
 
 /// Declares options by their help text; the value's type supplies the rest.

@@ -7,14 +7,33 @@ extension String: OptionValue {
   static let expected = "text"
 }
 
-/// A file to read. `Settings` has already replaced `cred:NAME` by its path.
+/// A file to read.
 struct InputFile: OptionValue {
   static let valueName = "file"
   static let expected = "a file path"
   static var defaultCompletionKind: CompletionKind { .file() }
+  static let mayContainSpaces = true
   let path: String
 
   init(argument: String) { path = argument }
+
+  /// The name of a file that exists may contain commas too.
+  static func isLiteral(_ text: String, in context: ValueContext) -> Bool { context.isFile(text) }
+
+  /// The path of `cred:NAME`; see `LoadCredential=` in systemd.exec(5).
+  static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
+    throws(StartupError) -> String
+  {
+    guard text.hasPrefix("cred:") else { return text }
+    let name = text.dropFirst("cred:".count)
+    guard !name.isEmpty, !name.contains("/"), !name.contains(".."), !looksLikeKey(String(name))
+    else { throw .usage(key, "expected cred:NAME, with LoadCredential=NAME:/PATH in the unit") }
+    guard let directory = context.credentialsDirectory, !directory.isEmpty else {
+      throw .usage(
+        key, "CREDENTIALS_DIRECTORY is not set: add LoadCredential=\(name):/PATH to the unit")
+    }
+    return "\(directory)/\(name)"
+  }
 }
 
 /// A file to write.
@@ -30,10 +49,12 @@ struct OutputFile: OptionValue {
   }
 }
 
-/// A tag or check ID in Consul. It may contain commas. Consul's responses are read as ASCII.
+/// A tag or check ID in Consul. Consul's responses are read as ASCII.
 struct Tag: OptionValue {
   static let valueName = "tag"
   static let expected = "ASCII text"
+  static let mayContainSpaces = true
+  static let mayContainCommas = true
   let value: String
   var defaultValueDescription: String { value }
 }

@@ -30,6 +30,7 @@ extension Word {
 struct Boolean: Choice {
   static let allValueStrings = ["on", "off"]
   static let expected = "true or false, on or off, yes or no, 1 or 0"
+  static let implicitValue: String? = "on"
   let value: Bool
   var defaultValueDescription: String { value ? "on" : "off" }
 }

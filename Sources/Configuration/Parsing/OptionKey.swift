@@ -1,0 +1,46 @@
+/// Names an option in code, so that a typo does not compile. Each case has the name of the option's
+/// property in `Options`.
+enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable {
+  // ListenerOptions
+  case port, bind, workers, proxyProtocol, proxyProtocolFrom, admin, adminAllowRemote
+  case healthListen
+  // TLSOptions
+  case certPath, keyPath, tlsPolicy, tlsMin, tlsCiphers, tlsCiphersuites, tlsGroups, certWatch
+  case ticketKeyFile, ticketKeyState, clientCa, clientVerify, clientDepth, clientCrl
+  // ConsulOptions
+  case consulHostPort, service, activeTag, requireTag, select, checkid, datacenter, namespace
+  case partition, pollInterval
+  // ProbeOptions
+  case verifyTarget, vaultAddr, vaultSeed, clusterId, vaultCacert, probeInterval, probeTimeout
+  // RedirectOptions
+  case https, ip, target, targetTemplate, allowTarget, allowDowngrade, allowUnsafeRedirects
+  // PassthroughOptions
+  case passthroughListen, passthroughProxyProtocol, passthroughIdleTimeout
+  // FailoverOptions
+  case hold, holdMax, staleLimit, healthStale, healthGrace, vanishGrace, stateFile
+  // LimitOptions
+  case maxConnections, backlog, maxConnectionsPerIp, maxHandshakesPerIp
+  case maxRequestsPerConnection, maxRequestLine, maxHead, maxFields, maxBody
+  // TimeoutOptions
+  case proxyHeaderTimeout, handshakeTimeout, handshakeDelayTarget, headTimeout, bodyTimeout
+  case writeTimeout, keepAliveTimeout, lingerTimeout
+  // ShutdownOptions
+  case drainDelay, closeSpread, shutdownTimeout
+  // LogOptions
+  case verbose, logDisable, accessLog, logPath, logFormat
+  // CommandOptions
+  case checkConfig, checkReplacement, printTarget, diagnose, json, version, help
+
+  /// `--max-head` for `maxHead`. By bytes, since Unicode's tables are slow to load at startup.
+  var name: String {
+    if self == .consulHostPort { return "CONSUL_HOST_PORT" }
+    let bytes = rawValue.utf8.flatMap { byte in
+      (0x41...0x5A).contains(byte) ? [UInt8(ascii: "-"), byte | 0x20] : [byte]
+    }
+    return "--" + String(decoding: bytes, as: UTF8.self)
+  }
+
+  var description: String { name }
+
+  var flag: FlagSpec { FlagSpec.all[name] ?? .consulAddress }
+}
