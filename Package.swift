@@ -4,6 +4,10 @@ import PackageDescription
 // Each target's dependency list says what it may import. `scripts/check` has SwiftPM enforce that.
 
 let isSimulation = Context.environment["REDIRECTOR_SIMULATION"] != nil
+// Where the builder publishes the source. Nobody can own a name under `.invalid` (RFC 6761).
+let sourceURL =
+  Context.environment["REDIRECTOR_SOURCE_URL"].flatMap { $0.isEmpty ? nil : $0 }
+  ?? "https://unpublished.invalid/vault-redirector"
 
 let safety: [SwiftSetting] = [
   .strictMemorySafety(),
@@ -28,6 +32,7 @@ let package = Package(
     .systemLibrary(
       name: "CCurl", pkgConfig: "libcurl", providers: [.apt(["libcurl4-openssl-dev"])]),
     .target(name: "CLinux"),
+    .target(name: "CBuild", cSettings: [.define("SOURCE_URL", to: sourceURL.debugDescription)]),
 
     // Layer 1
     .target(name: "Sys", dependencies: ["CLinux"], swiftSettings: safety),
@@ -63,7 +68,7 @@ let package = Package(
       name: "Configuration",
       dependencies: [
         "Frontend", "Passthrough", "Discovery", "TLS", "ProxyProtocol", "Redirect", "Sys",
-        "Telemetry",
+        "Telemetry", "CBuild",
         .product(name: "ArgumentParser", package: "swift-argument-parser"),
       ],
       swiftSettings: safety),

@@ -1,9 +1,11 @@
+import CBuild
 import TLS
 
 /// The version of this program, for `--version`, the `Server` field and the health check.
 package enum Version {
-  package static let number = "1.3.0"
-  package static let sourceURL = "https://github.com/manheim/vault-redirector"
+  package static let number = "1.4.0"
+  /// What `REDIRECTOR_SOURCE_URL` was at the build. Safe: the pointer is to a string literal.
+  package static let sourceURL = unsafe String(cString: build_source_url())
 
   /// The text that `--version` prints.
   static var text: String {

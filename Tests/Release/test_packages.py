@@ -1,5 +1,6 @@
 """The .deb, the RPM and the tarball have the same files, and redirect outside the checkout."""
 
+import os
 import re
 import subprocess
 
@@ -111,6 +112,25 @@ def test_every_drop_in_and_optional_socket_is_an_example(prefixes, kind, checkou
     expected = {path.name for path in [*units.glob("*.conf"), *units.glob("*-*-*.socket")]}
     assert {"nlb.conf", "vault-redirector-passthrough.socket"} <= expected
     assert expected <= {path.name for path in (prefixes[kind] / DOC / "examples").iterdir()}
+
+
+def test_the_packages_name_whom_the_builder_named(release, prefixes):
+    source = (
+        os.environ.get("REDIRECTOR_SOURCE_URL") or "https://unpublished.invalid/vault-redirector")
+    maintainer = (
+        os.environ.get("REDIRECTOR_MAINTAINER") or "Unofficial build <nobody@unpublished.invalid>")
+    deb, rpm = one(release, "vault-redirector_*.deb"), one(release, "*.rpm")
+    assert f"source: {source}" in said(prefixes["tarball"] / "bin/vault-redirector", "--version")
+    for named in (
+        said("dpkg-deb", "--show", "--showformat=${Homepage} ${Maintainer}", deb),
+        said("rpm", "--query", "--queryformat=%{URL} %{PACKAGER}", rpm),
+    ):
+        assert named == f"{source} {maintainer}"
+
+
+def test_the_tarball_has_the_rpm_s_tmpfiles_entry(prefixes):
+    entry = "lib/tmpfiles.d/vault-redirector.conf"
+    assert (prefixes["tarball"] / entry).read_text() == (prefixes["rpm"] / entry).read_text()
 
 
 def test_the_rpm_requires_only_what_its_distributions_provide(release):

@@ -215,13 +215,13 @@ fresh_system() {
   echo "$system"
 }
 
-# Makes the package of release 1.2.0 with that commit's own scripts, and prints its path. If
+# Makes the package of release 1.3.0 with that commit's own scripts, and prints its path. If
 # REDIRECTOR_OLD_BINARY names a program, that one is packed, and none is built.
 old_package() {
   local clone=$root/.build/old-release
   [ -d "$clone" ] || quietly git clone --no-checkout "$root" "$clone"
   quietly git -C "$clone" fetch "$root" # The clone may be older than the release.
-  quietly git -C "$clone" checkout --detach b529950
+  quietly git -C "$clone" checkout --detach c8f8246
   REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
     quietly "$clone/scripts/package"
   ls "$clone"/.build/package/vault-redirector_*.deb
@@ -397,7 +397,7 @@ need_tiers() {
         install_hashicorp
         need_program haproxy
         install_conda kubernetes kubernetes-server kubernetes-client etcd
-        install_conda glibc-2.34 sysroot_linux-64=2.34
+        install_conda glibc-2.34 "sysroot_linux-$(uname -m | sed s/x86_64/64/)=2.34"
         install_conda libcurl-7 libcurl=7.79.1 openssl=3.0
         install_conda libcurl-8 libcurl=8 openssl=3
         install_conda openssl-4 openssl=4

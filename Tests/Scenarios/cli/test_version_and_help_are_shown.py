@@ -1,5 +1,6 @@
 """--version and --help print to standard output and exit with 0, whatever else is given."""
 
+import os
 import re
 import subprocess
 
@@ -18,7 +19,8 @@ def show(binary, *arguments, **environment):
 def test_version(binary, arguments):
     first, source, built = show(binary, *arguments).splitlines()
     assert re.fullmatch(r"vault-redirector \d+\.\d+\.\d+", first)
-    assert re.fullmatch(r"source: https://\S+", source)
+    default = "https://unpublished.invalid/vault-redirector"
+    assert source == f"source: {os.environ.get('REDIRECTOR_SOURCE_URL') or default}"
     assert re.fullmatch(r"built with Swift \d+\.\d+\S*, running with OpenSSL 3\.\d+\.\d+ .*", built)
 
 

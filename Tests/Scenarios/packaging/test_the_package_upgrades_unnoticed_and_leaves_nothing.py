@@ -103,7 +103,7 @@ def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
     assert states(system) == 2 * ["disabled", "inactive"]
 
 
-def test_the_upgrade_from_1_2_0_and_the_rollback_keep_state_and_tickets(
+def test_the_upgrade_from_the_last_release_and_the_rollback_keep_state_and_tickets(
     system, consul, certificates,
 ):
     """Consul fails during both, so the next process has its target only from the state file."""
@@ -255,6 +255,7 @@ def test_the_handbook_s_commands_install_the_tarball(system, repacked, certifica
     system.put(tarball, f"/srv/{tarball.name}")
     system.run("groupdel", "ssl-cert")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Tarball")))
+    assert system.run("readlink", "/run/vault-redirector") == "private/vault-redirector\n"
     start(system, certificates, HOOK.replace("/usr/", "/usr/local/"))
     assert fetch(system, certificates.client_context())[0].status == 307
     assert "active_node" in system.run("vault-redirector-diagnose", check=False)

@@ -37,9 +37,10 @@ def toolchain() -> dict[str, str]:
         **{name: parts.installed_version(name) for name in BUILD_PACKAGES}}
 
 
-def provenance(subjects: dict[str, str], found: list[parts.Part], homepage: str) -> dict:
+def provenance(subjects: dict[str, str], found: list[parts.Part], package: Package) -> dict:
     """An in-toto statement of SLSA provenance. It has no times, so that it is reproducible, too."""
-    parameters = {"repository": homepage, "commit": COMMIT}
+    homepage, maintainer = package.fields["Homepage"], package.fields["Maintainer"]
+    parameters = {"repository": homepage, "commit": COMMIT, "maintainer": maintainer}
     commits = {homepage: COMMIT}
     if binary := os.environ.get("REDIRECTOR_BINARY"):
         # Nobody knows from which source, and with which toolchain, this one was built.
@@ -79,7 +80,8 @@ def main():
     package.with_suffix(".spdx.json").write_bytes(as_json(sbom.spdx(found, homepage)))
     package.with_suffix(".cdx.json").write_bytes(as_json(sbom.cyclonedx(found)))
     subjects = {**checksums(directory), f"{NAME}:{image.tag}": digest}
-    package.with_suffix(".intoto.json").write_bytes(as_json(provenance(subjects, found, homepage)))
+    statement = provenance(subjects, found, image.program)
+    package.with_suffix(".intoto.json").write_bytes(as_json(statement))
     lines = [f"{digest}  {name}\n" for name, digest in checksums(directory).items()]
     (directory / "SHA256SUMS").write_text("".join(lines))
 

@@ -19,9 +19,9 @@ Version:        %{package_version}
 Release:        1
 Summary:        Redirects clients of HashiCorp Vault or OpenBao to the active node
 License:        MIT AND Apache-2.0 AND Apache-2.0 WITH Swift-exception AND Apache-2.0 WITH LLVM-exception AND BSD-3-Clause AND Unicode-3.0 AND GPL-3.0-or-later WITH GCC-exception-3.1
-URL:            https://github.com/manheim/vault-redirector
+URL:            %{package_url}
 Group:          System Environment/Daemons
-Packager:       The vault-redirector authors <manheim@users.noreply.github.com>
+Packager:       %{package_maintainer}
 # rpmbuild adds the libraries by soname, so libcurl-minimal does as well as libcurl.
 Requires(pre):  /usr/sbin/groupadd
 # For the unit's ExecReload=.
@@ -43,14 +43,6 @@ mkdir -p usr/share/licenses/%{name}
 (cd usr/share/doc/%{name} && mv copyright Apache-* GPL-* ../../licenses/%{name})
 find etc usr/bin/%{name}-setup usr/lib usr/share/doc/%{name}/examples -type f -exec sed -i \
   -e 's/ssl-cert/%{key_group}/g' -e 's,/etc/default/,/etc/sysconfig/,g' {} +
-mkdir usr/lib/tmpfiles.d
-cat >usr/lib/tmpfiles.d/%{name}.conf <<END
-# DynamicUser= with RuntimeDirectoryPreserve= needs this link, and SELinux may not let systemd
-# create it. The target must exist too, or a unit with DynamicUser=no would not start.
-d /run/private 0700 root root
-d /run/private/%{name}
-L /run/%{name} - - - - private/%{name}
-END
 
 %pre
 groupadd --system --force %{key_group}
@@ -94,5 +86,5 @@ fi
 %license /usr/share/licenses/%{name}
 
 %changelog
-* %{package_date} The vault-redirector authors <manheim@users.noreply.github.com> - %{version}-1
+* %{package_date} %{package_maintainer} - %{version}-1
 - See docs/changelog.md.
