@@ -34,7 +34,7 @@ struct Liveness {
       "the long-running one has \(target ?? "none"), \(label) \(world.publishedKey ?? "none")")
   }
 
-  // MARK: The exceptions in docs/discovery.md
+  // MARK: The exceptions in docs/design-discovery.md
 
   /// The configured addresses show exactly one cluster that may get clients.
   private var isConfigurationDecisive: Bool {
