@@ -78,6 +78,15 @@ class Leaf:
     def verify_with_crl(self):
         return self._openssl("verify -CAfile root.pem -crl_check -crl_download leaf.pem")
 
+    def verify_with_crl_from_curl(self):
+        points = self._openssl("x509 -in leaf.pem -noout -ext crlDistributionPoints")
+        url = re.search(r"URI:(\S+)", points)[1]
+        subprocess.run(
+            ["curl", "-fsS", "--cacert", self._server_ca, "-o", "crl.der", url],
+            cwd=self._directory, timeout=60, check=True)
+        self._openssl("crl -inform DER -in crl.der -out crl.pem")
+        return self._openssl("verify -CAfile root.pem -crl_check -CRLfile crl.pem leaf.pem")
+
     def fetch_issuer(self):
         return self._openssl(f"x509 -in {self._url('CA Issuers')}")
 
@@ -94,7 +103,7 @@ class Leaf:
 
 @pytest.fixture
 def issue(request, redirector, certificates, tmp_path):
-    """Issues a leaf with URLs of `scheme` for a port: `redirect`, `passthrough` or `node`."""
+    """Issues a leaf with URLs of `scheme` for a port: `redirect` or `passthrough`."""
 
     def issue(scheme, port, vault_scheme):
         post, address = request.getfixturevalue(f"{vault_scheme}_vault")
@@ -103,9 +112,7 @@ def issue(request, redirector, certificates, tmp_path):
             "--bind", "127.0.0.1", "--passthrough-listen", "127.0.0.1:0", "--vault-addr", address,
             *tls, environment={"VAULT_CACERT": str(certificates.ca)}, listeners=2)
         run.wait_for_event("active_node_changed")
-        number = {
-            "redirect": run.port, "passthrough": run.passthrough_port,
-            "node": address.rpartition(":")[2]}[port]
+        number = {"redirect": run.port, "passthrough": run.passthrough_port}[port]
         return Leaf(post, f"{scheme}://127.0.0.1:{number}", tmp_path, certificates.ca)
 
     return issue
@@ -140,10 +147,12 @@ def test_crl_and_issuer_downloads_work_through_passthrough_without_tls(issue, tm
     assert "certificate revoked" in leaf.verify_with_crl()
 
 
-@pytest.mark.parametrize("port", ["redirect", "passthrough", "node"])
-def test_openssl_downloads_no_crl_from_an_https_url(issue, port):
-    output = issue("https", port, vault_scheme="https").verify_with_crl()
-    assert "unable to get certificate CRL" in output
+def test_an_https_crl_url_works_through_passthrough_but_not_for_openssl(issue):
+    leaf = issue("https", "passthrough", vault_scheme="https")
+    assert leaf.verify_with_crl_from_curl() == "leaf.pem: OK\n"
+    leaf.revoke()
+    assert "certificate revoked" in leaf.verify_with_crl_from_curl()
+    assert "unable to get certificate CRL" in leaf.verify_with_crl()
 
 
 def test_http_urls_fail_through_passthrough_to_a_tls_listener(issue):

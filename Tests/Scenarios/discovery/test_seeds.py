@@ -364,11 +364,11 @@ def test_a_redacted_address_is_explained(seeded, fake_node, status):
     assert run.origin() is None
 
 
-def test_a_standby_that_names_itself_is_a_load_balancer(seeded, fake_node):
-    balancer = fake_node(429)
-    balancer.leader = balancer.origin
-    run = seeded(fake_node(429, leader=balancer.origin))
-    wait_for_reason(run, "load balancer")
+def test_a_standby_that_names_itself_gets_no_clients(seeded, fake_node):
+    standby = fake_node(429)
+    standby.leader = standby.origin
+    run = seeded(fake_node(429, leader=standby.origin))
+    wait_for_reason(run, f"127.0.0.1:{standby.port} is a standby but names itself as leader")
     assert run.origin() is None
 
 

@@ -43,14 +43,18 @@ def rows() -> dict[str, str]:
     return dict(described)
 
 
+def numeric_keys() -> set[str]:
+    [listed] = re.findall(r"These keys are numbers in JSON:([^.]*)", handbook.text("metrics"))
+    return set(re.findall(r"`(\w+)`", listed))
+
+
 def test_the_table_has_every_key_and_no_other():
     assert rows().keys() == keys()
 
 
 def test_it_says_which_are_numbers():
     [numbers] = re.findall(r"let numbers: Set<String> = (\[.*?\])", SOURCES, re.DOTALL)
-    marked = {key for key, meaning in rows().items() if meaning.startswith("number")}
-    assert marked == set(re.findall(r'"(\w+)"', numbers))
+    assert numeric_keys() == set(re.findall(r'"(\w+)"', numbers))
 
 
 def test_every_event_is_described():

@@ -11,7 +11,7 @@ import pytest
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.metrics import wait_for_count
-from test_every_key_of_the_log_is_described import rows
+from test_every_key_of_the_log_is_described import numeric_keys, rows
 
 JSON = ("--log-format", "json")
 
@@ -23,11 +23,12 @@ def entries(run) -> list[dict]:
         pairs = json.loads(line.decode(), object_pairs_hook=list)
         found.append(dict(pairs))
         assert len(found[-1]) == len(pairs)
+    keys, numbers = rows().keys(), numeric_keys()
     for one in found:
         assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", one["ts"])
-        assert list(one)[:4] == ["ts", "level", "event", "msg"] and one.keys() <= rows().keys()
+        assert list(one)[:4] == ["ts", "level", "event", "msg"] and one.keys() <= keys
         for key, value in one.items():
-            assert isinstance(value, int if rows()[key].startswith("number") else str), one
+            assert isinstance(value, int if key in numbers else str), one
     return found
 
 
