@@ -27,7 +27,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          fetch-depth: 0 # The upgrade test builds release 1.2.0.
+          fetch-depth: 0 # The upgrade test builds release 1.3.0.
       - name: Trust the checkout, which belongs to the runner's user
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -47,10 +47,43 @@ jobs:
         if: ${{ !cancelled() && github.event_name == 'schedule' }}
         run: scripts/test-in debian:13
 
+  nightly:
+    if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - scripts/test --sanitize address
+          - scripts/test --sanitize thread
+          - scripts/fuzz 300
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: swift:6.3-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Trust the checkout, which belongs to the runner's user
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: ${{ matrix.command }}
+      - name: Keep the inputs that a fuzzer has found
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: found-${{ strategy.job-index }}
+          path: .build-fuzz/run/*/found
+          include-hidden-files: true
+          if-no-files-found: ignore
+
   # The files are not signed: the release key stays with the publisher.
   release:
     if: github.ref_type == 'tag'
     needs: test
+    env:
+      REDIRECTOR_SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}
+      REDIRECTOR_MAINTAINER: ${{ vars.REDIRECTOR_MAINTAINER }}
     strategy:
       fail-fast: false
       matrix:

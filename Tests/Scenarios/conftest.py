@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from harness.authority import Authority
-from harness.certs import Certificates
+from harness.certs import NO_SYSTEM_CAS, Certificates
 from harness.clock import Clock
 from harness.consul import StandInConsul, entry
 from harness.hosts import Hosts
@@ -18,6 +18,7 @@ from harness.http import Connection
 from harness.metrics import Metrics, scrape
 from harness.openbao import Cluster
 from harness.redirector import Redirector
+from harness.selection import tiers_of
 from harness.vault import StandInVault
 from harness.watching import Watching
 
@@ -38,6 +39,20 @@ def binary() -> str:
     assert os.access(path, os.X_OK), (
         "REDIRECTOR_BINARY names no program: run scripts/test --scenarios")
     return path
+
+
+@pytest.fixture(scope="session")
+def assert_growth(pytestconfig: pytest.Config) -> Callable[..., None]:
+    """Bounds the growth of memory in a test that also checks behaviour.
+
+    A sanitizer keeps freed memory and adds its own, so under one only the behaviour is checked.
+    """
+
+    def check(growth: int, *, below: int) -> None:
+        if not pytestconfig.option.sanitized:
+            assert growth < below
+
+    return check
 
 
 @pytest.fixture(scope="session")
@@ -122,7 +137,7 @@ def dial(certificates: Certificates) -> Callable[..., Connection]:
     context.set_ecdh_curve("prime256v1")
 
     def connect(run: Redirector, **options) -> Connection:
-        tls = context if run.listeners[0].transport == "tls" else None
+        tls = context if run.first_listener.transport == "tls" else None
         return Connection(run.port, tls=tls, **options)
 
     return connect
@@ -233,6 +248,13 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch):
     for name in list(os.environ):
         if name.startswith(("VAULT_", "BAO_", "CONSUL_")) or name.lower().endswith("_proxy"):
             monkeypatch.delenv(name)
+
+
+@pytest.fixture(autouse=True)
+def no_system_cas(request, monkeypatch: pytest.MonkeyPatch):
+    """No default scenario needs them. Those of the tiers may download something."""
+    if not tiers_of(request.node):
+        monkeypatch.setenv("SSL_CERT_FILE", NO_SYSTEM_CAS["SSL_CERT_FILE"])
 
 
 @pytest.fixture

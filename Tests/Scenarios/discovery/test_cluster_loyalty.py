@@ -189,6 +189,7 @@ def test_a_new_id_on_all_nodes_is_followed_without_delay(start, cluster_of, stat
     assert not any("after 30 s" in line for line in run.run.lines)
 
 
+@pytest.mark.no_sanitizer("an instrumented build does not finish each probe before it is overdue")
 def test_a_clone_loses_to_the_leader_that_most_nodes_name(start, cluster_of):
     ours, [clone] = cluster_of(OURS, 200, 429, 429), cluster_of(OURS, 503)
     clone.active_time = LATER

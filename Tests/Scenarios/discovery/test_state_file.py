@@ -172,7 +172,9 @@ def test_a_restart_keeps_past_leaders_as_seeds(probing, fake_node, file):
 @pytest.mark.parametrize(("change", "arguments", "reason"), [
     (lambda text: text[:len(text) // 2], [], "damaged"),
     (lambda text: json.dumps({**json.loads(text), "version": 2}), [], "version 2"),
-    (lambda text: text + " " * (1 << 20), [], "too large"),
+    pytest.param(
+        lambda text: text + " " * (1 << 20), [], "too large",
+        marks=pytest.mark.no_sanitizer("its input is too large for an instrumented build")),
     (str, ["--datacenter", "dc2"], "other discovery options"),
     (lambda text: "", [], "damaged"),
     (lambda text: text[:5], [], "damaged"),

@@ -20,6 +20,7 @@ from .certs import Certificates
 from .consul import StandInConsul, entry
 from .http import Connection
 from .polling import wait_until
+from .sanitizers import SANITIZER_OPTIONS
 from .tls import client_context
 from .vault import StandInVault
 
@@ -35,8 +36,8 @@ DATA_LABELS = {
 
 def run(binary, *words, environment=None):
     done = subprocess.run(
-        [binary, *map(str, words)], env=environment or {}, capture_output=True, text=True,
-        timeout=60, check=False)
+        [binary, *map(str, words)], env=SANITIZER_OPTIONS | (environment or {}),
+        capture_output=True, text=True, timeout=60, check=False)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -54,6 +55,12 @@ def options(binary):
                 if "empty" in run(binary, environment={variable: ""})[1]:
                     found["variables"].add(variable)
     return found
+
+
+def setup_flags(binary):
+    """The flags that vault-redirector-setup adds. The script passes its arguments on like this."""
+    text = run(binary, "--plan-setup", "/nonexistent", "/etc/default/x", "group", "--help")[1]
+    return {"setup flags": set(re.findall(r"^  (--[\w-]+)", text, re.MULTILINE))}
 
 
 def paths(value, prefix):
@@ -94,7 +101,7 @@ def serving(binary, directory, certificates, consul):
     target = json.loads(run(binary, "--print-target", "--json", *source)[1])
     found = {"routes": set(), "json": paths(target, "--print-target")}
     with log.open("w") as file:
-        process = subprocess.Popen([binary, *map(str, words)], stderr=file, env={})
+        process = subprocess.Popen([binary, *map(str, words)], stderr=file, env=SANITIZER_OPTIONS)
     try:
         wait_until("a node", lambda: any("node" in line and "to" in line for line in lines()))
         ports = {
@@ -126,7 +133,8 @@ def interface(binary):
         certificates = Certificates.make(directory / "certs")
         with StandInVault(certificates) as vault:
             consul.set([entry("vault-a", port=vault.port)])
-            found = options(binary) | serving(binary, directory, certificates, consul)
+            found = options(binary) | setup_flags(binary)
+            found |= serving(binary, directory, certificates, consul)
     return {kind: sorted(names) for kind, names in found.items()}
 
 

@@ -1,5 +1,6 @@
 """The samples of /metrics, by name and labels."""
 
+import functools
 import re
 import subprocess
 
@@ -12,17 +13,19 @@ LABEL = re.compile(r'(\w+)="([^"]*)"')
 PREFIX = "vault_redirector_"
 
 
+@functools.lru_cache(maxsize=4096)
+def _sample(line: str) -> tuple[str, dict[str, str], float]:
+    """Cached, because tests poll, and most lines of a scrape are those of the one before."""
+    name, labels, value = SAMPLE.fullmatch(line).groups()
+    return name.removeprefix(PREFIX), dict(LABEL.findall(labels or "")), float(value)
+
+
 class Metrics:
     """The samples of one scrape. Names are without the prefix that all our metrics have."""
 
     def __init__(self, text: str):
         self.text = text
-        self.samples: list[tuple[str, dict[str, str], float]] = []
-        for line in text.splitlines():
-            if not line.startswith("#"):
-                name, labels, value = SAMPLE.fullmatch(line).groups()
-                found = dict(LABEL.findall(labels or ""))
-                self.samples.append((name.removeprefix(PREFIX), found, float(value)))
+        self.samples = [_sample(line) for line in text.splitlines() if not line.startswith("#")]
 
     def __call__(self, name: str, **labels: str) -> float:
         """The sum of the samples with that name and those labels; 0 if there is none yet."""

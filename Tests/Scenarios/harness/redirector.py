@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import functools
 import os
 import pathlib
 import re
@@ -92,7 +93,9 @@ class Redirector:
 
         That one repeats all options, so that it would match whatever a test looks for.
         """
-        return [line for line in self._all_lines if event_of(line) != "starting"]
+        return [
+            line for line in self._all_lines
+            if "starting" not in line or event_of(line) != "starting"]
 
     @property
     def settings(self) -> str:
@@ -107,16 +110,22 @@ class Redirector:
     @property
     def listeners(self) -> list[Listener]:
         """The listeners that it has logged, in that order."""
-        found = [match.groups() for match in map(LISTENING.search, self.lines) if match]
+        lines = [line for line in self.lines if "listening" in line]
+        found = [match.groups() for match in map(LISTENING.search, lines) if match]
         return [
             Listener(host.strip('"[]'), int(port), name, how) for host, port, name, how in found]
+
+    @functools.cached_property
+    def first_listener(self) -> Listener:
+        """Cached, because tests connect thousands of times, and the log may be long."""
+        return self.listeners[0]
 
     @property
     def port(self) -> int:
         """The first listener's port."""
-        return self.listeners[0].port
+        return self.first_listener.port
 
-    @property
+    @functools.cached_property
     def admin_port(self) -> int:
         """The port of /metrics, for a run with `--admin`."""
         return self._port_of("admin")

@@ -26,7 +26,7 @@ def send_until_nobody_takes(run, client):
             return
 
 
-def test_it_is_closed(serving, dial, transport):
+def test_it_is_closed(serving, dial, transport, assert_growth):
     run = serving("--write-timeout", "3", tls=transport == "tls")
     with dial(run) as warm:
         warm.request("GET", "/", Connection="close")
@@ -37,11 +37,11 @@ def test_it_is_closed(serving, dial, transport):
     # Other clients are served meanwhile.
     with dial(run) as other:
         assert other.request("GET", "/").status == 307
-    assert run.memory()["Rss"] - before < 6 << 20
+    assert_growth(run.memory()["Rss"] - before, below=6 << 20)
     wait_for_count(run, "connections_closed_total", len(greedy), reason="write_timeout")
     for connection in greedy:
         connection.socket.close()
-    assert run.memory()["Rss"] - before < 6 << 20
+    assert_growth(run.memory()["Rss"] - before, below=6 << 20)
 
 
 def test_one_that_reads_slowly_is_served_whole(serving, certificates, transport):

@@ -12,6 +12,8 @@ from harness.polling import wait_until
 from harness.records import RecordClient
 from harness.tls import versioned
 
+pytestmark = pytest.mark.no_sanitizer("scans the address space")
+
 CLIENTS = 10
 TOKEN = re.compile(rb"hvs\.TOKEN\d{6}secret")
 

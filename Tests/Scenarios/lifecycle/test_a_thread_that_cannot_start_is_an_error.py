@@ -10,6 +10,8 @@ import pytest
 from harness.log import event
 from harness.preload import preload
 
+pytestmark = pytest.mark.no_sanitizer("replaces pthread_create")
+
 CONSUL = "127.0.0.1:8500"
 
 # What pthread_create(3) returns at a limit of threads (RLIMIT_NPROC, pids.max).

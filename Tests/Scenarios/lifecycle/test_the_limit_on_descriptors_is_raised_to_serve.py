@@ -40,15 +40,18 @@ def test_it_is_raised_to_serve(redirector):
         assert resource.prlimit(serving.pid, resource.RLIMIT_NOFILE) == (2000, 2000)
 
 
+@pytest.mark.no_sanitizer("replaces setrlimit")
 def test_judging_the_options_sets_none_and_reckons_with_the_hard_one(binary, refused):
     done = run(binary, "--check-config", "--max-connections", "1200", environment=refused)
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.no_sanitizer("replaces setrlimit")
 def test_one_that_is_high_enough_stays(redirector, refused):
     redirector(CONSUL, prefix=("prlimit", "--nofile=2000:2000"), environment=refused)
 
 
+@pytest.mark.no_sanitizer("replaces setrlimit")
 def test_one_that_cannot_be_raised_is_an_error(binary, refused):
     done = run(binary, environment=refused)
     assert done.returncode == 71

@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from harness.consul import entry
 from harness.polling import wait_until
 from harness.status import Page, ask, status
@@ -26,6 +28,7 @@ def test_markup_in_the_names_of_nodes(watch, consul):
     assert "<script>alert('x')</script>" in page.text
 
 
+@pytest.mark.no_sanitizer("its input is too large for an instrumented build")
 def test_more_nodes_than_fit(watch, consul):
     nodes = [entry(f"{number}" + 250 * '"', f"127.0.{number // 250}.{number % 250 + 1}",
                    tags=("standby",)) for number in range(1, 1000)]

@@ -5,12 +5,15 @@ Lines that are lost are counted, and later ones are whole.
 
 import resource
 
+import pytest
+
 from harness.metrics import scrape
 from harness.polling import wait_until
 
 LIMIT = 16384  # bytes, enough for the lines of the start
 
 
+@pytest.mark.no_sanitizer("limits the size of the sanitizer's own files")
 def test_it_goes_on(serving, dial):
     run = serving("--access-log", "on", tls=False, prefix=("prlimit", f"--fsize={LIMIT}:"))
 

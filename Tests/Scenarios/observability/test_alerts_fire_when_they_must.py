@@ -310,6 +310,8 @@ def checks(case: str) -> list[dict]:
         for minutes, firing in CASES[case][1].items()]
 
 
+@pytest.mark.slow
+@pytest.mark.ci
 @pytest.mark.parametrize("evaluation", sorted({intervals(case)[1] for case in CASES}))
 def test_what_fires_when(every_metric, tmp_path, evaluation):
     groups = [

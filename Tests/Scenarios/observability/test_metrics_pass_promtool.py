@@ -2,6 +2,8 @@
 
 import socket
 
+import pytest
+
 from harness.http import Connection
 from harness.metrics import check_format, scrape, wait_for_count
 from harness.polling import wait_until
@@ -74,6 +76,7 @@ def test_many_listeners_are_counted_as_one(redirector):
     assert metrics("http_requests_held") == 0
 
 
+@pytest.mark.no_sanitizer("its input is too large for an instrumented build")
 def test_more_metrics_than_fit_are_refused_and_not_cut(redirector):
     nodes = [f"https://127.{high}.{low}.1:1" for high in range(100, 120) for low in range(100, 200)]
     run = redirector(

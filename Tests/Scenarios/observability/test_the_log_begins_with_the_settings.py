@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from harness.redirector import event_of
+from harness.sanitizers import SANITIZER_OPTIONS
 
 SECRET = "hvs.SECRET"
 
@@ -58,7 +59,7 @@ def test_the_default_log_says_when_it_listens_and_when_it_stops(binary):
     # The listening socket never responds, so discovery has nothing to report.
     with socket.create_server(("127.0.0.1", 0)) as consul, subprocess.Popen(
         [binary, "-P0", f"127.0.0.1:{consul.getsockname()[1]}"], stderr=subprocess.PIPE, text=True,
-        env={},
+        env=SANITIZER_OPTIONS,
     ) as process:
         lines = [process.stderr.readline() for _ in range(2)]
         process.terminate()

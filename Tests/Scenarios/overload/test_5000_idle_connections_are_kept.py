@@ -31,7 +31,7 @@ int malloc_trim(size_t pad) {
 
 @pytest.mark.parametrize(("tls", "count", "bytes_each"), [
     (False, 5000, 2 << 10), (True, 1000, TLS_BYTES)])
-def test_idle(serving, dial, many_descriptors, tls, count, bytes_each):
+def test_idle(serving, dial, many_descriptors, assert_growth, tls, count, bytes_each):
     # Each worker keeps the buffers of its last sessions, and the kernel chooses who accepts.
     run = serving("--workers", "1", "--keep-alive-timeout", "600", tls=tls)
     with dial(run) as warm:
@@ -43,7 +43,7 @@ def test_idle(serving, dial, many_descriptors, tls, count, bytes_each):
         assert idle[-1].request("GET", "/").status == 307
     metrics = wait_for_count(run, "connections_active", count + 1)
     assert metrics("connections_rejected_total") == 0
-    assert run.memory()["Anonymous"] - before < count * bytes_each + (2 << 20)
+    assert_growth(run.memory()["Anonymous"] - before, below=count * bytes_each + (2 << 20))
     for number, connection in enumerate(idle):
         response = connection.request("GET", f"/{number}")
         assert response["Location"].endswith(f"/{number}")
@@ -51,6 +51,7 @@ def test_idle(serving, dial, many_descriptors, tls, count, bytes_each):
     wait_for_count(run, "connections_active", 1)
 
 
+@pytest.mark.no_sanitizer("replaces a function of malloc")
 def test_free_memory_is_given_back_while_they_grow(serving, dial, many_descriptors, tmp_path):
     """No connection closes. But one worker's free memory is of no use to another that grows."""
     trimmed = tmp_path / "trimmed"

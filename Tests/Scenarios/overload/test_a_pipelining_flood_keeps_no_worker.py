@@ -70,6 +70,8 @@ def answered_before(run, path: str, start: int) -> int:
     return wait_until("the line", lines_before).count(b"/v1/flood")
 
 
+@pytest.mark.slow
+@pytest.mark.ci
 def test_a_turn_is_bounded(serving, dial, transport):
     """Another client waits for one turn at most, though megabytes came before its request."""
     run = serving("--workers", "1", "--access-log", "on", tls=transport == "tls")

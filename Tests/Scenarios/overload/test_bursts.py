@@ -65,6 +65,9 @@ def test_a_burst_beyond_all_places_loses_nobody(serving, certificates, tmp_path,
     run.wait_for_event("overload_started")
 
 
+@pytest.mark.slow
+@pytest.mark.ci
+@pytest.mark.no_sanitizer("measures memory")
 def test_its_memory_is_given_back_at_once_though_others_stay(serving, certificates):
     run = serving("--workers", "1", "--handshake-timeout", "600", "--keep-alive-timeout", "600")
     context = certificates.client_context()

@@ -15,6 +15,8 @@ from harness.http import Connection
 from harness.metrics import scrape
 from harness.polling import wait_until
 
+pytestmark = pytest.mark.no_sanitizer("limits the address space")
+
 NODE = ("--vault-addr", "https://127.0.0.1:1")
 HALF = b"GET / HTTP/1.1\r\nHost: x\r\n"
 MIB = 1 << 20

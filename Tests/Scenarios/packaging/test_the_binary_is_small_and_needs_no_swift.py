@@ -3,6 +3,10 @@
 import re
 import subprocess
 
+import pytest
+
+pytestmark = pytest.mark.no_sanitizer("measures the release binary")
+
 
 def test_no_swift_library_is_needed(binary):
     listed = subprocess.run(["ldd", binary], check=True, capture_output=True, text=True).stdout

@@ -59,6 +59,7 @@ def test_a_transfer_autotunes_and_its_unsent_bytes_are_bounded(relaying, node, s
     assert memory(client)["w"] < MIB + 2 * FIXED
 
 
+@pytest.mark.no_sanitizer("limits the address space")
 def test_transfers_beyond_the_budget_get_fixed_buffers(one_permit, served):
     pairs = [served(one_permit) for _ in range(3)]
     for _, server in pairs:
@@ -80,6 +81,7 @@ def test_a_pause_does_not_shrink_the_receive_buffer(relaying, node, served):
     assert memory(server)["rb"] >= grown > FIXED
 
 
+@pytest.mark.no_sanitizer("limits the address space")
 def test_a_closed_relay_returns_its_large_buffers(one_permit, served):
     client, server = served(one_permit)
     fill(server)

@@ -357,7 +357,7 @@ def rig(redirector):
         yield Rig(redirector, stack)
 
 
-def test_random_streams_arrive_intact_and_leave_nothing_behind(rig):
+def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, assert_growth):
     rng, numbers = random.Random(SEED), iter(range(1 << 16))
 
     def exchanges(count: int, size_max: int, stall: float) -> list[Exchange]:
@@ -399,7 +399,7 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig):
 
     assert rig.scrape().nonzero("passthrough_connections_active", "state") == {}
     rig.wait_until("the descriptors to be closed", lambda: rig.run.descriptors() <= descriptors)
-    assert rig.run.memory()["Anonymous"] - memory < 384 * KIB
+    assert_growth(rig.run.memory()["Anonymous"] - memory, below=384 * KIB)
 
 
 def ends_of(rig: Rig, direction: str) -> tuple[socket.socket, socket.socket]:

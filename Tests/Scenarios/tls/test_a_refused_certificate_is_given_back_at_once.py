@@ -33,7 +33,7 @@ def stranger(tmp_path_factory):
 
 
 @pytest.mark.parametrize("version", ["1.2", "1.3"])
-def test_memory(serving, certificates, stranger, tmp_path, version):
+def test_memory(serving, certificates, stranger, tmp_path, assert_growth, version):
     known = Authority(tmp_path / "known", "Known")
     run = serving("--client-ca", known.certificate, "--workers", "1")
     context = versioned(client_context(certificates.ca, *stranger), version)
@@ -52,11 +52,13 @@ def test_memory(serving, certificates, stranger, tmp_path, version):
                 # What only the first client costs does not count.
                 before = run.memory()["Anonymous"]
         growth = run.memory()["Anonymous"] - before
-        assert growth < GROWTH
+        assert_growth(growth, below=GROWTH)
 
 
 @pytest.mark.parametrize("version", ["1.2", "1.3"])
-def test_one_that_the_chain_does_not_need(serving, certificates, stranger, tmp_path, version):
+def test_one_that_the_chain_does_not_need(
+    serving, certificates, stranger, tmp_path, assert_growth, version
+):
     known = Authority(tmp_path / "known", "Known")
     pair = known.issue("alice", extensions=CLIENT)
     chain = join(tmp_path / "chain.pem", pair.certificate, stranger[0])
@@ -69,4 +71,4 @@ def test_one_that_the_chain_does_not_need(serving, certificates, stranger, tmp_p
             client = clients.enter_context(context.wrap_socket(client, server_hostname="localhost"))
             client.sendall(b"GET /v1/x HTTP/1.1\r\nHost: x\r\n\r\n")
             assert client.recv(12) == b"HTTP/1.1 307"
-        assert run.memory()["Anonymous"] - before < GROWTH
+        assert_growth(run.memory()["Anonymous"] - before, below=GROWTH)

@@ -10,6 +10,7 @@ import pytest
 from harness.http import Connection
 from harness.openssl import HAS_POST_QUANTUM
 from harness.preload import preload
+from harness.sanitizers import SANITIZER_OPTIONS
 
 CONSUL = "127.0.0.1:8500"
 
@@ -47,7 +48,7 @@ def check(binary, certificates):
             [binary, "--check-config", "-c", certificates.chain, "-k", certificates.key,
              *arguments, "-S", CONSUL],
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60,
-            env={"VAULT_REDIRECTOR_PORT": "0", **environment})
+            env={"VAULT_REDIRECTOR_PORT": "0", **SANITIZER_OPTIONS, **environment})
 
     return run
 

@@ -13,9 +13,12 @@ import signal
 import pytest
 
 from harness.authority import Authority
+from harness.log import event
 from harness.memory import writable_memory
 from harness.polling import wait_until
 from harness.preload import preload
+
+pytestmark = pytest.mark.no_sanitizer("scans the address space")
 
 RELOADS = 3
 ZEROS = re.compile(rb"\0{64,}")
@@ -148,8 +151,8 @@ def assert_only_keys_in_use(serving, tmp_path, size, is_combined=False, **option
         "--ticket-key-file", "tickets")
     run = serving(
         *(name if name.startswith("-") else tmp_path / name for name in names),
-        tls=False, **options)
-    forbidden, unused = [], []
+        "--cert-watch", "off", tls=False, **options)
+    forbidden, unused, is_reload = [], [], event("certificate_reloaded")
     for count in range(RELOADS + 1):
         if count:
             unused += used
@@ -157,18 +160,9 @@ def assert_only_keys_in_use(serving, tmp_path, size, is_combined=False, **option
             forbidden.append(files.number)
             files.replace()
             run.signal(signal.SIGHUP)
+            # A reload in progress has copies, so the scan waits for the line of each certificate.
+            wait_until("the reload", lambda: sum(map(is_reload, run.lines)) == 2 * count)
         forbidden += files.copies
         unused += files.tickets[:-KEYS_IN_USE]
         used = files.tickets[-KEYS_IN_USE:]
-        # A reload may have begun with the first of the files, and another one may follow for the
-        # last.
-        last = []
-
-        def is_clean():
-            last[:] = what_is_wrong(run, forbidden, unused, used)
-            return not last
-
-        try:
-            wait_until("only what is used to be there", is_clean, seconds=30, interval=0.2)
-        except TimeoutError as error:
-            raise AssertionError(f"{error}: {len(last)} findings, as {last[:3]}") from None
+        assert not what_is_wrong(run, forbidden, unused, used)
