@@ -92,5 +92,5 @@ def test_the_page_s_remedies_work():
     lost = lost_in(section, "--failovers", "1")
     assert "redirector, failovers: 1" in lost
     for row in handbook.table("performance", section):
-        if row["lost of 2,000"] == "0":
+        if row["loses updates"] == "no":
             assert lost["round robin, " + row["round robin with"].replace("`", "")] == "0"

@@ -17,13 +17,10 @@ from harness.http import Connection
 from harness.log import event
 from harness.openbao import Cluster
 
-sys.path += [str(REPOSITORY / "scripts/benchmarks" / name) for name in ("compare", "bench")]
+sys.path.append(str(REPOSITORY / "scripts"))
 
-import contenders
-import outages
-import report
-import trials
-from load import OWN_503, Load
+from benchmarks.compare import contenders, outages, report, trials
+from benchmarks.compare.load import OWN_503, Load
 
 
 @pytest.fixture
@@ -44,7 +41,7 @@ def test_a_call_fails_unless_its_write_succeeds(cluster, consul, redirector, cer
 
     def call(token=cluster.root_token, **options):
         origin = f"https://127.0.0.1:{run.port}"
-        return asyncio.run(Load(origin, token, certificates.client_context(), **options).call())
+        return Load(origin, token, certificates.ca, **options).call()
 
     calls = [call()]
     consul.set([entry("old", "127.0.0.1", node.port)])
@@ -73,10 +70,12 @@ def test_clients_arrive_while_earlier_ones_wait(certificates):
 
         async with await asyncio.start_server(accept, "127.0.0.1") as silent:
             origin = f"https://127.0.0.1:{silent.sockets[0].getsockname()[1]}"
-            calls = await Load(origin, "token", certificates.client_context()).offer(stop)
+            load = Load(origin, "token", certificates.ca, timeout=2)
+            calls = await load.offer(stop)
             waiting = sum(not each.done() for each in calls)
             for writer in accepted:
                 writer.close()
+            await load.finish()
             return waiting
 
     assert asyncio.run(offer()) >= 10

@@ -1,4 +1,4 @@
-"""Compares the redirector with nginx, HAProxy and a minimal C server, in alternating rounds."""
+"""Compares the redirector with nginx and HAProxy, in alternating rounds."""
 
 import argparse
 import dataclasses
@@ -10,32 +10,16 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
 
-import chart
-import failover
-import figures
-import passthrough
-import relay_elections
-import seed
-import servers
-import starting
-import staying
-import storm
-import table
-from clients import Clients
+from benchmarks.bench import figures, passthrough, servers, starting, staying, table
+from benchmarks.bench.clients import Clients
+from benchmarks.bench.machine import Machine, Noise, allow_descriptors
+from benchmarks.bench.scenarios import Bench, Cost
+from benchmarks.command import build_ours, executable, names
 from harness.certs import REPOSITORY, Certificates
-from harness.openssl import HAS_POST_QUANTUM
 from harness.vault import StandInVault
-from machine import Machine, Noise, allow_descriptors
-from scenarios import Bench, Cost
 
-QUICK = {"rounds": 3, "seconds": 0.5, "idle": 1000, "changes": 15}
-
-# 0.2.0 runs on Twisted with session tickets switched off: it has nothing to resume.
-RESUMED = {"client": "resumed", "without": ("seed",)}
-# It also brings an OpenSSL of its own, which is too old for this group.
-HYBRID = {"group": servers.HYBRID, "without": ("seed",)}
+QUICK = {"rounds": 3, "seconds": 0.5, "idle": 1000}
 
 # By name, in the order of the table. Each has a `title` and `run(bench)`.
 SCENARIOS = {
@@ -43,36 +27,14 @@ SCENARIOS = {
     "tls": Cost("TLS keep-alive", "wrk", "1.3"),
     "new13": Cost("new TLS 1.3 connection", "new", "1.3"),
     "new13-rsa": Cost("new TLS 1.3, RSA-2048", "new", "1.3", "rsa"),
-    "new13-hybrid": Cost("new TLS 1.3, X25519MLKEM768", "new", "1.3", **HYBRID),
-    "new12": Cost("new TLS 1.2 connection", "new", "1.2"),
-    "resumed13": Cost("resumed TLS 1.3", tls="1.3", **RESUMED),
-    "resumed12": Cost("resumed TLS 1.2", tls="1.2", **RESUMED),
+    "resumed13": Cost("resumed TLS 1.3", "resumed", "1.3"),
     "idle": staying.Idle(),
     "start": starting.Start(),
     "rest": starting.AtRest(),
-    "failover-openbao": failover.RealFailover("OpenBao"),
-    "failover-vault": failover.RealFailover("Vault"),
-    "storm": storm.Storms(),
     "passthrough": passthrough.Passthrough(),
-    "passthrough-openbao": relay_elections.RelayFailover("OpenBao"),
-    "passthrough-vault": relay_elections.RelayFailover("Vault"),
 }
-if not HAS_POST_QUANTUM:
-    del SCENARIOS["new13-hybrid"]
-# They take long.
-ON_REQUEST = [name for name in SCENARIOS if name.startswith(("storm", "failover", "passthrough"))]
+ON_REQUEST = ["passthrough"]
 BY_DEFAULT = [name for name in SCENARIOS if name not in ON_REQUEST]
-
-
-def names(known: dict) -> Callable[[str], list[str]]:
-    """The type of an option that lists some of these keys."""
-
-    def parse(text: str) -> list[str]:
-        if unknown := [name for name in text.split(",") if name not in known]:
-            raise argparse.ArgumentTypeError(f"no {unknown[0]} here, only {','.join(known)}")
-        return text.split(",")
-
-    return parse
 
 
 def parse_options() -> argparse.Namespace:
@@ -84,56 +46,29 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=1, help="of a round")
     parser.add_argument("--connections", type=int, default=64, help="at a time; of new ones 16")
     parser.add_argument("--idle", type=int, default=10000, help="connections that stay")
-    parser.add_argument("--changes", type=int, default=60, help="elections, for failover-*")
     parser.add_argument(
         "--scenarios", type=names(SCENARIOS), default=BY_DEFAULT,
         help=f"of {','.join(SCENARIOS)}; all but {','.join(ON_REQUEST)} by default")
     parser.add_argument(
-        "--storms", type=names(storm.STORMS), default=list(storm.STORMS),
-        help=f"for the scenario storm, of {', '.join(storm.STORMS)}")
-    parser.add_argument("--storm-rounds", type=int, default=1, help="of each storm and server")
-    parser.add_argument(
         "--servers", type=names(servers.ALL), default=list(servers.ALL),
         help=f"of {','.join(servers.ALL)}; ratios are the first one's to each other's")
-    parser.add_argument("--seed", action="store_true", help="vault-redirector 0.2.0 from PyPI too")
     parser.add_argument(
-        "--before", type=pathlib.Path, action="append", default=[],
+        "--before", type=executable, action="append", default=[],
         help="another binary of ours, to compare; repeatable: before, before-2 and so on")
     parser.add_argument(
         "--together", action="store_true",
         help="measure the CPU of requests and connections with all servers on the core at once")
-    parser.add_argument(
-        "--consul", action="store_true",
-        help="measure that CPU with Consul as the source, and so without probes of the node")
     parser.add_argument("--json", type=pathlib.Path, help="write every round's figures there")
-    parser.add_argument("--svg", type=pathlib.Path, help="draw them there")
     if "--quick" in sys.argv:
         parser.set_defaults(**QUICK)
     return parser.parse_args()
 
 
-def build_ours():
-    """Builds the release binary, unless REDIRECTOR_BINARY names one."""
-    if not os.environ.get("REDIRECTOR_BINARY"):
-        print("Building the release binary.", file=sys.stderr)
-        command = [REPOSITORY / "scripts" / "build"]
-        built = subprocess.run(command, stdout=subprocess.PIPE, text=True)
-        if built.returncode:
-            sys.exit(built.stdout + "bench: the build failed")
-        os.environ["REDIRECTOR_BINARY"] = built.stdout.splitlines()[-1]
-
-
-def chosen_servers(options: argparse.Namespace, setting: servers.Setting) -> dict[str, type]:
+def chosen_servers(options: argparse.Namespace) -> dict[str, type]:
     kinds = {name: servers.ALL[name] for name in options.servers}
     for number, binary in enumerate(options.before, 1):
-        name = f"before-{number}" if number > 1 else "before"
+        name = servers.name_of_before(number)
         kinds[name] = servers.before(name, binary)
-    if options.seed:
-        try:
-            with seed.Seed(setting):
-                kinds["seed"] = seed.Seed
-        except (OSError, RuntimeError, TimeoutError) as error:
-            print(f"without 0.2.0: {str(error).strip().splitlines()[-1]}", file=sys.stderr)
     return kinds
 
 
@@ -148,7 +83,7 @@ def measure(
     ):
         scratch = pathlib.Path(directory)
         base = servers.Setting(scratch, certificates, node.origin, (machine.server_core,))
-        bench = Bench(options, machine, Clients(scratch), base, chosen_servers(options, base))
+        bench = Bench(options, machine, Clients(scratch), base, chosen_servers(options))
         rows, broken = [], []
         for name in options.scenarios:
             started = time.monotonic()
@@ -163,21 +98,14 @@ def measure(
 
 
 def report(options: argparse.Namespace, machine: Machine, noise: Noise, rows: list[figures.Row]):
-    alone = [row for row in rows if not row.column]
-    together = [row for row in rows if row.column]
     sentences = [noise.sentence(rows)]
-    if alone:
-        print(table.table(alone))
-    if together:
-        print(table.side_by_side(together))
+    print(table.table(rows))
     print("\n".join(sentences))
     if options.json:
         options.json.write_text(json.dumps(
             {"machine": machine.describe(), "options": vars(options), "remarks": sentences,
              "rows": [dataclasses.asdict(row) for row in rows]},
             indent=1, ensure_ascii=False, default=str) + "\n")
-    if options.svg:
-        options.svg.write_text(chart.draw(alone, machine.describe()))
 
 
 def main() -> int:
@@ -186,7 +114,7 @@ def main() -> int:
         signal.signal(number, lambda *_: sys.exit(1))
     options = parse_options()
     allow_descriptors(65536)
-    if "ours" in options.servers or any("passthrough" in name for name in options.scenarios):
+    if "ours" in options.servers or "passthrough" in options.scenarios:
         build_ours()
     machine = Machine()
     os.sched_setaffinity(0, {machine.client_core})

@@ -6,33 +6,13 @@ import pathlib
 import subprocess
 from collections.abc import Iterator
 
-import servers
+from benchmarks.bench import servers
 
 HEADERS = {
     "Host": "localhost", "User-Agent": "bench", "X-Vault-Request": "true",
     "X-Vault-Token": "s.0123456789abcdef01234567",
 }
 MARGIN = 60  # seconds that a client may take longer than it was told to run
-
-
-class Gauge:
-    """The speed of a core (gauge.c), for a key of this type."""
-
-    def __init__(self, clients: "Clients", core: int, key_type: str):
-        self._process = subprocess.Popen(
-            ["taskset", "-c", str(core), clients.program("gauge"), key_type],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
-
-    def __enter__(self) -> "Gauge":
-        return self
-
-    def __exit__(self, *_):
-        self._process.communicate()
-
-    def read(self) -> float:
-        """The mean speed since the last call, in signatures a second."""
-        self._process.stdin.write(b"\n")
-        return float(self._process.stdout.readline())
 
 
 class Clients:
@@ -44,7 +24,7 @@ class Clients:
         self.request.write_bytes("\r\n".join([*lines, "", ""]).encode())
         lines.append("Connection: close")
         self._last_request.write_bytes("\r\n".join([*lines, "", ""]).encode())
-        for program in ("floor", "gauge", "connect", "idle", "probe", "storm", "delay"):
+        for program in ("connect", "idle", "probe", "delay"):
             source = servers.HERE / f"{program}.c"
             command = ["gcc", "-O2", "-o", scratch / program, source, "-lssl", "-lcrypto", "-lm"]
             subprocess.run(command, check=True)
@@ -65,13 +45,12 @@ class Clients:
         return self._run([*command, "-s", servers.HERE / "count.lua", url], seconds)
 
     def connect(
-        self, port: int, kind: str, version: str, concurrency: int, seconds: float,
-        group: str = servers.CLASSICAL,
+        self, port: int, kind: str, version: str, concurrency: int, seconds: float
     ) -> dict[str, int]:
         """Makes one connection for each request, `new` or `resumed`."""
         command = [
             self.program("connect"), str(port), self._last_request, kind, version,
-            str(concurrency), str(seconds), group]
+            str(concurrency), str(seconds), servers.CLASSICAL]
         return self._run(command, seconds)
 
     @contextlib.contextmanager
@@ -82,18 +61,6 @@ class Clients:
             if not (line := process.stdout.readline()):
                 raise RuntimeError("idle.c ended early; it says why above")
             yield int(line)
-
-    def storm(
-        self, port: int, kind: str, rate: float, patience: float, warm_up: float, seconds: float,
-        health_port: int | None = None, hosts: int = 100,
-    ) -> dict:
-        """`rate` new connections a second, of a mode in storm.c; `closed`: at a time."""
-        command = [
-            self.program("storm"), port, self._last_request, kind, rate, patience, warm_up, seconds,
-            hosts]
-        if health_port:
-            command.append(health_port)
-        return self._run(list(map(str, command)), warm_up + seconds)
 
     @staticmethod
     def _run(command: list, seconds: float) -> dict[str, int]:

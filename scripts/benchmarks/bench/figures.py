@@ -15,7 +15,6 @@ class Row:
     values: list[float] = dataclasses.field(default_factory=list)
     rates: list[float] = dataclasses.field(default_factory=list)
     failed: int = 0
-    column: str = ""  # what is measured, if a scenario's figures stand side by side
 
 
 def quartiles(values: list[float]) -> tuple[float, float, float]:

@@ -13,10 +13,9 @@ import subprocess
 import time
 from collections.abc import Iterator
 
-import relays
-import servers
-from relays import MIB
-from scenarios import Bench
+from benchmarks.bench import relays, servers
+from benchmarks.bench.relays import MIB
+from benchmarks.bench.scenarios import Bench
 
 ROUND_TRIP = 30  # milliseconds
 MTU = 9000  # also in delay.c
@@ -92,8 +91,9 @@ def measure(bench: Bench, rounds: int) -> list[tuple[str, str, float]]:
                 return server
 
             node = start(relays.FastNode, "")
-            both = [start(kind, f"http://127.0.0.1:{node.port}") for kind in relays.ALL]
-            bench.alternate("long path", [*both, node], transfer, rounds)
+            target = f"http://127.0.0.1:{node.port}"
+            compared = [start(kind, target) for kind in relays.kinds(bench.options.before)]
+            bench.alternate("long path", [*compared, node], transfer, rounds)
 
     with hosts(bench.clients.program("delay")) as (near, far):
         near.submit(serve).result()

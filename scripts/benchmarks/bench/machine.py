@@ -9,7 +9,7 @@ import statistics
 import subprocess
 import time
 
-import figures
+from benchmarks.bench import figures
 
 
 def _siblings(core: int) -> frozenset[int]:

@@ -9,13 +9,10 @@ import sys
 import time
 from collections.abc import Callable
 
-import clients
-import long_path
-import relays
-import servers
-from figures import Row
-from relays import GIB, MIB, Relay
-from scenarios import Bench
+from benchmarks.bench import clients, long_path, relays, servers
+from benchmarks.bench.figures import Row
+from benchmarks.bench.relays import GIB, MIB, Relay
+from benchmarks.bench.scenarios import Bench
 
 ROUNDS_MAX = 3
 IDLE_COUNTS = (500, 5000)
@@ -50,18 +47,20 @@ class Measurement:
             bench.setting(target="", cores=(bench.machine.client_core,), tls_only=True))
         with node:
             setting = bench.setting(target=f"http://127.0.0.1:{node.port}", tls_only=True)
-            both: list[Relay] = [kind(setting) for kind in relays.ALL]
-            with both[0], both[1]:
+            compared = [kind(setting) for kind in relays.kinds(bench.options.before)]
+            with contextlib.ExitStack() as stack:
+                for relay in compared:
+                    stack.enter_context(relay)
                 for title in LOADS:
-                    for relay in both:  # in this order, whichever finishes first
+                    for relay in compared:  # in this order, whichever finishes first
                         self._row(title, relay.name, "µs")
                     cpu = functools.partial(self._cpu, title)
-                    bench.rounds_of_cpu(title, [both], cpu, self._rounds)
+                    bench.rounds_of_cpu(title, [compared], cpu, self._rounds)
             # Each measurement starts a new process, whose heap has no free memory from the last.
             idle = [functools.partial(self._idle, count) for count in IDLE_COUNTS]
             measures: list[Callable[[Relay], None]] = [*idle, self._slow_reader]
             for measure in measures:
-                bench.alternate(Passthrough.title, both, measure, self._rounds)
+                bench.alternate(Passthrough.title, compared, measure, self._rounds)
         if os.geteuid() == 0:
             for title, name, rate in long_path.measure(bench, self._rounds):
                 self._row(title, name, "MB/s").values.append(rate)

@@ -3,12 +3,13 @@
 import contextlib
 import http.client
 import os
+import pathlib
 import re
 import shutil
 import string
 import subprocess
 
-import servers
+from benchmarks.bench import servers
 
 RIVALS = servers.HERE.parents[2] / ".tools" / "rivals"
 MIB, GIB = 1 << 20, 1 << 30
@@ -24,20 +25,13 @@ class SinglePortServer(servers.Server):
         return int(self.tls_port)
 
     def connect(self) -> http.client.HTTPConnection:
-        if self.setting.target.startswith("https:"):
-            context = self.setting.certificates.client_context()
-            return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=30, context=context)
         return http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
 
     def _answers(self, tls: bool) -> bool:
         if self.processes[0].poll() is not None:
             raise RuntimeError(f"{self.name} exited: {(self.directory / 'log').read_text()}")
-        # Once for each node, so that a relay which also uses standbys is never ready.
-        return all(self._reaches_active_node() for _ in range(1 + len(self.setting.standbys)))
-
-    def _reaches_active_node(self) -> bool:
         with contextlib.suppress(OSError), contextlib.closing(self.connect()) as client:
-            client.request("GET", "/v1/sys/health", headers={"X-Vault-Inconsistent": "fail"})
+            client.request("GET", "/v1/sys/health")
             return client.getresponse().status == 200
         return False
 
@@ -59,11 +53,7 @@ class FastNode(SinglePortServer):
 
 
 class Relay(SinglePortServer):
-    """Relays to whichever of the setting's nodes is active, with one thread."""
-
-    @property
-    def nodes(self) -> list[str]:
-        return [self.setting.target, *self.setting.standbys]
+    """Relays to the setting's target, with one thread."""
 
     def kernel_memory(self) -> int:
         """The bytes that the kernel has charged to the queues of its connections."""
@@ -76,14 +66,16 @@ class Relay(SinglePortServer):
 class Ours(Relay):
     name = "ours"
 
+    @property
+    def binary(self) -> str:
+        return os.environ["REDIRECTOR_BINARY"]
+
     def commands(self) -> list[list[object]]:
-        has_tls = self.setting.target.startswith("https:")
         return [[
-            *servers.WITHOUT_CAPABILITIES, os.environ["REDIRECTOR_BINARY"], "--workers", 1,
+            *servers.WITHOUT_CAPABILITIES, self.binary, "--workers", 1,
             "--bind", "127.0.0.1", "-P", self.plain_port,
             "--passthrough-listen", f"{self.host}:{self.port}",
-            *(["--vault-cacert", self.setting.certificates.ca] if has_tls else []),
-            *(f"--vault-addr={node}" for node in self.nodes)]]
+            "--vault-addr", self.setting.target]]
 
 
 class HAProxy(Relay):
@@ -92,17 +84,11 @@ class HAProxy(Relay):
     name = "haproxy"
 
     def commands(self) -> list[list[object]]:
-        tracking, checks = [], []
-        for number, node in enumerate(self.nodes):
-            scheme, _, address = node.partition("://")
-            server = f"  server node{number} {address}"
-            tls = f" ssl verify required ca-file {self.setting.certificates.ca}"
-            tracking.append(f"{server} track checks/node{number}")
-            checks.append(server + (tls if scheme == "https" else ""))
+        server = f"  server node {self.setting.target.removeprefix('http://')}"
         template = string.Template((servers.HERE / "haproxy-passthrough.cfg").read_text())
         (self.directory / "haproxy.cfg").write_text(template.substitute(
-            LISTEN=f"{self.host}:{self.port}", SERVERS="\n".join(tracking),
-            CHECKS="\n".join(checks)))
+            LISTEN=f"{self.host}:{self.port}", SERVERS=f"{server} track checks/node",
+            CHECKS=server))
         shutil.copy(servers.HERE / "haproxy-passthrough.lua", self.directory)
         loader = next(RIVALS.glob("lib/*/ld-linux*"))
         return [[
@@ -110,4 +96,9 @@ class HAProxy(Relay):
             RIVALS / "sbin" / "haproxy", "-db", "-f", "haproxy.cfg"]]
 
 
-ALL = (Ours, HAProxy)
+def kinds(before: list[pathlib.Path]) -> list[type[Relay]]:
+    """The relays to compare, with one for each binary of --before."""
+    others = [
+        type("Before", (Ours,), {"name": servers.name_of_before(number), "binary": str(binary)})
+        for number, binary in enumerate(before, 1)]
+    return [Ours, HAProxy, *others]

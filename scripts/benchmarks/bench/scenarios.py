@@ -5,9 +5,8 @@ import contextlib
 import dataclasses
 from collections.abc import Callable, Iterator
 
-import figures
-import servers
-from figures import Row
+from benchmarks.bench import figures, servers
+from benchmarks.bench.figures import Row
 
 
 class Bench:
@@ -20,8 +19,8 @@ class Bench:
     def setting(self, **changes: object) -> servers.Setting:
         return dataclasses.replace(self._base, **changes)
 
-    def kinds(self, *without: str) -> list[type]:
-        return [kind for name, kind in self._kinds.items() if name not in without]
+    def kinds(self) -> list[type]:
+        return list(self._kinds.values())
 
     def rounds_of_cpu(self, title: str, groups: list[list], measure: Callable, rounds: int = 0):
         """Like `alternate`. With --together, a group runs at once: noise hits its items alike."""
@@ -30,17 +29,17 @@ class Bench:
         with concurrent.futures.ThreadPoolExecutor(max(map(len, groups))) as threads:
             self.alternate(title, groups, lambda each: list(threads.map(measure, each)), rounds)
 
-    def default_kinds(self, *without: str) -> list[type]:
+    def default_kinds(self) -> list[type]:
         """Like `kinds`, for scenarios in which nginx needs no room for many connections."""
         return [
             servers.DefaultNginx if kind is servers.Nginx else kind
-            for kind in self.kinds(*without)]
+            for kind in self.kinds()]
 
     @contextlib.contextmanager
-    def running(self, setting: servers.Setting, *without: str) -> Iterator[list[servers.Server]]:
+    def running(self, setting: servers.Setting) -> Iterator[list[servers.Server]]:
         """Runs all servers at once, from start to end of the block."""
         with contextlib.ExitStack() as stack:
-            yield [stack.enter_context(kind(setting)) for kind in self.kinds(*without)]
+            yield [stack.enter_context(kind(setting)) for kind in self.kinds()]
 
     def alternate(self, title: str, items: list, measure: Callable, rounds: int | None = None):
         """Calls `measure` for each item in every round; each round starts with another one."""
@@ -60,13 +59,9 @@ class Cost:
     client: str
     tls: str = ""  # the version; empty for plain
     key_type: str = "ecdsa"
-    without: tuple[str, ...] = ()
-    group: str = servers.CLASSICAL
 
     def run(self, bench: Bench) -> list[Row]:
-        setting = bench.setting(key_type=self.key_type, group=self.group)
-        source = servers.with_consul if bench.options.consul else contextlib.nullcontext
-        with source(setting) as setting, bench.running(setting, *self.without) as running:
+        with bench.running(bench.setting(key_type=self.key_type)) as running:
             rows = {server: Row(self.title, server.name, "µs") for server in running}
             for server in running:
                 self._measure(bench, server, Row("", "", ""), 0.3)
@@ -95,4 +90,4 @@ class Cost:
             scheme, port = ("https", server.tls_port) if self.tls else ("http", server.plain_port)
             return bench.clients.wrk(scheme, port, connections, seconds)
         return bench.clients.connect(
-            server.tls_port, self.client, self.tls, min(connections, 16), seconds, self.group)
+            server.tls_port, self.client, self.tls, min(connections, 16), seconds)

@@ -2,7 +2,6 @@
 
 import contextlib
 import dataclasses
-import functools
 import io
 import os
 import pathlib
@@ -10,18 +9,15 @@ import re
 import signal
 import subprocess
 import time
-import urllib.parse
-from collections.abc import Iterator
 
 from harness.certs import Certificates
-from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.ports import Port
 
 HERE = pathlib.Path(__file__).parent
 TARGET = "/v1/secret/data/bench?version=3"
-CLASSICAL, HYBRID = "X25519", "X25519MLKEM768"  # groups for the key exchange
+CLASSICAL = "X25519"  # the group for the key exchange
 
 
 @dataclasses.dataclass(frozen=True)
@@ -33,19 +29,13 @@ class Setting:
     target: str  # the active node's address
     cores: tuple[int, ...]
     key_type: str = "ecdsa"
-    group: str = CLASSICAL  # what clients offer; ours and the floor accept both by default
     workers: int = 1
     tls_only: bool = False  # no second process for the plain port
-    health: bool = False  # the plain port for health checks, where ours has --health-listen
-    consul: str = ""  # for ours: asked instead of the node itself
-    standbys: tuple[str, ...] = ()  # further nodes to ask
-    vault_seed: str = ""  # for ours: its only seed, in place of the list of nodes
-    places: int | None = None  # for ours: --max-connections
 
     @property
     def groups(self) -> str:
         """The list for nginx and HAProxy. P-256 is for the certificate."""
-        return ":".join(dict.fromkeys([self.group, CLASSICAL, "P-256"]))
+        return f"{CLASSICAL}:P-256"
 
     @property
     def chain(self) -> pathlib.Path:
@@ -54,14 +44,6 @@ class Setting:
     @property
     def key(self) -> pathlib.Path:
         return self.certificates.rsa_key if self.key_type == "rsa" else self.certificates.key
-
-
-@contextlib.contextmanager
-def with_consul(setting: Setting) -> Iterator[Setting]:
-    """The same setting, in which ours learns of the node from Consul, and does not ask it."""
-    with StandInConsul() as consul:
-        consul.set([entry("vault-a", port=urllib.parse.urlsplit(setting.target).port)])
-        yield dataclasses.replace(setting, consul=consul.address)
 
 
 class Server:
@@ -83,18 +65,7 @@ class Server:
         """The command lines; the last one listens on the TLS port."""
         raise NotImplementedError
 
-    def answers_plain_checks(self) -> bool:
-        """Whether the process of the TLS port also answers health checks on the plain port."""
-        return True
-
-    @contextlib.contextmanager
-    def prepared(self) -> Iterator[None]:
-        """Provides what its processes need while the block runs; does not start them."""
-        yield
-
     def __enter__(self) -> "Server":
-        self._needs = self.prepared()
-        self._needs.__enter__()
         try:
             for command in self.commands():
                 self._start(command)
@@ -115,7 +86,6 @@ class Server:
                 os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         self.processes.clear()
-        self._needs.__exit__(None, None, None)
 
     def open_log(self) -> io.FileIO:
         """What the processes get as standard output and standard error."""
@@ -181,11 +151,6 @@ class Server:
         return False
 
 
-@functools.cache
-def _help(binary: str) -> str:
-    return subprocess.run([binary, "--help"], check=True, stdout=subprocess.PIPE, text=True).stdout
-
-
 # As under the systemd unit, and in the pod.
 WITHOUT_CAPABILITIES = (
     ["setpriv", "--bounding-set=-all", "--inh-caps=-all", "--pdeathsig", "keep"]
@@ -201,27 +166,18 @@ class Ours(Server):
 
     def commands(self) -> list[list[object]]:
         setting = self.setting
-        source = ["--vault-cacert", setting.certificates.ca]
-        for node in (setting.target, *setting.standbys):
-            source += ["--vault-addr", node]
-        if setting.vault_seed:
-            source = ["--vault-cacert", setting.certificates.ca, "--vault-seed", setting.vault_seed]
-        if setting.consul:
-            source = ["--https", "--ip", setting.consul]
+        source = ["--vault-cacert", setting.certificates.ca, "--vault-addr", setting.target]
         run = [
             *WITHOUT_CAPABILITIES, self.binary, "--bind", "127.0.0.1", "--workers", setting.workers,
             # By default the first answers wait for the node. Here they show when the program can
             # answer.
             "--keep-alive-timeout", 300, "--hold", 0]
         tls = [*run, "-P", self.tls_port, "-c", setting.chain, "-k", setting.key, *source]
-        if setting.places:
-            tls += ["--max-connections", setting.places]
-        if setting.health and self.answers_plain_checks():
-            tls += ["--health-listen", f"127.0.0.1:{self.plain_port}"]
         return [tls] if setting.tls_only else [[*run, "-P", self.plain_port, *source], tls]
 
-    def answers_plain_checks(self) -> bool:
-        return "--health-listen" in _help(self.binary)
+
+def name_of_before(number: int) -> str:
+    return f"before-{number}" if number > 1 else "before"
 
 
 def before(name: str, binary: pathlib.Path) -> type[Ours]:
@@ -241,7 +197,7 @@ class Nginx(Server):
 
 
 class DefaultNginx(Nginx):
-    """As Debian sets it up. Room for more connections costs memory, and harms in a storm."""
+    """As Debian sets it up. Room for more connections costs memory."""
 
     backlog, connections, multi_accept = 511, 768, "off"
 
@@ -257,14 +213,4 @@ class HAProxy(Server):
         return [["haproxy", "-db", "-f", self.fill("haproxy.cfg", bundle=bundle)]]
 
 
-class Floor(Server):
-    name = "floor"
-
-    def commands(self) -> list[list[object]]:
-        location = self.setting.target + TARGET
-        run = self.setting.scratch / "floor"
-        tls = [run, self.tls_port, location, self.setting.chain, self.setting.key]
-        return [tls] if self.setting.tls_only else [[run, self.plain_port, location], tls]
-
-
-ALL = {server.name: server for server in (Ours, Nginx, HAProxy, Floor)}
+ALL = {server.name: server for server in (Ours, Nginx, HAProxy)}

@@ -1,21 +1,11 @@
 """How soon a new server answers, and how much memory it has while no client is connected."""
 
-import contextlib
 import json
 import subprocess
-from collections.abc import Iterator
 
-import servers
-from figures import Row
-from scenarios import Bench
-
-
-@contextlib.contextmanager
-def sources(bench: Bench) -> Iterator[dict[str, servers.Setting]]:
-    """By the ends of their titles: ours asks the node over TLS, or Consul. Others ask nobody."""
-    setting = bench.setting(tls_only=True)
-    with servers.with_consul(setting) as other:
-        yield {"": setting, ", with Consul": other}
+from benchmarks.bench import servers
+from benchmarks.bench.figures import Row
+from benchmarks.bench.scenarios import Bench
 
 
 class Start:
@@ -24,27 +14,22 @@ class Start:
     title = "start to first answer"
 
     def run(self, bench: Bench) -> list[Row]:
-        rows = []
-        with sources(bench) as settings:
-            for source, setting in settings.items():
-                kinds = bench.default_kinds()
-                first = [Row(self.title + source, kind.name, "ms") for kind in kinds]
-                redirect = [Row("start to first 307" + source, kind.name, "ms") for kind in kinds]
-                bench.alternate(
-                    self.title, list(zip(kinds, first, redirect)),
-                    lambda each: self._measure(bench, setting, *each))
-                rows += first + redirect
-        return rows
+        setting, kinds = bench.setting(tls_only=True), bench.default_kinds()
+        first = [Row(self.title, kind.name, "ms") for kind in kinds]
+        redirect = [Row("start to first 307", kind.name, "ms") for kind in kinds]
+        bench.alternate(
+            self.title, list(zip(kinds, first, redirect)),
+            lambda each: self._measure(bench, setting, *each))
+        return first + redirect
 
     @staticmethod
     def _measure(bench: Bench, setting: servers.Setting, kind: type, first: Row, redirect: Row):
         server = kind(setting)
-        with server.prepared():
-            done = subprocess.run(
-                [bench.clients.program("probe"), str(server.tls_port), bench.clients.request,
-                 str(server.setting.cores[0]), *map(str, server.commands()[-1])],
-                env=server.surroundings(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                text=True, timeout=60)
+        done = subprocess.run(
+            [bench.clients.program("probe"), str(server.tls_port), bench.clients.request,
+             str(server.setting.cores[0]), *map(str, server.commands()[-1])],
+            env=server.surroundings(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            text=True, timeout=60)
         if done.returncode:
             raise RuntimeError(f"{kind.name} did not start: {done.stderr}")
         times = json.loads(done.stdout)
@@ -59,18 +44,15 @@ class AtRest:
 
     def run(self, bench: Bench) -> list[Row]:
         names = {"Rss": self.title, "Anonymous": "anonymous, nobody connected"}
-        with sources(bench) as settings:
-            rows = {
-                (source, name, kind): Row(title + source, kind.name, "MiB")
-                for source in settings for name, title in names.items()
-                for kind in bench.default_kinds()}
+        rows = {
+            (name, kind): Row(title, kind.name, "MiB")
+            for name, title in names.items() for kind in bench.default_kinds()}
 
-            def measure(kind: type):
-                for source, setting in settings.items():
-                    with kind(setting) as server:
-                        for name in names:
-                            rows[source, name, kind].values.append(server.memory(name) / 2**20)
+        def measure(kind: type):
+            with kind(bench.setting(tls_only=True)) as server:
+                for name in names:
+                    rows[name, kind].values.append(server.memory(name) / 2**20)
 
-            # Which pages are mapped together depends on the random addresses of each start.
-            bench.alternate(self.title, bench.default_kinds(), measure)
+        # Which pages are mapped together depends on the random addresses of each start.
+        bench.alternate(self.title, bench.default_kinds(), measure)
         return list(rows.values())

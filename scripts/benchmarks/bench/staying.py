@@ -1,9 +1,8 @@
 """The memory of persistent connections."""
 
-import figures
-import servers
-from figures import Row
-from scenarios import Bench
+from benchmarks.bench import figures, servers
+from benchmarks.bench.figures import Row
+from benchmarks.bench.scenarios import Bench
 
 
 class Idle:

@@ -2,8 +2,8 @@
 
 import statistics
 
-import figures
-from figures import Row
+from benchmarks.bench import figures
+from benchmarks.bench.figures import Row
 
 # The goals for the median ratio of ours to each other server: nginx's CPU time, plus the noise.
 RATIO_GOALS = {
@@ -26,17 +26,6 @@ def table(rows: list[Row]) -> str:
             first = row
         lines.append(_cells(row, first))
     return _aligned(lines)
-
-
-def side_by_side(rows: list[Row]) -> str:
-    """A line for each server in each scenario, and a column for each figure."""
-    columns = dict.fromkeys((f"{row.column}, {row.unit}" for row in rows), "–")
-    lines: dict[tuple[str, str], dict[str, str]] = {}
-    for row in rows:
-        line = lines.setdefault((row.scenario, row.server), dict(columns))
-        line[f"{row.column}, {row.unit}"] = _spread(row.values) if row.values else "none"
-    return _aligned([
-        [*TITLES[:2], *columns], *([*names, *line.values()] for names, line in lines.items())])
 
 
 def number(value: float) -> str:

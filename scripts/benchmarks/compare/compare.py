@@ -8,14 +8,11 @@ import sys
 import tempfile
 import time
 
-import bench
-import contenders
-import outages
-import report
-import trials
+from benchmarks import command
+from benchmarks.bench.machine import Machine, Noise, allow_descriptors, version
+from benchmarks.compare import contenders, outages, report, trials
 from harness import script
 from harness.certs import REPOSITORY, Certificates
-from machine import Machine, Noise, allow_descriptors, version
 
 OUTPUT = REPOSITORY / ".build" / "compare"
 
@@ -28,10 +25,13 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="one round: rough figures")
     parser.add_argument("--rounds", type=int, default=3, help="of 10 elections; 3 by default")
     parser.add_argument(
-        "--trials", type=bench.names(known), default=known, help=f"of {','.join(known)}")
+        "--trials", type=command.names(known), default=known, help=f"of {','.join(known)}")
     parser.add_argument(
-        "--causes", type=bench.names(outages.CAUSES), default=outages.CAUSES,
+        "--causes", type=command.names(outages.CAUSES), default=outages.CAUSES,
         help=f"for the failover trial, of {','.join(outages.CAUSES)}")
+    parser.add_argument(
+        "--before", type=command.executable, metavar="BINARY",
+        help="another binary of ours, as a further contender in the same elections")
     parser.add_argument("--json", **file, default=OUTPUT / "comparison.json", help="raw figures")
     parser.add_argument("--svg", **file, default=OUTPUT / "comparison.svg", help="the chart")
     parser.add_argument(
@@ -41,32 +41,32 @@ def parse_options() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def run_trial(name: str, rounds: int, causes: tuple[str, ...], results: dict):
+def run_trial(name: str, rounds: int, kinds: tuple, causes: tuple[str, ...], results: dict):
     """Adds the trial's figures to the results, unless it fails."""
     with contextlib.ExitStack() as stack:
         scratch = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="compare.")))
         certificates = Certificates.make(scratch / "certs")
-        stage = trials.Stage(scratch, certificates, stack, rounds, causes=causes)
+        stage = trials.Stage(scratch, certificates, stack, rounds, kinds, causes)
         for figure, contender, value in list(trials.ALL[name](stage)):
             value = round(value, 2) if isinstance(value, float) else value
             results["figures"].setdefault(figure, {}).setdefault(contender, []).append(value)
 
 
-def measure(names: list[str], rounds: int, causes: tuple[str, ...]) -> dict:
+def measure(names: list[str], rounds: int, kinds: tuple, causes: tuple[str, ...]) -> dict:
     """A trial that fails is named in `broken`, and the others still run."""
-    bench.build_ours()
+    command.build_ours()
     allow_descriptors(16384)
     machine = Machine()
     noise = Noise(machine)
     versions = {
         kind.name: version(*kind.program(), kind.version_flag).partition("/")[0]
-        for kind in contenders.ALL}
+        for kind in kinds}
     versions |= {name: version(outages.program(name), "version") for name in outages.SERVERS}
     results = {"machine": machine.hardware(), "versions": versions, "figures": {}, "broken": []}
     for name in names:
         began = time.monotonic()
         try:
-            run_trial(name, rounds, causes, results)
+            run_trial(name, rounds, kinds, causes, results)
         except Exception as error:
             results["broken"].append(name)
             print(f"{name}: {type(error).__name__}: {error}", file=sys.stderr)
@@ -88,7 +88,8 @@ def main() -> int:
     except (OSError, ValueError) as error:
         sys.exit(f"compare: {error}")
     if not options.render:
-        results = measure(options.trials, options.rounds, tuple(options.causes))
+        kinds = contenders.ALL + ((contenders.before(options.before),) if options.before else ())
+        results = measure(options.trials, options.rounds, kinds, tuple(options.causes))
         write(options.json, json.dumps(results) + "\n")
     write(options.svg, report.draw(results))
     print(report.markdown(results))

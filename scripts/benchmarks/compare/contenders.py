@@ -3,16 +3,18 @@
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import string
 
-import servers
+from benchmarks.bench import servers
 from harness.authority import join
 from harness.certs import REPOSITORY, Certificates
 from harness.http import Connection
 
 HERE = pathlib.Path(__file__).parent
 RIVALS = REPOSITORY / ".tools" / "rivals"
+BEFORE = "before"  # the name of the contender of --before
 HOLD = 10  # seconds; ours ignores it, and keeps its defaults
 
 
@@ -90,6 +92,16 @@ class Ours(Contender):
             status = admin.request("POST", "/pause").status
         if status != 200:
             raise RuntimeError(f"{self.name} responded to POST /pause with {status}")
+
+    def suspicions(self) -> int:
+        with Connection(self.plain_port) as admin:
+            metrics = admin.request("GET", "/metrics").body
+        return int(re.search(rb"(?m)^\w+_active_node_suspicions_total (\d+)", metrics)[1])
+
+
+def before(binary: pathlib.Path) -> type[Ours]:
+    """Another binary of ours, to show what a change gained."""
+    return type("Before", (Ours,), {"name": BEFORE, "program": staticmethod(lambda: [binary])})
 
 
 class HAProxy(Contender):

@@ -3,21 +3,21 @@
 import asyncio
 import collections
 import contextlib
-import pathlib
 import random
 import signal
+import statistics
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-import contenders
+from benchmarks.compare import contenders
+from benchmarks.compare.load import RATE, Call, Load
 from harness import elections, openbao, polling, real  # type: ignore[import-not-found]
-from load import Call, Load
 
 SERVERS = ("Vault", "OpenBao")
-FAULTS = ("step-down", "seal", "kill -9", "freeze")
 PLANNED_STOP = "planned stop"
-CAUSES = (PLANNED_STOP, *FAULTS)
+CAUSES = (PLANNED_STOP, "step-down", "seal", "kill -9", "freeze")
 KINDS = (contenders.Ours, contenders.HAProxy)
 HOLD = 28  # seconds, for HAProxy: the longest that ours waits by default
 NOTICE = 1  # seconds from the pause to a planned stop, as with the drop-in for Vault's unit
@@ -35,12 +35,35 @@ def program(server: str) -> str:
     return str(real.program("vault") if server == "Vault" else openbao.binary())
 
 
+def new_cluster(stage: Any, server: str) -> openbao.Cluster:
+    return openbao.Cluster(
+        stage.scratch / server, stage.certificates, program=program(server), tuned=False,
+        autopilot_tick=AUTOPILOT_TICK,
+        settings="disable_mlock = true\n" if server == "Vault" else "")
+
+
+def prepare(cluster: openbao.Cluster) -> None:
+    cluster.serve()
+    cluster.wait_until_whole()
+    cluster.mount_kv()
+
+
+def load(cluster: openbao.Cluster, contender: contenders.Contender) -> Load:
+    origin = f"https://127.0.0.1:{contender.tls_port}"
+    return Load(origin, cluster.root_token, cluster.certificates.ca)
+
+
 def summarize(calls: list[Call]) -> dict[str, object]:
     """`wait` is the duration of the slowest successful call, in seconds."""
     return {
         "calls": len(calls),
         "errors": collections.Counter(call.error for call in calls if call.error),
         "wait": round(max((call.seconds for call in calls if not call.error), default=0), 2)}
+
+
+def usual_call(calls: dict[str, list[Call]]) -> float:
+    """The median milliseconds of a call in the first second, which is before the fault."""
+    return 1000 * statistics.median(call.seconds for each in calls.values() for call in each[:RATE])
 
 
 @contextlib.contextmanager
@@ -55,7 +78,7 @@ def frozen(node: openbao.Node) -> Iterator[None]:
 
 def replace_active(
     cluster: openbao.Cluster, cause: str, active: openbao.Node, undo: contextlib.ExitStack,
-    running: Sequence[contenders.Contender] = (),
+    running: Sequence[contenders.Contender],
 ) -> float:
     """Causes a failover, and returns the seconds until a successor is active."""
     prober = undo.enter_context(elections.Prober(cluster, interval=0.1))
@@ -91,16 +114,13 @@ async def fail_over(
 
     `cpu` is held while clients arrive, so that one cluster settles while the other is loaded.
     """
-    loads = {
-        contender.name: Load(
-            f"https://127.0.0.1:{contender.tls_port}", cluster.root_token,
-            cluster.certificates.client_context())
-        for contender in running}
+    # Their clients arrive together, so no contender's should always be started first.
+    loads = {each.name: load(cluster, each) for each in random.sample(running, len(running))}
     with contextlib.ExitStack() as undo:
         async with cpu:
             active = await asyncio.to_thread(cluster.wait_for_active)
             stop = asyncio.Event()
-            offers = {name: asyncio.create_task(load.offer(stop)) for name, load in loads.items()}
+            offers = {name: asyncio.create_task(each.offer(stop)) for name, each in loads.items()}
             try:
                 seconds = await asyncio.to_thread(
                     replace_active, cluster, cause, active, undo, running)
@@ -110,22 +130,20 @@ async def fail_over(
             await asyncio.wait(sum(started.values(), []), timeout=AFTERMATH)
         # A frozen node stays frozen until its clients have timed out.
         calls = {name: await asyncio.gather(*tasks) for name, tasks in started.items()}
+        for each in loads.values():
+            await each.finish()
         await asyncio.to_thread(undo.close)
     await asyncio.to_thread(recover, cluster, cause, active)
     return seconds, calls
 
 
 async def measure(stage: Any, server: str, cpu: asyncio.Lock) -> list[Value]:
-    scratch: pathlib.Path = stage.scratch / server
-    cluster = stage.stack.enter_context(openbao.Cluster(
-        scratch, stage.certificates, program=program(server), tuned=False,
-        autopilot_tick=AUTOPILOT_TICK,
-        settings="disable_mlock = true\n" if server == "Vault" else ""))
-    for step in (cluster.serve, cluster.wait_until_whole, cluster.mount_kv):
-        await asyncio.to_thread(step)
+    cluster = stage.stack.enter_context(new_cluster(stage, server))
+    await asyncio.to_thread(prepare, cluster)
     ports = [node.port for node in cluster.nodes]
     running = [
-        stage.stack.enter_context(kind(scratch, stage.certificates, ports, HOLD)) for kind in KINDS]
+        stage.stack.enter_context(kind(stage.scratch / server, stage.certificates, ports, HOLD))
+        for kind in stage.kinds if issubclass(kind, KINDS)]
     values: list[Value] = []
     settle = SETTLE_UNSEALED
     for cause in stage.causes * stage.rounds:
@@ -133,6 +151,10 @@ async def measure(stage: Any, server: str, cpu: asyncio.Lock) -> list[Value]:
         seconds, calls = await fail_over(cluster, cause, running, cpu)
         values.append(("election", f"{server}, {cause}", seconds))
         values += [(f"{server}, {cause}", name, summarize(each)) for name, each in calls.items()]
+        failed = {name: sum(bool(call.error) for call in each) for name, each in calls.items()}
+        usual = usual_call(calls)
+        values.append(("usual call", f"{server}, {cause}", usual))
+        print(f"{server}, {cause}: {usual:.0f} ms a call, then failed: {failed}", file=sys.stderr)
         settle = SETTLE_UNSEALED if cause in (PLANNED_STOP, "seal", "kill -9") else SETTLE
     return values
 

@@ -5,15 +5,14 @@ import textwrap
 from collections.abc import Callable
 from statistics import mean, median
 
-import chart
-import contenders
-from load import OWN_503
-from outages import CAUSES, KINDS, SERVERS
+from benchmarks.compare import chart, contenders, steady
+from benchmarks.compare.load import OWN_503
+from benchmarks.compare.outages import CAUSES, SERVERS
 
-NAMES = [kind.name for kind in contenders.ALL]
-COLOURS = dict(zip(NAMES, map(chart.COLOURS.get, ("ours", "haproxy", "nginx", "seed"))))
-PANEL, HEIGHT, TOP = 440, 78, 44  # pixels: a panel's width and height, and the room above all
-LABELS, ROOM = 118, 230  # left of the bars, and for the longest one
+COLOURS = {  # by contender, in the order of columns and bars; for white and black pages alike
+    contenders.Ours.name: "#2f7ed8", contenders.BEFORE: "#74b3f0",
+    contenders.HAProxy.name: "#d9822b", contenders.Nginx.name: "#2e9e5b",
+    contenders.Envoy.name: "#a85cc4"}
 PAUSE_NOTE = "Before a planned stop, vault-redirector is paused; HAProxy is not told."
 
 
@@ -28,9 +27,10 @@ class Row:
     digits: int = 0
 
     def cells(self, results: dict) -> dict[str, float]:
+        values = results["figures"].get(self.figure, {})
         return {
-            name: round(self.summary(values), self.digits)
-            for name, values in results["figures"].get(self.figure, {}).items() if values}
+            name: round(self.summary(values[name]), self.digits)
+            for name in COLOURS if values.get(name)}
 
     def show(self, value: float) -> str:
         return f"{value:,.{self.digits}f} {self.unit}".strip()
@@ -59,8 +59,12 @@ def table(lines: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in (head, rule, *body))
 
 
+def names_in(rows: list[Row], results: dict) -> list[str]:
+    return [name for name in COLOURS if any(name in row.cells(results) for row in rows)]
+
+
 def failover_table(results: dict) -> str:
-    names, figures = [kind.name for kind in KINDS], results["figures"]
+    names, figures = names_in(FAILOVERS, results), results["figures"]
     lines = [[
         "Failover", "Election", *(f"Failed calls: {name}" for name in names), "Own `503`",
         "Longest wait"]]
@@ -78,30 +82,49 @@ def failover_table(results: dict) -> str:
     return table(lines)
 
 
+def steady_table(results: dict) -> str:
+    columns = {
+        "Failed calls": ("failed", ""), "Redirect, median": ("p50", " ms"),
+        "Redirect, p99": ("p99", " ms"), "Suspicions": ("suspicions", ""),
+        "Own CPU time a second": ("cpu", " ms")}
+    lines = [["Without a failover", "Calls", *columns]]
+    for condition in steady.CONDITIONS:
+        if runs := [values[0] for values in results["figures"].get(condition, {}).values()]:
+            lines.append([condition, f"{runs[0]['calls']:,}", *(
+                " / ".join(str(run[key]) for run in runs) + unit
+                if all(key in run for run in runs) else "–" for key, unit in columns.values())])
+    return table(lines)
+
+
 def markdown(results: dict) -> str:
-    lines = [["With fake nodes", *NAMES]]
+    names = names_in(ROWS, results)
+    lines = [["With fake nodes", *names]]
     for row in ROWS:
         if cells := row.cells(results):
             best = min(cells.values())
             shown = {
                 name: f"**{row.show(value)}**" if value == best else row.show(value)
                 for name, value in cells.items()}
-            lines.append([row.title, *(shown.get(name, "–") for name in NAMES)])
+            lines.append([row.title, *(shown.get(name, "–") for name in names)])
     caption = (
         "Lower is better. Failed calls are the median and range per election. The last two columns "
-        "are vault-redirector / HAProxy over all rounds: calls that got the contender's own `503`, "
+        "have each contender's figure over all rounds: calls that got its own `503`, "
         f"and the slowest successful call. {PAUSE_NOTE} {conditions(results)}")
     return "\n\n".join([
-        failover_table(results), textwrap.fill(caption, 100, break_on_hyphens=False), table(lines)])
+        failover_table(results), textwrap.fill(caption, 100, break_on_hyphens=False), table(lines),
+        steady_table(results)])
 
 
 def conditions(results: dict) -> str:
     machine = results["machine"]
+    usual = sum(results["figures"].get("usual call", {}).values(), [])
     elections = sum(map(len, results["figures"].get("election", {}).values()))
     sentences = [
         f"{elections} elections",
         ", ".join(f"{name} {version}" for name, version in results["versions"].items()),
         f"{machine['processor']}, {machine['virtual cores']} virtual cores"]
+    if usual:
+        sentences.insert(1, f"Before the fault, a call took {median(usual):.0f} ms")
     if results["cores taken by others"] > 0.25:
         sentences.append(f"Not a quiet machine: {results['cores taken by others']} cores were busy")
     if results["broken"]:
@@ -110,34 +133,7 @@ def conditions(results: dict) -> str:
 
 
 def draw(results: dict) -> str:
-    """Two panels side by side. The chart has its own background, so that any page can show it."""
     title = "Failed calls per failover, at 50 new clients a second: shorter is better"
-    rows = [row for row in FAILOVERS if row.cells(results)]
-    parts = [chart.text_at(16, 28, title, "title")]
-    for number, row in enumerate(rows):
-        left, top = 16 + number % 2 * PANEL, TOP + number // 2 * HEIGHT
-        parts += _panel(row, row.cells(results), left, top)
-    bottom = TOP + (len(rows) + 1) // 2 * HEIGHT + 10
+    panels = {row.title: cells for row in FAILOVERS if (cells := row.cells(results))}
     caption = f"Each panel has its own scale. {PAUSE_NOTE} {conditions(results)}"
-    for line in textwrap.wrap(caption, 140):
-        parts.append(chart.text_at(16, bottom, line, "small"))
-        bottom += 15
-    size = f'width="{chart.WIDTH}" height="{bottom}"'
-    return "\n".join([
-        f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {chart.WIDTH} {bottom}" '
-        f'role="img"><title>{title}</title>',
-        f"<style>{chart.STYLE}.panel {{ font-weight: 600; }}</style>",
-        f'<rect class="page" {size}/>', *parts, "</svg>\n"])
-
-
-def _panel(row: Row, cells: dict[str, float], left: int, top: int) -> list[str]:
-    parts = [chart.text_at(left, top + 16, row.title, "panel")]
-    for number, name in enumerate(name for name in NAMES if name in cells):
-        y = top + 26 + number * (chart.BAR + chart.GAP)
-        length = max(1, ROOM * cells[name] / (max(cells.values()) or 1))
-        parts += [
-            chart.text_at(left, y + 12, name),
-            f'<rect x="{left + LABELS}" y="{y}" width="{length:.1f}" height="{chart.BAR}" rx="2" '
-            f'fill="{COLOURS[name]}"/>',
-            chart.text_at(left + LABELS + length + 8, y + 12, row.show(cells[name]))]
-    return parts
+    return chart.draw(title, panels, COLOURS, caption)

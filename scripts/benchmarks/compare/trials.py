@@ -8,13 +8,12 @@ import random
 import time
 from collections.abc import Iterator
 
-import contenders
-import outages
-from contenders import Contender
+from benchmarks.compare import contenders, outages, steady
+from benchmarks.compare.contenders import Contender
+from benchmarks.compare.observers import Observer
 from harness.certs import Certificates
 from harness.polling import wait_until
 from harness.vault import StandInVault
-from observers import Observer
 
 AFTERMATH = 2  # seconds after a change that still count as part of it
 
@@ -96,4 +95,4 @@ def checks(stage: Stage) -> Values:
             yield f"{what}, {state}", name, (count - before[what, name]) / took
 
 
-ALL = {trial.__name__: trial for trial in (outages.failover, split, checks)}
+ALL = {trial.__name__: trial for trial in (outages.failover, steady.steady, split, checks)}

@@ -1,0 +1,1 @@
+"""scripts/bench: CPU and memory of one server at a time. Also scripts/consistency."""

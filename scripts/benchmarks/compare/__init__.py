@@ -1,0 +1,1 @@
+"""scripts/compare: what clients see of several contenders in front of the same nodes."""
