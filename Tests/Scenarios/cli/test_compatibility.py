@@ -30,7 +30,8 @@ def current(binary):
     return interface(binary)
 
 
-@pytest.mark.parametrize("kind", ["flags", "variables", "routes", "json", "metrics", "log keys"])
+@pytest.mark.parametrize(
+    "kind", ["flags", "variables", "routes", "json", "metrics", "log keys", "setup flags"])
 def test_nothing_released_is_gone(current, kind):
     assert RELEASED[kind]
     assert set(RELEASED[kind]) - set(current[kind]) == set()
