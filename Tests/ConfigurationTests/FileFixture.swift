@@ -54,7 +54,12 @@ enum Files {
   static func fill(_ text: String) throws -> String { fill(text, with: try all.get()) }
 
   private static func fill(_ text: String, with files: [String: String]) -> String {
-    files.reduce(text) { text, file in text.replacing("{\(file.key)}", with: file.value) }
+    // Every second part is a name in braces.
+    let parts = text.utf8.split(
+      omittingEmptySubsequences: false, whereSeparator: "{}".utf8.contains)
+    return parts.map { String(decoding: $0, as: UTF8.self) }.enumerated().map { index, part in
+      index % 2 == 0 ? part : files[part] ?? part
+    }.joined()
   }
 }
 

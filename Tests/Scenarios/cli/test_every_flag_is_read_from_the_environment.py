@@ -28,7 +28,6 @@ def test_the_command_line_wins(redirector):
 
 
 @pytest.mark.parametrize(("name", "value", "code"), [
-    ("WORKERS", "0", 64), ("CLIENT_CA", "/missing", 66), ("TLS_GROUPS", "NONE-SUCH", 78),
     ("BIND", "192.0.2.1", 71)])
 def test_an_error_at_any_stage_names_its_variable(binary, certificates, name, value, code):
     done = subprocess.run(

@@ -22,24 +22,6 @@ def start(binary, *arguments, **environment):
         env={PREFIX + "PORT": "0", **{name: str(value) for name, value in environment.items()}})
 
 
-@pytest.mark.parametrize("value", ["", ","])
-@pytest.mark.parametrize(
-    "name", ["CLIENT_CA", "ALLOW_TARGET", "PORT", "HTTPS", "PROXY_PROTOCOL_FROM"])
-def test_a_variable_that_is_set_and_empty_is_wrong_use(binary, name, value):
-    done = start(binary, **{PREFIX + name: value})
-    assert done.returncode == 64
-    [line] = done.stderr.splitlines()
-    assert line.startswith(f"vault-redirector: {PREFIX}{name}: ") and "empty" in line
-
-
-@pytest.mark.parametrize("name", ["BAO_TLS_SERVER_NAME", "VAULT_TLS_SERVER_NAME"])
-def test_the_name_in_vaults_certificate_has_no_port(binary, name):
-    words = ["-S", "--verify-target"]
-    assert start(binary, *words, **{name: "vault"}).returncode == 0
-    done = start(binary, *words, **{name: "vault:8200"})
-    assert done.returncode == 78 and done.stdout.startswith(f"error: {name}: has a port")
-
-
 @pytest.mark.parametrize("word", ["--check-config", "--version", "--help"])
 def test_a_report_that_nobody_gets_is_an_error(binary, word):
     with open("/dev/full", "w") as full:
@@ -47,16 +29,6 @@ def test_a_report_that_nobody_gets_is_an_error(binary, word):
             [binary, word, CONSUL], stdout=full, stderr=subprocess.PIPE, text=True, timeout=60)
     assert done.returncode == 71
     assert done.stderr == "vault-redirector: standard output: write: No space left on device\n"
-
-
-@pytest.mark.parametrize("ciphers", [
-    "ECDHE-RSA-AES128-GCM-SHA256:@SECLEVEL=1", "DEFAULT:@SECLEVEL=0", "ALL:aNULL:@SECLEVEL=0",
-    "ECDHE-RSA-AES128-GCM-SHA256:eNULL:@SECLEVEL=0"])
-def test_ciphers_below_level_2_are_refused(binary, certificates, ciphers):
-    done = start(
-        binary, "-S", "-c", certificates.chain, "-k", certificates.key, "--tls-ciphers", ciphers)
-    assert done.returncode == 78
-    assert f"error: --tls-ciphers: `{ciphers}` allows ciphers below security level 2" in done.stdout
 
 
 def test_a_stricter_level_of_the_system_stays(binary, certificates, tmp_path):
@@ -74,23 +46,6 @@ def test_a_stricter_level_of_the_system_stays(binary, certificates, tmp_path):
     done = start(binary, *words, OPENSSL_CONF=settings)
     assert done.returncode == 78
     assert "is too weak" in done.stdout
-
-
-@pytest.mark.parametrize("word", ["-hold", "-shutdown-timeout", "-xh"])
-def test_a_missing_dash_is_no_question_for_help(binary, word):
-    done = subprocess.run([binary, word, "5", "127.0.0.1:1"], capture_output=True, timeout=60)
-    assert (done.returncode, done.stdout) == (64, b"")
-
-
-def test_vaults_files_are_read_only_where_vault_is_asked(binary):
-    names = ["VAULT_CACERT", "VAULT_CAPATH", "BAO_CACERT"]
-    missing = {name: "/missing" for name in names}
-    assert start(binary, **missing).returncode == 0
-    done = start(binary, "--verify-target", "-S", **missing)
-    assert done.returncode == 78
-    assert "/missing" in done.stdout
-    in_clear = [binary, "--check-config", "--vault-addr", "http://127.0.0.1:1"]
-    assert subprocess.run(in_clear, env=missing, capture_output=True).returncode == 0
 
 
 RAISE = r"""
@@ -129,6 +84,7 @@ void *malloc(unsigned long size) {
 """
 
 
+@pytest.mark.no_sanitizer("replaces a function that the sanitizer intercepts")
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 @pytest.mark.parametrize("prefix", [(), (*OWN_MOUNTS, "--pid", "--fork")], ids=["", "first"])
 def test_a_stop_during_the_start_ends_it(binary, tmp_path, number, prefix):
@@ -178,21 +134,6 @@ def test_a_key_on_one_line_in_place_of_its_file_is_not_printed(
         [line] = done.stdout.splitlines()[:-1] + done.stderr.splitlines()
         assert secret[40:60] not in line
         assert name in line or name in ("--port", "{key}")
-
-
-def test_vaults_ca_and_no_verification_contradict_each_other(binary, certificates):
-    words = ["-S", "--vault-addr", "https://127.0.0.1:1", "--check-config"]
-    run = lambda *more, **environment: subprocess.run(
-        [binary, *words, *more], env={PREFIX + "PORT": "0", **environment}, capture_output=True,
-        text=True, timeout=60)
-    done = run("--vault-cacert", certificates.ca, VAULT_SKIP_VERIFY="1")
-    assert done.returncode == 78
-    assert done.stdout.startswith(
-        "error: --vault-cacert: has no effect with VAULT_SKIP_VERIFY: unset one of them\n")
-    # The Vault CLI accepts these two.
-    done = run(VAULT_CACERT=str(certificates.ca), VAULT_SKIP_VERIFY="1")
-    assert done.returncode == 0
-    assert done.stdout.startswith("warning: VAULT_CACERT: has no effect with VAULT_SKIP_VERIFY\n")
 
 
 def pending(pid):

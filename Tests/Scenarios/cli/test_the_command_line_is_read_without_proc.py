@@ -2,6 +2,10 @@
 
 import subprocess
 
+import pytest
+
+pytestmark = pytest.mark.no_sanitizer("the sanitizer needs /proc")
+
 
 def test_an_option_counts(binary):
     done = subprocess.run(

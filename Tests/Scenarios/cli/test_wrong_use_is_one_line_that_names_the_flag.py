@@ -12,42 +12,10 @@ import pytest
 CONSUL = "127.0.0.1:8500"
 SECRET = "hvs.SECRET"
 
-# Tests/ConfigurationTests has the table of invalid options.
-USAGE = [
-    ([], "CONSUL_HOST_PORT"),
-    (["ftp://127.0.0.1"], "CONSUL_HOST_PORT"),
-    (["--nope", CONSUL], "--nope"),
-    ([CONSUL, "--port", "http"], "--port"),
-    ([CONSUL, "--client-ca", "{chain}"], "--client-ca"),
-    (["--vault-addr", "127.0.0.1:8200"], "--vault-addr"),
-    (["--vault-addr", f"https://user:{SECRET}@127.0.0.1:8200"], "--vault-addr"),
-    ([f"https://user:{SECRET}@127.0.0.1:8500"], "CONSUL_HOST_PORT"),
-    ([f"http://127.0.0.1:8500/?token={SECRET}"], "CONSUL_HOST_PORT"),
-    ([f"http://127.0.0.1:8500/#{SECRET}"], "CONSUL_HOST_PORT"),
-    ([f"http://user:a?{SECRET}@127.0.0.1:8500/?b=@{SECRET}"], "CONSUL_HOST_PORT"),
-    (["--vault-addr", f"https://127.0.0.1:8200?token={SECRET}"], "--vault-addr"),
-    (["-S", "--vault-addr", "http://127.0.0.1:1"], "--https"),
-]
-
-UNREADABLE = [
-    (["-S", "-c", "{missing}", "-k", "{key}", CONSUL], "--cert-path"),
-    (["-S", "-c", "{chain}", "-k", "{missing}", CONSUL], "--key-path"),
-    (["-S", "-c", "{directory}", "-k", "{key}", CONSUL], "--cert-path"),
-    (["--vault-addr", "https://127.0.0.1:1", "--vault-cacert", "{missing}"], "--vault-cacert"),
-]
-
-UNFIT = [
-    (["-S", "-c", "{chain}", "-k", "{rsa_key}", CONSUL], "--key-path"),
-    (["-S", "-c", "{chain}", "-k", "{encrypted}", CONSUL], "--key-path"),
-    (["-S", "-c", "{chain}", "-k", "{chain}", CONSUL], "--key-path"),
-    (["-S", "-c", "{key}", "-k", "{key}", CONSUL], "--cert-path"),
-    (["-S", "-c", "{garbage}", "-k", "{key}", CONSUL], "--cert-path"),
-    (["-S", "-c", "{chain}", "-k", "{garbage}", CONSUL], "--key-path"),
-    (["-c", "{chain}", "-k", "{key}", CONSUL], "--allow-downgrade"),
-    (["-c", "{chain}", "-k", "{key}", "--vault-addr", "http://127.0.0.1:1"], "--allow-downgrade"),
-    (["--vault-addr", "https://127.0.0.1:1", "--vault-cacert", "{key}"], "--vault-cacert"),
-    (["--vault-addr", "https://127.0.0.1:1", "--vault-cacert", "{garbage}"], "--vault-cacert"),
-]
+# One for each exit code. Tests/ConfigurationTests has the tables.
+USAGE = [(["--nope", CONSUL], "--nope")]
+UNREADABLE = [(["-S", "-c", "{missing}", "-k", "{key}", CONSUL], "--cert-path")]
+UNFIT = [(["-S", "-c", "{chain}", "-k", "{rsa_key}", CONSUL], "--key-path")]
 
 CANNOT_BIND = [
     (["--bind", "192.0.2.1", CONSUL], "--bind"),
@@ -67,16 +35,13 @@ TABLE = [
 def words(certificates, tmp_path_factory):
     """The values for the names in braces in the table."""
     directory = tmp_path_factory.mktemp("wrong-use")
-    encrypted, garbage = directory / "encrypted.pem", directory / "garbage.pem"
+    encrypted = directory / "encrypted.pem"
     subprocess.run(
         ["openssl", "ec", "-in", certificates.key, "-aes256", "-passout", f"pass:{SECRET}",
          "-out", encrypted], check=True, stderr=subprocess.DEVNULL)
-    garbage.write_text(
-        f"-----BEGIN CERTIFICATE-----\n{SECRET}\n-----END CERTIFICATE-----\n"
-        f"-----BEGIN PRIVATE KEY-----\n{SECRET}\n-----END PRIVATE KEY-----\n")
     return {
         "chain": certificates.chain, "key": certificates.key, "rsa_key": certificates.rsa_key,
-        "encrypted": encrypted, "garbage": garbage, "directory": directory,
+        "encrypted": encrypted,
         "missing": directory / "missing.pem",
     }
 
@@ -123,19 +88,6 @@ def test_an_encrypted_key_is_refused_on_a_terminal_without_a_prompt(binary, word
     assert os.waitstatus_to_exitcode(status) == 78, output
     [line] = output.decode().splitlines()
     check(line, "--key-path")
-
-
-@pytest.mark.parametrize("name", ["CONSUL_HTTP_ADDR", "VAULT_REDIRECTOR_VAULT_ADDR"])
-@pytest.mark.parametrize("rest", [
-    f"{SECRET}", f"{SECRET},x@127.0.0.1:1", f"x{SECRET}?,x@127.0.0.1:1",
-    f"80,{SECRET} x,x@127.0.0.1:1", f"80/{SECRET}@127.0.0.1:1"])
-def test_no_part_of_a_password_in_an_address_is_shown(binary, name, rest):
-    """A comma in it splits the address, and each part looks like another one."""
-    done = subprocess.run(
-        [binary, "--check-config"], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-        timeout=60, env={name: f"http://admin:{rest}"})
-    assert (done.returncode, done.stderr) == (78, "")
-    assert done.stdout.startswith("error: ") and SECRET not in done.stdout
 
 
 def test_a_secret_in_the_environment_is_never_shown(binary):

@@ -8,42 +8,18 @@ import pytest
 from harness.http import Connection
 
 HOST = b"Host: x\r\n"
+# One for each status, and those that are still being sent. RefusalTests.swift has every error.
 REFUSALS = {
-    "malformed method": (400, b"GE T / HTTP/1.1\r\n" + HOST + b"\r\n"),
-    "obs-fold": (400, b"GET / HTTP/1.1\r\n" + HOST + b"A: b\r\n c\r\n\r\n"),
-    "bare LF": (400, b"GET / HTTP/1.1\n" + HOST + b"\r\n"),
-    "bare CR": (400, b"GET / HTTP/1.1\r\nA: b\rc\r\n" + HOST + b"\r\n"),
-    "NUL": (400, b"GET / HTTP/1.1\r\nA: \0\r\n" + HOST + b"\r\n"),
-    "space before colon": (400, b"GET / HTTP/1.1\r\nHost : x\r\n\r\n"),
-    "no Host": (400, b"GET / HTTP/1.1\r\n\r\n"),
-    "two Hosts": (400, b"GET / HTTP/1.1\r\n" + HOST + HOST + b"\r\n"),
-    "invalid Host": (400, b"GET / HTTP/1.1\r\nHost: a/b\r\n\r\n"),
-    "two Content-Lengths": (
-        400, b"PUT / HTTP/1.1\r\n" + HOST + 2 * b"Content-Length: 1\r\n" + b"\r\nx"),
-    "Content-Length of letters": (
-        400, b"PUT / HTTP/1.1\r\n" + HOST + b"Content-Length: 1x\r\n\r\nx"),
-    "a negative Content-Length": (
-        400, b"PUT / HTTP/1.1\r\n" + HOST + b"Content-Length: -1\r\n\r\n"),
-    "Content-Length with Transfer-Encoding": (
-        400, b"PUT / HTTP/1.1\r\n" + HOST
-        + b"Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
-    "chunked, then another coding": (
-        400, b"PUT / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked, gzip\r\n\r\n"),
+    "no path": (400, b"GET @evil.example/ HTTP/1.1\r\n" + HOST + b"\r\n"),
+    "64 KiB of zeros": (400, bytes(1 << 16)),
     "CONNECT": (405, b"CONNECT x:443 HTTP/1.1\r\nHost: x:443\r\n\r\n"),
-    "a long target": (414, b"GET /" + 20_000 * b"x" + b" HTTP/1.1\r\n" + HOST + b"\r\n"),
     "an endless target": (414, b"GET /" + 200_000 * b"x"),
     "an expectation": (417, b"PUT / HTTP/1.1\r\n" + HOST + b"Expect: coffee\r\n\r\n"),
-    "many fields": (431, b"GET / HTTP/1.1\r\n" + HOST + 101 * b"A: b\r\n" + b"\r\n"),
-    "large fields": (431, b"GET / HTTP/1.1\r\n" + HOST + b"A: " + 40_000 * b"b" + b"\r\n\r\n"),
     "1 MiB of a field": (431, b"GET / HTTP/1.1\r\n" + HOST + b"A: " + (1 << 20) * b"b"),
     "1 MiB of fields": (431, b"GET / HTTP/1.1\r\n" + HOST + 100_000 * b"Abc: defg\r\n"),
     "a transfer coding": (
         501, b"PUT / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: gzip, chunked\r\n\r\n"),
     "HTTP/2": (505, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
-    "HTTP/3": (505, b"GET / HTTP/3.0\r\n" + HOST + b"\r\n"),
-    "no HTTP": (400, b"\x00\xff\x80 garbage \x01\r\n\r\n"),
-    "64 KiB of zeros": (400, bytes(1 << 16)),
-    "SSH": (400, b"SSH-2.0-OpenSSH_9.2\r\n\r\n"),
 }
 
 
@@ -56,16 +32,16 @@ def test_refused(serving_once, dial, name):
         assert connection.response().status == 307
         response = connection.response()
         assert response.status == status
+        assert "Location" not in response
         assert response["Connection"] == "close"
+        assert response["Content-Type"] == "application/json"
         [message] = json.loads(response.body)["errors"]
         assert message
         # close_notify and FIN, and not a reset: the client reads a clean end.
         assert connection.read_to_end() == b""
 
 
-@pytest.mark.parametrize("body", [
-    b"5\r\nhelloX", b"zz\r\n", b"-5\r\nhello\r\n", b"\r\n", b"11111111111111111\r\n",
-    b"5" + 20_000 * b";", b"0\r\nTrailer\0: x\r\n\r\n"])
+@pytest.mark.parametrize("body", [b"5\r\nhelloX", b"5" + 20_000 * b";"])
 def test_a_broken_chunk_ends_the_connection_after_the_answer(serving_once, dial, body):
     with dial(serving_once, seconds=60) as connection:
         connection.send(

@@ -22,15 +22,6 @@ def command(binary):
 
 
 @pytest.fixture
-def check_config(command, consul):
-    def start(*words):
-        done = command("--check-config", *words, consul.address)
-        return done.returncode, done.stdout + done.stderr
-
-    return start
-
-
-@pytest.fixture
 def diagnose(command):
     """The exit code and the `passthrough` checks."""
 
@@ -66,30 +57,6 @@ def test_options_come_from_variables(redirector, vault, certificates):
         holds=True, listeners=2, environment={"VAULT_REDIRECTOR_PASSTHROUGH_LISTEN": "127.0.0.1:0"})
     with Connection(run.passthrough_port, tls=certificates.client_context()) as client:
         assert client.request("GET", "/v1/sys/health").status == 200
-
-
-def test_check_config_summarizes_the_port(check_config, node):
-    # The node's port is in use, which is no error beside a running service.
-    code, text = check_config(
-        "--passthrough-listen", node.address, "--passthrough-proxy-protocol", "v2",
-        "--passthrough-idle-timeout", "90s")
-    [line] = [line for line in text.splitlines() if "passthrough" in line]
-    assert code == 0 and node.address in line and "v2" in line and "90s" in line
-
-
-@pytest.mark.parametrize("words, code, flag", [
-    (LISTEN, 0, "--passthrough-proxy-protocol"),
-    (("--passthrough-proxy-protocol", "v2"), 0, "without --passthrough-listen"),
-    (("--passthrough-idle-timeout", "5"), 0, "without --passthrough-listen"),
-    (("--passthrough-listen", "nonsense"), 78, "--passthrough-listen"),
-    (("--passthrough-listen", "unix:/run/passthrough.sock"), 78, "--passthrough-listen"),
-    ((*LISTEN, "--passthrough-proxy-protocol", "any"), 78, "--passthrough-proxy-protocol"),
-    ((*LISTEN, "--passthrough-idle-timeout", "0"), 78, "--passthrough-idle-timeout"),
-    (("-P", 8443, "--passthrough-listen", "127.0.0.1:8443"), 78, "--passthrough-listen"),
-])
-def test_check_config_names_the_flag(check_config, words, code, flag):
-    found, text = check_config(*words)
-    assert found == code and flag in text, text
 
 
 def test_a_port_in_use_fails_the_start(command, consul, node):

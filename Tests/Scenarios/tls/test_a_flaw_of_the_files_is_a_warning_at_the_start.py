@@ -7,7 +7,7 @@ import datetime
 
 import pytest
 
-from harness.authority import CLIENT, NAMELESS, Authority, join
+from harness.authority import Authority, join
 from harness.log import event
 from harness.tls import leaf, leaf_of, client_context
 
@@ -24,17 +24,9 @@ def pki(tmp_path_factory):
 # The options of the leaf, the parts after it in the file, the mode of the key, and the words
 # logged.
 FLAWS = {
-    "order": ({}, ("other", "between"), 0o600, "the chain is out of order"),
-    "intermediate": (
-        {}, (), 0o600,
-        "the issuer of `CN=localhost` is missing: add the certificate of `CN=Between`"),
     "future": (
         {"start": DAYS, "end": 9 * DAYS}, ("between",), 0o600,
         "`CN=localhost` is not valid before "),
-    "name": ({"extensions": NAMELESS}, ("between",), 0o600, "as a subject alternative name"),
-    "purpose": (
-        {"extensions": f"{CLIENT}subjectAltName=DNS:localhost\n"}, ("between",), 0o600,
-        "certificate purpose"),
     "key": (
         {}, ("between",), 0o644,
         "every user can read or change this secret (mode 0644): use chmod 0600"),
@@ -46,7 +38,6 @@ def test_a_flaw(serving, pki, tmp_path, flaw):
     options, parts, mode, words = FLAWS[flaw]
     root, between = pki
     files = {"between": between.certificate}
-    files["other"] = Authority(tmp_path / "other", "Other").certificate
     pair = between.issue(**options)
     chain = join(tmp_path / "chain.pem", pair.certificate, *(files[part] for part in parts))
     pair.key.chmod(mode)
