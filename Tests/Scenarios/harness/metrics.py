@@ -59,6 +59,8 @@ class Scraper:
 
     def __init__(self, run: Redirector, client: Connection | None = None):
         self._connection = Connection(run.admin_port)
+        # Until its first request, a connection has only --head-timeout.
+        self._connection.request("GET", "/livez")
         self._client = client
 
     def __enter__(self) -> "Scraper":
