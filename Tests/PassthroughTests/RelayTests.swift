@@ -172,6 +172,6 @@ struct RelayTimeoutTests {
 
 struct RelaySimulationTests {
   /// `scripts/simulate --relays` runs many more.
-  @Test(arguments: 1...20 as ClosedRange<UInt64>)
+  @Test(arguments: 1...3 as ClosedRange<UInt64>)
   func invariantsHold(seed: UInt64) throws { try RelayHistory.run(seed: seed) }
 }

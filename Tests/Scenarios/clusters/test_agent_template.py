@@ -47,7 +47,9 @@ def make_three_tiers(cluster, node):
 
 
 @pytest.mark.parametrize("server", ["vault", "openbao"])
-def test_a_client_that_trusts_only_the_root_connects(server, binary, serving, certificates, tmp_path):
+def test_a_client_that_trusts_only_the_root_connects(
+    server, binary, serving, certificates, tmp_path
+):
     program = real.program("vault") if server == "vault" else openbao.binary()
     settings = "disable_mlock = true" if server == "vault" else ""
     chain, key, root = (tmp_path / f"{name}.pem" for name in ("chain", "key", "root"))

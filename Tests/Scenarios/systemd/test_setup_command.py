@@ -1,4 +1,4 @@
-"""vault-redirector-setup does its steps under a real systemd. SetupTests.swift has its decisions."""
+"""vault-redirector-setup does its steps under systemd. SetupTests.swift has its decisions."""
 
 import json
 import shutil
