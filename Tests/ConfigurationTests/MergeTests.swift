@@ -29,18 +29,27 @@ struct MergeTests {
     "number": "2",
   ]
 
-  @Test(arguments: FlagSpec.all.values.filter { $0.variable != nil }.map(\.name).sorted())
+  private static let names = FlagSpec.all.values.filter { $0.variable != nil }.map(\.name).sorted()
+
+  private static func sample(for name: String) -> String {
+    guard let type = FlagSpec.all[name]?.valueType else { return "TRUE" }
+    return type.allValueStrings.first?.uppercased() ?? samples[type.valueName, default: "a"]
+  }
+
+  /// In one command line, because a debug build of ArgumentParser is slow to begin a parse.
+  @Test func argumentParserAcceptsEveryMergedFlag() throws {
+    let arguments = Self.names.flatMap { merge("\($0)=\(Self.sample(for: $0))").arguments }
+    #expect(arguments.count == Self.names.count)
+    _ = try Options.parse(arguments)
+  }
+
+  @Test(arguments: names)
   func everyFlagIsTheSameFromEveryOrigin(name: String) throws {
     let flag = try #require(FlagSpec.all[name])
     let variable = try #require(flag.variable)
-    var text = "TRUE"
-    if let type = flag.valueType {
-      let sample = Self.samples[type.valueName, default: "a"]
-      text = type.allValueStrings.first?.uppercased() ?? sample
-    }
+    let text = Self.sample(for: name)
     let expected = merge("\(name)=\(text)").arguments
     #expect(expected.count == 1)
-    _ = try Options.parse(expected)
     #expect(merge("", [variable: " \(text)\r\n"]).arguments == expected)
     #expect(merge("@f", files: ["f": "\t\(name)='\(text)' # why\r\n"]).arguments == expected)
     // The command line wins, and the variable is not even read.
