@@ -1,3 +1,5 @@
+import Discovery
+import Frontend
 import Sys
 import TLS
 import Testing
@@ -45,6 +47,37 @@ struct ValueTests {
     #expect(configuration.logFormat == .json)
     #expect(configuration.accessLog == .withPath)
     #expect(!configuration.watchesCredentials)
+  }
+
+  @Test func eachTimeoutReachesItsPhase() throws {
+    let timeouts = try configure(
+      "--proxy-protocol v1 --proxy-protocol-from 127.0.0.1 -S -c chain -k key --proxy-header-timeout 1 "
+        + "--handshake-timeout 2 --head-timeout 3 --body-timeout 4 --write-timeout 5 "
+        + "--keep-alive-timeout 6 --linger-timeout 7 \(consul)"
+    ).limits.timeouts
+    let found = [
+      timeouts.proxyHeader, timeouts.handshake, timeouts.head, timeouts.body, timeouts.write,
+      timeouts.keepAlive, timeouts.linger,
+    ]
+    #expect(found == (1...7).map { Timeout(seconds: $0) })
+  }
+
+  @Test(arguments: [
+    ("", SelectionRules()), ("--target node", SelectionRules()),
+    ("-I", SelectionRules(target: .ip)), ("--target ip", SelectionRules(target: .ip)),
+    ("--target service", SelectionRules(target: .service)),
+    ("--target wan", SelectionRules(target: .wan)), ("--target lan", SelectionRules(target: .lan)),
+    ("--select auto", SelectionRules()), ("--select tag", SelectionRules(mode: .tag)),
+    ("--select check", SelectionRules(mode: .check(id: nil))),
+    ("-C up", SelectionRules(mode: .check(id: "up"))),
+    ("--select auto -C up", SelectionRules(mode: .auto(id: "up"))),
+    ("--active-tag leader", SelectionRules(activeTag: "leader")),
+    ("--require-tag eu", SelectionRules(requiredTags: ["eu"])),
+  ])
+  func flagsChooseTheRulesForConsulsCatalog(line: String, rules: SelectionRules) throws {
+    let source = try configure("\(line) \(consul)").discovery.source
+    let settings: ConsulSettings? = if case .consul(let settings) = source { settings } else { nil }
+    #expect(settings?.rules == rules)
   }
 
   @Test func onlyTheDefaultHoldOutlastsAnElection() throws {

@@ -134,6 +134,13 @@ struct CatalogTests {
     #expect(selection.chosen?.target.authority == expected)
   }
 
+  @Test("An IPv6 address stands in brackets", arguments: [TargetRule.ip, .service])
+  func brackets(rule: TargetRule) throws {
+    let selection = try select(
+      [entry("a", nodeAddress: "2001:db8::13")], SelectionRules(target: rule))
+    #expect(selection.chosen?.target.authority == "[2001:db8::13]:8200")
+  }
+
   @Test("A service's tagged address and its port are preferred to the node's")
   func tagged() throws {
     let wan = #", "TaggedAddresses":{"wan":{"Address":"203.0.113.5","Port":443}}"#

@@ -4,9 +4,13 @@ import Testing
 
 @Suite("Clients stay with one cluster")
 struct ClusterAffinityTests {
+  private static let modes = FakeCluster.Mode.allCases
+
   /// Three nodes, and a fourth that was initialized as its own cluster.
-  private func cluster(pinned: String? = nil) throws -> FakeCluster {
-    let cluster = try FakeCluster(["x", "a", "b", "c"], pinned: pinned)
+  private func cluster(_ mode: FakeCluster.Mode = .direct, pinned: String? = nil) throws
+    -> FakeCluster
+  {
+    let cluster = try FakeCluster(["x", "a", "b", "c"], mode: mode, pinned: pinned)
     cluster.nodes = [
       "a": .active("a"), "b": .standby(of: "a"), "c": .standby(of: "a"),
       "x": .active("x", cluster: "stray"),
@@ -46,9 +50,9 @@ struct ClusterAffinityTests {
     #expect(cluster.target == target)
   }
 
-  @Test("On a tie there is no target, and the reason names --cluster-id")
-  func tie() throws {
-    let cluster = try cluster()
+  @Test("On a tie there is no target, and the reason names --cluster-id", arguments: modes)
+  func tie(mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode)
     cluster.nodes["b"] = .sealed
     cluster.nodes["c"] = nil
     cluster.run()
@@ -59,9 +63,9 @@ struct ClusterAffinityTests {
     #expect(cluster.targets == ["a"])
   }
 
-  @Test("--cluster-id wins against a majority, and also when its cluster is gone")
-  func pinned() throws {
-    let cluster = try cluster(pinned: "STRAY")
+  @Test("--cluster-id wins against a majority, and also when its cluster is gone", arguments: modes)
+  func pinned(mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode, pinned: "STRAY")
     cluster.run()
     cluster.nodes["x"] = nil
     cluster.run()
@@ -99,9 +103,10 @@ struct ClusterAffinityTests {
   }
 
   @Test(
-    "A replacement or a DR promotion is followed, with a warning", arguments: [nil, 503, 472])
-  func replaced(status: Int?) throws {
-    let cluster = try FakeCluster(["x", "y", "a", "b", "c"])
+    "A replacement or a DR promotion is followed, with a warning", arguments: [nil, 503, 472], modes
+  )
+  func replaced(status: Int?, mode: FakeCluster.Mode) throws {
+    let cluster = try FakeCluster(["x", "y", "a", "b", "c"], mode: mode)
     cluster.nodes = try self.cluster().nodes
     cluster.nodes["y"] = .standby(of: "x", cluster: "stray")
     cluster.run()
@@ -116,9 +121,9 @@ struct ClusterAffinityTests {
     #expect(cluster.target == "x")
   }
 
-  @Test("A listed node that served beside the cluster never replaces it")
-  func stray() throws {
-    let cluster = try cluster()
+  @Test("A listed node that served beside the cluster never replaces it", arguments: modes)
+  func stray(mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode)
     cluster.run()
     for host in ["a", "b", "c"] { cluster.nodes[host] = .sealed }
     cluster.run(for: .seconds(35))
@@ -129,9 +134,9 @@ struct ClusterAffinityTests {
 
   @Test(
     "A new lone node is followed at once at an old address, and elsewhere after 30 s",
-    arguments: ["b", "x"])
-  func loneNode(host: String) throws {
-    let cluster = try cluster()
+    arguments: ["b", "x"], modes)
+  func loneNode(host: String, mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode)
     cluster.nodes["x"] = nil
     cluster.run()
     cluster.nodes = [host: .active(host, cluster: "new")]
@@ -141,12 +146,89 @@ struct ClusterAffinityTests {
     #expect(cluster.target == host)
   }
 
-  @Test("DR secondaries do not outvote the primary, and are no second cluster")
-  func secondaries() throws {
-    let cluster = try cluster()
+  @Test("DR secondaries do not outvote the primary, and are no second cluster", arguments: modes)
+  func secondaries(mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode)
     for host in ["a", "b", "c"] { cluster.nodes[host]?.status = 472 }
     cluster.run()
     #expect(cluster.target == "x")
     #expect(cluster.fixture.status.warnings.isEmpty)
+  }
+
+  @Test("A cold start counts unsealed nodes, and waits for those that are slow", arguments: modes)
+  func sealedNodes(mode: FakeCluster.Mode) throws {
+    let cluster = try FakeCluster(["x", "y", "z", "a", "b"], mode: mode)
+    cluster.nodes = try self.cluster().nodes.merging(["y": .sealed, "z": .sealed]) { $1 }
+    cluster.delay = { ["a", "b"].contains($0.host) ? .milliseconds(300) : .zero }
+    cluster.run()
+    #expect(cluster.targets == ["a"])
+  }
+
+  @Test("A cold start during an election waits for it", arguments: modes)
+  func coldStartInElection(mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode)
+    for host in ["a", "b", "c"] { cluster.nodes[host] = .standby(of: nil) }
+    cluster.run(for: .seconds(2))
+    cluster.nodes["a"] = .active("a")
+    cluster.run(for: .seconds(1))
+    #expect(cluster.targets == ["a"])
+  }
+
+  @Test("A larger cluster that comes later does not take over", arguments: modes)
+  func largerCluster(mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode)
+    let nodes = cluster.nodes
+    for host in ["a", "b", "c"] { cluster.nodes[host] = .sealed }
+    cluster.run()
+    cluster.nodes = nodes
+    cluster.run()
+    #expect(cluster.targets == ["x"])
+  }
+
+  @Test(
+    "A new ID on all nodes, as of a dev server or after a restore, is followed at once",
+    arguments: [["a"], ["a", "b", "c"]], modes)
+  func newID(hosts: [String], mode: FakeCluster.Mode) throws {
+    let cluster = try FakeCluster(hosts, mode: mode)
+    cluster.nodes = try self.cluster().nodes
+    cluster.run()
+    for host in hosts { cluster.nodes[host]?.cluster = "new" }
+    cluster.run()
+    #expect(cluster.target == "a")
+    #expect(cluster.logged("cluster_changed").count == 1)
+  }
+
+  @Test("The target loses its clients when it alone is initialized anew", arguments: modes)
+  func reinitialized(mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode)
+    cluster.run()
+    cluster.nodes["a"]?.cluster = "new"
+    cluster.run()
+    #expect(cluster.targets == ["a"])
+    #expect(cluster.target == nil)
+  }
+
+  @Test("A clone loses to the leader that most nodes name", arguments: [true, false], modes)
+  func clone(isThereAtTheStart: Bool, mode: FakeCluster.Mode) throws {
+    let cluster = try cluster(mode, pinned: "ours")
+    cluster.nodes["x"] = isThereAtTheStart ? .active("x") : .sealed
+    cluster.run()
+    cluster.nodes["x"] = .active("x")
+    cluster.run()
+    #expect(cluster.targets == ["a"])
+    #expect(!cluster.logged("warning multiple_active_nodes").isEmpty)
+  }
+
+  @Test(
+    "A node without a cluster ID is eligible unless one is pinned",
+    arguments: [nil, "ours"], modes)
+  func anonymous(pinned: String?, mode: FakeCluster.Mode) throws {
+    let cluster = try FakeCluster(["a", "b"], mode: mode, pinned: pinned)
+    cluster.nodes = try self.cluster().nodes
+    cluster.run()
+    cluster.nodes = ["a": .standby(of: "b"), "b": .active("b")]
+    cluster.nodes["b"]?.cluster = nil
+    cluster.run()
+    #expect(cluster.target == (pinned == nil ? "b" : nil))
   }
 }

@@ -3,11 +3,15 @@ import Redirect
 import Sys
 import Telemetry
 
-/// A `DiscoveryMachine` with fake nodes that respond at once, or after `delay`. Any other host refuses connections.
+/// A `DiscoveryMachine` with fake nodes that respond at once, or after `delay`. Any other host
+/// refuses connections.
 final class FakeCluster {
+  /// The discovery modes that probe.
+  enum Mode: CaseIterable { case direct, seed, consul }
+
   struct Node {
     var status: Int
-    var cluster = "ours"
+    var cluster: String? = "ours"
     /// Its `leader_address`.
     var leader = ""
     /// Replaces the responses to paths with this ending.
@@ -75,6 +79,31 @@ final class FakeCluster {
     fixture = MachineFixture(configuration)
   }
 
+  /// In Consul's catalog, each host keeps the tag that it had at the first query.
+  init(_ hosts: [String], mode: Mode, pinned: String? = nil) throws {
+    let probes = ProbeSettings(security: OutboundSecurity(), clusterID: pinned)
+    let urls = try NodeURLs(hosts.map { try VaultAddress("https://\($0):8200") }, probes: probes)
+    let consul = try ConsulSettings(
+      access: ConsulAccess(address: "127.0.0.1:8500", environment: Environment([:])),
+      rules: SelectionRules(scheme: .https), verification: probes)
+    let source: DiscoveryConfiguration.Source =
+      switch mode {
+      case .direct: .nodes(urls)
+      case .seed: .seeds(urls, requiresHTTPS: false)
+      case .consul: .consul(consul)
+      }
+    fixture = MachineFixture(DiscoveryConfiguration(source: source, version: "1"))
+    registered = hosts
+  }
+
+  private var registered: [String] = []
+
+  private lazy var catalog = consulResponse(
+    registered.enumerated().map { index, host in
+      let tag = nodes[host]?.status == 200 ? "active" : "standby"
+      return entry(host, tags: "[\"\(tag)\"]", nodeAddress: "192.0.2.\(index + 1)")
+    }.joined(separator: ","))
+
   var target: String? { fixture.cell.load().node?.target.host }
 
   var failedLookups: Double {
@@ -98,17 +127,13 @@ final class FakeCluster {
       let due = fixture.due().map { (rank: hosts.firstIndex(of: $0.request.host) ?? 0, sent: $0) }
       for (query, request) in due.sorted(by: { $0.rank < $1.rank }).map(\.sent) {
         requests.append(request)
-        open.append((query, request, now + delay(request)))
+        let isBlocking = request.path.contains("index=")
+        open.append((query, request, now + (isBlocking ? .seconds(10) : delay(request))))
       }
       let finished = open.filter { $0.end <= now }
       open.removeAll { $0.end <= now }
       for (query, request, _) in finished {
-        let atAddress = request.addresses.compactMap { nodes[$0] }.first
-        let node = atAddress ?? nodes[request.host]
-        let result =
-          node?.respond(to: request.path)
-          ?? .failure(OutboundFailure(kind: .refused, reason: "refused"))
-        fixture.machine.handle(result, of: query, now: fixture.clock.now)
+        fixture.machine.handle(respond(to: request), of: query, now: fixture.clock.now)
         if let target { targets.insert(target) }
       }
       let next = open.map(\.end).reduce(min(fixture.machine.nextAt ?? end, end), min)
@@ -116,5 +141,12 @@ final class FakeCluster {
       clients += Double(clientsPerSecond) * (step / .seconds(1))
       fixture.clock.advance(by: step)
     }
+  }
+
+  private func respond(to request: OutboundRequest) -> OutboundResult {
+    if request.service == .consul { return .success(catalog) }
+    let node = request.addresses.compactMap { nodes[$0] }.first ?? nodes[request.host]
+    return node?.respond(to: request.path)
+      ?? .failure(OutboundFailure(kind: .refused, reason: "refused"))
   }
 }

@@ -163,6 +163,41 @@ struct SeedTests {
     #expect(cluster.logged(reason).contains { $0.hasPrefix("warning") })
   }
 
+  @Test(
+    "A malformed leader address is neither probed nor logged",
+    arguments: [
+      "ftp://a:8200", "https://user:secret@a:8200", "https://", #"https://a:8200\r\nX: secret"#,
+      "https://a:99999", String(repeating: "x", count: 5000),
+    ])
+  func malformed(leader: String) throws {
+    let cluster = try cluster()
+    cluster.nodes["seed"]?.leader = leader
+    cluster.run(for: .seconds(1))
+    #expect(cluster.requests.allSatisfy { $0.host == "seed" })
+    #expect(cluster.logged("secret").isEmpty)
+    cluster.nodes["seed"] = .standby(of: "a")
+    cluster.run(for: .seconds(1))
+    #expect(cluster.target == "a")
+  }
+
+  @Test("A path in the leader address is not part of the target", arguments: ["/", "/vault/v1"])
+  func path(path: String) throws {
+    let cluster = try cluster()
+    for host in ["seed", "a"] { cluster.nodes[host]?.leader += path }
+    cluster.run(for: .seconds(1))
+    #expect(cluster.fixture.node == "https://a:8200")
+  }
+
+  @Test("A seed's outdated leader address does not keep a sealed node")
+  func outdated() throws {
+    let cluster = try cluster()
+    cluster.run(for: .seconds(1))
+    cluster.nodes["a"] = .sealed
+    cluster.run(for: .seconds(1))
+    #expect(cluster.targets == ["a"])
+    #expect(cluster.target == nil)
+  }
+
   @Test("--target-template applies to the leader, which is probed at its own address")
   func template() throws {
     let cluster = try FakeCluster(["seed"], areSeeds: true, template: "https://{node}.example.com")

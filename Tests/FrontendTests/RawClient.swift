@@ -5,8 +5,8 @@ import Testing
 
 @testable import Frontend
 
-/// A client that reads nothing, such as one that begins a TLS handshake and never finishes it, and
-/// the worker's side of it.
+/// A client without a TLS or HTTP library, such as one that begins a handshake and never finishes
+/// it, and the worker's side of it.
 final class RawClient {
   private var socket: FileDescriptor?
   private let descriptor: Int32
@@ -30,6 +30,16 @@ final class RawClient {
     // The array is readable during the call.
     try #require(unsafe Glibc.send(descriptor, bytes, bytes.count, 0) == bytes.count)
     while !connection.transport.hasUnreadBytes { sched_yield() }
+  }
+
+  /// Returns the status of each response that the worker has sent.
+  func readStatuses() -> [Int] {
+    while !connection.transport.hasSentEverything { sched_yield() }
+    var bytes = [UInt8](repeating: 0, count: 4096)
+    // recv(2) writes at most as many bytes as the array has.
+    let count = unsafe recv(descriptor, &bytes, bytes.count, Int32(MSG_DONTWAIT))
+    let text = String(decoding: bytes.prefix(max(0, count)), as: UTF8.self)
+    return text.split(separator: "HTTP/1.1 ").compactMap { Int($0.prefix(3)) }
   }
 
   /// Sends a TLS 1.2 ClientHello.

@@ -8,15 +8,12 @@ import pytest
 from harness.certs import Certificates
 from harness.discovery import (
     assert_target_stays, discovery, logged, wait_for_reason, wait_for_target, was_target)
-from harness.hosts import NAME
 from harness.metrics import wait_for_count
 from harness.polling import wait_until
 from harness.ports import Port
 from harness.roundrobin import RoundRobin
 from harness.status import Page
 from harness.vault import StandInVault
-
-PAST_LEADERS_MAX = 16
 
 
 @pytest.fixture
@@ -67,37 +64,6 @@ def test_one_working_seed_is_enough(probing, fake_node, form):
         else:
             run = probing(environment={"VAULT_REDIRECTOR_VAULT_SEED": ",".join(urls)})
         wait_for_target(run, leader.origin)
-
-
-@pytest.mark.parametrize("status", [429, 473, 503])
-def test_a_hint_is_no_target_before_its_own_200(seeded, fake_node, status):
-    hinted = fake_node(status, leader="")
-    run = seeded(fake_node(429, leader=hinted.origin))
-    assert_target_stays(run, None, hinted)
-    assert not was_target(run, hinted.origin)
-    elect(hinted)
-    wait_for_target(run, hinted.origin)
-
-
-def test_an_outdated_hint_does_not_keep_the_old_leader(seeded, fake_node):
-    seed, old = fake_node(), fake_node()
-    elect(old, seed)
-    run = seeded(seed)
-    wait_for_target(run, old.origin)
-    old.status = 503
-    wait_for_target(run, None)
-    assert_target_stays(run, None, seed)
-
-
-def test_a_seed_that_responds_200_for_the_leader_is_no_target(seeded, fake_node):
-    """As a load balancer or a Vault Proxy does."""
-    leader = fake_node(delay=0.2)
-    elect(leader)
-    balancer = fake_node(200, leader=leader.origin)
-    run = seeded(balancer)
-    wait_for_target(run, leader.origin)
-    assert_target_stays(run, leader.origin, balancer, count=4)
-    assert not was_target(run, balancer.origin)
 
 
 def test_a_round_robin_balancer_is_a_seed(seeded, fake_node, tmp_path):
@@ -179,13 +145,6 @@ def test_a_node_without_ha_is_its_own_leader(seeded, fake_node):
     assert not logged(run, "last_known_node")
 
 
-@pytest.mark.parametrize("path", ["/", "/vault/v1"])
-def test_a_path_is_not_part_of_the_target(seeded, fake_node, path):
-    leader = fake_node()
-    leader.leader = leader.origin + path
-    wait_for_target(seeded(fake_node(429, leader=leader.leader)), leader.origin)
-
-
 def test_past_leaders_stay_seeds_when_the_cluster_id_changes(seeded, fake_node):
     """As after `snapshot restore -force`."""
     seed, a, b, c = nodes = [fake_node(429, cluster_id="old") for _ in range(4)]
@@ -240,37 +199,6 @@ def test_a_balancer_that_shows_only_the_leader_is_no_warning(seeded, fake_node):
     wait_for_target(run, leader.origin)
     assert_target_stays(run, leader.origin, balancer)
     assert not logged(run, "last_known_node")
-
-
-def test_a_past_leader_is_a_seed(seeded, fake_node):
-    seed, a, b, c = (fake_node(429) for _ in range(4))
-    elect(a, seed)
-    run = seeded(seed)
-    wait_for_target(run, a.origin)
-    seed.status = 503
-    elect(b, a)
-    wait_for_target(run, b.origin)
-    b.status = 503
-    elect(c, a)
-    wait_for_target(run, c.origin)
-
-
-def test_the_number_of_past_leaders_is_bounded(seeded, fake_node):
-    seed = fake_node(429, leader="")
-    run = seeded(seed)
-    leaders = []
-    for _ in range(PAST_LEADERS_MAX + 3):
-        leaders.append(fake_node(429, leader=""))
-        elect(leaders[-1], seed, *leaders[:-1])
-        wait_for_target(run, leaders[-1].origin)
-    wait_for_requests(seed)
-    listed = {node["address"] for node in discovery(run)["nodes"]}
-    # The list also has the seed, and the current leader.
-    assert PAST_LEADERS_MAX < len(listed) <= PAST_LEADERS_MAX + 2
-    forgotten = [node for node in leaders if f"127.0.0.1:{node.port}" not in listed]
-    before = [node.requests for node in forgotten]
-    wait_for_requests(seed)
-    assert [node.requests for node in forgotten] == before
 
 
 def test_a_hint_outside_allow_target_is_never_probed(seeded, fake_node):
@@ -339,52 +267,6 @@ def test_a_hint_needs_a_trusted_certificate(seeded, fake_node, tmp_path):
         wait_until("a handshake", lambda: leader.names)
         assert_target_stays(run, None, seed)
         assert leader.requests == 0
-
-
-@pytest.mark.parametrize("hint", [
-    "ftp://127.0.0.1:{port}", "https://user:secret@127.0.0.1:{port}", "https://",
-    "https://127.0.0.1:{port}\r\nX-Injected: 1", "https://127.0.0.1:99999", "x" * 5000,
-], ids=["scheme", "credentials", "no host", "line break", "port", "long"])
-def test_a_malformed_hint_is_ignored(seeded, fake_node, hint):
-    leader = fake_node()
-    elect(leader)
-    seed = fake_node(429, leader=hint.format(port=leader.port))
-    run = seeded(seed)
-    assert_target_stays(run, None, seed)
-    assert leader.names == []
-    assert not any("secret" in line or line.startswith("X-Injected") for line in run.run.lines)
-    seed.leader = leader.origin
-    wait_for_target(run, leader.origin)
-
-
-@pytest.mark.parametrize("status", [200, 429])
-def test_a_redacted_address_is_explained(seeded, fake_node, status):
-    run = seeded(fake_node(status, leader=""))
-    wait_for_reason(run, "redact_addresses")
-    assert run.origin() is None
-
-
-def test_a_standby_that_names_itself_gets_no_clients(seeded, fake_node):
-    standby = fake_node(429)
-    standby.leader = standby.origin
-    run = seeded(fake_node(429, leader=standby.origin))
-    wait_for_reason(run, f"127.0.0.1:{standby.port} is a standby but names itself as leader")
-    assert run.origin() is None
-
-
-def test_a_hint_with_several_addresses_is_a_load_balancer(seeded, hosts, tmp_path):
-    named = Certificates.make(tmp_path / "named", NAME)
-    addresses = "127.0.1.22", "127.0.1.23"
-    hosts.say(*addresses)
-    with contextlib.ExitStack() as stack:
-        port = stack.enter_context(contextlib.closing(Port(*addresses))).number
-        seed = stack.enter_context(StandInVault(named, 429))
-        seed.leader = f"https://{NAME}:{port}"
-        for address in addresses:
-            stack.enter_context(StandInVault(named, host=address, port=port)).leader = seed.leader
-        run = seeded(seed, arguments=["--vault-cacert", named.ca], prefix=hosts.prefix)
-        wait_for_reason(run, "load balancer")
-        assert_target_stays(run, None, seed)
 
 
 def test_a_hint_at_another_redirector_is_a_load_balancer(seeded, probing, fake_node):

@@ -4,7 +4,6 @@ The cases are those that operators meet of "Selection" in docs/architecture.md.
 """
 
 import contextlib
-import json
 import signal
 import socket
 import subprocess
@@ -15,7 +14,6 @@ import pytest
 from harness.certs import Certificates
 from harness.consul import entry
 from harness.http import Connection
-from harness.log import event
 from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.vault import StandInVault
@@ -67,41 +65,6 @@ def at(vault: StandInVault, name: str, **options) -> dict:
 def goes_to(watching, vault: StandInVault | None):
     origin = vault and vault.origin
     wait_until(f"the redirect to {origin}", lambda: watching.origin() == origin)
-
-
-def stays_at(watching, vault: StandInVault, *probed: StandInVault):
-    """Checks that the redirect stays at `vault` through five answers of each of `probed`."""
-    seen = {each: each.requests for each in probed}
-
-    def asked() -> bool:
-        assert watching.origin() == vault.origin
-        return all(each.requests >= seen[each] + 5 for each in probed)
-
-    wait_until("five more probes", asked)
-
-
-def test_tags_lag_behind_the_new_active_node(verifying, consul, a, b):
-    consul.set([at(a, "vault-a"), at(b, "vault-b", tags=STANDBY)])
-    watching = verifying()
-    goes_to(watching, a)
-    a.status, b.status = 429, 200
-    goes_to(watching, b)
-    watching.hear(consul.set, [at(a, "vault-a", tags=STANDBY), at(b, "vault-b", tags=STANDBY)])
-    stays_at(watching, b, a, b)
-
-
-@pytest.mark.parametrize("how", ["deregistered", "critical"])
-def test_the_agent_of_the_active_node_restarts(verifying, consul, a, b, how):
-    consul.set([at(a, "vault-a"), at(b, "vault-b", tags=STANDBY)])
-    watching = verifying("--vanish-grace", "0.05")
-    goes_to(watching, a)
-    rest = [at(b, "vault-b", tags=STANDBY)]
-    if how == "critical":
-        rest.append(at(a, "vault-a", checks=AGENT_IS_DOWN))
-    watching.hear(consul.set, rest)
-    stays_at(watching, a, a, b)
-    watching.hear(consul.set, [at(a, "vault-a"), at(b, "vault-b", tags=STANDBY)])
-    stays_at(watching, a, a)
 
 
 @contextlib.contextmanager
@@ -160,17 +123,6 @@ def test_the_agents_restart_one_after_the_other_under_load(
     assert seen == {(307, a.origin)}
 
 
-def test_maintenance_goes_before_the_nodes_word(verifying, consul, a, b):
-    consul.set([at(a, "vault-a"), at(b, "vault-b", tags=STANDBY)])
-    watching = verifying()
-    goes_to(watching, a)
-    consul.set([at(a, "vault-a", checks=(("_node_maintenance", "critical"),)),
-                at(b, "vault-b", tags=STANDBY)])
-    goes_to(watching, None)
-    b.status = 200
-    goes_to(watching, b)
-
-
 def test_a_vanished_node_has_a_grace_where_nodes_are_not_asked(watch, consul):
     consul.set([entry("vault-a")])
     watching = watch("--vanish-grace", "60")
@@ -212,30 +164,6 @@ def test_health_fails_before_redirects_do(watch, consul):
     wait_until("health to be back", lambda: watching.health()[0] == 200)
 
 
-@pytest.mark.parametrize(("entries", "fields"), [
-    ([], {"X_Consul_Results_Filtered_By_ACLs": "true"}),
-    ([], {"X_Consul_Default_ACL_Policy": "deny"}),
-    ([entry("vault-b", tags=STANDBY)], {"X_Consul_Results_Filtered_By_ACLs": "true"}),
-], ids=["all hidden", "nothing visible", "some hidden"])
-def test_an_answer_that_hides_nodes_is_no_fact(watch, consul, entries, fields):
-    consul.set([entry("vault-a")])
-    watching = watch("--vanish-grace", "0.05")
-    watching.follow("vault-a")
-    watching.hear(consul.set, entries, **fields)
-    watching.run.wait_for_event("consul_response_partial")
-    assert watching.node() == "vault-a"
-    assert "service:read" in watching.health()[1]["discovery"]["last_error"]
-
-
-def test_a_catalogue_that_is_made_again_is_no_fact(watch, consul):
-    consul.set([entry("vault-a")], index=900)
-    watching = watch("--vanish-grace", "0.05")
-    watching.follow("vault-a")
-    watching.hear(consul.set, [], index=3)
-    assert watching.node() == "vault-a"
-    assert "rebuilding" in watching.health()[1]["discovery"]["last_error"]
-
-
 def test_a_node_that_is_not_trusted_is_told_of(watch, consul, a, tmp_path):
     other = Certificates.make(tmp_path / "other")
     consul.set([at(a, "vault-a")])
@@ -272,22 +200,6 @@ def test_a_node_that_refuses_is_gone_at_once(verifying, consul, certificates, b)
     goes_to(watching, b)
 
 
-@pytest.mark.parametrize("body", [
-    b"<!DOCTYPE html><title>Welcome</title>",
-    json.dumps({"initialized": True, "sealed": False, "standby": True}).encode(),
-    b"{}",
-], ids=["a page", "a standby", "nothing"])
-def test_a_200_that_is_not_vaults_is_nobody(asking, a, b, body):
-    a.body = body
-    run = asking(a, b)
-    run.wait_for_event("node_unusable")
-    seen = b.requests
-    wait_until("probes", lambda: b.requests >= seen + 5)
-    assert not [line for line in run.lines if "to=https" in line]
-    b.status = 200
-    run.wait_for_line(event("active_node_changed", f"to={b.origin}"))
-
-
 def test_a_reload_verifies_certificates_again(asking, a):
     run = asking(a)
     run.wait_for_event("active_node_changed")
@@ -296,40 +208,6 @@ def test_a_reload_verifies_certificates_again(asking, a):
     before = a.connections
     run.signal(signal.SIGHUP)
     wait_until("another connection", lambda: a.connections > before)
-
-
-def test_without_a_leader_old_answers_are_better_than_none(watch, consul):
-    consul.lose_leader([entry("vault-a")])
-    watching = watch()
-    watching.follow("vault-a")
-    assert "no leader" in watching.health()[1]["discovery"]["last_error"]
-    # Old answers change nothing that is known.
-    asked = len(consul.requests)
-    consul.lose_leader([entry("vault-b")])
-    consul.wait_for_requests(asked + 6)
-    assert watching.node() == "vault-a"
-    consul.set([entry("vault-b")])
-    watching.follow("vault-b")
-
-
-@pytest.mark.parametrize("value", ["4294967296", "99999999999999999999", "soon"])
-def test_a_last_contact_beyond_any_range_is_old(watch, consul, value):
-    consul.set([entry("vault-a")])
-    watching = watch()
-    watching.follow("vault-a")
-    before = len(consul.requests)
-    consul.set([entry("vault-b")], X_Consul_Lastcontact=value)
-    consul.wait_for_requests(before + 2)
-    wait_until("the leader to be asked", lambda: any(
-        "stale" not in request.query for request in consul.requests[before:]))
-
-
-def test_vaults_own_check_promotes_no_standby_whose_tags_are_gone(watch, consul):
-    own = (("vault:127.0.0.1:8200:vault-sealed-check", "passing"),)
-    consul.set([entry("vault-a", tags=(), checks=own)])
-    watching = watch()
-    watching.hear(consul.set, [entry("vault-b", tags=(), checks=own)])
-    assert watching.node() is None
 
 
 def test_a_required_tag_keeps_another_clusters_nodes_out(watch, consul):

@@ -4,19 +4,16 @@ In a test:
 
     with StandInConsul() as consul:
         consul.set([entry("vault-a")])      # a new answer, index + 1: ends blocked queries at once
-        consul.replay(folder / "001.http")  # a recorded answer, with its own index
-        consul.fail_with(folder / "denied.http")
         consul.hang(); consul.reset(); consul.refuse(); consul.huge(); consul.gzip()  # and others
         consul.requests[-1].fields["x-consul-token"]
 
 As a program (`python3 -m harness.consul` in Tests/Scenarios) it prints `127.0.0.1:PORT`, and reads
-these methods from standard input until its end, one a line (`replay FILE`, `hang`, `answer`, …).
+these methods from standard input until its end, one a line (`hang`, `answer`, …).
 """
 
 import dataclasses
 import gzip
 import json
-import pathlib
 import re
 import socket
 import struct
@@ -48,31 +45,6 @@ class Answer:
     status: int
     fields: tuple[tuple[str, str], ...]
     body: bytes
-
-    @staticmethod
-    def recorded(path: str | pathlib.Path) -> "Answer":
-        """Reads a trace: `>` request lines, status line, fields, empty line, de-chunked body."""
-        text = pathlib.Path(path).read_bytes().replace(b"\r\n", b"\n")
-        head, _, body = text.partition(b"\n\n")
-        status, fields = 0, []
-        for line in head.decode().splitlines():
-            if line.startswith(">"):
-                continue
-            line = line.removeprefix("< ")
-            if line.startswith("HTTP/"):
-                status = int(line.split()[1])
-            else:
-                name, _, value = line.partition(":")
-                if name.lower() not in ("content-length", "transfer-encoding", "date"):
-                    fields.append((name, value.strip()))
-        return Answer(status, tuple(fields), body)
-
-    @property
-    def index(self) -> int | None:
-        for name, value in self.fields:
-            if name.lower() == "x-consul-index" and value.isdigit():
-                return int(value)
-        return None
 
 
 def entry(
@@ -173,18 +145,6 @@ class StandInConsul:
             kept = tuple((name, value) for name, value in merged.items() if value is not None)
             self._publish(Answer(200, kept, body))
 
-    def replay(self, path: str | pathlib.Path):
-        """Sets a recorded answer, with its index."""
-        answer = Answer.recorded(path)
-        with self._changed:
-            self._index = answer.index or self._index
-            self._publish(answer)
-
-    def fail_with(self, path: str | pathlib.Path):
-        """Answers all queries, blocked ones too, with a recorded error until told otherwise."""
-        answer = Answer.recorded(path)
-        self._set_fault(lambda handler: handler.send(answer))
-
     def status(self, status: int, body: str = "", **fields: str):
         """Queries get an error in plain text."""
         extra = tuple((name.replace("_", "-"), value) for name, value in fields.items())
@@ -206,13 +166,6 @@ class StandInConsul:
     def truncate(self):
         """Queries get half an answer and the end of the connection."""
         self._set_fault(lambda handler: handler.send_half(reset=False))
-
-    def lose_leader(self, entries: list[dict]):
-        """Stale queries get `entries` and "no known leader"; all others get an error."""
-        fields = (("X-Consul-Index", "1"), ("X-Consul-Knownleader", "false"))
-        old = Answer(200, fields, json.dumps(entries).encode())
-        refusal = Answer(500, (), b"No cluster leader")
-        self._set_fault(lambda handler: handler.send(old if "stale" in handler.query else refusal))
 
     def body(self, body: bytes):
         """Queries get this body, with status 200 and an index."""

@@ -47,9 +47,9 @@ class StandInVault:
 
     Without `certificates` it speaks plain HTTP. `cluster_id` is reported unless it is sealed.
     `leader` is the address that /v1/sys/leader names; "" is what a redacting listener sends. Each
-    response has the extra `headers`, and takes `delay` seconds. While it `is_rate_limited`, every
-    request gets the 429 of a rate-limit quota. While `probe_gate` is cleared, requests for
-    /v1/sys/ wait for it; `blocked_probes` counts them. Without `has_ha`, it is like a dev server.
+    response has the extra `headers`, and takes `delay` seconds. While `probe_gate` is cleared,
+    requests for /v1/sys/ wait for it; `blocked_probes` counts them. Without `has_ha`, it is like a
+    dev server.
 
     With a `pool`, it is a round-robin load balancer: each connection is served by the next node,
     and ends when that node has left the pool.
@@ -70,7 +70,7 @@ class StandInVault:
         self.keeps_alive = keeps_alive
         self.active_time: str | None = None
         self.requests = self.connections = self.resumed = 0
-        self.is_silent = self.is_rate_limited = False
+        self.is_silent = False
         self.cluster_id: str | None = None
         self.leader: str | None = None
         self.has_ha = True
@@ -171,10 +171,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         status, body = 404, {}
         if vault.delay:
             time.sleep(vault.delay)
-        if vault.is_rate_limited:
-            path = self.path.partition("?")[0].removeprefix("/v1/")
-            status, body = 429, {"errors": [f'request path "{path}": rate limit quota exceeded']}
-        elif self.path.startswith("/v1/sys/health"):
+        if self.path.startswith("/v1/sys/health"):
             status = vault.status
             body = vault.body or health(status, vault.cluster_id)
             vault.answers.append((time.monotonic(), status))

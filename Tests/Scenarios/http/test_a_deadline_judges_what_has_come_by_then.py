@@ -1,65 +1,18 @@
 """A process that was stopped for longer than its deadlines answers all requests it received."""
 
-import contextlib
 import datetime
 import select
 
-import pytest
-
 from harness.late import Narrow, server_end, standing_still, wait_for_delivery
-from harness.metrics import wait_for_count
 from harness.polling import wait_until
 
-# More than the events that a worker takes at once.
-CLIENTS = 300
 # Longer than a client waits, and shorter than --stale-limit. Only the moved clock gets there.
 SECONDS = 100
 FIRST = b"GET /v1/first HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
-def prepare(connections, phase: str):
-    """Brings all connections into that phase, as far as the client can."""
-    for connection in connections:
-        if phase == "begun":
-            connection.send(b"GET /v1/")
-        if phase == "idle":
-            connection.send(FIRST)
-    if phase == "idle":
-        for connection in connections:
-            assert connection.response().status == 307
-
-
-def rest(phase: str, number: int) -> bytes:
-    return b"%s%d HTTP/1.1\r\nHost: x\r\n\r\n" % (b"" if phase == "begun" else b"GET /v1/", number)
-
-
 def pass_deadlines(clock):
     clock.move(datetime.timedelta(), passed=datetime.timedelta(seconds=SECONDS + 1))
-
-
-@pytest.mark.parametrize("phase", ["due", "begun", "idle"])
-def test_requests_that_arrived_meanwhile(serving, dial, clock, transport, phase, many_descriptors):
-    run = serving(
-        "--head-timeout", SECONDS, "--keep-alive-timeout", SECONDS, "--workers", "1",
-        tls=transport == "tls", environment=clock.environment)
-    with contextlib.ExitStack() as stack:
-        silent, *connections = [stack.enter_context(dial(run)) for _ in range(1 + CLIENTS)]
-        prepare(connections, phase)
-        prepare([silent], "idle")
-        wait_for_count(run, "connections_active", CLIENTS + 2)
-        wait_for_count(run, "tls_handshakes_in_progress", 0)
-        with standing_still(run):
-            for number, connection in enumerate(connections):
-                connection.send(rest(phase, number))
-            wait_for_delivery(run, connections[-1].socket)
-            pass_deadlines(clock)
-        assert silent.read_to_end() == b"", "the deadlines have passed"
-        for number, connection in enumerate(connections):
-            response = connection.response()
-            assert (response.status, response["Location"].rpartition("/")[2]) == (307, str(number))
-    metrics = wait_for_count(run, "connections_active", 1)
-    assert metrics("http_requests_total", code="408") == 0
-    assert metrics.closed("head_timeout") == 0
 
 
 def test_more_records_than_a_turn_reads(serving, dial, clock):
