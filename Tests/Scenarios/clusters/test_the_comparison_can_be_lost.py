@@ -102,12 +102,13 @@ def test_a_planned_stop_pauses_the_redirector_and_restarts_the_node(
     assert cluster.health(old) == 429
 
 
-def test_the_readme_has_the_medians_of_the_raw_figures():
+@pytest.mark.parametrize("server", ["Vault", "OpenBao"])
+def test_the_readme_has_the_medians_of_the_raw_figures(server):
     results = json.loads((contenders.HERE / "measured.json").read_text())
-    rows = [row for row in report.FAILOVERS if row.title.startswith("Vault")]
+    rows = [row for row in report.FAILOVERS if row.title.startswith(server)]
     lines = (REPOSITORY / "README.md").read_text().splitlines()
     for kind in outages.KINDS:
-        [line] = [line for line in lines if line.startswith(f"| {kind.name}")]
+        [line] = [line for line in lines if line.startswith(f"| {server} with {kind.name} |")]
         shown = [cell.strip() for cell in line.split("|")[2:-1]]
         assert shown == [row.show(row.cells(results)[kind.name]) for row in rows]
 
