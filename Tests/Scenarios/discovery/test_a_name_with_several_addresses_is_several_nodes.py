@@ -240,8 +240,8 @@ def test_a_name_that_cannot_be_looked_up_is_looked_up_again(start, hosts, nodes)
     run.run.wait_for_event("dns_failed")
     assert run.origin() is None
     # The line comes a moment before health says so.
-    state = lambda: run.health()[1]["discovery"]["nodes"][0]["state"]
-    wait_until("health", lambda: state() == "unreachable")
+    states = lambda: [node["state"] for node in run.health()[1]["discovery"]["nodes"]]
+    wait_until("health", lambda: states() == ["unreachable"])
     assert NAME in run.health()[1]["discovery"]["last_error"]
     hosts.say(A, B)
     goes_to(run, b.origin)
