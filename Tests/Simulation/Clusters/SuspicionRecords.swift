@@ -7,9 +7,13 @@ struct SuspicionRecords {
   private struct Probes {
     /// When the oldest probe was sent that has no result. A reload does not change that.
     var openSince: Int64?
-    var slowest: Int64 = 0
+    /// Nil before the first response, as for the saved target after a restart.
+    var slowest: Int64?
     /// When the last probe was sent, if it timed out.
     var timedOut: Int64?
+
+    /// The longest timeout that RFC 6298 can derive from these responses.
+    var timeoutMax: Int64 { slowest.map { 6 + 5 * $0 } ?? 1000 }
   }
 
   private var nodes: [String: Probes] = [:]
@@ -27,7 +31,7 @@ struct SuspicionRecords {
     switch result {
     case .success:
       lastResponse = now
-      probes.slowest = max(probes.slowest, now - sentAt)
+      probes.slowest = max(probes.slowest ?? 0, now - sentAt)
     case .failure(let failure): if failure.kind == .timedOut { probes.timedOut = sentAt }
     }
     nodes[key] = probes
@@ -49,7 +53,7 @@ struct SuspicionRecords {
       if world.now - openSince < (destination.suspicion == .brief ? 5 : 55) {
         throw Violation("clients are held only while a probe is overdue", key)
       }
-    } else if let sentAt = world.openProbe(of: key), world.now - sentAt > 6 + 5 * probes.slowest {
+    } else if let sentAt = world.openProbe(of: key), world.now - sentAt > probes.timeoutMax {
       throw Violation("clients are held while a probe is overdue", key)
     }
   }
