@@ -69,7 +69,8 @@ def test_nobody_waits_for_clients_that_say_nothing(serving, transport, options):
 
 
 def test_half_a_hello_is_waited_for(serving, certificates, clock):
-    run = serving("--handshake-timeout", "600", environment=clock.environment)
+    run = serving(
+        "--handshake-timeout", "600", "--shutdown-timeout", "600", environment=clock.environment)
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     session = certificates.client_context().wrap_bio(
         incoming, outgoing, server_hostname="localhost")
