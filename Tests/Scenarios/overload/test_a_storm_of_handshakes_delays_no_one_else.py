@@ -12,6 +12,7 @@ import pytest
 
 from harness.http import Connection
 from harness.metrics import check_format, scrape, wait_for_count
+from harness.polling import wait_until
 from harness.preload import HANDSHAKES, Hold
 from harness.tls import client_hello
 
@@ -73,20 +74,23 @@ def test_connected_clients_are_served_and_the_wait_is_seen(serving, dial, greet,
         assert metrics("tls_handshakes_in_progress") == 8
         assert metrics("tls_handshakes_total") == 1
 
-        # Now the newest come first, so that this one has its turn last.
-        leaver = waiting.pop(3)
-        leaver.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        leaver.socket.close()
+        # Four have an answer. Of the others, which leave, one is held and three have not begun.
+        answered = lambda: [one for one in waiting if select.select([one.socket], [], [], 0)[0]]
+        wait_until("four answers", lambda: len(answered()) == 4)
+        staying = answered()
+        for leaver in [one for one in waiting if one not in staying]:
+            leaver.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            leaver.socket.close()
         hold.end()
-        for connection in waiting:
+        for connection in staying:
             finish(connection)
         run.wait_for_line(CALM)
         metrics = wait_for_count(run, "tls_handshakes_in_progress", 0)
     check_format(metrics.text)
-    assert metrics("tls_handshakes_total") == 8
-    assert metrics("tls_handshakes_shed_total", reason="client_left") == 1
+    assert metrics("tls_handshakes_total") == 5
+    assert metrics("tls_handshakes_shed_total", reason="client_left") == 3
     assert metrics("tls_handshakes_shed_total", reason="overload") == 0
-    assert metrics.closed("abandoned_handshake") == 1
+    assert metrics.closed("abandoned_handshake") == 3
     assert metrics("tls_handshake_wait_seconds_count") == 9
     assert metrics("tls_handshake_wait_seconds_bucket", le="+Inf") == 9
     assert metrics("tls_handshake_wait_seconds_bucket", le="0.005") < 9
