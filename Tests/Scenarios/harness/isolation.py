@@ -1,0 +1,22 @@
+"""A pytest plugin that gives each parallel worker a network namespace of its own.
+
+Port 0 alone does not keep tests apart. The kernel hands out a port again while another test's
+daemon still probes it, and it hands out one number for different addresses at the same time.
+"""
+
+import contextlib
+from collections.abc import Iterator
+
+import pytest
+
+from .network import private_network
+
+
+@pytest.fixture(scope="session", autouse=True)
+def network_of_the_worker(pytestconfig: pytest.Config) -> Iterator[None]:
+    """Without the right to create a namespace, the workers share the machine's network."""
+    with contextlib.ExitStack() as stack:
+        if hasattr(pytestconfig, "workerinput"):
+            with contextlib.suppress(pytest.skip.Exception):
+                stack.enter_context(private_network())
+        yield
