@@ -239,7 +239,7 @@ package final class Acceptor {
       accept(from: index, count: .max, into: sink)
     }
     // All loops keep accepting: each can only fill the slots that it frees itself.
-    guard isForced || own.isEmpty || shutdown.mayClose(backlog: backlog) else {
+    guard isForced || shutdown.mayClose(backlog: backlog) else {
       stopTime = sink.now + Self.backOff
       return
     }
@@ -249,5 +249,6 @@ package final class Acceptor {
     let isFirstToClose = shutdown.close(backlog: backlog)
     guard isFirstToClose else { return }
     for socket in sockets { socket.stop() }
+    group.wake()
   }
 }
