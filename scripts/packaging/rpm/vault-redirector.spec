@@ -4,7 +4,6 @@
 # These distributions have no group ssl-cert. The name must differ from the unit's: systemd gives
 # that one to the dynamic user and its group.
 %global key_group vault-redirector-keys
-%global units vault-redirector.socket vault-redirector.service
 
 %global __os_install_post %{nil}
 %global _build_id_links none
@@ -54,10 +53,11 @@ if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || :
 fi
 
-# The socket stops first: it would start the service again.
+# The sockets stop first, also those that set-up has written: they would start the service again.
 %preun
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
-  for unit in %{units}; do systemctl disable --now "$unit" || :; done
+  sockets=$(systemctl show --value --property=TriggeredBy %{name}.service) || :
+  for unit in $sockets %{name}.service; do systemctl disable --now "$unit" || :; done
 fi
 
 # An upgrade restarts the service, and never the socket, where clients wait meanwhile.
