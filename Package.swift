@@ -79,8 +79,15 @@ let package = Package(
         "HTTP1", "Serving", "Telemetry",
       ],
       swiftSettings: safety),
+    .target(
+      name: "Operator",
+      dependencies: [
+        "Configuration", "Discovery", "Passthrough", "ProxyProtocol", "Redirect", "Sys", "TLS",
+        "Telemetry",
+      ],
+      swiftSettings: safety),
     .executableTarget(
-      name: "vault-redirector", dependencies: ["Configuration", "Daemon", "Sys"],
+      name: "vault-redirector", dependencies: ["Configuration", "Daemon", "Operator", "Sys"],
       swiftSettings: safety),
 
     // What tests of two modules share.
@@ -132,6 +139,12 @@ let package = Package(
       dependencies: [
         "Configuration", "Daemon", "Discovery", "HTTP1", "Redirect", "Serving", "Status", "Sys",
         "Telemetry", "TestSupport", "TLS",
+      ],
+      swiftSettings: safety),
+    .testTarget(
+      name: "OperatorTests",
+      dependencies: [
+        "Configuration", "Discovery", "Operator", "Redirect", "Sys", "TLS", "TestSupport",
       ],
       swiftSettings: safety),
     .testTarget(

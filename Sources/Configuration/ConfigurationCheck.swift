@@ -7,11 +7,11 @@ package struct ConfigurationCheck {
   /// Nil if there is an error.
   package private(set) var validConfiguration: DaemonConfiguration?
   private var settings: Settings
-  private var errors: [String]
+  package private(set) var errors: [String]
   package var warnings: [String] = []
   private var summary = ["TLS: none, the port speaks plain HTTP"]
 
-  init(_ settings: Settings) {
+  package init(_ settings: Settings) {
     self.settings = settings
     errors = settings.errors.map(\.description)
     guard errors.isEmpty else { return }

@@ -7,6 +7,8 @@ import TLS
 package struct HostCheck {
   package private(set) var errors: [StartupError] = []
   package private(set) var warnings: [String] = []
+  /// Those on which this user may not listen. Each has a warning, since the service may be another.
+  package private(set) var refusedEndpoints: [(name: Endpoint.Name, error: StartupError)] = []
 
   package init(_ configuration: DaemonConfiguration) {
     if let path = configuration.tls?.ticketStatePath,
@@ -43,11 +45,14 @@ package struct HostCheck {
       let failure = endpoint.cannotListen(error)
       switch (error.code, endpoint.source) {
       // The service may run as another user, and systemd creates its directory at startup.
-      case (EACCES, .unix), (ENOENT, .unix): warnings.append(failure.message)
+      case (EACCES, .unix), (ENOENT, .unix):
+        warnings.append(failure.message)
+        refusedEndpoints.append((endpoint.name, failure))
       // The port may belong to the running service.
       case (EADDRINUSE, .address), (EADDRINUSE, .dualStack): break
       case (EACCES, _):
         warnings.append(failure.message + ": a service needs CAP_NET_BIND_SERVICE for this port")
+        refusedEndpoints.append((endpoint.name, failure))
       default: errors.append(failure)
       }
     }

@@ -59,7 +59,7 @@ final class Components {
     credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
     var discoverySettings = configuration.discovery
     if let path = configuration.stateFile {
-      discoverySettings.saved = StateFile.read(path, or: discoverySettings.saved, log: log)
+      discoverySettings.saved = SavedState.read(path, or: discoverySettings.saved, log: log)
     }
 
     // Until here, SIGTERM ends the process at once, because reading a file may take long. No thread

@@ -1,7 +1,5 @@
 package import Configuration
 import Discovery
-import Sys
-import Telemetry
 
 /// `--print-target`: runs discovery once, for at most 15 seconds, and prints the nodes, the
 /// selected one and the reason.
@@ -13,19 +11,4 @@ package func printTarget(
   for warning in table.warnings { Console.warning("warning: \(warning)") }
   try Console.print(asJSON ? table.json : table.text)
   return table.target == nil ? .unavailable : .success
-}
-
-/// One round of discovery, as a daemon with this configuration would see it.
-func discoverOnce(_ configuration: DaemonConfiguration, timeLimit: Duration = .seconds(15))
-  -> NodeTable
-{
-  var discovery = configuration.discovery
-  // Nothing is bound here, but a daemon with these options would not redirect to itself.
-  discovery.targets.listeners = configuration.endpoints.map(\.address)
-  if let path = configuration.stateFile {
-    discovery.saved = StateFile.read(path, or: discovery.saved, log: .silent).withoutTarget
-  }
-  // Many nodes need many descriptors. If this fails, the table names the nodes that were not probed.
-  try? FileDescriptor.raiseLimit()
-  return discoverNodes(discovery, log: .silent, timeLimit: timeLimit)
 }

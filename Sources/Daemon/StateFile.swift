@@ -22,24 +22,6 @@ final class StateFile: Sendable {
     wakeup = try Wakeup()
   }
 
-  /// What the last process saved; `empty` if there is no usable file.
-  static func read(_ path: String, or empty: SavedState, log: Log) -> SavedState {
-    let reason: String
-    do {
-      guard let file = try SavedState.replaceableFile(at: path) else { return empty }
-      guard file.count <= SavedState.bytesMax else {
-        throw FileContents.Failure.tooLarge(bytesMax: SavedState.bytesMax)
-      }
-      return try SavedState(json: Array(file.text.utf8), options: empty.options)
-    } catch {
-      reason = (error as? SavedState.Invalid)?.reason ?? "it \(error)"
-    }
-    log.warning(
-      .stateFileIgnored, "cannot use --state-file; starting without the saved state",
-      metadata: ["path": "\(redacted(path))", "reason": "\(reason)"])
-    return empty
-  }
-
   func update(_ state: SavedState) {
     let old = latest.withLock { exchange(&$0, with: state) }
     if let old, !state.differs(from: old) { return }

@@ -179,7 +179,7 @@ final class Supervisor {
     Readiness(
       parts.cell.load(), settings: configuration.redirectSettings(log: log),
       now: parts.cell.time.now(),
-      isDraining: lifecycle.stage != .running)
+      isDraining: !lifecycle.stage.passesHealth)
   }
 
   private func handle(_ signal: Int32) {
@@ -201,8 +201,12 @@ final class Supervisor {
         exitWithoutWorkers(.forcedExit, "second signal: exiting immediately", code: 128 + signal)
       }
       // Health checks fail before systemd is notified.
-      lifecycle.shutDown(now: .now())
-      log.info(.stopping, "stopping: finishing in-flight requests")
+      if beginQuickRestart() {
+        log.info(.stopping, "restarting without a drain: finishing in-flight requests")
+      } else {
+        lifecycle.shutDown(now: .now())
+        log.info(.stopping, "stopping: finishing in-flight requests")
+      }
       parts.systemd?.stopping(within: shutdown.drainDelay + shutdown.timeout + Self.endTimeMax)
       advanceShutdown()
     }
@@ -210,9 +214,31 @@ final class Supervisor {
 
   // MARK: Shutdown
 
-  private var hasRelays: Bool { parts.passthrough?.clientLoops.hasEnded == false }
+  /// - Returns: false if the process has to drain.
+  private func beginQuickRestart() -> Bool {
+    guard let permit = RestartHandover(environment: configuration.environment)?.takePermit() else {
+      return false
+    }
+    let destination = parts.cell.destination.load()
+    if let obstacle = permit.obstacle(for: configuration, destination: destination) {
+      let metadata: Log.Metadata = ["reason": "\(obstacle.rawValue)"]
+      parts.lifecycleLog.info(.stopping, "this restart drains", metadata: metadata)
+      return false
+    }
+    // The next process has a target. If this one has none, its held requests wait in vain.
+    let schedule = StopSchedule(start: .now(), timeout: shutdown.timeout)
+    let hasBegun = lifecycle.restart(schedule, keepsHolds: destination.node != nil)
+    for group in parts.groups { group.wake() }
+    return hasBegun
+  }
 
-  private var stageEnd: MonotonicTime? { shutdown.end(of: lifecycle.stage, hasRelays: hasRelays) }
+  private var openPorts: ShutdownSequence.OpenPorts {
+    ShutdownSequence.OpenPorts(
+      redirects: !parts.redirects.clientLoops.hasEnded,
+      relays: parts.passthrough?.clientLoops.hasEnded == false)
+  }
+
+  private var stageEnd: MonotonicTime? { shutdown.end(of: lifecycle.stage, open: openPorts) }
 
   /// How long the exit waits for another thread: a second, if `--shutdown-timeout` has that left,
   /// and always long enough for one that does not hang.
@@ -223,7 +249,7 @@ final class Supervisor {
 
   private func advanceShutdown() {
     let now = MonotonicTime.now()
-    guard let next = shutdown.next(after: lifecycle.stage, hasRelays: hasRelays, now: now) else {
+    guard let next = shutdown.next(after: lifecycle.stage, open: openPorts, now: now) else {
       return
     }
     if next == .forceClosing {

@@ -1,6 +1,7 @@
 import FoundationEssentials
 import Redirect
 package import Sys
+package import Telemetry
 
 /// What discovery keeps for the next process. Its stored format is in docs/architecture.md.
 package struct SavedState: Codable, Equatable, Sendable {
@@ -120,5 +121,25 @@ extension SavedState.Target {
     self.init(
       url: member.target.origin, name: member.node.name, address: member.registeredAddress?.host,
       confirmed: confirmed.epochSeconds, verified: isVerified)
+  }
+}
+
+extension SavedState {
+  /// What the last process saved; `empty` if there is no usable file.
+  package static func read(_ path: String, or empty: SavedState, log: Log) -> SavedState {
+    let reason: String
+    do {
+      guard let file = try SavedState.replaceableFile(at: path) else { return empty }
+      guard file.count <= SavedState.bytesMax else {
+        throw FileContents.Failure.tooLarge(bytesMax: SavedState.bytesMax)
+      }
+      return try SavedState(json: Array(file.text.utf8), options: empty.options)
+    } catch {
+      reason = (error as? SavedState.Invalid)?.reason ?? "it \(error)"
+    }
+    log.warning(
+      .stateFileIgnored, "cannot use --state-file; starting without the saved state",
+      metadata: ["path": "\(redacted(path))", "reason": "\(reason)"])
+    return empty
   }
 }

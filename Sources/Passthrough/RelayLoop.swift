@@ -86,7 +86,8 @@ package final class RelayLoop: ConnectionSink {
     acceptor.relieveSaturation(into: self)
     switch group.lifecycle.stage {
     case .running, .draining: break
-    case .finishingRelays(let schedule), .stopping(let schedule): beginStop(schedule)
+    case .finishingRelays(let schedule), .restarting(let schedule, _), .stopping(let schedule):
+      beginStop(schedule)
     case .forceClosing:
       acceptor.stop(isForced: true, into: self)
       for slot in relays.indices { with(slot) { $0.forceClose() } }

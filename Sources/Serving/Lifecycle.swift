@@ -11,6 +11,9 @@ package final class Lifecycle: Sendable {
     case draining(since: MonotonicTime, isFinal: Bool)
     /// The passthrough port stops. That can take long, so the HTTP ports serve as in a drain.
     case finishingRelays(StopSchedule)
+    /// In place of a drain, when a new process follows at once. The client ports stop, and health
+    /// checks pass meanwhile. Without `keepsHolds`, no request is held any longer.
+    case restarting(StopSchedule, keepsHolds: Bool)
     /// The HTTP listeners close too, and open requests are finished.
     case stopping(StopSchedule)
     case forceClosing
@@ -58,6 +61,16 @@ package final class Lifecycle: Sendable {
     }
   }
 
+  /// Begins a stop without a drain. The caller wakes the loops.
+  ///
+  /// - Returns: false if a drain has begun. A load balancer may have noticed it, so it is finished.
+  package func restart(_ schedule: StopSchedule, keepsHolds: Bool) -> Bool {
+    let old = update { state in
+      if state.stage == .running { state.stage = .restarting(schedule, keepsHolds: keepsHolds) }
+    }
+    return old == .running
+  }
+
   /// The caller wakes the loops.
   package func enter(_ stage: Stage) { update { $0.stage = stage } }
 
@@ -71,13 +84,20 @@ package final class Lifecycle: Sendable {
     state.withLock { state in
       let old = state.stage
       change(&state)
-      failsHealth.store(state.stage != .running || state.isStalled, ordering: .releasing)
+      failsHealth.store(!state.stage.passesHealth || state.isStalled, ordering: .releasing)
       return old
     }
   }
 }
 
 extension Lifecycle.Stage {
+  package var passesHealth: Bool {
+    switch self {
+    case .running, .restarting: true
+    case .draining, .finishingRelays, .stopping, .forceClosing: false
+    }
+  }
+
   /// Whether the process is shutting down, which cannot be cancelled.
   package var isFinal: Bool {
     if case .draining(_, let isFinal) = self { isFinal } else { self != .running }

@@ -1,6 +1,7 @@
 import Configuration
 import Daemon
 import Glibc
+import Operator
 import Sys
 
 @main
@@ -8,7 +9,12 @@ struct Main {
   static func main() {
     do throws(StartupError) {
       try prepareProcess()
-      switch try Command(arguments: processArguments(), environment: processEnvironment()) {
+      let arguments = processArguments()
+      let environment = processEnvironment()
+      if let command = OperatorCommand(arguments: arguments, environment: environment) {
+        exit(try command.run().rawValue)
+      }
+      switch try Command(arguments: arguments, environment: environment) {
       case .show(let text, let exitCode):
         try Console.print(text + "\n")
         exit(exitCode.rawValue)

@@ -86,6 +86,7 @@ final class FakeHost {
       }
     case .backUp(let path): files[path + "~"] = files[path]
     case .remove(let path): files[path] = nil
+    case .markVerified: break
     case .systemctl(let words):
       for name in words.dropFirst() { systemctl(words[0], name) }
     }

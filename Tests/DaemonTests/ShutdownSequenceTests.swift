@@ -13,9 +13,8 @@ struct ShutdownSequenceTests {
     var stages: [Int: Lifecycle.Stage] = [:]
     for second in 0...60 {
       let now = MonotonicTime.zero + .seconds(second)
-      guard let next = sequence.next(after: stage, hasRelays: second < relaysEnd, now: now) else {
-        continue
-      }
+      let open = ShutdownSequence.OpenPorts(redirects: true, relays: second < relaysEnd)
+      guard let next = sequence.next(after: stage, open: open, now: now) else { continue }
       stages[second] = next
       stage = next
     }
@@ -32,6 +31,16 @@ struct ShutdownSequenceTests {
       10: .finishingRelays(schedule), portsClose: .stopping(schedule), 30: .forceClosing,
     ]
     #expect(stages(relaysEndAt: relaysEnd) == expected)
+  }
+
+  @Test func aRestartKeepsTheHealthPortUntilTheClientsHaveLeft() {
+    func next(hasClients: Bool, at now: MonotonicTime) -> Lifecycle.Stage? {
+      let open = ShutdownSequence.OpenPorts(redirects: hasClients, relays: false)
+      return sequence.next(after: .restarting(schedule, keepsHolds: true), open: open, now: now)
+    }
+    #expect(next(hasClients: true, at: schedule.lastSecond) == nil)
+    #expect(next(hasClients: false, at: schedule.lastSecond) == .stopping(schedule))
+    #expect(next(hasClients: true, at: schedule.deadline) == .stopping(schedule))
   }
 
   @Test func anOperatorsDrainNeverEndsByItself() {

@@ -22,17 +22,17 @@ struct StateFileTests {
 
   @Test func theNextProcessReadsWhatAStopHasWritten() throws {
     let path = Scratch.file("state.json")
-    #expect(StateFile.read(path, or: empty, log: .silent) == empty)
+    #expect(SavedState.read(path, or: empty, log: .silent) == empty)
     try save(to: path)
-    #expect(StateFile.read(path, or: empty, log: .silent) == state)
+    #expect(SavedState.read(path, or: empty, log: .silent) == state)
   }
 
   @Test func aTruncatedFileIsIgnoredAndReplaced() throws {
     let path = try Scratch.write(
       String(decoding: state.json.prefix(30), as: UTF8.self), "state.json")
-    #expect(StateFile.read(path, or: empty, log: .silent) == empty)
+    #expect(SavedState.read(path, or: empty, log: .silent) == empty)
     try save(to: path)
-    #expect(StateFile.read(path, or: empty, log: .silent) == state)
+    #expect(SavedState.read(path, or: empty, log: .silent) == state)
   }
 
   @Test func aFileWithOtherContentIsLeftAlone() throws {

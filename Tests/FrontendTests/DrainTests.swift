@@ -109,7 +109,8 @@ struct DrainTests {
       clock.advance(.milliseconds(1))
       _ = try new.send()
     } else {
-      clock.advance(.milliseconds(1200))
+      // New clients wait for the next process meanwhile.
+      clock.advance(.milliseconds(400))
       try worker.iterate(waiting: 0)
     }
     #expect(worker.connections.count(.idle) == 0)
@@ -123,6 +124,31 @@ struct DrainTests {
     try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.connections.count(.idle) == 0)
     withExtendedLifetime(new) {}
+  }
+
+  @Test func aRestartClosesConnectionsWhileHealthPasses() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let client = try RawClient(fixture)
+    try client.send(Array("GET /ok HTTP/1.1\r\n".utf8))
+    try restart(fixture, keepsHolds: true)
+    #expect(!fixture.worker.context.drain.isDraining)
+    try client.send(Array("Host: a\r\n\r\n".utf8))
+    while client.connection.exchange.requests == 0 { try fixture.worker.iterate(waiting: 60_000) }
+    #expect(client.connection.phase.isLingering)
+  }
+
+  @Test(arguments: [true, false]) func aRestartMayEndTheHolds(keepsHolds: Bool) throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    try restart(fixture, keepsHolds: keepsHolds)
+    let worker = fixture.worker
+    #expect(worker.context.drain.holdsEnd - worker.now == .seconds(keepsHolds ? 15 : 0))
+  }
+
+  private func restart(_ fixture: WorkerFixture, keepsHolds: Bool) throws {
+    let schedule = StopSchedule(start: fixture.worker.now, timeout: .seconds(20))
+    #expect(fixture.lifecycle.restart(schedule, keepsHolds: keepsHolds))
+    fixture.control.wakeup.signal()
+    try fixture.worker.iterate(waiting: 60_000)
   }
 
   @Test func aTCPHealthCheckIsNotForceClosed() throws {

@@ -16,6 +16,14 @@ struct LifecycleTests {
     #expect(lifecycle.isDraining)
   }
 
+  @Test(arguments: [false, true]) func aRestartBeginsNoDrainButFinishesOne(isDraining: Bool) {
+    lifecycle.setDraining(isDraining, now: .zero)
+    let schedule = StopSchedule(start: .zero, timeout: .seconds(20))
+    #expect(lifecycle.restart(schedule, keepsHolds: true) == !isDraining)
+    #expect(lifecycle.isDraining == isDraining)
+    #expect(lifecycle.stage.isFinal == !isDraining)
+  }
+
   @Test func theEndOfAStallDoesNotEndADrain() {
     lifecycle.setStalled(true)
     #expect(lifecycle.isDraining)

@@ -51,10 +51,11 @@ enum Balancer: String, CaseIterable {
       if proxyMode != .off { defaults += proxyMode == .v1 ? " send-proxy" : " send-proxy-v2" }
       let backend = [
         "mode tcp", "timeout connect 1s", "retries 3", "option redispatch 1",
+        "option allbackups",
         "option httpchk GET /vault-redirector-health", "http-check expect status 200", defaults,
-        "server NAME ADDRESS:\(port)",
+        "server NAME ADDRESS:\(port)", "server NAME-last ADDRESS:\(port) backup no-check",
       ]
-      lines = ["Give HAProxy's backend these lines, with a `server` for each redirector:"]
+      lines = ["Give HAProxy's backend these lines, with both `server` lines for each redirector:"]
       lines += backend.map { "  " + $0 }
     }
     if self != .haproxy {

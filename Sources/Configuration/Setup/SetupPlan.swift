@@ -28,6 +28,7 @@ package struct SetupPlan {
     var wanted = settings.placement.copies
     wanted.append(ManagedFile(path: host.environmentFile, content: environment, affects: .service))
     wanted += SocketUnits.files(for: request.configuration) + dropIns
+    if request.configuration.consulHostPort != nil { wanted.append(Self.consulDropIn) }
     let changes = try FileChanges(wanted: wanted, host: host)
     let hasLocalUnit = try host.checksum(Self.localUnitPath) != nil
 
@@ -43,6 +44,13 @@ package struct SetupPlan {
     try checkEdits(changes.edited + (hasLocalUnit ? [Self.localUnitPath] : []))
     apply(changes, replacesLocalUnit: hasLocalUnit, needsRestart: needsRestart)
   }
+
+  private static let consulDropIn = ManagedFile(
+    "\(SystemdUnit.directory)/\(SystemdUnit.service).d/consul.conf",
+    lines: [
+      "# Written by vault-redirector-setup. At a reboot, the agent runs until the drain has ended.",
+      "[Unit]", "After=consul.service",
+    ], affects: .nothing)
 
   private func isActive(_ unit: String) -> Bool { host.unit(unit)?.isActive ?? false }
 
@@ -139,6 +147,7 @@ package struct SetupPlan {
     if stopsAll {
       systemctl("start", units)
     } else if needsRestart || !isActive(service) {
+      if isActive(service) { steps.append(.markVerified) }
       systemctl("restart", [service])
     }
     if let checksums = changes.newChecksums { steps.append(.write(checksums.file)) }

@@ -7,6 +7,8 @@ enum SetupStep: Equatable {
   case backUp(String)
   case remove(String)
   case systemctl([String])
+  /// Lets the next restart do without a drain, although the settings have changed.
+  case markVerified
 
   /// - Parameter staged: the file that has the text of a `.write`.
   func command(staged: String) -> [String] {
@@ -15,6 +17,7 @@ enum SetupStep: Equatable {
     case .backUp(let path): ["back_up", path]
     case .remove(let path): ["remove", path]
     case .systemctl(let words): ["run_systemctl"] + words
+    case .markVerified: ["mark_verified"]
     case .write(let file):
       switch file.content {
       case .copy(let source): ["copy_for_service", source, file.path]
@@ -29,6 +32,7 @@ enum SetupStep: Equatable {
     case .installCertificate(let chain, let key):
       "would install \(chain) and \(key) in \(SetupHost.directory)\n"
     case .backUp(let path): "would keep \(path) as \(path)~\n"
+    case .markVerified: ""
     case .remove(let path): "would remove \(path)\n"
     case .systemctl(let words): "would run systemctl \(words.joined(separator: " "))\n"
     case .write(let file):

@@ -189,7 +189,7 @@ struct HTTPExchange {
     guard head.keepsAlive, !head.expectsContinue, !isBodyTooLarge(head) else { return false }
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
-    guard context.drain.isDraining, !hasMore(after: head) else { return true }
+    guard context.drain.closesConnections, !hasMore(after: head) else { return true }
     return !context.drain.closesAfterResponse(
       peer.token, isCongested: context.isCongested, now: context.now)
   }
@@ -210,7 +210,7 @@ struct HTTPExchange {
   ) -> ConnectionPhase.AfterResponse {
     if keepsAlive { return body.isFinished ? .readHead : .discardBody(then: nil) }
     let isTooLarge = isBodyTooLarge(head)
-    var reason: CloseReason = context.drain.isDraining ? .drained : .responded
+    var reason: CloseReason = context.drain.closesConnections ? .drained : .responded
     if isTooLarge { reason = .bodyTooLarge }
     // Many clients read the response only after they have sent the whole body.
     if !body.isFinished, !isTooLarge, !head.expectsContinue { return .discardBody(then: reason) }

@@ -11,6 +11,9 @@ final class DrainController {
   private static let burst: Duration = .milliseconds(100)
   /// What a new connection costs besides the response to its ClientHello.
   private static let connectionCost: Duration = .microseconds(250)
+  /// How long connections stay after the workers have stopped accepting, so that a response can
+  /// close the busy ones. New clients wait for the next process meanwhile.
+  private static let lastResponseTime: Duration = .milliseconds(250)
   /// Assumed until a full handshake has been measured: that of an RSA-4096 key.
   private static let worstHandshakeCost: Duration = .milliseconds(5)
 
@@ -40,9 +43,11 @@ final class DrainController {
     self.hasTLS = hasTLS
   }
 
-  /// Health checks fail, and responses may close their connections. This holds for all workers
-  /// from the same moment, and throughout a stop.
+  /// Health checks fail. This holds for all workers from the same moment.
   var isDraining: Bool { state.lifecycle.isDraining }
+
+  /// Responses may close their connections. In a restart they do so while health checks pass.
+  var closesConnections: Bool { isStopping || isDraining }
 
   func noteFullHandshake(cost: Duration) {
     handshakeCost = handshakeCost.map { $0 + (cost - $0) / 8 } ?? cost
@@ -72,25 +77,30 @@ final class DrainController {
     if length > Self.burst { state.extendSchedules(to: scheduleEnd) }
   }
 
+  func endHolds(now: MonotonicTime) { holdsEnd = now }
+
   /// The shutdown timeout is over.
   func beginForceClose(now: MonotonicTime) {
     isStopping = true
     isForceClosing = true
-    holdsEnd = now
+    endHolds(now: now)
   }
 
   /// During a stop: when a connection is closed. One that has arrived since stays until no worker
   /// accepts any more, or its client would come back for yet another handshake.
   func closeTime(of token: UInt64) -> MonotonicTime {
-    schedule[token] ?? max(scheduleEnd, state.schedulesEnd + lead)
+    schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
   }
 
-  /// While `isDraining`: whether the response that is being written closes its connection.
+  /// While `closesConnections`: whether the response that is being written closes its connection.
   ///
   /// - Parameter isCongested: handshakes are queueing, so a reconnect would only add to them.
   func closesAfterResponse(_ token: UInt64, isCongested: Bool, now: MonotonicTime) -> Bool {
     if isForceClosing { return true }
-    if isStopping { return closeTime(of: token) - now <= lead }
+    if isStopping {
+      guard let closeTime = schedule[token] else { return now >= state.schedulesEnd }
+      return closeTime - now <= lead
+    }
     guard !isCongested, pacedUntil - now <= Self.burst else { return false }
     pacedUntil = max(pacedUntil, now) + pace
     return true

@@ -21,6 +21,8 @@ final class Worker: ConnectionSink {
   private(set) var retries: ArraySlice<UInt64> = []
 
   private let services: [HTTPService]
+  /// False for the admin and health ports.
+  private let servesClients: Bool
   private let state: FrontendState
   private let control: LoopControl
   private let time: TimeSource
@@ -32,6 +34,7 @@ final class Worker: ConnectionSink {
     _ group: WorkerGroup, index: Int, time: TimeSource = .system, faults: Faults = Faults()
   ) throws(SystemError) {
     let configuration = group.configuration
+    servesClients = group.name == .public
     state = group.state
     control = group.loops.controls[index]
     self.time = time
@@ -104,7 +107,9 @@ final class Worker: ConnectionSink {
     acceptor.relieveSaturation(into: self)
     switch state.lifecycle.stage {
     case .running, .draining, .finishingRelays: break
-    case .stopping(let schedule): beginStop(deadline: schedule.deadline)
+    case .restarting(let schedule, let keepsHolds):
+      if servesClients { beginStop(deadline: schedule.deadline, keepsHolds: keepsHolds) }
+    case .stopping(let schedule): beginStop(deadline: schedule.deadline, keepsHolds: true)
     case .forceClosing: forceClose()
     }
   }
@@ -263,12 +268,13 @@ final class Worker: ConnectionSink {
 
   // MARK: Stopping
 
-  private func beginStop(deadline: MonotonicTime) {
+  private func beginStop(deadline: MonotonicTime, keepsHolds: Bool) {
     if context.drain.isStopping { return }
     // A socket closes with the last reference to its connection, so this list holds none.
     let all = connections.all.map(\.token)
     context.drain.beginStop(
       idle: connections.tokens(.idle), all: all, now: context.now, deadline: deadline)
+    if !keepsHolds { context.drain.endHolds(now: context.now) }
     for token in all { with(token) { $0.beginStop() } }
     acceptor.stop(at: context.drain.scheduleEnd)
   }

@@ -47,7 +47,7 @@ NOT_HAD = {
 _OF_THE_SUPERVISOR = {
     "Type", "Environment", "EnvironmentFile", "ExecStartPre", "ExecStart", "ExecReload", "Restart",
     "RestartSec", "RestartPreventExitStatus", "SuccessExitStatus", "TimeoutStopSec",
-    "RuntimeDirectoryPreserve", "WatchdogSec"}
+    "RuntimeDirectoryPreserve", "WatchdogSec", "ExecStop"}
 
 
 @dataclasses.dataclass(frozen=True)

@@ -173,14 +173,17 @@ class Host(openbao.Node):
 
 
 class Balancer:
-    """HAProxy with the manual's configuration, and a socket that reports its health checks."""
+    """HAProxy with the manual's configuration, and a socket that reports its health checks.
+
+    It lacks the manual's backup servers, so it serves nobody once all checks fail.
+    """
 
     def __init__(self, directory, port):
         self._socket = f"haproxy-{port}"  # An abstract one, private to this network namespace.
         self._file = directory / "haproxy.cfg"
         servers = "".join(f"  server {name} {each}:{port}\n" for name, each in ADDRESSES.items())
         manual = handbook.blocks("load-balancers", "HAProxy", "haproxy")[0]
-        text, count = re.subn(r"(?m)^ *server .*\n", servers, manual)
+        text, count = re.subn(r"(?m)(^ *server .*\n)+", servers, manual)
         assert count == 1
         self._file.write_text(f"global\n  maxconn 2000\n  stats socket abns@{self._socket}\n{text}")
 
@@ -218,6 +221,16 @@ class Site:
 
     def active(self):
         return wait("an active node", self.cluster.active)
+
+    def on_all_hosts_at_once(self, command):
+        began = time.monotonic()
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            outputs = list(pool.map(lambda host: host.shell(command), self.hosts))
+        print(f"{command}: {time.monotonic() - began:.1f} s")
+        return outputs
+
+    def processes(self):
+        return {host.system.show("InvocationID")[0] for host in self.hosts}
 
     def standbys(self):
         active = self.active()
@@ -445,17 +458,60 @@ def test_certificate_rotation_fails_no_call(site, certificates, renewed):
         return ssl.PEM_cert_to_DER_cert(re.match(r"(?s).*?END.*?\n", pair.chain.read_text())[0])
 
     assert leaf(renewed) != leaf(certificates)
+    for host in site.hosts:
+        host.system.put(renewed.chain, "/root/new-chain.pem")
+        host.system.put(renewed.key, "/root/new-key.pem")
     with Load(site, "rotation") as load:
-        for host in site.hosts:
-            host.upload(renewed)
-            host.shell(
-                "vault-redirector-install-certificate chain.pem key.pem"
-                " && systemctl restart vault-redirector")
-            load.wait_for_recovery()
+        site.on_all_hosts_at_once("vault-redirector-install-certificate new-{chain,key}.pem")
+        site.on_all_hosts_at_once("systemctl restart vault-redirector")
+        load.wait_for_recovery()
     assert load.failures == []
     for host in site.hosts:
         with Connection(site.variant.port, host.address, certificates.client_context()) as client:
             assert client.socket.getpeercert(binary_form=True) == leaf(renewed)
+
+
+def test_package_upgrade_on_all_hosts_fails_no_call(site):
+    before = site.processes()
+    with Load(site, "package upgrade") as load:
+        site.on_all_hosts_at_once("dpkg --install package.deb")
+        load.wait_for_recovery()
+    assert load.failures == []
+    assert before.isdisjoint(site.processes())
+
+
+def test_changed_flag_on_all_hosts_fails_no_call(site):
+    before = site.processes()
+    with Load(site, "set-up") as load:
+        site.on_all_hosts_at_once(f"{site.variant.setup} --hold-max 999")
+        load.wait_for_recovery()
+    assert load.failures == []
+    assert before.isdisjoint(site.processes())
+
+
+@pytest.mark.parametrize("mistake", ["key", "discovery"])
+def test_restart_of_one_host_with_a_mistake_fails_no_call(site, mistake):
+    host = site.standbys()[0]
+    path, edit = {
+        "key": ("/etc/vault-redirector/key.pem", "openssl genpkey -algorithm ed25519 >"),
+        "discovery": ("/etc/default/vault-redirector", "sed -i 's/:8[25]00/:8/'")}[mistake]
+    with Load(site, f"wrong {mistake}") as load:
+        host.shell(f"cp {path} good; {edit} {path}; systemctl restart vault-redirector || true")
+        load.wait_for_more()
+        assert host.name not in site.balancer.healthy()
+        host.shell(f"cat good >{path}; systemctl restart vault-redirector")
+        load.wait_for_recovery()
+    assert load.failures == []
+
+
+def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
+    host = site.standbys()[0]
+    host.system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/root/old.deb")
+    with Load(site, "rollback and upgrade") as load:
+        for package in ("old.deb", "package.deb"):
+            host.shell(f"dpkg --force-confold --install {package}")
+            load.wait_for_recovery()
+    assert load.failures == []
 
 
 def test_step_down_fails_no_call(site):

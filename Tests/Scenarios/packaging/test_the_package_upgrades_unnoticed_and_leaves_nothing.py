@@ -110,7 +110,6 @@ def test_the_upgrade_from_the_last_release_and_the_rollback_keep_state_and_ticke
     old_package = pathlib.Path(os.environ["REDIRECTOR_OLD_PACKAGE"])
     old_version = re.search(r"_([\d.]+)-", old_package.name)[1]
     install(system, old_package)
-    # With an edited file, dpkg would stop to ask if the package had changed it, too.
     system.run("sh", "-c", f"echo VAULT_REDIRECTOR_HOLD=30 >>{DEFAULT}")
     start(system, certificates, HOOK)
     assert running_version(system) == old_version
@@ -151,11 +150,10 @@ def set_up(system: FreshSystem, certificates, *options: str):
 
 
 def test_a_rollback_keeps_what_setup_wrote(system, certificates):
-    """dpkg has never seen this environment file, which the older package has as a conffile."""
     install(system, PACKAGE)
     set_up(system, certificates)
     settings = system.run("cat", DEFAULT)
-    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.3.0-1.deb")
+    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.4.0-1.deb")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
     assert system.run("cat", DEFAULT) == settings
@@ -172,6 +170,38 @@ def test_a_purge_removes_what_setup_wrote(system, certificates):
     system.run("dpkg", "--purge", "vault-redirector")
     assert system.run("find", "/etc", "-name", "*redirector*") == ""
     assert system.run("systemctl", "list-sockets", "--no-legend", "vault-redirector*") == ""
+
+
+def test_removal_closes_every_port_and_a_new_install_opens_them(system, certificates):
+    def listening():
+        return sorted(re.findall(r":(\d+) ", system.run(
+            "systemctl", "list-sockets", "--no-legend", "vault-redirector*")))
+
+    install(system, PACKAGE)
+    set_up(system, certificates, "--port", "443", "--passthrough-listen", ":8082")
+    system.run("dpkg", "--remove", "vault-redirector")
+    assert listening() == []
+    install(system, PACKAGE)
+    assert listening() == ["443", "8082"]
+    system.port = 443
+    wait_until("a redirect", lambda: fetch(system, certificates.client_context())[0].status == 307)
+
+    system.run("systemctl", "stop", UNITS[0])
+    assert f"{UNITS[0]} is enabled, but does not listen" in system.run(
+        "sh", "-c", "! vault-redirector-diagnose")
+
+
+def test_consul_s_agent_outlasts_the_drain_and_cannot_prevent_a_start(system, certificates):
+    """This agent never reports that it is ready, as when its servers are down."""
+    system.run("sh", "-c", "printf '[Service]\\nType=notify\\nTimeoutStartSec=1\\n"
+               "ExecStart=sleep infinity\\n' >/etc/systemd/system/consul.service")
+    install(system, PACKAGE)
+    set_up(system, certificates)
+    assert "consul.service" in system.show("After")[0].split()
+    system.systemctl("stop")
+    system.run("systemctl", "start", "consul", UNITS[1], check=False)
+    assert system.run("systemctl", "is-failed", "consul") == "failed\n"
+    wait_until("a redirect", lambda: fetch(system, certificates.client_context())[0].status == 307)
 
 
 def running_version(system: FreshSystem) -> str:
@@ -242,9 +272,12 @@ def test_the_rpm_is_installed_upgraded_and_erased(
     # This runs the same scriptlets as an upgrade.
     assert_upgrade_is_unnoticed(system, certificates, lambda: system.run(
         "rpm", "--reinstall", "--nodeps", "/srv/package.rpm"))
-    system.run("systemctl", "start", *UNITS)
+    relay = "vault-redirector-passthrough.socket"
+    system.run("cp", f"/usr/share/doc/vault-redirector/examples/{relay}", "/run/systemd/system")
+    system.run("systemctl", "start", relay, *UNITS)
     system.run("rpm", "--erase", "vault-redirector")
     assert states(system)[1::2] == 2 * ["inactive"]
+    assert system.run("systemctl", "is-active", relay, check=False) == "inactive\n"
     left = system.run("find", "/etc", "/usr", "-name", "*vault-redirector*").split()
     assert set(left) == {"/etc/vault-redirector", f"{SYSCONFIG}.rpmsave"}
     assert has_state(system)

@@ -1,4 +1,3 @@
-package import Configuration
 import Sys
 import Telemetry
 
@@ -14,7 +13,7 @@ package enum Console {
 
   package static func error(_ message: String) { write(message, level: .error) }
 
-  static func warning(_ message: String) { write(message, level: .warning) }
+  package static func warning(_ message: String) { write(message, level: .warning) }
 
   /// The journal gets a priority prefix, so that `journalctl -p err` shows why startup failed.
   private static func write(_ message: String, level: Log.Level) {

@@ -1,0 +1,112 @@
+import Glibc
+import Sys
+
+/// Runs a program to its end, without input.
+struct Subprocess {
+  /// The exit code, or 128 and the number of the signal that ended it.
+  let status: Int32
+  /// Standard output.
+  let output: String
+  /// Standard error, without the last newline.
+  let errors: String
+
+  /// - Parameters:
+  ///   - words: the program, which is looked up in `PATH`, and its arguments.
+  ///   - keepsSignalMask: the signals that this process has blocked do not reach the program either.
+  init(_ words: [String], keepsSignalMask: Bool = false) throws(SystemError) {
+    let outputPipe = try Pipe()
+    let errorPipe = try Pipe()
+    let pid = try Self.spawn(words, outputPipe, errorPipe, keepsSignalMask: keepsSignalMask)
+    Self.readToEnd([outputPipe, errorPipe])
+    var result: Int32 = 0
+    // waitpid(2) writes only `result`.
+    while unsafe waitpid(pid, &result, 0) < 0 {
+      if errno != EINTR { throw SystemError("waitpid", code: errno) }
+    }
+    let signal = result & 0x7F
+    status = signal == 0 ? (result >> 8) & 0xFF : 128 + signal
+    output = String(decoding: outputPipe.bytes, as: UTF8.self)
+    errors = trimmed(String(decoding: errorPipe.bytes, as: UTF8.self))
+  }
+
+  private static func spawn(
+    _ words: [String], _ output: Pipe, _ errors: Pipe, keepsSignalMask: Bool
+  ) throws(SystemError) -> pid_t {
+    // All pointers here are to local values or to copies of strings, and are used only until
+    // posix_spawnp(3) returns. Each is released when this function does.
+    var actions = unsafe posix_spawn_file_actions_t()
+    unsafe posix_spawn_file_actions_init(&actions)
+    defer { unsafe posix_spawn_file_actions_destroy(&actions) }
+    unsafe posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+    unsafe posix_spawn_file_actions_adddup2(&actions, output.writer, STDOUT_FILENO)
+    unsafe posix_spawn_file_actions_adddup2(&actions, errors.writer, STDERR_FILENO)
+
+    var attributes = posix_spawnattr_t()
+    unsafe posix_spawnattr_init(&attributes)
+    defer { unsafe posix_spawnattr_destroy(&attributes) }
+    // The mask of new attributes is empty.
+    if !keepsSignalMask {
+      unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
+    }
+
+    let variables = processEnvironment().map { "\($0.key)=\($0.value)" }
+    let argv = unsafe words.map { unsafe strdup($0) } + [nil]
+    let envp = unsafe variables.map { unsafe strdup($0) } + [nil]
+    defer {
+      for index in words.indices { unsafe free(argv[index]) }
+      for index in variables.indices { unsafe free(envp[index]) }
+    }
+
+    var pid: pid_t = 0
+    let code = unsafe posix_spawnp(&pid, words[0], &actions, &attributes, argv, envp)
+    if code != 0 { throw SystemError(words[0], code: code) }
+    return pid
+  }
+
+  /// Reads both at once: the program would block on the one that is full.
+  private static func readToEnd(_ pipes: [Pipe]) {
+    for pipe in pipes { pipe.closeWriter() }
+    var open = pipes
+    while !open.isEmpty {
+      var entries = open.map { pollfd(fd: $0.reader, events: Int16(POLLIN), revents: 0) }
+      // poll(2) fills as many entries as the array has.
+      _ = unsafe poll(&entries, nfds_t(entries.count), -1)
+      for (pipe, entry) in zip(open, entries) where entry.revents != 0 { pipe.readSome() }
+      open.removeAll(where: \.hasEnded)
+    }
+  }
+
+  private final class Pipe {
+    let reader: Int32
+    private(set) var writer: Int32
+    private(set) var bytes: [UInt8] = []
+    private(set) var hasEnded = false
+
+    init() throws(SystemError) {
+      var ends: [Int32] = [-1, -1]
+      // pipe(2) fills the two elements.
+      if unsafe pipe(&ends) != 0 { throw SystemError("pipe", code: errno) }
+      for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
+      reader = ends[0]
+      writer = ends[1]
+    }
+
+    deinit {
+      close(reader)
+      closeWriter()
+    }
+
+    func closeWriter() {
+      if writer >= 0 { close(writer) }
+      writer = -1
+    }
+
+    func readSome() {
+      var buffer = [UInt8](repeating: 0, count: 16 << 10)
+      // read(2) writes at most as many bytes as the array has.
+      let count = unsafe read(reader, &buffer, buffer.count)
+      if count > 0 { bytes += buffer[..<count] }
+      hasEnded = count == 0 || (count < 0 && errno != EINTR)
+    }
+  }
+}

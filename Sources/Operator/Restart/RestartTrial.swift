@@ -1,0 +1,36 @@
+import Configuration
+import Discovery
+import Sys
+
+/// Tries what the next process will do, beside the running one. It must run as the service: with its
+/// user, sandbox and environment.
+enum RestartTrial {
+  static let command = "try-restart"
+  /// Only a node that does not respond takes this long. Clients are served meanwhile.
+  private static let discoveryTimeLimit = Duration.seconds(5)
+
+  /// The configuration, if a process would start with it.
+  static func checkStart(
+    arguments: [String], environment: [String: String]
+  ) throws(StartupError) -> DaemonConfiguration {
+    let command = try Command(arguments: arguments, environment: environment)
+    guard case .serve(let configuration) = command else {
+      throw StartupError(exitCode: .usage, message: "the options run a command, and do not serve")
+    }
+    let check = ConfigurationCheck(configuration.settings)
+    guard check.errors.isEmpty else {
+      throw StartupError(exitCode: .configuration, message: check.errors.joined(separator: "; "))
+    }
+    // Only ExecStart= gets the sockets, so the client port looks like one to bind here.
+    let refused = HostCheck(configuration).refusedEndpoints.first { $0.name != .public }
+    if let refused { throw refused.error }
+    return configuration
+  }
+
+  static func checkTarget(_ configuration: DaemonConfiguration) throws(StartupError) {
+    guard let reason = discoverOnce(configuration, timeLimit: discoveryTimeLimit).reason else {
+      return
+    }
+    throw StartupError(exitCode: .unavailable, message: "no active node is found: \(reason)")
+  }
+}

@@ -1,0 +1,62 @@
+import Configuration
+import Sys
+
+/// The unit's two `ExecStop=` commands; see `RestartHandover`. Each prints why a restart drains.
+struct StopCommands {
+  let environment: [String: String]
+
+  /// Runs as root, which alone can query systemd on a host without D-Bus.
+  func checkRestart() throws(StartupError) {
+    guard let handover = RestartHandover(environment: environment) else { return }
+    let jobs = Jobs(listed: try systemctl(["list-jobs", "--no-legend", "--full"]))
+    guard jobs.type(for: SystemdUnit.service) == "restart",
+      let service = try units([SystemdUnit.service]).first
+    else { return }
+    let check = RestartCheck(service: service, sockets: try units(service.socketNames))
+    if let obstacle = check.obstacle(beside: jobs) { return try reportDrain(obstacle) }
+    try leave(.request, in: handover)
+  }
+
+  /// Runs as the service, with the environment file as it is now.
+  func tryRestart(arguments: [String]) throws(StartupError) {
+    guard let handover = RestartHandover(environment: environment) else { return }
+    let isVerified = handover.remove(.verified)
+    let isRequested = handover.remove(.request)
+    guard isRequested else { return }
+    guard environment["CREDENTIALS_DIRECTORY"] == nil else {
+      return try reportDrain("systemd loads the new credentials only at the start")
+    }
+    let next: DaemonConfiguration
+    do {
+      next = try RestartTrial.checkStart(arguments: arguments, environment: environment)
+      if next.drainDelay == .zero { return }
+      try RestartTrial.checkTarget(next)
+    } catch {
+      return try reportDrain("the next process would not serve: \(error)")
+    }
+    let permit = isVerified ? .verifiedBySetup : RestartPermit(for: next)
+    try leave(.permit, text: permit.text, in: handover)
+  }
+
+  private func reportDrain(_ reason: String) throws(StartupError) {
+    try Console.print("this restart drains: \(reason)\n")
+  }
+
+  private func leave(
+    _ marker: RestartHandover.Marker, text: String = "", in handover: RestartHandover
+  ) throws(StartupError) {
+    do { try handover.leave(marker, text: text) } catch {
+      try reportDrain("cannot write to the runtime directory: \(error)")
+    }
+  }
+
+  private func units(_ names: [String]) throws(StartupError) -> [SystemdUnit] {
+    names.isEmpty ? [] : SystemdUnit.all(shown: try systemctl(["show", "--"] + names))
+  }
+
+  private func systemctl(_ words: [String]) throws(StartupError) -> String {
+    do { return try Subprocess(["systemctl"] + words).output } catch {
+      throw StartupError(exitCode: .osError, message: "\(error)")
+    }
+  }
+}

@@ -1,0 +1,51 @@
+/// A loaded unit, as `systemctl show` describes it.
+struct SystemdUnit: Equatable {
+  static let service = "vault-redirector.service"
+  static let socket = "vault-redirector.socket"
+  static let passthroughSocket = "vault-redirector-passthrough.socket"
+
+  /// A property that is a list of structures, such as `ExecStart`, has a line for each.
+  var properties: [String: [String]]
+
+  /// Reads `NAME=value` lines, with an empty line between two units. Units that are not loaded are
+  /// left out. An alias is shown under the name of its unit, which is listed once.
+  static func all(shown text: String) -> [SystemdUnit] {
+    let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
+    var units: [SystemdUnit] = []
+    for block in lines.split(whereSeparator: \.isEmpty) {
+      var unit = SystemdUnit(properties: [:])
+      for line in block {
+        let key = line.prefix { $0 != "=" }
+        let value = String(line.dropFirst(key.count + 1))
+        if !value.isEmpty { unit.properties[String(key), default: []].append(value) }
+      }
+      let isKnown = units.contains { $0.name == unit.name }
+      if unit["LoadState"] == "loaded", !isKnown { units.append(unit) }
+    }
+    return units
+  }
+
+  /// Empty if the property is.
+  subscript(key: String) -> String { properties[key]?.first ?? "" }
+
+  /// The items of a property that lists names or paths.
+  func words(_ key: String) -> [String] { self[key].split(separator: " ").map(String.init) }
+
+  /// The command lines of a property such as `ExecStart`, before variables are expanded.
+  func commands(_ key: String) -> [[String]] {
+    // As in `{ path=/bin/kill ; argv[]=/bin/kill -HUP $MAINPID ; ignore_errors=no ; … }`.
+    (properties[key] ?? []).map { structure in
+      let words = structure.split(separator: " ").drop { !$0.hasPrefix("argv[]=") }
+      var command = words.prefix { $0 != ";" }.map(String.init)
+      if !command.isEmpty { command[0].removeFirst("argv[]=".count) }
+      return command
+    }
+  }
+
+  var name: String { self["Id"] }
+  var isActive: Bool { ["active", "reloading"].contains(self["ActiveState"]) }
+  var isEnabled: Bool { self["UnitFileState"].hasPrefix("enabled") }
+
+  /// The socket units that start a service.
+  var socketNames: [String] { words("TriggeredBy").filter { $0.hasSuffix(".socket") } }
+}

@@ -1,0 +1,159 @@
+"""A restart begins no drain if the next process will serve at once. Everything else drains."""
+
+import concurrent.futures
+import contextlib
+import time
+
+import pytest
+
+from harness.authority import Authority
+from harness.http import Connection
+from harness.polling import wait_until
+from harness.systemd import UNIT, Systemd, obstacle
+from harness.tls import fetch
+from harness.vault import StandInVault
+
+pytestmark = [
+    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+
+SOCKET = "vault-redirector.socket"
+FILES = "/etc/vault-redirector"
+
+
+class Service:
+    """The packaged units, with a drain that no test waits out."""
+
+    def __init__(self, systemd, vault, certificates):
+        self.systemd = systemd
+        self.vault = vault
+        self.tls = certificates.client_context()
+        self.tls.set_ecdh_curve("prime256v1")
+        self._file = systemd.files.parent / "default/vault-redirector"
+        self._file.parent.mkdir()
+        systemd.replace(ca=certificates.ca)
+        systemd.install(SOCKET)
+        self.configure()
+
+    def configure(self, flags=""):
+        self._file.write_text(
+            f"OPTIONS=-v -c {FILES}/chain.pem -k {FILES}/key.pem --vault-cacert {FILES}/ca.pem"
+            f" --vault-addr {self.vault.origin} --health-listen :8081 --admin 127.0.0.1:9090"
+            f" --drain-delay 1h {flags}\n")
+
+    def start(self, *sockets):
+        self.systemd.systemctl("start", *sockets)
+        wait_until("health", lambda: self.health() == 200)
+
+    def health(self):
+        with contextlib.suppress(OSError), Connection(8081) as connection:
+            return connection.request("GET", "/vault-redirector-health").status
+
+    def drains(self, *words):
+        """Begins a `systemctl` command, by default a restart, and waits for what comes of it."""
+        before = self.systemd.show("InvocationID")
+        self.systemd.run("systemctl", "--no-block", *(words or ("restart", UNIT)))
+
+        def outcome():
+            if self.systemd.show("InvocationID") != before:
+                return "restarted"
+            # The line is logged after the decision.
+            return "stopping: finishing" in self.systemd.journal() and "drains"
+
+        if wait_until("a drain or the next process", outcome) == "restarted":
+            wait_until("health", lambda: self.health() == 200)
+            return False
+        assert self.health() == 503
+        assert fetch(self.systemd, self.tls)[0].status == 307
+        return True
+
+
+@pytest.fixture
+def service(binary, certificates, tmp_path):
+    with Systemd(tmp_path, binary, certificates) as systemd, StandInVault(certificates) as vault:
+        vault.leader = vault.origin
+        yield Service(systemd, vault, certificates)
+
+
+def test_restart_is_quick_again_and_again_and_a_stop_drains(service):
+    service.systemd.add("[Service]\nKillSignal=SIGINT\n")
+    service.start(SOCKET)
+    for verb in ("restart", "try-restart", "restart"):
+        assert not service.drains(verb, UNIT)
+    assert "restart-" not in service.systemd.run("ls", "/run/vault-redirector/")
+    assert service.drains("stop", UNIT)
+
+
+def test_drain_that_has_begun_is_finished(service):
+    service.start(SOCKET)
+    service.systemd.systemctl("kill", "--signal=RTMIN+1")
+    service.systemd.wait_for_event("drain_started")
+    assert service.drains()
+
+
+@pytest.mark.parametrize(("flags", "reason"), [
+    ("--holt 3", "--holt: unknown option"),
+    ("--health-listen :80", "Permission denied"),
+    ("--cluster-id another", "no active node"),
+    ("--tls-min 1.3", "the settings have changed")])
+def test_changed_settings_drain(service, flags, reason):
+    service.start(SOCKET)
+    service.configure(flags)
+    assert service.drains()
+    service.systemd.wait_for_line(reason)
+
+
+@pytest.mark.parametrize(("name", "reason"), [("key", "--key-path"), ("ca", "no active node")])
+def test_wrong_file_drains(service, tmp_path, name, reason):
+    service.start(SOCKET)
+    other = Authority(tmp_path / "other")
+    service.systemd.replace(**{name: other.issue().key if name == "key" else other.certificate})
+    assert service.drains()
+    service.systemd.wait_for_line(reason)
+
+
+def test_slow_start_drains(service):
+    service.start(SOCKET)
+    service.systemd.add("[Service]\nExecStartPre=/bin/true\n")
+    assert service.drains()
+    service.systemd.wait_for_line("ExecStartPre=")
+
+
+@pytest.mark.parametrize("case", ["no socket", "socket too", "passthrough"])
+def test_port_that_would_close_drains(service, case):
+    if case == "passthrough":
+        service.configure("--passthrough-listen :8082")
+    service.start(*[] if case == "no socket" else [SOCKET])
+    assert service.drains("restart", *[SOCKET] if case == "socket too" else [], UNIT)
+
+
+def test_held_requests_outlast_a_restart_in_a_failover(service):
+    """The trial finds the node, which is paused, so the process itself decides."""
+    service.start(SOCKET)
+    with Connection(9090) as admin:
+        assert admin.request("POST", "/pause").status == 200
+    assert service.drains()
+    service.systemd.wait_for_line("clients are waiting for a failover")
+
+
+@pytest.mark.parametrize("idle", [200, pytest.param(5000, marks=pytest.mark.slow)])
+def test_new_clients_are_served_while_idle_connections_close(service, many_descriptors, idle):
+    """Prints how long they waited. The pool's clients never read again, as in Python."""
+    service.start(SOCKET)
+    waits, checks = [], []
+    with contextlib.ExitStack() as pool, concurrent.futures.ThreadPoolExecutor() as threads:
+        for _ in range(idle):
+            connection = pool.enter_context(Connection(8080, tls=service.tls))
+            assert connection.request("GET", "/v1/a").status == 307
+        began = time.monotonic()
+        restart = threads.submit(service.systemd.systemctl, "restart")
+        while not restart.done():
+            sent = time.monotonic()
+            assert fetch(service.systemd, service.tls)[0].status == 307
+            waits.append(time.monotonic() - sent)
+            checks.append(service.health())
+            concurrent.futures.wait([restart], timeout=0.02)
+        restart.result()
+        print(f"{idle} idle: restart {time.monotonic() - began:.2f} s,"
+              f" longest wait {max(waits):.2f} s, {len(waits)} calls")
+    # A call between two checks returns only once a process serves.
+    assert all(200 in pair for pair in zip(checks, checks[1:], strict=False)), checks
