@@ -82,7 +82,8 @@ let package = Package(
     .target(
       name: "Operator",
       dependencies: [
-        "Configuration", "Discovery", "Passthrough", "ProxyProtocol", "Redirect", "Sys", "TLS",
+        "Configuration", "Discovery", "Frontend", "Passthrough", "ProxyProtocol", "Redirect", "Sys",
+        "TLS",
         "Telemetry",
       ],
       swiftSettings: safety),
@@ -146,7 +147,7 @@ let package = Package(
       dependencies: [
         "Configuration", "Discovery", "Operator", "Redirect", "Sys", "TLS", "TestSupport",
       ],
-      swiftSettings: safety),
+      exclude: ["defects"], swiftSettings: safety),
     .testTarget(
       name: "EndToEndTests", dependencies: ["vault-redirector", "COpenSSL", "Sys", "TestSupport"],
       swiftSettings: safety),

@@ -1,22 +1,19 @@
 import ArgumentParser
 package import Discovery
 import Sys
+package import TLS
 
 /// What the process was started to do.
 package enum Command {
   /// Print this text and exit.
-  case show(String, ExitCode = .success)
+  case show(String)
   case checkConfiguration(ConfigurationCheck)
   case printTarget(DaemonConfiguration, asJSON: Bool)
   case diagnose(DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool)
-  case planSetup(SetupRequest, stage: String)
+  case checkReplacement(TLSConfiguration, livePath: String)
   case serve(DaemonConfiguration)
 
   package init(arguments: [String], environment: [String: String]) throws(StartupError) {
-    if arguments.first == Self.setupFlag {
-      self = try Command(setupArguments: Array(arguments.dropFirst()), environment: environment)
-      return
-    }
     let flags = arguments.prefix { $0 != "--" }
     let builtIn = ["--generate-completion-script", "--experimental-dump-help", "--help-hidden"]
     if let start = flags.firstIndex(where: { word in builtIn.contains { word.hasPrefix($0) } }) {
@@ -56,11 +53,10 @@ package enum Command {
 
   private init(_ options: Options, settings: Settings) throws(StartupError) {
     if let live = options.commands.checkReplacement {
-      guard let tls = try options.tlsConfiguration(environment: settings.environment) else {
+      guard let tls = try options.tlsConfiguration(settings) else {
         throw .usage(.checkReplacement, "needs --cert-path, with the new certificate")
       }
-      let check = ReplacementCheck(tls, livePath: live.path)
-      self = .show(check.text, check.exitCode)
+      self = .checkReplacement(tls, livePath: live.path)
       return
     }
     let configuration = try DaemonConfiguration(options, settings: settings)

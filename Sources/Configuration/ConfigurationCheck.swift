@@ -49,7 +49,7 @@ package struct ConfigurationCheck {
     }
     warnings = configuration?.warnings ?? []
     do {
-      if let tls = try options.tlsConfiguration(environment: settings.environment) { check(tls) }
+      if let tls = try options.tlsConfiguration(settings) { check(tls) }
     } catch {
       add(error)
     }

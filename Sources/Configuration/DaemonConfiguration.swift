@@ -40,11 +40,22 @@ package struct DaemonConfiguration {
   package let logFormat: LogLine.Format
   package let isLogDisabled: Bool
 
+  /// - Throws: the first error, with the variable or the line that it is in.
+  package init(_ settings: Settings) throws(StartupError) {
+    if let error = settings.firstError { throw error }
+    var settings = settings
+    do {
+      try self.init(try Options(&settings), settings: settings)
+    } catch {
+      throw settings.locate(error)
+    }
+  }
+
   init(_ options: Options, settings: Settings) throws(StartupError) {
     self.settings = settings
     let environment = Environment(settings.environment)
     endpoints = try Endpoint.all(options, environment: settings.environment)
-    tls = try options.tlsConfiguration(environment: settings.environment)
+    tls = try options.tlsConfiguration(settings)
     watchesCredentials = options.tls.certWatch.value
     proxyProtocol = try options.listeners.proxyPolicy()
     allowsUnsafeRedirects = options.redirect.allowUnsafeRedirects

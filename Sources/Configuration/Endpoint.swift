@@ -19,7 +19,7 @@ package struct Endpoint {
   package let address: SocketAddress
   package let source: Source
   /// The options that configure it; none for an activated socket.
-  let flags: [String]
+  package let flags: [String]
 
   /// The path or abstract name of a Unix socket that this process creates.
   package var unixAddress: UnixAddress? { if case .unix(let path) = source { path } else { nil } }
@@ -28,7 +28,7 @@ package struct Endpoint {
     error(.osError, "cannot listen on \(unixAddress?.description ?? address.description): \(cause)")
   }
 
-  private var isDualStack: Bool { if case .dualStack = source { true } else { false } }
+  package var isDualStack: Bool { if case .dualStack = source { true } else { false } }
 
   private func error(_ exitCode: ExitCode, _ reason: String) -> StartupError {
     var subject = flags.joined(separator: ", ")

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Discovery
 import TLS
 
 /// All options. The groups are the topics of `--help`, the manual page and docs/configuration.md.
@@ -18,11 +17,9 @@ struct Options: ParsableCommand {
   @OptionGroup(title: "Commands") var commands: CommandOptions
 
   /// TLS towards clients; nil without a certificate.
-  func tlsConfiguration(environment: [String: String]) throws(StartupError) -> TLSConfiguration? {
-    let environment = Environment(environment)
+  func tlsConfiguration(_ settings: Settings) throws(StartupError) -> TLSConfiguration? {
     var configuration = try tls.configuration()
-    configuration?.knownRootsPath =
-      probes.vaultCacert?.path ?? environment["BAO_CACERT"] ?? environment["VAULT_CACERT"]
+    configuration?.knownRoots = settings.vaultAuthorities
     return configuration
   }
 

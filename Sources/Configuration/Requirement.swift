@@ -34,7 +34,7 @@ struct Requirement {
     let targets = options.redirect.targetTemplate.map { [$0] } ?? nodes
     var probeFlags: [OptionKey] = [.probeInterval, .probeTimeout]
     // Without probes, `--diagnose` still connects to the target, and the roots can excuse a chain.
-    if !options.commands.diagnose, options.commands.checkReplacement == nil {
+    if !options.commands.diagnose, options.tls.certPath.isEmpty {
       probeFlags.insert(.vaultCacert, at: 0)
     }
     return [

@@ -5,7 +5,7 @@ package import TLS
 package struct StartupError: Error, Equatable, CustomStringConvertible {
   package let exitCode: ExitCode
   /// Never contains a token, a password or a key.
-  var message: String
+  package var message: String
   /// The options that the error is about, by their long names.
   let flags: [String]
   /// Which value of a list it is about. For finding the origin only: it may be a secret.
@@ -21,11 +21,14 @@ package struct StartupError: Error, Equatable, CustomStringConvertible {
     self.value = value
   }
 
-  static func usage(_ flag: String, _ reason: String, value: String? = nil) -> StartupError {
+  package static func usage(_ flag: String, _ reason: String, value: String? = nil) -> StartupError
+  {
     StartupError(exitCode: .usage, message: "\(flag): \(reason)", flags: [flag], value: value)
   }
 
-  static func usage(_ key: OptionKey, _ reason: String) -> StartupError { usage(key.name, reason) }
+  package static func usage(_ key: OptionKey, _ reason: String) -> StartupError {
+    usage(key.name, reason)
+  }
 
   func at(_ origin: Origin) -> StartupError {
     var error = self
@@ -100,6 +103,8 @@ package enum ExitCode: Int32, Sendable {
   case unavailable = 69
   /// A system call failed: binding an address, starting a thread, or writing the output.
   case osError = 71
+  /// A command that changes the host does not run as root.
+  case noPermission = 77
   /// A file can be read but not used, or options do not fit together.
   case configuration = 78
 }

@@ -41,10 +41,10 @@ extension DaemonConfiguration {
     return line
   }
 
-  static let secretVariables = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"]
+  package static let secretVariables = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"]
 
   /// The variables of the Consul and Vault CLIs that are in effect.
-  var clientVariables: [(name: String, value: String)] {
+  package var clientVariables: [(name: String, value: String)] {
     let environment = Environment(settings.environment)
     func first(_ names: String...) -> String? { names.first { environment[$0] != nil } }
     func unless(_ key: OptionKey, _ name: String?) -> String? { settings[key] == nil ? name : nil }
@@ -63,8 +63,10 @@ extension DaemonConfiguration {
     if probesNodes {
       names += shared.map(vault)
       names.append(environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY")
-      let authorities = ["CACERT", "CACERT_BYTES", "CAPATH"].compactMap(vault)
-      names.append(unless(.vaultCacert, authorities.first))
+    }
+    // These CAs also decide whether a new certificate is reloaded.
+    if probesNodes || tls != nil {
+      names.append(unless(.vaultCacert, try? AuthoritySource.vault(environment, file: nil)?.name))
     }
     return names.compactMap(\.self).sorted().compactMap { name in
       environment[name].map { (name, $0) }

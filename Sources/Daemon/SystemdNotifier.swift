@@ -112,7 +112,7 @@ extension Readiness {
     let drain = isDraining ? "draining: " : ""
     let time = snapshot.since.map { " since \(WallClock.text($0.epochSeconds))" } ?? ""
     guard let node = snapshot.node else {
-      return "\(drain)no active node\(knowsNone ? "" : " is known")\(time)"
+      return "\(drain)\(Self.noTargetText)\(knowsNone ? "" : " is known")\(time)"
         + (status.lastError.map { ": \($0)" } ?? "")
     }
     let source = status.source == .consul ? "Consul" : "Vault"

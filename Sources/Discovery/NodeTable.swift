@@ -4,6 +4,9 @@ package import Sys
 /// The result of one round of discovery, for `--print-target` and `--diagnose`: every node, which
 /// one is chosen, and why.
 package struct NodeTable: Equatable, Sendable {
+  /// In the reason of a node that was probed with `http://`.
+  package static let expectsTLS = "the port expects TLS; use https://"
+
   /// One node.
   package struct Row: Equatable, Sendable {
     /// Consul's node name, or the probed URL.

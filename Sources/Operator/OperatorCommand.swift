@@ -1,9 +1,12 @@
 package import Configuration
+import Discovery
+import Glibc
+import Sys
 
-/// `vault-redirector --operator NAME ARGUMENTS...`, which the unit runs. They are in one package, so
-/// this is no released interface.
+/// `vault-redirector --operator NAME ARGUMENTS...`, which the unit and the wrappers of the commands
+/// run. They are in one package, so this is no released interface.
 package struct OperatorCommand {
-  static let flag = "--operator"
+  private static let flag = "--operator"
 
   private let name: String
   private let arguments: [String]
@@ -18,11 +21,79 @@ package struct OperatorCommand {
   }
 
   package func run() throws(StartupError) -> ExitCode {
-    switch name {
-    case "check-restart": try StopCommands(environment: environment).checkRestart()
-    case RestartTrial.command:
-      try StopCommands(environment: environment).tryRestart(arguments: arguments)
-    default: throw StartupError(exitCode: .usage, message: "\(Self.flag): is internal")
+    if let command = ServiceCommand(rawValue: name) { return try run(command) }
+    let host = LinuxHost(commandName: "vault-redirector-\(name)")
+    do throws(StartupError) {
+      switch name {
+      case "setup": return try setUp(host)
+      case "diagnose": return try diagnose(host)
+      case "install-certificate": return try installCertificate(host)
+      case "check-restart": try StopCommands(environment: environment).checkRestart(on: host)
+      case RestartTrial.command:
+        try StopCommands(environment: environment).tryRestart(arguments: arguments)
+      default: throw .usage(Self.flag, "is internal")
+      }
+      return .success
+    } catch {
+      host.complain("\(error)")
+      return error.exitCode
+    }
+  }
+
+  private var wantsHelp: Bool { arguments.contains("-h") || arguments.contains("--help") }
+
+  private func show(_ help: String) throws(StartupError) -> ExitCode {
+    try Console.print(help + "\n")
+    return .success
+  }
+
+  private func setUp(_ host: LinuxHost) throws(StartupError) -> ExitCode {
+    if wantsHelp { return try show(SetupArguments.help) }
+    if !arguments.contains("--dry-run") {
+      try host.requireRoot()
+      guard host.hasSystemd else {
+        throw StartupError(exitCode: .osError, message: "systemd does not run on this host")
+      }
+      try host.requireGroup()
+    }
+    return Setup(arguments: arguments, environment: environment, host: host).run()
+  }
+
+  private func diagnose(_ host: LinuxHost) throws(StartupError) -> ExitCode {
+    let usage = "usage: vault-redirector-diagnose [--json]"
+    if wantsHelp { return try show(usage) }
+    guard arguments.isEmpty || arguments == ["--json"] else {
+      throw StartupError(exitCode: .usage, message: usage)
+    }
+    try host.requireRoot()
+    return try ServiceDiagnosis(host: host).run(asJSON: !arguments.isEmpty)
+  }
+
+  private func installCertificate(_ host: LinuxHost) throws(StartupError) -> ExitCode {
+    if wantsHelp { return try show(RenewalRequest.help) }
+    let request = try RenewalRequest(arguments: arguments, environment: environment)
+    let directory = host.layout.directory
+    guard resolvedPath(directory) != nil else {
+      throw StartupError(exitCode: .configuration, message: "\(directory) is missing; create it")
+    }
+    // access(2) only reads the C string, which lives for the call.
+    guard unsafe access(directory, W_OK) == 0 else {
+      throw StartupError(
+        exitCode: .noPermission, message: "cannot write to \(directory); run this as root")
+    }
+    return InstallCertificate(request: request, host: host).run()
+  }
+
+  /// In a copy of the service's unit.
+  private func run(_ command: ServiceCommand) throws(StartupError) -> ExitCode {
+    switch command {
+    case .printInvocation:
+      try Console.print(jsonLine(Invocation(arguments: arguments, environment: environment)))
+    case .diagnose:
+      return try ServiceDiagnosis.runAsService(arguments: arguments, environment: environment)
+    case .tryStart, .tryStartAndDiscovery:
+      let next = try RestartTrial.checkStart(arguments: arguments, environment: environment)
+      if command == .tryStartAndDiscovery { try RestartTrial.checkTarget(next) }
     }
     return .success
   }

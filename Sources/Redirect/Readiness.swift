@@ -2,6 +2,9 @@ package import Sys
 
 /// Whether load balancers should send clients here, and all that is known at that moment.
 package struct Readiness: Sendable {
+  /// In the status for systemd, where set-up looks for it. Every release has these words.
+  package static let noTargetText = "no active node"
+
   package let snapshot: ActiveNodeSnapshot
   /// The time from which ages are measured.
   package let now: Moment

@@ -32,7 +32,7 @@ extension String {
 
 /// Runs a call that returns -1 on failure, and repeats it when a signal interrupts it.
 @inline(__always)
-func systemCall<Result: FixedWidthInteger>(
+package func systemCall<Result: FixedWidthInteger>(
   _ name: StaticString, _ body: () -> Result
 ) throws(SystemError) -> Result {
   while true {

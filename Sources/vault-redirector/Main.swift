@@ -15,17 +15,16 @@ struct Main {
         exit(try command.run().rawValue)
       }
       switch try Command(arguments: arguments, environment: environment) {
-      case .show(let text, let exitCode):
+      case .show(let text):
         try Console.print(text + "\n")
-        exit(exitCode.rawValue)
       case .checkConfiguration(let check):
         exit(try printConfigurationCheck(check).rawValue)
       case .printTarget(let configuration, let asJSON):
         exit(try printTarget(configuration, asJSON: asJSON).rawValue)
       case .diagnose(let configuration, let security, let asJSON):
         exit(try diagnose(configuration, vaultSecurity: security, asJSON: asJSON).rawValue)
-      case .planSetup(let request, let stage):
-        exit(try planSetup(request, stage: stage).rawValue)
+      case .checkReplacement(let tls, let livePath):
+        exit(try printReplacementCheck(tls, livePath: livePath).rawValue)
       case .serve(let configuration):
         exit(try serve(configuration).rawValue)
       }

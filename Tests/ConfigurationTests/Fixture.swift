@@ -20,14 +20,7 @@ func merge(
 func configure(
   _ line: String, _ environment: [String: String] = [:], files: [String: String] = [:]
 ) throws(StartupError) -> DaemonConfiguration {
-  var settings = merge(line, environment, files: files)
-  if let error = settings.environmentError ?? settings.errors.first { throw error }
-  do {
-    let options = try Options(&settings)
-    return try DaemonConfiguration(options, settings: settings)
-  } catch {
-    throw settings.locate(error)
-  }
+  try DaemonConfiguration(merge(line, environment, files: files))
 }
 
 func failure(
@@ -44,7 +37,7 @@ func failure(
 /// What a command line prints, if it does not serve.
 func output(_ line: String, _ environment: [String: String] = [:]) throws -> [String] {
   switch try Command(arguments: words(line), environment: environment) {
-  case .show(let text, _):
+  case .show(let text):
     text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
   case .checkConfiguration(let check): check.lines
   default: []

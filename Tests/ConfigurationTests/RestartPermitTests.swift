@@ -8,16 +8,9 @@ import Testing
   private let seed = "--vault-seed http://a:8200"
   private let lost = Destination.missing(lastActive: nil)
 
-  private func daemon(_ line: String, _ environment: [String: String] = [:]) throws
-    -> DaemonConfiguration
-  {
-    var settings = Settings(arguments: words(line), environment: environment)
-    return try DaemonConfiguration(try Options(&settings), settings: settings)
-  }
-
   /// The next release must write the same text, or an upgrade would drain.
   @Test func version1IsStable() throws {
-    let permit = RestartPermit(for: try daemon("--hold 5 \(consul)", ["CONSUL_HTTP_TOKEN": "t"]))
+    let permit = RestartPermit(for: try configure("--hold 5 \(consul)", ["CONSUL_HTTP_TOKEN": "t"]))
     #expect(permit.text == "1 29b8ca37ff3a04616aeee5d90556f9390aef5e9df96f168f7f6ffdf9f7ad91f2")
     #expect(RestartPermit(text: permit.text) == permit)
     #expect(RestartPermit(text: "1 verified") == .verifiedBySetup)
@@ -25,8 +18,8 @@ import Testing
   }
 
   @Test func changedSettingsDrainUnlessSetupHasVerifiedThem() throws {
-    let running = try daemon(seed)
-    let changed = RestartPermit(for: try daemon(seed, ["VAULT_REDIRECTOR_HOLD": "5"]))
+    let running = try configure(seed)
+    let changed = RestartPermit(for: try configure(seed, ["VAULT_REDIRECTOR_HOLD": "5"]))
     #expect(changed.obstacle(for: running, destination: lost) == .changedSettings)
     for permit in [.verifiedBySetup, RestartPermit(for: running)] {
       #expect(permit.obstacle(for: running, destination: lost) == .ownSocket)
@@ -34,7 +27,7 @@ import Testing
   }
 
   @Test func aPassthroughPortDrains() throws {
-    let running = try daemon("\(seed) --passthrough-listen :8082")
+    let running = try configure("\(seed) --passthrough-listen :8082")
     #expect(RestartPermit.verifiedBySetup.obstacle(for: running, destination: lost) == .passthrough)
   }
 

@@ -79,14 +79,11 @@ def test_the_hook_is_also_a_command(prefixes, kind):
     assert "CHAIN KEY" in said(command, "--help")
 
 
-def test_setup_knows_the_paths_and_the_group_of_its_package(prefixes, checkout):
-    script = (checkout / "scripts/deploy/systemd/vault-redirector-setup").read_text()
-    shipped = {
-        kind: (prefix / "bin/vault-redirector-setup").read_text()
-        for kind, prefix in prefixes.items()}
-    assert shipped["deb"] == shipped["tarball"] == script
-    assert {"environment_file=/etc/sysconfig/vault-redirector", "group=vault-redirector-keys"} <= (
-        set(shipped["rpm"].splitlines()))
+@pytest.mark.parametrize(("kind", "directory"), [("deb", "default"), ("rpm", "sysconfig")])
+def test_setup_knows_the_paths_of_its_package(prefixes, kind, directory):
+    assert f"would write /etc/{directory}/vault-redirector:" in said(
+        prefixes[kind] / "bin/vault-redirector-setup", "--dry-run", "--balancer", "nlb",
+        "--vault-seed", "http://127.0.0.1:1")
 
 
 def test_the_units_differ_only_in_paths_and_the_group(prefixes, checkout):

@@ -59,18 +59,21 @@ private func renewal(
   _ new: [String], of live: [String], knowing roots: String? = nil, at time: Int64? = nil
 ) throws -> Renewal {
   Renewal(
-    of: try chain(new), file: "new", replacing: try chain(live), roots: KnownRoots(path: roots),
+    of: try chain(new), file: "new", replacing: try chain(live),
+    roots: KnownRoots(authorities: roots.map { .file($0) }),
     now: time ?? now)
 }
 
 private func verdict(_ files: [String], knowing roots: String? = nil) throws -> CertificateVerdict {
   CertificateVerdict(
-    try chain(files), file: "new", replacing: nil, roots: KnownRoots(path: roots), now: now)
+    try chain(files), file: "new", replacing: nil,
+    roots: KnownRoots(authorities: roots.map { .file($0) }), now: now)
 }
 
 /// The common names of the certificates that have expiry alarms.
 private func alarmed(_ files: [String], knowing roots: String? = nil) throws -> [String?] {
-  try chain(files).neededByClients(at: now, roots: KnownRoots(path: roots)).map(\.facts.commonName)
+  try chain(files).neededByClients(at: now, roots: KnownRoots(authorities: roots.map { .file($0) }))
+    .map(\.facts.commonName)
 }
 
 /// Read each time, because a certificate is not valid before the second in which it was created.
@@ -219,7 +222,7 @@ extension Renewal {
     let files = hierarchy.files + [expired.certificate, hierarchy.root]
     #expect(try verdict(files).warnings == [.invalidSpare(path: "new", subject: "CN=Root 2")])
     #expect(
-      try chain(files).neededByClients(at: now, roots: KnownRoots(path: nil)).allSatisfy {
+      try chain(files).neededByClients(at: now, roots: KnownRoots(authorities: nil)).allSatisfy {
         $0.isValid(at: now)
       })
   }

@@ -317,6 +317,12 @@ need_seed() (
     cryptography==41.0.7 pem==21.2.0 service-identity==23.1.0 setuptools==69.5.1
 )
 
+need_ansible() (
+  python_tools=$root/.tools/ansible
+  export PYTHONPATH=$python_tools
+  install_python ansible-core==2.18.6
+)
+
 # Takes HAProxy and nginx out of Debian unstable, with their libraries: `check-reuse-pool` needs
 # HAProxy 3.2, and Debian 12's njs has no `js_periodic`.
 unpack_rivals() (
@@ -396,6 +402,7 @@ need_tiers() {
       packaging)
         install_hashicorp
         need_program haproxy
+        need_ansible
         install_conda kubernetes kubernetes-server kubernetes-client etcd
         install_conda glibc-2.34 "sysroot_linux-$(uname -m | sed s/x86_64/64/)=2.34"
         install_conda libcurl-7 libcurl=7.79.1 openssl=3.0

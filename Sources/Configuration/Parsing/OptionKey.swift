@@ -1,6 +1,6 @@
 /// Names an option in code, so that a typo does not compile. Each case has the name of the option's
 /// property in `Options`.
-enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable {
+package enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable {
   // ListenerOptions
   case port, bind, workers, proxyProtocol, proxyProtocolFrom, admin, adminAllowRemote
   case healthListen
@@ -32,7 +32,7 @@ enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable {
   case checkConfig, checkReplacement, printTarget, diagnose, json, version, help
 
   /// `--max-head` for `maxHead`. By bytes, since Unicode's tables are slow to load at startup.
-  var name: String {
+  package var name: String {
     if self == .consulHostPort { return "CONSUL_HOST_PORT" }
     let bytes = rawValue.utf8.flatMap { byte in
       (0x41...0x5A).contains(byte) ? [UInt8(ascii: "-"), byte | 0x20] : [byte]
@@ -40,7 +40,12 @@ enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable {
     return "--" + String(decoding: bytes, as: UTF8.self)
   }
 
-  var description: String { name }
+  package var description: String { name }
 
   var flag: FlagSpec { FlagSpec.all[name] ?? .consulAddress }
+
+  /// The name of its environment variable, if it has one.
+  package var variable: String? { self == .consulHostPort ? nil : flag.variable }
+
+  package var isList: Bool { flag.isList }
 }

@@ -17,12 +17,12 @@ enum Origin: Equatable {
 }
 
 /// One valid value of one flag, and where it was written.
-struct Setting: Equatable {
-  let key: OptionKey
+package struct Setting: Equatable {
+  package let key: OptionKey
   /// Nil for a boolean or a counter.
-  var value: String?
+  package var value: String?
   /// A boolean that is false, or a counter that is 0.
-  var isOff = false
+  package var isOff = false
   let origin: Origin
 
   /// Validates a token. A list gives a setting for each item, and a counter one for each count.

@@ -1,6 +1,7 @@
 import Discovery
 import Glibc
 import Sys
+package import TLS
 
 /// The environment, `@FILE`s and the command line, merged into settings that know their origin.
 package struct Settings {
@@ -12,7 +13,7 @@ package struct Settings {
   }
 
   /// The settings in effect, those from the environment first.
-  private(set) var all: [Setting] = []
+  package private(set) var all: [Setting] = []
   private(set) var errors: [StartupError] = []
   /// An unknown or empty variable, or an invalid boolean one. It is a usage error even with
   /// `--check-config`.
@@ -21,7 +22,11 @@ package struct Settings {
   let environment: [String: String]
   private let files: Files
 
-  init(arguments: [String], environment: [String: String], files: Files = Files()) {
+  package init(arguments: [String], environment: [String: String]) {
+    self.init(arguments: arguments, environment: environment, files: Files())
+  }
+
+  init(arguments: [String], environment: [String: String], files: Files) {
     self.environment = environment
     self.files = files
     var words = arguments[...]
@@ -47,7 +52,36 @@ package struct Settings {
   }
 
   /// The last setting of a flag, unless that turns it off.
-  subscript(key: OptionKey) -> Setting? { all.last { $0.key == key && !$0.isOff } }
+  package subscript(key: OptionKey) -> Setting? { all.last { $0.key == key && !$0.isOff } }
+
+  package var firstError: StartupError? { environmentError ?? errors.first }
+
+  /// A flag's values as its variable would have them: a boolean has `true` or `false`, and a counter
+  /// its count. Empty if it is not set.
+  package func values(of key: OptionKey) -> [String] {
+    let settings = all.filter { $0.key == key }
+    if settings.isEmpty { return [] }
+    let count = settings.count { !$0.isOff }
+    switch key.flag.kind {
+    case .boolean: return ["\(count > 0)"]
+    case .counter: return ["\(count)"]
+    case .single, .list: return settings.compactMap(\.value)
+    }
+  }
+
+  /// Whether `--proxy-protocol` is on, before the settings are complete enough to be validated.
+  package var usesProxyProtocol: Bool {
+    self[.proxyProtocol]?.value.map { Boolean(argument: $0)?.value != false } ?? false
+  }
+
+  /// The CAs of the Vault nodes; nil for the system's.
+  package var vaultAuthorities: ServerAuthorities? {
+    try? AuthoritySource.vault(Environment(environment), file: self[.vaultCacert]?.value)?
+      .authorities
+  }
+
+  /// Whether a word of a command line is a flag, and so not the value of the one before it.
+  package static func isFlag(_ word: String) -> Bool { Token.isOption(word) }
 
   /// The settings in the one spelling that ArgumentParser gets.
   var arguments: [String] {

@@ -58,7 +58,7 @@ package struct ConsulAccess: Hashable, Sendable {
     self.init(endpoints: endpoints)
     try setCredentials(environment)
     security = try OutboundSecurity(
-      environment, variable: { "CONSUL_" + $0 }, authorityFile: nil,
+      environment, variable: { "CONSUL_" + $0 }, source: try .consul(environment),
       verification: (
         "CONSUL_HTTP_SSL_VERIFY", isOn: try environment.flag("CONSUL_HTTP_SSL_VERIFY") ?? true
       ),

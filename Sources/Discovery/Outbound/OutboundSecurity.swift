@@ -29,17 +29,13 @@ extension OutboundSecurity {
   package static func vault(
     environment: Environment, authorityFile: String?
   ) throws(DiscoveryError) -> OutboundSecurity {
-    func name(_ rest: String) -> String {
-      environment["BAO_" + rest] != nil ? "BAO_" + rest : "VAULT_" + rest
-    }
-    // As for `bao`, an empty variable hides Vault's. The others fall back to Vault's even then: an
-    // empty BAO_CACERT must not widen the trust to the system's CAs.
+    // As for `bao`, an empty variable hides Vault's.
     let skip = environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY"
     do {
       let skipsVerification = try environment.flag(skip) ?? false
       var security = try OutboundSecurity(
-        environment, variable: name, authorityFile: authorityFile.map { ("--vault-cacert", $0) },
-        authorityText: name("CACERT_BYTES"),
+        environment, variable: environment.vaultVariable,
+        source: try .vault(environment, file: authorityFile),
         verification: (skip, isOn: !skipsVerification))
       if environment[skip] == nil, (try? environment.flag("VAULT_SKIP_VERIFY")) == true {
         security.warnings.append("VAULT_SKIP_VERIFY: has no effect beside the empty \(skip)")
@@ -55,37 +51,25 @@ extension OutboundSecurity {
   ///
   /// - Parameters:
   ///   - variable: returns a variable's name for its end, which is the same for all programs:
-  ///     `CACERT`, `CAPATH`, `CLIENT_CERT`, `CLIENT_KEY` or `TLS_SERVER_NAME`.
-  ///   - authorityFile: an option that takes precedence over the variable.
-  ///   - authorityText: the variable with CAs in PEM, which comes between `CACERT` and `CAPATH`.
+  ///     `CLIENT_CERT`, `CLIENT_KEY` or `TLS_SERVER_NAME`.
+  ///   - source: nil for the system's CAs.
   ///   - verification: off accepts any certificate. `variable` is the one that sets it.
   ///   - usesTLS: false if no address uses TLS: an encrypted key is then worth only a warning.
   /// - Throws: an error that names the variable or the option.
   init(
     _ environment: Environment, variable: (String) -> String,
-    authorityFile option: (name: String, path: String)?, authorityText: String? = nil,
+    source: AuthoritySource?,
     verification: (variable: String, isOn: Bool), usesTLS: Bool = true
   ) throws(DiscoveryError) {
     self.init()
     verifies = verification.isOn
-    if let option, !verifies {
-      throw .invalid(
-        option: option.name,
-        reason: "has no effect with \(verification.variable): unset one of them")
-    }
-    let file = variable("CACERT")
-    let directory = variable("CAPATH")
-    var source: (name: String, authorities: ServerAuthorities)?
-    if let option {
-      source = (option.name, .file(option.path))
-    } else if let path = try environment.path(file) {
-      source = (file, .file(path))
-    } else if let authorityText, let text = environment[authorityText] {
-      source = (authorityText, .pem(text))
-    } else if let path = try environment.path(directory) {
-      source = (directory, .tree(path))
-    }
-    if let (name, authorities) = source {
+    if let source {
+      let name = source.name
+      let authorities = source.authorities
+      if name.hasPrefix("--"), !verifies {
+        throw .invalid(
+          option: name, reason: "has no effect with \(verification.variable): unset one of them")
+      }
       do {
         warnings = try authorities.check(at: WallClock.now()).map { "\(name): \($0)" }
       } catch {

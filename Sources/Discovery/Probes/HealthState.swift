@@ -170,7 +170,7 @@ struct HealthReport: Equatable, Sendable {
     let start = String(decoding: response.body.prefix(256), as: UTF8.self)
     return switch response.status {
     // Go's and nginx's responses to plain HTTP on a TLS port.
-    case 400 where start.contains("HTTPS"): "the port expects TLS; use https://"
+    case 400 where start.contains("HTTPS"): NodeTable.expectsTLS
     case 300..<400, 508: "not a Vault node, but a redirector or a load balancer in front of one"
     default: response.errorText ?? "not Vault's response"
     }

@@ -6,13 +6,13 @@ struct StopCommands {
   let environment: [String: String]
 
   /// Runs as root, which alone can query systemd on a host without D-Bus.
-  func checkRestart() throws(StartupError) {
+  func checkRestart(on host: LinuxHost) throws(StartupError) {
     guard let handover = RestartHandover(environment: environment) else { return }
-    let jobs = Jobs(listed: try systemctl(["list-jobs", "--no-legend", "--full"]))
+    let jobs = Jobs(listed: try host.query(["list-jobs", "--no-legend", "--full"]))
     guard jobs.type(for: SystemdUnit.service) == "restart",
-      let service = try units([SystemdUnit.service]).first
+      let service = try host.unit(SystemdUnit.service)
     else { return }
-    let check = RestartCheck(service: service, sockets: try units(service.socketNames))
+    let check = RestartCheck(service: service, sockets: try host.units(service.socketNames))
     if let obstacle = check.obstacle(beside: jobs) { return try reportDrain(obstacle) }
     try leave(.request, in: handover)
   }
@@ -47,16 +47,6 @@ struct StopCommands {
   ) throws(StartupError) {
     do { try handover.leave(marker, text: text) } catch {
       try reportDrain("cannot write to the runtime directory: \(error)")
-    }
-  }
-
-  private func units(_ names: [String]) throws(StartupError) -> [SystemdUnit] {
-    names.isEmpty ? [] : SystemdUnit.all(shown: try systemctl(["show", "--"] + names))
-  }
-
-  private func systemctl(_ words: [String]) throws(StartupError) -> String {
-    do { return try Subprocess(["systemctl"] + words).output } catch {
-      throw StartupError(exitCode: .osError, message: "\(error)")
     }
   }
 }

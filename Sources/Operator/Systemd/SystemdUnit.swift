@@ -1,8 +1,14 @@
+import Redirect
+
 /// A loaded unit, as `systemctl show` describes it.
 struct SystemdUnit: Equatable {
   static let service = "vault-redirector.service"
   static let socket = "vault-redirector.socket"
   static let passthroughSocket = "vault-redirector-passthrough.socket"
+  /// Those that set-up manages, in the order in which they start.
+  static let managed = [socket, passthroughSocket, service]
+  /// Either may be an alias.
+  static let vaultServices = ["vault.service", "openbao.service"]
 
   /// A property that is a list of structures, such as `ExecStart`, has a line for each.
   var properties: [String: [String]]
@@ -45,6 +51,23 @@ struct SystemdUnit: Equatable {
   var name: String { self["Id"] }
   var isActive: Bool { ["active", "reloading"].contains(self["ActiveState"]) }
   var isEnabled: Bool { self["UnitFileState"].hasPrefix("enabled") }
+
+  /// Also while systemd tries again and again to start it.
+  var isStarted: Bool { isActive || self["ActiveState"] == "activating" }
+  var isStopped: Bool { ["inactive", "failed"].contains(self["ActiveState"]) }
+  /// Changes with each start.
+  var invocationID: String { self["InvocationID"] }
+
+  /// Whether the service runs, and has not reported that it lacks a target.
+  var mayHaveTarget: Bool { isActive && !self["StatusText"].contains(Readiness.noTargetText) }
+
+  /// The user of a service's process; nil if it has none.
+  var user: UInt32? { isStopped ? nil : UInt32(self["UID"]) ?? 0 }
+
+  /// Of a socket unit, from lines such as `Listen=[::]:8080 (Stream)`. The interface is left out.
+  var listenAddresses: [String] {
+    (properties["Listen"] ?? []).map { String($0.prefix { $0 != " " && $0 != "%" }) }
+  }
 
   /// The socket units that start a service.
   var socketNames: [String] { words("TriggeredBy").filter { $0.hasSuffix(".socket") } }

@@ -11,7 +11,7 @@ package func resolvedPath(_ path: String) -> String? {
 /// Whether a user who owns nothing, and is only in this group, may read the file or directory at an
 /// absolute path. It goes by the modes alone, and not by ACLs.
 package func isReadable(_ path: String, byGroup group: String) -> Bool {
-  let groupID = Accounts.groups.id(of: group)
+  let groupID = groupID(of: group)
   func allows(_ path: String, group groupBit: mode_t, others othersBit: mode_t) -> Bool {
     var status = stat()
     // stat(2) fills `status` if it returns 0.
@@ -22,3 +22,6 @@ package func isReadable(_ path: String, byGroup group: String) -> Bool {
   return directories.allSatisfy { allows($0, group: S_IXGRP, others: S_IXOTH) }
     && allows(path, group: S_IRGRP, others: S_IROTH)
 }
+
+/// Nil if /etc/group has no such group.
+package func groupID(of name: String) -> UInt32? { Accounts.groups.id(of: name) }

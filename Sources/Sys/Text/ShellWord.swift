@@ -1,6 +1,9 @@
 /// Whether neither a shell nor systemd gives any character of it a meaning.
 package func isPlainWord(_ text: String) -> Bool {
-  text.allSatisfy { $0.isLetter || $0.isNumber || "_-+=@:,./".contains($0) }
+  // By scalar: a quote can be a part of a `Character` that counts as a letter or a number.
+  text.unicodeScalars.allSatisfy { scalar in
+    scalar.properties.isAlphabetic || "0123456789_-+=@:,./".unicodeScalars.contains(scalar)
+  }
 }
 
 /// `text` as one word of a shell command.

@@ -22,8 +22,8 @@ package struct TLSConfiguration: Equatable, Sendable {
   package var ticketKeyPath: String?
   /// Where this process keeps its random ticket keys for the next one.
   package var ticketStatePath: String?
-  /// A file with roots that clients probably trust, beside the system's. It is read when needed.
-  package var knownRootsPath: String?
+  /// CAs whose roots clients probably trust, beside the system's. They are read when needed.
+  package var knownRoots: ServerAuthorities?
 
   package init(
     credentials: [CredentialPaths], policy: TLSPolicy = .intermediate,

@@ -20,7 +20,7 @@ final class TLSCredentials: Sendable {
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
   init(
     certificatePath: String, keyPath: String, replacing old: TLSCredentials? = nil,
-    roots: KnownRoots = KnownRoots(path: nil)
+    roots: KnownRoots = KnownRoots(authorities: nil)
   ) throws(TLSError) {
     self.roots = roots
     let keyFile = try PEMFile(path: keyPath)

@@ -74,6 +74,9 @@ package enum ServerAuthorities: Hashable, Sendable {
     }
   }
 
+  /// Empty if they cannot be read.
+  var roots: [Certificate] { (try? read().0.filter(\.isSelfSigned)) ?? [] }
+
   private func read() throws(TLSError) -> ([Certificate], [TLSWarning]) {
     var certificates = [Certificate]()
     var warnings = [TLSWarning]()

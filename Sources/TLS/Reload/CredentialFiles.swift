@@ -34,7 +34,7 @@ struct CredentialFiles {
           try check(pair.certificate, pair.key)
           let new = try TLSCredentials(
             certificatePath: pair.certificate, keyPath: pair.key, replacing: kept,
-            roots: KnownRoots(path: configuration.knownRootsPath))
+            roots: KnownRoots(authorities: configuration.knownRoots))
           // Without old content, the context that is made next rejects the pair as well.
           if kept != nil { try TLSContext.check(new, under: configuration.policy) }
           return new

@@ -30,6 +30,14 @@ package struct CertificateFacts: Hashable, Sendable {
     key = unsafe Self.publicKey(of: certificate).map { unsafe Self.keyName($0) } ?? "unknown"
   }
 
+  /// Those of the leaf in a chain's file; nil if it has none.
+  package static func ofLeaf(in path: String) -> CertificateFacts? {
+    try? PEMFile(path: path).certificates().withLeafFirst.leaf.facts
+  }
+
+  /// Such as `ECDSA` or `RSA`. A server has one certificate for each.
+  package var keyType: String { String(key.prefix { $0 != " " }) }
+
   /// Why the certificate is not valid at `now`; nil if it is.
   func invalidity(at now: Int64, path: String) -> TLSWarning? {
     if now > notAfter { return .expired(path: path, subject: subject, notAfter: notAfter) }

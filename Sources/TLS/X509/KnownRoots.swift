@@ -1,16 +1,15 @@
 /// The roots that this host trusts: the system's, and those among the CAs of the Vault nodes. They
 /// are the best evidence of what clients trust, and only ever excuse a chain.
 struct KnownRoots {
-  /// `--vault-cacert`. Its intermediates do not count: clients that have only the root need them.
-  let path: String?
+  /// Those of the nodes. Their intermediates do not count: clients that have only the root need them.
+  let authorities: ServerAuthorities?
 
   /// The path from the leaf to one of these roots; nil if there is none. It reads all of the
   /// system's CAs, so call it only when the result matters.
   ///
   /// - Parameter now: Unix time.
   func verify(_ chain: CertificateChain, at now: Int64) -> [Certificate]? {
-    let authorities = path.flatMap { try? PEMFile(path: $0).certificates(skipsMisplaced: true) }
-    let roots = authorities?.certificates.filter(\.isSelfSigned) ?? []
+    let roots = authorities?.roots ?? []
     let issuers = chain.certificates.filter { !$0.isSelfSigned && $0.isValid(at: now) }
     do {
       let store = try CertificateStore(trusting: roots, andSystem: true, flags: 0)

@@ -41,9 +41,10 @@ class Systemd:
             directory.mkdir(parents=True)
         shutil.copy(binary, usr / "local/bin/vault-redirector")
         shutil.copy(FILES / "vault-redirector-diagnose", usr / "local/bin")
-        shutil.copy(
-            REPOSITORY / "scripts/packaging/debian/install-certificate",
-            usr / "local/bin/vault-redirector-install-certificate")
+        hook = "lib/vault-redirector/install-certificate"
+        (usr / "local" / hook).parent.mkdir(parents=True)
+        shutil.copy(REPOSITORY / "scripts/packaging/debian/install-certificate", usr / "local" / hook)
+        (usr / "local/bin/vault-redirector-install-certificate").symlink_to(f"../{hook}")
         self.install(UNIT)
         (etc / "group").write_text(f"root:x:0:\nssl-cert:x:{KEY_GROUP}:\n")
         (etc / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")

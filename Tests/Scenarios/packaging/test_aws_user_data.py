@@ -72,6 +72,7 @@ class Instance:
         self.certificates = self.moto.certificates
         self.vault = stack.enter_context(StandInVault(self.certificates))
         self.vault.leader = self.vault.origin
+        self.vault.cluster_id = "blue"
         self.files = directory / "files"
         self.files.mkdir()
         self._server = stack.enter_context(http.server.HTTPServer(
@@ -311,9 +312,24 @@ def test_start_is_retried_until_the_first_secret_is_usable(instance):
 def test_user_data_can_run_again(booted):
     before = booted.system.show("MainPID")
     booted.type("./user-data")
-    assert booted.system.show("MainPID") != before
+    assert booted.system.show("MainPID") == before
     booted.assert_redirects()
     assert booted.get(8082, "/v1/sys/health").status == 200
+
+
+@pytest.mark.parametrize("mistake", ["another cluster", "misspelt"])
+def test_wrong_user_data_fails_and_never_reaches_the_service(booted, mistake):
+    before = booted.system.show("MainPID")
+    with StandInVault(booted.certificates) as other:
+        other.leader = other.origin
+        other.cluster_id = "green"
+        edit = {"misspelt": "s/_DRAIN_DELAY/_DRAIN_DELAI/",
+                "another cluster": f"s,{booted.vault.origin},{other.origin},"}[mistake]
+        assert "unchanged" in booted.type(f"sed '{edit}' user-data >wrong; ! bash wrong")
+        assert booted.system.show("MainPID") == before
+        booted.type("systemctl restart vault-redirector")
+        booted.assert_redirects()
+    booted.type("./user-data")
 
 
 def test_manual_creates_a_usable_secret(booted):

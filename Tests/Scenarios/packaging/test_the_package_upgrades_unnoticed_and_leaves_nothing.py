@@ -4,6 +4,7 @@ scripts/test-in builds the package, makes the system, and runs this. dpkg and sy
 and so are the files that the package installs.
 """
 
+import datetime
 import os
 import pathlib
 import re
@@ -12,6 +13,7 @@ import subprocess
 import pytest
 
 from harness import handbook
+from harness.authority import Authority
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
 from harness.systemd import FreshSystem, obstacle
@@ -141,12 +143,13 @@ def set_up(system: FreshSystem, certificates, *options: str):
     """The nodes that Consul lists do not exist, so they are not probed."""
     system.put(certificates.chain, "/srv/fullchain.pem")
     system.put(certificates.key, "/srv/privkey.pem")
-    system.run(
+    output = system.run(
         "vault-redirector-setup", "--balancer", "haproxy", "--drain-delay", "0", "-S",
         "--verify-target=false", "-c", "/srv/fullchain.pem", "-k", "/srv/privkey.pem", *options,
         "127.0.0.1:8500", check=False)
     system.run("rm", "/srv/fullchain.pem", "/srv/privkey.pem")
     assert states(system) == 2 * ["enabled", "active"]
+    return output
 
 
 def test_a_rollback_keeps_what_setup_wrote(system, certificates):
@@ -158,6 +161,27 @@ def test_a_rollback_keeps_what_setup_wrote(system, certificates):
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
     assert system.run("cat", DEFAULT) == settings
     wait_until("a redirect", lambda: fetch(system, certificates.client_context())[0].status == 307)
+
+
+def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
+    system, certificates, tmp_path,
+):
+    install(system, os.environ["REDIRECTOR_OLD_PACKAGE"])
+    set_up(system, certificates)
+    record = system.run("cat", "/etc/vault-redirector/setup.sha256").splitlines()
+    pair = Authority(tmp_path / "next").issue(start=datetime.timedelta(0))
+    system.put(pair.certificate, "/srv/next.pem")
+    system.put(pair.key, "/srv/next.key")
+    system.run(HOOK, "--force", "/srv/next.pem", "/srv/next.key")
+    install(system, PACKAGE)
+    process = system.show("MainPID")
+
+    assert "is kept" in set_up(system, certificates)
+    assert system.run("cat", CHAIN) == pair.certificate.read_text()
+    assert system.show("MainPID") == process
+    paths = system.run("cat", "/etc/vault-redirector/setup.sha256").split()
+    assert all(line.split()[-1] in paths for line in record)
+    assert set_up(system, certificates).count("unchanged: nothing") == 1
 
 
 def test_a_purge_removes_what_setup_wrote(system, certificates):

@@ -165,6 +165,19 @@ def test_force_hooks_and_arguments(systemd):
     assert is_installed(systemd, "intermediate-missing")
 
 
+def test_pair_goes_where_the_service_reads_it(systemd, candidates):
+    """Only systemd knows these settings: they are in a drop-in, with a specifier."""
+    assert run(systemd, "other-key-type", f"install -m 640 -g ssl-cert chain.pem {LIVE}/rsa.pem"
+               f" && cat key.pem >>{LIVE}/rsa.pem")[0] == 0
+    systemd.add("[Service]\nEnvironment='OPTIONS=-S 127.0.0.1:8500"
+                " -c /etc/%N/rsa.pem -k /etc/%N/rsa.pem -c /etc/%N/chain.pem -k /etc/%N/key.pem'\n")
+    code, text = run(systemd, "other-key-type", f"""echo >>{LIVE}/rsa.pem
+        {INSTALL} chain.pem key.pem && cat chain.pem key.pem | cmp - {LIVE}/rsa.pem""")
+    assert code == 0, text
+    assert is_installed(systemd, "first")
+    systemd.systemctl("start")
+
+
 def test_aws_fetch_keeps_a_working_secret(systemd, tmp_path):
     """With a fake AWS CLI. The packaging tier has the real one."""
     tools = tmp_path / "etc/tools"

@@ -1,11 +1,17 @@
-"""vault-redirector-setup does its steps under systemd. SetupTests.swift has its decisions."""
+"""vault-redirector-setup under systemd. OperatorTests has its decisions, and the simulation."""
 
+import concurrent.futures
 import json
 import shutil
 import socket
+import types
 
 import pytest
 
+from harness.authority import Authority
+from harness.consul import StandInConsul
+from harness.http import Connection
+from harness.polling import wait_until
 from harness.systemd import FILES, UNIT, Systemd, obstacle
 from harness.tls import fetch
 from harness.vault import StandInVault
@@ -51,15 +57,30 @@ def vault(host, certificates):
         yield vault
 
 
-def set_up(host, vault, flags=""):
+def command(vault, flags=""):
+    return (
+        "vault-redirector-setup --balancer haproxy -c chain.pem -k key.pem --vault-cacert ca.pem"
+        f" --vault-seed {vault.origin} --bind 127.0.0.1 --drain-delay 0 {flags}")
+
+
+def shell(host, script):
     """The output and the exit code."""
-    output = host.run("sh", "-c", f"""
-        cd /root
-        vault-redirector-setup --balancer haproxy -c chain.pem -k key.pem --vault-cacert ca.pem \\
-          --vault-seed {vault.origin} --bind 127.0.0.1 --drain-delay 0 {flags}
-        echo $?""")
+    output = host.run("sh", "-c", f"cd /root\n{script}\necho $?")
     text, _, code = output.rstrip().rpartition("\n")
     return text, int(code)
+
+
+def set_up(host, vault, flags=""):
+    return shell(host, command(vault, flags))
+
+
+def contents(host):
+    return host.run("sh", "-c", "find /etc -type l -o -type f -exec sha256sum {} + | sort")
+
+
+def serves(host, certificates, port=8080):
+    host.port = port
+    return fetch(host, certificates.client_context())[0].status == 307
 
 
 def snapshot(host):
@@ -114,3 +135,138 @@ def test_port_of_another_program_changes_nothing(host, vault):
         text, code = set_up(host, vault)
     assert code == 71 and "another program listens on port 9090" in text, text
     assert snapshot(host) == before
+
+
+@pytest.mark.parametrize("flags", ["--health-listen :80", "--admin unix:/run/x.sock"])
+def test_what_only_root_may_do_is_rolled_back_without_a_restart(host, vault, certificates, flags):
+    assert set_up(host, vault)[1] == 0
+    before = contents(host), host.show("MainPID")
+    text, code = set_up(host, vault, flags)
+    assert code in (71, 78) and flags.split()[0] in text, text
+    assert text.splitlines()[-1].startswith("unchanged: rolled back"), text
+    assert (contents(host), host.show("MainPID")) == before
+    assert set_up(host, vault)[1] == 0
+
+
+def test_service_that_does_not_start_is_rolled_back(host, vault, certificates):
+    assert set_up(host, vault)[1] == 0
+    shell(host, f"""mkdir -p /etc/systemd/system/{UNIT}.d
+        printf '[Service]\\nExecStartPre=/bin/test x${{VAULT_REDIRECTOR_HOLD}} != x13' \\
+          >/etc/systemd/system/{UNIT}.d/gate.conf""")
+    before = contents(host)
+    text, code = set_up(host, vault, "--hold 13 --port 443")
+    assert code == 71 and "rolled back" in text, text
+    assert contents(host) == before
+    assert serves(host, certificates)
+
+
+def test_full_disk_changes_nothing(host, vault):
+    host.run("sh", "-ec", """
+        mkdir /run/small; mount -t tmpfs -o size=2m tmpfs /run/small
+        cp -a /etc /run/small; mount --bind /run/small/etc /etc""")
+    assert set_up(host, vault)[1] == 0
+    shell(host, "cat /dev/zero >/run/small/filler; truncate --size -8K /run/small/filler")
+    before = contents(host), host.show("MainPID")
+    text, code = set_up(host, vault, "--port 443")
+    assert code == 71 and "No space left" in text, text
+    assert (contents(host), host.show("MainPID")) == before
+
+
+@pytest.fixture
+def draining(host, vault):
+    """A run with `--port 443` that waits for the service's stop, until the test opens the gate."""
+    assert set_up(host, vault)[1] == 0
+    shell(host, f"""mkdir -p /etc/systemd/system/{UNIT}.d; touch /run/gate
+        printf '[Service]\\nExecStop=/bin/sh -c "while test -e /run/gate; do sleep 0.05; done"' \\
+          >/etc/systemd/system/{UNIT}.d/gate.conf""")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        session = f"echo $$ >/run/pid; exec {command(vault, '--port 443')}"
+        first = pool.submit(shell, host, f"setsid --wait sh -c '{session}'")
+        wait_until("the stop", lambda: host.show("ActiveState") == ["deactivating"])
+        yield pool, first
+        host.run("rm", "-f", "/run/gate")
+
+
+@pytest.mark.parametrize("signal", ["INT", "HUP"])
+def test_signal_lets_it_finish(host, certificates, draining, signal):
+    _, first = draining
+    shell(host, f"/bin/kill -{signal} -- -$(cat /run/pid); rm /run/gate")
+    assert first.result()[1] == 0, first.result()
+    assert serves(host, certificates, 443)
+
+
+def test_run_after_a_kill_repairs_the_host(host, vault, certificates, draining):
+    shell(host, "/bin/kill -KILL -- -$(cat /run/pid); rm /run/gate")
+    draining[1].result()
+    text, code = set_up(host, vault)
+    assert code == 0 and "interrupted" in text, text
+    assert serves(host, certificates)
+    assert host.run("find", "/etc", "-name", "*~", "-o", "-name", "transaction*") == ""
+
+
+def test_second_run_and_a_renewal_wait_for_the_first(host, vault, certificates, draining):
+    pool, first = draining
+    lines = [command(vault, "--port 443"), "vault-redirector-install-certificate chain.pem key.pem"]
+    others = [pool.submit(shell, host, f"{line} >/run/output-{n}") for n, line in enumerate(lines)]
+    wait_until("both", lambda: shell(host, "cat /run/output-*")[0].count("for another") == 2)
+    host.run("rm", "/run/gate")
+    assert [run.result()[1] for run in (first, *others)] == [0, 0, 0]
+    assert shell(host, "tail -n 1 /run/output-0")[0].startswith("unchanged")
+    assert serves(host, certificates, 443)
+
+
+def test_directory_keeps_its_mode_and_a_pin_in_a_drop_in_is_kept(host, vault):
+    shell(host, f"""install -d -m 750 -g ssl-cert /etc/vault-redirector
+        mkdir -p /etc/systemd/system/{UNIT}.d
+        printf '[Service]\\nEnvironment="OPTIONS=--cluster-id green"' \\
+          >/etc/systemd/system/{UNIT}.d/pin.conf
+        systemctl daemon-reload""")
+    text, code = set_up(host, vault, "--force")
+    assert code == 69 and "pinned green" in text, text
+    assert set_up(host, vault, "--cluster-id blue")[1] == 0
+    assert host.run("stat", "--format=%a", "/etc/vault-redirector") == "750\n"
+
+
+def test_later_socket_drop_in_is_named(host, vault):
+    shell(host, """cd /etc/systemd/system; mkdir vault-redirector.socket.d
+        printf '[Socket]\\nListenStream=\\nListenStream=8443' >vault-redirector.socket.d/z.conf""")
+    text, code = set_up(host, vault)
+    assert code == 78 and "a later drop-in" in text, text
+
+
+@pytest.mark.parametrize("addresses", ["::", "0.0.0.0,::"])
+def test_bind_means_what_it_means_to_the_daemon(host, vault, addresses):
+    text, _ = shell(host, command(vault).replace("--bind 127.0.0.1", f"--bind {addresses}"))
+    assert text.splitlines()[-1].startswith("changed"), text
+    with Connection(8080, "::1"), socket.socket() as ipv4:
+        assert (ipv4.connect_ex(("127.0.0.1", 8080)) == 0) == ("0.0.0.0" in addresses)
+
+
+def test_stop_command_that_awaits_a_reload_follows_the_pause(host, vault):
+    shell(host, """cd /etc/systemd/system; systemctl start vault; mkdir vault.service.d
+        printf '[Service]\\nExecStop=/bin/echo new' >vault.service.d/override.conf""")
+    assert set_up(host, vault, "--pause 127.0.0.1")[1] == 0
+    assert "/bin/echo new" in host.run("systemctl", "show", "--property=ExecStop", "vault")
+
+
+def test_wrong_scheme_or_token_is_no_vault_that_is_down(host):
+    with StandInVault(None, status=400) as node:
+        node.body = b"Client sent an HTTP request to an HTTPS server."  # Go's response.
+        text, code = shell(
+            host, f"vault-redirector-setup --balancer nlb --vault-seed {node.origin}")
+    assert code == 69 and "use https://" in text, text
+    with StandInConsul() as consul:
+        consul.status(403)
+        text, code = shell(host, f"vault-redirector-setup --balancer nlb {consul.address}")
+    assert code == 69 and "CONSUL_HTTP_TOKEN" in text, text
+
+
+def test_shared_certificate_with_the_passthrough_port_is_a_warning(host, tmp_path):
+    authority = Authority(tmp_path / "nodes")
+    pair = authority.issue(extensions="subjectAltName=DNS:vault.example.com")
+    shell(host, f"echo '{authority.certificate.read_text()}' >ca.pem")
+    with StandInVault(types.SimpleNamespace(chain=pair.certificate, key=pair.key)) as vault:
+        vault.leader = vault.origin
+        text, code = shell(host, "VAULT_TLS_SERVER_NAME=vault.example.com "
+                           + command(vault, "--passthrough-listen 127.0.0.1:8082"))
+    assert code == 0 and "clients need the passthrough port" in text, text

@@ -57,16 +57,20 @@ need_aws_cli
 install_package "$package"
 [ -x /usr/bin/vault-redirector-setup ] || die "this module needs a package of 1.4.0 or later"
 
+# Set-up reads the settings and the CA, and gives them to the service only if they work. The service
+# itself reads just the variables that set-up does not carry over.
+requested=/etc/vault-redirector/aws-setup.env
 environment=/etc/vault-redirector/aws.env
 fetch=/usr/local/sbin/vault-redirector-fetch-secret
-printf '%s\n' "$settings" >$environment
-[ -z "$vault_ca" ] || printf '%s\n' "$vault_ca" >/etc/vault-redirector/ca.pem
+previous=$(cat $environment 2>/dev/null) || true
+printf '%s\n' "$settings" >$requested
+grep -vE '^(VAULT|BAO|CONSUL)_' $requested >$environment || true
+[ -z "$vault_ca" ] || install -m 600 /dev/stdin /etc/vault-redirector/aws-ca.pem <<<"$vault_ca"
 install -D -m 755 /dev/stdin $fetch <<<"$fetch_secret"
 
 cd /etc/systemd/system
 install -D -m 644 /dev/stdin vault-redirector.service.d/aws.conf <<END
 [Service]
-# Set-up carries over only the variables that it knows.
 EnvironmentFile=$environment
 TimeoutStopSec=90s
 # "+" runs only this command as root, outside the sandbox. After a failure, "-" starts the service
@@ -83,11 +87,13 @@ cat >vault-redirector-aws.service <<END
 After=network-online.target
 [Service]
 Type=oneshot
-EnvironmentFile=$environment
+EnvironmentFile=$requested
 ExecStartPre=-$fetch $secret_arn $group
-ExecStart=/bin/sh -c '$setup || systemctl is-active vault-redirector'
-ExecStartPost=systemctl disable %n
+# Beside a running service, a failure is reported once, with 78.
+ExecStart=/bin/sh -c '$setup && exit; systemctl -q is-active vault-redirector || exit 1; exit 78'
+ExecStopPost=/bin/sh -c '! systemctl -q is-active vault-redirector || systemctl disable %n'
 Restart=on-failure
+RestartPreventExitStatus=78
 RestartSec=15s
 [Install]
 WantedBy=multi-user.target
@@ -99,7 +105,11 @@ systemctl enable vault-redirector-aws
 status=0
 systemctl restart vault-redirector-aws || status=$?
 journalctl -u vault-redirector-aws -o cat --since "@$since" --no-pager
-[ $status = 0 ] || die "set-up failed; vault-redirector-aws.service tries again every 15 s"
-# On a second run, set-up does not notice every change of aws.env.
-[ "$(systemctl show -p InvocationID vault-redirector)" != "$before" ] ||
+if [ $status != 0 ]; then
+  systemctl -q is-active vault-redirector && die "set-up failed; see its last line above"
+  die "set-up failed; vault-redirector-aws.service tries again every 15 s"
+fi
+# Set-up does not know when the other variables have changed.
+[ "$(cat $environment)" = "$previous" ] ||
+  [ "$(systemctl show -p InvocationID vault-redirector)" != "$before" ] ||
   systemctl restart vault-redirector

@@ -12,7 +12,7 @@ locals {
       VAULT_REDIRECTOR_PROXY_PROTOCOL      = "v2"
       VAULT_REDIRECTOR_PROXY_PROTOCOL_FROM = join(",", data.aws_subnet.balancer[*].cidr_block)
     } : {},
-    var.vault_ca_pem == "" ? {} : { VAULT_CACERT = "/etc/vault-redirector/ca.pem" },
+    var.vault_ca_pem == "" ? {} : { VAULT_CACERT = "/etc/vault-redirector/aws-ca.pem" },
     local.uses_consul ? { VAULT_REDIRECTOR_VERIFY_TARGET = tostring(local.has_vault_ca) } : {},
     var.settings,
   )

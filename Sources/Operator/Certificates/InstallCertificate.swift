@@ -1,0 +1,96 @@
+import Configuration
+import Sys
+import TLS
+
+/// `vault-redirector-install-certificate`: checks a new pair, and only then gives it to the service.
+struct InstallCertificate {
+  let request: RenewalRequest
+  let host: any Host
+
+  /// The check reads these copies, so that exactly what it has read is installed.
+  private var checkedChain: String { "\(host.layout.directory)/.checked-chain~" }
+  private var checkedKey: String { "\(host.layout.directory)/.checked-key~" }
+
+  func run() -> ExitCode {
+    do {
+      try install()
+      return .success
+    } catch {
+      host.complain("nothing was installed: \(error)")
+      return error.exitCode
+    }
+  }
+
+  private func install() throws(StartupError) {
+    let chain = try Disk.readStream(request.chain)
+    let key = try Disk.readStream(request.key)
+    let transaction = try Transaction(on: host)
+    host.ignoreSignals()
+    let (slot, check) = try check(chain: chain, key: key)
+
+    let report = check.lines.map {
+      $0.replacing(checkedChain, with: request.chain).replacing(checkedKey, with: request.key)
+    }
+    if request.isHook, !request.isForced, check.action == .skip {
+      let reason = "it shares no name with \(slot.chain), so it is no renewal"
+      return host.say("skipped \(request.chain): \(reason)")
+    }
+    if let remedy = refusal(of: check) {
+      for line in report { host.complain(line) }
+      throw StartupError(exitCode: check.exitCode, message: remedy)
+    }
+    for line in report {
+      host.say(line.replacing("error: ", with: "warning: ", maxReplacements: 1))
+    }
+
+    let changes = try slot.changes(chain: chain, key: key, on: host)
+    try transaction.run(changes)
+    let files = slot.chain == slot.key ? slot.chain : "\(slot.chain) and \(slot.key)"
+    host.say(changes.isEmpty ? "already installed: \(files)" : "installed \(files)")
+    switch check.action {
+    case .install: break
+    case .wait:
+      host.say("the running service serves it once it is valid; do not restart before that")
+    case .skip, .refuse:
+      host.say("a reload refuses it; to serve it: systemctl restart vault-redirector")
+    }
+  }
+
+  /// Judges the pair as the service's reload will: with its CAs.
+  private func check(
+    chain: [UInt8], key: [UInt8]
+  ) throws(StartupError) -> (CertificateSlot, ReplacementCheck) {
+    defer { for path in [checkedChain, checkedKey] { try? host.perform(.remove(path)) } }
+    try host.perform(.create(checkedChain, FileContent(bytes: chain, access: .root)))
+    try host.perform(.create(checkedKey, FileContent(bytes: key, access: .root)))
+
+    let invocation = serviceInvocation()
+    let slot = try CertificateSlot.choose(
+      for: CertificateFacts.ofLeaf(in: checkedChain)?.keyType, in: invocation, layout: host.layout)
+    var tls = TLSConfiguration(credentials: [.init(certificate: checkedChain, key: checkedKey)])
+    tls.knownRoots = invocation.settings.vaultAuthorities
+    return (slot, ReplacementCheck(tls, livePath: slot.chain))
+  }
+
+  /// A unit that cannot start must not let the certificate of its running process expire.
+  private func serviceInvocation() -> Invocation {
+    do { return try host.serviceInvocation() } catch {
+      host.complain("warning: using the default paths: \(error)")
+      return Invocation(estimatedFrom: (try? host.text(host.layout.environmentFile)) ?? "")
+    }
+  }
+
+  /// The remedy, if the pair is refused.
+  private func refusal(of check: ReplacementCheck) -> String? {
+    if request.isHook, check.action == .install || check.action == .wait { return nil }
+    switch check.exitCode {
+    case .success: return nil
+    case .lostName where request.isForced, .unavailable where request.isForced: return nil
+    case .lostName:
+      return "have it issued for every name, or add --force if no client uses the lost ones"
+    case .unavailable:
+      return "clients would reject this certificate; add --force if yours accept it"
+    default: return "the service could not start with this pair, so --force does not apply"
+    }
+  }
+}

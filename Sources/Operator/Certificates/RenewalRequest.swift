@@ -1,0 +1,43 @@
+import Configuration
+
+/// The command line of `vault-redirector-install-certificate`, or the variables of its hook.
+struct RenewalRequest {
+  private static let usage = "usage: vault-redirector-install-certificate [--force] CHAIN KEY"
+  static let help = """
+    \(usage)
+
+    Checks a certificate chain and its key, and installs them in /etc/vault-redirector, in place of
+    the service's pair with that type of key. Keeps the previous files as FILE~.
+
+      --force  Install a certificate that lacks a name of the live one, or that clients reject.
+    """
+
+  let chain: String
+  let key: String
+  let isForced: Bool
+  /// Nobody watches a hook, and certbot never repeats it. So it refuses only what is worse than the
+  /// live pair, while a person is told about every fault.
+  let isHook: Bool
+
+  init(arguments: [String], environment: [String: String]) throws(StartupError) {
+    func variable(_ names: String...) -> String? {
+      names.compactMap { environment[$0] }.first { !$0.isEmpty }
+    }
+    var files = arguments.filter { $0 != "--force" }
+    isForced = files.count != arguments.count
+    isHook = files.isEmpty
+    if isHook, let lineage = variable("RENEWED_LINEAGE") {
+      files = ["\(lineage)/fullchain.pem", "\(lineage)/privkey.pem"]
+    } else if isHook {
+      files = [
+        variable("LEGO_HOOK_CERT_PATH", "LEGO_CERT_PATH"),
+        variable("LEGO_HOOK_CERT_KEY_PATH", "LEGO_CERT_KEY_PATH"),
+      ].compactMap(\.self)
+    }
+    guard files.count == 2, !files.contains(where: { $0.isEmpty || $0.hasPrefix("-") }) else {
+      throw StartupError(exitCode: .usage, message: Self.usage)
+    }
+    chain = files[0]
+    key = files[1]
+  }
+}

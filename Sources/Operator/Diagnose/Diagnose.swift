@@ -1,0 +1,45 @@
+package import Configuration
+package import Discovery
+import Sys
+import Telemetry
+
+/// `--diagnose`: runs discovery once, checks the result as a client would, and prints each check.
+///
+/// - Parameter vaultSecurity: the CAs and the client certificate for connecting to the target.
+package func diagnose(
+  _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool
+) throws(StartupError) -> ExitCode {
+  let (report, _) = runChecks(configuration, vaultSecurity: vaultSecurity)
+  try Console.print(asJSON ? jsonLine(report) : report.text)
+  return report.exitCode
+}
+
+/// The report without advice, and what discovery has found.
+func runChecks(
+  _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity
+) -> (DiagnosticReport, NodeTable) {
+  let table = discoverOnce(configuration)
+  let checks: [any DiagnosticCheck] = [
+    CertificateCheck(tls: configuration.tls, now: WallClock.now()),
+    ClusterCheck(table: table),
+    LocationCheck(
+      table: table, security: vaultSecurity, servesTLS: configuration.tls != nil,
+      relays: configuration.passthrough != nil,
+      listensOnLoopback: configuration.endpoints.allSatisfy {
+        $0.name != .public || $0.address.isLoopback
+      }),
+    PassthroughCheck(settings: configuration.passthrough, table: table),
+  ]
+  let host = HostCheck(configuration)
+  let remedy = "correct the setting"
+  let settings =
+    host.errors.map { CheckResult.fail("configuration", "\($0)", remedy: remedy) }
+    + (configuration.warnings + host.warnings).map { .warn("configuration", $0, remedy: remedy) }
+  return (DiagnosticReport(checks: settings + checks.flatMap { $0.run() }), table)
+}
+
+/// One topic of `--diagnose`.
+protocol DiagnosticCheck {
+  /// May block on the network. Empty if the topic does not apply.
+  func run() -> [CheckResult]
+}

@@ -1,0 +1,146 @@
+import Discovery
+import Redirect
+import Sys
+
+/// The redirect's `Location`, as an ordinary client on this host sees it.
+struct LocationCheck: DiagnosticCheck {
+  let table: NodeTable
+  let security: OutboundSecurity
+  let servesTLS: Bool
+  /// Whether there is a passthrough port.
+  let relays: Bool
+  /// Whether all public listeners are on loopback, so that all clients are local.
+  let listensOnLoopback: Bool
+
+  private var otherTarget: String {
+    switch table.status.source {
+    case .consul: "choose another host with --target or --target-template"
+    case .probe: "change --vault-addr or --target-template"
+    case .seed: "change the node's api_addr or --target-template"
+    }
+  }
+
+  /// Where the target's scheme comes from.
+  private var scheme: String {
+    switch table.status.source {
+    case .consul: "--https (-S) or --target-template"
+    case .probe: "--vault-addr or --target-template"
+    case .seed: "the node's api_addr or --target-template"
+    }
+  }
+
+  func run() -> [CheckResult] {
+    guard let target = table.node?.target else { return [] }
+    let probe = LocationProbe(target: target, security: security)
+    switch probe.resolve() {
+    case .failure(let error):
+      let remedy = "add the name to DNS, or \(otherTarget)"
+      return [.fail("location_address", "cannot resolve \(error.reason)", remedy: remedy)]
+    case .success(let addresses):
+      return [address(of: target, addresses)] + connection(to: target, probe.connect(to: addresses))
+    }
+  }
+
+  private func address(of target: RedirectTarget, _ addresses: [SocketAddress]) -> CheckResult {
+    let name = "location_address"
+    let isNumeric = SocketAddress(numeric: target.host, port: 0) != nil
+    let found = isNumeric ? "an IP address" : addresses.map(\.host).joined(separator: ", ")
+    guard !listensOnLoopback, addresses.allSatisfy({ $0.isLoopback || $0.isUnspecified }) else {
+      return .ok(name, "\(target.host) is \(found)")
+    }
+    guard isNumeric || target.host.lowercased() == "localhost" else {
+      // Many hosts map their own name to loopback in /etc/hosts; DNS may have the real address.
+      return .warn(
+        name, "\(target.host) resolves to loopback on this host (\(found))",
+        remedy: "check that clients resolve it to the node")
+    }
+    return .fail(
+      name, "\(target.host) is loopback: remote clients are redirected to themselves",
+      remedy: "\(otherTarget); if all clients are local, use --bind 127.0.0.1")
+  }
+
+  private func connection(
+    to target: RedirectTarget, _ outcome: LocationProbe.Outcome
+  ) -> [CheckResult] {
+    let name = "location_connection"
+    let certificate = "location_certificate"
+    let connected = CheckResult.ok(name, "\(target.authority) speaks \(target.scheme.rawValue)")
+    switch outcome {
+    case .unreachable(let reason):
+      let remedy = "check the port and the firewall, or \(otherTarget)"
+      return [.fail(name, "\(target.origin): \(reason)", remedy: remedy)]
+    case .wrongScheme where target.scheme == .http:
+      let remedy = "choose https with \(scheme)"
+      return [
+        .fail(name, "\(target.origin) redirects to http, but the node uses TLS", remedy: remedy)
+      ]
+    case .wrongScheme:
+      let remedy = "enable TLS on the node, or choose http with \(scheme)"
+      return [.fail(name, "\(target.origin) does not speak TLS", remedy: remedy)]
+    case .clientCertificateRequired(let reason):
+      let remedy = "clients need a certificate too; the check of the node's is incomplete"
+      return [connected, .warn(certificate, reason, remedy: remedy)]
+    case .commonNameOnly:
+      let message = "the node's certificate has only a common name, which Vault's CLI rejects"
+      let remedy = "issue one with \(target.host) as a subject alternative name"
+      return [connected, .fail(certificate, message, remedy: remedy)]
+    // All nodes share one certificate, as in HashiCorp's modules for AWS.
+    case .wrongName where relays && security.serverName != nil:
+      let message =
+        "the node's certificate is valid for \(security.serverName ?? ""), and not for "
+        + "\(target.host), so clients need the passthrough port"
+      let remedy = "send clients there; for redirects, \(otherTarget)"
+      return [connected, .warn(certificate, message, remedy: remedy)]
+    case .wrongName(let reason):
+      let message = "the node's certificate is not valid for \(target.host): \(reason)"
+      let remedy = "add it to the subject alternative names, or \(otherTarget)"
+      return [connected, .fail(certificate, message, remedy: remedy)]
+    case .unknownIssuer(let reason) where security.authorities == nil:
+      let remedy = "clients need the node's CA; pass it with --vault-cacert to verify the chain"
+      return [connected, .warn(certificate, reason, remedy: remedy)]
+    case .unknownIssuer(let reason):
+      let remedy = "check --vault-cacert or VAULT_CACERT, and that the node sends its whole chain"
+      return [connected, .fail(certificate, reason, remedy: remedy)]
+    case .invalidCertificate(let reason):
+      return [
+        connected, .fail(certificate, reason, remedy: "issue a new certificate for the node"),
+      ]
+    case .response(let state, let text, let cluster):
+      let verified = CheckResult.ok(certificate, "valid for \(target.host)")
+      let downgrade = CheckResult.warn(
+        name, "redirects lead from https to http, which Vault's CLI and Go clients refuse",
+        remedy: "enable TLS on the node, and remove --allow-downgrade")
+      let transport =
+        switch target.scheme {
+        case .https: [connected, verified]
+        case .http where servesTLS: [downgrade]
+        case .http: [connected]
+        }
+      return transport + [health(state, text, cluster: cluster)]
+    }
+  }
+
+  /// Without probes, discovery does not know it.
+  private var discoveredCluster: String? {
+    guard table.cluster == nil, let address = table.registeredAddress, let node = table.node else {
+      return table.cluster
+    }
+    return LocationProbe(target: node.target, security: security).cluster(at: address)
+  }
+
+  private func health(_ state: NodeState, _ text: String, cluster: String?) -> CheckResult {
+    let name = "location_health"
+    let message = "/v1/sys/health there: \(text)"
+    let remedy = "the target must be the active node itself: \(otherTarget)"
+    if let cluster, let ours = discoveredCluster, cluster != ours {
+      return .fail(
+        name, "the target is in the cluster \(cluster), and not in \(ours)", remedy: remedy)
+    }
+    return switch state {
+    case .active: .ok(name, message)
+    // A standby forwards requests, and a rate limit passes.
+    case .standby, .performanceStandby, .rateLimited: .warn(name, message, remedy: remedy)
+    default: .fail(name, message, remedy: remedy)
+    }
+  }
+}

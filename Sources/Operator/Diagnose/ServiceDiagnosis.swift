@@ -1,0 +1,82 @@
+import Configuration
+import Discovery
+import FoundationEssentials
+import Sys
+
+/// `vault-redirector-diagnose`: runs the checks as the service, and adds what only systemd knows.
+struct ServiceDiagnosis {
+  let host: any Host
+
+  /// Prints the report.
+  func run(asJSON: Bool) throws(StartupError) -> ExitCode {
+    let result = try host.runAsService(.diagnose)
+    for line in result.errorLines { host.complain(line) }
+    var exitCode = result.exitCode
+    let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
+    // Invalid options give no report.
+    let json = Data(result.output.utf8)
+    if let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json) {
+      let vaults = try host.units(SystemdUnit.vaultServices)
+      let report = DiagnosticReport(
+        checks: try stoppedSockets(of: service) + inner.checks,
+        advice: inner.advice + vaults.compactMap(Advice.pause))
+      host.say(trimmed(asJSON ? jsonLine(report) : report.text))
+      exitCode = report.exitCode
+    }
+    let exports = ignoredExports(of: service)
+    for line in exports { host.complain(line) }
+    return exitCode == .success && !exports.isEmpty ? .configuration : exitCode
+  }
+
+  /// The part that runs as the service. It prints its report as JSON.
+  static func runAsService(
+    arguments: [String], environment: [String: String]
+  ) throws(StartupError) -> ExitCode {
+    let command = try Command(arguments: ["--diagnose"] + arguments, environment: environment)
+    guard case .diagnose(let configuration, let security, _) = command else {
+      throw StartupError(exitCode: .usage, message: "the options run a command, and do not serve")
+    }
+    let (report, table) = runChecks(configuration, vaultSecurity: security)
+    let advice = Advice.all(for: configuration, cluster: table.cluster)
+    try Console.print(jsonLine(DiagnosticReport(checks: report.checks, advice: advice)))
+    return report.exitCode
+  }
+
+  /// A service that starts without its socket listens on another port, and looks healthy.
+  private func stoppedSockets(of service: SystemdUnit) throws(StartupError) -> [CheckResult] {
+    guard service.isActive else { return [] }
+    return try host.units(service.socketNames).filter { $0.isEnabled && !$0.isActive }.map {
+      .fail(
+        "socket", "\($0.name) is enabled, but does not listen",
+        remedy: "stop the service, and run: systemctl start \($0.name) \(service.name)")
+    }
+  }
+
+  /// An error for each `export NAME=`, without the value, which may be a token.
+  private func ignoredExports(of service: SystemdUnit) -> [String] {
+    var errors: [String] = []
+    for entry in service.properties["EnvironmentFiles"] ?? [] {
+      // As in `/etc/default/vault-redirector (ignore_errors=yes)`.
+      let path = entry.split(separator: " ").dropLast().joined(separator: " ")
+      let text = (try? host.text(path)) ?? ""
+      let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+      for (number, line) in zip(1..., lines) where line.contains("=") {
+        let words = line.prefix { $0 != "=" }.split(whereSeparator: \.isWhitespace)
+        guard words.count == 2, words[0] == "export" else { continue }
+        errors.append(
+          "\(path):\(number): export \(sanitized(words[1]))=...: systemd ignores this line; remove "
+            + "the word export")
+      }
+    }
+    return errors
+  }
+}
+
+extension CommandResult {
+  var exitCode: ExitCode { ExitCode(rawValue: status) ?? .osError }
+
+  /// Without the program's name, in whose place the caller prints its own.
+  var errorLines: [String] {
+    errors.split(separator: "\n").map { String($0.trimmingPrefix("vault-redirector: ")) }
+  }
+}

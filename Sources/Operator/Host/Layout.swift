@@ -1,0 +1,35 @@
+import Sys
+
+/// Where this package keeps the service's files.
+struct Layout {
+  var directory = "/etc/vault-redirector"
+  var unitDirectory = "/etc/systemd/system"
+  var environmentFile = "/etc/default/vault-redirector"
+  /// The one through which the service reads its files.
+  var group = "ssl-cert"
+
+  var chainPath: String { "\(directory)/chain.pem" }
+  var keyPath: String { "\(directory)/key.pem" }
+
+  /// The packages differ only in their unit, which is installed beside this program. systemd cannot
+  /// be asked: an image is built without it, and an older unit may hide the packaged one.
+  static func installed(beside program: String) -> Layout {
+    var layout = Layout()
+    let path = "\(parentDirectory(of: program))/../lib/systemd/system/\(SystemdUnit.service)"
+    guard let file = try? FileContents(path: path, bytesMax: 1 << 20) else { return layout }
+    let unit = UnitFile(file.text)
+    if let file = unit.values(of: "EnvironmentFile").first {
+      layout.environmentFile = String(file.drop { $0 == "-" })
+    }
+    if let group = unit.values(of: "SupplementaryGroups").first { layout.group = group }
+    return layout
+  }
+}
+
+/// Of an absolute path.
+func parentDirectory(of path: String) -> String {
+  guard let slash = path.utf8.lastIndex(of: UInt8(ascii: "/")), slash != path.startIndex else {
+    return "/"
+  }
+  return String(decoding: path.utf8[..<slash], as: UTF8.self)
+}

@@ -1,0 +1,92 @@
+import Configuration
+import ProxyProtocol
+import Sys
+
+/// The kind of load balancer in front of the redirectors, and what follows from it.
+enum Balancer: String, CaseIterable {
+  case nlb
+  case classicELB = "classic-elb"
+  case haproxy
+
+  /// Follows an error about `--balancer`.
+  static let choices =
+    "give nlb for an AWS Network Load Balancer, classic-elb for a Classic ELB, and haproxy for any "
+    + "other TCP load balancer, such as nginx, or for none. An ALB terminates TLS, so use an NLB"
+
+  /// Longer than it takes to stop sending connections to a target whose health check fails, with
+  /// the health check of `instructions`.
+  var drainSeconds: Int {
+    switch self {
+    case .nlb: 60
+    case .classicELB: 20
+    case .haproxy: 15
+    }
+  }
+
+  /// Whether it still sends connections when all targets are unhealthy.
+  var failsOpen: Bool { self == .nlb }
+
+  /// Whether its health checks begin with a PROXY header too, which the health port does not accept.
+  var sendsProxyHeaderInChecks: Bool { self == .nlb }
+
+  /// Nil if it can send a PROXY header that this mode accepts.
+  func proxyProblem(with mode: ProxyProtocolMode) -> String? {
+    switch (self, mode) {
+    case (.nlb, .v1): "--proxy-protocol: an NLB sends only v2, so every client would be rejected"
+    case (.classicELB, .v2):
+      "--proxy-protocol: a Classic ELB sends only v1, so every client would be rejected"
+    default: nil
+    }
+  }
+
+  /// What is left to do at the load balancer.
+  func instructions(for configuration: DaemonConfiguration) -> [String] {
+    let port = configuration.port(of: .public) ?? 0
+    let healthPort = configuration.port(of: .health)
+    let checksOverTLS = healthPort == nil && configuration.tls != nil
+    let check =
+      "\(checksOverTLS ? "HTTPS" : "HTTP") port \(healthPort ?? port), /vault-redirector-health"
+    let proxyMode = configuration.proxyProtocol.mode
+    var lines: [String]
+    switch self {
+    case .nlb:
+      lines = [
+        "Add this host to a TCP target group on port \(port), with cross-zone load balancing.",
+        "Check \(check): interval 5 s, timeout 4 s, both thresholds 2, success code 200.",
+        "Do not terminate connections to unhealthy targets, and let them drain for 300 s.",
+      ]
+      if proxyMode != .off { lines.append("Turn PROXY v2 on, and client IP preservation off.") }
+    case .classicELB:
+      lines = [
+        "Add this host to a TCP listener for instance port \(port), with connection draining.",
+        "Check \(check): interval 5 s, timeout 4 s, both thresholds 2.",
+      ]
+      if proxyMode != .off { lines.append("Enable the PROXY protocol for port \(port).") }
+    case .haproxy:
+      var defaults = "default-server check port \(healthPort ?? port) inter 5s fall 2"
+      if proxyMode != .off { defaults += proxyMode == .v1 ? " send-proxy" : " send-proxy-v2" }
+      let backend = [
+        "mode tcp", "timeout connect 1s", "retries 3", "option redispatch 1",
+        "option allbackups",
+        "option httpchk GET /vault-redirector-health", "http-check expect status 200", defaults,
+        "server NAME ADDRESS:\(port)", "server NAME-last ADDRESS:\(port) backup no-check",
+      ]
+      lines = ["Give HAProxy's backend these lines, with both `server` lines for each redirector:"]
+      lines += backend.map { "  " + $0 }
+    }
+    if self != .haproxy {
+      lines.append("Keep an Auto Scaling group's health check type at EC2, not ELB.")
+    }
+    if let relayPort = configuration.port(of: .passthrough) {
+      lines.append("Add a second TCP listener for port \(relayPort), with the same health check.")
+    }
+    return lines
+  }
+}
+
+extension DaemonConfiguration {
+  /// The port of the first listener with this name.
+  func port(of name: Endpoint.Name) -> UInt16? {
+    endpoints.first { $0.name == name }?.address.port
+  }
+}

@@ -1,0 +1,70 @@
+import Configuration
+import Discovery
+import Redirect
+import Sys
+
+/// What one run of discovery has shown, as far as set-up decides by it.
+struct ClusterFinding {
+  /// Where clients would be sent; nil if nowhere.
+  var target: String?
+  /// Why there is no target.
+  var reason: String?
+  /// The IDs of the clusters that have unsealed nodes.
+  var clusters: [String] = []
+  var nodes: [NodeReport] = []
+  /// The URLs of `--vault-seed`.
+  var seeds: [String] = []
+
+  /// The cluster to pin; nil if there is none yet, or more than one.
+  ///
+  /// - Parameter pinned: the one that discovery ran with.
+  /// - Throws: if something responds, and these settings still give no target.
+  func cluster(pinned: String?) throws(StartupError) -> String? {
+    if let pinned, let other = clusters.first, !clusters.contains(pinned.lowercased()) {
+      throw StartupError(
+        exitCode: .unavailable,
+        message:
+          "the nodes belong to the cluster \(other), and not to the pinned \(pinned). If that "
+          + "one has been replaced, run this again with --cluster-id \(other)")
+    }
+    if target == nil, let mistake { throw StartupError(exitCode: .unavailable, message: mistake) }
+    return pinned ?? (clusters.count == 1 ? clusters[0] : nil)
+  }
+
+  /// Why waiting for Vault would not give a target; nil if Vault is just not up.
+  private var mistake: String? {
+    let reason = reason ?? "see --diagnose"
+    let states = nodes.map(\.state)
+    if let leader = nodes.first(where: isLoopbackLeader) {
+      return "the leader's api_addr is \(leader.address), which is loopback; in Vault's "
+        + "configuration, set api_addr to the node's own name"
+    }
+    if states.contains(.untrusted) {
+      return "\(reason). Give the nodes' CA with --vault-cacert, and check that their certificates "
+        + "have these names"
+    }
+    let expectsTLS = nodes.contains { $0.reason?.contains(NodeTable.expectsTLS) ?? false }
+    if expectsTLS || states.contains(.active) || states.contains(.unauthorized) {
+      return "Vault runs, but no node would get clients: \(reason)"
+    }
+    // Only Consul's refusals name that variable.
+    return reason.contains("CONSUL_HTTP_TOKEN") ? "Consul runs, but shows no node: \(reason)" : nil
+  }
+
+  /// Whether the seeds have led to loopback, although none of them is there.
+  private func isLoopbackLeader(_ node: NodeReport) -> Bool {
+    func isLoopback(_ text: String) -> Bool {
+      let authority = text.split(separator: "/").first { !$0.hasSuffix(":") } ?? ""
+      return ["127.", "[::1]", "localhost"].contains { authority.hasPrefix($0) }
+    }
+    return !seeds.isEmpty && !seeds.contains(where: isLoopback) && isLoopback(node.name)
+  }
+}
+
+extension ClusterFinding {
+  init(_ table: NodeTable, _ configuration: DaemonConfiguration) {
+    self.init(
+      target: table.target, reason: table.reason, clusters: table.clusters,
+      nodes: table.status.nodes, seeds: configuration.settings.values(of: .vaultSeed))
+  }
+}

@@ -1,0 +1,168 @@
+import Configuration
+import Sys
+import TLS
+
+/// Where the service finds the files that the settings name. A file stays where it is if the
+/// service can read it there, so that whatever renews it keeps working. Any other is copied.
+///
+/// The first certificate always goes to the service's directory, where the rotation command and the
+/// renewal hooks replace it.
+///
+/// Automation repeats its first command for years, with its first files, while the copies are
+/// renewed. So a file is copied again only when its source has changed.
+struct FilePlacement {
+  /// Where one file is.
+  struct Placed: Equatable {
+    /// For the service's settings.
+    let installed: String
+    /// Has the content that `installed` will have, before anything is changed.
+    let candidate: String
+  }
+
+  typealias Pair = (chain: Placed, key: Placed)
+
+  /// The name of the copy, by flag and by variable.
+  private static let copyNames = [
+    "--vault-cacert": "ca.pem", "--client-ca": "client-ca.pem", "--client-crl": "client-crl.pem",
+    "--ticket-key-file": "ticket-keys",
+    "VAULT_CACERT": "ca.pem", "BAO_CACERT": "ca.pem",
+    "VAULT_CLIENT_CERT": "vault-client.pem", "BAO_CLIENT_CERT": "vault-client.pem",
+    "VAULT_CLIENT_KEY": "vault-client-key.pem", "BAO_CLIENT_KEY": "vault-client-key.pem",
+    "CONSUL_CACERT": "consul-ca.pem", "CONSUL_CLIENT_CERT": "consul-client.pem",
+    "CONSUL_CLIENT_KEY": "consul-client-key.pem", "CONSUL_HTTP_TOKEN_FILE": "consul-token",
+  ]
+
+  private(set) var changes: [FileChange] = []
+  /// With the sources of the copies.
+  private(set) var checksums: Checksums
+  /// The paths of all copies.
+  private(set) var copies: [String] = []
+  /// Files in the way of a copy that set-up has never written.
+  private(set) var edited: [String] = []
+  /// The pairs that replace a live one, or are the first.
+  private(set) var newPairs: [Pair] = []
+  /// For each copy that is no longer its source's content: that it stays, and how to replace it.
+  private(set) var notes: [String] = []
+  private let host: any Host
+
+  init(recorded: Checksums, host: any Host) {
+    checksums = recorded
+    self.host = host
+  }
+
+  // MARK: Single files
+
+  /// - Parameter name: the flag or the variable. Its value need not name a file.
+  mutating func place(_ value: String, of name: String) throws(StartupError) -> Placed {
+    if name.hasSuffix("_CAPATH"), !host.isReadableByService(value) {
+      throw .usage(name, "the service cannot read this directory; name a file with the CAs instead")
+    }
+    guard let copyName = Self.copyNames[name], !host.isReadableByService(value) else {
+      return Placed(installed: value, candidate: value)
+    }
+    let copy = try copy(of: value, namedBy: name, as: copyName)
+    if copy.live == copy.bytes || (copy.live != nil && copy.isSourceUnchanged) {
+      keep(copy)
+      if copy.live != copy.bytes {
+        let command = "install -m 640 -g \(host.layout.group) \(shellWord(value)) \(copy.path)"
+        notes.append("\(copy.path) has been renewed, and is kept. To replace it: \(command)")
+      }
+      return copy.kept
+    }
+    if let live = copy.live {
+      if copy.recorded == nil { edited.append(copy.path) }
+      // Somebody's renewal is no edit, but it is not lost either.
+      if let recorded = copy.recorded, live.checksum != recorded {
+        changes += try FileChange.backups(of: copy.path, on: host)
+      }
+    }
+    changes.append(copy.change)
+    return copy.replaced
+  }
+
+  // MARK: Certificates
+
+  /// - Parameter number: 0 for the first pair.
+  mutating func place(chain: String, key: String, number: Int) throws(StartupError) -> Pair {
+    func stays(_ path: String) -> Bool {
+      host.isReadableByService(path) && (number > 0 || path.hasPrefix(host.layout.directory + "/"))
+    }
+    if stays(chain), stays(key) {
+      return (Placed(installed: chain, candidate: chain), Placed(installed: key, candidate: key))
+    }
+    let prefix = number == 0 ? "" : "other-"
+    let chainCopy = try copy(of: chain, namedBy: "--cert-path", as: prefix + "chain.pem")
+    let keyCopy = try copy(of: key, namedBy: "--key-path", as: prefix + "key.pem")
+    let both = [keyCopy, chainCopy]
+    let isLive = both.allSatisfy { $0.live == $0.bytes }
+
+    if isLive || keepsLivePair(chainCopy, keyCopy) {
+      for copy in both { keep(copy) }
+      if !isLive {
+        let command = ["vault-redirector-install-certificate", chain, key].map(shellWord)
+        notes.append(
+          "\(chainCopy.path) has been renewed, and is kept. To replace it: "
+            + command.joined(separator: " "))
+      }
+      return (chainCopy.kept, keyCopy.kept)
+    }
+    changes += try CertificateSlot(chain: chainCopy.path, key: keyCopy.path)
+      .changes(chain: chainCopy.bytes, key: keyCopy.bytes, on: host)
+    newPairs.append((chainCopy.replaced, keyCopy.replaced))
+    return (chainCopy.replaced, keyCopy.replaced)
+  }
+
+  private func keepsLivePair(_ chain: Copy, _ key: Copy) -> Bool {
+    guard key.live != nil, let live = CertificateFacts.ofLeaf(in: chain.path) else { return false }
+    if chain.recorded != nil { return chain.isSourceUnchanged && key.isSourceUnchanged }
+    // Release 1.4.0 has not recorded the pair, nor does an installation by hand.
+    guard let source = CertificateFacts.ofLeaf(in: chain.source) else { return false }
+    return source.notBefore <= live.notBefore
+  }
+
+  // MARK: Copies
+
+  private struct Copy {
+    let source: String
+    let path: String
+    /// The source's content.
+    let bytes: [UInt8]
+    /// Nil if there is no copy yet.
+    let live: [UInt8]?
+    let recorded: String?
+
+    var isSourceUnchanged: Bool { bytes.checksum == recorded }
+    var change: FileChange { .copy(bytes, to: path, "copy \(source) to \(path)") }
+    var kept: Placed { Placed(installed: path, candidate: path) }
+    var replaced: Placed { Placed(installed: path, candidate: source) }
+  }
+
+  /// Reads both files, and records the source.
+  private mutating func copy(
+    of source: String, namedBy name: String, as copyName: String
+  ) throws(StartupError) -> Copy {
+    let path = "\(host.layout.directory)/\(copyName)"
+    if copies.contains(path) {
+      throw .usage(name, "set-up copies two certificates at most; put the others in place yourself")
+    }
+    copies.append(path)
+    let bytes: [UInt8]?
+    do { bytes = try host.read(source) } catch {
+      throw StartupError(exitCode: error.exitCode, message: "\(name): \(error)")
+    }
+    guard let bytes else {
+      throw StartupError(
+        exitCode: .noInput,
+        message: "\(name): \(redacted(source)): cannot be read: No such file or directory")
+    }
+    let recorded = checksums.byPath.updateValue(bytes.checksum, forKey: path)
+    return Copy(
+      source: source, path: path, bytes: bytes, live: try host.read(path), recorded: recorded)
+  }
+
+  /// The content stays, but the service must be able to read it.
+  private mutating func keep(_ copy: Copy) {
+    guard let live = copy.live, !host.isReadableByService(copy.path) else { return }
+    changes.append(.copy(live, to: copy.path, "let the service read \(copy.path)"))
+  }
+}

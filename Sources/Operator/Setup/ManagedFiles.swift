@@ -1,0 +1,73 @@
+import Configuration
+
+/// A text that set-up writes.
+struct ManagedFile: Equatable {
+  /// What has to start again after a change.
+  enum Scope {
+    case service, sockets
+    /// A drop-in that applies from the next stop or boot on.
+    case nothing
+  }
+
+  let path: String
+  let text: String
+  /// The same with secrets masked. If they differ, only root may read the file.
+  let shownText: String
+  let affects: Scope
+
+  var change: FileChange {
+    let content = FileContent(
+      bytes: Array(text.utf8), access: text == shownText ? .everyone : .root)
+    return FileChange(path: path, content: content, action: "write \(path)", shownText: shownText)
+  }
+}
+
+extension ManagedFile {
+  init(_ path: String, lines: [String], affects: Scope) {
+    let text = lines.joined(separator: "\n") + "\n"
+    self.init(path: path, text: text, shownText: text, affects: affects)
+  }
+}
+
+/// The difference between the texts that are wanted and those on the host.
+struct TextChanges {
+  private(set) var changes: [FileChange] = []
+  /// The files to be replaced or removed whose content is not set-up's own.
+  private(set) var edited: [String] = []
+  private(set) var scopes: Set<ManagedFile.Scope> = []
+  private(set) var checksums: Checksums
+
+  init(wanted: [ManagedFile], recorded: Checksums, host: any Host) throws(StartupError) {
+    checksums = recorded
+    for file in wanted { try write(file, host) }
+    // A copied file stays: the settings may name it now.
+    let units = recorded.byPath.keys.filter { $0.hasPrefix(host.layout.unitDirectory + "/") }
+    for path in units.sorted() where !wanted.contains(where: { $0.path == path }) {
+      try remove(path, host)
+    }
+  }
+
+  private mutating func write(_ file: ManagedFile, _ host: any Host) throws(StartupError) {
+    let new = Array(file.text.utf8).checksum
+    let present = try host.checksum(file.path)
+    let recorded = checksums.byPath.updateValue(new, forKey: file.path)
+    if present != new { changes.append(file.change) }
+
+    let lines = EnvironmentFile.assignments(in: try host.text(file.path) ?? "")
+    // A comment needs no restart. A file that is not the recorded one may never have been loaded.
+    if present != recorded || lines != EnvironmentFile.assignments(in: file.text) {
+      scopes.insert(file.affects)
+    }
+    // The packages' environment file has only comments.
+    let isExample = file.path == host.layout.environmentFile && lines.isEmpty
+    if ![nil, new, recorded].contains(present), !isExample { edited.append(file.path) }
+  }
+
+  private mutating func remove(_ path: String, _ host: any Host) throws(StartupError) {
+    let recorded = checksums.byPath.removeValue(forKey: path)
+    guard let present = try host.checksum(path) else { return }
+    changes.append(.remove(path))
+    scopes.insert(path.hasSuffix(".socket") ? .sockets : .nothing)
+    if present != recorded { edited.append(path) }
+  }
+}

@@ -1,0 +1,64 @@
+import Configuration
+
+/// The drop-in with which Vault's unit pauses the redirectors before it stops.
+///
+/// systemd appends a drop-in's `ExecStop=` to the unit's own, and ends the list at a command that
+/// fails. So the drop-in resets the list, and repeats the unit's commands after its own.
+struct PauseDropIn {
+  static let fileName = "pause-redirectors.conf"
+  static let program = "vault-redirector-pause"
+
+  let file: ManagedFile
+
+  /// - Parameter redirectors: each as `NAME:PORT`.
+  init(for unit: SystemdUnit, redirectors: [String], host: any Host) throws(StartupError) {
+    let path = "\(host.layout.unitDirectory)/\(unit.name).d/\(Self.fileName)"
+    var ownCommands: [String] = []
+    let unitFile = unit["FragmentPath"]
+    for file in unit.words("FragmentPath") + Self.dropIns(of: unit, on: host) {
+      let name = Self.name(of: file)
+      if name == Self.fileName { continue }
+      let values = UnitFile(try host.text(file) ?? "").values(of: "ExecStop")
+      if file == unitFile || name < Self.fileName {
+        for value in values { ownCommands = value.isEmpty ? [] : ownCommands + [value] }
+      } else if values.contains("") {
+        throw StartupError(
+          exitCode: .configuration,
+          message: "--pause: \(file) resets ExecStop=, which would remove the pause; rename it so "
+            + "that it sorts before \(Self.fileName), and run `systemctl daemon-reload`")
+      }
+    }
+    ownCommands.removeAll { $0.contains(Self.program) }
+
+    var lines = [
+      "# Written by vault-redirector-setup. Run it again after a change to the unit's ExecStop=.",
+      "[Unit]",
+      "# At a reboot, the node stops while the network and DNS still work.",
+      "After=network.target nss-lookup.target",
+      "",
+      "[Service]",
+      "# Before the active node stops, the redirectors hold new clients. With the minus, not even a",
+      "# missing command fails the stop.",
+      "ExecStop=",
+      "ExecStop=-\(Self.program) \(redirectors.joined(separator: " "))",
+    ]
+    if !ownCommands.isEmpty { lines.append("# The unit's own commands.") }
+    lines += ownCommands.map { "ExecStop=" + $0 }
+    file = ManagedFile(path, lines: lines, affects: .nothing)
+  }
+
+  /// In the order in which they apply, which is that of their names. Until a `daemon-reload`, systemd
+  /// does not even know that there is a new one.
+  private static func dropIns(of unit: SystemdUnit, on host: any Host) -> [String] {
+    let names = Set([unit.name] + unit.words("Names"))
+    let present = names.flatMap { host.files(in: "\(host.layout.unitDirectory)/\($0).d") }
+    let paths = unit.words("DropInPaths") + present.filter { $0.hasSuffix(".conf") }
+    // One in /etc hides another of the same name.
+    let byName = Dictionary(paths.map { (name(of: $0), $0) }) { _, local in local }
+    return byName.sorted(by: <).map(\.value)
+  }
+
+  private static func name(of path: String) -> String {
+    String(path.split(separator: "/").last ?? "")
+  }
+}

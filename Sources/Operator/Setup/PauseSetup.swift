@@ -1,0 +1,65 @@
+import Configuration
+import Redirect
+import Sys
+
+/// `--pause`: whether a pause can work, and the drop-ins that call it.
+struct PauseSetup {
+  /// Vault's API and cluster ports, unless it is configured otherwise.
+  private static let vaultPorts: [UInt16] = [8200, 8201]
+
+  /// Each as `NAME:PORT`; empty without the flag.
+  private(set) var redirectors: [String] = []
+  private(set) var dropIns: [ManagedFile] = []
+  private(set) var warnings: [String] = []
+  /// Whether a Vault on this host runs, or will after a boot. Its package comes with the CLI, so an
+  /// unused unit is common.
+  private(set) var pausesHere = false
+
+  init(_ request: SetupRequest, _ finding: ClusterFinding, host: any Host) throws(StartupError) {
+    let names = request.arguments.redirectors
+    if names.isEmpty { return }
+    guard let admin = request.configuration.endpoints.first(where: { $0.name == .admin }),
+      admin.unixAddress == nil
+    else { throw .usage("--pause", "needs a TCP port as --admin, not a Unix socket") }
+    for name in names {
+      let port = name.port ?? admin.address.port
+      try check(name, port: port, admin: admin.address, finding, host)
+      redirectors.append("\(name.host):\(port)")
+    }
+
+    let units = try host.units(SystemdUnit.vaultServices)
+    pausesHere = units.contains { $0.isStarted || $0.isEnabled }
+    guard units.isEmpty || host.hasProgram("curl") else {
+      throw StartupError(exitCode: .configuration, message: "--pause: needs curl; install it")
+    }
+    dropIns = try units.map { [redirectors] unit throws(StartupError) in
+      try PauseDropIn(for: unit, redirectors: redirectors, host: host).file
+    }
+  }
+
+  private mutating func check(
+    _ name: RedirectorName, port: UInt16, admin: SocketAddress, _ finding: ClusterFinding,
+    _ host: any Host
+  ) throws(StartupError) {
+    let isNodePort = finding.nodes.contains { $0.address.hasSuffix(":\(port)") }
+    if port != admin.port, isNodePort || Self.vaultPorts.contains(port) {
+      throw .usage(
+        "--pause", "\(port) is Vault's port; give the redirectors' admin port, or leave it out")
+    }
+    let addresses = host.addresses(of: name.bareHost)
+    if addresses.isEmpty {
+      let problem = "--pause: \(name.host) does not resolve, so nothing there would pause"
+      // An image is built before the nodes and their names exist.
+      guard finding.target == nil else {
+        throw StartupError(exitCode: .unavailable, message: problem)
+      }
+      warnings.append(problem)
+    }
+    if admin.isLoopback, !addresses.allSatisfy(\.isLoopback) {
+      throw .usage(
+        "--pause",
+        "\(name.host) cannot reach --admin \(admin), which is loopback; leave --admin out, or give "
+          + "--pause \(admin)")
+    }
+  }
+}

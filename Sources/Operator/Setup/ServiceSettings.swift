@@ -1,0 +1,125 @@
+import Configuration
+import Sys
+import TLS
+
+/// A request's settings as the service gets them: as variables, and with the paths of the installed
+/// files.
+struct ServiceSettings {
+  typealias Placed = FilePlacement.Placed
+
+  private(set) var placement: FilePlacement
+  /// The variables of the Consul and Vault CLIs that were taken from set-up's own environment.
+  private var inherited: [(name: String, value: Placed)] = []
+  /// By flag, in the order of their names.
+  private var values: [(key: OptionKey, items: [Placed])] = []
+  private let request: SetupRequest
+
+  init(_ request: SetupRequest, recorded: Checksums, host: any Host) throws(StartupError) {
+    self.request = request
+    placement = FilePlacement(recorded: recorded, host: host)
+    let settings = request.configuration.settings
+    let pairs = try placePairs(settings)
+    for key in OptionKey.allCases.sorted(by: { $0.name < $1.name }) {
+      let items: [Placed]
+      switch key {
+      case .certPath: items = pairs.map(\.chain)
+      // A key in its certificate's file needs no flag.
+      case .keyPath: items = pairs.allSatisfy { $0.chain == $0.key } ? [] : pairs.map(\.key)
+      default:
+        items = try settings.values(of: key).map { value throws(StartupError) in
+          try placement.place(value, of: key.name)
+        }
+      }
+      try Self.check(items.map(\.installed), of: key)
+      if !items.isEmpty { values.append((key, items)) }
+    }
+    for (name, value) in request.configuration.clientVariables {
+      inherited.append((name, try placement.place(value, of: name)))
+    }
+  }
+
+  private mutating func placePairs(_ settings: Settings) throws(StartupError) -> [FilePlacement
+    .Pair]
+  {
+    let chains = settings.values(of: .certPath)
+    let keys = settings[.keyPath] == nil ? chains : settings.values(of: .keyPath)
+    return try chains.indices.map { number throws(StartupError) in
+      try placement.place(chain: chains[number], key: keys[number], number: number)
+    }
+  }
+
+  private static func check(_ items: [String], of key: OptionKey) throws(StartupError) {
+    if [.stateFile, .ticketKeyState].contains(key), items.contains(where: { !$0.hasPrefix("/") }) {
+      throw .usage(key, "the service needs an absolute path")
+    }
+    if key.isList, items.contains(where: { $0.utf8.contains(UInt8(ascii: ",")) }) {
+      throw .usage(key, "set-up writes a list with commas, so an item cannot contain one")
+    }
+  }
+
+  var inheritedNames: [String] { inherited.map(\.name) }
+
+  /// The configuration that the service will have, with each file where its content is now: a
+  /// renewed copy counts, and not its outdated source.
+  func candidate() throws(StartupError) -> DaemonConfiguration {
+    let arguments = values.flatMap { key, items in items.map { Self.argument(key, $0.candidate) } }
+    let variables = inherited.map { ($0.name, $0.value.candidate) }
+    let configuration = try DaemonConfiguration(
+      Settings(arguments: arguments, environment: Dictionary(uniqueKeysWithValues: variables)))
+    if let tls = configuration.tls {
+      do { _ = try tls.load(tickets: TicketKeyRing()) } catch {
+        throw StartupError(tls: error, in: tls)
+      }
+    }
+    return configuration
+  }
+
+  private static func argument(_ key: OptionKey, _ value: String) -> String {
+    key == .consulHostPort ? value : "\(key)=\(value)"
+  }
+
+  func environmentFile(clusterID: String?) -> EnvironmentFile {
+    let addresses = request.configuration.settings[.consulHostPort]?.value ?? ""
+    let consul = listItems(addresses).joined(separator: ",")
+    var variables = [
+      EnvironmentFile.Variable(
+        name: "OPTIONS", value: consul.isEmpty ? "" : shellWord(consul),
+        comment: "Replaces the unit's command line. Only Consul's address has no variable.")
+    ]
+    var commented: [EnvironmentFile.Variable] = []
+    for (key, items) in values {
+      guard let name = key.variable, key != .clusterId, !SocketUnits.flags.contains(key) else {
+        continue
+      }
+      let reason = request.defaults.first { $0.key == key }?.reason
+      let variable = EnvironmentFile.Variable(
+        name: name, value: items.map(\.installed).joined(separator: ","), comment: reason)
+      if reason == nil { variables.append(variable) } else { commented.append(variable) }
+    }
+    variables += inheritedVariables + commented
+    if let clusterID, let name = OptionKey.clusterId.variable {
+      variables.append(.init(name: name, value: clusterID, comment: SetupRequest.clusterComment))
+    }
+    return EnvironmentFile(command: command, variables: variables)
+  }
+
+  private var inheritedVariables: [EnvironmentFile.Variable] {
+    inherited.map { .init(name: $0.name, value: $0.value.installed) }
+  }
+
+  /// The command that gives the same files. It names the installed ones, so it needs no others.
+  private var command: String {
+    var words = inheritedVariables.map { variable in
+      let isShown = !variable.isSecret && !variable.value.contains(where: \.isNewline)
+      return "\(variable.name)=\(isShown ? shellWord(variable.value) : "...")"
+    }
+    words += ["vault-redirector-setup", "--balancer", request.arguments.balancer.rawValue]
+    words += request.arguments.redirectors.flatMap { ["--pause", shellWord($0.text)] }
+    for (key, items) in values {
+      let isDefault = request.defaults.contains { $0.key == key }
+      if isDefault || key == .clusterId { continue }
+      words += items.map { shellWord(Self.argument(key, $0.installed)) }
+    }
+    return words.joined(separator: " ")
+  }
+}

@@ -1,0 +1,94 @@
+import Configuration
+
+/// `vault-redirector-setup`: plans, runs the transaction, and reports.
+final class Setup {
+  private let arguments: [String]
+  private let environment: [String: String]
+  private let host: any Host
+  /// Nil in a dry run.
+  private var transaction: Transaction?
+
+  init(arguments: [String], environment: [String: String], host: any Host) {
+    self.arguments = arguments
+    self.environment = environment
+    self.host = host
+  }
+
+  /// Its last line says whether anything has changed, also after an error.
+  ///
+  /// - Parameter known: for the simulation, which runs one plan many times.
+  func run(plan known: SetupPlan? = nil) -> ExitCode {
+    var exitCode = ExitCode.success
+    do { try setUp(known) } catch {
+      host.complain("\(error)")
+      exitCode = error.exitCode
+    }
+    host.say(summary)
+    return exitCode
+  }
+
+  private var summary: String {
+    switch transaction?.outcome ?? .untouched {
+    case .committed: "changed: the new settings are in effect"
+    case .unfinished: "changed: neither the old nor the new settings are complete; run this again"
+    case _ where transaction?.hasRepaired == true: "changed: an interrupted run was rolled back"
+    case .rolledBack: "unchanged: rolled back to the previous settings"
+    case .untouched: "unchanged: nothing was changed"
+    }
+  }
+
+  private func setUp(_ known: SetupPlan?) throws(StartupError) {
+    let arguments = try SetupArguments(arguments)
+    if !arguments.isDryRun { transaction = try Transaction(on: host) }
+    let plan = if let known { known } else { try SetupPlan(arguments, environment, host: host) }
+    guard let transaction else {
+      return host.say((plan.preview + [plan.notes.text]).joined(separator: "\n"))
+    }
+
+    let change = plan.service.map { wanted in
+      Transaction.ServiceChange(
+        wanted: wanted, check: { () throws(StartupError) in try self.tryService(plan) },
+        stopSeconds: plan.stopSeconds)
+    }
+    try transaction.run(plan.files, service: change)
+    try report(plan)
+  }
+
+  /// - Returns: warnings.
+  private func checkSockets(_ plan: SetupPlan) throws(StartupError) -> [String] {
+    let sockets = try host.units([SystemdUnit.socket, SystemdUnit.passthroughSocket])
+    return try SocketUnits.check(sockets, against: plan.request.configuration)
+  }
+
+  /// Root may do what the service may not, and other drop-ins have their say. So the new files are
+  /// tried as the service, while the old process still serves.
+  private func tryService(_ plan: SetupPlan) throws(StartupError) {
+    _ = try checkSockets(plan)
+    guard plan.startsProcess else { return }
+    host.say("trying the new settings as the service: up to 5 s")
+    let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
+    guard result.exitCode != .success else { return }
+    throw StartupError(
+      exitCode: result.exitCode,
+      message: "the service would not work: \(result.errorLines.joined(separator: "; "))")
+  }
+
+  private func report(_ plan: SetupPlan) throws(StartupError) {
+    let warnings = try checkSockets(plan) + overriddenVariables(plan)
+    host.say("running the diagnosis: up to 30 s\n")
+    let diagnosis = try ServiceDiagnosis(host: host).run(asJSON: false)
+    host.say(plan.notes.text)
+    for warning in warnings { host.say("warning: \(warning)") }
+    // Without a target, a failed diagnosis is no surprise.
+    guard diagnosis != .success, plan.findsTarget else { return }
+    throw StartupError(
+      exitCode: .unavailable, message: "the service runs, but its diagnosis failed; see FAIL above")
+  }
+
+  private func overriddenVariables(_ plan: SetupPlan) throws(StartupError) -> [String] {
+    let effective = try host.serviceInvocation().environment
+    return plan.environmentFile.variables.filter { effective[$0.name] != $0.value }.map {
+      "\($0.name): another file overrides set-up's value; see `systemctl cat vault-redirector`"
+    }
+  }
+}

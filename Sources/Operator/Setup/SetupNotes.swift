@@ -1,0 +1,89 @@
+import Configuration
+
+/// What set-up prints last: the state that it leaves, and what the operator still has to do.
+struct SetupNotes {
+  private var paragraphs: [[String]] = []
+
+  init(
+    _ request: SetupRequest, _ settings: ServiceSettings, _ finding: ClusterFinding,
+    _ pause: PauseSetup, clusterID: String?
+  ) {
+    let configuration = request.configuration
+    let proxyProblem = request.arguments.balancer.proxyProblem(
+      with: configuration.proxyProtocol.mode)
+    let instructions = request.arguments.balancer.instructions(for: request.configuration)
+    paragraphs = [
+      Self.files(settings),
+      ["At the load balancer:"] + instructions.map { "  " + $0 },
+      Self.pause(pause, adminPort: configuration.port(of: .admin) ?? 0),
+      Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes),
+      (pause.warnings + [proxyProblem].compactMap(\.self)).map { "warning: \($0)" },
+    ]
+  }
+
+  var text: String {
+    paragraphs.filter { !$0.isEmpty }.map { "\n" + $0.joined(separator: "\n") + "\n" }.joined()
+  }
+
+  private static func files(_ settings: ServiceSettings) -> [String] {
+    var lines: [String] = []
+    let copies = settings.placement.copies
+    if !copies.isEmpty {
+      lines.append(
+        "The service reads these copies, and not the originals: \(copies.joined(separator: ", "))")
+    }
+    if copies.contains(where: { $0.hasSuffix("chain.pem") }) {
+      lines.append("Renew the certificate with vault-redirector-install-certificate.")
+    }
+    lines += settings.placement.notes
+    let names = settings.inheritedNames
+    if !names.isEmpty {
+      lines.append(
+        "The service has these variables from your environment: \(names.joined(separator: ", "))")
+    }
+    return lines
+  }
+
+  private static func pause(_ pause: PauseSetup, adminPort port: UInt16) -> [String] {
+    guard !pause.redirectors.isEmpty else {
+      return ["Without --pause, a planned stop of Vault fails the calls that are just reaching it."]
+    }
+    var lines = [
+      "Port \(port) has no authentication. Allow only this host, the Vault nodes and Prometheus:",
+      "  nft 'table inet vault_redirector { chain admin { type filter hook input priority 0;",
+      "    iif lo accept; ip saddr { VAULT_NODES, PROMETHEUS } accept; tcp dport \(port) drop; }; }'",
+    ]
+    if !pause.pausesHere {
+      lines += [
+        "No Vault on this host will pause: neither vault.service nor openbao.service is enabled or "
+          + "active.",
+        "On each Vault node that has no redirector, or whose unit has another name:",
+        "  Add the drop-in \(PauseDropIn.fileName) (see \"Upgrade Vault\" in operations.md), with",
+        "  REDIRECTORS=\(pause.redirectors.joined(separator: " "))",
+      ]
+    }
+    return lines
+  }
+
+  private static func cluster(
+    _ finding: ClusterFinding, clusterID: String?, probes: Bool
+  ) -> [String] {
+    var lines: [String] = []
+    if let target = finding.target {
+      lines.append("Clients are redirected to \(target).")
+    } else {
+      lines.append("Vault is not up yet: \(finding.reason ?? "no response").")
+    }
+    if let clusterID {
+      lines.append("Only the cluster \(clusterID) gets clients.")
+      lines.append("If you replace it, run this again on each host, with --cluster-id NEW_ID.")
+    } else if finding.clusters.count > 1 {
+      lines.append(
+        "The nodes belong to several clusters: \(finding.clusters.joined(separator: ", ")).")
+      lines.append("Run this again with --cluster-id, to pin the right one.")
+    } else if probes {
+      lines.append("Run this again once Vault is unsealed, to pin its cluster.")
+    }
+    return lines
+  }
+}

@@ -1,0 +1,175 @@
+import Configuration
+import Frontend
+import Sys
+import TLS
+
+/// Decides what set-up does, from the flags, the host and one run of discovery. It only reads.
+struct SetupPlan {
+  private(set) var files: [FileChange] = []
+  /// Nil if systemd has nothing to do.
+  private(set) var service: ServiceState?
+  let environmentFile: EnvironmentFile
+  /// What the operator should know, and has left to do.
+  let notes: SetupNotes
+  /// The managed units before the change.
+  let units: [SystemdUnit]
+  let request: SetupRequest
+  let findsTarget: Bool
+  /// The longest that the running process takes to drain and stop.
+  let stopSeconds: Int
+  private let host: any Host
+
+  init(
+    _ arguments: SetupArguments, _ environment: [String: String], host: any Host
+  ) throws(StartupError) {
+    self.host = host
+    let present = try host.serviceInvocation().settings
+    request = try SetupRequest(
+      arguments, environment: environment, pinned: present[.clusterId]?.value)
+    let recorded = Checksums(try host.text(Checksums.path(in: host.layout)))
+    let settings = try ServiceSettings(request, recorded: recorded, host: host)
+    let candidate = try settings.candidate()
+    stopSeconds = Self.stopSeconds(of: (try? DaemonConfiguration(present)) ?? candidate)
+
+    host.say("looking for the active node: up to 15 s")
+    let finding = host.discover(candidate)
+    findsTarget = finding.target != nil
+    units = try host.units(SystemdUnit.managed)
+    let clusterID = try finding.cluster(pinned: candidate.settings[.clusterId]?.value)
+    let pause = try PauseSetup(request, finding, host: host)
+    environmentFile = settings.environmentFile(clusterID: clusterID)
+    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID)
+
+    let placement = settings.placement
+    for pair in placement.newPairs { try Self.check(pair, in: candidate) }
+    let texts = try TextChanges(
+      wanted: wantedTexts + pause.dropIns, recorded: placement.checksums, host: host)
+    // An older unit here, such as the Python program's, would override the packaged one.
+    let localUnit = "\(host.layout.unitDirectory)/\(SystemdUnit.service)"
+    let replacesUnit = try host.read(localUnit) != nil
+
+    let edited = placement.edited + texts.edited + (replacesUnit ? [localUnit] : [])
+    for path in edited { files += try FileChange.backups(of: path, on: host) }
+    files += placement.changes + texts.changes + (replacesUnit ? [.remove(localUnit)] : [])
+    if texts.checksums != recorded { files.append(texts.checksums.change(in: host.layout)) }
+
+    let restarts = !placement.changes.isEmpty || texts.scopes.contains(.service)
+    planService(
+      restarts: restarts, reopensSockets: texts.scopes.contains(.sockets),
+      replacesUnit: replacesUnit)
+    if disturbsTarget, !findsTarget {
+      throw StartupError(
+        exitCode: .unavailable,
+        message: "the service is running, and the new settings find no active node: "
+          + "\(finding.reason ?? "no response"). To apply them anyway, stop the service first")
+    }
+    try checkPorts()
+    try checkEdits(edited)
+  }
+
+  private static func stopSeconds(of configuration: DaemonConfiguration) -> Int {
+    let timeout = Duration.nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds)
+    return Int((configuration.drainDelay + timeout).components.seconds)
+  }
+
+  private var runningService: SystemdUnit? { units.first { $0.name == SystemdUnit.service } }
+
+  var startsProcess: Bool { service?.commandsToRun(units).isEmpty == false }
+
+  /// Whether it replaces a process that has a target. Every image boots with one that has none.
+  var disturbsTarget: Bool { startsProcess && runningService?.mayHaveTarget == true }
+
+  private var wantedTexts: [ManagedFile] {
+    let layout = host.layout
+    var texts = [environmentFile.file(at: layout.environmentFile)]
+    texts += SocketUnits.files(for: request.configuration, in: layout)
+    if request.configuration.consulHostPort != nil {
+      let lines = [
+        "# Written by vault-redirector-setup. At a reboot, the agent runs until the drain has ended.",
+        "[Unit]", "After=consul.service",
+      ]
+      let path = "\(layout.unitDirectory)/\(SystemdUnit.service).d/consul.conf"
+      texts.append(ManagedFile(path, lines: lines, affects: .nothing))
+    }
+    return texts
+  }
+
+  private mutating func planService(restarts: Bool, reopensSockets: Bool, replacesUnit: Bool) {
+    let present = ServiceState(of: units)
+    // A passthrough socket that the operator has added is not set-up's to close.
+    let relay = SystemdUnit.passthroughSocket
+    let removesRelay = files.contains(.remove("\(host.layout.unitDirectory)/\(relay)"))
+    func wanted(_ present: [String]) -> [String] {
+      let relays =
+        request.configuration.passthrough != nil || (present.contains(relay) && !removesRelay)
+      return SystemdUnit.managed.filter { $0 != relay || relays }
+    }
+    var state = present
+    state.enabled = wanted(present.enabled)
+    state.started = wanted(present.started)
+    if restarts { state.process = nil }
+    state.reopensSockets = reopensSockets || replacesUnit
+    state.replacesUnit = replacesUnit
+
+    let changesUnits = files.contains { $0.path.hasPrefix(host.layout.unitDirectory + "/") }
+    if changesUnits || state != present || !state.commandsToRun(units).isEmpty { service = state }
+  }
+
+  // MARK: Checks
+
+  /// The verdict of a rotation, with the CAs that the service will have.
+  private static func check(
+    _ pair: FilePlacement.Pair, in candidate: DaemonConfiguration
+  ) throws(StartupError) {
+    let chain = pair.chain.candidate
+    let key = pair.key.candidate
+    guard var tls = candidate.tls else { return }
+    tls.credentials = [.init(certificate: chain, key: key)]
+    let check = ReplacementCheck(tls, livePath: pair.chain.installed)
+    if check.exitCode == .success { return }
+    let override = ["vault-redirector-install-certificate", "--force", chain, key].map(shellWord)
+    let lines = check.lines + ["to use it anyway, first run: \(override.joined(separator: " "))"]
+    throw StartupError(
+      exitCode: check.exitCode,
+      message: "--cert-path: the certificate is refused\n" + lines.joined(separator: "\n"))
+  }
+
+  /// A trial cannot tell this, because it runs beside the process that has the ports.
+  private func checkPorts() throws(StartupError) {
+    let socketAddresses = units.filter(\.isActive).flatMap(\.listenAddresses)
+    for endpoint in request.configuration.endpoints where endpoint.unixAddress == nil {
+      let port = endpoint.address.port
+      guard let users = host.listeners(on: endpoint.address) else { continue }
+      let isOwn = runningService?.user.map(users.contains) ?? false
+      if isOwn || socketAddresses.contains(where: { $0.hasSuffix(":\(port)") }) { continue }
+      let flag = endpoint.flags.last ?? "--port"
+      throw StartupError(
+        exitCode: .osError,
+        message: "\(flag): another program listens on port \(port); stop it, or choose another "
+          + "port with \(flag)")
+    }
+  }
+
+  private func checkEdits(_ paths: [String]) throws(StartupError) {
+    if paths.isEmpty || request.arguments.isForced { return }
+    throw StartupError(
+      exitCode: .configuration,
+      message: "written or edited by hand: \(paths.joined(separator: ", ")). Give what you still "
+        + "need from there as flags, and add --force, which keeps each file as FILE~")
+  }
+
+  /// For `--dry-run`.
+  var preview: [String] {
+    func runs(_ commands: [[String]]?) -> [String] {
+      (commands ?? []).map { "would run systemctl \($0.joined(separator: " "))" }
+    }
+    var lines = request.configuration.warnings.map { "warning: \($0)" }
+    lines += runs(service?.commandsBeforeFiles(units))
+    for file in files {
+      lines.append("would \(file.action)\(file.shownText.isEmpty ? "" : ":")")
+      lines += file.shownText.split(separator: "\n").map { "    \($0)" }
+    }
+    lines += runs(service?.commandsAfterFiles(units)) + runs(service?.commandsToRun(units))
+    return files.isEmpty && service == nil ? lines + ["nothing to change"] : lines
+  }
+}

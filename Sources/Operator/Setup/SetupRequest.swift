@@ -1,0 +1,109 @@
+import Configuration
+import Sys
+
+/// The daemon's settings as given to `vault-redirector-setup`, completed by those that a production
+/// service needs, and validated.
+struct SetupRequest {
+  /// A setting that applies unless its flag is given.
+  struct Default {
+    let key: OptionKey
+    let value: String
+    /// Becomes a comment in the environment file.
+    let reason: String
+  }
+
+  private static let commandFlags: [OptionKey] = [
+    .checkConfig, .checkReplacement, .printTarget, .diagnose, .json, .version,
+  ]
+
+  let arguments: SetupArguments
+  let defaults: [Default]
+  /// With the paths as they were given.
+  let configuration: DaemonConfiguration
+
+  /// - Parameter pinned: the cluster that the service is pinned to now.
+  init(
+    _ arguments: SetupArguments, environment: [String: String], pinned: String?
+  ) throws(StartupError) {
+    // The others describe this process, and not the service.
+    let environment = environment.filter { name, _ in
+      ["VAULT_", "BAO_", "CONSUL_"].contains(where: name.hasPrefix)
+    }
+    let given = Settings(arguments: arguments.daemonArguments, environment: environment)
+    if let error = given.firstError { throw error }
+    if let flag = Self.commandFlags.first(where: { given[$0] != nil }) {
+      throw given.locate(.usage(flag, "is a command of vault-redirector, and no setting"))
+    }
+    self.arguments = arguments
+    defaults = Self.defaults(for: arguments, given, pinned: pinned).filter { candidate in
+      given.values(of: candidate.key).isEmpty
+    }
+    let settings = Settings(
+      arguments: defaults.map { "\($0.key)=\($0.value)" } + arguments.daemonArguments,
+      environment: environment)
+    configuration = try DaemonConfiguration(settings)
+    do { try Self.check(configuration) } catch { throw settings.locate(error) }
+  }
+
+  private static func defaults(
+    for arguments: SetupArguments, _ given: Settings, pinned: String?
+  ) -> [Default] {
+    let balancer = arguments.balancer
+    var defaults: [Default] = []
+    func add(_ key: OptionKey, _ value: String, _ reason: String) {
+      defaults.append(Default(key: key, value: value, reason: reason))
+    }
+
+    add(.verbose, "1", "Log info messages too, and not only warnings and errors.")
+    add(
+      .drainDelay, "\(balancer.drainSeconds)",
+      "A stop keeps serving until the load balancer (\(balancer.rawValue)) has moved on.")
+    if !(given.usesProxyProtocol && balancer.sendsProxyHeaderInChecks) {
+      add(.healthListen, ":8081", "Health checks on this port never queue behind clients.")
+    }
+    if !balancer.failsOpen {
+      add(
+        .healthStale, "0",
+        "This load balancer serves nobody once all checks fail, so they pass while redirects work.")
+    }
+    if arguments.redirectors.isEmpty {
+      add(.admin, "127.0.0.1:9090", "The status page and /metrics.")
+    } else {
+      add(.admin, ":9090", "The status page, /metrics and POST /pause.")
+      add(.adminAllowRemote, "true", "For --pause. The port has no authentication.")
+    }
+    if given[.certPath] != nil, given[.ticketKeyFile] == nil {
+      add(
+        .ticketKeyState, "/run/vault-redirector/ticket-keys",
+        "Clients resume their TLS sessions after a restart.")
+    }
+
+    var probesNodes = given[.vaultAddr] != nil || given[.vaultSeed] != nil
+    if !probesNodes {
+      // It verifies a certificate, which an http target does not have.
+      let template = given[.targetTemplate]?.value?.lowercased()
+      let canVerify = template?.hasPrefix("https:") ?? (given[.https] != nil)
+      if canVerify {
+        add(
+          .verifyTarget, "true", "Probes notice a failover before Consul does, and without it.")
+      }
+      let explicit = given.all.first { $0.key == .verifyTarget }
+      probesNodes = explicit.map { !$0.isOff } ?? canVerify
+    }
+    // A later run must not follow the addresses to another cluster, or forget it while it is down.
+    if probesNodes, let pinned { add(.clusterId, pinned, clusterComment) }
+    return defaults
+  }
+
+  static let clusterComment =
+    "Only this cluster gets clients. If you replace it, run set-up with --cluster-id NEW_ID."
+
+  private static func check(_ configuration: DaemonConfiguration) throws(StartupError) {
+    if let error = HostCheck(configuration).errors.first { throw error }
+    for endpoint in configuration.endpoints {
+      if endpoint.unixAddress == nil, endpoint.address.port == 0 {
+        throw .usage(endpoint.flags.last ?? "--port", "a service needs a fixed port, not 0")
+      }
+    }
+  }
+}

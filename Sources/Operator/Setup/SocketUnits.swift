@@ -1,0 +1,83 @@
+import Configuration
+import Sys
+
+/// The files with which systemd listens on the client ports, so that a restart refuses nobody.
+enum SocketUnits {
+  /// The flags that these files take the place of.
+  static let flags: [OptionKey] = [.port, .bind, .passthroughListen]
+
+  static func files(for configuration: DaemonConfiguration, in layout: Layout) -> [ManagedFile] {
+    func listenLines(_ name: Endpoint.Name) -> [String] {
+      var lines: [String] = []
+      var hasIPv6Wildcard = false
+      for endpoint in configuration.endpoints where endpoint.name == name {
+        let address = endpoint.address
+        lines.append("ListenStream=\(endpoint.isDualStack ? "\(address.port)" : "\(address)")")
+        if !endpoint.isDualStack, address.isUnspecified, address.family == .ipv6 {
+          hasIPv6Wildcard = true
+        }
+      }
+      // For the daemon, `::` has no IPv4 clients. For systemd it has, unless it is told.
+      return lines + (hasIPv6Wildcard ? ["BindIPv6Only=ipv6-only"] : [])
+    }
+    let portPath = "\(layout.unitDirectory)/\(SystemdUnit.socket).d/port.conf"
+    let passthroughPath = "\(layout.unitDirectory)/\(SystemdUnit.passthroughSocket)"
+    // At boot, sockets are bound before the network has its addresses.
+    let freeBind = "FreeBind=yes"
+
+    var port = ["# Written by vault-redirector-setup, from --port and --bind.", "[Socket]"]
+    port += ["ListenStream="] + listenLines(.public)
+    port += ["FileDescriptorName=\(configuration.tls == nil ? "http" : "https")", freeBind]
+    var files = [ManagedFile(portPath, lines: port, affects: .sockets)]
+
+    let relays = listenLines(.passthrough)
+    if !relays.isEmpty {
+      var unit = ["# Written by vault-redirector-setup, from --passthrough-listen."]
+      unit += ["[Unit]", "Description=Passthrough clients of vault-redirector", ""]
+      unit += ["[Socket]"] + relays + ["FileDescriptorName=passthrough", freeBind]
+      unit += ["Service=\(SystemdUnit.service)", "# As in \(SystemdUnit.socket)."]
+      unit += ["TriggerLimitIntervalSec=1min", "TriggerLimitBurst=100", ""]
+      unit += ["[Install]", "WantedBy=sockets.target"]
+      files.append(ManagedFile(passthroughPath, lines: unit, affects: .sockets))
+    }
+    return files
+  }
+
+  /// Compares the addresses that systemd has with those of the flags.
+  ///
+  /// - Returns: a warning for each one that another drop-in has added.
+  /// - Throws: that another drop-in has removed one.
+  static func check(
+    _ units: [SystemdUnit], against configuration: DaemonConfiguration
+  ) throws(StartupError) -> [String] {
+    var warnings: [String] = []
+    for unit in units {
+      let name: Endpoint.Name = unit.name == SystemdUnit.socket ? .public : .passthrough
+      let endpoints = configuration.endpoints.filter { $0.name == name }
+      if endpoints.isEmpty { continue }
+      let files = "see `systemctl cat \(unit.name)`"
+      var others = unit.listenAddresses
+      for endpoint in endpoints {
+        let count = others.count
+        others.removeAll(where: endpoint.spellings.contains)
+        guard others.count == count else { continue }
+        throw StartupError(
+          exitCode: .configuration,
+          message:
+            "\(endpoint.flags.joined(separator: ", ")): a later drop-in replaces the address "
+            + "\(endpoint.address); remove its ListenStream= (\(files))")
+      }
+      warnings += others.map { "another drop-in also listens on \($0); \(files)" }
+    }
+    return warnings
+  }
+}
+
+extension Endpoint {
+  /// How `SystemdUnit.listenAddresses` may have it. A bare port is IPv4 on a host without IPv6.
+  fileprivate var spellings: [String] {
+    let host = address.host.prefix { $0 != "%" }
+    let own = address.family == .ipv6 ? "[\(host)]:\(address.port)" : "\(host):\(address.port)"
+    return [own] + (isDualStack ? ["0.0.0.0:\(address.port)"] : [])
+  }
+}

@@ -1,0 +1,82 @@
+import Configuration
+import Glibc
+import Sys
+
+/// Runs a `UnitCopy` under /run, and removes it. systemd-run would need D-Bus, and accepts only some
+/// of a unit's settings.
+final class TemporaryUnit {
+  private static let unitDirectory = "/run/systemd/system"
+
+  private let host: LinuxHost
+  private let copy: UnitCopy
+  private let outputDirectory: String
+  private let disk = Disk(group: 0, isDurable: false)
+  private var files: [String] = []
+
+  init(on host: LinuxHost) throws(StartupError) {
+    self.host = host
+    guard let service = try host.unit(SystemdUnit.service) else {
+      throw StartupError(exitCode: .configuration, message: "cannot read \(SystemdUnit.service)")
+    }
+    let name = "vault-redirector-diagnose." + String(UInt32.random(in: 0 ... .max), radix: 36)
+    let original = UnitFile(try host.query(["cat", SystemdUnit.service]))
+    copy = UnitCopy(name: name, service: service, original: original)
+    outputDirectory = "/run/\(name).d"
+  }
+
+  func run(_ command: ServiceCommand) throws(StartupError) -> CommandResult {
+    try host.deferringSignals { () throws(StartupError) in
+      defer { remove() }
+      try install(command)
+      return try start()
+    }
+  }
+
+  /// systemd loads a new unit without a daemon-reload.
+  private func install(_ command: ServiceCommand) throws(StartupError) {
+    let path = "\(Self.unitDirectory)/\(copy.unitName)"
+    var dropIn = copy.oneShot(outputIn: outputDirectory)
+    // Only for root: the unit may contain a secret, and the output the environment.
+    if command == .printInvocation {
+      try create(path, copy.textPrintingInvocation(with: host.program), .root)
+    } else {
+      try create(path, try copy.text(running: command), .root)
+      dropIn += copy.sharingDirectories
+      for socket in try host.units(copy.service.socketNames) where copy.service.uses(socket) {
+        let name = "\(copy.name)-\(socket.name)"
+        let text = copy.copy(of: socket).joined(separator: "\n")
+        try create("\(Self.unitDirectory)/\(name)", text, .everyone)
+        dropIn += ["[Unit]", "Requires=\(name)"]
+      }
+    }
+    for stream in ["stdout", "stderr"] { try create("\(outputDirectory)/\(stream)", "", .root) }
+    // This name sorts after the drop-ins for all services.
+    try create("\(path).d/~copy.conf", dropIn.joined(separator: "\n"), .everyone)
+  }
+
+  private func create(
+    _ path: String, _ text: String, _ access: FileContent.Access
+  ) throws(StartupError) {
+    files.append(path)
+    try disk.perform(.create(path, FileContent(bytes: Array(text.utf8), access: access)))
+  }
+
+  private func start() throws(StartupError) -> CommandResult {
+    let hasRun = try host.run(["systemctl", "start", "--quiet", copy.unitName]).status == 0
+    let errors = trimmed(try host.text("\(outputDirectory)/stderr") ?? "")
+    guard hasRun, let status = Int32(try host.unit(copy.unitName)?["ExecMainStatus"] ?? "") else {
+      let journal = try host.run(
+        ["journalctl", "--quiet", "--no-pager", "--output=cat", "--unit=\(copy.name)*"])
+      let lines = ["systemd could not run a copy of the service", errors, trimmed(journal.output)]
+      throw StartupError(
+        exitCode: .osError, message: lines.filter { !$0.isEmpty }.joined(separator: "\n"))
+    }
+    let output = try host.text("\(outputDirectory)/stdout") ?? ""
+    return CommandResult(status: status, output: output, errors: errors)
+  }
+
+  private func remove() {
+    for verb in ["stop", "reset-failed"] { try? host.systemctl([verb, "\(copy.name)*"]) }
+    for path in files { try? disk.perform(.remove(path)) }
+  }
+}

@@ -1,0 +1,116 @@
+import Configuration
+
+/// The text of a unit that runs one command in place of the service: with the same options,
+/// environment, user, credentials, sandbox and socket addresses. The service may be running.
+struct UnitCopy {
+  private static let programName = "vault-redirector"
+  /// All that makes up an `Invocation`.
+  private static let invocationKeys = [
+    "Environment", "EnvironmentFile", "PassEnvironment", "UnsetEnvironment",
+  ]
+
+  /// Without `.service`.
+  let name: String
+  let service: SystemdUnit
+  /// The service's unit and its drop-ins.
+  let original: UnitFile
+
+  var unitName: String { name + ".service" }
+
+  /// The program with its prefixes, and the arguments; nil if a wrapper starts the daemon.
+  private var start: (program: Substring, arguments: Substring)? {
+    guard let line = original.values(of: "ExecStart").last else { return nil }
+    let program = line.prefix { !$0.isWhitespace }
+    guard program.split(separator: "/").last == Self.programName[...] else { return nil }
+    return (program, line.dropFirst(program.count))
+  }
+
+  /// Only `[Service]`, and without `Sockets=`: dependencies would start or stop other units.
+  ///
+  /// - Throws: that a wrapper starts the daemon. It might ignore the command, and start a server.
+  func text(running command: ServiceCommand) throws(StartupError) -> String {
+    guard let start else {
+      throw StartupError(
+        exitCode: .configuration,
+        message: "ExecStart= does not run \(Self.programName) directly; add --diagnose to its "
+          + "command by hand")
+    }
+    let kept = original.assignments.filter { !["Sockets", "ExecStart"].contains($0.key) }
+    return Self.text(kept, "\(start.program) --operator \(command.rawValue)\(start.arguments)")
+  }
+
+  /// Without the sandbox, so that it also works where the service cannot start. The program is this
+  /// one, since the unit may be an older program's.
+  func textPrintingInvocation(with program: String) -> String {
+    let kept = original.assignments.filter { Self.invocationKeys.contains($0.key) }
+    let command = ServiceCommand.printInvocation.rawValue
+    return Self.text(kept, "\"\(program)\" --operator \(command)\(start?.arguments ?? " $OPTIONS")")
+  }
+
+  /// The drop-in that runs the command once, and keeps its output in this directory.
+  func oneShot(outputIn directory: String) -> [String] {
+    [
+      "[Service]", "Type=oneshot", "RemainAfterExit=yes", "Restart=no", "RestartForceExitStatus=",
+      "WatchdogSec=0", "TimeoutStartSec=2min", "SuccessExitStatus=64 66 69 71 78",
+      "ExecCondition=", "ExecStartPre=", "ExecStartPost=", "ExecStop=", "ExecStopPost=", "PIDFile=",
+      "StandardOutput=file:\(directory)/stdout", "StandardError=file:\(directory)/stderr",
+    ]
+  }
+
+  /// The rest of that drop-in, for a copy with the sandbox.
+  var sharingDirectories: [String] {
+    // Units share a dynamic user of the same name. Another user would take over the directories.
+    var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
+    // The service's runtime directory must outlast this unit.
+    lines.append("RuntimeDirectoryPreserve=yes")
+    // With a dynamic user, preserving a directory that the service does not would move it.
+    if service["RuntimeDirectoryPreserve"] == "no" {
+      lines.append("RuntimeDirectory=")
+      lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }
+    }
+    return lines
+  }
+
+  /// Its own network namespace lets the copy of a socket bind the same addresses, and keeps clients
+  /// away. A Unix socket becomes an abstract one, which that namespace isolates too.
+  func copy(of socket: SystemdUnit) -> [String] {
+    var lines = ["[Socket]", "Service=\(unitName)", "PrivateNetwork=yes", "FreeBind=yes"]
+    lines += ["BindIPv6Only", "FileDescriptorName"].map { "\($0)=\(socket[$0])" }
+    for (address, line) in zip(socket.listenAddresses, socket.properties["Listen"] ?? []) {
+      let kind = line.split(separator: "(").last?.dropLast() ?? "Stream"
+      lines.append("Listen\(kind)=\(address.hasPrefix("/") ? "@" + address.dropFirst() : address)")
+    }
+    return lines
+  }
+
+  private static func text(_ assignments: [UnitFile.Assignment], _ command: String) -> String {
+    let lines = assignments.map { "\($0.key)=\($0.value)" } + ["ExecStart=\(command)"]
+    return withOriginalName((["[Service]"] + lines).joined(separator: "\n") + "\n")
+  }
+
+  /// Expands the specifiers that would give the copy's name.
+  private static func withOriginalName(_ text: String) -> String {
+    var result = ""
+    var scalars = text.unicodeScalars[...]
+    while let scalar = scalars.popFirst() {
+      guard scalar == "%", let specifier = scalars.popFirst() else {
+        result.unicodeScalars.append(scalar)
+        continue
+      }
+      switch specifier {
+      case "N", "p": result += programName
+      case "n": result += SystemdUnit.service
+      default: result += "%\(specifier)"
+      }
+    }
+    return result
+  }
+}
+
+extension SystemdUnit {
+  /// Whether this service gets that socket at a restart, or at the next boot.
+  func uses(_ socket: SystemdUnit) -> Bool {
+    let dependencies = ["Requires", "Wants", "BindsTo"].flatMap(words)
+    return socket.isActive || socket.isEnabled || dependencies.contains(socket.name)
+  }
+}

@@ -1,0 +1,43 @@
+import Configuration
+
+/// One file that a transaction writes or removes.
+struct FileChange: Equatable {
+  let path: String
+  /// Nil removes it.
+  let content: FileContent?
+  /// For the operator, such as `copy ca.pem to /etc/vault-redirector/ca.pem`.
+  let action: String
+  /// For `--dry-run`: the text, with secrets masked.
+  var shownText = ""
+
+  static func remove(_ path: String) -> FileChange {
+    FileChange(path: path, content: nil, action: "remove \(path)")
+  }
+
+  /// Keeps a file as `FILE~`, which systemd ignores. An earlier one moves to `FILE~.~1~`, and so on,
+  /// as with `cp --backup=numbered`.
+  static func backups(of path: String, on host: any Host) throws(StartupError) -> [FileChange] {
+    func keep(_ bytes: [UInt8], of original: String, as backup: String) -> FileChange {
+      FileChange(
+        path: backup, content: FileContent(bytes: bytes, access: .like(original)),
+        action: "keep \(original) as \(backup)")
+    }
+    let backup = path + "~"
+    let earlier = try host.read(backup)
+    guard let bytes = try host.read(path), bytes != earlier else { return [] }
+    var changes = [keep(bytes, of: path, as: backup)]
+    if let earlier {
+      let numbered = try numberedBackupPath(of: path, on: host)
+      changes.insert(keep(earlier, of: backup, as: numbered), at: 0)
+    }
+    return changes
+  }
+
+  /// The first one that is free.
+  static func numberedBackupPath(of path: String, on host: any Host) throws(StartupError) -> String
+  {
+    var number = 1
+    while try host.read("\(path)~.~\(number)~") != nil { number += 1 }
+    return "\(path)~.~\(number)~"
+  }
+}

@@ -1,0 +1,38 @@
+import Configuration
+import FoundationEssentials
+
+/// What a transaction needs to undo itself, also in a later process. This is a stored format; see
+/// docs/architecture.md.
+struct Journal: Codable, Equatable {
+  /// The journal's file is named for its phase, so that one rename(2) changes the phase.
+  enum Phase: String {
+    /// Only the staged files exist, or the transaction has ended. Removing them is all that is left.
+    case staged
+    /// The host may be anywhere between the old state and the new one.
+    case applying
+
+    func path(in layout: Layout) -> String { "\(layout.directory)/transaction.\(rawValue)" }
+  }
+
+  struct File: Codable, Equatable {
+    let path: String
+    /// The SHA-256 before and after the transaction; nil where the file does not exist.
+    let old: String?
+    let new: String?
+
+    /// systemd ignores both, like every name that ends with a tilde.
+    var stagedPath: String { path + ".new~" }
+    var savedPath: String { path + ".old~" }
+  }
+
+  private(set) var version = 1
+  let files: [File]
+  /// The state to return to; nil if the transaction leaves systemd alone.
+  let service: ServiceState?
+
+  /// Nil if the file is damaged, or a later release's.
+  static func decode(_ bytes: [UInt8]) -> Journal? {
+    let journal = try? JSONDecoder().decode(Journal.self, from: Data(bytes))
+    return journal?.version == 1 ? journal : nil
+  }
+}

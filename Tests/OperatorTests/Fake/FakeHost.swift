@@ -1,0 +1,233 @@
+import Configuration
+import Discovery
+import Glibc
+import Redirect
+import Sys
+import TestSupport
+
+@testable import Operator
+
+/// A host with the package freshly installed. Its files are in a directory of their own, where OpenSSL
+/// can read them, and each step that changes it can fail.
+final class FakeHost: Host {
+  enum Fault: CaseIterable {
+    /// This one step fails.
+    case error
+    /// From this step on, no file can be created.
+    case fullDisk
+    /// The process dies in this step, so nothing that follows has an effect.
+    case kill
+  }
+
+  /// A trial finds the first, and only a start the second.
+  static let forbiddenSetting = "VAULT_REDIRECTOR_HEALTH_LISTEN=:80"
+  static let fatalSetting = "VAULT_REDIRECTOR_HOLD=13"
+  static let up = ClusterFinding(
+    target: "https://vault-a:8200", clusters: ["blue"], nodes: [node(.active), node(.standby)])
+  static let down = ClusterFinding(reason: "all nodes are sealed", nodes: [node(.sealed)])
+
+  let root = Scratch.file("host")
+  let layout: Layout
+  var systemd = FakeSystemd()
+  var vaultUnits: [SystemdUnit] = []
+  /// What another drop-in of the socket makes of its addresses.
+  var overridingAddresses: [String]?
+  var finding = FakeHost.up
+  var listeners: [UInt16: Set<UInt32>] = [:]
+  /// Files outside `root` that the service may read where they are.
+  var readable: Set<String> = []
+  var hasCurl = true
+
+  var fault: (kind: Fault, step: Int)?
+  /// These three are about the last command.
+  private(set) var steps = 0
+  private(set) var systemctlCalls: [String] = []
+  private(set) var output: [String] = []
+  private(set) var discoveredWith: DaemonConfiguration?
+  private let disk = Disk(group: getegid(), isDurable: false)
+
+  init() {
+    layout = Layout(
+      directory: "\(root)/vault-redirector", unitDirectory: "\(root)/system",
+      environmentFile: "\(root)/default")
+    for directory in [root, layout.directory] { mkdir(directory) }
+  }
+
+  private func mkdir(_ path: String) {
+    // mkdir(2) only reads the string.
+    unsafe Glibc.mkdir(path, 0o755)
+  }
+
+  static func node(
+    _ state: NodeState, _ name: String = "https://vault-a:8200", reason: String? = nil
+  )
+    -> NodeReport
+  {
+    NodeReport(name: name, address: String(name.dropFirst(8)), state: state, reason: reason)
+  }
+
+  static func failure(_ message: String) -> StartupError {
+    StartupError(exitCode: .osError, message: message)
+  }
+
+  // MARK: Commands
+
+  @discardableResult
+  func setUp(_ line: String, environment: [String: String] = [:], plan: SetupPlan? = nil)
+    -> ExitCode
+  {
+    begin()
+    let words = line.split(separator: " ").map(String.init)
+    return Setup(arguments: words, environment: environment, host: self).run(plan: plan)
+  }
+
+  @discardableResult
+  func renew(_ pair: Authority.Pair) throws -> ExitCode {
+    begin()
+    let request = try RenewalRequest(arguments: [pair.certificate, pair.key], environment: [:])
+    return InstallCertificate(request: request, host: self).run()
+  }
+
+  func begin() {
+    steps = 0
+    systemctlCalls = []
+    output = []
+  }
+
+  func hasPrinted(_ text: String) -> Bool { output.contains { $0.contains(text) } }
+
+  // MARK: Files, as the operator sees them
+
+  var portDropIn: String { "\(layout.unitDirectory)/\(SystemdUnit.socket).d/port.conf" }
+  var passthroughUnit: String { "\(layout.unitDirectory)/\(SystemdUnit.passthroughSocket)" }
+
+  subscript(file path: String) -> String? {
+    get { try? text(path) }
+    set {
+      let content = newValue.map { FileContent(bytes: Array($0.utf8), access: .service) }
+      try? disk.perform(content.map { .create(path, $0) } ?? .remove(path))
+    }
+  }
+
+  /// By path.
+  var files: [String: String] {
+    get {
+      Dictionary(uniqueKeysWithValues: files(in: root).map { ($0, self[file: $0] ?? "") })
+    }
+    set {
+      let old = files
+      for path in Set(old.keys).union(newValue.keys) where old[path] != newValue[path] {
+        self[file: path] = newValue[path]
+      }
+    }
+  }
+
+  /// Those that are no comments.
+  func lines(in path: String) -> [String] {
+    EnvironmentFile.assignments(in: self[file: path] ?? "")
+  }
+
+  var variables: [String: String] {
+    EnvironmentFile.plainVariables(in: self[file: layout.environmentFile] ?? "")
+  }
+
+  /// The variable of a flag, such as `DRAIN_DELAY`.
+  subscript(name: String) -> String? { variables["VAULT_REDIRECTOR_" + name] }
+
+  /// As systemd would load them.
+  func configuredAddresses(of socket: String) -> [String] {
+    let isRelay = socket == SystemdUnit.passthroughSocket
+    if !isRelay, let overridingAddresses { return overridingAddresses }
+    let values = lines(in: isRelay ? passthroughUnit : portDropIn)
+      .filter { $0.hasPrefix("ListenStream=") }.map { $0.dropFirst("ListenStream=".count) }
+    let addresses = values.filter { !$0.isEmpty }.map { UInt16($0) == nil ? "\($0)" : "[::]:\($0)" }
+    return addresses.isEmpty && !isRelay ? ["[::]:8080"] : addresses
+  }
+
+  // MARK: Host
+
+  func read(_ path: String) throws(StartupError) -> [UInt8]? { try Disk.read(path) }
+
+  func files(in directory: String) -> [String] {
+    (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
+  }
+
+  func isReadableByService(_ path: String) -> Bool {
+    let mode = (try? FileContents(path: path, bytesMax: 1 << 20))?.mode ?? 0
+    return readable.contains(path) || (path.hasPrefix(root + "/") && mode & 0o040 != 0)
+  }
+
+  /// The fault that strikes this step.
+  private func step() -> Fault? {
+    steps += 1
+    guard let fault, steps >= fault.step else { return nil }
+    return fault.kind != .error || steps == fault.step ? fault.kind : nil
+  }
+
+  func perform(_ operation: FileOperation) throws(StartupError) {
+    switch (step(), operation) {
+    case (.some(let kind), .create(let path, let content)):
+      if kind != .kill || steps == fault?.step {
+        let half = Array(content.bytes.prefix(content.bytes.count / 2))
+        try disk.perform(.create(path, FileContent(bytes: half, access: content.access)))
+      }
+      throw Self.failure("cannot write \(path)")
+    case (.error, _), (.kill, _): throw Self.failure("cannot change a file")
+    case (.fullDisk, _), (nil, _): try disk.perform(operation)
+    }
+  }
+
+  func units(_ names: [String]) -> [SystemdUnit] {
+    names == SystemdUnit.vaultServices ? vaultUnits : names.compactMap(systemd.show)
+  }
+
+  func systemctl(_ words: [String]) throws(StartupError) {
+    let fault = step()
+    if fault == .kill { throw Self.failure("killed") }
+    systemctlCalls.append(words.joined(separator: " "))
+    if fault == .error {
+      if words[0] == "restart" { systemd.stop(SystemdUnit.service) }
+      throw Self.failure("systemctl has failed")
+    }
+    var next = systemd
+    defer { systemd = next }
+    try next.run(words, on: self)
+  }
+
+  func serviceInvocation() -> Invocation {
+    var invocation = Invocation(estimatedFrom: self[file: layout.environmentFile] ?? "")
+    invocation.isEstimate = false
+    return invocation
+  }
+
+  func runAsService(_ command: ServiceCommand) throws(StartupError) -> CommandResult {
+    if command == .diagnose { return CommandResult() }
+    let fault = step()
+    if fault == .error || fault == .kill { throw Self.failure("systemd has failed") }
+    let isForbidden = lines(in: layout.environmentFile).contains(Self.forbiddenSetting)
+    return isForbidden ? CommandResult(status: 71, errors: "Permission denied") : CommandResult()
+  }
+
+  func withVerifiedSettings(
+    of service: SystemdUnit, _ body: () throws(StartupError) -> Void
+  ) throws(StartupError) { try body() }
+
+  func discover(_ configuration: DaemonConfiguration) -> ClusterFinding {
+    discoveredWith = configuration
+    var finding = finding
+    finding.seeds = configuration.settings.values(of: .vaultSeed)
+    return finding
+  }
+
+  func addresses(of name: String) -> [SocketAddress] {
+    if name == "typo" { return [] }
+    return [SocketAddress(numeric: name, port: 0) ?? SocketAddress(ipv4: 0xC000_0201, port: 0)]
+  }
+
+  func listeners(on address: SocketAddress) -> Set<UInt32>? { listeners[address.port] }
+  func hasProgram(_ name: String) -> Bool { hasCurl }
+  func lock() {}
+  func ignoreSignals() {}
+  func say(_ line: String) { output.append(line) }
+  func complain(_ line: String) { output.append(line) }
+}

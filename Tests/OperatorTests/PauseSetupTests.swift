@@ -1,0 +1,82 @@
+import Configuration
+import Testing
+
+@testable import Operator
+
+@Suite struct PauseSetupTests {
+  let host = FakeHost()
+  let pause = ["ExecStop=", "ExecStop=-vault-redirector-pause a:9090 [::1]:7"]
+
+  private func dropIn(of unit: String = "vault.service") -> String {
+    "\(host.layout.unitDirectory)/\(unit).d/pause-redirectors.conf"
+  }
+
+  /// - Parameter files: the unit's file, and then its drop-ins.
+  private func stopLines(_ files: KeyValuePairs<String, String>) -> [String] {
+    for (name, text) in files { host[file: "\(host.root)/\(name)"] = text }
+    let paths = files.map { "\(host.root)/\($0.key)" }
+    let shown =
+      "Id=vault.service\nLoadState=loaded\nFragmentPath=\(paths.first ?? "")\n"
+      + "DropInPaths=\(paths.dropFirst().joined(separator: " "))"
+    host.vaultUnits = SystemdUnit.all(shown: shown)
+    host.setUp("\(simplest) --pause a --pause=[::1]:7")
+    return host.lines(in: dropIn()).filter { $0.hasPrefix("ExecStop") }
+  }
+
+  @Test func theUnitsOwnCommandsFollowThePause() {
+    let unit = """
+      [Unit]
+      ExecStop=/not/in/this/section
+      [Service]
+      # ExecStop=/a/comment
+      ExecStop = /bin/kill \\
+      ; a comment within
+      -INT $MAINPID
+      ExecStopPost=/bin/true
+      """
+    #expect(
+      stopLines(["vault.service": unit, "override.conf": "[Service]\r\nExecStop=-/b %n\r\n"])
+        == pause + ["ExecStop=/bin/kill  -INT $MAINPID", "ExecStop=-/b %n"])
+  }
+
+  @Test func commandsThatWereResetOrComeLaterAreNotRepeated() {
+    let lines = stopLines([
+      "vault.service": "[Service]\nExecStop=/a", "10.conf": "[Service]\nExecStop=",
+      "z.conf": "[Service]\nExecStop=/z",
+    ])
+    #expect(lines == pause)
+  }
+
+  @Test func aLaterResetIsRefused() {
+    #expect(stopLines(["vault.service": "", "z.conf": "[Service]\nExecStop=\nExecStop=/z"]) == [])
+    #expect(host.hasPrinted("z.conf resets ExecStop="))
+  }
+
+  @Test func itGoesWithTheFlag() {
+    #expect(stopLines([:]) == pause)
+    host.setUp(simplest)
+    #expect(host[file: dropIn()] == nil)
+  }
+
+  @Test func itNeedsCurl() {
+    host.hasCurl = false
+    #expect(stopLines([:]) == [])
+    #expect(host.hasPrinted("--pause: needs curl"))
+  }
+
+  @Test(arguments: ["enabled", "disabled"]) func anAliasIsFollowed(state: String) {
+    let name = "snap.vault.vaultd.service"
+    let shown = "Id=\(name)\nLoadState=loaded\nUnitFileState=\(state)\n\n"
+    host.vaultUnits = SystemdUnit.all(shown: shown + "Id=x\nLoadState=not-found\n\n" + shown)
+    #expect(host.vaultUnits.map(\.name) == [name])
+    host.setUp("\(simplest) --pause a")
+    #expect(host[file: dropIn(of: name)] != nil)
+    #expect(host.hasPrinted("No Vault on this host will pause") == (state == "disabled"))
+  }
+
+  @Test(arguments: [true, false]) func aNameMustResolveOnceVaultIsUp(isUp: Bool) {
+    if !isUp { host.finding = FakeHost.down }
+    #expect(host.setUp("\(simplest) --pause typo") == (isUp ? .unavailable : .success))
+    #expect(host.hasPrinted("typo does not resolve"))
+  }
+}

@@ -1,0 +1,110 @@
+import Configuration
+import Discovery
+import TLS
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// Set-up and `install-certificate` with files that are renewed.
+@Suite struct RenewalTests {
+  let host = FakeHost()
+  let authority: Authority
+  let first: Authority.Pair
+  let second: Authority.Pair
+
+  init() throws {
+    authority = try Authority("renewal")
+    first = try authority.issue("localhost", from: "20250101000000Z")
+    second = try authority.issue("localhost")
+  }
+
+  private func flags(_ pair: Authority.Pair) -> String { "-c \(pair.certificate) -k \(pair.key)" }
+  private func live(_ name: String) -> String? { host[file: "\(host.layout.directory)/\(name)"] }
+
+  @Test func theFirstCommandKeepsARotatedPairUntilItsSourceChanges() throws {
+    host.setUp("\(simplest) \(flags(first))")
+    try host.renew(second)
+    #expect(host.setUp("\(simplest) \(flags(first)) --hold 5") == .success)
+    #expect(try live("chain.pem") == Scratch.read(second.certificate))
+    #expect(host.hasPrinted("To replace it: vault-redirector-install-certificate"))
+
+    let third = try authority.issue("localhost", from: "20240101000000Z")
+    host.setUp("\(simplest) \(flags(third))")
+    #expect(try live("key.pem") == Scratch.read(third.key))
+    #expect(try live("key.pem~") == Scratch.read(second.key))
+  }
+
+  @Test(arguments: [true, false]) func withoutARecordTheLaterPairWins(isSourceLater: Bool) throws {
+    try host.renew(isSourceLater ? first : second)
+    #expect(host.setUp("\(simplest) \(flags(isSourceLater ? second : first))") == .success)
+    #expect(try live("chain.pem") == Scratch.read(second.certificate))
+    #expect(host.hasPrinted("is kept") == !isSourceLater)
+  }
+
+  @Test func discoveryUsesTheRenewedCA() throws {
+    let line = "\(simplest) --vault-cacert \(authority.pair.certificate)"
+    let copy = "\(host.layout.directory)/ca.pem"
+    host.setUp(line)
+    host[file: copy] = try Scratch.read(Authority("next").pair.certificate)
+    #expect(host.setUp(line) == .success)
+    #expect(host.steps == 0)
+    #expect(host.discoveredWith?.settings.vaultAuthorities == .file(copy))
+  }
+
+  @Test func anExpiredCertificateIsRefused() throws {
+    let pair = try authority.issue("localhost", from: "20200101000000Z", until: "20200102000000Z")
+    #expect(host.setUp("\(simplest) \(flags(pair))") == .unavailable)
+  }
+
+  @Test func eachOfTwoPairsIsReplacedByItsOwnType() throws {
+    let rsa = try (0..<2).map { _ in try authority.issue("localhost", key: ["rsa:2048"]) }
+    host.setUp("\(simplest) \(flags(first)) \(flags(rsa[0]))")
+    #expect(try host.renew(rsa[1]) == .success)
+    #expect(try live("other-key.pem") == Scratch.read(rsa[1].key))
+    #expect(try live("key.pem") == Scratch.read(first.key))
+    #expect(try host.renew(authority.issue("localhost", key: ["ed25519"])) == .configuration)
+  }
+
+  @Test func aCombinedFileStaysCombined() throws {
+    let path = "\(host.layout.directory)/both.pem"
+    host[file: path] = try Scratch.read(Scratch.join(first.certificate, first.key))
+    host.setUp("\(simplest) -c \(path)")
+    #expect(try host.renew(second) == .success)
+    #expect(try host[file: path] == Scratch.read(Scratch.join(second.certificate, second.key)))
+    #expect(live("chain.pem") == nil)
+  }
+
+  @Test func nothingIsWrittenOutsideTheServicesDirectory() throws {
+    host[file: host.layout.environmentFile] = "OPTIONS=\(flags(first))\n"
+    let before = host.files
+    #expect(try host.renew(second) == .configuration)
+    #expect(host.files == before)
+  }
+
+  /// The root's cross-certificate may be dropped only if the root is known.
+  @Test(arguments: ["", "OPTIONS=--vault-cacert ", "VAULT_CACERT=", "BAO_CAPATH="])
+  func theServicesCAsExcuseAShorterChain(setting: String) throws {
+    let extensions = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign"
+    let cross = try Authority("older").issue(
+      "renewal", organization: nil, extensions: extensions, existingKey: authority.pair.key)
+    let chain = try Scratch.join(first.certificate, cross.certificate)
+    try host.renew(.init(certificate: chain, key: first.key))
+    if !setting.isEmpty {
+      host[file: host.layout.environmentFile] = setting + authority.pair.certificate
+    }
+    #expect(try host.renew(second) == (setting.isEmpty ? .unavailable : .success))
+  }
+
+  @Test func aNewRootAndItsChainPassInOneRun() throws {
+    let extensions = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign"
+    let older = try Authority("older")
+    let cross = try older.issue(
+      "renewal", organization: nil, extensions: extensions, existingKey: authority.pair.key)
+    let chain = try Scratch.join(first.certificate, cross.certificate)
+    host.setUp("\(simplest) -c \(chain) -k \(first.key) --vault-cacert \(older.pair.certificate)")
+    let line = "\(simplest) \(flags(second)) --vault-cacert \(authority.pair.certificate)"
+    #expect(host.setUp(line) == .success)
+    #expect(try live("chain.pem") == Scratch.read(second.certificate))
+  }
+}

@@ -1,0 +1,69 @@
+"""The manual's playbook sets a fresh host up, and then changes nothing, whatever is renewed."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from harness import handbook
+from harness.authority import Authority
+from harness.certs import Certificates
+from harness.systemd import FreshSystem, obstacle
+from harness.vault import StandInVault
+
+pytestmark = pytest.mark.packaging
+
+PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
+TOOLS = handbook.REPOSITORY / ".tools/ansible"
+# Takes the place of ssh, whose last argument is the command.
+SSH = """#!/bin/bash
+exec nsenter --target {pid} --all env -i HOME=/root PATH=/usr/sbin:/usr/bin sh -c "${{@: -1}}"
+"""
+
+
+def test_playbook_changes_nothing_the_second_time(tmp_path):
+    assert obstacle() is None
+    download = "apt-get install -y --download-only --no-install-recommends python3-apt curl"
+    subprocess.run(
+        ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
+        check=True, stdout=subprocess.DEVNULL)
+    certificates = Certificates.make(tmp_path / "files", "vault-nodes.example.com")
+    shutil.copy(PACKAGE, tmp_path / "files/vault-redirector.deb")
+    (playbook,) = handbook.blocks("setup", "Ansible", "yaml")
+
+    with FreshSystem(SYSTEM) as host, StandInVault(certificates) as vault:
+        vault.leader = f"https://vault-nodes.example.com:{vault.port}"
+        vault.cluster_id = "blue"
+        host.run("sh", "-ec", """
+            apt-get install -y --no-install-recommends python3-apt curl
+            echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf
+            echo 127.0.0.1 localhost vault-nodes.example.com >/etc/hosts""")
+        (tmp_path / "site.yml").write_text(playbook.replace(":8200", f":{vault.port}"))
+        (tmp_path / "hosts").write_text("[redirectors]\nvault-a\n")
+        (tmp_path / "ssh").write_text(SSH.format(pid=host.pid))
+        (tmp_path / "ssh").chmod(0o755)
+
+        def changes():
+            done = subprocess.run(
+                [sys.executable, "-m", "ansible", "playbook", "-i", "hosts", "site.yml"],
+                cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
+                env={"PATH": os.environ["PATH"], "PYTHONPATH": TOOLS, "HOME": tmp_path,
+                     "LANG": "C.UTF-8", "ANSIBLE_SSH_EXECUTABLE": tmp_path / "ssh",
+                     "ANSIBLE_SSH_TRANSFER_METHOD": "piped", "ANSIBLE_REMOTE_USER": "root"})
+            assert done.returncode == 0, done.stdout + done.stderr
+            return int(re.search(r"changed=(\d+)", done.stdout)[1])
+
+        assert changes() == 4
+        process = host.show("MainPID")
+        assert changes() == 0
+
+        pair = Authority(tmp_path / "next").issue()
+        host.put(pair.certificate, "/root/next.pem")
+        host.put(pair.key, "/root/next.key")
+        host.run(
+            "vault-redirector-install-certificate", "--force", "/root/next.pem", "/root/next.key")
+        assert changes() == 0
+        assert host.show("MainPID") == process
