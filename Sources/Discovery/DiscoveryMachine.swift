@@ -18,7 +18,8 @@ final class DiscoveryMachine {
   private var memory: DecisionMemory
   /// The result of the last pass.
   private(set) var decision = Decision()
-  private let cell: ActiveNodeCell
+  /// Whether the target has announced its stop, by `POST /pause`. The caller sets it before `due`.
+  var isTargetPaused = false
   private let publisher: Publisher
   private let configuration: DiscoveryConfiguration
   private let context: SourceContext
@@ -37,12 +38,12 @@ final class DiscoveryMachine {
     let now = cell.time.now()
     let pinnedCluster = configuration.probeSettings?.clusterID?.lowercased()
     self.configuration = configuration
-    self.cell = cell
     context = SourceContext(
       log: DiscoveryLog(log, time: cell.time), metrics: metrics,
       userAgent: "vault-redirector/\(configuration.version)", random: random)
     inventory = Inventory(configuration, context, now: now.monotonic)
-    health = SourceHealth(isMeasuredByProbes: !inventory.source.isRegistry)
+    health = SourceHealth(
+      isMeasuredByProbes: !inventory.source.isRegistry, staleLimit: configuration.staleLimit)
     memory = DecisionMemory(
       configuration.saved, stateFile: configuration.stateFile, pinnedCluster: pinnedCluster)
     publisher = Publisher(configuration.initialStatus, health, cell: cell, context)
@@ -100,19 +101,20 @@ final class DiscoveryMachine {
     return due
   }
 
+  /// The token's file, if it has to be read before `due`. The caller passes the result to `handle`.
+  var tokenFileDue: String? { inventory.source.tokenFileDue }
+
   /// The names to resolve now. The caller passes the results to `handle`.
   func lookupsDue(now: Moment) -> [DNSQuery] { inventory.lookupsDue(now: now.monotonic) }
 
   // MARK: Timers
 
-  private var expiry: MonotonicTime? {
-    health.expiry(staleLimit: configuration.staleLimit, hasTarget: hasTarget)
-  }
+  private var expiry: MonotonicTime? { health.expiry(hasTarget: hasTarget) }
 
   private var graceEnd: MonotonicTime? {
     guard health.state == .current, let end = inventory.membership.graceEnd else { return nil }
     // The grace is for an agent that restarts. A node that has announced its stop is gone.
-    return cell.isPaused ? .zero : end
+    return isTargetPaused ? .zero : end
   }
 
   private func handleTimers(now: Moment) {
@@ -158,7 +160,11 @@ final class DiscoveryMachine {
 
   func resampleSeeds() { inventory.resampleSeeds() }
 
-  /// Rereads the token, and makes all requests and lookups due. The caller has cancelled the open
+  func handle(token: Result<String, DiscoveryError>, now: Moment) {
+    inventory.record(token: token, now: now.monotonic)
+  }
+
+  /// Makes the token's file, all requests and all lookups due. The caller has cancelled the open
   /// requests.
   func reload(now: Moment) {
     sentAt = [:]

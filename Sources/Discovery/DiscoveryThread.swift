@@ -85,9 +85,7 @@ package final class DiscoveryThread: @unchecked Sendable {
       if cell.overrideState(nil) { log.warning(.discoveryResumed, "discovery runs again") }
       return true
     }
-    let age = cell.load().status.lastKnown.map { time.now().monotonic - $0.monotonic }
-    let limit = configuration.staleLimit
-    let isExpired = if let age { limit > .zero && age >= limit } else { false }
+    let isExpired = cell.load().status.staleAt.map { $0 <= time.now().monotonic } ?? false
     let reason = "a file that discovery reads, or a library, does not return"
     guard cell.overrideState(isExpired ? .expired : .silent, because: "discovery hangs: \(reason)")
     else { return false }
@@ -135,6 +133,7 @@ package final class DiscoveryThread: @unchecked Sendable {
         }
       }
       machine.record(clients: countClients(), now: time.now())
+      machine.isTargetPaused = cell.isPaused
       driver.send(machine)
       // Only now: `send` has withdrawn a target that expired while the thread hung.
       heartbeat.beat()

@@ -17,9 +17,16 @@ struct Driver {
 
   /// Starts the requests and lookups that are due.
   func send(_ machine: DiscoveryMachine) {
+    Self.readToken(for: machine, time: time)
     let now = time.now()
     for (query, request) in machine.due(now: now) { loop.start(request, for: query) }
     for query in machine.lookupsDue(now: now) { resolver.start(query) }
+  }
+
+  static func readToken(for machine: DiscoveryMachine, time: TimeSource) {
+    guard let path = machine.tokenFileDue else { return }
+    let token = Result { () throws(DiscoveryError) in try ConsulAccess.readToken(path) }
+    machine.handle(token: token, now: time.now())
   }
 
   /// Waits for results, until `deadline` at most, and passes them on.

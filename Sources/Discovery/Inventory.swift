@@ -124,6 +124,10 @@ struct Inventory {
     isOutdated = true
   }
 
+  mutating func record(token: Result<String, DiscoveryError>, now: MonotonicTime) {
+    source.handle(token: token, now: now)
+  }
+
   mutating func record(lookup result: DNSResult, of host: String, now: MonotonicTime) {
     dns.update(result, of: host, now: now)
     isOutdated = true
@@ -220,7 +224,15 @@ struct Inventory {
 
   /// The member with its addresses, and excluded if it is forbidden.
   private func prepared(_ member: Member) -> Member {
-    targets.applied(to: prober == nil ? member : dns.pinned(member))
+    guard prober != nil else { return targets.applied(to: member) }
+    var member = dns.pinned(member)
+    if let endpoint = member.knownEndpoint {
+      let addresses = targets.preferringInterface(
+        to: endpoint.addresses, port: endpoint.target.port,
+        known: member.registeredAddress.map { [$0] } ?? source.seedAddresses(dns))
+      member.endpoint = .known(NodeEndpoint(endpoint.target, addresses: addresses))
+    }
+    return targets.applied(to: member)
   }
 
   private mutating func updateProbedNodes(target: Member?) -> Member? {

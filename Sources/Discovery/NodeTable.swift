@@ -37,6 +37,9 @@ package struct NodeTable: Equatable, Sendable {
   package let clusters: [String]
   /// The target's address in Consul.
   package let registeredAddress: SocketAddress?
+  /// By the name of a probed node: its host, if that resolves only to loopback here, and no other
+  /// address of this host is known for it.
+  package let loopbackHosts: [String: String]
 
   /// What is wrong although there may be a target, with the remedy.
   package var warnings: [String] {
@@ -60,6 +63,14 @@ extension NodeTable {
     reason = node == nil ? explanation.reasonForNoTarget : nil
     registeredAddress = decision.target?.registeredAddress
     route = decision.routing?.route(to: node?.target)
+    var loopbackHosts: [String: String] = [:]
+    for node in decision.selection.nodes {
+      guard let endpoint = node.member.knownEndpoint, areLoopback(endpoint.addresses),
+        endpoint.target.host.lowercased() != "localhost"
+      else { continue }
+      loopbackHosts[node.node.name] = endpoint.target.host
+    }
+    self.loopbackHosts = loopbackHosts
     cluster = decision.cluster
     clusters = decision.clusters
     rows = views.map { Row($0, decision.selection, chosen: decision.target?.node) }

@@ -69,6 +69,7 @@ final class Publisher {
     status.state = health.state
     status.lastSuccess = health.lastSuccess
     status.lastKnown = health.lastKnown
+    status.staleAt = health.staleAt
     status.lastError = explanation.lastError.map { sanitized($0) }
     status.targetAddresses = decision.addresses
     status.warnings = decision.warnings

@@ -16,7 +16,12 @@ enum Routing: Equatable {
     let endpoint = member.knownEndpoint ?? NodeEndpoint(member.target)
     let url = endpoint.target
     let hosts = url.isNumeric ? [url.host] : endpoint.addresses
-    let resolved = hosts.isEmpty ? (targets.found[url.host] ?? []).map(\.host) : hosts
+    var resolved = hosts
+    if hosts.isEmpty {
+      resolved = targets.preferringInterface(
+        to: (targets.found[url.host] ?? []).map(\.host), port: url.port,
+        known: member.registeredAddress.map { [$0] } ?? [])
+    }
     var addresses = resolved.compactMap { SocketAddress(numeric: $0, port: url.port) }
     guard !addresses.isEmpty || hasLookedUp(url.host) else {
       self = .pending

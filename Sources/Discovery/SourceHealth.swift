@@ -9,6 +9,8 @@ struct SourceHealth {
 
   /// The source sends no requests of its own, so only the nodes' responses show that it works.
   let isMeasuredByProbes: Bool
+  /// Zero: what is known never expires.
+  let staleLimit: Duration
   private(set) var state = DiscoveryStatus.State.starting
   private(set) var lastSuccess: Moment?
   /// When the target, or the lack of one, was last confirmed.
@@ -23,11 +25,13 @@ struct SourceHealth {
 
   /// When what is known becomes too old to use. The time also runs while the source seems to
   /// respond, since a hanging query is noticed late.
-  func expiry(staleLimit: Duration, hasTarget: Bool) -> MonotonicTime? {
+  var staleAt: MonotonicTime? {
     guard staleLimit > .zero, let lastKnown else { return nil }
-    guard hasTarget || state == .silent else { return nil }
     return lastKnown.monotonic + staleLimit
   }
+
+  /// The same, while there is something to expire.
+  func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// A registry has responded with `list`.
   mutating func record(

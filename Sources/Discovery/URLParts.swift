@@ -70,22 +70,12 @@ func isFieldValue(_ text: String) -> Bool {
 /// Reads `host`, `host:port`, `[address]` or `[address]:port`; nil if the text is anything else. A
 /// name has only letters, digits, `.`, `-` and `_`.
 func hostAndPort(_ text: some StringProtocol) -> (host: String, port: UInt16?)? {
-  let text = String(text)
-  var host = text[...]
-  var portText: Substring?
-  if text.hasPrefix("[") {
-    guard let end = text.firstIndex(of: "]") else { return nil }
-    host = text[text.index(after: text.startIndex)..<end]
-    let rest = text[text.index(after: end)...]
-    guard rest.isEmpty || rest.hasPrefix(":") else { return nil }
-    if !rest.isEmpty { portText = rest.dropFirst() }
-    guard host.contains(":"), SocketAddress(numeric: host, port: 0) != nil else { return nil }
-  } else if let colon = text.firstIndex(of: ":") {
-    host = text[..<colon]
-    portText = text[text.index(after: colon)...]
-  }
+  let parts = HostAndPort(text)
+  let host = parts.bareHost
+  guard parts.hasValidBrackets else { return nil }
+  if parts.isBracketed, SocketAddress(numeric: host, port: 0) == nil { return nil }
   var port: UInt16?
-  if let portText {
+  if let portText = parts.port {
     // UInt16's own parser would accept a sign.
     guard portText.utf8.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }),
       let number = UInt16(portText), number > 0
@@ -96,7 +86,7 @@ func hostAndPort(_ text: some StringProtocol) -> (host: String, port: UInt16?)? 
     character.isASCII && (character.isLetter || character.isNumber || ".-_:".contains(character))
   }
   guard !host.isEmpty, isHost else { return nil }
-  return (host: String(host), port: port)
+  return (host: host, port: port)
 }
 
 /// A host as written in a URL (RFC 3986 §3.2.2).
@@ -107,4 +97,9 @@ func bracketed(_ host: String) -> String {
 extension Duration {
   /// Rounded towards zero; at most 292 years.
   var wholeMilliseconds: Int { Int(wholeNanoseconds / 1_000_000) }
+}
+
+/// False if there are none.
+func areLoopback(_ hosts: [String]) -> Bool {
+  !hosts.isEmpty && hosts.allSatisfy { SocketAddress(numeric: $0, port: 0)?.isLoopback == true }
 }

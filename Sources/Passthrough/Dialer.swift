@@ -1,6 +1,7 @@
 import Glibc
 import ProxyProtocol
 import Redirect
+import Serving
 import Sys
 import Telemetry
 
@@ -19,10 +20,7 @@ struct Dialer {
   private(set) var address: SocketAddress?
   /// The addresses of the route that have failed in this attempt.
   private var failed: [SocketAddress] = []
-  private var heldSince: MonotonicTime?
-  private var hasHoldPermit = false
-  /// False while the hold is too brief for the metrics and the failover report.
-  private var isHoldCounted = false
+  private var hold = Hold()
 
   init(_ context: RelayContext) {
     self.context = context
@@ -30,7 +28,7 @@ struct Dialer {
 
   var holdEnd: MonotonicTime {
     context.settings.hold.deadline(
-      for: context.routes.destination, arrival: heldSince ?? context.now)
+      for: context.routes.destination, arrival: hold.since ?? context.now)
   }
 
   /// Tries each address of the route once.
@@ -39,7 +37,7 @@ struct Dialer {
     address = nil
     failed = []
     guard context.routes.destination.isSuspect else { return connect() }
-    let isHeld = hold()
+    let isHeld = wait()
     return isHeld ? .held : connect()
   }
 
@@ -56,9 +54,11 @@ struct Dialer {
 
   private mutating func connect() -> Progress {
     let untried = (context.routes.route?.addresses ?? []).filter { !failed.contains($0) }
-    let lastGood = context.shared.lastGood.withLock { $0 }
+    var lastGood = context.shared.lastGood.withLock { $0 }
+    // Loopback stays the last resort: there the node takes each client for a local one.
+    if lastGood?.isLoopback == true, untried.first?.isLoopback == false { lastGood = nil }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
-      let isHeld = hold()
+      let isHeld = wait()
       if isHeld { return .held }
       context.shared.cell.countRefusal()
       let cause: RelayEnd = context.routes.route == nil ? .noActiveNode : .connectFailed
@@ -84,23 +84,21 @@ struct Dialer {
   }
 
   /// - Returns: false if the hold is over or full.
-  private mutating func hold() -> Bool {
+  private mutating func wait() -> Bool {
     guard holdEnd > context.now else { return false }
-    if !hasHoldPermit { hasHoldPermit = context.shared.limits.holds.tryAcquire() }
-    guard hasHoldPermit else { return false }
-    if heldSince == nil { heldSince = context.now }
-    if !isHoldCounted, context.routes.destination.suspicion != .brief {
-      isHoldCounted = true
-      context.counts.events.add(.held)
+    let hasPermit = hold.acquire(from: context.shared.limits.holds, now: context.now)
+    guard hasPermit else { return false }
+    if context.routes.destination.suspicion != .brief {
+      let isNew = hold.beginCounting()
+      if isNew { context.counts.events.add(.held) }
     }
     return true
   }
 
   mutating func endHold(isAbandoned: Bool) {
-    guard hasHoldPermit, let heldSince else { return }
-    hasHoldPermit = false
-    context.shared.limits.holds.release()
-    guard isHoldCounted else { return }
-    context.shared.cell.countHold(waited: context.now - heldSince, isAbandoned: isAbandoned)
+    if let waited = hold.countedWait(at: context.now) {
+      context.shared.cell.countHold(waited: waited, isAbandoned: isAbandoned)
+    }
+    hold.release(to: context.shared.limits.holds)
   }
 }

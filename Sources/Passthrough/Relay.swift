@@ -177,6 +177,7 @@ final class Relay {
     case .relaying where isCurrent:
       target = route?.target
       retirement.failover = nil
+      node?.keepalive = .usual
     case .relaying: beginFailover()
     default: break
     }
@@ -346,6 +347,8 @@ final class Relay {
     let state = target.flatMap { routes.states[$0.authority] }
     let failover = Failover(
       state: state, hasSuccessor: hasSuccessor, after: retirement.failover, now: context.now)
+    // Only the node's kernel can tell a dead host from a Vault that is finishing its calls.
+    node?.keepalive = state == .unreachable ? .fast : .usual
     guard failover != retirement.failover else { return }
     retirement.failover = failover
     measureRoundTripTime()

@@ -3,6 +3,9 @@ import Sys
 /// One socket of a relayed connection. Releasing it closes the socket, which also ends its polling.
 final class RelaySocket {
   let socket: StreamSocket
+  var keepalive = Keepalive.usual {
+    didSet { if keepalive != oldValue { socket.setKeepalive(keepalive) } }
+  }
   private var registered: Interest?
 
   init(_ socket: consuming StreamSocket) {

@@ -107,6 +107,8 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var lastSuccess: Moment?
   /// When the source, or the published node itself, last confirmed the published state.
   package var lastKnown: Moment?
+  /// When that confirmation is older than `--stale-limit`; nil if never.
+  package var staleAt: MonotonicTime?
   /// Why the last attempt failed, or what was unusual about the last response: one line of at
   /// most `errorBytesMax` bytes, without tokens and query strings.
   package var lastError: String?

@@ -104,6 +104,7 @@ package final class ActiveNodeCell: Sendable {
     let old = snapshots.withLock { snapshots in
       // The override must not be older, or a node that was just found would expire.
       snapshots.override?.status.lastKnown = status.lastKnown
+      snapshots.override?.status.staleAt = status.staleAt
       return exchange(&snapshots.reported.status, with: status)
     }
     if !old.nodes.elementsEqual(status.nodes, by: { $0.state == $1.state }) { wakeObservers() }
@@ -234,6 +235,8 @@ package struct ActiveNodeSnapshot: Equatable, Sendable {
   package fileprivate(set) var since: Moment?
   /// The last node before the current value of `node`; nil where there was none.
   package fileprivate(set) var previous: ActiveNode?
+  /// There is no node because nothing has confirmed the last one within `--stale-limit`.
+  package fileprivate(set) var hasExpired = false
   package fileprivate(set) var status: DiscoveryStatus
   /// The last `changesMax` changes of `node`, the oldest first.
   package fileprivate(set) var changes: [Change] = []
@@ -251,6 +254,7 @@ package struct ActiveNodeSnapshot: Equatable, Sendable {
   fileprivate mutating func replace(with new: ActiveNode?, at now: Moment) {
     previous = node ?? previous
     node = new
+    hasExpired = new == nil && status.state == .expired
     since = now
   }
 }

@@ -9,7 +9,8 @@ package struct Readiness: Sendable {
   /// The time from which ages are measured.
   package let now: Moment
   /// No node is active, and `RedirectSettings.healthGrace` is not over. An election is not an
-  /// outage: a load balancer that drops all redirectors during one would make it last longer.
+  /// outage: a load balancer that drops all redirectors during one would make it last longer. A
+  /// target that has expired is no election.
   package let isInGrace: Bool
   /// The published state was not confirmed within `RedirectSettings.healthStale`: the source or
   /// the active node is unreachable. Such a redirector may send clients to a node that has died.
@@ -25,7 +26,9 @@ package struct Readiness: Sendable {
     self.snapshot = snapshot
     self.now = now
     self.isDraining = isDraining
-    if snapshot.node == nil, snapshot.previous != nil, let since = snapshot.since {
+    if snapshot.node == nil, snapshot.previous != nil, !snapshot.hasExpired,
+      let since = snapshot.since
+    {
       isInGrace = now.monotonic - since.monotonic < settings.healthGrace
     } else {
       isInGrace = false

@@ -93,8 +93,7 @@ package struct StatusReport: Sendable {
   private static func parts(ofURL name: String) -> (host: String, authority: String)? {
     guard let start = name.firstRange(of: "://")?.upperBound else { return nil }
     let authority = name[start...]
-    let host = authority.lastIndex(of: ":").map { authority[..<$0] } ?? authority
-    return (String(host), String(authority))
+    return (String(HostAndPort(authority).host), String(authority))
   }
 
   func certificates(_ roles: Expiring.Role...) -> Excerpt<Expiring> {

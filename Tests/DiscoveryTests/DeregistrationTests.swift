@@ -35,9 +35,9 @@ struct DeregistrationTests {
   @Test("A paused node has no grace period", arguments: [true, false])
   func paused(isPausedFirst: Bool) throws {
     let fixture = try fixture()
-    if isPausedFirst { #expect(fixture.cell.pause() == .started) }
+    if isPausedFirst { fixture.machine.isTargetPaused = true }
     try fixture.consul(onlyStandby)
-    if !isPausedFirst { #expect(fixture.cell.pause() == .started) }
+    if !isPausedFirst { fixture.machine.isTargetPaused = true }
     #expect(try #require(fixture.machine.nextAt) <= fixture.clock.now.monotonic)
     _ = fixture.due()
     #expect(fixture.node == nil)

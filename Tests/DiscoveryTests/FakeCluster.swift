@@ -117,6 +117,15 @@ final class FakeCluster {
 
   func logged(_ text: String) -> [String] { fixture.logged.lines(containing: text) }
 
+  func hasOpenRequest(to host: String) -> Bool { open.contains { $0.request.host == host } }
+
+  /// The open requests to these hosts end in the next `run`.
+  func finishRequests(to hosts: [String]) {
+    for index in open.indices where hosts.contains(open[index].request.host) {
+      open[index].end = .zero
+    }
+  }
+
   /// Responds to all requests for this time; to simultaneous ones in the order of `hosts`.
   func run(for time: Duration = .seconds(3), order hosts: [String] = []) {
     requests = []

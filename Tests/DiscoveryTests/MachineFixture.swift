@@ -135,6 +135,7 @@ final class MachineFixture {
   /// Returns the requests that are due now.
   func due() -> [(query: Query, request: OutboundRequest)] {
     lookUp()
+    Driver.readToken(for: machine, time: clock.source)
     let requests = machine.due(now: clock.now)
     for (query, request) in requests {
       if query == .consul { consulRequest = request } else { openProbes.append(query) }

@@ -28,7 +28,11 @@ struct OwnFailureTests {
     fixture.clock.advance(by: .seconds(2))
     #expect(fixture.due().count == 2)
     fixture.probe(1, 429)
+    // This one was sent before the network was known to be back.
+    fixture.probe(0, nil)
     #expect(fixture.node == "https://a:8200")
+    fixture.clock.advance(by: .milliseconds(50))
+    #expect(!fixture.due().isEmpty)
     fixture.probe(0, nil)
     #expect(fixture.node == nil)
   }

@@ -68,6 +68,26 @@ struct SuspicionTests {
     #expect(timer.deadline == .milliseconds(5000 + 110 + 230))
   }
 
+  @Test func oneStallDoesNotHideTheFreezeAfterIt() {
+    var timer = ResponseTimer()
+    timer.start(now: .zero)
+    timer.stop(hasResponse: true, now: .milliseconds(1))
+    timer.start(now: .seconds(1))
+    timer.stop(hasResponse: true, now: .milliseconds(2500))
+    timer.start(now: .seconds(3))
+    #expect(timer.deadline.map { $0 < .milliseconds(3020) } == true)
+  }
+
+  @Test func aSlowerPathIsLearnedInAFewProbes() {
+    var timer = ResponseTimer()
+    for (second, milliseconds) in zip(0..., [1, 200, 200, 200, 200]) {
+      timer.start(now: .seconds(second))
+      timer.stop(hasResponse: true, now: .seconds(second) + .milliseconds(milliseconds))
+    }
+    timer.start(now: .seconds(9))
+    #expect(timer.deadline.map { $0 > .milliseconds(9200) } == true)
+  }
+
   @Test func theSearchDoesNotBeginWithTheSuspicion() {
     wait(254)
     #expect(fixture.machine.decision.selection.nodes[0].health == .active)
@@ -82,7 +102,7 @@ struct SuspicionTests {
     #expect(destination.isSuspect)
   }
 
-  @Test func aRedirectorThatReachesNoNodeHoldsUntil28SecondsAfterTheLastResponse() {
+  @Test func whileAProbeOfAStandbyIsOpenItHoldsUntil28SecondsAfterTheLastResponse() {
     wait(2000)
     respond(0, nil)
     wait(25_899)

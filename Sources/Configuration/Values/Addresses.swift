@@ -38,10 +38,10 @@ enum ListenAddress: OptionValue {
       self = .unix(path)
       return
     }
-    guard let colon = argument.lastIndex(of: ":"), let port = UInt16(argument[colon...].dropFirst())
-    else { return nil }
-    let host = IPAddress(argument: String(argument[..<colon]))
-    guard host != nil || colon == argument.startIndex else { return nil }
+    let parts = HostAndPort(argument)
+    guard let port = parts.port.flatMap({ UInt16($0) }) else { return nil }
+    let host = IPAddress(argument: String(parts.host))
+    guard host != nil || parts.host.isEmpty else { return nil }
     self = host.map { .one($0.with(port: port)) } ?? .all(port: port)
   }
 }

@@ -7,6 +7,8 @@ struct ConsulSource: MemberSource {
   private var watch: ConsulWatch
   /// How many agents may still fail before all have been tried; 0 after a list.
   private var untried: Int
+  /// The token's file is due because the operator has asked for that.
+  private var isReloading = false
 
   init(_ settings: ConsulSettings, _ context: SourceContext) {
     self.settings = settings
@@ -53,7 +55,15 @@ struct ConsulSource: MemberSource {
 
   mutating func reload(now: MonotonicTime) {
     watch.reload(now: now)
-    guard let error = watch.tokenError else { return }
+    isReloading = true
+  }
+
+  var tokenFileDue: String? { watch.tokenFileDue }
+
+  mutating func handle(token: Result<String, DiscoveryError>, now: MonotonicTime) {
+    watch.handle(token: token, now: now)
+    defer { isReloading = false }
+    guard isReloading, let error = watch.tokenError else { return }
     context.log.warning(
       .consulTokenReloadFailed, "cannot reload consul's token; keeping the old one",
       metadata: ["reason": "\(error)"])

@@ -34,6 +34,8 @@ struct ConsulWatch {
   private var token: String?
   /// Why the token file could not be read the last time; nil if it was read, or if there is none.
   private(set) var tokenError: String?
+  /// The token's file, if the caller has to read it before the next query.
+  private(set) var tokenFileDue: String?
   private var secrets: ConsulSecrets
   /// The response that was too old, while the leader is queried instead; else nil.
   private var staleResponse: (entries: [ServiceEntry], reason: String)?
@@ -64,7 +66,9 @@ struct ConsulWatch {
     // A streaming agent gets two queries in each wait. They may use half of the rate.
     bucket = TokenBucket(capacity: 16, refill: min(.seconds(1), source.wait / 4))
     secrets = ConsulSecrets(credentials: source.access.credentials)
-    readToken()
+    if case .text(let text) = source.access.token { token = text }
+    secrets.add(token)
+    requestToken()
   }
 
   var agentDescription: String { agent.description }
@@ -137,10 +141,7 @@ struct ConsulWatch {
     case .success(let response) where response.status != 200:
       reason = self.reason(of: response)
       retryAfter = response.retryAfter
-      if response.status == 403, readToken() {
-        // The token file has a new token: try it at once.
-        backoff.succeed()
-      }
+      if response.status == 403 { requestToken() }
       if Self.looksLikeVault(response) {
         reason = safe(
           "this looks like Vault, not Consul: give its URL with --vault-seed; \(reason)")
@@ -290,32 +291,30 @@ struct ConsulWatch {
     return safe(start + String(decoding: response.body, as: UTF8.self))
   }
 
-  /// - Returns: whether the token has changed. If the file cannot be read, the old token stays in
-  ///   use.
-  @discardableResult
-  private mutating func readToken() -> Bool {
-    let old = token
-    switch source.access.token {
-    case .none: break
-    case .text(let text): token = text
-    case .file(let path):
-      // The file was readable at the start. If it is not now, it may be being replaced, and the old
-      // token stays in use.
-      do {
-        token = try ConsulAccess.readToken(path)
-        tokenError = nil
-      } catch {
-        tokenError = error.message
-      }
-    }
-    secrets.add(token)
-    return token != old
+  private mutating func requestToken() {
+    if case .file(let path) = source.access.token { tokenFileDue = path }
   }
 
-  /// Reads the token again and makes a query due at once, without back-off. The caller cancels the
+  /// A file that cannot be read may be being replaced, so the old token stays in use.
+  mutating func handle(token result: Result<String, DiscoveryError>, now: MonotonicTime) {
+    tokenFileDue = nil
+    switch result {
+    case .failure(let error): tokenError = error.message
+    case .success(let new):
+      tokenError = nil
+      guard new != token else { return }
+      token = new
+      secrets.add(new)
+      // It is tried at once.
+      backoff.succeed()
+      nextAt = min(nextAt, now)
+    }
+  }
+
+  /// Makes the token's file and a query due at once, without back-off. The caller cancels the
   /// open query.
   mutating func reload(now: MonotonicTime) {
-    readToken()
+    requestToken()
     backoff.succeed()
     if let other = fallbackAgent {
       endpoint = other

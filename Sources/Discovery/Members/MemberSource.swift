@@ -13,6 +13,10 @@ protocol MemberSource {
   var leaders: [RedirectTarget] { get }
   /// When to call `request` again if no result comes before.
   var nextAt: MonotonicTime? { get }
+  /// A file to read before the next `request`, for `handle(token:)`.
+  var tokenFileDue: String? { get }
+  /// Where the seeds are, with their ports.
+  func seedAddresses(_ dns: DNSCache) -> [SocketAddress]
 
   /// The names that it needs resolved.
   func hosts(_ dns: DNSCache) -> [String]
@@ -28,6 +32,7 @@ protocol MemberSource {
   /// The request that is due. It has one open request at most.
   mutating func request(now: MonotonicTime) -> OutboundRequest?
   mutating func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate?
+  mutating func handle(token: Result<String, DiscoveryError>, now: MonotonicTime)
   /// Starts over. Its open request has been cancelled.
   mutating func reload(now: MonotonicTime)
 
@@ -42,6 +47,9 @@ extension MemberSource {
   var followsLeaders: Bool { false }
   var leaders: [RedirectTarget] { [] }
   var nextAt: MonotonicTime? { nil }
+  var tokenFileDue: String? { nil }
+  func seedAddresses(_ dns: DNSCache) -> [SocketAddress] { [] }
+  func handle(token: Result<String, DiscoveryError>, now: MonotonicTime) {}
   func configuredHosts(_ dns: DNSCache) -> [String] { hosts(dns) }
   func list(_ dns: DNSCache) -> MemberList? { nil }
   func unlisted(_ member: Member, _ dns: DNSCache) -> Member { member }

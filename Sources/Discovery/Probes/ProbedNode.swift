@@ -27,6 +27,13 @@ struct ProbedNode {
   private(set) var activeAt: MonotonicTime?
   /// When its misses began.
   private(set) var failingSince = MonotonicTime.zero
+  /// When the first of those probes was sent.
+  private var firstMissSentAt = MonotonicTime.zero
+  /// Whether another node was probed and has responded between the sending of that probe and of the
+  /// last one. Otherwise the fault could be on our side, even if the network is back by now.
+  private var isMissWitnessed = false
+  /// It was a standby when it last responded.
+  private(set) var wasStandby = false
   /// It was active, and has at most rejected probes since.
   private(set) var isPresumedActive = false
   private(set) var throttledUntil = MonotonicTime.zero
@@ -91,14 +98,17 @@ struct ProbedNode {
 
   /// The requests that are due.
   ///
-  /// - Parameter gap: the shortest time until the next ones.
-  mutating func due(now: MonotonicTime, gap: Duration) -> [Probe] {
+  /// - Parameters:
+  ///   - gap: the shortest time until the next ones.
+  ///   - anyRespondedAt: the latest `respondedAt` of all nodes.
+  mutating func due(now: MonotonicTime, gap: Duration, anyRespondedAt: MonotonicTime) -> [Probe] {
     guard let endpoint = member.knownEndpoint else { return [] }
     let next = now + (now < throttledUntil ? Probe.backoff(retryAfter: nil) : gap)
     var probes: [Probe] = []
     if let time = healthDueAt, time <= now {
       schedule = .open
       earliest.health = next
+      isMissWitnessed = anyRespondedAt > firstMissSentAt
       timer.start(now: now)
       probes.append(.health(endpoint))
     }
@@ -111,20 +121,24 @@ struct ProbedNode {
     return probes
   }
 
-  /// - Parameter counts: whether a missing response counts against the node.
-  mutating func record(
-    _ report: HealthReport, sent: MonotonicTime, now: MonotonicTime, counts: Bool
-  ) {
+  mutating func record(_ report: HealthReport, sent: MonotonicTime, now: MonotonicTime) {
     let state = report.state
     let oldState = result.state
     let oldClusterID = clusterID
     probeTimes = probeTimes.suffix(Self.samples - 1) + [now]
     samplesLeft = state.isReported ? max(0, samplesLeft - 1) : 0
     timer.stop(hasResponse: state.status != 0, now: now)
-    if state.isReported { respondedAt = sent }
+    if state.isReported {
+      respondedAt = sent
+      wasStandby = state.isServing && state != .active
+    }
     if state == .active { activeAt = now }
-    if result.misses == 0 { failingSince = now }
-    result = ProbeResult(state, after: result, counts: counts)
+    let isFirstMiss = result.misses == 0
+    if isFirstMiss {
+      failingSince = now
+      firstMissSentAt = sent
+    }
+    result = ProbeResult(state, after: result, counts: isFirstMiss || isMissWitnessed)
     if !result.isFailure { clusterID = report.clusterID }
     if state != oldState || clusterID != oldClusterID {
       leader = nil

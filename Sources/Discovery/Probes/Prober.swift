@@ -15,9 +15,9 @@ struct Prober {
   /// A node is down after this many misses.
   private static let missesMax = 2
 
-  /// How long clients wait after the last response of any node, if the target is unreachable. It is
-  /// the longest default hold. After that, the fault is more likely on our side.
-  private static let silenceMax = Duration.seconds(28)
+  /// How long clients wait after the last response of any node, if the target is unreachable. After
+  /// that, the fault is more likely on our side.
+  private static let silenceMax = HoldPolicy.longestDefault
 
   /// What the last decision has found.
   struct Hints {
@@ -42,6 +42,8 @@ struct Prober {
   var pace = ProbePace()
   /// When the nodes will have been silent for `silenceMax`; nil after that, and before any response.
   private var silenceEnd: MonotonicTime?
+  /// When the last probe was sent to which any node responded.
+  private var anyRespondedAt = MonotonicTime.zero
   /// When the search for an active node began, or last saw a change. Nil while a node is active.
   private var searchingSince: MonotonicTime? = .zero
 
@@ -117,7 +119,9 @@ struct Prober {
     if searchingSince == nil, !hasActive { search(now: now) }
     // Without a gap, two nodes that change their state each time would be probed without a pause.
     let gap = min(searchPause, pace.pause) / 2
-    return nodes.indices.flatMap { nodes[$0].due(now: now, gap: gap) }
+    return nodes.indices.flatMap {
+      nodes[$0].due(now: now, gap: gap, anyRespondedAt: anyRespondedAt)
+    }
   }
 
   mutating func scheduleNow(_ now: MonotonicTime) {
@@ -183,11 +187,11 @@ struct Prober {
     guard let index = index(of: endpoint) else { return }
     let old = nodes[index].result
     let state = report.state
-    // A further miss counts only if another node has responded since the first one: otherwise the
-    // fault could be on our side.
-    let counts = old.misses == 0 || !states(since: nodes[index].failingSince).isEmpty
-    nodes[index].record(report, sent: sent, now: now, counts: counts)
-    if state.isReported { silenceEnd = now + Self.silenceMax }
+    nodes[index].record(report, sent: sent, now: now)
+    if state.isReported {
+      silenceEnd = now + Self.silenceMax
+      anyRespondedAt = max(anyRespondedAt, sent)
+    }
     if case .rateLimited = state { pace.isRateLimited = true }
     // The leader's address may be a load balancer's.
     let hasBecomeActive = state == .active && old.state != .active && old != .pending
@@ -255,12 +259,22 @@ struct Prober {
   }
 
   private func suspicion(of node: ProbedNode) -> Suspicion {
-    if case .unreachable = node.result.state { return silenceEnd == nil ? .none : .lasting }
+    if case .unreachable = node.result.state {
+      return silenceEnd == nil || isCutOff ? .none : .lasting
+    }
     return switch node.timer.stage {
     case .onTime: .none
     case .timedOut: .brief
     case .late, .overdue: .lasting
     }
+  }
+
+  /// Whether this host has lost its path to the cluster, so that no successor will turn up. A lone
+  /// seed is no evidence: it may be a load balancer that has just chosen the dead leader.
+  private var isCutOff: Bool {
+    guard nodes.allSatisfy({ $0.result.state.reported == .unreachable }) else { return false }
+    let standbys = nodes.filter(\.wasStandby)
+    return standbys.count > 1 || standbys.contains { $0.member.role != .seed }
   }
 
   private func isLastKnownNode(_ last: ProbedNode) -> Bool {

@@ -35,12 +35,13 @@ struct ResponseTimer {
   /// When the next stage begins.
   var deadline: MonotonicTime? { next?.time }
 
+  private var roundTripTimeout: Duration? {
+    estimate.map { $0.smoothed + max(Self.marginMin, $0.variation * 4) }
+  }
+
   private var next: (stage: Stage, time: MonotonicTime)? {
     guard let open else { return nil }
-    var timeout = Self.initialTimeout
-    if let (smoothed, variation) = estimate {
-      timeout = (smoothed + max(Self.marginMin, variation * 4)) * open.roundTrips
-    }
+    let timeout = roundTripTimeout.map { $0 * open.roundTrips } ?? Self.initialTimeout
     return switch stage {
     case .onTime: (.timedOut, open.since + timeout)
     case .timedOut: (.late, open.since + timeout + Self.lateDelay)
@@ -61,7 +62,9 @@ struct ResponseTimer {
     stage = .onTime
     defer { open = nil }
     guard let (since, roundTrips) = open, hasResponse else { return }
-    let sample = (now - since) / roundTrips
+    var sample = (now - since) / roundTrips
+    // One stall must not hide the fault that often follows it. A slower path is learned in steps.
+    if let roundTripTimeout { sample = min(sample, roundTripTimeout * 2) }
     guard let (smoothed, variation) = estimate else {
       estimate = (sample, sample / 2)
       return

@@ -31,6 +31,13 @@ struct SeedSource: MemberSource {
   func configuredHosts(_ dns: DNSCache) -> [String] { seedNames(dns).hosts }
   func isComplete(_ dns: DNSCache) -> Bool { true }
 
+  func seedAddresses(_ dns: DNSCache) -> [SocketAddress] {
+    settings.addresses.map(\.target).flatMap { url in
+      let hosts = url.isNumeric ? [url.host] : dns[url.host].onePerNode.map(\.address.host)
+      return hosts.compactMap { SocketAddress(numeric: $0, port: url.port) }
+    }
+  }
+
   private func seedNames(_ dns: DNSCache) -> NameTable {
     NameTable(urls: settings.addresses.map(\.target), template: nil, dns: dns)
   }

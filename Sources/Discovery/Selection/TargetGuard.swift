@@ -53,6 +53,26 @@ package struct TargetGuard: Sendable {
     return "\(address) \(Self.notAllowed)"
   }
 
+  /// The addresses to connect to for a name, in the order in which they are tried.
+  ///
+  /// Debian maps a host's own name to 127.0.1.1. Vault may not listen there, and would take each
+  /// relayed client for a local one. So another address of this host comes first, if one is known.
+  ///
+  /// - Parameter known: where seeds or Consul say that nodes are.
+  func preferringInterface(
+    to resolved: [String], port: UInt16, known: @autoclosure () -> [SocketAddress]
+  )
+    -> [String]
+  {
+    guard areLoopback(resolved) else { return resolved }
+    let own = known().filter { address in
+      let isListener = listeners.contains { $0.port == port && isAddress(address, of: $0) }
+      return address.port == port && !address.isLoopback && localHosts.contains(address.host)
+        && !isListener
+    }
+    return Set(own.map(\.host)).sorted() + resolved
+  }
+
   /// The member, excluded if it is forbidden.
   func applied(to member: Member) -> Member {
     guard member.role != .seed,

@@ -25,12 +25,12 @@ package struct TargetTemplate: Hashable, Sendable {
       throw Self.invalid("begins with neither https:// nor http://")
     }
     self.scheme = scheme
-    let parts = (url.authority + url.path).split(separator: ":", omittingEmptySubsequences: false)
-    guard parts.count <= 2, let first = parts.first, !first.isEmpty else {
+    let parts = HostAndPort(url.authority + url.path)
+    guard !parts.host.isEmpty, !parts.host.contains(":") else {
       throw Self.invalid("is not scheme://host:port")
     }
-    host = try Self.parse(first)
-    port = parts.count == 2 ? try Self.parse(parts[1]) : [.port]
+    host = try Self.parse(parts.host)
+    port = try parts.port.map(Self.parse) ?? [.port]
     guard target(node: "node", ip: "192.0.2.1", address: "address", port: 8200, dc: "dc1") != nil
     else {
       throw Self.invalid(

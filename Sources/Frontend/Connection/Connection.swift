@@ -282,8 +282,8 @@ final class Connection {
 
   /// The only place where the phase changes.
   private func enter(_ next: ConnectionPhase) {
-    if phase.isHolding, next.isHoldAbandoned { exchange.abandonHold(since: since) }
-    if phase.isHolding, !next.isHolding { exchange.endHold(since: since) }
+    if phase.isHolding, next.isHoldAbandoned { exchange.abandonHold() }
+    if phase.isHolding, !next.isHolding { exchange.endHold() }
     if next.isLingering, !phase.isLingering {
       exchange.dropInput()
       closer.beginLingering()

@@ -24,8 +24,8 @@ struct HTTPExchange {
   private(set) var holdTimeout = Timeout.zero
   /// The client has closed, or at least half-closed, its connection during a hold.
   private(set) var hasAbandonedHold = false
-  /// False while the hold is too brief for the metrics and the failover report.
-  private var isHoldCounted = false
+  /// Of the last request that was held.
+  private var hold = Hold()
 
   init(
     _ transport: Transport, _ peer: PeerInfo, _ service: HTTPService, _ context: ConnectionContext
@@ -139,11 +139,11 @@ struct HTTPExchange {
       countHoldIfDue()
       return .wait
     case .hold:
-      let hasPermit = holds.tryAcquire()
+      hold = Hold()
+      let hasPermit = hold.acquire(from: holds, now: context.now)
       guard hasPermit else {
         return respond(to: head, heldSince: nil, mayHold: false, followsBatch: followsBatch)
       }
-      isHoldCounted = false
       countHoldIfDue()
       return .enter(.holding(isHalfClosed: false))
     case .rejected(let status, let reason):
@@ -287,26 +287,25 @@ struct HTTPExchange {
   }
 
   private mutating func countHoldIfDue() {
-    guard !isHoldCounted, service.responder.isHoldCounted else { return }
-    isHoldCounted = true
-    context.counts.events.add(.hold)
+    guard service.responder.isHoldCounted else { return }
+    let isNew = hold.beginCounting()
+    if isNew { context.counts.events.add(.hold) }
   }
 
   /// A close looks like a half-close until something is sent, so both count.
-  mutating func abandonHold(since: MonotonicTime) {
+  mutating func abandonHold() {
     if hasAbandonedHold { return }
     hasAbandonedHold = true
-    guard isHoldCounted else { return }
-    service.responder.countHold(waited: context.now - since, isAbandoned: true)
+    guard let waited = hold.countedWait(at: context.now) else { return }
+    service.responder.countHold(waited: waited, isAbandoned: true)
   }
 
-  func endHold(since: MonotonicTime) {
-    context.capacity.holds.release()
-    guard isHoldCounted else { return }
-    context.counts.holdDurations.add(context.now - since)
-    if !hasAbandonedHold {
-      service.responder.countHold(waited: context.now - since, isAbandoned: false)
+  mutating func endHold() {
+    if let waited = hold.countedWait(at: context.now) {
+      context.counts.holdDurations.add(waited)
+      if !hasAbandonedHold { service.responder.countHold(waited: waited, isAbandoned: false) }
     }
+    hold.release(to: context.capacity.holds)
   }
 
   // MARK: Rejections

@@ -27,7 +27,10 @@ struct ClusterCheck: DiagnosticCheck {
   private var members: [CheckResult] {
     table.status.nodes.map { node in
       let message = "\(node.name) is \(node.state.rawValue)"
-      guard let remedy = Self.remedy(for: node) else { return .ok("member", message) }
+      guard var remedy = Self.remedy(for: node) else { return .ok("member", message) }
+      if node.state == .refusing, let host = table.loopbackHosts[node.name] {
+        remedy = "\(host) resolves to loopback on this host; if Vault runs, " + hostsRemedy
+      }
       let reason = node.reason.map {
         $0.hasPrefix(node.state.rawValue)
           ? String($0.dropFirst(node.state.rawValue.count)) : " (\($0))"

@@ -28,7 +28,11 @@ func runChecks(
       listensOnLoopback: configuration.endpoints.allSatisfy {
         $0.name != .public || $0.address.isLoopback
       }),
-    PassthroughCheck(settings: configuration.passthrough, table: table),
+    PassthroughCheck(
+      settings: configuration.passthrough, table: table,
+      hasRemoteClients: configuration.endpoints.contains {
+        $0.name == .passthrough && !$0.address.isLoopback
+      }),
   ]
   let host = HostCheck(configuration)
   let remedy = "correct the setting"
@@ -43,3 +47,6 @@ protocol DiagnosticCheck {
   /// May block on the network. Empty if the topic does not apply.
   func run() -> [CheckResult]
 }
+
+/// For a node's name that resolves to loopback, as Debian's installer and cloud-init leave it.
+let hostsRemedy = "give that name this host's real address in /etc/hosts, in place of 127.0.1.1"

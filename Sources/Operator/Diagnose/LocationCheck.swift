@@ -36,7 +36,16 @@ struct LocationCheck: DiagnosticCheck {
     case .failure(let error):
       let remedy = "add the name to DNS, or \(otherTarget)"
       return [.fail("location_address", "cannot resolve \(error.reason)", remedy: remedy)]
-    case .success(let addresses):
+    case .success(var addresses):
+      // Remote clients do not have this host's /etc/hosts, so they come where the probes do.
+      let probed = table.status.targetAddresses.first.flatMap {
+        SocketAddress(numeric: $0, port: 0)
+      }
+      if target.dependsOnResolver, addresses.allSatisfy(\.isLoopback), table.status.isVerified,
+        let probed, !probed.isLoopback
+      {
+        addresses.insert(probed, at: 0)
+      }
       return [address(of: target, addresses)] + connection(to: target, probe.connect(to: addresses))
     }
   }
@@ -45,14 +54,15 @@ struct LocationCheck: DiagnosticCheck {
     let name = "location_address"
     let isNumeric = SocketAddress(numeric: target.host, port: 0) != nil
     let found = isNumeric ? "an IP address" : addresses.map(\.host).joined(separator: ", ")
-    guard !listensOnLoopback, addresses.allSatisfy({ $0.isLoopback || $0.isUnspecified }) else {
+    let isLocal = addresses.allSatisfy { $0.isLoopback || $0.isUnspecified }
+    guard !listensOnLoopback, isLocal else {
       return .ok(name, "\(target.host) is \(found)")
     }
-    guard isNumeric || target.host.lowercased() == "localhost" else {
+    guard !target.dependsOnResolver else {
       // Many hosts map their own name to loopback in /etc/hosts; DNS may have the real address.
       return .warn(
         name, "\(target.host) resolves to loopback on this host (\(found))",
-        remedy: "check that clients resolve it to the node")
+        remedy: "check that clients resolve it to the node, and " + hostsRemedy)
     }
     return .fail(
       name, "\(target.host) is loopback: remote clients are redirected to themselves",
@@ -142,5 +152,12 @@ struct LocationCheck: DiagnosticCheck {
     case .standby, .performanceStandby, .rateLimited: .warn(name, message, remedy: remedy)
     default: .fail(name, message, remedy: remedy)
     }
+  }
+}
+
+extension RedirectTarget {
+  /// Whether the host is a name that may mean one thing here, and another to clients.
+  var dependsOnResolver: Bool {
+    SocketAddress(numeric: host, port: 0) == nil && host.lowercased() != "localhost"
   }
 }

@@ -8,6 +8,8 @@ struct PassthroughCheck: DiagnosticCheck {
   /// Nil without that port.
   let settings: PassthroughSettings?
   let table: NodeTable
+  /// Whether the port listens beyond loopback.
+  let hasRemoteClients: Bool
 
   private let name = "passthrough"
 
@@ -21,12 +23,24 @@ struct PassthroughCheck: DiagnosticCheck {
       ]
     }
     let results = addresses.map { address in
-      result(settings.tryNode(at: address, usesTLS: node.target.scheme == .https), address)
+      let trial = settings.tryNode(at: address, usesTLS: node.target.scheme == .https)
+      return (address, judge(trial, at: address))
     }
-    return [results.first { $0.status == .ok } ?? results[0]]
+    let (address, result) = results.first { $0.1.status == .ok } ?? results[0]
+    // A standby counts too: it may be active at any moment.
+    var hosts = Set(table.loopbackHosts.values)
+    if address.isLoopback, node.target.dependsOnResolver { hosts.insert(node.target.host) }
+    guard hasRemoteClients else { return [result] }
+    return [result]
+      + hosts.sorted().map { host in
+        .fail(
+          name,
+          "remote clients are relayed to \(host) from loopback, so Vault takes them for local ones",
+          remedy: hostsRemedy + ", and let Vault listen there")
+      }
   }
 
-  private func result(_ trial: NodeTrial, _ address: SocketAddress) -> CheckResult {
+  private func judge(_ trial: NodeTrial, at address: SocketAddress) -> CheckResult {
     switch trial {
     case .accepted where settings?.outbound != nil:
       .ok(

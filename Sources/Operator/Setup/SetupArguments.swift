@@ -68,6 +68,7 @@ struct SetupArguments {
 struct RedirectorName {
   /// An IPv6 address has its brackets.
   let host: String
+  let bareHost: String
   /// Nil for the port of this host's `--admin`.
   let port: UInt16?
 
@@ -75,24 +76,14 @@ struct RedirectorName {
     let invalid = StartupError.usage(
       "--pause", "expected NAME or NAME:PORT, with an IPv6 address in brackets, got \(quoted(text))"
     )
-    var host = text[...]
-    var port: UInt16?
-    if let colon = text.lastIndex(of: ":"), !text.hasSuffix("]") {
-      host = text[..<colon]
-      port = UInt16(text[colon...].dropFirst())
-      if (port ?? 0) == 0 { throw invalid }
-    }
-    let isBracketed = host.hasPrefix("[") && host.hasSuffix("]")
-    let bare = String(isBracketed ? host.dropFirst().dropLast() : host)
-    guard RedirectTarget(scheme: .http, host: bare, port: 1) != nil,
-      bare.contains(":") == isBracketed, !bare.hasPrefix("-"), !bare.hasPrefix(".")
+    let parts = HostAndPort(text)
+    host = String(parts.host)
+    bareHost = parts.bareHost
+    port = parts.port.map { UInt16($0) ?? 0 }
+    guard RedirectTarget(scheme: .http, host: bareHost, port: port ?? 1) != nil,
+      parts.hasValidBrackets, !bareHost.hasPrefix("-"), !bareHost.hasPrefix(".")
     else { throw invalid }
-    self.host = String(host)
-    self.port = port
   }
-
-  /// Without brackets.
-  var bareHost: String { host.filter { !"[]".contains($0) } }
 
   var text: String { host + (port.map { ":\($0)" } ?? "") }
 }

@@ -7,10 +7,12 @@ package struct HoldPolicy: Equatable, Sendable {
   /// How long after the loss of a node its successor can still be expected.
   private let electionTime: Duration
 
-  /// An election takes up to 21 s with Raft storage, and 45 s with Consul's. hvac gives up on a
-  /// request after 30 s.
+  /// hvac gives up on a request after 30 s.
+  package static let longestDefault = Duration.seconds(28)
+
+  /// An election takes up to 21 s with Raft storage, and 45 s with Consul's.
   package static let standard = HoldPolicy(
-    minimum: .seconds(10), maximum: .seconds(28), electionTime: .seconds(50))
+    minimum: .seconds(10), maximum: longestDefault, electionTime: .seconds(50))
 
   /// `--hold`; zero turns holding off.
   package static func exactly(_ time: Duration) -> HoldPolicy {

@@ -85,7 +85,7 @@ package final class ListeningSocket: Sendable {
     try setOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1)
     // Treats a byte that was sent as urgent like any other byte of the stream.
     try setOption(fd, SOL_SOCKET, SO_OOBINLINE, 1)
-    try setOption(fd, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 60)
+    try setOption(fd, Int32(IPPROTO_TCP), TCP_KEEPIDLE, Keepalive.usual.idleSeconds)
     try buffers.apply(to: fd, isNew: isNew)
   }
 

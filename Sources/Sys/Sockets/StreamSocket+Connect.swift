@@ -37,6 +37,15 @@ extension StreamSocket {
     return .microseconds(info.tcpi_rtt)
   }
 
+  package func setKeepalive(_ keepalive: Keepalive) {
+    let options = [
+      (TCP_KEEPINTVL, keepalive.intervalSeconds), (TCP_KEEPCNT, keepalive.probes),
+      (TCP_KEEPIDLE, keepalive.idleSeconds),
+    ]
+    // This fails only on a broken connection, which the next read or write reports.
+    for (name, value) in options { try? setOption(fileDescriptor, Int32(IPPROTO_TCP), name, value) }
+  }
+
   private func tcpInfo() throws(SystemError) -> tcp_info {
     var info = tcp_info()
     var length = socklen_t(MemoryLayout<tcp_info>.size)
@@ -48,4 +57,16 @@ extension StreamSocket {
   }
 
   package var localAddress: SocketAddress? { try? ListeningSocket.boundAddress(fileDescriptor) }
+}
+
+/// When the kernel probes a silent peer, and gives up on it; see tcp(7).
+package struct Keepalive: Equatable, Sendable {
+  /// The last two are Linux's defaults.
+  package static let usual = Keepalive(idleSeconds: 60, intervalSeconds: 75, probes: 9)
+  /// Finds a host that has lost power within three seconds.
+  package static let fast = Keepalive(idleSeconds: 1, intervalSeconds: 1, probes: 2)
+
+  let idleSeconds: Int32
+  let intervalSeconds: Int32
+  let probes: Int32
 }

@@ -52,6 +52,8 @@ SETUP_WITH_CONSUL = (
     "vault-redirector-setup --balancer haproxy -S -P 8443 -c chain.pem -k key.pem 127.0.0.1:8500"
     f" --vault-cacert ca.pem --pause {ALL_NODES}")
 
+RELAY = " --passthrough-listen :8082 --passthrough-proxy-protocol v2"
+
 # These two follow the units of HashiCorp's packages, which do not order Vault after Consul.
 VAULT_UNIT = """
 [Unit]
@@ -102,12 +104,15 @@ class Variant:
     has_consul: bool = False
     setup: str = SETUP_WITH_SEED
     port: int = 8080
+    # Vault then listens only on its interface, and reads the PROXY header there.
+    relays: bool = False
 
 
 VARIANTS = {
     "vault-seed": Variant(exec_stop="ExecStop=/bin/kill -INT $MAINPID"),
     "vault-consul": Variant(has_consul=True, setup=SETUP_WITH_CONSUL, port=8443),
-    "openbao-seed": Variant(program="bao", unit="openbao")}
+    "openbao-seed": Variant(program="bao", unit="openbao"),
+    "vault-relay": Variant(relays=True, setup=SETUP_WITH_SEED + RELAY)}
 
 
 def wait(what, probe):
@@ -160,6 +165,11 @@ class Host(openbao.Node):
             "listener": [{"tcp": {
                 "address": "0.0.0.0:8200", "tls_cert_file": "/etc/vault.d/chain.pem",
                 "tls_key_file": "/etc/vault.d/key.pem"}}]}
+        if variant.relays:
+            settings["listener"][0]["tcp"] |= {
+                "address": f"{self.address}:8200", "proxy_protocol_behavior": "allow_authorized",
+                "proxy_protocol_authorized_addrs": list(ADDRESSES.values())}
+            settings["cluster_addr"] = f"https://{self.address}:8201"
         if variant.has_consul:
             settings["service_registration"] = {"consul": {"address": "127.0.0.1:8500"}}
         self.shell("""
@@ -223,11 +233,16 @@ class Site:
         return wait("an active node", self.cluster.active)
 
     def on_all_hosts_at_once(self, command):
+        """With a passthrough port a restart drains, so there the hosts take turns."""
+        if self.variant.relays:
+            for host in self.hosts:
+                host.shell(command)
+                self.wait_until_healthy()
+            return
         began = time.monotonic()
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            outputs = list(pool.map(lambda host: host.shell(command), self.hosts))
+            list(pool.map(lambda host: host.shell(command), self.hosts))
         print(f"{command}: {time.monotonic() - began:.1f} s")
-        return outputs
 
     def processes(self):
         return {host.system.show("InvocationID")[0] for host in self.hosts}
@@ -307,7 +322,9 @@ def start_servers(site, certificates):
     """All that the hosts have before the redirector comes."""
     names = "".join(f"{each} {name}\n{each} {ALL_NODES}\n" for name, each in ADDRESSES.items())
     for host in site.hosts:
-        host.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
+        # As Debian's installer and cloud-init leave it.
+        own = names.replace(f"{host.address} {host.name}", f"127.0.1.1 {host.name}")
+        host.write("/etc/hosts", f"127.0.0.1 localhost\n{own}")
         host.write("/etc/host.conf", "multi on\n")
         host.write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n")
         host.upload(certificates)
@@ -512,6 +529,27 @@ def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
             host.shell(f"dpkg --force-confold --install {package}")
             load.wait_for_recovery()
     assert load.failures == []
+
+
+def test_active_host_s_own_redirector_serves_under_its_loopback_name(site):
+    site.wait_until_healthy()
+    host = site.active()
+    tls = site.cluster.certificates.client_context()
+    with Connection(site.variant.port, host.address, tls) as client:
+        assert client.request("GET", "/v1/kv/x")["Location"].startswith(f"https://{host.name}:")
+    host.shell("vault-redirector-diagnose")
+    if not site.variant.relays:
+        return
+
+    def status_with_token_bound_to(network):
+        site.cluster.call(host, "POST", "auth/token/roles/bound", {"token_bound_cidrs": [network]})
+        token = site.cluster.call(host, "POST", "auth/token/create/bound", {"ttl": "1h"})
+        with Connection(8082, host.address, tls) as client:
+            return client.request(
+                "GET", "/v1/kv/x", X_Vault_Token=token.body["auth"]["client_token"]).status
+
+    assert status_with_token_bound_to(f"{BALANCER}/32") == 200
+    assert status_with_token_bound_to("127.0.0.1/32") == 403
 
 
 def test_step_down_fails_no_call(site):

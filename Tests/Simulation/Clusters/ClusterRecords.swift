@@ -7,7 +7,7 @@ struct ClusterRecords {
   private enum Health: Equatable {
     case active, inactive, unexpected
     /// The first miss counts against a node, and each further one if another node has responded
-    /// since then.
+    /// between the sending of the two.
     case unreachable(misses: Int)
     /// By a rate limit, or for our client certificate.
     case probeRejected
@@ -21,7 +21,9 @@ struct ClusterRecords {
   private var haveBeenActive: Set<String> = []
   /// When the probe was sent to which each node last responded.
   private var respondedAt: [String: Int64] = [:]
-  /// When each node's misses began.
+  /// `respondedAt` as it was when each node's last probe was sent.
+  private var respondedBefore: [String: [String: Int64]] = [:]
+  /// When the first of each node's missed probes was sent.
   private var failingSince: [String: Int64] = [:]
   /// The nodes that the redirector may know from Consul as critical or deregistered.
   private var unhealthy: Set<String> = []
@@ -74,6 +76,7 @@ struct ClusterRecords {
       try count(key, now: now)
       try backoff.probed(key, now: now)
       suspicion.sent(to: key, now: now)
+      respondedBefore[key] = respondedAt
     }
   }
 
@@ -172,12 +175,12 @@ struct ClusterRecords {
       readySince[name] = nil
       guard case .unreachable(let misses)? = health[name], let start = failingSince[name] else {
         health[name] = .unreachable(misses: 1)
-        failingSince[name] = world.now
+        failingSince[name] = sentAt
         return
       }
       let counts = health.contains { other, state in
         let hasReported = state == .inactive || state == .active
-        let isRecent = respondedAt[other, default: 0] > start
+        let isRecent = respondedBefore[name]?[other] ?? 0 > start
         guard other != name, hasReported, isRecent, !isRefusing(other, world) else { return false }
         return isListed(other, world) && !isExcluded(other, world)
       }

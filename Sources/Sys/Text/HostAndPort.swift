@@ -1,0 +1,27 @@
+/// `host`, `host:port`, `[address]` or `[address]:port`, split and not validated. Each reader has its
+/// own rules for the parts: a template has placeholders, and a listener may have no host.
+package struct HostAndPort {
+  /// As written, with any brackets.
+  package let host: Substring
+  /// What follows the last colon outside brackets; nil without one.
+  package let port: Substring?
+
+  package init(_ text: some StringProtocol) {
+    let text = String(text)
+    if let colon = text.lastIndex(of: ":"), !text[colon...].contains("]") {
+      host = text[..<colon]
+      port = text[colon...].dropFirst()
+    } else {
+      host = text[...]
+      port = nil
+    }
+  }
+
+  package var isBracketed: Bool { host.hasPrefix("[") && host.hasSuffix("]") }
+
+  /// Without brackets.
+  package var bareHost: String { String(isBracketed ? host.dropFirst().dropLast() : host) }
+
+  /// Whether the host has brackets if, and only if, it has colons (RFC 3986 §3.2.2).
+  package var hasValidBrackets: Bool { bareHost.contains(":") == isBracketed }
+}
