@@ -18,6 +18,7 @@ from .ports import Port
 MODULE = REPOSITORY / "scripts/deploy/aws"
 TOOLS = REPOSITORY / ".tools"
 REGION = "eu-west-1"
+NODE = "10.0.1.10"  # Of a Vault node: the diagnosis fails for one on loopback.
 SECRETS_MANAGER = f"secretsmanager.{REGION}.amazonaws.com"
 S3 = f"s3.{REGION}.amazonaws.com"
 CREDENTIALS = {
@@ -50,7 +51,7 @@ class Moto:
     cidrs = ["10.0.1.0/24", "10.0.2.0/24"]
 
     def __init__(self, directory: pathlib.Path, port: int | None = None):
-        self.certificates = Certificates.make(directory, SECRETS_MANAGER, S3)
+        self.certificates = Certificates.make(directory, SECRETS_MANAGER, S3, NODE)
         self._port = port
 
     def __enter__(self) -> "Moto":

@@ -21,7 +21,7 @@ import pytest
 
 from harness import handbook, proxy
 from harness.authority import Authority
-from harness.aws import CREDENTIALS, REGION, S3, SECRETS_MANAGER, Moto, Tofu, aws_tools
+from harness.aws import CREDENTIALS, NODE, REGION, S3, SECRETS_MANAGER, Moto, Tofu, aws_tools
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
@@ -59,18 +59,21 @@ class Instance:
 
     def __init__(self, stack: contextlib.ExitStack, directory: pathlib.Path):
         assert obstacle() is None
-        download = "apt-get install -y --download-only --no-install-recommends awscli curl rpm"
+        download = (
+            "apt-get install -y --download-only --no-install-recommends"
+            " awscli ca-certificates curl rpm")
         subprocess.run(
             ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
             check=True, stdout=subprocess.DEVNULL)
         self.directory = directory
         self.system = stack.enter_context(FreshSystem(SYSTEM))
         self.type = Terminal(self.system).type
-        subprocess.run(["ip", "address", "add", BALANCER, "dev", "lo"], check=True)
+        for address in (BALANCER, NODE):
+            subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
         # Debian 12's AWS CLI has no setting for an endpoint. No port is taken in the container.
         self.moto = stack.enter_context(Moto(directory / "moto", port=443))
         self.certificates = self.moto.certificates
-        self.vault = stack.enter_context(StandInVault(self.certificates))
+        self.vault = stack.enter_context(StandInVault(self.certificates, host=NODE))
         self.vault.leader = self.vault.origin
         self.vault.cluster_id = "blue"
         self.files = directory / "files"
@@ -87,7 +90,7 @@ class Instance:
         self.resolve_secrets_manager("127.0.0.1")
         self.type(f"""
             echo 'Acquire::Retries "0";' >/etc/apt/apt.conf.d/no-network
-            apt-get install -y --no-install-recommends curl
+            apt-get install -y --no-install-recommends ca-certificates curl
             for directory in /etc/systemd/system/vault-redirector{{,-aws}}.service.d; do
               mkdir -p $directory
               printf '[Service]\\nEnvironment={self.environment}\\n' >$directory/role.conf
@@ -189,13 +192,13 @@ def test_consul_without_a_ca_for_vault_is_not_verified(tmp_path):
     with contextlib.ExitStack() as stack:
         instance = Instance(stack, tmp_path)
         consul = stack.enter_context(StandInConsul())
-        consul.set([entry("localhost", address="127.0.0.1", port=instance.vault.port)])
+        consul.set([entry(NODE, address=NODE, port=instance.vault.port)])
         instance.render(
             pathlib.Path(PACKAGE), new_group=instance.moto.new_group(), vault_ca_pem="",
             settings={"CONSUL_HTTP_ADDR": consul.address, "VAULT_REDIRECTOR_HTTPS": "true"})
         instance.type("./user-data")
         response = instance.get(8080, "/v1/a")
-        assert response["Location"] == f"https://localhost:{instance.vault.port}/v1/a"
+        assert response["Location"] == f"https://{NODE}:{instance.vault.port}/v1/a"
 
 
 @pytest.fixture(scope="module", params=["deb-existing-group", "rpm-new-group"])
@@ -270,7 +273,7 @@ def test_diagnose_works(booted):
 
 def test_restart_rotates_to_a_pasted_secret(instance, tmp_path):
     authority = Authority(tmp_path / "new")
-    names = f"DNS:localhost,IP:127.0.0.1,IP:::1,DNS:{SECRETS_MANAGER},DNS:{S3}"
+    names = f"DNS:localhost,IP:127.0.0.1,IP:::1,IP:{NODE},DNS:{SECRETS_MANAGER},DNS:{S3}"
     pair = authority.issue(extensions=f"subjectAltName={names}\n")
     secret = pair.key.read_text() + pair.certificate.read_text() + authority.certificate.read_text()
     instance.store(secret.replace("\n", "\r\n") + "\r\n")
@@ -320,7 +323,7 @@ def test_user_data_can_run_again(booted):
 @pytest.mark.parametrize("mistake", ["another cluster", "misspelt"])
 def test_wrong_user_data_fails_and_never_reaches_the_service(booted, mistake):
     before = booted.system.show("MainPID")
-    with StandInVault(booted.certificates) as other:
+    with StandInVault(booted.certificates, host=NODE) as other:
         other.leader = other.origin
         other.cluster_id = "green"
         edit = {"misspelt": "s/_DRAIN_DELAY/_DRAIN_DELAI/",

@@ -148,7 +148,7 @@ def set_up(system: FreshSystem, certificates, *options: str):
         "--verify-target=false", "-c", "/srv/fullchain.pem", "-k", "/srv/privkey.pem", *options,
         "127.0.0.1:8500", check=False)
     system.run("rm", "/srv/fullchain.pem", "/srv/privkey.pem")
-    assert states(system) == 2 * ["enabled", "active"]
+    assert states(system) == 2 * ["enabled", "active"], output
     return output
 
 
@@ -189,7 +189,7 @@ def test_a_purge_removes_what_setup_wrote(system, certificates):
     system.run("sh", "-c", "printf '[Service]\\nExecStart=sleep infinity\\n' "
                ">/etc/systemd/system/vault.service")
     install(system, PACKAGE)
-    set_up(system, certificates, "--pause", "localhost", "--passthrough-listen", ":8082")
+    set_up(system, certificates, "--pause", "127.0.0.1", "--passthrough-listen", ":8082")
     assert "vault-redirector-pause" in system.run("systemctl", "cat", "vault")
     system.run("dpkg", "--purge", "vault-redirector")
     assert system.run("find", "/etc", "-name", "*redirector*") == ""
