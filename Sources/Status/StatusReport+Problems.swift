@@ -118,7 +118,8 @@ extension StatusReport {
     let unhealthy = groups.sorted { $0.key.rawValue < $1.key.rawValue }.map { state, nodes in
       if nodes.count == 1 { return "\(label(nodes[0].name)) \(nodes[0].problem)" }
       let condition = state == .refusing ? "refusing connections" : state.rawValue
-      return "\(nodes.count) nodes are \(condition)"
+      let names = nodes.map { label($0.name) }.joined(separator: ", ")
+      return "\(nodes.count) nodes are \(condition): \(names.clipped(to: 400))"
     }
     return (warnings + unhealthy).map { .warning($0) }
   }
@@ -127,7 +128,9 @@ extension StatusReport {
     process.certificateRejections.compactMap { rejection in
       // `expiryProblems` has these.
       if [.leafValidity, .intermediateValidity].contains(rejection.cause) { return nil }
-      return .alarm("\(rejection.warning)".clipped(to: 400) + "; \(rejection.remedy)")
+      let text = "\(rejection.warning)".clipped(to: 400) + "; \(rejection.remedy)"
+      // A renewal has accepted that chain, because this host may just lack its root.
+      return rejection.cause == .lostSystemTrust ? .warning(text) : .alarm(text)
     }
   }
 
@@ -142,7 +145,8 @@ extension StatusReport {
       case .revocationListUnverified(_, let issuer):
         name = issuer.clipped(to: 256)
         reason = "its CRL is not signed by a client CA"
-      case .lostNames, .rejectedBySome, .noCipherForKeys, .noCommonGroup, .noCompatibleClient:
+      case .lostNames, .rejectedBySome, .notStrictlyValid, .uncommonKey, .noCipherForKeys,
+        .noCommonGroup, .noCompatibleClient:
         return .warning("\(warning)".clipped(to: 400))
       default: return nil
       }

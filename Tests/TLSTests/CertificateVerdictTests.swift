@@ -1,3 +1,4 @@
+import COpenSSL
 import Glibc
 import TestSupport
 import Testing
@@ -56,11 +57,12 @@ private func chain(_ files: [String]) throws -> CertificateChain {
 }
 
 private func renewal(
-  _ new: [String], of live: [String], knowing roots: String? = nil, at time: Int64? = nil
+  _ new: [String], of live: [String], knowing roots: String? = nil, system: [String] = [],
+  at time: Int64? = nil
 ) throws -> Renewal {
   Renewal(
     of: try chain(new), file: "new", replacing: try chain(live),
-    roots: KnownRoots(authorities: roots.map { .file($0) }),
+    roots: KnownRoots(authorities: roots.map { .file($0) }, system: try chain(system).certificates),
     now: time ?? now)
 }
 
@@ -80,23 +82,25 @@ private func alarmed(_ files: [String], knowing roots: String? = nil) throws -> 
 private var now: Int64 { Int64(time(nil)) }
 
 extension Renewal {
-  /// Why it is refused, in words; nil if it is not.
-  fileprivate var refusal: String? {
-    if case .refuse(let rejection) = self { "\(rejection.warning)" } else { nil }
+  /// Why it is refused; nil if it is not.
+  fileprivate var refusal: CertificateVerdict.Rejection.Cause? {
+    if case .refuse(let rejection) = self { rejection.cause } else { nil }
   }
 }
+
+private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen_curve:\(name)"] }
 
 @Suite struct CertificateVerdictTests {
   enum Fault: CaseIterable {
     case expired, notYetValid, unknownCriticalExtension, forClients
     case noName, onlyURI, onlyUPN
-    case missing, notCA, nameConstraints, pathLength
+    case missing, notCA, noBasicConstraints, nameConstraints, pathLength
 
     func applies(at level: Int) -> Bool {
       switch self {
       case .expired, .notYetValid, .unknownCriticalExtension, .forClients: true
       case .noName, .onlyURI, .onlyUPN: level == 0
-      case .missing, .notCA, .nameConstraints: level > 0
+      case .missing, .notCA, .noBasicConstraints, .nameConstraints: level > 0
       case .pathLength: level > 1
       }
     }
@@ -114,24 +118,23 @@ extension Renewal {
       case .onlyURI: extensions = "subjectAltName=URI:spiffe://example.com/vault"
       case .onlyUPN: extensions = "subjectAltName=otherName:msUPN;UTF8:vault@example.com"
       case .notCA: extensions = "basicConstraints=critical,CA:FALSE"
+      case .noBasicConstraints: extensions = "keyUsage=critical,keyCertSign"
       case .nameConstraints: extensions = ca + "nameConstraints=critical,permitted;DNS:example.org"
       case .pathLength: extensions = "basicConstraints=critical,CA:TRUE,pathlen:0"
       }
       return try hierarchy.files(changing: level, extensions: extensions)
     }
 
-    /// A part of the message.
-    func reason(at level: Int) -> String {
+    func cause(at level: Int) -> CertificateVerdict.Rejection.Cause {
       switch self {
-      case .expired where level == 0: "expired at"
-      case .notYetValid where level == 0: "is not valid before"
-      case .expired, .notYetValid, .missing: "is missing: add the certificate of `CN=CA \(level),"
-      case .unknownCriticalExtension: "unhandled critical extension"
-      case .forClients: "certificate purpose"
-      case .noName, .onlyURI, .onlyUPN: "no DNS name or IP address"
-      case .notCA: "invalid CA certificate"
-      case .nameConstraints: "permitted subtree violation"
-      case .pathLength: "path length constraint exceeded"
+      case .expired, .notYetValid: level == 0 ? .leafValidity : .missingIntermediate
+      case .missing: .missingIntermediate
+      case .unknownCriticalExtension: .verification(X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION)
+      case .forClients: .verification(X509_V_ERR_INVALID_PURPOSE)
+      case .noName, .onlyURI, .onlyUPN: .noSubjectAlternativeName
+      case .notCA, .noBasicConstraints: .verification(X509_V_ERR_INVALID_CA)
+      case .nameConstraints: .verification(X509_V_ERR_PERMITTED_VIOLATION)
+      case .pathLength: .verification(X509_V_ERR_PATH_LENGTH_EXCEEDED)
       }
     }
   }
@@ -146,8 +149,7 @@ extension Renewal {
     let hierarchy = try Hierarchy.of(depth: depth)
     let files = try fault.files(of: hierarchy, at: level)
     for new in [files, files + [hierarchy.root]] {
-      let refusal = try #require(try renewal(new, of: hierarchy.files).refusal)
-      #expect(refusal.contains(fault.reason(at: level)))
+      #expect(try renewal(new, of: hierarchy.files).refusal == fault.cause(at: level))
     }
   }
 
@@ -169,6 +171,82 @@ extension Renewal {
   func `installs a move to another CA`(from: Int, to: Int) throws {
     #expect(
       try renewal(Hierarchy.of(depth: to).files, of: Hierarchy.of(depth: from).files) == .install)
+  }
+
+  static let moves = (1...3).flatMap { from in (1...3).filter { $0 != from }.map { (from, $0) } }
+
+  @Test(arguments: moves)
+  func `keeps the system's trust through a change of issuer`(from: Int, to: Int) throws {
+    let (old, new) = (try Hierarchy.of(depth: from), try Hierarchy.of(depth: to))
+    let system = [old.root, new.root]
+    #expect(try renewal(new.files, of: old.files, system: system) == .install)
+    for length in 1..<to {
+      let short = Array(new.files.prefix(length))
+      #expect(try renewal(short, of: old.files, system: system).refusal == .lostSystemTrust)
+    }
+    #expect(try renewal(new.files, of: old.files, system: [old.root]).refusal == .lostSystemTrust)
+    #expect(
+      try renewal(new.files, of: old.files, knowing: new.root, system: [old.root]) == .install)
+    // Clients of a private CA get their roots in other ways than this host.
+    #expect(try renewal(new.files, of: old.files, knowing: old.root) == .install)
+  }
+
+  @Test func `takes an unknown root once the live leaf is in its last sixth`() throws {
+    let (old, new) = (try Hierarchy.of(depth: 2), try Hierarchy.of(depth: 3))
+    let end = try chain(old.files).leaf.facts.notAfter
+    let sixth: Int64 = 5 * 86_400
+    let early = try renewal(new.files, of: old.files, system: [old.root], at: end - sixth - 60)
+    #expect(early.refusal == .lostSystemTrust)
+    #expect(try renewal(new.files, of: old.files, system: [old.root], at: end - sixth) == .install)
+    let faulty = try Fault.forClients.files(of: new, at: 0)
+    #expect(try renewal(faulty, of: old.files, system: [old.root], at: end - sixth).refusal != nil)
+  }
+
+  @Test(arguments: [curve("brainpoolP256r1"), curve("secp256k1"), ["ed448"]])
+  func `refuses a leaf key that no common client accepts`(key: [String]) throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let new = try hierarchy.files(changing: 0, key: key)
+    #expect(try renewal(new, of: hierarchy.files).refusal == .unsupportedKey)
+  }
+
+  @Test(arguments: [curve("P-256"), curve("P-384"), curve("P-521"), ["ed25519"], ["rsa:2048"]])
+  func `has nothing to say about a common key`(key: [String]) throws {
+    #expect(try verdict(Hierarchy.of(depth: 2).files(changing: 0, key: key)).warnings == [])
+  }
+
+  @Test(arguments: [(["rsa-pss"], "RSASSA-PSS"), (curve("P-224"), "ECDSA secp224r1")])
+  func `warns about a leaf key that Go rejects`(key: [String], name: String) throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let new = try hierarchy.files(changing: 0, key: key)
+    let warning = TLSWarning.uncommonKey(path: "new", subject: "CN=new,O=Example", key: name)
+    #expect(try verdict(new).warnings == [warning])
+    #expect(try renewal(new, of: hierarchy.files) == .install)
+  }
+
+  @Test func `only warns about a CA's key on another curve`() throws {
+    let root = try Hierarchy.of(depth: 1).authorities[0]
+    let issuer = try Authority("Brainpool", issuer: root, key: curve("brainpoolP256r1"))
+    let verdict = try verdict([
+      issuer.issue("new", extensions: names).certificate, issuer.pair.certificate,
+    ])
+    let warning = TLSWarning.uncommonKey(
+      path: "new", subject: "CN=Brainpool,O=Example", key: "ECDSA brainpoolP256r1")
+    #expect(verdict.warnings == [warning] && verdict.rejections == [])
+  }
+
+  @Test(arguments: [
+    "basicConstraints=critical,CA:TRUE", "basicConstraints=CA:TRUE\nkeyUsage=keyCertSign",
+  ])
+  func `warns about a CA that only strict clients reject`(extensions: String) throws {
+    let hierarchy = try Hierarchy.of(depth: 3)
+    for level in 1...2 {
+      let files = try hierarchy.files(changing: level, extensions: extensions)
+      let subjects = try verdict(files).warnings.map {
+        if case .notStrictlyValid(_, let subject, _) = $0 { subject } else { "\($0)" }
+      }
+      #expect(subjects == ["CN=CA \(level),O=Example"])
+      #expect(try renewal(files, of: hierarchy.files) == .install)
+    }
   }
 
   @Test func `refuses a new leaf with the old CA's intermediate`() throws {
@@ -263,16 +341,30 @@ extension Renewal {
 
   @Test func `only warns about what some clients reject`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
-    let p224 = ["ec", "-pkeyopt", "ec_paramgen_curve:P-224"]
-    let cases = [
-      "a P-224 key": try hierarchy.files(changing: 0, key: p224),
-      "no digitalSignature in the leaf's key usage": try hierarchy.files(
-        changing: 0, extensions: names + "keyUsage=keyAgreement"),
-    ]
-    for (trait, files) in cases {
-      #expect(try verdict(files).warnings == [.rejectedBySome(path: "new", trait: trait)])
-      #expect(try renewal(files, of: hierarchy.files) == .install)
-    }
+    let files = try hierarchy.files(changing: 0, extensions: names + "keyUsage=keyAgreement")
+    let trait = "no digitalSignature in the leaf's key usage"
+    #expect(try verdict(files).warnings == [.rejectedBySome(path: "new", trait: trait)])
+    #expect(try renewal(files, of: hierarchy.files) == .install)
+  }
+
+  @Test func `names a leaf without a subject by its first alternative name`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let leaf = try hierarchy.authorities[0].issue(
+      "", organization: nil, extensions: "subjectAltName=critical,DNS:vault.example.com,DNS:vault")
+    let files = [leaf.certificate, hierarchy.files[1]]
+    let facts = try chain(files).leaf.facts
+    #expect(facts.subject == "vault.example.com" && facts.commonName == "vault.example.com")
+    #expect(try verdict(files).warnings == [])
+  }
+
+  @Test func `names PKCS7 under a certificate's label`() throws {
+    let pkcs7 = try Subprocess([
+      "sh", "-c", "openssl crl2pkcs7 -nocrl -certfile $0 | sed s/PKCS7/CERTIFICATE/",
+      Hierarchy.of(depth: 1).leaf,
+    ]).wait()
+    let path = try Scratch.write(pkcs7.1, "certnew.p7b")
+    let error = #expect(throws: TLSError.self) { try chain([path]) }
+    #expect(error?.description.contains("PKCS#7: convert it") == true)
   }
 
   @Test func `does not warn about the chain repeated in the key's file`() throws {

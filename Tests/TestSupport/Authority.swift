@@ -24,16 +24,16 @@ package struct Authority: Sendable {
   private let configuration: String
 
   /// Creates a root, or an intermediate that `issuer` signs.
-  package init(_ name: String, issuer: Authority? = nil) throws {
+  package init(_ name: String, issuer: Authority? = nil, key: [String] = p256) throws {
     let extensions = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign,cRLSign"
     if let issuer {
-      pair = try issuer.issue(name, extensions: extensions)
+      pair = try issuer.issue(name, key: key, extensions: extensions)
     } else {
       pair = Pair(certificate: Scratch.file("\(name).pem"), key: Scratch.file("\(name).key"))
       let lines = extensions.split(separator: "\n").flatMap { ["-addext", String($0)] }
       try Self.openssl(
         ["req", "-x509", "-nodes", "-days", "30", "-config", "/dev/null", "-subj", "/CN=\(name)"]
-          + ["-newkey"] + Self.p256 + ["-keyout", pair.key, "-out", pair.certificate] + lines)
+          + ["-newkey"] + key + ["-keyout", pair.key, "-out", pair.certificate] + lines)
     }
     configuration = try Scratch.write(
       """
@@ -52,7 +52,7 @@ package struct Authority: Sendable {
       policy = any
       [any]
       organizationName = optional
-      commonName = supplied
+      commonName = optional
       """, "\(name).cnf")
   }
 

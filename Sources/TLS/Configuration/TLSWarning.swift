@@ -19,6 +19,13 @@ package enum TLSWarning: Hashable, Sendable {
   case invalidSpare(path: String, subject: String)
   /// `reason` is OpenSSL's text.
   case unverified(path: String, subject: String, reason: String)
+  /// The same, with `X509_V_FLAG_X509_STRICT` only.
+  case notStrictlyValid(path: String, subject: String, reason: String)
+  /// The system's CAs verify the previous chain. This one ends below `issuer`.
+  case lostSystemTrust(path: String, issuer: String)
+  /// No common client accepts the leaf's type of key.
+  case unsupportedKey(path: String, key: String)
+  case uncommonKey(path: String, subject: String, key: String)
   case rejectedBySome(path: String, trait: String)
   /// A reload keeps the previous certificate until the new one is valid.
   case renewalWaits(path: String, until: Int64)
@@ -80,6 +87,17 @@ extension TLSWarning: CustomStringConvertible {
       "\(path): `\(subject)` is expired or not valid yet, but clients do not need it"
     case .unverified(let path, let subject, let reason):
       "\(path): `\(subject)` fails verification: \(reason)"
+    case .notStrictlyValid(let path, let subject, let reason):
+      "\(path): strict clients, such as hvac on Python 3.13, reject `\(subject)`: \(reason); "
+        + "have the CA reissue that certificate"
+    case .lostSystemTrust(let path, let issuer):
+      "\(path): this host's CAs verify the previous chain, but not this one, which leads only to "
+        + "`\(issuer)`"
+    case .unsupportedKey(let path, let key):
+      "\(path): the leaf has a key of type \(key): clients reject it"
+    case .uncommonKey(let path, let subject, let key):
+      "\(path): `\(subject)` has a key of type \(key): Go clients, such as the vault and bao "
+        + "commands, reject it; use RSA or P-256"
     case .rejectedBySome(let path, let trait):
       "\(path): some clients reject a chain with \(trait): test yours, or issue another certificate"
     case .renewalWaits(let path, let until):

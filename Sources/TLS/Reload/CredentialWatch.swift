@@ -163,7 +163,9 @@ package struct CredentialWatch {
         result.errors.append(.rejectedByClients(rejection))
       }
       next.credentials[index] = old
-      var times = new.chain.facts.map(\.notBefore) + [old.facts.notAfter + 1]
+      // At each of these, the decision can change.
+      var times = new.chain.facts.map(\.notBefore)
+      times += [old.facts.lastSixthStart, old.facts.notAfter + 1]
       if let retryTime { times.append(retryTime) }
       retryTime = times.filter { $0 > now }.min()
     }

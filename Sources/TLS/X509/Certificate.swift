@@ -61,7 +61,8 @@ final class Certificate: @unchecked Sendable {
   /// By its key usage. Without that extension, OpenSSL sets every bit.
   var maySign: Bool { unsafe X509_get_key_usage(pointer) & UInt32(KU_DIGITAL_SIGNATURE) != 0 }
 
-  var hasP224Key: Bool { facts.key == "ECDSA secp224r1" }
+  /// Whether its basic constraints say `CA:TRUE`. Other results of OpenSSL's are for old roots.
+  var isAuthority: Bool { unsafe X509_check_ca(pointer) == 1 }
 
   var hasExplicitCurve: Bool {
     guard let key = unsafe publicKey else { return false }

@@ -4,9 +4,10 @@ import Glibc
 /// The facts about a certificate that logs and metrics show.
 package struct CertificateFacts: Hashable, Sendable {
   /// The subject's name in RFC 2253 form, in UTF-8 and escaped: `CN=vault.example.com,O=Example`.
+  /// If that is empty, its first alternative name.
   package let subject: String
   package let issuer: String
-  /// The last common name of the subject; nil if it has none.
+  /// The last common name of the subject, or else its first alternative name.
   package let commonName: String?
   /// The serial number in upper-case hexadecimal digits, as `openssl x509 -serial` prints it.
   package let serial: String
@@ -21,9 +22,11 @@ package struct CertificateFacts: Hashable, Sendable {
   init(_ certificate: OpaquePointer) {
     // The certificate owns everything that is read below, and all of it is copied.
     let name = unsafe X509_get_subject_name(certificate)
-    subject = unsafe Self.text(of: name)
+    let distinguishedName = unsafe Self.text(of: name)
+    var alternative: String? { unsafe Self.firstAlternativeName(of: certificate) }
+    subject = distinguishedName.isEmpty ? alternative ?? "" : distinguishedName
     issuer = unsafe Self.text(of: X509_get_issuer_name(certificate))
-    commonName = unsafe Self.commonName(of: name)
+    commonName = unsafe Self.commonName(of: name) ?? alternative
     serial = unsafe Self.hexadecimal(X509_get0_serialNumber(certificate))
     notBefore = unsafe Self.seconds(X509_get0_notBefore(certificate))
     notAfter = unsafe Self.seconds(X509_get0_notAfter(certificate))
@@ -37,6 +40,9 @@ package struct CertificateFacts: Hashable, Sendable {
 
   /// Such as `ECDSA` or `RSA`. A server has one certificate for each.
   package var keyType: String { String(key.prefix { $0 != " " }) }
+
+  /// From this Unix time on, at most a sixth of its lifetime is left.
+  var lastSixthStart: Int64 { notAfter - (notAfter - notBefore) / 6 }
 
   /// Why the certificate is not valid at `now`; nil if it is.
   func invalidity(at now: Int64, path: String) -> TLSWarning? {
@@ -68,6 +74,13 @@ package struct CertificateFacts: Hashable, Sendable {
     return list.utf8.split(separator: UInt8(ascii: ",")).map { name in
       String(decoding: name.drop { $0 == UInt8(ascii: " ") }, as: UTF8.self)
     }
+  }
+
+  /// Without its type. OpenSSL does not escape these names, so only a printable one is returned.
+  private static func firstAlternativeName(of certificate: OpaquePointer) -> String? {
+    let names = unsafe alternativeNames(of: certificate)
+    let printable = names.first { $0.utf8.allSatisfy { (0x20...0x7E).contains($0) } }
+    return printable.map { String($0.drop { $0 != ":" }.dropFirst()) }
   }
 
   /// What `print` writes to a BIO, which it must not keep; empty if it returns false.

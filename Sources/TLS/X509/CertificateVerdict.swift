@@ -3,14 +3,16 @@ import COpenSSL
 /// What clients will make of a server's chain. The start, the reload, the checks and the status page
 /// all use this one verdict.
 ///
-/// The clients' trust anchors are unknown here, so there are two rules. OpenSSL verifies the path as
-/// far as the file has it. And that path must not have lost a link that the previous chain had.
+/// The clients' trust anchors are unknown here. So OpenSSL verifies the path as far as the file has
+/// it, and that path must not have lost a link, or the system's trust, that the previous chain had.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
     package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
-      case explicitCurve, noSubjectAlternativeName
+      case explicitCurve, unsupportedKey, noSubjectAlternativeName
+      /// Only as a replacement: the system's CAs verify the previous chain, but not this one.
+      case lostSystemTrust
       /// With OpenSSL's `X509_V_ERR_…`.
       case verification(Int32)
       /// Only as a replacement: it has none of the names that clients use.
@@ -26,6 +28,10 @@ package struct CertificateVerdict: Sendable {
       case .intermediateValidity: "put the CA's current intermediate into the chain's file"
       case .missingIntermediate: "use the full chain, with every intermediate up to the root"
       case .explicitCurve: "issue a certificate for a key with a named curve, such as P-256"
+      case .unsupportedKey: "issue a certificate for an RSA or a P-256 key"
+      case .lostSystemTrust:
+        "use the full chain, such as fullchain.pem. If your clients trust its root, add that to "
+          + "--vault-cacert, or install the pair with --force and restart"
       case .noSubjectAlternativeName: "issue it with each name that clients use as a DNS SAN"
       case .otherNames: "it is no renewal; if the names have changed, restart to serve it"
       case .verification(X509_V_ERR_INVALID_PURPOSE):
@@ -66,7 +72,9 @@ package struct CertificateVerdict: Sendable {
     checkLinks(since: previous)
     checkDates()
     verify()
+    checkKeys()
     checkWhatOpenSSLAccepts()
+    if let previous { checkSystemTrust(since: previous) }
     // A name may have been dropped on purpose, so this is no rejection.
     let lost = previous?.leaf.hostNames.filter { !chain.leaf.covers($0) } ?? []
     if !lost.isEmpty { warnings.append(.lostNames(path: file, names: lost)) }
@@ -80,9 +88,26 @@ package struct CertificateVerdict: Sendable {
   private var reachesKnownRoot: Bool { roots.verify(chain, at: now) != nil }
 
   private mutating func verify() {
-    guard let error = path.verificationError() else { return }
-    let subject = error.subject ?? chain.leaf.facts.subject
-    reject(.verification(error.code), .unverified(path: file, subject: subject, reason: "\(error)"))
+    func subject(of error: VerificationError) -> String {
+      error.subject ?? chain.leaf.facts.subject
+    }
+    if let error = path.verificationError() {
+      reject(
+        .verification(error.code),
+        .unverified(path: file, subject: subject(of: error), reason: "\(error)"))
+    } else if let error = path.verificationError(isStrict: true) {
+      warnings.append(
+        .notStrictlyValid(path: file, subject: subject(of: error), reason: "\(error)"))
+    }
+  }
+
+  /// Call it last: any other rejection explains better why a chain is not verified.
+  private mutating func checkSystemTrust(since previous: CertificateChain) {
+    // The usual renewal ends in the same certificate, which saves reading the system's CAs.
+    guard rejections.isEmpty, !path.top.isSame(as: CertificationPath(in: previous, at: now).top),
+      roots.systemOnly.verify(previous, at: now) != nil, !reachesKnownRoot
+    else { return }
+    reject(.lostSystemTrust, .lostSystemTrust(path: file, issuer: path.top.facts.issuer))
   }
 
   private mutating func checkLinks(since previous: CertificateChain?) {
@@ -132,17 +157,30 @@ package struct CertificateVerdict: Sendable {
     }
   }
 
+  /// Go parses every certificate that it is sent, also a spare one.
+  private mutating func checkKeys() {
+    for certificate in chain.certificates {
+      let facts = certificate.facts
+      if certificate.hasExplicitCurve {
+        reject(.explicitCurve, .explicitCurve(path: file, subject: facts.subject))
+        continue
+      }
+      switch KeySupport(key: facts.key) {
+      case .all: break
+      case .none where certificate === chain.leaf:
+        reject(.unsupportedKey, .unsupportedKey(path: file, key: facts.key))
+      case .some, .none:
+        warnings.append(.uncommonKey(path: file, subject: facts.subject, key: facts.key))
+      }
+    }
+  }
+
   private mutating func checkWhatOpenSSLAccepts() {
     let leaf = chain.leaf
-    // Go parses every certificate that it is sent.
-    for certificate in chain.certificates where certificate.hasExplicitCurve {
-      reject(.explicitCurve, .explicitCurve(path: file, subject: certificate.facts.subject))
-    }
     if leaf.hostNames.isEmpty {
       reject(.noSubjectAlternativeName, .noSubjectAlternativeName(path: file))
     }
     var traits: [String] = []
-    if path.certificates.contains(where: \.hasP224Key) { traits.append("a P-224 key") }
     if !leaf.maySign { traits.append("no digitalSignature in the leaf's key usage") }
     if path.certificates.contains(where: \.facts.issuer.isEmpty) {
       traits.append("an empty issuer name")

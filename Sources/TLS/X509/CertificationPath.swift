@@ -34,9 +34,15 @@ struct CertificationPath {
   /// Has OpenSSL verify the path for a TLS server, with `top` as the trust anchor. It leaves out the
   /// leaf's dates, because OpenSSL reports only its first error, and waiting can cure that one.
   ///
+  /// - Parameter isStrict: also require what RFC 5280 asks of issuers, as Python does since 3.13.
   /// - Returns: nil if the path is valid.
-  func verificationError() -> VerificationError? {
-    let flags = X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME
+  func verificationError(isStrict: Bool = false) -> VerificationError? {
+    // OpenSSL asks less of an anchor, which this one is not for clients.
+    if certificates.count > 1, !top.isSelfSigned, !top.isAuthority {
+      return VerificationError(code: X509_V_ERR_INVALID_CA, subject: top.facts.subject)
+    }
+    var flags = X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME
+    if isStrict { flags |= X509_V_FLAG_X509_STRICT }
     guard let store = try? CertificateStore(trusting: [top], flags: flags) else {
       return VerificationError(code: X509_V_ERR_OUT_OF_MEM)
     }

@@ -34,6 +34,13 @@ final class DERBytes {
     }
   }
 
+  var isPKCS7: Bool {
+    bytes.withBytes { der in
+      guard let element = der.element(at: 0) else { return false }
+      return der.label(ofDER: element) == "PKCS7"
+    }
+  }
+
   /// Calls `body` with the start and the number of the bytes, which it must not keep.
   func decode<Result>(_ body: (UnsafePointer<UInt8>?, Int) -> Result) -> Result {
     // The buffer is valid during the call.
@@ -145,7 +152,11 @@ struct PEMScanner {
     }
     let start = index + "-----BEGIN \(label)-----".utf8.count
     func item(_ content: PEMItem.Content) -> PEMItem {
-      PEMItem(label: label, line: line, content: content)
+      // AD CS labels its certnew.p7b as a certificate.
+      if label == "CERTIFICATE", case .der(let der) = content, der.isPKCS7 {
+        return PEMItem(label: "PKCS7", line: line, content: content)
+      }
+      return PEMItem(label: label, line: line, content: content)
     }
     let endLine = "-----END \(label)-----"
     if prefix == .blank, let end = text.find("-----", from: start), text.has(endLine, at: end) {

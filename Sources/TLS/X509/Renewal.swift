@@ -29,12 +29,14 @@ package enum Renewal: Equatable, Sendable {
     }
 
     let liveVerdict = CertificateVerdict(live, file: file, replacing: nil, roots: roots, now: now)
-    let liveCauses = liveVerdict.rejections.map(\.cause)
+    var tolerated = liveVerdict.rejections.map(\.cause)
     // No client accepts an expired leaf, so nothing is worse than keeping it.
-    if liveCauses.contains(.leafValidity) { return }
+    if tolerated.contains(.leafValidity) { return }
+    // A new public root may be missing from this host's CAs, and time is running out.
+    if now >= live.leaf.facts.lastSixthStart { tolerated.append(.lostSystemTrust) }
     func regression(at time: Int64) -> CertificateVerdict.Rejection? {
       let verdict = CertificateVerdict(new, file: file, replacing: live, roots: roots, now: time)
-      return verdict.rejections.first { !liveCauses.contains($0.cause) }
+      return verdict.rejections.first { !tolerated.contains($0.cause) }
     }
     guard let rejection = regression(at: now) else { return }
 

@@ -64,12 +64,15 @@ def _serial(certificate: str) -> str:
 class Authority:
     """A root CA, or an intermediate CA under `issuer`; its files are in a directory of its own."""
 
-    def __init__(self, directory: pathlib.Path, name: str = "Root", issuer: "Authority" = None):
+    def __init__(
+        self, directory: pathlib.Path, name: str = "Root", issuer: "Authority" = None,
+        kind: tuple[str, ...] = P256,
+    ):
         self.directory = directory
         self.directory.mkdir(parents=True)
         self._count = 0
         if issuer:
-            made = issuer.issue(name, extensions=AUTHORITY)
+            made = issuer.issue(name, kind, extensions=AUTHORITY)
             self.pair = Pair(directory / "ca.pem", directory / "ca-key.pem")
             self.pair.certificate.write_bytes(made.certificate.read_bytes())
             self.pair.key.write_bytes(made.key.read_bytes())
@@ -78,7 +81,7 @@ class Authority:
             extensions = [word for line in AUTHORITY.splitlines() for word in ("-addext", line)]
             _output(
                 ["openssl", "req", "-x509", "-nodes", "-days", "400", "-config", "/dev/null",
-                 "-subj", f"/CN={name}", "-newkey", *P256, "-keyout", self.pair.key,
+                 "-subj", f"/CN={name}", "-newkey", *kind, "-keyout", self.pair.key,
                  "-out", self.pair.certificate, *extensions])
         (directory / "index").write_text("")
         self._configuration = directory / "ca.conf"

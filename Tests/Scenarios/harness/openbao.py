@@ -110,10 +110,7 @@ class Cluster:
         self._autopilot_tick = "24h" if size == 1 else autopilot_tick
         self.root_token = ""
         self._unseal_key = ""
-        self._opener = urllib.request.build_opener(
-            urllib.request.ProxyHandler({}),
-            urllib.request.HTTPSHandler(context=certificates.client_context()),
-        )
+        self.reload_authorities()
         # Reserved until the end, so that a killed node gets the same port when it restarts.
         self._ports = [Port() for _ in range(2 * size)]
         ports = [port.number for port in self._ports]
@@ -123,6 +120,12 @@ class Cluster:
         ]
         for node, cluster_port in zip(self.nodes, ports[size:]):
             self._write_configuration(node, cluster_port)
+
+    def reload_authorities(self):
+        self._opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}),
+            urllib.request.HTTPSHandler(context=self.certificates.client_context()),
+        )
 
     def __enter__(self) -> "Cluster":
         return self

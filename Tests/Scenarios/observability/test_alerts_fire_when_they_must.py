@@ -170,6 +170,8 @@ CASES = {
     "a second cluster, and a failed scrape": (
         {"clusters": [Part(5, 1), Part(2, 2), Part(0.25, None), *always(2)]},
         {9.75: "", 10: "MultipleClusters warning"}),
+    "a standby has a certificate from another CA": (
+        {'vault_nodes{state="untrusted"}': after(5, 1)}, {5.75: "", 6: "NodeUntrusted warning"}),
     "the leader is the only known node": (
         {"discovery_last_known_node": after(5, 1)}, {14.75: "", 15: "LastKnownNode warning"}),
     "the only other seed reboots": (

@@ -20,11 +20,13 @@ PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECT
 BALANCERS, RUNBOOK = steps("load-balancers"), steps("runbook")
 (HAPROXY,) = handbook.blocks("load-balancers", language="haproxy")
 SETTINGS, KEY = "/etc/default/vault-redirector", "/etc/vault-redirector/key.pem"
+CA = "/etc/vault-redirector/ca.pem"
 UNITS = "vault-redirector.socket vault-redirector.service"
 URL = "https://vault.example.com"
 CLIENT = "ip netns exec client"
 STATUS = "curl -sSL -o /dev/null -w '%{http_code}' --connect-timeout 3"
 JOURNAL = "journalctl -u vault-redirector -o cat"
+CHECKS = "journalctl -u nlb -o cat | grep 'Server [^ ]*/a is' | tail -n 1"
 TOOLS = "ca-certificates curl dbus haproxy iproute2 jq nftables"
 
 # Only vault-a runs, and the seed resolves to it. The other two nodes refuse connections.
@@ -172,8 +174,11 @@ def test_the_redirector_and_vault_see_the_client_s_address(terminal, layout):
 def test_the_balancer_s_checks_see_a_drain_and_its_end(terminal, layout):
     balance(terminal, layout)
     terminal.type("systemctl kill -s RTMIN+1 vault-redirector")
-    terminal.expect(f"{CLIENT} curl -sS {URL}", "curl: (35) …")
+    terminal.expect(CHECKS, "… is DOWN…")
+    # The backup server.
+    terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
     terminal.type("systemctl kill -s RTMIN+2 vault-redirector")
+    terminal.expect(CHECKS, "… is UP…")
     terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 
 
@@ -263,9 +268,10 @@ def test_rotation_by_restart(terminal, key):
     process = "systemctl show -p MainPID vault-redirector"
     before = terminal.type(process)
     terminal.type(f"""
-        tar -cPf old.tar /root/{{chain,key,ca}}.pem /etc/vault-redirector/chain.pem
+        tar -cPf old.tar /root/{{chain,key,ca}}.pem /etc/vault-redirector/{{chain,ca}}.pem
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=new \
-          -addext subjectAltName=DNS:vault.example.com -out chain.pem -keyout {key}""")
+          -addext subjectAltName=DNS:vault.example.com -out chain.pem -keyout {key}
+        cat chain.pem >>/etc/vault-redirector/ca.pem""")
     try:
         if key == "key.pem":
             terminal.follow([restart, confirm])
@@ -301,6 +307,7 @@ CAUSES = {
     "VaultRedirectorNoActiveNode": SEAL,
     "VaultRedirectorDiscoveryStale":
         f"sed -i /VAULT_CACERT/d {SETTINGS}; " + restart_with("OPTIONS=-S 127.0.0.1:8500"),
+    "VaultRedirectorNodeUntrusted": f"cp chain.pem {CA}; systemctl reload vault-redirector",
     "VaultRedirectorRedirectsLoop":
         f"{STATUS} -H 'Host: vault-a.example.com:8200' {URL} | grep 508",
     "VaultRedirectorSeveralActiveNodes": restart_with(
@@ -334,9 +341,10 @@ def test_the_runbook(terminal, entry):
     terminal.type(CAUSES.get(entry, ""))
     terminal.expect(f"{CLIENT} {typed}" if entry.startswith("Clients") else typed, shown)
     for remedy in remedies:
-        with pytest.raises(AssertionError):
-            terminal.follow([remedy])
-        terminal.type("tar -xPf working.tar")
+        if CA not in remedy.typed:  # That one is the fix itself.
+            with pytest.raises(AssertionError):
+                terminal.follow([remedy])
+            terminal.type("tar -xPf working.tar")
         terminal.follow([remedy])
         terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 

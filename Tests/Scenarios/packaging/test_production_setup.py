@@ -552,6 +552,50 @@ def test_active_host_s_own_redirector_serves_under_its_loopback_name(site):
     assert status_with_token_bound_to("127.0.0.1/32") == 403
 
 
+def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
+    trust_both, check, trust_new = handbook.blocks("operations", "Change the nodes' CA", "sh")
+    new = Certificates.make(tmp_path / "new", ALL_NODES, *ADDRESSES, *ADDRESSES.values())
+    both = certificates.ca.read_text() + new.ca.read_text()
+
+    def change(old, new):
+        def give_certificate(host):
+            host.write("/root/node-chain.pem", new.chain.read_text())
+            host.write("/root/node-key.pem", new.key.read_text())
+            host.shell(f"""
+                cat node-chain.pem >/etc/vault.d/chain.pem; cat node-key.pem >/etc/vault.d/key.pem
+                systemctl kill -s HUP {site.variant.unit}""")
+
+        for host in site.hosts:
+            host.write("/root/old-ca.pem", old.ca.read_text())
+            host.write("/root/new-ca.pem", new.ca.read_text())
+        first, second = site.standbys()
+        # Too early, which the check reveals.
+        give_certificate(first)
+        wait("the check to fail", lambda: "untrusted" in second.shell(f"{check.strip()} || true"))
+        for host in site.hosts:
+            host.shell(trust_both)
+        for node in (second, site.active()):
+            give_certificate(node)
+            for host in site.hosts:
+                assert host.shell(check).strip() == ""
+        for host in site.hosts:
+            # The reload saves the minute for which probes keep their connections.
+            host.shell(f"{trust_new}\nsystemctl reload vault-redirector")
+        load.wait_for_recovery()
+
+    # The test's own clients trust both from now on.
+    old = Certificates(shutil.copytree(certificates.directory, tmp_path / "old"))
+    certificates.ca.write_text(both)
+    try:
+        site.cluster.reload_authorities()
+        with Load(site, "change of CA, and back") as load:
+            change(old, new)
+            change(new, old)
+    finally:
+        shutil.copy(old.ca, certificates.ca)
+    assert load.failures == []
+
+
 def test_step_down_fails_no_call(site):
     with Load(site, "step-down") as load:
         active = site.active()

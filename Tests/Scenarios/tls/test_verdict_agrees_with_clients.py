@@ -1,6 +1,13 @@
-"""--check-replacement refuses a chain exactly if curl or Go, trusting only the root, rejects it."""
+"""--check-replacement agrees with real clients that trust only the roots.
+
+It refuses what curl rejects, warns about what only Go or Python's strict mode rejects, and is
+otherwise silent.
+"""
 
 import datetime
+import os
+import socket
+import ssl
 import subprocess
 
 import pytest
@@ -19,6 +26,12 @@ func main() {
 	if _, err := tls.Dial("tcp", os.Args[1], nil); err != nil { log.Fatal(err) }
 }
 """
+
+
+def curve(name):
+    return "ec", "-pkeyopt", f"ec_paramgen_curve:{name}"
+
+
 LEAVES = {
     "renewed": {},
     "expired": PAST,
@@ -27,6 +40,8 @@ LEAVES = {
     "for clients": {"extensions": LEAF + FOR_CLIENTS},
     "no SAN": {"extensions": "basicConstraints=CA:FALSE\n"},
     "only a URI": {"extensions": "subjectAltName=URI:spiffe://example.com/vault\n"},
+    **{name: {"kind": curve(name)} for name in ("P-384", "P-521", "brainpoolP256r1", "secp256k1")},
+    **{name: {"kind": (name,)} for name in ("rsa", "rsa-pss", "ed25519", "ed448")},
 }
 INTERMEDIATES = {
     "reissued": {},
@@ -36,11 +51,14 @@ INTERMEDIATES = {
     "name constraints":
         {"extensions": AUTHORITY + "nameConstraints=critical,permitted;DNS:example.org\n"},
     "no CA": {"extensions": "basicConstraints=critical,CA:FALSE\n"},
+    "no basic constraints": {"extensions": "keyUsage=critical,keyCertSign\n"},
+    "no key usage": {"extensions": "basicConstraints=critical,CA:TRUE\n"},
+    "not critical": {"extensions": "basicConstraints=CA:TRUE\nkeyUsage=keyCertSign\n"},
     "path length 0": {"extensions": "basicConstraints=critical,CA:TRUE,pathlen:0\n"},
 }
 
 
-def chains(root, upper, lower, directory):
+def chains(root, upper, lower, next_root, directory):
     """Yields each name, with the live chain's files above the leaf, the new leaf and its chain."""
     usual = [lower.certificate, upper.certificate]
     for name, options in LEAVES.items():
@@ -63,29 +81,60 @@ def chains(root, upper, lower, directory):
     expired_root = root.issue("Root", extensions=AUTHORITY, key=root.pair.key, **PAST).certificate
     yield "expired root beside its reissue", usual, lower.issue(), [
         *usual, expired_root, root.certificate]
+    next_upper = Authority(directory / "next-upper", "Next upper", next_root)
+    next_lower = Authority(directory / "next-lower", "Next lower", next_upper)
+    links = [next_lower.certificate, next_upper.certificate]
+    for count in range(3):
+        yield f"new issuer, {count} of 2 links", usual, next_lower.issue(), links[:count]
+    unknown = Authority(directory / "unknown", "Unknown")
+    yield "unknown root", usual, unknown.issue(), [unknown.certificate]
+    brainpool = Authority(directory / "brainpool", "Brainpool", root, curve("brainpoolP256r1"))
+    yield "brainpool intermediate", usual, brainpool.issue(), [brainpool.certificate]
+
+
+def strict_python_connects(port, roots):
+    """As Python 3.13 does by default."""
+    context = ssl.create_default_context(cafile=roots)
+    context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    try:
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+            context.wrap_socket(connection, server_hostname="localhost").close()
+    except ssl.SSLError:
+        return False
+    return True
 
 
 def test_each_chain(binary, serving, tmp_path):
-    def succeeds(*command, **options):
-        return subprocess.run(command, capture_output=True, timeout=60, **options).returncode == 0
+    def run(*command):
+        return subprocess.run(
+            command, capture_output=True, text=True, timeout=60, env=os.environ | only_roots)
 
     (tmp_path / "client.go").write_text(GO_CLIENT)
     subprocess.run(["go", "build", "client.go"], cwd=tmp_path, check=True)
-    root = Authority(tmp_path / "root")
+    root, next_root = Authority(tmp_path / "root"), Authority(tmp_path / "next", "Next root")
     upper = Authority(tmp_path / "upper", "Upper", root)
     lower = Authority(tmp_path / "lower", "Lower", upper)
-    only_root = {"SSL_CERT_FILE": root.certificate, "SSL_CERT_DIR": "/nonexistent"}
-    verdicts, clients = {}, {}
-    for name, above_live, leaf, above in chains(root, upper, lower, tmp_path):
+    roots = join(tmp_path / "roots.pem", root.certificate, next_root.certificate)
+    only_roots = {"SSL_CERT_FILE": str(roots), "SSL_CERT_DIR": "/nonexistent"}
+    verdicts, expected = {}, {}
+    for name, above_live, leaf, above in chains(root, upper, lower, next_root, tmp_path):
         live = join(tmp_path / "live.pem", lower.issue().certificate, *above_live)
         files = ("-c", join(tmp_path / "new.pem", leaf.certificate, *above), "-k", leaf.key)
-        verdicts[name] = succeeds(binary, "--check-replacement", live, *files)
-        run = serving(*files, tls=False)
-        address = f"localhost:{run.port}"
-        by_curl = succeeds("curl", "--cacert", root.certificate, f"https://{address}/")
-        by_go = succeeds(tmp_path / "client", address, env=only_root)
-        run.kill()
-        clients[name] = by_curl and by_go
-        print(f"{name}: curl {by_curl}, Go {by_go}")
-    assert verdicts == clients
-    assert set(clients.values()) == {True, False}
+        check = run(binary, "--check-replacement", live, *files)
+        warned = {client for client in ("Go", "Python") if client in check.stdout}
+        verdicts[name] = "refused" if check.returncode else warned
+
+        server = serving(*files, tls=False)
+        address = f"localhost:{server.port}"
+        connects = {
+            "curl": run("curl", "--cacert", roots, f"https://{address}/").returncode == 0,
+            "Go": run(tmp_path / "client", address).returncode == 0,
+            "Python": strict_python_connects(server.port, roots)}
+        server.kill()
+        print(name, connects)
+        failing = {client for client, succeeds in connects.items() if not succeeds}
+        # curl and Python still read the common name.
+        is_nameless = name in ("leaf: no SAN", "leaf: only a URI") and "Go" in failing
+        expected[name] = "refused" if "curl" in failing or is_nameless else failing
+    assert verdicts == expected
+    assert all(each in expected.values() for each in ("refused", set(), {"Go"}, {"Python"}))

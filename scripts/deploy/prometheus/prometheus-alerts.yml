@@ -60,6 +60,16 @@ groups:
             {{ $labels.instance }} redirects to a node that does not confirm it is active
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectoractivenodeunconfirmed
 
+      # Standbys get new certificates first, so this comes before the active node is affected.
+      - alert: VaultRedirectorNodeUntrusted
+        expr: last_over_time(vault_redirector_vault_nodes{state="untrusted"}[5m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} rejects the certificate of {{ $value }} of the Vault nodes
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornodeuntrusted
+
       # Names are resolved every ten seconds. The threshold catches a missing record,
       # but not an occasional resolver failure.
       - alert: VaultRedirectorNameNotFound
