@@ -83,8 +83,7 @@ let package = Package(
       name: "Operator",
       dependencies: [
         "Configuration", "Discovery", "Frontend", "Passthrough", "ProxyProtocol", "Redirect", "Sys",
-        "TLS",
-        "Telemetry",
+        "TLS", "Telemetry",
       ],
       swiftSettings: safety),
     .executableTarget(
@@ -93,7 +92,8 @@ let package = Package(
 
     // What tests of two modules share.
     .target(name: "GuardPage", path: "Tests/GuardPage", swiftSettings: safety),
-    .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: safety),
+    .target(
+      name: "TestSupport", dependencies: ["Sys"], path: "Tests/TestSupport", swiftSettings: safety),
     .target(
       name: "RelaySimulation",
       dependencies: ["Passthrough", "Redirect", "Serving", "Sys", "Telemetry", "TestSupport"],
@@ -109,10 +109,13 @@ let package = Package(
       name: "ProxyProtocolTests", dependencies: ["ProxyProtocol", "Sys", "GuardPage"],
       swiftSettings: safety),
     .testTarget(
-      name: "RedirectTests", dependencies: ["Redirect", "HTTP1", "Sys"], swiftSettings: safety),
+      name: "RedirectTests", dependencies: ["Redirect", "HTTP1", "Sys", "TestSupport"],
+      swiftSettings: safety),
     .testTarget(
       name: "FrontendTests",
-      dependencies: ["Frontend", "HTTP1", "ProxyProtocol", "Serving", "Sys", "TLS", "Telemetry"],
+      dependencies: [
+        "Frontend", "HTTP1", "ProxyProtocol", "Serving", "Sys", "TLS", "Telemetry", "TestSupport",
+      ],
       swiftSettings: safety),
     .testTarget(
       name: "ServingTests", dependencies: ["Serving", "Sys", "Telemetry", "TestSupport"],
@@ -122,7 +125,8 @@ let package = Package(
       dependencies: ["Passthrough", "Redirect", "RelaySimulation", "Serving", "Sys", "Telemetry"],
       swiftSettings: safety),
     .testTarget(
-      name: "DiscoveryTests", dependencies: ["Discovery", "Redirect", "Sys", "Telemetry"],
+      name: "DiscoveryTests",
+      dependencies: ["Discovery", "Redirect", "Sys", "Telemetry", "TestSupport"],
       exclude: ["Fixtures"], swiftSettings: safety),
     .testTarget(
       name: "StatusTests",

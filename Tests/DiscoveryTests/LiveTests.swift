@@ -3,6 +3,7 @@ import Glibc
 import Redirect
 import Synchronization
 import Sys
+import TestSupport
 import Testing
 
 @Suite("The watcher with real connections", .timeLimit(.minutes(5)))
@@ -121,7 +122,8 @@ struct LiveTests {
     #expect(await fixture.nextChange() == nil)
     gate.isOpen.store(true, ordering: .releasing)
     #expect(await fixture.nextChange() == "vault-a:8200")
-    fixture.watcher.check()
+    // The thread beats only in its next iteration.
+    while !fixture.watcher.check() { try await Task.sleep(for: .milliseconds(1)) }
     #expect(fixture.cell.load().status.state == .current)
     #expect(fixture.logged.lines(containing: "discovery_stuck").count == 1)
     #expect(fixture.logged.lines(containing: "discovery_resumed").count == 1)

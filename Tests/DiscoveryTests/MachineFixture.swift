@@ -4,25 +4,8 @@ import Redirect
 import Synchronization
 import Sys
 import Telemetry
+import TestSupport
 import Testing
-
-/// A clock that moves only when `advance` is called.
-final class ManualClock: Sendable {
-  private let offset = Mutex(Duration.zero)
-
-  func advance(by duration: Duration) {
-    offset.withLock { $0 += duration }
-  }
-
-  var now: Moment {
-    let elapsed = offset.withLock { $0 }
-    return Moment(
-      monotonic: .zero + .seconds(1000) + elapsed,
-      epochSeconds: 1_795_301_377 + elapsed.components.seconds)
-  }
-
-  var source: TimeSource { TimeSource { [self] in now } }
-}
 
 /// Collects log lines as `level message key=value …`.
 final class LogCapture: Sendable {

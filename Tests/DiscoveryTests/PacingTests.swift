@@ -1,6 +1,7 @@
 @testable import Discovery
 import Redirect
 import Sys
+import TestSupport
 import Testing
 
 @Suite("When Consul and the nodes are queried")

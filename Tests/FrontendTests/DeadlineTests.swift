@@ -1,6 +1,7 @@
 import Glibc
 import ProxyProtocol
 import Sys
+import TestSupport
 import Testing
 
 @testable import Frontend
@@ -32,7 +33,7 @@ struct DeadlineTests {
   }
 
   private func wait(_ time: Duration, in fixture: WorkerFixture) throws {
-    clock.advance(time)
+    clock.advance(by: time)
     repeat { try fixture.worker.iterate(waiting: 0) } while fixture.worker.hasWork
   }
 

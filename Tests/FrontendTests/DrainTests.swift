@@ -1,6 +1,7 @@
 import Glibc
 import Sys
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import Frontend
@@ -52,7 +53,7 @@ struct DrainTests {
     fixture.lifecycle.setDraining(true, now: .zero)
     for client in clients { _ = try client.send() }
     #expect(worker.connections.count(.idle) == 7)
-    clock.advance(.milliseconds(81))
+    clock.advance(by: .milliseconds(81))
     for client in clients[3...] { _ = try client.send() }
     #expect(worker.connections.count(.idle) == 5)
   }
@@ -64,7 +65,7 @@ struct DrainTests {
     #expect(worker.context.drain.isStopping)
     #expect(worker.connections.count(.idle) == 9)
     // A deadline may fire a little late.
-    clock.advance(.milliseconds(500))
+    clock.advance(by: .milliseconds(500))
     try worker.iterate(waiting: 0)
     #expect(worker.connections.count(.idle) == 7)
     // A reconnected client stays until the end, and a request does not change the schedule.
@@ -77,13 +78,13 @@ struct DrainTests {
     #expect(try clients[7].send().hasPrefix("HTTP/1.1 200"))
     #expect(worker.connections.count(.idle) == 7)
     for left in [5, 3] {
-      clock.advance(.milliseconds(400))
+      clock.advance(by: .milliseconds(400))
       try worker.iterate(waiting: 0)
       #expect(worker.connections.count(.idle) == left)
     }
 
     // At the end, no connection in the backlog is reset.
-    clock.advance(.milliseconds(900))
+    clock.advance(by: .milliseconds(900))
     let late = try (0..<3).map { _ in try Client(fixture) }
     try worker.iterate(waiting: 60_000)
     #expect(worker.connections.count(.idle) == 1)
@@ -102,15 +103,15 @@ struct DrainTests {
     if extraMilliseconds > 0 { fixture.state.extendSchedules(to: end) }
     let new = try Client(fixture)
     #expect(try new.send().hasPrefix("HTTP/1.1 200"))
-    clock.advance(end - worker.context.now - .milliseconds(1))
+    clock.advance(by: end - worker.context.now - .milliseconds(1))
     #expect(try new.send().hasPrefix("HTTP/1.1 200"))
     #expect(worker.connections.count(.idle) == 1)
     if requestsAgain {
-      clock.advance(.milliseconds(1))
+      clock.advance(by: .milliseconds(1))
       _ = try new.send()
     } else {
       // New clients wait for the next process meanwhile.
-      clock.advance(.milliseconds(400))
+      clock.advance(by: .milliseconds(400))
       try worker.iterate(waiting: 0)
     }
     #expect(worker.connections.count(.idle) == 0)
@@ -120,7 +121,7 @@ struct DrainTests {
     let (fixture, _) = try drain(handshakeCost: .milliseconds(50), timeout: .seconds(2))
     let new = try Client(fixture)
     #expect(try new.send().hasPrefix("HTTP/1.1 200"))
-    clock.advance(.milliseconds(1700))
+    clock.advance(by: .milliseconds(1700))
     try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.connections.count(.idle) == 0)
     withExtendedLifetime(new) {}
@@ -208,7 +209,7 @@ struct DrainTests {
     if isInTime {
       slow.disconnect(withReset: true)
       #expect(try waiting.send().hasPrefix("HTTP/1.1 200"))
-      clock.advance(.milliseconds(100))
+      clock.advance(by: .milliseconds(100))
       try worker.iterate(waiting: 0)
     }
     #expect(worker.acceptor.isStopped)
@@ -223,7 +224,7 @@ struct DrainTests {
     fixture.lifecycle.enter(fixture.stopping)
     fixture.control.wakeup.signal()
     try worker.iterate(waiting: 60_000)
-    clock.advance(.seconds(2))
+    clock.advance(by: .seconds(2))
     worker.context.capacity.slots.beginSaturation()
     try worker.iterate(waiting: 60_000)
     #expect(worker.acceptor.isStopped)
@@ -249,7 +250,7 @@ struct DrainTests {
     let (fixture, _) = try drain(handshakeCost: .microseconds(100))
     #expect(fixture.worker.connections.count == 0)
     #expect(!fixture.worker.isFinished)
-    clock.advance(.milliseconds(7))
+    clock.advance(by: .milliseconds(7))
     try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.isFinished)
   }

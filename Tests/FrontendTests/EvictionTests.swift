@@ -1,5 +1,6 @@
 import Glibc
 import Sys
+import TestSupport
 import Testing
 
 @testable import Frontend
@@ -36,7 +37,7 @@ struct EvictionTests {
   /// Three clients that have connected 100 ms after each other.
   private func fill(_ fixture: WorkerFixture) throws -> [RawClient] {
     try (0..<3).map { _ in
-      clock.advance(.milliseconds(100))
+      clock.advance(by: .milliseconds(100))
       return try RawClient(fixture)
     }
   }
@@ -47,7 +48,7 @@ struct EvictionTests {
     let new = try fixture.connect()
     while !fixture.group.capacity.slots.isSaturated { try fixture.worker.iterate(waiting: 60_000) }
     #expect(clients.allSatisfy { $0.closeReason == nil })
-    clock.advance(.seconds(1))
+    clock.advance(by: .seconds(1))
     #expect(try fixture.send(new, "/ok").hasPrefix("HTTP/1.1 200"))
     #expect(clients.map(\.closeReason) == [.evicted, nil, nil])
     #expect(!fixture.group.capacity.slots.isSaturated)
@@ -56,7 +57,7 @@ struct EvictionTests {
   @Test func aConnectionWithUnreadInputIsNotStalled() throws {
     let fixture = try fixture()
     let clients = try fill(fixture)
-    clock.advance(.seconds(2))
+    clock.advance(by: .seconds(2))
     try fixture.worker.iterate(waiting: 0)
     try clients[0].send(Array("G".utf8))
     #expect(fixture.worker.evict())
@@ -67,7 +68,7 @@ struct EvictionTests {
     let fixture = try fixture(isTLS: isTLS)
     let clients = try fill(fixture)
     for byte in (isTLS ? RawClient.clientHello : Array("GET /".utf8)).prefix(4) {
-      clock.advance(.milliseconds(500))
+      clock.advance(by: .milliseconds(500))
       try clients[0].send([byte])
       try fixture.worker.iterate(waiting: 60_000)
     }
@@ -87,12 +88,12 @@ struct EvictionTests {
     for client in clients { try client.sendClientHello() }
     // One handshake runs in each iteration.
     for pause in [0, 51, 9999] {
-      clock.advance(.milliseconds(pause))
+      clock.advance(by: .milliseconds(pause))
       try fixture.worker.iterate(waiting: 0)
     }
     #expect(clients.map(\.hasServerHello) == [true, false, false, false, true, true])
     #expect(!fixture.worker.evict())
-    clock.advance(.milliseconds(1))
+    clock.advance(by: .milliseconds(1))
     try fixture.worker.iterate(waiting: 0)
     #expect(fixture.worker.evict())
     #expect(clients[1].closeReason == .overload)
@@ -103,7 +104,7 @@ struct EvictionTests {
     let clients = try fill(fixture)
     for client in clients { try client.sendClientHello() }
     try fixture.worker.iterate(waiting: 60_000)
-    clock.advance(.milliseconds(51))
+    clock.advance(by: .milliseconds(51))
     clients[2].disconnect()
     while !clients[2].connection.transport.hasPeerFinished { sched_yield() }
     try fixture.worker.iterate(waiting: 0)
@@ -114,7 +115,7 @@ struct EvictionTests {
   @Test func aListenerThatWasShutDownMakesNothingSpin() throws {
     let fixture = try fixture()
     let client = try RawClient(fixture)
-    clock.advance(.seconds(2))
+    clock.advance(by: .seconds(2))
     try #require(shutdown(fixture.listener.fileDescriptor, Int32(SHUT_RDWR)) == 0)
     try fixture.worker.iterate(waiting: 60_000)
     // A pause wakes every worker once.

@@ -1,6 +1,7 @@
 import Glibc
 import HTTP1
 import Sys
+import TestSupport
 import Testing
 
 @testable import Frontend
@@ -64,7 +65,7 @@ struct TimeSliceTests {
     while worker.connections.count < 2 { try worker.iterate(waiting: 60_000) }
     try send(late, Array(Self.request.dropLast()))
     try worker.iterate(waiting: 60_000)
-    clock.advance(.seconds(30))
+    clock.advance(by: .seconds(30))
     for _ in 0..<3 { try worker.iterate(waiting: 0) }
     #expect(worker.context.counts.responses[408]?[.get] == 1)
     // An event on the held connection itself: the client shuts down its sending side, and waits.

@@ -13,7 +13,10 @@ private func written(_ response: Response, _ context: ResponseContext) -> String
   return written { $0.append(response, server: server.span, context: context) }
 }
 
-@Test("Every status that a route returns has its reason phrase", arguments: [409, 421, 508])
+@Test(
+  "Every status that the parser or a route returns has a reason phrase",
+  arguments: [200, 307, 400, 403, 404, 405, 408, 409, 414, 417, 421, 429, 431]
+    + [500, 501, 503, 505, 508])
 func reasonPhrases(status: Int) {
   #expect(!reasonPhrase(for: status).description.isEmpty)
 }

@@ -1,5 +1,6 @@
 import Redirect
 import Sys
+import TestSupport
 import Testing
 
 @Suite("The cell between discovery and the workers")

@@ -2,25 +2,8 @@ import HTTP1
 import Redirect
 import Synchronization
 import Sys
+import TestSupport
 import Testing
-
-/// A clock that moves only when `advance` is called.
-final class ManualClock: Sendable {
-  private let offset = Mutex(Duration.zero)
-
-  func advance(by duration: Duration) {
-    offset.withLock { $0 += duration }
-  }
-
-  var source: TimeSource {
-    TimeSource { [self] in
-      let elapsed = offset.withLock { $0 }
-      return Moment(
-        monotonic: .zero + .seconds(1000) + elapsed,
-        epochSeconds: 1_795_301_377 + elapsed.components.seconds)
-    }
-  }
-}
 
 /// A cell with a responder, which serves one request at a time.
 final class Fixture {

@@ -1,9 +1,9 @@
 package import Passthrough
 package import Redirect
 import Serving
-import Synchronization
 package import Sys
 import Telemetry
+import TestSupport
 
 /// A broken invariant.
 package struct RelayViolation: Error, CustomStringConvertible {
@@ -23,10 +23,6 @@ package struct RelayViolation: Error, CustomStringConvertible {
 /// The passthrough port between clients and nodes, on one thread, with real sockets and a fake clock.
 /// Each action runs until nothing moves any more, and throws if an invariant is broken meanwhile.
 package final class RelayWorld {
-  private final class Clock: Sendable {
-    let now = Mutex(MonotonicTime.zero + .seconds(1000))
-  }
-
   package static let shutdownTimeout = Duration.seconds(20)
   /// The most that time moves at once.
   private static let timeStep = Duration.milliseconds(250)
@@ -38,7 +34,7 @@ package final class RelayWorld {
   private(set) var active: RelayNode?
   /// The kernel may complete a connect only in the next action.
   private var previouslyActive: RelayNode?
-  private let clock = Clock()
+  private let clock = ManualClock()
   private let cell: ActiveNodeCell
   private let listener: ListeningSocket
   private let server: PassthroughServer
@@ -53,8 +49,7 @@ package final class RelayWorld {
     settings.idleTimeout = .seconds(90)
     change(&settings)
     self.settings = settings
-    let time = TimeSource { [clock] in Moment(monotonic: clock.now.withLock { $0 }, epochSeconds: 0)
-    }
+    let time = clock.source
     cell = ActiveNodeCell(status: DiscoveryStatus(source: .probe), time: time)
     listener = try ListeningSocket(
       binding: SocketAddress(ipv4: 0x7F00_0004, port: 0), dualStack: false, backlog: 128)
@@ -70,7 +65,7 @@ package final class RelayWorld {
     nodes = try (0..<3).map { _ in try RelayNode() }
   }
 
-  package var now: MonotonicTime { clock.now.withLock { $0 } }
+  package var now: MonotonicTime { clock.now.monotonic }
   package var hasStopped: Bool { loop.isFinished }
   package var resourcesInUse: [String: Int] { server.resourcesInUse.filter { $0.value != 0 } }
 
@@ -158,7 +153,7 @@ package final class RelayWorld {
   package func advance(by duration: Duration) throws {
     let end = now + duration
     while now < end {
-      clock.now.withLock { $0 = min(end, $0 + Self.timeStep) }
+      clock.advance(by: min(end - now, Self.timeStep))
       try settle()
       if let stop, now >= stop.deadline { try enter(.forceClosing) }
     }

@@ -3,6 +3,7 @@ import ProxyProtocol
 import Serving
 import Sys
 import Telemetry
+import TestSupport
 
 @testable import Frontend
 
@@ -16,7 +17,7 @@ final class WorkerProbe {
   private let time: TimeSource
   private var lastID: UInt64 = 0
 
-  init(_ configuration: FrontendConfiguration, _ clock: HandClock) throws {
+  init(_ configuration: FrontendConfiguration, _ clock: ManualClock) throws {
     listeners = configuration.listeners
     time = clock.source
     let group = try WorkerGroup(configuration, FrontendState(lifecycle))

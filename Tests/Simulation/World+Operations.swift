@@ -41,7 +41,7 @@ extension World {
     for client in all where client.connection?.isLingering == true {
       client.lingerMilliseconds += milliseconds
     }
-    clock.advance(milliseconds: milliseconds)
+    clock.advance(by: .milliseconds(milliseconds))
   }
 
   private func connect(_ operation: Operation) throws(Violation) {

@@ -5,12 +5,13 @@ import Redirect
 import Sys
 import TLS
 import Telemetry
+import TestSupport
 
 /// A worker with its listeners, the clients of a script, and a clock, all on one thread.
 final class World {
   let settings: Settings
   let fixtures: TLSFixtures
-  let clock = HandClock()
+  let clock = ManualClock()
   let cell: ActiveNodeCell
   let probe: WorkerProbe
   let recorder = CloseRecorder()
@@ -215,8 +216,8 @@ final class World {
     // A connection gets an extra time slice when a drain begins, and when its deadline expires.
     var slices = 1
     if probe.isDraining != wasDraining { slices += 1 }
-    if clock.now != lastIterationTime { slices += 1 }
-    lastIterationTime = clock.now
+    if clock.now.monotonic != lastIterationTime { slices += 1 }
+    lastIterationTime = clock.now.monotonic
     for budget in budgets {
       try budget.check(probe, slices: slices)
       updateBusyState(of: budget.client)

@@ -13,7 +13,7 @@ import pytest
 
 from harness.certs import REPOSITORY
 from harness.discovery import wait_for_node, wait_for_target
-from harness.interface import interface
+from harness.interface import interface, run
 from harness.tls import fetch, versioned
 
 RELEASED = json.loads(pathlib.Path(__file__).with_name("released-interface.json").read_text())
@@ -37,12 +37,22 @@ def test_nothing_released_is_gone(current, kind):
     assert set(RELEASED[kind]) - set(current[kind]) == set()
 
 
-@pytest.mark.parametrize("kind", ["rare log keys", "client variables"])
-def test_names_that_one_run_cannot_show_are_still_documented(kind):
-    """Other tests hold the manual to the program."""
-    manual = "".join(page.read_text() for page in [
-        REPOSITORY / "README.md", *REPOSITORY.glob("docs/*.md")])
-    assert set(RELEASED[kind]) - set(re.findall(r"`(\w+)`", manual)) == set()
+@pytest.mark.parametrize("name", RELEASED["client variables"])
+def test_a_released_client_variable_is_still_read(binary, name):
+    source = ["--vault-addr", "https://vault:8200"] if name.startswith("VAULT_") else ["-S"]
+    scheme = "" if name == "CONSUL_HTTP_SSL" else "https://"
+    base = {"CONSUL_HTTP_ADDR": f"{scheme}consul:8501"}
+    plain = run(binary, "--check-config", *source, environment=base)
+    assert plain[0] == 0
+    # The program either reports this value as a setting, or complains of it.
+    assert run(binary, "--check-config", *source, environment=base | {name: "/no\nsuch"}) != plain
+
+
+def test_log_keys_that_one_run_cannot_show_are_still_written():
+    """Each is a key of some metadata, or of the access log, in the program's source."""
+    source = "".join(file.read_text() for file in REPOSITORY.glob("Sources/**/*.swift"))
+    written = set(re.findall(r'"(\w+)"(?:: |\] = |, )', source))
+    assert set(RELEASED["rare log keys"]) - written == set()
 
 
 @pytest.mark.parametrize("version", ["1.2", "1.3"])
@@ -64,8 +74,9 @@ def test_a_ticket_state_file_of_version_1_resumes_sessions(
 
     state = b"vault-redirector ticket keys 1" + int(time.time() - 60).to_bytes(8, "big")
     state += b"".join(keys)
-    run = serving("--ticket-key-state", private("state", state + hashlib.sha256(state).digest()))
-    response, _, is_resumed = fetch(run, context, session)
+    state += hashlib.sha256(state).digest()
+    server = serving("--ticket-key-state", private("state", state))
+    response, _, is_resumed = fetch(server, context, session)
     assert (response.status, is_resumed) == (307, True)
 
 
@@ -78,7 +89,8 @@ def test_a_state_file_of_version_1_gives_target_cluster_and_leaders(probing, fak
     (tmp_path / "state.json").write_text(STATE_1.substitute(
         options=f"{digest:x}", confirmed=int(time.time()) - 5, past=f"127.0.0.1:{past.port}",
         target=f"127.0.0.1:{target.port}"))
-    run = probing(option, "--probe-timeout", "0.5", environment={"STATE_DIRECTORY": str(tmp_path)})
-    wait_for_target(run, target.origin)
+    server = probing(
+        option, "--probe-timeout", "0.5", environment={"STATE_DIRECTORY": str(tmp_path)})
+    wait_for_target(server, target.origin)
     past.cluster_id, past.leader, past.is_silent = "other", past.origin, False
-    wait_for_node(run, past.origin, reason="served beside the old cluster")
+    wait_for_node(server, past.origin, reason="served beside the old cluster")

@@ -1,4 +1,7 @@
-"""Clients stay with one cluster, which is identified by the cluster_id of its nodes."""
+"""A second cluster shows in the log, the metrics and the status, in each mode that has probes.
+
+ClusterAffinityTests has the rules by which one is chosen.
+"""
 
 import pytest
 
@@ -53,7 +56,7 @@ def cluster_warnings(run) -> list[str]:
     return [text for text in texts if "cluster" in text]
 
 
-def test_a_node_initialised_by_mistake_gets_no_client(start, cluster_of):
+def test_a_node_initialised_by_mistake_is_reported(start, cluster_of):
     a, b = cluster_of(OURS, 200, 429)
     [stray] = cluster_of(OTHER, 501)
     run = start(a, b, stray)
@@ -67,26 +70,9 @@ def test_a_node_initialised_by_mistake_gets_no_client(start, cluster_of):
     wait_for_count(run.run, "clusters", 2)
     assert wait_until("a warning", lambda: cluster_warnings(run))[0] in Page(run.run).text
 
-    # An election, during which only one standby is left.
-    a.status = 503
-    wait_for_target(run, None)
-    assert_target_stays(run, None, stray, b)
-    b.status, b.leader = 200, b.origin
-    wait_for_target(run, b.origin)
     assert not was_target(run, stray.origin) and not logged(run, "cluster_changed")
     assert len(logged(run, "multiple_clusters")) == 1
 
     stray.status = 503
     wait_for_count(run.run, "clusters", 1)
     wait_until("the warning to end", lambda: not cluster_warnings(run))
-
-
-def test_a_pinned_cluster_is_never_left(start, cluster_of):
-    [ours], others = cluster_of(OURS, 200), cluster_of(OTHER, 200, 429)
-    run = start(*others, ours, arguments=["--cluster-id", OURS])
-    wait_for_target(run, ours.origin)
-    ours.status = 503
-    wait_for_target(run, None)
-    assert_target_stays(run, None, ours, *others)
-    wait_for_node(run, others[0].origin, reason="another cluster")
-    assert not was_target(run, others[0].origin)

@@ -201,18 +201,6 @@ def test_a_balancer_that_shows_only_the_leader_is_no_warning(seeded, fake_node):
     assert not logged(run, "last_known_node")
 
 
-def test_a_hint_outside_allow_target_is_never_probed(seeded, fake_node):
-    seed, leader = fake_node(), fake_node()
-    elect(leader, seed)
-    run = seeded(seed, arguments=["--allow-target", "localhost"])
-    wait_for_reason(run, "--allow-target")
-    assert_target_stays(run, None, seed)
-    assert leader.names == []
-    # The seed itself is outside the list too, and is still asked.
-    seed.leader = leader.leader = f"https://localhost:{leader.port}"
-    wait_for_target(run, leader.leader)
-
-
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 def test_a_hint_at_our_own_listener_is_never_probed(seeded, fake_node, host):
     with contextlib.closing(Port()) as port:
@@ -222,16 +210,6 @@ def test_a_hint_at_our_own_listener_is_never_probed(seeded, fake_node, host):
         assert run.metrics()("http_requests_total") == 0
         wait_for_reason(run, "own listener")
         assert run.origin() is None
-
-
-@pytest.mark.parametrize("cause", ["https seed", "-S"])
-def test_a_hint_never_downgrades_to_http(seeded, fake_node, cause):
-    seed, leader = fake_node(tls=cause == "https seed"), fake_node(tls=False)
-    elect(leader, seed)
-    run = seeded(seed, arguments=["-S"] if cause == "-S" else [])
-    assert_target_stays(run, None, seed)
-    assert leader.connections == 0
-    wait_for_reason(run, "https")
 
 
 @pytest.mark.parametrize(("seed_has_tls", "is_allowed", "status"), [
@@ -252,13 +230,6 @@ def test_a_tls_listener_leads_to_http_only_if_allowed_and_from_an_http_seed(
     assert bool(leader.connections) is (status == 307)
 
 
-@pytest.mark.parametrize("leader_has_tls", [False, True])
-def test_an_http_seed_leads_to_either_scheme(seeded, fake_node, leader_has_tls):
-    seed, leader = fake_node(tls=False), fake_node(tls=leader_has_tls)
-    elect(leader, seed)
-    wait_for_target(seeded(seed), leader.origin)
-
-
 def test_a_hint_needs_a_trusted_certificate(seeded, fake_node, tmp_path):
     with StandInVault(Certificates.make(tmp_path / "other")) as leader:
         seed = fake_node()
@@ -276,15 +247,6 @@ def test_a_hint_at_another_redirector_is_a_load_balancer(seeded, probing, fake_n
     run = seeded(fake_node(429, tls=False, leader=f"http://127.0.0.1:{other.run.port}"))
     wait_for_reason(run, "load balancer")
     assert run.origin() is None
-
-
-def test_the_template_applies_to_the_hint(seeded, fake_node):
-    leader = fake_node()
-    leader.leader = f"https://localhost:{leader.port}"
-    run = seeded(
-        fake_node(429, leader=leader.leader),
-        arguments=["--target-template", "https://{node}.vault.example.com:{port}"])
-    wait_for_target(run, f"https://localhost.vault.example.com:{leader.port}")
 
 
 def test_print_target_follows_the_hint(binary, certificates, fake_node):

@@ -59,7 +59,7 @@ def options(binary):
 
 def setup_flags(binary):
     """The flags that vault-redirector-setup adds. The script passes its arguments on like this."""
-    text = run(binary, "--plan-setup", "/nonexistent", "/etc/default/x", "group", "--help")[1]
+    text = run(binary, "--operator", "setup", "--help")[1]
     return {"setup flags": set(re.findall(r"^  (--[\w-]+)", text, re.MULTILINE))}
 
 

@@ -1,4 +1,4 @@
-"""A node under this host's own name, and a node whose host is gone, as only the kernel shows them."""
+"""A node under this host's own name, and a node whose host is gone, with real kernels."""
 
 import json
 import re

@@ -12,7 +12,7 @@ final class ClusterWorld {
   private(set) var machine: DiscoveryMachine
   private(set) var cell: ActiveNodeCell
   private var configuration: DiscoveryConfiguration
-  let clock = HandClock()
+  let clock = ManualClock()
   var nodes: [ClusterNode]
   var consul = ClusterConsul()
   var names = ClusterNames()
@@ -91,7 +91,7 @@ final class ClusterWorld {
   }
 
   private static func start(
-    _ configuration: DiscoveryConfiguration, _ clock: HandClock, seed: UInt64
+    _ configuration: DiscoveryConfiguration, _ clock: ManualClock, seed: UInt64
   ) -> (ActiveNodeCell, DiscoveryMachine) {
     let cell = ActiveNodeCell(status: configuration.initialStatus, time: clock.source)
     var random = SplitMix(seed: seed)
@@ -187,7 +187,7 @@ final class ClusterWorld {
     return key(of: endpoint)
   }
 
-  var now: Int64 { clock.now.nanoseconds / 1_000_000 }
+  var now: Int64 { clock.now.monotonic.nanoseconds / 1_000_000 }
   var moment: Moment { clock.source.now() }
   var published: ActiveNode? { cell.load().node }
 
@@ -218,10 +218,10 @@ final class ClusterWorld {
       if spins > 200 {
         throw Violation("nothing runs in a busy loop", "200 steps without a pause")
       }
-      clock.advance(milliseconds: max(0, next - now))
+      clock.advance(by: .milliseconds(max(0, next - now)))
       try settle()
     }
-    clock.advance(milliseconds: end - now)
+    clock.advance(by: .milliseconds(end - now))
     try settle()
   }
 
