@@ -185,8 +185,9 @@ final class AdminResponder: PeerAwareResponder {
   }
 
   private static let done = Response(status: 200, body: Array("{}\n".utf8))
-  /// `vault-redirector-pause` looks for these words.
+  /// `vault-redirector-pause` reads `holds`. Its copies from release 1.4.0 look for the words.
   private static let nobodyIsHeld = Response(
-    status: 200, body: Array((#"{"warnings":["nobody is held: --hold is 0"]}"# + "\n").utf8))
+    status: 200,
+    body: Array((#"{"holds":false,"warnings":["nobody is held: --hold is 0"]}"# + "\n").utf8))
   private static let allow: StaticString = "Allow: GET, HEAD\r\n"
 }

@@ -1,5 +1,6 @@
 """vault-redirector-pause reaches every redirector, and never keeps Vault from stopping."""
 
+import json
 import socket
 import subprocess
 
@@ -61,6 +62,9 @@ def test_without_a_hold_it_says_that_nobody_is_held(start):
     run = start(f"{OWN}:9090", hold=0)
     assert "failed: nobody is held" in subprocess.check_output([COMMAND, OWN], text=True)
     assert "nobody is held" in run.wait_for_event("pause_started")
+    # Older copies of the command read the words.
+    body = subprocess.check_output(["curl", "-sd", "", f"http://{OWN}:9090/pause"], text=True)
+    assert json.loads(body) == {"holds": False, "warnings": ["nobody is held: --hold is 0"]}
 
 
 @pytest.mark.parametrize(("host", "active"), [
