@@ -70,9 +70,11 @@ def test_flags_and_variables_exist(help_text, page):
     assert named - {"--balancer", "--pause", "--force-confold"} <= flags(help_text)
 
 
-def test_one_setup_command_is_shown_everywhere():
-    (command,) = [each for each in commands() if each.startswith("vault-redirector-setup ")]
-    assert command == handbook.commands("install", "First redirect")[0]
+def test_the_guide_and_the_example_show_one_setup_command():
+    guide = ["../README", "install", "load-balancers", "clients", "operations", "runbook"]
+    (command,) = [
+        each for page in guide for each in handbook.commands(page)
+        if each.startswith("vault-redirector-setup ")]
     example = (ROOT / "scripts/deploy/systemd/vault-redirector.env").read_text()
     assert command in re.sub(r"\\\n# *", "", example)
 

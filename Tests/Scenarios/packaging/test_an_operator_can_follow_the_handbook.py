@@ -89,14 +89,23 @@ export VAULT_REDIRECTOR_DRAIN_DELAY=0 VAULT_REDIRECTOR_ACCESS_LOG=on
 exec /usr/bin/vault-redirector-setup "$@"
 """
 (PROXY_V2,), (CLASSIC,) = BALANCERS["PROXY protocol"], BALANCERS["AWS Classic Load Balancer"]
+
+
+def set_up_with(difference, balancer: str = "nlb") -> str:
+    """The guide's one command, with the flags of another step."""
+    command = steps("install")["First redirect"][0].typed.strip()
+    return f"{command.replace('nlb', balancer)} {difference.typed}"
+
+
 # For each layout: the redirector's set-up, and HAProxy in the balancer's role.
 LAYOUTS = {
     "haproxy": (
-        PROXY_V2.typed.replace("nlb", "haproxy"), HAPROXY.replace("fall 2", "fall 2 send-proxy-v2")),
+        set_up_with(PROXY_V2, "haproxy"), HAPROXY.replace("fall 2", "fall 2 send-proxy-v2")),
     "nlb": (
-        PROXY_V2.typed,
+        set_up_with(PROXY_V2),
         HAPROXY.replace("port 8081", "check-ssl verify none check-send-proxy send-proxy-v2")),
-    "classic": (CLASSIC.typed, HAPROXY.replace("fall 2", "fall 2 send-proxy"))}
+    "classic": (
+        set_up_with(CLASSIC, "classic-elb"), HAPROXY.replace("fall 2", "fall 2 send-proxy"))}
 
 pytestmark = pytest.mark.packaging
 
@@ -202,7 +211,8 @@ def test_preserved_addresses_are_rejected_with_proxy_protocol(terminal):
 def test_a_host_can_be_tested_locally_with_proxy_protocol(terminal):
     balance(terminal, "nlb")
     terminal.expect(steps("install")["First redirect"][-1].typed, "curl: (35) …")
-    terminal.follow(BALANCERS["Test one host"])
+    status, flags, request = BALANCERS["Test one host"]
+    terminal.follow([status, (set_up_with(flags), ""), request])
     terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 
 
@@ -210,7 +220,7 @@ def test_the_socket_moves_to_port_443(terminal):
     request = f"{CLIENT} {STATUS} {URL}/v1/sys/health --connect-to vault.example.com:443:192.0.2.10"
     try:
         terminal.type(f"rm {SETTINGS}")
-        terminal.follow(steps("install")["Serve on port 443"])
+        terminal.type(set_up_with(*steps("install")["Serve on port 443"]))
         terminal.expect(f"{request}:443", "200")
         terminal.expect(f"{request}:8080", "curl: (7) …")
         terminal.type("vault-redirector-diagnose")
