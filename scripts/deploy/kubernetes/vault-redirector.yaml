@@ -31,7 +31,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: vault-redirector}
       containers:
         - name: vault-redirector
-          image: registry.example.com/vault-redirector:1.4.0
+          image: registry.example.com/vault-redirector:1.5.0
           args:
             - --verbose
             - --port=8080
