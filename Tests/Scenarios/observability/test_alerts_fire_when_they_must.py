@@ -86,6 +86,8 @@ def failing(listener: str, parts: list[Part], per_minute: int = 60) -> dict[str,
         f'listener_failures_total{{listener="{listener}"}}': always(0, per_minute)}
 
 
+# It exists only while a node is in that state.
+UNTRUSTED = (f"{PREFIX}vault_nodes", {"state": "untrusted"}, None)
 GONE = [Part(5, 1), Part(60, None)]
 
 # What differs from two healthy redirectors, and which alerts fire after how many minutes. "*" is
@@ -171,7 +173,8 @@ CASES = {
         {"clusters": [Part(5, 1), Part(2, 2), Part(0.25, None), *always(2)]},
         {9.75: "", 10: "MultipleClusters warning"}),
     "a standby has a certificate from another CA": (
-        {'vault_nodes{state="untrusted"}': after(5, 1)}, {5.75: "", 6: "NodeUntrusted warning"}),
+        {'vault_nodes{state="untrusted"}': [Part(5, None), Part(3, 1), Part(60, None)]},
+        {5.75: "", 6: "NodeUntrusted warning", 8: ""}),
     "the leader is the only known node": (
         {"discovery_last_known_node": after(5, 1)}, {14.75: "", 15: "LastKnownNode warning"}),
     "the only other seed reboots": (
@@ -285,7 +288,7 @@ def group(metrics: Metrics, case: str, **tests: list[dict]) -> dict:
     seconds, _ = intervals(case)
     rules, found, used = ALERTS.read_text(), [], set()
     for instance in "ab":
-        for name, labels, value in series(metrics):
+        for name, labels, value in [*series(metrics), UNTRUSTED]:
             if name not in rules:
                 continue
             labels = {**labels, **TARGET_LABELS, "instance": instance}

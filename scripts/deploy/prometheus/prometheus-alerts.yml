@@ -61,8 +61,9 @@ groups:
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectoractivenodeunconfirmed
 
       # Standbys get new certificates first, so this comes before the active node is affected.
+      # The series ends with the fault, so last_over_time would prolong it.
       - alert: VaultRedirectorNodeUntrusted
-        expr: last_over_time(vault_redirector_vault_nodes{state="untrusted"}[5m]) > 0
+        expr: vault_redirector_vault_nodes{state="untrusted"} > 0
         for: 1m
         labels: {severity: warning}
         annotations:
