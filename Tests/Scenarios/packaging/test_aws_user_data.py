@@ -38,7 +38,7 @@ DAY = datetime.timedelta(days=1)
 DNF = """#!/bin/sh
 mkdir /run/dnf-was-locked 2>/dev/null && exit 1
 shift 2
-exec rpm --upgrade --replacepkgs --nodeps "$@"
+rpm --query "$(rpm --query --package "$@")" || exec rpm --upgrade --nodeps "$@"
 """
 # Makes Debian's package unavailable, as in Ubuntu 24.04.
 NO_AWSCLI = "Package: awscli\nPin: version *\nPin-Priority: -1"

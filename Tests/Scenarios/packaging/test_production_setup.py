@@ -605,7 +605,7 @@ def test_step_down_fails_no_call(site):
             print(active.shell(f"""
                 export VAULT_CACERT=ca.pem VAULT_TOKEN={site.cluster.root_token}
                 vault-redirector-pause {ALL_NODES} &&
-                  VAULT_ADDR=https://{active.name}:8200 {site.variant.program} operator step-down
+                  VAULT_ADDR={active.api} {site.variant.program} operator step-down
                 """))
             with contextlib.suppress(TimeoutError):
                 return site.cluster.wait_for_active(other_than=active, seconds=30)
