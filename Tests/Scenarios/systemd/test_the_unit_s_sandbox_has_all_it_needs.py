@@ -135,8 +135,9 @@ def rotates(scenario: Scenario):
 
     wanted = leaf_of(scenario.replace_certificate())
     wait_until("the new leaf", lambda: leaf(scenario.run, scenario.tls) == wanted)
-    reloads = scrape(scenario.run)("tls_reloads_total", result="success")
-    assert reloads >= 1
+    # The reload is counted only after the certificate is in use.
+    reloads = wait_until(
+        "its count", lambda: scrape(scenario.run)("tls_reloads_total", result="success"))
     scenario.run.signal(signal.SIGHUP)
     wait_for_count(scenario.run, "tls_reloads_total", reloads + 1, result="success")
 
