@@ -234,9 +234,12 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(verdict.warnings == [warning] && verdict.rejections == [])
   }
 
-  @Test(arguments: [
-    "basicConstraints=critical,CA:TRUE", "basicConstraints=CA:TRUE\nkeyUsage=keyCertSign",
-  ])
+  /// The strict mode of OpenSSL 4 accepts basic constraints that are not critical.
+  static let laxAuthorities =
+    ["basicConstraints=critical,CA:TRUE"]
+    + (OPENSSL_version_major() < 4 ? ["basicConstraints=CA:TRUE\nkeyUsage=keyCertSign"] : [])
+
+  @Test(arguments: laxAuthorities)
   func `warns about a CA that only strict clients reject`(extensions: String) throws {
     let hierarchy = try Hierarchy.of(depth: 3)
     for level in 1...2 {

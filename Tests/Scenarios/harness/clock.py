@@ -30,7 +30,9 @@ __attribute__((constructor)) static void begin(void) {
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int result = syscall(SYS_clock_gettime, clock, now);
     if (result == 0 && shift && clock == CLOCK_REALTIME) now->tv_sec += shift[0];
-    if (result == 0 && shift && clock == CLOCK_MONOTONIC) now->tv_sec += shift[1];
+    // libcurl 8 times its requests by the raw one.
+    int is_monotonic = clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_RAW;
+    if (result == 0 && shift && is_monotonic) now->tv_sec += shift[1];
     return result;
 }
 

@@ -30,7 +30,9 @@ let package = Package(
     .target(name: "CLinux"),
     .target(name: "Sys", dependencies: ["CLinux"], swiftSettings: safety),
     .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
-    .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: safety),
+    .target(
+      name: "TestSupport", dependencies: ["Sys"], path: "Tests/TestSupport",
+      swiftSettings: safety),
     .testTarget(
       name: "TLSTests", dependencies: ["TLS", "Sys", "TestSupport"], swiftSettings: safety),
   ])

@@ -165,8 +165,8 @@ def test_rotations(serving, tmp_path):
     _, memory_at_end = rotations.under_load(range(WARM_UP + 1, ROTATIONS + 1))
     for context, session in zip(rotations.contexts, sessions):
         assert fetch(run, context, session)[2], f"a {context.minimum_version!r} session of before"
+    wait_until("the count", lambda: scrape(run)("tls_reloads_total", result="success") >= ROTATIONS)
     metrics = scrape(run)
-    assert metrics("tls_reloads_total", result="success") >= ROTATIONS
     assert metrics("tls_certificate_not_after_timestamp_seconds", serial=pairs[-1].serial) > 0
     assert rotations.requests > 0
     # The first such line, because a SIGHUP may make the run load the same pair again.
