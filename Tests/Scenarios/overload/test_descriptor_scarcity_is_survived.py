@@ -49,12 +49,13 @@ def test_ulimit_64(serving, dial, transport):
         connection.socket.close()
     with dial(run, seconds=60) as new:
         assert new.request("GET", "/").status == 307
+    # Its worker may not have needed to evict it. The one that is left is the scrape's own.
+    first.socket.close()
     wait_for_count(run, "connections_active", 1)
     assert run.descriptors() < 40
     with dial(run, seconds=60) as new:
         assert new.request("GET", "/").status == 307
     assert run.stop(60) == 0
-    first.socket.close()
 
 
 def scarce(run):
