@@ -177,7 +177,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 
   @Test(arguments: moves)
   func `keeps the system's trust through a change of issuer`(from: Int, to: Int) throws {
-    let (old, new) = (try Hierarchy.of(depth: from), try Hierarchy.of(depth: to))
+    let old = try Hierarchy.of(depth: from)
+    let new = try Hierarchy.of(depth: to)
     let system = [old.root, new.root]
     #expect(try renewal(new.files, of: old.files, system: system) == .install)
     for length in 1..<to {
@@ -192,7 +193,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   }
 
   @Test func `takes an unknown root once the live leaf is in its last sixth`() throws {
-    let (old, new) = (try Hierarchy.of(depth: 2), try Hierarchy.of(depth: 3))
+    let old = try Hierarchy.of(depth: 2)
+    let new = try Hierarchy.of(depth: 3)
     let end = try chain(old.files).leaf.facts.notAfter
     let sixth: Int64 = 5 * 86_400
     let early = try renewal(new.files, of: old.files, system: [old.root], at: end - sixth - 60)
