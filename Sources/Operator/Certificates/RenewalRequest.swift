@@ -16,7 +16,7 @@ struct RenewalRequest {
   let key: String
   let isForced: Bool
   /// Nobody watches a hook, and certbot never repeats it. So it refuses only what is worse than the
-  /// live pair, while a person is told about every fault.
+  /// live pair, while a manual run reports every fault.
   let isHook: Bool
 
   init(arguments: [String], environment: [String: String]) throws(StartupError) {

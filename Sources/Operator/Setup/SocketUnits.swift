@@ -17,7 +17,7 @@ enum SocketUnits {
           hasIPv6Wildcard = true
         }
       }
-      // For the daemon, `::` has no IPv4 clients. For systemd it has, unless it is told.
+      // For the daemon, `::` has no IPv4 clients. For systemd, it has them by default.
       return lines + (hasIPv6Wildcard ? ["BindIPv6Only=ipv6-only"] : [])
     }
     let portPath = "\(layout.unitDirectory)/\(SystemdUnit.socket).d/port.conf"
