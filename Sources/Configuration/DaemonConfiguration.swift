@@ -109,6 +109,21 @@ package struct DaemonConfiguration {
 
   package var environment: [String: String] { settings.environment }
 
+  /// Set-up's mark that only systemd knows the client port. It lacks the prefix of the flags'
+  /// variables, because an older release refuses an unknown one of those.
+  package static let socketOnlyVariable = "REDIRECTOR_SOCKET_ONLY"
+
+  /// For the process that serves: no other command gets the sockets.
+  ///
+  /// - Throws: that it would listen on `--port`, where no client looks for it.
+  package func requireClientSocket() throws(StartupError) {
+    guard environment[Self.socketOnlyVariable] == "1", !hasActivatedClientPorts else { return }
+    throw StartupError(
+      exitCode: .osError,
+      message: "systemd has passed no socket for clients, and \(Self.socketOnlyVariable) is set; "
+        + "run: systemctl restart vault-redirector.socket vault-redirector.service")
+  }
+
   /// Warnings about options, limits, and TLS towards Consul and Vault.
   package var warnings: [String] {
     var warnings = settings.warnings + discovery.warnings

@@ -12,6 +12,7 @@ import Telemetry
 
 /// Serves until a signal stops the process.
 package func serve(_ configuration: DaemonConfiguration) throws(StartupError) -> ExitCode {
+  try configuration.requireClientSocket()
   do {
     return try Supervisor(configuration).run()
   } catch {

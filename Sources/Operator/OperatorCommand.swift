@@ -28,6 +28,10 @@ package struct OperatorCommand {
       case "setup": return try setUp(host)
       case "diagnose": return try diagnose(host)
       case "install-certificate": return try installCertificate(host)
+      case "recover":
+        if try Transaction(withoutWaitingOn: host) == nil {
+          host.say("a set-up or renewal is running, so there is nothing to recover")
+        }
       case "check-restart": try StopCommands(environment: environment).checkRestart(on: host)
       case RestartTrial.command:
         try StopCommands(environment: environment).tryRestart(arguments: arguments)

@@ -42,6 +42,65 @@ import Testing
     #expect(host.hasPrinted("is kept") == !isSourceLater)
   }
 
+  @Test func withoutARecordALongerChainOfTheSameLeafIsInstalled() throws {
+    try host.renew(first)
+    let chain = try Scratch.join(first.certificate, authority.pair.certificate)
+    #expect(host.setUp("\(simplest) -c \(chain) -k \(first.key)") == .success)
+    #expect(try live("chain.pem") == Scratch.read(chain))
+    #expect(!host.hasPrinted("is kept"))
+  }
+
+  /// With the settings from systemd, from the environment file, and from neither.
+  @Test(arguments: ["shown", "file", "none"])
+  func aCallerWithFewRightsReplacesThePairOfItsOwnType(settings: String) throws {
+    let rsa = try (0..<2).map { _ in try authority.issue("localhost", key: ["rsa:2048"]) }
+    host.setUp("\(simplest) \(flags(first)) \(flags(rsa[0]))")
+    host.canRunUnits = false
+    var key = "other-key.pem"
+    if settings != "file" { host[file: host.layout.environmentFile] = nil }
+    if settings == "shown" {
+      key = "rsa key.pem"
+      let directory = host.layout.directory
+      host[file: "\(directory)/\(key)"] = live("other-key.pem")
+      host.systemd.serviceProperties["Environment"] = [
+        "VAULT_REDIRECTOR_CERT_PATH=\(directory)/chain.pem,\(directory)/other-chain.pem "
+          + "\"VAULT_REDIRECTOR_KEY_PATH=\(directory)/key.pem,\(directory)/\(key)\""
+      ]
+    }
+    #expect(try host.renew(rsa[1]) == .success)
+    #expect(try live(key) == Scratch.read(rsa[1].key))
+    #expect(try live("key.pem") == Scratch.read(first.key))
+    #expect(try host.renew(authority.issue("localhost", key: ["ed25519"])) == .configuration)
+  }
+
+  @Test(arguments: [
+    ("LoadCredential=tls.key:DIRECTORY/private.key", "tls.key", true),
+    ("LoadCredential=tls:DIRECTORY", "tls_private.key", true),
+    ("LoadCredential=tls.key:/etc/ssl/tls.key", "tls.key", false),
+    ("LoadCredential=tls.key:DIRECTORY/private.key\nLoadCredential=", "tls.key", false),
+    ("LoadCredentialEncrypted=tls.key:DIRECTORY/private.key", "tls.key", false),
+  ])
+  func aCredentialIsFollowedToItsSource(lines: String, name: String, installs: Bool) throws {
+    let directory = host.layout.directory
+    host[file: "\(host.layout.unitDirectory)/\(SystemdUnit.service).d/key.conf"] =
+      "[Service]\n" + lines.replacing("DIRECTORY", with: directory)
+    host[file: host.layout.environmentFile] = "OPTIONS=-c \(directory)/chain.pem -k cred:\(name)"
+    #expect(try host.renew(second) == (installs ? .success : .configuration))
+    #expect(try live("private.key") == (installs ? Scratch.read(second.key) : nil))
+    #expect((live("chain.pem") != nil) == installs)
+    #expect(live("key.pem") == nil)
+  }
+
+  @Test func aRenewalInsideTheServiceDoesNotWaitForASetUp() throws {
+    host.isInsideService = true
+    host.isLocked = true
+    #expect(try host.renew(first) == .success)
+    #expect(host.hasPrinted("skipped") && host.files.isEmpty)
+    host.isLocked = false
+    #expect(try host.renew(first) == .success)
+    #expect(try live("key.pem") == Scratch.read(first.key))
+  }
+
   @Test func discoveryUsesTheRenewedCA() throws {
     let line = "\(simplest) --vault-cacert \(authority.pair.certificate)"
     let copy = "\(host.layout.directory)/ca.pem"
@@ -49,7 +108,7 @@ import Testing
     host[file: copy] = try Scratch.read(Authority("next").pair.certificate)
     #expect(host.setUp(line) == .success)
     #expect(host.steps == 0)
-    #expect(host.discoveredWith?.settings.vaultAuthorities == .file(copy))
+    #expect(host.discoveredWith.first?.settings.vaultAuthorities == .file(copy))
   }
 
   @Test func anExpiredCertificateIsRefused() throws {

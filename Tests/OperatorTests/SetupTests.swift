@@ -1,4 +1,5 @@
 import Configuration
+import Redirect
 import Sys
 import TestSupport
 import Testing
@@ -272,6 +273,35 @@ private let unprobed = ClusterFinding(
     host.finding = ClusterFinding(reason: "unknown issuer", nodes: [FakeHost.node(.untrusted)])
     #expect(host.setUp(simplest) == .unavailable)
     #expect(host.hasPrinted("--vault-cacert"))
+  }
+
+  @Test(arguments: [
+    (NodeState.standby, "", ExitCode.unavailable), (.sealed, "", .unavailable),
+    (.standby, "--force", .success), (.untrusted, "", .success), (.unreachable, "", .success),
+  ])
+  func settingsThatStopTrustingANodeAreRefused(before: NodeState, flag: String, code: ExitCode) {
+    func finding(_ state: NodeState) -> ClusterFinding {
+      var finding = FakeHost.up
+      finding.nodes = [FakeHost.node(.active), FakeHost.node(state, "https://vault-b:8200")]
+      return finding
+    }
+    host.setUp(simplest)
+    host.presentFinding = finding(before)
+    host.finding = finding(.untrusted)
+    #expect(host.setUp("\(simplest) --hold 5 \(flag)") == code)
+    #expect(host.hasPrinted("certificate of https://vault-b:8200") == (code != .success))
+    #expect((host.steps == 0) == (code != .success))
+  }
+
+  @Test func aDryRunSaysWhetherARealRunWouldChangeAnything() {
+    host.setUp("\(simplest) --dry-run")
+    #expect(host.output.last == "unchanged: a real run would change this host")
+    host.setUp(simplest)
+    host.setUp("\(simplest) --dry-run")
+    #expect(host.output.last == "unchanged: a real run would change nothing")
+    host[file: Journal.Phase.applying.path(in: host.layout)] = "{}"
+    host.setUp("\(simplest) --dry-run")
+    #expect(host.output.last == "unchanged: a real run would change this host")
   }
 
   @Test func aLoopbackLeaderIsNoFaultOfTheCA() {

@@ -127,7 +127,16 @@ def test_the_packages_name_whom_the_builder_named(release, prefixes):
 
 def test_the_tarball_has_the_rpm_s_tmpfiles_entry(prefixes):
     entry = "lib/tmpfiles.d/vault-redirector.conf"
-    assert (prefixes["tarball"] / entry).read_text() == (prefixes["rpm"] / entry).read_text()
+    text = (prefixes["tarball"] / entry).read_text().replace("ssl-cert", "vault-redirector-keys")
+    assert text == (prefixes["rpm"] / entry).read_text()
+
+
+@pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
+def test_each_boot_wants_the_recovery(prefixes, kind):
+    prefix = prefixes[kind].parent if kind == "deb" else prefixes[kind]
+    link = prefix / "lib/systemd/system/sockets.target.wants/vault-redirector-recover.service"
+    program = "/usr/local/bin" if kind == "tarball" else "/usr/bin"
+    assert f"ExecStart={program}/vault-redirector --operator recover" in link.read_text()
 
 
 def test_the_rpm_requires_only_what_its_distributions_provide(release):

@@ -6,20 +6,22 @@ import TLS
 struct CertificateSlot: Equatable {
   let chain: String
   let key: String
+  /// systemd copies one of them for the service, which therefore sees a change only at its start.
+  var isCredential = false
 
   /// The slot that a new certificate is meant for: the only one, or that with its type of key.
   ///
-  /// - Parameter keyType: nil if the new certificate cannot be read, which a later check reports.
+  /// - Parameters:
+  ///   - keyType: nil if the new certificate cannot be read, which a later check reports.
+  ///   - settings: if they name no certificate, the slots are set-up's.
   static func choose(
-    for keyType: String?, in invocation: Invocation, layout: Layout
+    for keyType: String?, in settings: Settings, on host: any Host
   ) throws(StartupError) -> CertificateSlot {
-    let standard = CertificateSlot(chain: layout.chainPath, key: layout.keyPath)
-    let settings = invocation.settings
-    let chains = settings.values(of: .certPath)
-    let keys = settings[.keyPath] == nil ? chains : settings.values(of: .keyPath)
-    let slots = zip(chains, keys).map(CertificateSlot.init)
-    if invocation.isEstimate || slots.isEmpty { return standard }
-
+    var slots = try configured(in: settings, on: host)
+    if slots.isEmpty {
+      let fixed = host.layout.slots
+      slots = [fixed[0]] + fixed.dropFirst().filter { host.exists($0.chain) }
+    }
     func liveType(_ slot: CertificateSlot) -> String? {
       CertificateFacts.ofLeaf(in: slot.chain)?.keyType
     }
@@ -34,15 +36,30 @@ struct CertificateSlot: Equatable {
           + "\(keyType ?? ""); to change their types, run vault-redirector-setup")
     }
     return CertificateSlot(
-      chain: try destination(of: meant.chain, standard: standard.chain, layout),
-      key: try destination(of: meant.key, standard: standard.key, layout))
+      chain: try destination(of: meant.chain, host.layout),
+      key: try destination(of: meant.key, host.layout), isCredential: meant.isCredential)
   }
 
-  private static func destination(
-    of path: String, standard: String, _ layout: Layout
-  ) throws(StartupError) -> String {
-    // systemd has copied it there from a file that only the unit names.
-    if path.hasPrefix(Invocation.credentialsDirectory + "/") { return standard }
+  /// With the source of each credential in place of its copy, where that is known.
+  private static func configured(
+    in settings: Settings, on host: any Host
+  ) throws(StartupError) -> [CertificateSlot] {
+    let chains = settings.values(of: .certPath)
+    let keys = settings[.keyPath] == nil ? chains : settings.values(of: .keyPath)
+    let credentials =
+      (chains + keys).contains(where: Credentials.isCopy) ? try Credentials(on: host) : nil
+    func source(_ path: String) -> String {
+      Credentials.isCopy(path) ? credentials?.source(of: path) ?? path : path
+    }
+    return zip(chains, keys).map { chain, key in
+      CertificateSlot(
+        chain: source(chain), key: source(key),
+        isCredential: Credentials.isCopy(chain) || Credentials.isCopy(key))
+    }
+  }
+
+  private static func destination(of path: String, _ layout: Layout) throws(StartupError) -> String
+  {
     func isInside(_ path: String) -> Bool {
       guard let parent = resolvedPath(parentDirectory(of: path)),
         let directory = resolvedPath(layout.directory)
@@ -51,9 +68,10 @@ struct CertificateSlot: Equatable {
     }
     if isInside(path) { return path }
     if let target = resolvedPath(path), isInside(target) { return target }
+    let file = Credentials.isCopy(path) ? "the credential \(fileName(of: path))" : path
     throw StartupError(
       exitCode: .configuration,
-      message: "the service reads \(redacted(path)), and this command writes only in "
+      message: "the service reads \(redacted(file)), and this command writes only in "
         + "\(layout.directory); replace that file yourself, or give the pair to "
         + "vault-redirector-setup")
   }

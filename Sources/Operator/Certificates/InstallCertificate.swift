@@ -8,8 +8,8 @@ struct InstallCertificate {
   let host: any Host
 
   /// The check reads these copies, so that exactly what it has read is installed.
-  private var checkedChain: String { "\(host.layout.directory)/.checked-chain~" }
-  private var checkedKey: String { "\(host.layout.directory)/.checked-key~" }
+  private var checkedChain: String { host.layout.checkedPair.chain }
+  private var checkedKey: String { host.layout.checkedPair.key }
 
   func run() -> ExitCode {
     do {
@@ -24,7 +24,14 @@ struct InstallCertificate {
   private func install() throws(StartupError) {
     let chain = try Disk.readStream(request.chain)
     let key = try Disk.readStream(request.key)
-    let transaction = try Transaction(on: host)
+    // A set-up that has the lock may be waiting for the service, and the service for this command.
+    let begun =
+      try host.isInsideService ? Transaction(withoutWaitingOn: host) : Transaction(on: host)
+    guard let transaction = begun else {
+      return host.say(
+        "skipped \(request.chain): a set-up or renewal is running, and the service cannot wait for it"
+      )
+    }
     host.ignoreSignals()
     let (slot, check) = try check(chain: chain, key: key)
 
@@ -48,6 +55,9 @@ struct InstallCertificate {
     let files = slot.chain == slot.key ? slot.chain : "\(slot.chain) and \(slot.key)"
     host.say(changes.isEmpty ? "already installed: \(files)" : "installed \(files)")
     switch check.action {
+    case .install where slot.isCredential:
+      host.say(
+        "systemd copies a credential at the start; to serve it: systemctl restart vault-redirector")
     case .install: break
     case .wait:
       host.say("the running service serves it once it is valid; do not restart before that")
@@ -64,19 +74,19 @@ struct InstallCertificate {
     try host.perform(.create(checkedChain, FileContent(bytes: chain, access: .root)))
     try host.perform(.create(checkedKey, FileContent(bytes: key, access: .root)))
 
-    let invocation = serviceInvocation()
+    let settings = serviceInvocation().settings
     let slot = try CertificateSlot.choose(
-      for: CertificateFacts.ofLeaf(in: checkedChain)?.keyType, in: invocation, layout: host.layout)
+      for: CertificateFacts.ofLeaf(in: checkedChain)?.keyType, in: settings, on: host)
     var tls = TLSConfiguration(credentials: [.init(certificate: checkedChain, key: checkedKey)])
-    tls.knownRoots = invocation.settings.vaultAuthorities
+    tls.knownRoots = settings.vaultAuthorities
     return (slot, ReplacementCheck(tls, livePath: slot.chain))
   }
 
   /// A unit that cannot start must not let the certificate of its running process expire.
   private func serviceInvocation() -> Invocation {
     do { return try host.serviceInvocation() } catch {
-      host.complain("warning: using the default paths: \(error)")
-      return Invocation(estimatedFrom: (try? host.text(host.layout.environmentFile)) ?? "")
+      host.complain("warning: taking the paths from the environment file: \(error)")
+      return Invocation(estimatedOn: host)
     }
   }
 

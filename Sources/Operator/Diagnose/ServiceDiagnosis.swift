@@ -13,15 +13,18 @@ struct ServiceDiagnosis {
     for line in result.errorLines { host.complain(line) }
     var exitCode = result.exitCode
     let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
+    let hostChecks = try interruptedTransaction() + socketChecks(of: service)
     // Invalid options give no report.
     let json = Data(result.output.utf8)
     if let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json) {
       let vaults = try host.units(SystemdUnit.vaultServices)
       let report = DiagnosticReport(
-        checks: try stoppedSockets(of: service) + inner.checks,
+        checks: hostChecks + inner.checks,
         advice: inner.advice + vaults.compactMap(Advice.pause))
       host.say(trimmed(asJSON ? jsonLine(report) : report.text))
       exitCode = report.exitCode
+    } else {
+      for check in hostChecks { host.complain("\(check.message); \(check.remedy ?? "")") }
     }
     let exports = ignoredExports(of: service)
     for line in exports { host.complain(line) }
@@ -43,21 +46,41 @@ struct ServiceDiagnosis {
   }
 
   /// A service that starts without its socket listens on another port, and looks healthy.
-  private func stoppedSockets(of service: SystemdUnit) throws(StartupError) -> [CheckResult] {
+  private func socketChecks(of service: SystemdUnit) throws(StartupError) -> [CheckResult] {
     guard service.isActive else { return [] }
-    return try host.units(service.socketNames).filter { $0.isEnabled && !$0.isActive }.map {
-      .fail(
-        "socket", "\($0.name) is enabled, but does not listen",
-        remedy: "stop the service, and run: systemctl start \($0.name) \(service.name)")
+    let missing = try MissingPort.all(of: service, on: host)
+    return try host.units(service.socketNames).compactMap { socket in
+      var problems = missing.filter { $0.socket == socket.name }.map(\.description)
+      if socket.isEnabled, !socket.isActive {
+        problems.append("\(socket.name) is enabled, but does not listen")
+      }
+      if problems.isEmpty { return nil }
+      return .fail(
+        "socket", problems.joined(separator: "; "),
+        remedy: "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"
+      )
     }
+  }
+
+  /// A journal that no running command owns.
+  private func interruptedTransaction() -> [CheckResult] {
+    let applying = Journal.Phase.applying.path(in: host.layout)
+    let staged = Journal.Phase.staged.path(in: host.layout)
+    guard let journal = [applying, staged].first(where: host.exists), !host.isLocked else {
+      return []
+    }
+    let message = "a set-up or renewal was interrupted, and has left \(journal)"
+    let command = "systemctl start \(Recovery.unit)"
+    guard journal == applying else {
+      return [.warn("transaction", message, remedy: "to remove its staged files: \(command)")]
+    }
+    return [.fail("transaction", message, remedy: "repeat that run, or roll it back: \(command)")]
   }
 
   /// An error for each `export NAME=`, without the value, which may be a token.
   private func ignoredExports(of service: SystemdUnit) -> [String] {
     var errors: [String] = []
-    for entry in service.properties["EnvironmentFiles"] ?? [] {
-      // As in `/etc/default/vault-redirector (ignore_errors=yes)`.
-      let path = entry.split(separator: " ").dropLast().joined(separator: " ")
+    for path in service.environmentFiles {
       let text = (try? host.text(path)) ?? ""
       let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
       for (number, line) in zip(1..., lines) where line.contains("=") {

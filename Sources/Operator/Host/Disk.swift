@@ -15,9 +15,25 @@ struct Disk {
 
   /// Nil if there is no such file.
   static func read(_ path: String) throws(StartupError) -> [UInt8]? {
+    try contents(of: path, followsLink: true)?.copiedBytes
+  }
+
+  /// See `Host`. The mode counts too: root makes backups of files that others have written, and
+  /// those are not private.
+  static func readCheckingOwner(_ path: String) throws(StartupError) -> (
+    bytes: [UInt8], isTrusted: Bool
+  )? {
+    guard let file = try contents(of: path, followsLink: false) else { return nil }
+    let isOwnerTrusted = file.owner == 0 || file.isOwn
+    return (file.copiedBytes, isOwnerTrusted && file.mode == 0o600)
+  }
+
+  private static func contents(
+    of path: String, followsLink: Bool
+  ) throws(StartupError) -> FileContents? {
     do {
-      let file = try FileContents(path: path, bytesMax: bytesMax, advises: false)
-      return file.withBytes { bytes in unsafe bytes.withUnsafeBytes { unsafe Array($0) } }
+      return try FileContents(
+        path: path, bytesMax: bytesMax, followsLink: followsLink, advises: false)
     } catch {
       if error.isMissing { return nil }
       throw StartupError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
@@ -61,7 +77,7 @@ struct Disk {
         try create(path, content)
       case .link(let original, _):
         try unlinkIfPresent(path)
-        _ = try systemCall("link") { unsafe link(original, path) }
+        try linkOrCopy(original, to: path)
       case .rename(let original, _):
         _ = try systemCall("rename") { unsafe rename(original, path) }
       case .remove:
@@ -72,6 +88,16 @@ struct Disk {
       try synchronize(directory)
     } catch {
       throw StartupError(exitCode: .osError, message: "\(redacted(path)): \(error)")
+    }
+  }
+
+  /// `fs.protected_hardlinks` forbids a link to another user's file that the caller cannot write.
+  private func linkOrCopy(_ original: String, to path: String) throws(SystemError) {
+    do {
+      _ = try systemCall("link") { unsafe link(original, path) }
+    } catch {
+      guard error.code == EPERM, let bytes = try? Self.read(original) else { throw error }
+      try create(path, FileContent(bytes: bytes, access: .like(original)))
     }
   }
 
@@ -108,7 +134,9 @@ struct Disk {
       status.st_gid = group
     case .like(let model): _ = try systemCall("stat") { unsafe stat(model, &status) }
     }
-    _ = try systemCall("chown") { fchown(file, status.st_uid, status.st_gid) }
+    // Only root can give a file away.
+    let owner = geteuid() == 0 ? status.st_uid : geteuid()
+    _ = try systemCall("chown") { fchown(file, owner, status.st_gid) }
     _ = try systemCall("chmod") { fchmod(file, status.st_mode & 0o777) }
   }
 
@@ -127,5 +155,12 @@ struct Disk {
     let file = FileDescriptor(
       owning: try systemCall("open") { unsafe open(directory, O_RDONLY | O_CLOEXEC) })
     _ = try systemCall("fsync") { fsync(file.rawValue) }
+  }
+}
+
+extension FileContents {
+  fileprivate var copiedBytes: [UInt8] {
+    // The array is a copy, so no pointer outlives the call.
+    withBytes { bytes in unsafe bytes.withUnsafeBytes { unsafe Array($0) } }
   }
 }

@@ -9,6 +9,11 @@ protocol Host: AnyObject {
 
   /// Nil if there is no such file.
   func read(_ path: String) throws(StartupError) -> [UInt8]?
+  /// Whether only root or this process's user can have written the file: it is theirs, private, and
+  /// no link. Both results are of the same file, even if someone replaces it meanwhile.
+  func readCheckingOwner(_ path: String) throws(StartupError) -> (bytes: [UInt8], isTrusted: Bool)?
+  /// Also if this process may not read it.
+  func exists(_ path: String) -> Bool
   /// The paths of all files in it; empty if there is no such directory.
   func files(in directory: String) -> [String]
   func isReadableByService(_ path: String) -> Bool
@@ -18,8 +23,8 @@ protocol Host: AnyObject {
   /// Those of these units that exist. Empty without systemd.
   func units(_ names: [String]) throws(StartupError) -> [SystemdUnit]
   func systemctl(_ words: [String]) throws(StartupError)
-  /// What the service's next start would get.
-  func serviceInvocation() throws(StartupError) -> Invocation
+  /// What the service's next start would get; nil if this process cannot have systemd expand it.
+  func expandedInvocation() throws(StartupError) -> Invocation?
   /// Runs a command as the service, beside it.
   func runAsService(_ command: ServiceCommand) throws(StartupError) -> CommandResult
   /// Lets this service restart without a drain while `body` runs, although its settings have changed.
@@ -31,10 +36,18 @@ protocol Host: AnyObject {
   func addresses(of name: String) -> [SocketAddress]
   /// The users that listen on this address's port; nil if the address is free.
   func listeners(on address: SocketAddress) -> Set<UInt32>?
+  /// The TCP ports on which a process listens; nil if the kernel does not show them.
+  func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>?
   func hasProgram(_ name: String) -> Bool
 
-  /// Waits until no other command changes the host. The lock lasts as long as this process.
-  func lock() throws(StartupError)
+  /// Whether this process is a command of the service's unit, such as its `ExecStartPre=`.
+  var isInsideService: Bool { get }
+  /// Keeps other commands from changing the host, for as long as this process lasts.
+  ///
+  /// - Returns: false if another command has the lock, and `waits` is false.
+  func lock(waits: Bool) throws(StartupError) -> Bool
+  /// Whether a command has the lock, which may be this one.
+  var isLocked: Bool { get }
   /// From here on, only SIGKILL ends this process or its children.
   func ignoreSignals()
   /// These print a line, and cannot fail: the terminal may be gone.
@@ -50,12 +63,17 @@ extension Host {
   func checksum(_ path: String) throws(StartupError) -> String? { try read(path)?.checksum }
 
   func unit(_ name: String) throws(StartupError) -> SystemdUnit? { try units([name]).first }
+
+  /// What the service's next start would get, or else an estimate of it.
+  func serviceInvocation() throws(StartupError) -> Invocation {
+    try expandedInvocation() ?? Invocation(estimatedOn: self)
+  }
 }
 
 enum FileOperation: Equatable {
   /// Also its directory. A file that is there is removed first.
   case create(String, FileContent)
-  /// A hard link, which takes no space.
+  /// A hard link, which takes no space, or a copy where a link is forbidden.
   case link(String, to: String)
   case rename(String, to: String)
   /// Also the directory of drop-ins that it leaves empty. A missing file is no error.

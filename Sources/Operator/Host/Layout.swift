@@ -8,8 +8,18 @@ struct Layout {
   /// The one through which the service reads its files.
   var group = "ssl-cert"
 
-  var chainPath: String { "\(directory)/chain.pem" }
-  var keyPath: String { "\(directory)/key.pem" }
+  /// Where set-up copies the first pair, and a second one.
+  var slots: [CertificateSlot] {
+    ["", "other-"].map { prefix in
+      CertificateSlot(
+        chain: "\(directory)/\(prefix)chain.pem", key: "\(directory)/\(prefix)key.pem")
+    }
+  }
+
+  /// A renewal's copies of the new pair, while it checks them.
+  var checkedPair: CertificateSlot {
+    CertificateSlot(chain: "\(directory)/.checked-chain~", key: "\(directory)/.checked-key~")
+  }
 
   /// The packages differ only in their unit, which is installed beside this program. systemd cannot
   /// be asked: an image is built without it, and an older unit may hide the packaged one.
@@ -32,4 +42,9 @@ func parentDirectory(of path: String) -> String {
     return "/"
   }
   return String(decoding: path.utf8[..<slash], as: UTF8.self)
+}
+
+func fileName(of path: String) -> String {
+  String(
+    decoding: path.utf8.reversed().prefix { $0 != UInt8(ascii: "/") }.reversed(), as: UTF8.self)
 }

@@ -11,8 +11,6 @@ final class LinuxHost: Host {
   private static let hiddenDirectories = ["/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/"]
   /// Where systemd looks for a command without a path.
   private static let programDirectories = ["/usr/local/sbin", "/usr/local/bin", "/usr/bin", "/bin"]
-  /// Only root can open it, so nobody else can keep a renewal waiting.
-  private static let lockPath = "/run/vault-redirector.lock"
 
   let layout: Layout
   /// The path of this program.
@@ -23,6 +21,7 @@ final class LinuxHost: Host {
   /// Begins each error message.
   private let commandName: String
   private var isIgnoringSignals = false
+  private var heldLock: HostLock?
 
   init(commandName: String) {
     self.commandName = commandName
@@ -49,6 +48,13 @@ final class LinuxHost: Host {
 
   func read(_ path: String) throws(StartupError) -> [UInt8]? { try Disk.read(path) }
 
+  func readCheckingOwner(_ path: String) throws(StartupError) -> (bytes: [UInt8], isTrusted: Bool)?
+  {
+    try Disk.readCheckingOwner(path)
+  }
+
+  func exists(_ path: String) -> Bool { resolvedPath(path) != nil }
+
   func files(in directory: String) -> [String] {
     (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
   }
@@ -68,7 +74,11 @@ final class LinuxHost: Host {
   // MARK: systemd
 
   func run(_ words: [String]) throws(StartupError) -> Subprocess {
-    do { return try Subprocess(words, keepsSignalMask: isIgnoringSignals) } catch {
+    // Variables such as SYSTEMD_COLORS change what systemctl prints, and SYSTEMD_OFFLINE what it does.
+    let environment = processEnvironment().filter { !$0.key.hasPrefix("SYSTEMD_") }
+    do {
+      return try Subprocess(words, environment: environment, keepsSignalMask: isIgnoringSignals)
+    } catch {
       throw StartupError(exitCode: .osError, message: "\(error)")
     }
   }
@@ -93,10 +103,8 @@ final class LinuxHost: Host {
 
   func systemctl(_ words: [String]) throws(StartupError) { _ = try query(words) }
 
-  func serviceInvocation() throws(StartupError) -> Invocation {
-    guard isRoot, try unit(SystemdUnit.service) != nil else {
-      return Invocation(estimatedFrom: (try? text(layout.environmentFile)) ?? "")
-    }
+  func expandedInvocation() throws(StartupError) -> Invocation? {
+    guard TemporaryUnit.isPossible, try unit(SystemdUnit.service) != nil else { return nil }
     return try Invocation(json: try runAsService(.printInvocation).output)
   }
 
@@ -130,19 +138,11 @@ final class LinuxHost: Host {
 
   func listeners(on address: SocketAddress) -> Set<UInt32>? {
     guard address.isInUse else { return nil }
-    // As in `0: 00000000:1F90 00000000:0000 0A … … … UID …`, where 0A is LISTEN. A busy host has more
-    // lines than `FileContents` reads of the kernel's files.
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].flatMap { (try? Disk.readStream($0)) ?? [] }
-    var users: Set<UInt32> = []
-    for line in String(decoding: tables, as: UTF8.self).split(separator: "\n") {
-      let fields = line.split(separator: " ")
-      guard fields.count > 7, fields[3] == "0A",
-        UInt16(fields[1].suffix(4), radix: 16) == address.port, let user = UInt32(fields[7])
-      else { continue }
-      users.insert(user)
-    }
-    return users
+    let sockets = TCPListeners()?.sockets ?? []
+    return Set(sockets.filter { $0.port == address.port }.map(\.user))
   }
+
+  func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>? { TCPListeners.ports(ofProcess: pid) }
 
   func hasProgram(_ name: String) -> Bool {
     Self.programDirectories.contains { resolvedPath("\($0)/\(name)") != nil }
@@ -150,18 +150,33 @@ final class LinuxHost: Host {
 
   // MARK: This process
 
-  func lock() throws(StartupError) {
-    // open(2) only reads the string. The descriptor stays open until the process ends.
-    let file = unsafe open(Self.lockPath, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
-    // Another user, or a chroot without /run, runs no set-up that a renewal could disturb.
-    if file < 0, !isRoot || !hasSystemd { return }
-    if file >= 0, flock(file, LOCK_EX | LOCK_NB) == 0 { return }
-    say("waiting for another set-up or renewal: a few seconds, or as long as its drain")
-    do {
-      _ = try systemCall("flock") { flock(file, LOCK_EX) }
+  var isInsideService: Bool {
+    // As in `0::/system.slice/vault-redirector.service`. A wrapper may clear INVOCATION_ID.
+    let groups = (try? text("/proc/self/cgroup")) ?? ""
+    return groups.split { $0 == "/" || $0 == "\n" }.contains(SystemdUnit.service[...])
+  }
+
+  func lock(waits: Bool) throws(StartupError) -> Bool {
+    let group = try requireGroup()
+    do throws(SystemError) {
+      let lock = try HostLock(creatingFor: group)
+      if !lock.tryLock() {
+        guard waits else { return false }
+        say("waiting for another set-up or renewal: a few seconds, or as long as its drain")
+        try lock.lock()
+      }
+      heldLock = consume lock
     } catch {
-      throw StartupError(exitCode: .osError, message: "\(Self.lockPath): \(error)")
+      // Without the packages' tmpfiles.d entry, the file is missing until root can create it, and a
+      // user outside the group cannot open it. Neither may let a certificate expire.
+      if !isRoot || !exists(HostLock.path) { return true }
+      throw StartupError(exitCode: .osError, message: "\(HostLock.path): \(error)")
     }
+    return true
+  }
+
+  var isLocked: Bool {
+    do { return !(try HostLock(creatingFor: nil).tryLock()) } catch { return false }
   }
 
   func ignoreSignals() {

@@ -13,10 +13,12 @@ struct Subprocess {
   /// - Parameters:
   ///   - words: the program, which is looked up in `PATH`, and its arguments.
   ///   - keepsSignalMask: the signals that this process has blocked do not reach the program either.
-  init(_ words: [String], keepsSignalMask: Bool = false) throws(SystemError) {
+  init(_ words: [String], environment: [String: String], keepsSignalMask: Bool) throws(SystemError)
+  {
     let outputPipe = try Pipe()
     let errorPipe = try Pipe()
-    let pid = try Self.spawn(words, outputPipe, errorPipe, keepsSignalMask: keepsSignalMask)
+    let pid = try Self.spawn(
+      words, environment, outputPipe, errorPipe, keepsSignalMask: keepsSignalMask)
     Self.readToEnd([outputPipe, errorPipe])
     var result: Int32 = 0
     // waitpid(2) writes only `result`.
@@ -30,7 +32,8 @@ struct Subprocess {
   }
 
   private static func spawn(
-    _ words: [String], _ output: Pipe, _ errors: Pipe, keepsSignalMask: Bool
+    _ words: [String], _ environment: [String: String], _ output: Pipe, _ errors: Pipe,
+    keepsSignalMask: Bool
   ) throws(SystemError) -> pid_t {
     // All pointers here are to local values or to copies of strings, and are used only until
     // posix_spawnp(3) returns. Each is released when this function does.
@@ -49,7 +52,7 @@ struct Subprocess {
       unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
     }
 
-    let variables = processEnvironment().map { "\($0.key)=\($0.value)" }
+    let variables = environment.map { "\($0.key)=\($0.value)" }
     let argv = unsafe words.map { unsafe strdup($0) } + [nil]
     let envp = unsafe variables.map { unsafe strdup($0) } + [nil]
     defer {

@@ -14,6 +14,9 @@ struct StopCommands {
     else { return }
     let check = RestartCheck(service: service, sockets: try host.units(service.socketNames))
     if let obstacle = check.obstacle(beside: jobs) { return try reportDrain(obstacle) }
+    if let missing = try MissingPort.all(of: service, on: host).first {
+      return try reportDrain("\(missing)")
+    }
     try leave(.request, in: handover)
   }
 

@@ -68,3 +68,15 @@ extension ClusterFinding {
       nodes: table.status.nodes, seeds: configuration.settings.values(of: .vaultSeed))
   }
 }
+
+extension NodeState {
+  /// Whether a probe has got a response over a connection whose certificate it has accepted.
+  var hasResponded: Bool {
+    switch self {
+    case .active, .standby, .sealed, .uninitialized, .removed, .performanceStandby,
+      .disasterRecoverySecondary, .standbyWithoutActive, .unexpected, .rateLimited:
+      true
+    case .critical, .refusing, .untrusted, .unauthorized, .unreachable, .unknown: false
+    }
+  }
+}

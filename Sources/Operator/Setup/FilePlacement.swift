@@ -60,7 +60,7 @@ struct FilePlacement {
     guard let copyName = Self.copyNames[name], !host.isReadableByService(value) else {
       return Placed(installed: value, candidate: value)
     }
-    let copy = try copy(of: value, namedBy: name, as: copyName)
+    let copy = try copy(of: value, namedBy: name, to: "\(host.layout.directory)/\(copyName)")
     if copy.live == copy.bytes || (copy.live != nil && copy.isSourceUnchanged) {
       keep(copy)
       if copy.live != copy.bytes {
@@ -90,9 +90,9 @@ struct FilePlacement {
     if stays(chain), stays(key) {
       return (Placed(installed: chain, candidate: chain), Placed(installed: key, candidate: key))
     }
-    let prefix = number == 0 ? "" : "other-"
-    let chainCopy = try copy(of: chain, namedBy: "--cert-path", as: prefix + "chain.pem")
-    let keyCopy = try copy(of: key, namedBy: "--key-path", as: prefix + "key.pem")
+    let slot = host.layout.slots[min(number, 1)]
+    let chainCopy = try copy(of: chain, namedBy: "--cert-path", to: slot.chain)
+    let keyCopy = try copy(of: key, namedBy: "--key-path", to: slot.key)
     let both = [keyCopy, chainCopy]
     let isLive = both.allSatisfy { $0.live == $0.bytes }
 
@@ -106,8 +106,7 @@ struct FilePlacement {
       }
       return (chainCopy.kept, keyCopy.kept)
     }
-    changes += try CertificateSlot(chain: chainCopy.path, key: keyCopy.path)
-      .changes(chain: chainCopy.bytes, key: keyCopy.bytes, on: host)
+    changes += try slot.changes(chain: chainCopy.bytes, key: keyCopy.bytes, on: host)
     newPairs.append((chainCopy.replaced, keyCopy.replaced))
     return (chainCopy.replaced, keyCopy.replaced)
   }
@@ -117,7 +116,7 @@ struct FilePlacement {
     if chain.recorded != nil { return chain.isSourceUnchanged && key.isSourceUnchanged }
     // Release 1.4.0 has not recorded the pair, nor does an installation by hand.
     guard let source = CertificateFacts.ofLeaf(in: chain.source) else { return false }
-    return source.notBefore <= live.notBefore
+    return source.notBefore < live.notBefore
   }
 
   // MARK: Copies
@@ -139,9 +138,8 @@ struct FilePlacement {
 
   /// Reads both files, and records the source.
   private mutating func copy(
-    of source: String, namedBy name: String, as copyName: String
+    of source: String, namedBy name: String, to path: String
   ) throws(StartupError) -> Copy {
-    let path = "\(host.layout.directory)/\(copyName)"
     if copies.contains(path) {
       throw .usage(name, "set-up copies two certificates at most; put the others in place yourself")
     }

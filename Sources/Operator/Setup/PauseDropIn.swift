@@ -15,8 +15,8 @@ struct PauseDropIn {
     let path = "\(host.layout.unitDirectory)/\(unit.name).d/\(Self.fileName)"
     var ownCommands: [String] = []
     let unitFile = unit["FragmentPath"]
-    for file in unit.words("FragmentPath") + Self.dropIns(of: unit, on: host) {
-      let name = Self.name(of: file)
+    for file in unit.words("FragmentPath") + host.dropIns(of: unit) {
+      let name = Operator.fileName(of: file)
       if name == Self.fileName { continue }
       let values = UnitFile(try host.text(file) ?? "").values(of: "ExecStop")
       if file == unitFile || name < Self.fileName {
@@ -45,20 +45,5 @@ struct PauseDropIn {
     if !ownCommands.isEmpty { lines.append("# The unit's own commands.") }
     lines += ownCommands.map { "ExecStop=" + $0 }
     file = ManagedFile(path, lines: lines, affects: .nothing)
-  }
-
-  /// In the order in which they apply, which is that of their names. Until a `daemon-reload`, systemd
-  /// does not even know that there is a new one.
-  private static func dropIns(of unit: SystemdUnit, on host: any Host) -> [String] {
-    let names = Set([unit.name] + unit.words("Names"))
-    let present = names.flatMap { host.files(in: "\(host.layout.unitDirectory)/\($0).d") }
-    let paths = unit.words("DropInPaths") + present.filter { $0.hasSuffix(".conf") }
-    // One in /etc hides another of the same name.
-    let byName = Dictionary(paths.map { (name(of: $0), $0) }) { _, local in local }
-    return byName.sorted(by: <).map(\.value)
-  }
-
-  private static func name(of path: String) -> String {
-    String(path.split(separator: "/").last ?? "")
   }
 }

@@ -7,6 +7,8 @@ final class Setup {
   private let host: any Host
   /// Nil in a dry run.
   private var transaction: Transaction?
+  /// The result of a dry run that has reached its end.
+  private var wouldChange: Bool?
 
   init(arguments: [String], environment: [String: String], host: any Host) {
     self.arguments = arguments
@@ -28,7 +30,10 @@ final class Setup {
   }
 
   private var summary: String {
-    switch transaction?.outcome ?? .untouched {
+    if let wouldChange {
+      return "unchanged: a real run would change \(wouldChange ? "this host" : "nothing")"
+    }
+    return switch transaction?.outcome ?? .untouched {
     case .committed: "changed: the new settings are in effect"
     case .unfinished: "changed: neither the old nor the new settings are complete; run this again"
     case _ where transaction?.hasRepaired == true: "changed: an interrupted run was rolled back"
@@ -42,6 +47,9 @@ final class Setup {
     if !arguments.isDryRun { transaction = try Transaction(on: host) }
     let plan = if let known { known } else { try SetupPlan(arguments, environment, host: host) }
     guard let transaction else {
+      let isInterrupted = host.exists(Journal.Phase.applying.path(in: host.layout))
+      if isInterrupted { host.say("would first roll back a run that has not finished") }
+      wouldChange = isInterrupted || plan.changesHost
       return host.say((plan.preview + [plan.notes.text]).joined(separator: "\n"))
     }
 

@@ -17,7 +17,8 @@ struct SetupArguments {
       --pause <name[:port]>  Names of all redirectors, which a Vault node pauses before it stops;
                              a list. Opens the admin port to other hosts
       --dry-run              Print the files and commands, and change nothing
-      --force                Replace files that were edited, and keep each as FILE~
+      --force                Replace files that were edited, and keep each as FILE~. Also accept
+                             settings that no longer trust a node
 
     Give all flags in every run. Only the pinned --cluster-id is kept from the last one.
     The last line of output begins with `changed` or `unchanged`.

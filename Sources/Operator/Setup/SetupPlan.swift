@@ -29,13 +29,17 @@ struct SetupPlan {
     let recorded = Checksums(try host.text(Checksums.path(in: host.layout)))
     let settings = try ServiceSettings(request, recorded: recorded, host: host)
     let candidate = try settings.candidate()
-    stopSeconds = Self.stopSeconds(of: (try? DaemonConfiguration(present)) ?? candidate)
+    let presentConfiguration = try? DaemonConfiguration(present)
+    stopSeconds = Self.stopSeconds(of: presentConfiguration ?? candidate)
 
     host.say("looking for the active node: up to 15 s")
     let finding = host.discover(candidate)
     findsTarget = finding.target != nil
     units = try host.units(SystemdUnit.managed)
     let clusterID = try finding.cluster(pinned: candidate.settings[.clusterId]?.value)
+    if !arguments.isForced, let presentConfiguration {
+      try Self.checkTrust(finding, replacing: presentConfiguration, on: host)
+    }
     let pause = try PauseSetup(request, finding, host: host)
     environmentFile = settings.environmentFile(clusterID: clusterID)
     notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID)
@@ -54,9 +58,8 @@ struct SetupPlan {
     if texts.checksums != recorded { files.append(texts.checksums.change(in: host.layout)) }
 
     let restarts = !placement.changes.isEmpty || texts.scopes.contains(.service)
-    planService(
-      restarts: restarts, reopensSockets: texts.scopes.contains(.sockets),
-      replacesUnit: replacesUnit)
+    let reopensSockets = try !hasOpenPorts() || texts.scopes.contains(.sockets)
+    planService(restarts: restarts, reopensSockets: reopensSockets, replacesUnit: replacesUnit)
     if disturbsTarget, !findsTarget {
       throw StartupError(
         exitCode: .unavailable,
@@ -73,6 +76,13 @@ struct SetupPlan {
   }
 
   private var runningService: SystemdUnit? { units.first { $0.name == SystemdUnit.service } }
+
+  /// Only a running process shows that the sockets work. An active socket unit may have lost its port.
+  private func hasOpenPorts() throws(StartupError) -> Bool {
+    guard let service = runningService, service.isActive else { return false }
+    let missing = try MissingPort.all(of: service, on: host)
+    return !missing.contains { SystemdUnit.managed.contains($0.socket) }
+  }
 
   var startsProcess: Bool { service?.commandsToRun(units).isEmpty == false }
 
@@ -134,6 +144,24 @@ struct SetupPlan {
       message: "--cert-path: the certificate is refused\n" + lines.joined(separator: "\n"))
   }
 
+  /// A node that is no longer trusted costs nothing until it becomes active, and then every call.
+  private static func checkTrust(
+    _ finding: ClusterFinding, replacing present: DaemonConfiguration, on host: any Host
+  ) throws(StartupError) {
+    let rejected = finding.nodes.filter { $0.state == .untrusted }
+    guard !rejected.isEmpty, present.probesNodes else { return }
+    let accepted = host.discover(present).nodes.filter(\.state.hasResponded).map(\.name)
+    let lost = rejected.filter { accepted.contains($0.name) }
+    guard let first = lost.first else { return }
+    throw StartupError(
+      exitCode: .unavailable,
+      message:
+        "the new settings reject the certificate of \(lost.map(\.name).joined(separator: ", ")), "
+        + "which the present ones accept (\(first.reason ?? "untrusted")). After a failover there, "
+        + "clients would get 503. Keep its CA in --vault-cacert until the node has a new "
+        + "certificate, or add --force")
+  }
+
   /// A trial cannot tell this, because it runs beside the process that has the ports.
   private func checkPorts() throws(StartupError) {
     let socketAddresses = units.filter(\.isActive).flatMap(\.listenAddresses)
@@ -170,6 +198,8 @@ struct SetupPlan {
       lines += file.shownText.split(separator: "\n").map { "    \($0)" }
     }
     lines += runs(service?.commandsAfterFiles(units)) + runs(service?.commandsToRun(units))
-    return files.isEmpty && service == nil ? lines + ["nothing to change"] : lines
+    return changesHost ? lines : lines + ["nothing to change"]
   }
+
+  var changesHost: Bool { !files.isEmpty || service != nil }
 }

@@ -40,7 +40,25 @@ enum SocketUnits {
       unit += ["[Install]", "WantedBy=sockets.target"]
       files.append(ManagedFile(passthroughPath, lines: unit, affects: .sockets))
     }
-    return files
+    let sockets = [SystemdUnit.socket] + (relays.isEmpty ? [] : [SystemdUnit.passthroughSocket])
+    return files + [serviceDropIn(wanting: sockets, in: layout)]
+  }
+
+  /// systemd refuses to start a socket while its service runs, so a restart of both would leave the
+  /// port closed. `Requires=` would let one socket stop everything, and can leave the service down.
+  private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
+    let lines = [
+      "# Written by vault-redirector-setup.",
+      "[Unit]",
+      "# Each start of the service opens its sockets, also one that was stopped by hand.",
+      "Wants=\(sockets.joined(separator: " "))",
+      "",
+      "[Service]",
+      "# Without its socket, the service fails instead of listening on another port.",
+      "Environment=\(DaemonConfiguration.socketOnlyVariable)=1",
+    ]
+    let path = "\(layout.unitDirectory)/\(SystemdUnit.service).d/sockets.conf"
+    return ManagedFile(path, lines: lines, affects: .nothing)
   }
 
   /// Compares the addresses that systemd has with those of the flags.

@@ -7,16 +7,10 @@ import FoundationEssentials
 struct Invocation: Codable, Equatable {
   var arguments: [String] = []
   var environment: [String: String] = [:]
-  /// systemd could not be asked.
-  var isEstimate = false
-
-  static let credentialsDirectory = "/run/credentials"
 
   var settings: Settings {
-    // The copy that prints the invocation loads no credentials, but `cred:NAME` must stay valid.
-    let credentials = [
-      "CREDENTIALS_DIRECTORY": "\(Self.credentialsDirectory)/\(SystemdUnit.service)"
-    ]
+    // An estimate lacks the variable, but `cred:NAME` must stay valid.
+    let credentials = ["CREDENTIALS_DIRECTORY": Credentials.directory]
     return Settings(arguments: arguments, environment: environment.merging(credentials) { $1 })
   }
 }
@@ -28,10 +22,45 @@ extension Invocation {
     }
   }
 
-  /// Without systemd or without root, there is only the text of the environment file.
-  init(estimatedFrom text: String) {
-    let variables = EnvironmentFile.plainVariables(in: text)
-    let words = variables["OPTIONS"]?.split(separator: " ") ?? []
-    self.init(arguments: words.map(String.init), environment: variables, isEstimate: true)
+  /// Where no copy of the unit can run: from what systemd shows of the service, if anything, and from
+  /// the environment files. Right only for values without escapes.
+  init(estimatedOn host: any Host) {
+    self.init()
+    let service = try? host.unit(SystemdUnit.service)
+    var variables: [String: String] = [:]
+    for assignment in Self.words(in: service?["Environment"] ?? "") {
+      let name = assignment.prefix { $0 != "=" }
+      variables[String(name)] = String(assignment.dropFirst(name.count + 1))
+    }
+    for path in service?.environmentFiles ?? [host.layout.environmentFile] {
+      do {
+        variables.merge(EnvironmentFile.plainVariables(in: try host.text(path) ?? "")) { $1 }
+      } catch {
+        // A file with a token is for root alone. It may override every setting, so none is known.
+        return
+      }
+    }
+    environment = variables
+    variables["CREDENTIALS_DIRECTORY"] = Credentials.directory
+    let command = service?.commands("ExecStart").last?.dropFirst() ?? ["$OPTIONS"]
+    arguments = command.flatMap { Self.expand($0, with: variables) }
+  }
+
+  /// As in a command line of systemd.service(5).
+  private static func expand(_ word: String, with variables: [String: String]) -> [String] {
+    if word.hasPrefix("$"), !word.hasPrefix("${") {
+      return words(in: variables[String(word.dropFirst())] ?? "")
+    }
+    return [variables.reduce(word) { $0.replacing("${\($1.key)}", with: $1.value) }]
+  }
+
+  /// Splits at the spaces that are outside double quotes.
+  private static func words(in text: String) -> [String] {
+    var isQuoted = false
+    let words = text.split { character in
+      if character == "\"" { isQuoted.toggle() }
+      return character.isWhitespace && !isQuoted
+    }
+    return words.map { String($0.filter { $0 != "\"" }) }
   }
 }

@@ -1,6 +1,6 @@
 import Redirect
 
-/// A loaded unit, as `systemctl show` describes it.
+/// A unit, as `systemctl show` describes it.
 struct SystemdUnit: Equatable {
   static let service = "vault-redirector.service"
   static let socket = "vault-redirector.socket"
@@ -13,7 +13,7 @@ struct SystemdUnit: Equatable {
   /// A property that is a list of structures, such as `ExecStart`, has a line for each.
   var properties: [String: [String]]
 
-  /// Reads `NAME=value` lines, with an empty line between two units. Units that are not loaded are
+  /// Reads `NAME=value` lines, with an empty line between two units. Units that do not exist are
   /// left out. An alias is shown under the name of its unit, which is listed once.
   static func all(shown text: String) -> [SystemdUnit] {
     let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
@@ -26,7 +26,7 @@ struct SystemdUnit: Equatable {
         if !value.isEmpty { unit.properties[String(key), default: []].append(value) }
       }
       let isKnown = units.contains { $0.name == unit.name }
-      if unit["LoadState"] == "loaded", !isKnown { units.append(unit) }
+      if unit.exists, !isKnown { units.append(unit) }
     }
     return units
   }
@@ -49,6 +49,8 @@ struct SystemdUnit: Equatable {
   }
 
   var name: String { self["Id"] }
+  /// A unit whose file has been removed goes on until it is stopped.
+  var exists: Bool { self["LoadState"] == "loaded" || isStarted }
   var isActive: Bool { ["active", "reloading"].contains(self["ActiveState"]) }
   var isEnabled: Bool { self["UnitFileState"].hasPrefix("enabled") }
 
@@ -69,6 +71,28 @@ struct SystemdUnit: Equatable {
     (properties["Listen"] ?? []).map { String($0.prefix { $0 != " " && $0 != "%" }) }
   }
 
+  /// Those of them that are TCP ports.
+  var tcpPorts: [UInt16] {
+    zip(listenAddresses, properties["Listen"] ?? []).compactMap { address, line in
+      let isIP = address.first == "[" || address.first?.isNumber == true
+      guard isIP, line.hasSuffix("(Stream)") else { return nil }
+      return address.split(separator: ":").last.flatMap { UInt16($0) }
+    }
+  }
+
+  /// The paths of a service's environment files, from lines such as `/etc/a (ignore_errors=yes)`.
+  var environmentFiles: [String] {
+    (properties["EnvironmentFiles"] ?? []).map {
+      $0.split(separator: " ").dropLast().joined(separator: " ")
+    }
+  }
+
   /// The socket units that start a service.
   var socketNames: [String] { words("TriggeredBy").filter { $0.hasSuffix(".socket") } }
+
+  /// Whether this service gets that socket at a restart, or at the next boot.
+  func uses(_ socket: SystemdUnit) -> Bool {
+    let dependencies = ["Requires", "Wants", "BindsTo"].flatMap(words)
+    return socket.isActive || socket.isEnabled || dependencies.contains(socket.name)
+  }
 }

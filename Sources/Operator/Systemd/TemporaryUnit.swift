@@ -7,6 +7,12 @@ import Sys
 final class TemporaryUnit {
   private static let unitDirectory = "/run/systemd/system"
 
+  /// False without systemd, without root, and in a sandbox where /run is read-only.
+  static var isPossible: Bool {
+    // access(2) only reads the C string, which lives for the call.
+    unsafe access(unitDirectory, W_OK) == 0
+  }
+
   private let host: LinuxHost
   private let copy: UnitCopy
   private let outputDirectory: String

@@ -42,7 +42,9 @@ struct UnitCopy {
   /// Without the sandbox, so that it also works where the service cannot start. The program is this
   /// one, since the unit may be an older program's.
   func textPrintingInvocation(with program: String) -> String {
-    let kept = original.assignments.filter { Self.invocationKeys.contains($0.key) }
+    var kept = original.assignments.filter { Self.invocationKeys.contains($0.key) }
+    // It loads no credentials, but a path to one must stay recognizable.
+    kept.append(.init(key: "Environment", value: "CREDENTIALS_DIRECTORY=\(Credentials.directory)"))
     let command = ServiceCommand.printInvocation.rawValue
     return Self.text(kept, "\"\(program)\" --operator \(command)\(start?.arguments ?? " $OPTIONS")")
   }
@@ -85,32 +87,6 @@ struct UnitCopy {
 
   private static func text(_ assignments: [UnitFile.Assignment], _ command: String) -> String {
     let lines = assignments.map { "\($0.key)=\($0.value)" } + ["ExecStart=\(command)"]
-    return withOriginalName((["[Service]"] + lines).joined(separator: "\n") + "\n")
-  }
-
-  /// Expands the specifiers that would give the copy's name.
-  private static func withOriginalName(_ text: String) -> String {
-    var result = ""
-    var scalars = text.unicodeScalars[...]
-    while let scalar = scalars.popFirst() {
-      guard scalar == "%", let specifier = scalars.popFirst() else {
-        result.unicodeScalars.append(scalar)
-        continue
-      }
-      switch specifier {
-      case "N", "p": result += programName
-      case "n": result += SystemdUnit.service
-      default: result += "%\(specifier)"
-      }
-    }
-    return result
-  }
-}
-
-extension SystemdUnit {
-  /// Whether this service gets that socket at a restart, or at the next boot.
-  func uses(_ socket: SystemdUnit) -> Bool {
-    let dependencies = ["Requires", "Wants", "BindsTo"].flatMap(words)
-    return socket.isActive || socket.isEnabled || dependencies.contains(socket.name)
+    return UnitFile.expandingServiceName(in: (["[Service]"] + lines).joined(separator: "\n") + "\n")
   }
 }

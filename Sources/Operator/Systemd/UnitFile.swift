@@ -34,4 +34,35 @@ struct UnitFile {
 
   /// An empty one resets a list.
   func values(of key: String) -> [String] { assignments.filter { $0.key == key }.map(\.value) }
+
+  /// Expands the specifiers that give the service's name, and leaves the others.
+  static func expandingServiceName(in text: String) -> String {
+    var result = ""
+    var scalars = text.unicodeScalars[...]
+    while let scalar = scalars.popFirst() {
+      guard scalar == "%", let specifier = scalars.popFirst() else {
+        result.unicodeScalars.append(scalar)
+        continue
+      }
+      switch specifier {
+      case "N", "p": result += SystemdUnit.service.dropLast(".service".count)
+      case "n": result += SystemdUnit.service
+      default: result += "%\(specifier)"
+      }
+    }
+    return result
+  }
+}
+
+extension Host {
+  /// The paths of a unit's drop-ins, in the order in which they apply, which is that of their names.
+  /// Until a `daemon-reload`, systemd does not even know that there is a new one.
+  func dropIns(of unit: SystemdUnit) -> [String] {
+    let names = Set([unit.name] + unit.words("Names"))
+    let present = names.flatMap { files(in: "\(layout.unitDirectory)/\($0).d") }
+    let paths = unit.words("DropInPaths") + present.filter { $0.hasSuffix(".conf") }
+    // One in /etc hides another of the same name.
+    let byName = Dictionary(paths.map { (fileName(of: $0), $0) }) { _, local in local }
+    return byName.sorted(by: <).map(\.value)
+  }
 }

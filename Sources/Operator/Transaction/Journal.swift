@@ -30,6 +30,16 @@ struct Journal: Codable, Equatable {
   /// The state to return to; nil if the transaction leaves systemd alone.
   let service: ServiceState?
 
+  /// Whether it names no unit, and only files that are directly in this directory.
+  func isConfined(to directory: String) -> Bool {
+    service == nil
+      && files.allSatisfy { file in
+        let isName = !["", ".", ".."].contains(fileName(of: file.path))
+        // The kernel reads a path only up to a NUL.
+        return isName && !file.path.utf8.contains(0) && parentDirectory(of: file.path) == directory
+      }
+  }
+
   /// Nil if the file is damaged, or a later release's.
   static func decode(_ bytes: [UInt8]) -> Journal? {
     let journal = try? JSONDecoder().decode(Journal.self, from: Data(bytes))

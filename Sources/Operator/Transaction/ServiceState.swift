@@ -51,6 +51,23 @@ struct ServiceState: Codable, Equatable {
       + Self.command("start", started)
   }
 
+  /// The same as jobs that nobody waits for. A unit's job replaces its earlier one, so no unit is in
+  /// both lists. At boot, the units that are enabled start, as they would without a transaction.
+  func commandsToQueue(_ units: [SystemdUnit]) -> (stop: [[String]], start: [[String]]) {
+    let isBoot = units.allSatisfy(\.isStopped)
+    let wanted = isBoot ? enabled : started
+    var restarted = wanted
+    if !isBoot {
+      let named = commandsToRun(units).flatMap { $0.dropFirst() }
+      restarted = wanted.filter(named.contains)
+    }
+    let unwanted = units.map(\.name).filter { !wanted.contains($0) }
+    return (
+      Self.command("stop", unwanted).map { $0 + ["--no-block"] },
+      Self.command("restart", restarted).map { $0 + ["--no-block"] }
+    )
+  }
+
   private static func command(_ verb: String, _ units: [String]) -> [[String]] {
     units.isEmpty ? [] : [[verb] + units]
   }

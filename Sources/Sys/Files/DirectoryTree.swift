@@ -29,7 +29,7 @@ package func files(below root: String, entriesMax: Int) throws(SystemError) -> [
 }
 
 /// Sorted paths; at most one more than `countMax`.
-private func entries(of path: String, countMax: Int) throws(SystemError) -> [String] {
+package func entries(of path: String, countMax: Int) throws(SystemError) -> [String] {
   // The stream is used only here, and closed at the end.
   guard let directory = unsafe opendir(path) else { throw SystemError("opendir", code: errno) }
   defer { unsafe closedir(directory) }

@@ -31,8 +31,8 @@ package final class FileContents {
   package let mode: UInt32
   /// When the file was last written, in Unix time.
   package let modified: Int64
-  /// True if the file belongs to the user of this process.
-  package let isOwn: Bool
+  /// The ID of the user that the file belongs to.
+  package let owner: UInt32
   // Owned by this object alone: allocated in `init`, wiped and freed in `deinit`. The first `count`
   // bytes are initialized.
   private let storage: UnsafeMutablePointer<UInt8>
@@ -88,8 +88,11 @@ package final class FileContents {
     self.count = count
     mode = status.st_mode & 0o777
     modified = Int64(status.st_mtim.tv_sec)
-    isOwn = status.st_uid == geteuid()
+    owner = status.st_uid
   }
+
+  /// True if the file belongs to the user of this process.
+  package var isOwn: Bool { owner == geteuid() }
 
   deinit {
     unsafe explicit_bzero(storage, count)

@@ -38,12 +38,24 @@ final class FakeHost: Host {
   var readable: Set<String> = []
   var hasCurl = true
 
+  /// What discovery finds with the service's present settings, if that differs from `finding`.
+  var presentFinding: ClusterFinding?
+  /// Whether systemd can expand the service's settings; not for a caller with few rights.
+  var canRunUnits = true
+  var isInsideService = false
+  /// Another command has the lock.
+  var isLocked = false
+  /// The files that a user other than root has written.
+  var foreignFiles: Set<String> = []
+
   var fault: (kind: Fault, step: Int)?
+  /// A later step that fails too, such as one of the rollback.
+  var secondErrorStep: Int?
   /// These three are about the last command.
   private(set) var steps = 0
   private(set) var systemctlCalls: [String] = []
   private(set) var output: [String] = []
-  private(set) var discoveredWith: DaemonConfiguration?
+  private(set) var discoveredWith: [DaemonConfiguration] = []
   private let disk = Disk(group: getegid(), isDurable: false)
 
   init() {
@@ -92,6 +104,23 @@ final class FakeHost: Host {
     steps = 0
     systemctlCalls = []
     output = []
+    discoveredWith = []
+  }
+
+  /// A power loss, and the boot with the packages' recovery unit.
+  func powerCycle() {
+    begin()
+    changeSystemd { $0.beginBoot(self) }
+    do { _ = try Transaction(withoutWaitingOn: self) } catch { complain("\(error)") }
+    changeSystemd { $0.runQueuedJobs(self) }
+  }
+
+  /// `change` may read this host.
+  func changeSystemd<Failure>(_ change: (inout FakeSystemd) throws(Failure) -> Void) throws(Failure)
+  {
+    var next = systemd
+    defer { systemd = next }
+    try change(&next)
   }
 
   func hasPrinted(_ text: String) -> Bool { output.contains { $0.contains(text) } }
@@ -99,6 +128,7 @@ final class FakeHost: Host {
   // MARK: Files, as the operator sees them
 
   var portDropIn: String { "\(layout.unitDirectory)/\(SystemdUnit.socket).d/port.conf" }
+  var socketsDropIn: String { "\(layout.unitDirectory)/\(SystemdUnit.service).d/sockets.conf" }
   var passthroughUnit: String { "\(layout.unitDirectory)/\(SystemdUnit.passthroughSocket)" }
 
   subscript(file path: String) -> String? {
@@ -148,6 +178,13 @@ final class FakeHost: Host {
 
   func read(_ path: String) throws(StartupError) -> [UInt8]? { try Disk.read(path) }
 
+  func readCheckingOwner(_ path: String) throws(StartupError) -> (bytes: [UInt8], isTrusted: Bool)?
+  {
+    try read(path).map { ($0, !foreignFiles.contains(path)) }
+  }
+
+  func exists(_ path: String) -> Bool { resolvedPath(path) != nil }
+
   func files(in directory: String) -> [String] {
     (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
   }
@@ -160,6 +197,7 @@ final class FakeHost: Host {
   /// The fault that strikes this step.
   private func step() -> Fault? {
     steps += 1
+    if steps == secondErrorStep { return .error }
     guard let fault, steps >= fault.step else { return nil }
     return fault.kind != .error || steps == fault.step ? fault.kind : nil
   }
@@ -178,7 +216,8 @@ final class FakeHost: Host {
   }
 
   func units(_ names: [String]) -> [SystemdUnit] {
-    names == SystemdUnit.vaultServices ? vaultUnits : names.compactMap(systemd.show)
+    names == SystemdUnit.vaultServices
+      ? vaultUnits : names.compactMap(systemd.show).filter(\.exists)
   }
 
   func systemctl(_ words: [String]) throws(StartupError) {
@@ -189,19 +228,20 @@ final class FakeHost: Host {
       if words[0] == "restart" { systemd.stop(SystemdUnit.service) }
       throw Self.failure("systemctl has failed")
     }
-    var next = systemd
-    defer { systemd = next }
-    try next.run(words, on: self)
+    try changeSystemd { systemd throws(StartupError) in try systemd.run(words, on: self) }
   }
 
-  func serviceInvocation() -> Invocation {
-    var invocation = Invocation(estimatedFrom: self[file: layout.environmentFile] ?? "")
-    invocation.isEstimate = false
-    return invocation
+  func expandedInvocation() -> Invocation? {
+    guard canRunUnits else { return nil }
+    let variables = variables
+    let words = variables["OPTIONS"]?.split(separator: " ") ?? []
+    return Invocation(arguments: words.map(String.init), environment: variables)
   }
 
   func runAsService(_ command: ServiceCommand) throws(StartupError) -> CommandResult {
-    if command == .diagnose { return CommandResult() }
+    if command == .diagnose {
+      return CommandResult(output: #"{"status":"ok","checks":[],"advice":[]}"#)
+    }
     let fault = step()
     if fault == .error || fault == .kill { throw Self.failure("systemd has failed") }
     let isForbidden = lines(in: layout.environmentFile).contains(Self.forbiddenSetting)
@@ -213,8 +253,9 @@ final class FakeHost: Host {
   ) throws(StartupError) { try body() }
 
   func discover(_ configuration: DaemonConfiguration) -> ClusterFinding {
-    discoveredWith = configuration
-    var finding = finding
+    // Set-up tries the new settings first.
+    var finding = discoveredWith.isEmpty ? finding : presentFinding ?? finding
+    discoveredWith.append(configuration)
     finding.seeds = configuration.settings.values(of: .vaultSeed)
     return finding
   }
@@ -226,7 +267,13 @@ final class FakeHost: Host {
 
   func listeners(on address: SocketAddress) -> Set<UInt32>? { listeners[address.port] }
   func hasProgram(_ name: String) -> Bool { hasCurl }
-  func lock() {}
+  func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>? { systemd.process?.ports }
+
+  func lock(waits: Bool) throws(StartupError) -> Bool {
+    if isLocked, waits { throw Self.failure("waited for the lock") }
+    return !isLocked
+  }
+
   func ignoreSignals() {}
   func say(_ line: String) { output.append(line) }
   func complain(_ line: String) { output.append(line) }

@@ -8,9 +8,12 @@ struct FakeSystemd: Equatable {
   struct Unit: Equatable {
     var isEnabled = false
     var isActive = false
-    /// Of a socket, as last loaded.
+    /// Of a socket, as last loaded. Empty if its file was gone then.
     var addresses: [String] = []
     var isDead = false
+    /// Of the service, as last loaded.
+    var wants: [String] = []
+    var isSocketOnly = false
   }
 
   /// A running service.
@@ -18,39 +21,60 @@ struct FakeSystemd: Equatable {
     let invocation: Int
     /// The environment file's lines at its start.
     let settings: [String]
+    let ports: Set<UInt16>
   }
+
+  private static let sockets = [SystemdUnit.socket, SystemdUnit.passthroughSocket]
 
   var units = [
     SystemdUnit.service: Unit(), SystemdUnit.socket: Unit(addresses: ["[::]:8080"]),
   ]
   private(set) var process: Process?
   var hasTarget = true
+  /// Further properties of the service, as `systemctl show` has them.
+  var serviceProperties: [String: [String]] = [:]
   private var starts = 0
+  /// The units that have a start or restart job.
+  private var queued: Set<String> = []
+  /// All jobs wait for the recovery unit.
+  private var isBooting = false
 
   func show(_ name: String) -> SystemdUnit? {
     guard let unit = units[name] else { return nil }
+    let hasFile = name == SystemdUnit.service || !unit.addresses.isEmpty
     var properties = [
-      "Id": [name], "ActiveState": [unit.isActive ? "active" : "inactive"],
+      "Id": [name], "LoadState": [hasFile ? "loaded" : "not-found"],
+      "ActiveState": [unit.isActive ? "active" : "inactive"],
       "UnitFileState": [unit.isEnabled ? "enabled" : "disabled"],
       "Listen": unit.addresses.map { "\($0) (Stream)" },
     ]
-    if name == SystemdUnit.service, let process {
+    guard name == SystemdUnit.service else { return SystemdUnit(properties: properties) }
+    properties["TriggeredBy"] = [Self.sockets.filter { units[$0] != nil }.joined(separator: " ")]
+    properties["Wants"] = [unit.wants.joined(separator: " ")]
+    if let process {
       properties["InvocationID"] = ["\(process.invocation)"]
+      properties["MainPID"] = ["\(100 + process.invocation)"]
       properties["UID"] = ["33"]
       properties["StatusText"] = [hasTarget ? "redirecting to a node" : "no active node is known"]
     }
-    return SystemdUnit(properties: properties)
+    return SystemdUnit(properties: properties.merging(serviceProperties) { $1 })
   }
 
   mutating func run(_ words: [String], on host: FakeHost) throws(StartupError) {
     if words == ["daemon-reload"] { return reload(from: host) }
-    for name in words.dropFirst() {
+    let waits = !words.contains("--no-block")
+    for name in words.dropFirst() where name != "--no-block" {
       let exists = name != SystemdUnit.passthroughSocket || host[file: host.passthroughUnit] != nil
       switch words[0] {
-      case "stop": stop(name)
+      case "stop" where units[name] == nil: throw FakeHost.failure("not loaded: \(name)")
+      case "stop":
+        queued.remove(name)
+        stop(name)
       case _ where !exists: throw FakeHost.failure("no such unit: \(name)")
       case "enable", "reenable": units[name]?.isEnabled = true
       case "disable": units[name]?.isEnabled = false
+      case _ where !waits: queued.insert(name)
+      case _ where isBooting: throw FakeHost.failure("the job waits for the recovery unit")
       case "restart":
         stop(name)
         try start(name, on: host)
@@ -59,12 +83,19 @@ struct FakeSystemd: Equatable {
     }
   }
 
-  mutating func reboot(_ host: FakeHost) {
+  mutating func beginBoot(_ host: FakeHost) {
     for name in units.keys { stop(name) }
     reload(from: host)
-    for name in SystemdUnit.managed where units[name]?.isEnabled == true {
-      try? start(name, on: host)
-    }
+    queued = Set(units.filter(\.value.isEnabled).keys)
+    isBooting = true
+  }
+
+  mutating func runQueuedJobs(_ host: FakeHost) {
+    let names = SystemdUnit.managed.filter(queued.contains)
+    for name in names { stop(name) }
+    for name in names { try? start(name, on: host) }
+    queued = []
+    isBooting = false
   }
 
   mutating func stop(_ name: String) {
@@ -79,12 +110,18 @@ struct FakeSystemd: Equatable {
   }
 
   private mutating func start(_ name: String, on host: FakeHost) throws(StartupError) {
-    if units[name]?.isActive == true { return }
+    guard let unit = units[name], !unit.isActive else { return }
     if name == SystemdUnit.service {
+      for socket in unit.wants { try start(socket, on: host) }
       let settings = host.lines(in: host.layout.environmentFile)
-      if settings.contains(FakeHost.fatalSetting) { throw FakeHost.failure("the start has failed") }
+      let passed = Self.sockets.filter { units[$0]?.isActive == true && units[$0]?.isDead == false }
+      let lacksSocket = !passed.contains(SystemdUnit.socket)
+      if settings.contains(FakeHost.fatalSetting) || (lacksSocket && unit.isSocketOnly) {
+        throw FakeHost.failure("the start has failed")
+      }
       starts += 1
-      process = Process(invocation: starts, settings: settings)
+      let ports = passed.compactMap(show).flatMap(\.tcpPorts) + (lacksSocket ? [8080] : [])
+      process = Process(invocation: starts, settings: settings, ports: Set(ports))
     } else if process != nil {
       throw FakeHost.failure("the service is already active, refusing")
     }
@@ -92,12 +129,16 @@ struct FakeSystemd: Equatable {
   }
 
   private mutating func reload(from host: FakeHost) {
-    for name in [SystemdUnit.socket, SystemdUnit.passthroughSocket] {
+    for name in Self.sockets {
       let addresses = host.configuredAddresses(of: name)
       var unit = units[name] ?? Unit()
       if unit.isActive, unit.addresses != addresses { unit.isDead = true }
       unit.addresses = addresses
       units[name] = addresses.isEmpty && !unit.isActive ? nil : unit
     }
+    let dropIn = EnvironmentFile.plainVariables(in: host[file: host.socketsDropIn] ?? "")
+    units[SystemdUnit.service]?.wants = (dropIn["Wants"] ?? "").split(separator: " ").map(
+      String.init)
+    units[SystemdUnit.service]?.isSocketOnly = dropIn["Environment"] != nil
   }
 }

@@ -1,5 +1,6 @@
 import Configuration
 import TestSupport
+import Testing
 
 @testable import Operator
 
@@ -143,9 +144,33 @@ final class SetupHistory {
         try checkRepair(old: old, new: new, after: kind, by: command, expecting: exitCode)
         story.removeLast(story.count - length)
       }
+      try checkFailingRollback(after: step, old: old, new: new, by: command, expecting: exitCode)
     }
     state = new
     return exitCode
+  }
+
+  /// A second error strikes one of the steps that follow the first.
+  private func checkFailingRollback(
+    after step: Int, old: State, new: State, by command: Command, expecting exitCode: ExitCode
+  ) throws {
+    let length = story.count
+    let second = step + 1 + random.below(12)
+    story.append("  with errors at steps \(step) and \(second)")
+    state = old
+    host.fault = (.error, step)
+    host.secondErrorStep = second
+    let faultyCode = try command(false)
+    host.fault = nil
+    host.secondErrorStep = nil
+    if host.hasPrinted("rollback has failed") {
+      try require(faultyCode != .success, "a failed rollback is no success")
+      try require(!host.hasPrinted("unchanged:"), "a failed rollback is not called unchanged")
+      try checkRepair(old: old, new: new, after: .kill, by: command, expecting: exitCode)
+    } else {
+      try checkRepair(old: old, new: new, after: .error, by: command, expecting: exitCode)
+    }
+    story.removeLast(story.count - length)
   }
 
   private func checkRepair(
@@ -153,10 +178,16 @@ final class SetupHistory {
     expecting exitCode: ExitCode
   ) throws {
     if fault == .kill, random.once(in: 3) {
-      story.append("  which was a power loss")
-      var systemd = host.systemd
-      systemd.reboot(host)
-      host.systemd = systemd
+      if random.once(in: 3) {
+        host.fault = (.kill, 1 + random.below(12))
+        story.append("  and a boot that loses power at step \(host.fault?.step ?? 0)")
+        host.powerCycle()
+        host.fault = nil
+      }
+      story.append("  and a boot")
+      host.powerCycle()
+      // Nobody has run a command yet.
+      try checkOutcome(old: old, new: new)
     }
     if random.once(in: 3) {
       host.begin()
@@ -187,9 +218,8 @@ final class SetupHistory {
   ///
   /// - Parameter isClean: false if staged files may be left for the next command to remove.
   private func checkOutcome(old: State, new: State, isClean: Bool = true) throws {
-    let files = host.files.filter { path, _ in
-      isClean || ![".new~", ".old~", ".staged"].contains(where: path.hasSuffix)
-    }.filter { path, _ in !path.contains("/.checked-") }
+    let staged = [".new~", ".old~", ".staged", ".checked-chain~", ".checked-key~"]
+    let files = host.files.filter { path, _ in isClean || !staged.contains(where: path.hasSuffix) }
     let matches = [old, new].filter { $0.files == files }
     try require(!matches.isEmpty, "the files are all old or all new")
     let systemd = host.systemd
@@ -203,6 +233,8 @@ final class SetupHistory {
       func unedited(_ lines: [String]) -> [String] { lines.filter { !$0.hasPrefix("EDIT") } }
       let settings = host.lines(in: host.layout.environmentFile)
       try require(unedited(process.settings) == unedited(settings), "the files' settings run")
+      let service = try #require(systemd.show(SystemdUnit.service))
+      try require(try MissingPort.all(of: service, on: host).isEmpty, "the process has each port")
     }
     try checkEdits()
   }

@@ -27,6 +27,7 @@ exec nsenter --target {pid} --all env -i HOME=/root PATH=/usr/sbin:/usr/bin sh -
 def test_playbook_changes_nothing_the_second_time(tmp_path):
     assert obstacle() is None
     download = "apt-get install -y --download-only --no-install-recommends python3-apt curl"
+    download += " && apt-get install -y --download-only --reinstall ssl-cert"
     subprocess.run(
         ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
         check=True, stdout=subprocess.DEVNULL)
@@ -40,15 +41,24 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         host.run("sh", "-ec", """
             apt-get install -y --no-install-recommends python3-apt curl
             echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf
+            # As in a fresh image: ssl-cert is missing, and apt has no lists yet.
+            apt-get purge -y ssl-cert
+            mkdir /srv/mirror; cd /srv/mirror
+            mv /var/cache/apt/archives/ssl-cert_*.deb ssl-cert.deb
+            { dpkg-deb --field ssl-cert.deb; echo Filename: ./ssl-cert.deb
+              echo SHA256: $(sha256sum <ssl-cert.deb | cut -d ' ' -f 1)
+              stat --format='Size: %s' ssl-cert.deb; } >Packages
+            echo 'deb [trusted=yes] file:/srv/mirror ./' >/etc/apt/sources.list
+            rm -r /var/lib/apt/lists/*
             echo 127.0.0.1 localhost vault-nodes.example.com >/etc/hosts""")
         (tmp_path / "site.yml").write_text(playbook.replace(":8200", f":{vault.port}"))
         (tmp_path / "hosts").write_text("[redirectors]\nvault-a\n")
         (tmp_path / "ssh").write_text(SSH.format(pid=host.pid))
         (tmp_path / "ssh").chmod(0o755)
 
-        def changes():
+        def changes(*options):
             done = subprocess.run(
-                [sys.executable, "-m", "ansible", "playbook", "-i", "hosts", "site.yml"],
+                [sys.executable, "-m", "ansible", "playbook", "-i", "hosts", "site.yml", *options],
                 cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
                 env={"PATH": os.environ["PATH"], "PYTHONPATH": TOOLS, "HOME": tmp_path,
                      "LANG": "C.UTF-8", "ANSIBLE_SSH_EXECUTABLE": tmp_path / "ssh",
@@ -56,9 +66,15 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
             assert done.returncode == 0, done.stdout + done.stderr
             return int(re.search(r"changed=(\d+)", done.stdout)[1])
 
+        assert changes("--check") == 2
         assert changes() == 4
         process = host.show("MainPID")
-        assert changes() == 0
+        assert changes() == changes("--check") == 0
+
+        original = (tmp_path / "site.yml").read_text()
+        (tmp_path / "site.yml").write_text(original.replace("--balancer nlb", "--balancer haproxy"))
+        assert changes("--check") == 1
+        (tmp_path / "site.yml").write_text(original)
 
         pair = Authority(tmp_path / "next").issue()
         host.put(pair.certificate, "/root/next.pem")
@@ -67,3 +83,7 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
             "vault-redirector-install-certificate", "--force", "/root/next.pem", "/root/next.key")
         assert changes() == 0
         assert host.show("MainPID") == process
+
+        shutil.copy(os.environ["REDIRECTOR_OLD_PACKAGE"], tmp_path / "files/vault-redirector.deb")
+        assert changes() == 3
+        assert host.run("vault-redirector", "--version").split()[1] == "1.5.0"

@@ -580,7 +580,7 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
                 assert host.shell(check).strip() == ""
         for host in site.hosts:
             # The reload saves the minute for which probes keep their connections.
-            host.shell(f"{trust_new}\nsystemctl reload vault-redirector")
+            assert host.shell(f"{trust_new}\nsystemctl reload vault-redirector").strip() == ""
         load.wait_for_recovery()
 
     # The test's own clients trust both from now on.

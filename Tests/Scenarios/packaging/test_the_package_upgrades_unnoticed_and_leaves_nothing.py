@@ -156,11 +156,14 @@ def test_a_rollback_keeps_what_setup_wrote(system, certificates):
     install(system, PACKAGE)
     set_up(system, certificates)
     settings = system.run("cat", DEFAULT)
-    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.4.0-1.deb")
+    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.5.0-1.deb")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
     assert system.run("cat", DEFAULT) == settings
     wait_until("a redirect", lambda: fetch(system, certificates.client_context())[0].status == 307)
+    # The older set-up knows the newer one's files by their record.
+    assert "\nchanged: the new settings" in set_up(system, certificates)
+    assert system.run("find", "/etc", "-name", "sockets.conf") == ""
 
 
 def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
@@ -179,6 +182,7 @@ def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
     assert "is kept" in set_up(system, certificates)
     assert system.run("cat", CHAIN) == pair.certificate.read_text()
     assert system.show("MainPID") == process
+    assert UNITS[0] in system.show("Wants")[0].split()
     paths = system.run("cat", "/etc/vault-redirector/setup.sha256").split()
     assert all(line.split()[-1] in paths for line in record)
     assert set_up(system, certificates).count("unchanged: nothing") == 1

@@ -178,6 +178,72 @@ def test_pair_goes_where_the_service_reads_it(systemd, candidates):
     systemd.systemctl("start")
 
 
+def use_two_pairs(systemd):
+    """Set-up's names, with the RSA pair second."""
+    assert run(systemd, "other-key-type", f"""
+        install -m 640 -g ssl-cert chain.pem {LIVE}/other-chain.pem
+        install -m 640 -g ssl-cert key.pem {LIVE}/other-key.pem
+        echo >>{LIVE}/other-chain.pem""")[0] == 0
+    systemd.add(f"[Service]\nEnvironment='OPTIONS=-S 127.0.0.1:8500 -c {LIVE}/chain.pem"
+                f" -k {LIVE}/key.pem -c {LIVE}/other-chain.pem -k {LIVE}/other-key.pem'\n")
+
+
+def renews_only_the_rsa_pair(systemd, command):
+    code, text = run(
+        systemd, "other-key-type", f"{command} && cmp chain.pem {LIVE}/other-chain.pem")
+    assert code == 0, text
+    assert is_installed(systemd, "first")
+    systemd.systemctl("start")
+
+
+@pytest.mark.parametrize("has_lock_file", [True, False])
+def test_hook_in_a_strict_sandbox_installs(systemd, tmp_path, has_lock_file):
+    use_two_pairs(systemd)
+    if not has_lock_file:
+        systemd.run("rm", "/run/vault-redirector.lock")
+    (tmp_path / "etc/systemd/system/renew.service").write_text(
+        f"[Service]\nType=oneshot\nProtectSystem=strict\nReadWritePaths={LIVE}\n"
+        "WorkingDirectory=/etc/candidates/other-key-type\n"
+        f"Environment=LEGO_CERT_PATH=chain.pem LEGO_CERT_KEY_PATH=key.pem\nExecStart={INSTALL}\n")
+    renews_only_the_rsa_pair(systemd, "systemctl start renew")
+
+
+def test_hook_of_a_user_in_the_group_installs_and_takes_the_lock(systemd):
+    use_two_pairs(systemd)
+    systemd.run("sh", "-ec", f"chgrp ssl-cert {LIVE}; chmod g+w {LIVE}")
+    hook = ("LEGO_CERT_PATH=chain.pem LEGO_CERT_KEY_PATH=key.pem"
+            f" setpriv --reuid 1000 --regid 1000 --groups ssl-cert {INSTALL}")
+    # The holder of the lock keeps it until the hook says that it waits.
+    renews_only_the_rsa_pair(systemd, f"""exec 9</run/vault-redirector.lock; flock 9
+        {hook} >/run/output 2>&1 9<&- &
+        timeout 60 sh -c 'until grep -q "waiting for another" /run/output; do sleep 0.05; done'
+        waited=$?; exec 9<&-; wait $! && test $waited = 0 || {{ cat /run/output; false; }}""")
+
+
+def test_rsa_pair_is_renewed_after_a_drop_in_was_deleted(systemd, tmp_path):
+    use_two_pairs(systemd)
+    systemd.add("[Service]\nNice=1\n")
+    systemd.systemctl("start")  # systemd forgets a unit that nothing uses.
+    (tmp_path / "etc/systemd/system/vault-redirector.service.d/1.conf").unlink()
+    renews_only_the_rsa_pair(systemd, f"{INSTALL} chain.pem key.pem")
+    systemd.systemctl("restart")
+
+
+@pytest.mark.parametrize("key", ["cred:tls.key", "%d/tls.key"])
+def test_credential_is_followed_to_its_source(systemd, key):
+    systemd.run("mount", "--make-rshared", "/run")  # Credentials need this in a container.
+    systemd.add(f"[Service]\nEnvironment='OPTIONS=-S 127.0.0.1:8500 -c {LIVE}/chain.pem -k {key}'\n"
+                "LoadCredential=tls.key:/etc/candidates/first/key.pem\n")
+    code, text = run(systemd, "same-ca", f"{INSTALL} chain.pem key.pem")
+    assert code == 78 and "/etc/candidates/first/key.pem" in text, text
+    assert is_installed(systemd, "first")
+
+    systemd.add("[Service]\nLoadCredential=tls.key:/etc/%N/tls.key\n")
+    code, text = run(systemd, "same-ca", f"{INSTALL} chain.pem key.pem")
+    assert code == 0, text
+    systemd.systemctl("start")
+
+
 def test_aws_fetch_keeps_a_working_secret(systemd, tmp_path):
     """With a fake AWS CLI. The packaging tier has the real one."""
     tools = tmp_path / "etc/tools"

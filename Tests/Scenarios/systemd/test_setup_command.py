@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import re
 import shutil
 import socket
 import types
@@ -9,7 +10,7 @@ import types
 import pytest
 
 from harness.authority import Authority
-from harness.consul import StandInConsul
+from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.systemd import FILES, UNIT, Systemd, obstacle
@@ -270,3 +271,75 @@ def test_shared_certificate_with_the_passthrough_port_is_a_warning(host, tmp_pat
         text, code = shell(host, "VAULT_TLS_SERVER_NAME=vault.example.com "
                            + command(vault, "--passthrough-listen 127.0.0.1:8082"))
     assert code == 0 and "clients need the passthrough port" in text, text
+
+
+@pytest.mark.parametrize("units", [
+    f"vault-redirector.socket {UNIT}", "'vault-redirector*'",
+    # One command queues two jobs too, and systemd often begins the first before it has the second.
+    f"vault-redirector.socket; systemctl restart {UNIT}"])
+def test_restart_of_service_and_sockets_keeps_every_port(host, vault, certificates, units):
+    assert set_up(host, vault, "--port 8443 --passthrough-listen 127.0.0.1:8082")[1] == 0
+    # systemd refuses the socket's own start while the service runs, and reports that.
+    shell(host, f"systemctl restart {units}")
+    wait_until("the start", lambda: host.show("ActiveState") == ["active"])
+    assert serves(host, certificates, 8443)
+    assert shell(host, "vault-redirector-diagnose")[1] == 0
+
+
+def test_port_that_changed_at_a_reload_is_never_healthy(host, vault, certificates):
+    assert set_up(host, vault, "--port 8443")[1] == 0
+    shell(host, """sed -i s/8443/8444/ /etc/systemd/system/vault-redirector.socket.d/port.conf
+        systemctl daemon-reload""")
+    text, code = shell(host, "SYSTEMD_COLORS=1 SYSTEMD_OFFLINE=1 vault-redirector-diagnose")
+    assert code == 69 and "does not listen on port 8444" in text, text
+    remedy = re.search(r"remedy: (systemctl .*)", text)[1]
+
+    assert shell(host, f"systemctl restart {UNIT}")[1] != 0
+    assert host.show("ExecMainStatus") == ["71"]
+    host.wait_for_line("this restart drains")
+    host.wait_for_line("systemd has passed no socket")
+    assert shell(host, remedy)[1] == 0
+    assert serves(host, certificates, 8444)
+
+
+def test_rollback_reopens_the_passthrough_port_that_was_to_be_removed(host, vault, certificates):
+    assert set_up(host, vault, "--passthrough-listen 127.0.0.1:8082")[1] == 0
+    text, code = set_up(host, vault, "--health-listen :80")
+    assert code == 71 and "rolled back" in text, text
+    host.port = 8082
+    assert fetch(host, certificates.client_context())[0].status == 200
+
+
+def test_renewal_before_each_start_does_not_wait_for_set_up(host, vault, certificates):
+    hook = "/usr/local/bin/vault-redirector-install-certificate /root/chain.pem /root/key.pem"
+    shell(host, f"""mkdir -p /etc/systemd/system/{UNIT}.d
+        printf '[Service]\\nExecStartPre=+{hook}' >/etc/systemd/system/{UNIT}.d/renew.conf""")
+    text, code = set_up(host, vault)
+    assert code == 0, text
+    host.wait_for_line("skipped /root/chain.pem")
+    host.systemctl("restart")
+    host.wait_for_line("already installed")
+    assert serves(host, certificates)
+
+
+@pytest.mark.parametrize("mode", ["--vault-addr", "--vault-seed", "consul"])
+def test_ca_that_a_standby_still_needs_is_not_removed(host, vault, tmp_path, mode):
+    old = Authority(tmp_path / "old")
+    pair = old.issue()
+    shell(host, f"cp ca.pem new.pem; echo '{old.certificate.read_text()}' >>ca.pem")
+    files = types.SimpleNamespace(chain=pair.certificate, key=pair.key)
+    with StandInVault(files, 429) as standby, StandInConsul() as consul:
+        standby.leader, standby.cluster_id = vault.origin, "blue"
+        consul.set([
+            entry("a", address="127.0.0.1", port=vault.port),
+            entry("b", address="127.0.0.1", port=standby.port, tags=["standby"])])
+        nodes = f"{mode} {vault.origin} {mode} {standby.origin}"
+        if mode == "consul":
+            nodes = f"-S --target service {consul.address}"
+        line = command(vault).replace(f"--vault-seed {vault.origin}", nodes)
+        assert shell(host, line)[1] == 0
+        before = contents(host)
+        text, code = shell(host, f"cp new.pem ca.pem; {line}")
+        assert code == 69 and "which the present ones accept" in text, text
+        assert contents(host) == before
+        assert shell(host, f"{line} --force")[1] == 0

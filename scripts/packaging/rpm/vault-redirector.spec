@@ -40,7 +40,7 @@ cd %{buildroot}
 install -D -m 644 usr/share/doc/%{name}/examples/%{name}.env etc/sysconfig/%{name}
 mkdir -p usr/share/licenses/%{name}
 (cd usr/share/doc/%{name} && mv copyright Apache-* GPL-* ../../licenses/%{name})
-find etc usr/lib/systemd usr/share/doc/%{name}/examples -type f -exec sed -i \
+find etc usr/lib/systemd usr/lib/tmpfiles.d usr/share/doc/%{name}/examples -type f -exec sed -i \
   -e 's/ssl-cert/%{key_group}/g' -e 's,/etc/default/,/etc/sysconfig/,g' {} +
 
 %pre
@@ -77,6 +77,8 @@ fi
 /usr/bin/%{name}-setup
 /usr/lib/%{name}
 /usr/lib/systemd/system/%{name}.*
+/usr/lib/systemd/system/%{name}-recover.service
+/usr/lib/systemd/system/sockets.target.wants/%{name}-recover.service
 /usr/lib/tmpfiles.d/%{name}.conf
 /usr/share/bash-completion
 /usr/share/fish

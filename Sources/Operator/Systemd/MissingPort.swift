@@ -1,0 +1,26 @@
+import Configuration
+
+/// A TCP port of one of the service's socket units, on which the running process does not listen.
+///
+/// systemd does not report this. A socket whose address has changed at a `daemon-reload` stays
+/// active, and a service that starts without its socket is active too. No client could tell either:
+/// a request would count as a failure of the listener, and a connect would start a stopped service.
+struct MissingPort: Equatable, CustomStringConvertible {
+  let socket: String
+  let port: UInt16
+
+  var description: String { "the running process does not listen on port \(port) of \(socket)" }
+
+  /// Empty without a process, or if its sockets cannot be read.
+  static func all(of service: SystemdUnit, on host: any Host) throws(StartupError) -> [MissingPort]
+  {
+    guard let pid = Int32(service["MainPID"]), pid > 0,
+      let open = host.listeningPorts(ofProcess: pid)
+    else { return [] }
+    return try host.units(service.socketNames).filter(service.uses).flatMap { socket in
+      Set(socket.tcpPorts).subtracting(open).sorted().map {
+        MissingPort(socket: socket.name, port: $0)
+      }
+    }
+  }
+}

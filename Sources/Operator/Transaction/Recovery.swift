@@ -1,0 +1,67 @@
+import Configuration
+
+/// Undoes what a command has left that was killed, or lost power. The caller holds the host's lock.
+struct Recovery {
+  /// Runs this at boot, before the sockets and the service start.
+  static let unit = "vault-redirector-recover.service"
+
+  let host: any Host
+  /// False if the units wait for this process.
+  let waitsForUnits: Bool
+
+  /// - Returns: whether a transaction has been rolled back.
+  func run() throws(StartupError) -> Bool {
+    let checked = host.layout.checkedPair
+    for path in [checked.key, checked.chain] where host.exists(path) {
+      try host.perform(.remove(path))
+    }
+    if let journal = try journal(.applying) {
+      try rollBack(Rollback(of: journal, on: host))
+      return true
+    }
+    if host.exists(Journal.Phase.staged.path(in: host.layout)) {
+      // If this journal is incomplete, nothing else has been written. The live files are whole anyway.
+      let journal = (try? journal(.staged)) ?? Journal(files: [], service: nil)
+      try Rollback(of: journal, on: host).cleanUp()
+    }
+    return false
+  }
+
+  private func rollBack(_ rollback: Rollback) throws(StartupError) {
+    host.ignoreSignals()
+    host.say("an earlier run was interrupted: rolling back, which can take as long as a drain")
+    try rollback.restoreFiles()
+    // The old settings may be what does not start. That must not keep better ones out.
+    do { try rollback.restoreService(waits: waitsForUnits) } catch {
+      host.complain("warning: \(error)")
+    }
+    try rollback.finish()
+  }
+
+  /// Nil if there is none.
+  private func journal(_ phase: Journal.Phase) throws(StartupError) -> Journal? {
+    let path = phase.path(in: host.layout)
+    let file: (bytes: [UInt8], isTrusted: Bool)?
+    do { file = try host.readCheckingOwner(path) } catch {
+      throw StartupError(
+        exitCode: error.exitCode,
+        message:
+          "an earlier run was interrupted: \(error). As root, run: systemctl start \(Self.unit)")
+    }
+    guard let file else { return nil }
+    guard let journal = Journal.decode(file.bytes) else {
+      throw StartupError(
+        exitCode: .configuration,
+        message: "\(path) is damaged, or from a later release; run that release's set-up, or "
+          + "remove the file and add --force")
+    }
+    // A renewal's user may write in the directory, and must not have root change anything else.
+    guard file.isTrusted || journal.isConfined(to: host.layout.directory) else {
+      throw StartupError(
+        exitCode: .configuration,
+        message: "\(path) is not root's, and names a unit or a file that is not directly in "
+          + "\(host.layout.directory); repeat the renewal as the file's owner, or remove the file")
+    }
+    return journal
+  }
+}

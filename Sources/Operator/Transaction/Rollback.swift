@@ -1,0 +1,65 @@
+import Configuration
+
+/// The steps that undo a journal, in their order. Any of them may have been done before.
+struct Rollback {
+  private let journal: Journal
+  private let host: any Host
+
+  init(of journal: Journal, on host: any Host) {
+    self.journal = journal
+    self.host = host
+  }
+
+  private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
+
+  func restoreFiles() throws(StartupError) {
+    if let old = journal.service {
+      try host.runCommands(old.commandsBeforeFiles(try host.units(SystemdUnit.managed)))
+    }
+    for file in journal.files.reversed() { try restore(file) }
+  }
+
+  private func restore(_ file: Journal.File) throws(StartupError) {
+    let present = try host.checksum(file.path)
+    let isSaved = try host.read(file.savedPath) != nil
+    if present == file.new {
+      if isSaved { try host.perform(.rename(file.savedPath, to: file.path)) }
+      if file.old == nil { try host.perform(.remove(file.path)) }
+    } else if present != file.old, isSaved {
+      // Someone has written it since. Neither that nor the old content may be lost.
+      let backup = try FileChange.numberedBackupPath(of: file.path, on: host)
+      host.say("\(file.path) has changed since, and stays; its earlier content is in \(backup)")
+      try host.perform(.rename(file.savedPath, to: backup))
+    }
+  }
+
+  /// - Parameter waits: false if the units wait for this process, so that jobs can only be queued.
+  func restoreService(waits: Bool) throws(StartupError) {
+    guard let old = journal.service else { return }
+    let units = try host.units(SystemdUnit.managed)
+    // An image may be built without systemd.
+    if units.isEmpty { return }
+    if waits {
+      return try host.runCommands(old.commandsAfterFiles(units) + old.commandsToRun(units))
+    }
+    // After the reload, systemd would refuse to stop a unit whose file is gone.
+    let jobs = old.commandsToQueue(units)
+    try host.runCommands(jobs.stop + old.commandsAfterFiles(units) + jobs.start)
+  }
+
+  func finish() throws(StartupError) {
+    if try host.read(path(.applying)) != nil {
+      try host.perform(.rename(path(.applying), to: path(.staged)))
+    }
+    try cleanUp()
+  }
+
+  /// Also the last step after a commit.
+  func cleanUp() throws(StartupError) {
+    for file in journal.files {
+      try host.perform(.remove(file.stagedPath))
+      try host.perform(.remove(file.savedPath))
+    }
+    try host.perform(.remove(path(.staged)))
+  }
+}

@@ -1,0 +1,53 @@
+import Configuration
+import Testing
+
+@testable import Operator
+
+/// What set-up and the diagnosis do about ports that systemd has lost.
+@Suite struct PortTests {
+  let host = FakeHost()
+  let relay = SystemdUnit.passthroughSocket
+
+  private func diagnose() throws -> ExitCode {
+    host.begin()
+    return try ServiceDiagnosis(host: host).run(asJSON: false)
+  }
+
+  @Test func theServiceWantsEachOfItsSockets() {
+    host.setUp("\(simplest) --passthrough-listen :8082")
+    #expect(
+      host.lines(in: host.socketsDropIn) == [
+        "[Unit]", "Wants=\(SystemdUnit.socket) \(relay)", "[Service]",
+        "Environment=REDIRECTOR_SOCKET_ONLY=1",
+      ])
+    host.setUp(simplest)
+    #expect(host.lines(in: host.socketsDropIn).contains("Wants=\(SystemdUnit.socket)"))
+  }
+
+  @Test func aRollbackReopensThePassthroughPortThatWasToBeRemoved() {
+    host.setUp("\(simplest) --passthrough-listen :8082")
+    #expect(host.setUp("\(simplest) --health-listen :80") == .osError)
+    #expect(host.systemd.process?.ports == [8080, 8082])
+  }
+
+  @Test func aPortThatTheProcessLacksFailsTheDiagnosisAndSetUpReopensIt() throws {
+    let line = "\(simplest) --passthrough-listen :8082"
+    host.setUp(line)
+    #expect(try diagnose() == .success)
+    host.systemd.units[relay]?.isDead = true
+    try host.systemctl(["restart", SystemdUnit.service])
+    #expect(try diagnose() == .unavailable)
+    #expect(host.hasPrinted("does not listen on port 8082 of \(relay)"))
+
+    #expect(host.setUp(line) == .success)
+    #expect(host.systemd.process?.ports == [8080, 8082])
+  }
+
+  @Test func onlyTCPPortsAreCompared() {
+    let lines = [
+      "[::]:443 (Stream)", "192.0.2.1:8443 (Stream)", "[fe80::1]:80%eth0 (Stream)",
+      "/run/a:1 (Stream)", "@a:2 (Stream)", "vsock:2:3 (Stream)", "[::]:53 (Datagram)",
+    ]
+    #expect(SystemdUnit(properties: ["Listen": lines]).tcpPorts == [443, 8443, 80])
+  }
+}
