@@ -102,8 +102,8 @@ extension Options {
       // Its message is not shown, since it quotes values.
       throw StartupError(exitCode: .usage, message: "internal error: valid options were rejected")
     }
-    let sockets = ActivatedSocket.all(environment: settings.environment)
-    for requirement in Requirement.all(self, sockets: sockets) where !requirement.isMet {
+    let requirements = Requirement.all(self, environment: settings.environment)
+    for requirement in requirements where !requirement.isMet {
       try requirement.report(in: &settings)
     }
   }

@@ -16,12 +16,16 @@ struct Requirement {
     for setting in warns.compactMap({ settings[$0] }) { settings.warn(setting, reason) }
   }
 
-  /// - Parameter sockets: from socket activation. They take the place of options.
-  static func all(_ options: Options, sockets: [ActivatedSocket]) -> [Requirement] {
+  static func all(_ options: Options, environment: [String: String]) -> [Requirement] {
+    // They take the place of options.
+    let sockets = ActivatedSocket.all(environment: environment)
+    // systemd passes them only to `ExecStart=`, so a check in `ExecStartPre=` cannot know them.
+    let areSocketsHidden = options.commands.checkConfig && environment["INVOCATION_ID"] != nil
+    let mayHaveRelaySocket = areSocketsHidden || sockets.contains { $0.name == "passthrough" }
     var all = ofDiscovery(options)
     all += ofCommands(options)
     all += ofTLS(options)
-    all += ofListeners(options, sockets: sockets)
+    all += ofListeners(options, mayHaveRelaySocket: mayHaveRelaySocket)
     all += ofLimitsAndLogs(options)
     all += sockets.compactMap(ofActivatedSocket)
     return all
@@ -94,15 +98,14 @@ struct Requirement {
     ]
   }
 
-  private static func ofListeners(_ options: Options, sockets: [ActivatedSocket]) -> [Requirement] {
+  private static func ofListeners(_ options: Options, mayHaveRelaySocket: Bool) -> [Requirement] {
     [
       Requirement(
         isMet: options.listeners.proxyProtocol.value != .off, otherwise: "without --proxy-protocol",
         warns: [.proxyHeaderTimeout], refuses: [.proxyProtocolFrom]),
       Requirement(
-        isMet: options.passthrough.passthroughListen != nil
-          || sockets.contains { $0.name == "passthrough" },
-        otherwise: "without --passthrough-listen",
+        isMet: options.passthrough.passthroughListen != nil || mayHaveRelaySocket,
+        otherwise: "without --passthrough-listen or systemd's passthrough socket",
         warns: [.passthroughProxyProtocol, .passthroughIdleTimeout]),
     ]
   }

@@ -33,14 +33,17 @@ final class DiscoveryMachine {
   /// - Parameter random: returns numbers in 0..<1, for jitter.
   init(
     _ configuration: DiscoveryConfiguration, cell: ActiveNodeCell, log: Log,
-    metrics: DiscoveryMetrics, random: @escaping () -> Double = { .random(in: 0..<1) }
+    metrics: DiscoveryMetrics,
+    sourceAddress: @escaping (SocketAddress) -> SocketAddress? = Sys.sourceAddress(towards:),
+    random: @escaping () -> Double = { .random(in: 0..<1) }
   ) {
     let now = cell.time.now()
     let pinnedCluster = configuration.probeSettings?.clusterID?.lowercased()
     self.configuration = configuration
     context = SourceContext(
       log: DiscoveryLog(log, time: cell.time), metrics: metrics,
-      userAgent: "vault-redirector/\(configuration.version)", random: random)
+      userAgent: "vault-redirector/\(configuration.version)", random: random,
+      sourceAddress: sourceAddress)
     inventory = Inventory(configuration, context, now: now.monotonic)
     health = SourceHealth(
       isMeasuredByProbes: !inventory.source.isRegistry, staleLimit: configuration.staleLimit)

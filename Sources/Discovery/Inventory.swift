@@ -198,6 +198,7 @@ struct Inventory {
     var target = target
     if isOutdated {
       isOutdated = false
+      orderOwnAddresses()
       targets.found = dns.addresses
       if let list = source.list(dns) { _ = membership.update(list, hasTarget: target != nil) }
       target = updateProbedNodes(target: target)
@@ -220,6 +221,15 @@ struct Inventory {
       nodes: Aliases.merge(nodes, target: target?.target), list: membership.list,
       names: names, areProbesOn: prober != nil, isIncomplete: isIncomplete,
       routeGuard: configuration.findsRoutes ? targets : nil)
+  }
+
+  private mutating func orderOwnAddresses() {
+    for host in dns.ownNames {
+      let addresses = OwnAddresses(
+        members: (source.list(dns) ?? membership.list)?.members ?? [], source: source, dns: dns,
+        sourceAddress: context.sourceAddress)
+      dns.prefer(addresses.preferred(for: host), of: host)
+    }
   }
 
   /// The member with its addresses, and excluded if it is forbidden.

@@ -18,6 +18,8 @@ struct Dialer {
   private let context: RelayContext
   private(set) var node: RelaySocket?
   private(set) var address: SocketAddress?
+  /// The one that `address` is from.
+  private var route: Route?
   /// The addresses of the route that have failed in this attempt.
   private var failed: [SocketAddress] = []
   private var hold = Hold()
@@ -54,7 +56,9 @@ struct Dialer {
 
   private mutating func connect() -> Progress {
     let untried = (context.routes.route?.addresses ?? []).filter { !failed.contains($0) }
-    var lastGood = context.shared.lastGood.withLock { $0 }
+    let last = context.shared.lastGood.withLock { $0 }
+    // A route whose order has changed knows better.
+    var lastGood = last?.route == context.routes.route ? last?.address : nil
     // Loopback stays the last resort: there the node takes each client for a local one.
     if lastGood?.isLoopback == true, untried.first?.isLoopback == false { lastGood = nil }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
@@ -65,6 +69,7 @@ struct Dialer {
       return .failed(holdEnd > context.now ? .holdLimit : cause)
     }
     address = next
+    route = context.routes.route
     do { node = RelaySocket(try StreamSocket(connectingTo: next)) } catch { return fail(error) }
     return .connecting
   }
@@ -78,7 +83,7 @@ struct Dialer {
     if let header, node.socket.send(header.span) != .bytes(header.count) {
       throw SystemError("send", code: ECONNRESET)
     }
-    context.shared.lastGood.withLock { $0 = address }
+    if let address { context.shared.lastGood.withLock { $0 = (address, route) } }
     endHold(isAbandoned: false)
     return true
   }

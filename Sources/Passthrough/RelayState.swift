@@ -13,7 +13,7 @@ final class RelayState: Sendable {
   /// the node's address leads back here, one client makes such connections without end.
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
-  let lastGood = Mutex<SocketAddress?>(nil)
+  let lastGood = Mutex<(address: SocketAddress, route: Route?)?>(nil)
   /// During a stop: at one moment no relay was open, so all loops stop accepting.
   let hasDrained = Atomic(false)
   let log: Log

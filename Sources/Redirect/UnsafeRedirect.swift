@@ -13,6 +13,9 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
   case snapshotSave = "snapshot_save"
   /// The Go client cannot rewind the file, and OpenBao's reports success all the same.
   case snapshotRestore = "snapshot_restore"
+  /// HashiCorp's vault-client-go cannot rewind a reader, and sends the second request without a body.
+  /// Only such a request is chunked: objects and bytes have a length.
+  case streamedBody = "streamed_body"
 
   /// Nil if the request can be redirected.
   @inline(__always)
@@ -21,6 +24,8 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       self = head.method == .get ? .snapshotSave : .snapshotRestore
     } else if Self.hasParameters(head), Self.isRelayedByVault(head, bytes) {
       self = .agentBody
+    } else if head.framing == .chunked, Self.isVaultClientGo(head, bytes) {
+      self = .streamedBody
     } else {
       return nil
     }
@@ -48,7 +53,18 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       a snapshot through a redirect. Set -address to the active node (active_vault in \
       /vault-redirector-health), or use curl -L.
       """
+    case .streamedBody:
+      """
+      vault-redirector refused this request, and nothing has reached Vault: vault-client-go loses a \
+      streamed request body when it follows a redirect, so Vault would ignore your parameters. \
+      Call Write or WriteFromBytes in place of WriteFromReader.
+      """
     }
+  }
+
+  private static func isVaultClientGo(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
+    guard let agent = head.field("user-agent", in: bytes) else { return false }
+    return bytes.hasPrefix(agent, "vault-client-go/")
   }
 
   /// A namespace may precede these paths. Go's own `net/http` follows the redirect correctly;

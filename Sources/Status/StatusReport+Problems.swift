@@ -162,6 +162,7 @@ extension StatusReport {
       let request =
         switch tally.reason {
         case .agentBody: "A write through Vault Agent or Vault Proxy"
+        case .streamedBody: "A streamed write of vault-client-go"
         case .snapshotSave: "A snapshot save"
         case .snapshotRestore: "A snapshot restore"
         }

@@ -46,6 +46,19 @@ struct WarningTests {
     #expect(try configure(line).warnings == [])
   }
 
+  @Test(arguments: [true, false]) func aUnitsCheckCannotSeeThePassthroughSocket(isUnit: Bool) throws
+  {
+    let lines = try output(
+      "--check-config --passthrough-proxy-protocol v2 \(consul)",
+      isUnit ? ["INVOCATION_ID": "1"] : [:])
+    #expect(lines.contains { $0.contains("has no effect") } == !isUnit)
+  }
+
+  @Test func consulsAddressIsNamedForItsMissingVariable() throws {
+    let error = try #require(failure("", ["VAULT_REDIRECTOR_CONSUL_HOST_PORT": consul]))
+    #expect(error.exitCode == .usage && error.message.hasSuffix("use CONSUL_HTTP_ADDR"))
+  }
+
   @Test func aWarningNamesItsVariable() throws {
     let warnings = try configure(consul, ["VAULT_REDIRECTOR_TLS_MIN": "1.3"]).warnings
     try #require(warnings.count == 1)

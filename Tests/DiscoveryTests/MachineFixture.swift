@@ -43,6 +43,12 @@ private struct Handler: LogHandler {
 
 /// A `DiscoveryMachine` without sockets: the test responds to its requests.
 final class MachineFixture {
+  /// What this host uses towards any other.
+  static let outboundAddress = "192.0.2.1"
+
+  /// What a lookup sees of this host.
+  var hostName = ""
+  var interfaces: Set<String> = []
   let clock = ManualClock()
   let cell: ActiveNodeCell
   let logged = LogCapture()
@@ -53,9 +59,10 @@ final class MachineFixture {
 
   init(_ configuration: DiscoveryConfiguration, random: Double = 0.5) {
     cell = ActiveNodeCell(status: configuration.initialStatus, time: clock.source)
-    machine = DiscoveryMachine(configuration, cell: cell, log: logged.log, metrics: metrics) {
-      random
-    }
+    machine = DiscoveryMachine(
+      configuration, cell: cell, log: logged.log, metrics: metrics,
+      sourceAddress: { _ in SocketAddress(numeric: Self.outboundAddress, port: 1) },
+      random: { random })
   }
 
   static func consul(
@@ -105,7 +112,8 @@ final class MachineFixture {
         SocketAddress(numeric: $0, port: 0).map { ResolvedAddress(address: $0, name: nil) }
       }
       let failure = query.failure("Name or service not known")
-      machine.handle([(query, list.isEmpty ? failure : .success(list))], now: clock.now)
+      let found = query.interpret(list, hostName: hostName) { interfaces }
+      machine.handle([(query, list.isEmpty ? failure : .success(found))], now: clock.now)
     }
   }
 

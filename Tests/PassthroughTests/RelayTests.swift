@@ -54,6 +54,14 @@ struct RelayFailoverTests {
     #expect(client.isDisconnected == isClosed)
   }
 
+  @Test func aRoutesNewFirstAddressWinsOverTheOneThatLastWorked() throws {
+    try world.publish(old, at: [old, successor])
+    #expect(try world.call().isServed)
+    old.isFrozen = true
+    try world.publish(old, at: [successor, old])
+    #expect(try world.call().isServed)
+  }
+
   @Test func aNodeThatIsElectedAgainKeepsItsRelays() throws {
     let client = try world.call(delay: .seconds(8))
     old.state = .standby

@@ -15,6 +15,12 @@ private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.R
     method: .put, target: path, fields: "Content-Length: \(bytes)\r\nuser-agent: \(agent)\r\n")
 }
 
+private func stream(by agent: String) -> Fixture.Request {
+  Fixture.Request(
+    method: .post, target: "/v1/auth/token/create",
+    fields: "Transfer-Encoding: chunked\r\nUser-Agent: \(agent)\r\n")
+}
+
 @Suite struct UnsafeRedirectTests {
   @Test(
     "An unsafe request gets 421 at once, also while no node is active",
@@ -24,6 +30,7 @@ private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.R
       (put("/v1/kv/a", by: "\(relay("Agent", "1.21.4+ent")); \(go)"), .agentBody),
       (put("/v1/kv/a", by: relay()), .agentBody),
       (put("/v1/sys/leases/renew", by: "\(relay()); \(go)"), .agentBody),
+      (stream(by: "vault-client-go/0.4.3 (Linux amd64; Go go1.22)"), .streamedBody),
       (Fixture.Request(target: snapshot, fields: cli), .snapshotSave),
       (Fixture.Request(target: "/v1/a/b/sys/storage/raft/snapshot?x", fields: cli), .snapshotSave),
       (Fixture.Request(method: .post, target: snapshot, fields: cli), .snapshotRestore),
@@ -49,6 +56,8 @@ private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.R
       put("/v1/kv/a", by: "\(relay("Agent", "2.6.1")); \(go)"),
       put("/v1/kv/a", by: "\(relay("Proxy", "2.10.0")); \(go)"),
       put("/v1/kv/a", by: go),
+      put("/v1/kv/a", by: "vault-client-go/0.4.3 (Linux amd64; Go go1.22)"),
+      stream(by: go),
       Fixture.Request(target: snapshot, fields: "User-Agent: \(go)\r\n"),
       Fixture.Request(target: snapshot, fields: "User-Agent: curl/8\r\nX-Vault-Request: true\r\n"),
       Fixture.Request(target: snapshot + "-auto/config", fields: cli),
@@ -56,6 +65,9 @@ private func put(_ path: String, by agent: String, bytes: Int = 20) -> Fixture.R
   func redirected(_ request: Fixture.Request) throws {
     let fixture = Fixture()
     fixture.cell.publish(try node("vault-a"))
-    #expect(fixture.send(request).outcome.status == 307)
+    let (outcome, text) = fixture.send(request)
+    #expect(outcome.status == 307)
+    // Vault's Go client never reads a body here, and would open a connection for each call.
+    #expect(text.contains("\r\nContent-Length: 0\r\n") && text.hasSuffix("\r\n\r\n"))
   }
 }

@@ -135,6 +135,14 @@ package final class RelayWorld {
     try settle()
   }
 
+  /// One target has the addresses of all these nodes, of which the first is the right one.
+  package func publish(_ target: RelayNode, at nodes: [RelayNode]) throws {
+    active = nodes[0]
+    let route = Route(to: target.identity.target, at: nodes.map(\.listener.address))
+    cell.publish(target.identity, route: route, lastActive: now)
+    try settle()
+  }
+
   package func setSuspicion(_ suspicion: Suspicion) throws {
     _ = cell.setSuspicion(suspicion)
     try settle()

@@ -254,6 +254,18 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     }
   }
 
+  @Test(arguments: [true, false])
+  func `warns about a lone leaf without an authority key identifier`(hasIdentifier: Bool) throws {
+    let hierarchy = try Hierarchy.of(depth: 1)
+    let extensions = names + "authorityKeyIdentifier=\(hasIdentifier ? "keyid" : "none")"
+    let files = try hierarchy.files(changing: 0, extensions: extensions)
+    let verdict = try verdict(files, knowing: hierarchy.root)
+    let isWarned = verdict.warnings.contains {
+      if case .notStrictlyValid = $0 { true } else { false }
+    }
+    #expect(isWarned == !hasIdentifier && verdict.rejections == [])
+  }
+
   @Test func `refuses a new leaf with the old CA's intermediate`() throws {
     let old = try Hierarchy.of(depth: 2).files
     #expect(try renewal([Hierarchy.of(depth: 3).leaf, old[1]], of: old).refusal != nil)

@@ -170,6 +170,19 @@ unpack_systemd() {
   rm -rf "$directory"
 }
 
+# Installing this package would change how the machine itself resolves names.
+unpack_myhostname() {
+  local directory
+  echo "unpacking nss-myhostname (in .tools)" >&2
+  directory=$(mktemp -d)
+  extract_package libnss-myhostname "$directory"
+  mkdir -p "$directory/libraries"
+  find "$directory" -path "$directory/libraries" -prune -o -name 'lib*.so*' \
+    -exec cp -a -t "$directory/libraries" {} +
+  mv "$directory/libraries" "$root/.tools/myhostname"
+  rm -rf "$directory"
+}
+
 # install_conda NAME PACKAGE...: installs programs that Debian does not have in .tools/NAME.
 install_conda() {
   local directory=$root/.tools/$1
@@ -382,7 +395,10 @@ need_tiers() {
   install_python hvac==2.4.0 prometheus-client==0.27.0
   for tier in "$@"; do
     case $tier in
-      vault) install_hashicorp ;;
+      vault)
+        install_hashicorp
+        [ -d "$root/.tools/myhostname" ] || unpack_myhostname
+        ;;
       systemd)
         [ -d "$root/.tools/systemd" ] || ! systemctl --version | grep -q '^systemd 252 .*deb12' ||
           unpack_systemd

@@ -34,7 +34,7 @@ struct RedirectOptions: ParsableArguments {
 
   @Flag(
     help: """
-      Redirect writes relayed by Vault Agent or Proxy, and CLI snapshots, although these clients \
+      Redirect writes relayed by Vault Agent or Proxy, CLI snapshots, and streamed writes of vault-client-go, although these clients \
       mishandle a redirect. (default: they get 421)
       """)
   var allowUnsafeRedirects = false

@@ -168,8 +168,12 @@ package struct Settings {
     for (name, value) in variables.sorted(by: <) {
       // Both are errors: whoever set the variable believes that it protects something.
       guard let (_, flag) = flags.first(where: { $0.0 == name }) else {
-        let hint = suggestion(for: name.uppercased(), among: flags.map(\.0))
-        environmentError = .usage(name, "unknown variable; \(hint)")
+        let isConsulAddress = name == FlagSpec.variablePrefix + OptionKey.consulHostPort.name
+        let reason =
+          isConsulAddress
+          ? "Consul's address has another variable; use CONSUL_HTTP_ADDR"
+          : "unknown variable; \(suggestion(for: name.uppercased(), among: flags.map(\.0)))"
+        environmentError = .usage(name, reason)
         continue
       }
       let overriding = given.filter { $0.key == flag.key }

@@ -4,7 +4,7 @@ import Sys
 /// The addresses of every name that discovery uses. libcurl never resolves one: some versions stop
 /// all transfers while a lookup hangs. The caller does the lookups.
 struct DNSCache {
-  /// A connection tries at most this many addresses of a name.
+  /// A connection tries at most this many addresses of a name, unless they are all this host's.
   private static let addressesMax = 4
 
   private var names: [String: ResolvedName] = [:]
@@ -42,6 +42,7 @@ struct DNSCache {
   /// Where to connect to for `host`; empty if that is unknown.
   func pinned(_ host: String) -> [String] {
     let hosts = self[host].current.map(\.address.host)
+    if self[host].isOwn { return hosts }
     // A name server's rotation must not look like a change.
     return Array((self[host].isShared ? hosts.sorted() : hosts).prefix(Self.addressesMax))
   }
@@ -89,6 +90,13 @@ struct DNSCache {
     }
   }
 
+  /// The names that are this host's own, with several of its addresses.
+  var ownNames: [String] { names.filter(\.value.isOwn).map(\.key) }
+
+  mutating func prefer(_ addresses: [String]?, of host: String) {
+    names[host]?.preferred = addresses
+  }
+
   mutating func resolveAll() { for host in names.keys { names[host]?.dueAt = .zero } }
 
   mutating func resolveSoon(_ host: String, now: MonotonicTime) {
@@ -134,8 +142,8 @@ struct DNSCache {
     } else if new.isReported, new.failure == nil, old.failure != nil {
       context.log.warning(.dnsRecovered, "a name resolves again", metadata: ["name": "\(host)"])
     }
-    if Set(new.current.map(\.address)) != Set(old.current.map(\.address)) {
-      let addresses = new.current.map(\.address.host).joined(separator: " ")
+    if Set(new.lastResponse.map(\.address)) != Set(old.lastResponse.map(\.address)) {
+      let addresses = new.lastResponse.map(\.address.host).joined(separator: " ")
       context.log.info(
         .dnsChanged, "a name's addresses changed",
         metadata: ["name": "\(host)", "addresses": "\(addresses)"])

@@ -16,6 +16,9 @@ struct ResolvedName {
   var isReported = false
   /// Nil while a lookup is running, unless another one has to follow it.
   var dueAt: MonotonicTime? = .zero
+  /// For this host's own name: the addresses to try first, in their order. Nil while that is not
+  /// known yet, and until then the name counts as unresolved.
+  var preferred: [String]?
   /// Why the last lookup failed. The known addresses stay in use; probes show whether they work.
   private(set) var failure: String?
   /// The addresses of the last response come first, in its order.
@@ -29,15 +32,27 @@ struct ResolvedName {
 
   /// Whether it stands for a node at each address, like a headless service.
   var isShared: Bool { sharedAt != nil }
+  /// Whether it is this host's name with several of its addresses, which are all one node's.
+  var isOwn: Bool { found.first?.address.isOfOwnName == true }
   /// By the last response alone. One address of each family belongs to one node.
   var hasSeveralAddresses: Bool {
-    let addresses = Set(current.map(\.address))
-    return addresses.count > Set(addresses.map(\.family)).count
+    let addresses = Set(lastResponse.map(\.address))
+    return !isOwn && addresses.count > Set(addresses.map(\.family)).count
   }
   var isChoosingFamily: Bool { family.stage == .confirmingOther }
-  var isComplete: Bool { !found.isEmpty || failure != nil }
-  /// The addresses of the last response.
-  var current: [ResolvedAddress] { found.filter { $0.at == found.first?.at }.map(\.address) }
+  var isComplete: Bool { !current.isEmpty || failure != nil }
+  var lastResponse: [ResolvedAddress] { found.filter { $0.at == found.first?.at }.map(\.address) }
+
+  /// The addresses of the last response, in the order in which they are tried.
+  var current: [ResolvedAddress] {
+    guard isOwn else { return lastResponse }
+    guard let preferred else { return [] }
+    // Through loopback, Vault would take each relayed client for a local one.
+    func rank(_ address: SocketAddress) -> Int {
+      address.isLoopback ? .max : preferred.firstIndex(of: address.host) ?? preferred.count
+    }
+    return lastResponse.sorted { rank($0.address) < rank($1.address) }
+  }
 
   /// The remembered addresses of the family that responds, so that a host with both is probed once.
   var onePerNode: [ResolvedAddress] {
@@ -115,7 +130,9 @@ struct ResolvedName {
     found = list.map { resolved in
       // If reverse DNS fails once, the address keeps its known name.
       let known = old.first { $0.address.address == resolved.address }?.address.name
-      return (ResolvedAddress(address: resolved.address, name: resolved.name ?? known), now)
+      var resolved = resolved
+      if resolved.name == nil { resolved.name = known }
+      return (resolved, now)
     }
     found += old.filter { isRecent($0.at) && !new.contains($0.address.address) }
     // One return is a node that has moved back. More are a name server that rotates its addresses.
@@ -123,6 +140,6 @@ struct ResolvedName {
     let rotates = hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))
     if hasSeveralAddresses || rotates { sharedAt = now }
     if hasReturned { returnedAt = now }
-    if !isRecent(sharedAt) { sharedAt = nil }
+    if isOwn || !isRecent(sharedAt) { sharedAt = nil }
   }
 }

@@ -97,14 +97,16 @@ struct DNSQuery: Hashable, Sendable {
 struct ResolvedAddress: Hashable, Sendable {
   let address: SocketAddress
   /// From reverse DNS. Nil if the address has no name, or none was requested.
-  let name: String?
+  var name: String?
+  /// It is one of several addresses that this host's own name has, all of them local.
+  var isOfOwnName = false
 }
 
 /// The addresses of a name, or the resolver's reason why it has none.
 typealias DNSResult = Result<[ResolvedAddress], OutboundFailure>
 
 extension DNSQuery {
-  /// Further addresses of a name are ignored.
+  /// Further addresses of a name are ignored, unless they are all this host's.
   static let addressesMax = 64
 
   /// Uses getaddrinfo(3), as other programs on this machine do. It blocks for as long as
@@ -124,18 +126,44 @@ extension DNSQuery {
     }
     defer { unsafe freeaddrinfo(list) }
     var found: [ResolvedAddress] = []
+    var entries: [SocketAddress: UnsafeMutablePointer<addrinfo>] = unsafe [:]
     var next = unsafe list
-    while let info = unsafe next, found.count < Self.addressesMax {
+    while let info = unsafe next {
       // `ai_addr` is null or a sockaddr of its family's size (getaddrinfo(3)).
       if let address = unsafe info.pointee.ai_addr.flatMap({ unsafe SocketAddress(sockaddr: $0) }),
-        !found.contains(where: { $0.address == address })
+        unsafe entries[address] == nil
       {
-        let name = wantsNames ? unsafe Self.name(info) : nil
-        found.append(ResolvedAddress(address: address, name: name))
+        unsafe entries[address] = info
+        found.append(ResolvedAddress(address: address, name: nil))
       }
       unsafe next = info.pointee.ai_next
     }
-    return found.isEmpty ? failure("it has no address") : .success(found)
+    if found.isEmpty { return failure("it has no address") }
+    var usable = interpret(found, hostName: hostName()) { LocalHosts.current().names }
+    for index in usable.indices where wantsNames {
+      // The entries are valid until this function frees the list.
+      usable[index].name = unsafe entries[usable[index].address].flatMap { unsafe Self.name($0) }
+    }
+    return .success(usable)
+  }
+
+  /// nss-myhostname and systemd-resolved give the host's own name every local address, such as that
+  /// of a container bridge. That name is one node all the same. Local addresses alone do not show
+  /// this: another name may stand for a load balancer, or for several nodes, on this host.
+  ///
+  /// - Parameter interfaces: this host's addresses now, since a bridge can appear at any time.
+  func interpret(
+    _ found: [ResolvedAddress], hostName: String, interfaces: () -> Set<String>
+  ) -> [ResolvedAddress] {
+    let routable = found.filter { !$0.address.isLinkLocal }
+    let usable = routable.isEmpty ? found : routable
+    let ownName = hostName.lowercased()
+    let isOwnName = [ownName, String(ownName.prefix { $0 != "." })].contains(host.lowercased())
+    let others = usable.map(\.address).filter { !$0.isLoopback }
+    guard isOwnName, usable.count > 1, !others.isEmpty,
+      interfaces().isSuperset(of: others.map(\.host))
+    else { return Array(usable.prefix(Self.addressesMax)) }
+    return usable.map { ResolvedAddress(address: $0.address, name: $0.name, isOfOwnName: true) }
   }
 
   func failure(_ reason: String) -> DNSResult {

@@ -72,6 +72,8 @@ struct SourceContext {
   let userAgent: String
   /// Returns numbers in 0..<1, for jitter.
   let random: () -> Double
+  /// Asks the routing table, which does not block.
+  var sourceAddress: (_ peer: SocketAddress) -> SocketAddress? = Sys.sourceAddress(towards:)
 }
 
 struct ProbeOutcome {

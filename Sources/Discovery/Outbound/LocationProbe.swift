@@ -83,6 +83,13 @@ package struct LocationProbe {
     }
   }
 
+  /// The same request with another `Host`, as the CLIs and agents send it after a redirect.
+  package func connect(to addresses: [SocketAddress], keepingHost host: String) -> Outcome {
+    var request = request(to: addresses.map(\.host), port: target.port)
+    request.fields.append((name: "Host", value: host))
+    return Self.outcome(of: Transfer(request))
+  }
+
   private static func outcome(of transfer: Transfer) -> Outcome {
     let result = transfer.perform()
     switch result {

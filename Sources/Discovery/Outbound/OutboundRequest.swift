@@ -55,10 +55,12 @@ struct OutboundRequest: Sendable {
   var pinned: String? {
     guard let first = addresses.first else { return nil }
     if addresses.count == 1 { return bracketed(first) }
-    let label = addresses.joined(separator: "_").map { $0 == "." || $0 == ":" ? "-" : $0 }
+    var label = String(addresses.joined(separator: "_").map { $0 == "." || $0 == ":" ? "-" : $0 })
+    // libcurl takes at most 255 bytes, and a host with containers has many addresses.
+    if label.utf8.count > 200 { label = String(UInt(bitPattern: label.hashValue), radix: 16) }
     // No name server is queried for `.invalid` (RFC 6761 §6.4): `pinnedAddresses` has the addresses.
     // There `-` or `+` at the beginning of a name would have another meaning.
-    return "at-" + String(label) + ".invalid"
+    return "at-" + label + ".invalid"
   }
 
   /// The addresses of the invented name for CURLOPT_RESOLVE(3); `+` lets them expire as others do.

@@ -32,7 +32,8 @@ struct SeedSource: MemberSource {
   func isComplete(_ dns: DNSCache) -> Bool { true }
 
   func seedAddresses(_ dns: DNSCache) -> [SocketAddress] {
-    settings.addresses.map(\.target).flatMap { url in
+    // This host's own name has all of its addresses, and so singles out none.
+    settings.addresses.map(\.target).filter { !dns[$0.host].isOwn }.flatMap { url in
       let hosts = url.isNumeric ? [url.host] : dns[url.host].onePerNode.map(\.address.host)
       return hosts.compactMap { SocketAddress(numeric: $0, port: url.port) }
     }

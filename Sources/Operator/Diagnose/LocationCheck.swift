@@ -4,9 +4,13 @@ import Sys
 
 /// The redirect's `Location`, as an ordinary client on this host sees it.
 struct LocationCheck: DiagnosticCheck {
+  private static let ownNamesMax = 8
+
   let table: NodeTable
   let security: OutboundSecurity
   let servesTLS: Bool
+  /// The DNS names in the redirector's own certificates.
+  let ownNames: [String]
   /// Whether there is a passthrough port.
   let relays: Bool
   /// Whether all public listeners are on loopback, so that all clients are local.
@@ -46,8 +50,38 @@ struct LocationCheck: DiagnosticCheck {
       {
         addresses.insert(probed, at: 0)
       }
-      return [address(of: target, addresses)] + connection(to: target, probe.connect(to: addresses))
+      let outcome = probe.connect(to: addresses)
+      var results = [address(of: target, addresses)] + connection(to: target, outcome)
+      if case .response(.active, _, _) = outcome {
+        results += firstHost(at: target, probe, addresses)
+      }
+      return results
     }
+  }
+
+  /// The CLIs and agents send the node the `Host` that they have sent us. A proxy that routes by it
+  /// fails them, while curl works. A certificate may also have the nodes' names, so several are tried.
+  private func firstHost(
+    at target: RedirectTarget, _ probe: LocationProbe, _ addresses: [SocketAddress]
+  ) -> [CheckResult] {
+    // A wildcard is no valid host.
+    let names = ownNames.compactMap { RedirectTarget(scheme: .https, host: $0, port: 443)?.host }
+    for name in names.filter({ $0 != target.host.lowercased() }).prefix(Self.ownNamesMax) {
+      let problem: String
+      switch probe.connect(to: addresses, keepingHost: name) {
+      case .response(.unexpected, let text, _): problem = "the response is not Vault's (\(text))"
+      case .unreachable(let reason): problem = "there is no response (\(reason))"
+      default: continue
+      }
+      return [
+        .warn(
+          "location_host",
+          "with `Host: \(name)` at \(target.origin), \(problem); the CLIs and agents keep that header "
+            + "after a redirect",
+          remedy: "route to the nodes by TCP or SNI, and not by the Host header")
+      ]
+    }
+    return []
   }
 
   private func address(of target: RedirectTarget, _ addresses: [SocketAddress]) -> CheckResult {

@@ -120,6 +120,15 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
+  /// Whether it is in `169.254.0.0/16` or `fe80::/10`, which no router forwards.
+  package var isLinkLocal: Bool {
+    switch family {
+    case .ipv4: high >> 48 == 0xA9FE
+    case .ipv6: high >> 54 == 0xFE80 >> 6
+    case .unix: false
+    }
+  }
+
   package var isUnspecified: Bool { family != .unix && high == 0 && low == 0 }
 
   /// Passes the address to `body` in the form that system calls take; a Unix socket without a name.

@@ -72,7 +72,9 @@ extension TLSError: CustomStringConvertible {
     case .sameKeyType(let first, let second, let key):
       "\(second): has a key of the same type as \(first) (\(key)): use one pair for each type"
     case .ticketKeys(let path, let reason): "\(redacted(path)): \(reason)"
-    case .tooWeak(let path, let reason): "\(path): is too weak: \(reason)"
+    case .tooWeak(let path, let reason):
+      "\(path): is too weak: \(reason); issue a stronger one, or check the security level in "
+        + "openssl.cnf"
     case .unusable(let path, let reason): "\(path): cannot be used: \(reason)"
     case .rejectedByClients(let rejection): "\(rejection.warning); \(rejection.remedy)"
     case .policy(let option, let value):

@@ -44,7 +44,10 @@ final class TicketKey: @unchecked Sendable {
     // OpenSSL writes as many bytes as the capacity.
     _ = unsafe source.fill { unsafe RAND_priv_bytes($0, Int32(count)) == 1 ? count : -1 }
     guard let key = source.withBytes({ TicketKey($0) }) else {
-      throw .library(reason: "no random bytes for a ticket key")
+      throw .library(
+        reason:
+          "no random bytes for a ticket key; check that each provider in openssl.cnf, such as "
+          + "FIPS, is installed")
     }
     return key
   }

@@ -87,6 +87,15 @@ package struct CertificateVerdict: Sendable {
 
   private var reachesKnownRoot: Bool { roots.verify(chain, at: now) != nil }
 
+  /// OpenSSL makes its strict checks only on a path of two or more. So a leaf that is alone gets its
+  /// root, if that is known.
+  private var strictPath: CertificationPath {
+    guard path.certificates.count == 1, !path.top.isSelfSigned,
+      let verified = roots.verify(chain, at: now)
+    else { return path }
+    return CertificationPath(verified: verified)
+  }
+
   private mutating func verify() {
     func subject(of error: VerificationError) -> String {
       error.subject ?? chain.leaf.facts.subject
@@ -95,7 +104,7 @@ package struct CertificateVerdict: Sendable {
       reject(
         .verification(error.code),
         .unverified(path: file, subject: subject(of: error), reason: "\(error)"))
-    } else if let error = path.verificationError(isStrict: true) {
+    } else if let error = strictPath.verificationError(isStrict: true) {
       warnings.append(
         .notStrictlyValid(path: file, subject: subject(of: error), reason: "\(error)"))
     }

@@ -25,6 +25,9 @@ struct CertificationPath {
     }
   }
 
+  /// One that OpenSSL has built, with the leaf first.
+  init(verified certificates: [Certificate]) { self.certificates = certificates }
+
   /// A root before its cross-certificate, and a reissue before the certificate that it replaces.
   private static func best(of issuers: [Certificate]) -> Certificate? {
     let roots = issuers.filter(\.isSelfSigned)

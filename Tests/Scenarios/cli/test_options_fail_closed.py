@@ -45,7 +45,16 @@ def test_a_stricter_level_of_the_system_stays(binary, certificates, tmp_path):
     assert start(binary, *words).returncode == 0
     done = start(binary, *words, OPENSSL_CONF=settings)
     assert done.returncode == 78
-    assert "is too weak" in done.stdout
+    assert "is too weak" in done.stdout and "openssl.cnf" in done.stdout
+
+
+def test_a_missing_provider_points_to_the_configuration_of_openssl(binary, certificates, tmp_path):
+    settings = tmp_path / "openssl.cnf"
+    settings.write_text("openssl_conf = a\n[a]\nrandom = b\n[b]\nproperties = fips=yes\n")
+    words = ("-S", "-c", certificates.chain, "-k", certificates.key)
+    done = start(binary, *words, OPENSSL_CONF=settings)
+    assert done.returncode == 78
+    assert "no random bytes" in done.stdout and "openssl.cnf" in done.stdout
 
 
 RAISE = r"""

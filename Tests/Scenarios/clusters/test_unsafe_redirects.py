@@ -198,7 +198,7 @@ def test_a_refusal_is_not_held_and_is_reported(redirector):
         line = run.wait_for_line(event("unsafe_redirect_refused", "reason=snapshot_save"))
         assert "level=warning" in line and "client=127.0.0.7:" in line
         assert status(run)["unsafe_redirects_refused"] == {
-            "agent_body": 0, "snapshot_save": 3, "snapshot_restore": 0}
+            "agent_body": 0, "snapshot_save": 3, "snapshot_restore": 0, "streamed_body": 0}
         assert "127.0.0.7:" in Page(run).text
         assert run.stop() == 0
     assert [each for each in run.lines if "reason=snapshot_save" in each] == [line]

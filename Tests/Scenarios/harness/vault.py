@@ -49,7 +49,7 @@ class StandInVault:
     `leader` is the address that /v1/sys/leader names; "" is what a redacting listener sends. Each
     response has the extra `headers`, and takes `delay` seconds. While `probe_gate` is cleared,
     requests for /v1/sys/ wait for it; `blocked_probes` counts them. Without `has_ha`, it is like a
-    dev server.
+    dev server. With a `routed_host`, it is behind an ingress that has no route for any other Host.
 
     With a `pool`, it is a round-robin load balancer: each connection is served by the next node,
     and ends when that node has left the pool.
@@ -74,6 +74,7 @@ class StandInVault:
         self.cluster_id: str | None = None
         self.leader: str | None = None
         self.has_ha = True
+        self.routed_host: str | None = None
         self.pool: list[StandInVault] = []
         self._turns = itertools.count()
         self.headers: dict[str, str] = {}
@@ -171,7 +172,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         status, body = 404, {}
         if vault.delay:
             time.sleep(vault.delay)
-        if self.path.startswith("/v1/sys/health"):
+        if vault.routed_host not in (None, self.headers["Host"].split(":")[0]):
+            body = b"default backend - 404"
+        elif self.path.startswith("/v1/sys/health"):
             status = vault.status
             body = vault.body or health(status, vault.cluster_id)
             vault.answers.append((time.monotonic(), status))

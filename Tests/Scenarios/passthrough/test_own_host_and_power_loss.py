@@ -75,7 +75,17 @@ def relayed(network, passthrough, named, stack):
     run.wait_for_event("active_node_changed")
     # As long as the node may owe a response, only its kernel can end this relay.
     client = stack.enter_context(Connection(run.passthrough_port, tls=named.client_context()))
+    # Keepalive never probes a connection with unacknowledged bytes, such as the handshake's last.
+    for side in (f"dport :{run.passthrough_port}", f"sport :{run.passthrough_port}",
+                 f"dport :{leader.port}"):
+        wait_until(f"empty queues at {side}", lambda side=side: has_empty_queues(side))
     return leader, client
+
+
+def has_empty_queues(side):
+    """What the client has not read, such as session tickets, does not count."""
+    lines = subprocess.check_output(["ss", "-Htn", *side.split()], text=True).splitlines()
+    return all(line.split()[1 if side.startswith("sport") else 2] == "0" for line in lines)
 
 
 def test_relay_to_a_host_without_power_is_reset(relayed):

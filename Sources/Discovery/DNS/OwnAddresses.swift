@@ -1,0 +1,40 @@
+import Redirect
+import Sys
+
+/// Which of this host's addresses a node on it should be reached at, when its name has all of them.
+///
+/// Vault may listen on one only. On all, it accepts a PROXY header only from the addresses that the
+/// operator has listed, and a connection to a local address also comes from that address.
+struct OwnAddresses {
+  /// Each costs three system calls, and nodes rarely need different routes.
+  private static let peersMax = 16
+
+  let members: [Member]
+  let source: any MemberSource
+  let dns: DNSCache
+  let sourceAddress: (_ peer: SocketAddress) -> SocketAddress?
+
+  /// First what Consul or a seed has for that node, and then what this host uses towards the other
+  /// nodes. Nil if nothing is known, and a lookup that may tell has not ended.
+  func preferred(for host: String) -> [String]? {
+    let local = Set(dns[host].lastResponse.map(\.address.host))
+    let own = members.filter { $0.url.host == host }
+    let seeds = source.seedAddresses(dns).filter { seed in own.contains { $0.url.port == seed.port }
+    }
+    let known = (own.compactMap(\.registeredAddress) + seeds).map(\.host)
+    let peers = members.flatMap(addresses).filter { !$0.isLoopback && !local.contains($0.host) }
+    let outbound = peers.prefix(Self.peersMax).compactMap { sourceAddress($0)?.host }
+    // A name server's rotation must not change the order.
+    let preferred = (known.sorted() + outbound.sorted()).filter(local.contains)
+
+    let isWaiting = source.configuredHosts(dns).contains { !dns[$0].isOwn && !dns[$0].isComplete }
+    return preferred.isEmpty && isWaiting ? nil : preferred
+  }
+
+  private func addresses(of member: Member) -> [SocketAddress] {
+    let url = member.url
+    let hosts = url.isNumeric ? [url.host] : dns[url.host].lastResponse.map(\.address.host)
+    let resolved = hosts.compactMap { SocketAddress(numeric: $0, port: url.port) }
+    return resolved + [member.registeredAddress].compactMap(\.self)
+  }
+}
