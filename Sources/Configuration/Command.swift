@@ -13,7 +13,7 @@ package enum Command {
   case checkReplacement(TLSConfiguration, livePath: String)
   case serve(DaemonConfiguration)
 
-  package init(arguments: [String], environment: [String: String]) throws(StartupError) {
+  package init(arguments: [String], environment: [String: String]) throws(CommandError) {
     let flags = arguments.prefix { $0 != "--" }
     let builtIn = ["--generate-completion-script", "--experimental-dump-help", "--help-hidden"]
     if let start = flags.firstIndex(where: { word in builtIn.contains { word.hasPrefix($0) } }) {
@@ -30,7 +30,7 @@ package enum Command {
     } else if let error = settings.environmentError {
       throw error
     } else if let reason = CurlLibrary.incompatibility {
-      throw StartupError(exitCode: .configuration, message: reason)
+      throw CommandError(exitCode: .configuration, message: reason)
     } else if settings[.checkConfig] != nil {
       self = .checkConfiguration(ConfigurationCheck(settings))
     } else if let error = settings.errors.first {
@@ -51,7 +51,7 @@ package enum Command {
     }
   }
 
-  private init(_ options: Options, settings: Settings) throws(StartupError) {
+  private init(_ options: Options, settings: Settings) throws(CommandError) {
     if let live = options.commands.checkReplacement {
       guard let tls = try options.tlsConfiguration(settings) else {
         throw .usage(.checkReplacement, "needs --cert-path, with the new certificate")
@@ -74,8 +74,8 @@ package enum Command {
   /// Vault's TLS settings, which discovery itself reads only if it probes.
   private static func vaultSecurity(
     _ options: Options, _ configuration: DaemonConfiguration
-  ) throws(StartupError) -> OutboundSecurity {
-    try StartupError.catching { () throws(DiscoveryError) in
+  ) throws(CommandError) -> OutboundSecurity {
+    try CommandError.catching { () throws(DiscoveryError) in
       try .vault(
         environment: Environment(configuration.environment),
         authorityFile: options.probes.vaultCacert?.path)
@@ -83,7 +83,7 @@ package enum Command {
   }
 
   /// ArgumentParser returns the output of its own flags as an error.
-  private static func runBuiltIn(_ words: [String]) throws(StartupError) -> String {
+  private static func runBuiltIn(_ words: [String]) throws(CommandError) -> String {
     do {
       _ = try Options.parse(words[0] == "--generate-completion-script" ? words : [words[0]])
     } catch {
@@ -95,12 +95,12 @@ package enum Command {
 
 extension Options {
   /// Parses settings that have no errors, and adds a warning for each one that has no effect.
-  init(_ settings: inout Settings) throws(StartupError) {
+  init(_ settings: inout Settings) throws(CommandError) {
     do {
       self = try Self.parse(settings.arguments)
     } catch {
       // Its message is not shown, since it quotes values.
-      throw StartupError(exitCode: .usage, message: "internal error: valid options were rejected")
+      throw CommandError(exitCode: .usage, message: "internal error: valid options were rejected")
     }
     let requirements = Requirement.all(self, environment: settings.environment)
     for requirement in requirements where !requirement.isMet {

@@ -70,11 +70,11 @@ package struct ConfigurationCheck {
       warnings += context.warnings(at: WallClock.now()).map { "\($0)" }
       summary = context.describe()
     } catch {
-      for error in [error] + tls.fileErrors { add(StartupError(tls: error, in: tls)) }
+      for error in [error] + tls.fileErrors { add(CommandError(tls: error, in: tls)) }
     }
   }
 
-  private mutating func add(_ error: StartupError) {
+  private mutating func add(_ error: CommandError) {
     let line = settings.locate(error).description
     if !errors.contains(line) { errors.append(line) }
   }

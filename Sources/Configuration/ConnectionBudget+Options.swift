@@ -23,7 +23,7 @@ extension ConnectionBudget {
   init(
     _ options: Options, limits: FrontendLimits, workers: Int, listeners: Int,
     reservedListeners: Int, discovery: Int, relays: Bool
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     let relayLoops = relays ? workers : 0
     let loops = workers + relayLoops + reservedListeners
     // Each event loop has a poller and a wakeup, with one descriptor each.
@@ -35,7 +35,7 @@ extension ConnectionBudget {
     let available = relays ? (allowed - needed - 1) / 3 * 2 : allowed - needed
     guard available > 0 else {
       let minimum = relays ? needed + 4 : needed + 1
-      throw StartupError(
+      throw CommandError(
         exitCode: .osError,
         message: "RLIMIT_NOFILE: \(allowed) descriptors are too few for \(workers) workers, "
           + "\(listeners) listeners and discovery; raise it to \(minimum) at least "

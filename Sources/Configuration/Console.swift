@@ -3,11 +3,11 @@ import Telemetry
 
 /// Plain-text output, for when there is no log.
 package enum Console {
-  package static func print(_ text: String) throws(StartupError) {
+  package static func print(_ text: String) throws(CommandError) {
     do {
       try writeToStandardOutput(text)
     } catch {
-      throw StartupError(exitCode: .osError, message: "standard output: \(error)")
+      throw CommandError(exitCode: .osError, message: "standard output: \(error)")
     }
   }
 

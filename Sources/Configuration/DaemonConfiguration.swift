@@ -41,7 +41,7 @@ package struct DaemonConfiguration {
   package let isLogDisabled: Bool
 
   /// - Throws: the first error, with the variable or the line that it is in.
-  package init(_ settings: Settings) throws(StartupError) {
+  package init(_ settings: Settings) throws(CommandError) {
     if let error = settings.firstError { throw error }
     var settings = settings
     do {
@@ -51,7 +51,7 @@ package struct DaemonConfiguration {
     }
   }
 
-  init(_ options: Options, settings: Settings) throws(StartupError) {
+  init(_ options: Options, settings: Settings) throws(CommandError) {
     self.settings = settings
     let environment = Environment(settings.environment)
     endpoints = try Endpoint.all(options, environment: settings.environment)
@@ -75,7 +75,7 @@ package struct DaemonConfiguration {
       options.probes.direct == nil
       ? options.consul.consulHostPort ?? environment["CONSUL_HTTP_ADDR"] : nil
     if tls != nil, !discovery.redirectsToHTTPS, !options.redirect.allowDowngrade {
-      throw StartupError(
+      throw CommandError(
         exitCode: .configuration,
         message: "--cert-path: a TLS listener that redirects to http would send tokens in clear; "
           + "add --https (or https:// in --vault-addr), or --allow-downgrade to accept this",
@@ -116,9 +116,9 @@ package struct DaemonConfiguration {
   /// For the process that serves: no other command gets the sockets.
   ///
   /// - Throws: that it would listen on `--port`, where no client looks for it.
-  package func requireClientSocket() throws(StartupError) {
+  package func requireClientSocket() throws(CommandError) {
     guard environment[Self.socketOnlyVariable] == "1", !hasActivatedClientPorts else { return }
-    throw StartupError(
+    throw CommandError(
       exitCode: .osError,
       message: "systemd has passed no socket for clients, and \(Self.socketOnlyVariable) is set; "
         + "run: systemctl restart vault-redirector.socket vault-redirector.service")

@@ -2,7 +2,7 @@ import Discovery
 import Redirect
 
 extension DiscoveryConfiguration {
-  init(_ options: Options, environment: Environment) throws(StartupError) {
+  init(_ options: Options, environment: Environment) throws(CommandError) {
     let targets = try options.redirect.targetGuard()
     let source: Source
     let probes = options.probes
@@ -26,7 +26,7 @@ extension DiscoveryConfiguration {
       let requiresHTTPS = urls.template == nil && (options.redirect.https || isTLS)
       source = probes.vaultSeed.isEmpty ? .nodes(urls) : .seeds(urls, requiresHTTPS: requiresHTTPS)
     } else {
-      source = try StartupError.catching { () throws(DiscoveryError) in
+      source = try CommandError.catching { () throws(DiscoveryError) in
         .consul(
           try options.consul.source(
             redirect: options.redirect, probes: probes, environment: environment))

@@ -24,16 +24,16 @@ package struct Endpoint {
   /// The path or abstract name of a Unix socket that this process creates.
   package var unixAddress: UnixAddress? { if case .unix(let path) = source { path } else { nil } }
 
-  package func cannotListen(_ cause: SystemError) -> StartupError {
+  package func cannotListen(_ cause: SystemError) -> CommandError {
     error(.osError, "cannot listen on \(unixAddress?.description ?? address.description): \(cause)")
   }
 
   package var isDualStack: Bool { if case .dualStack = source { true } else { false } }
 
-  private func error(_ exitCode: ExitCode, _ reason: String) -> StartupError {
+  private func error(_ exitCode: ExitCode, _ reason: String) -> CommandError {
     var subject = flags.joined(separator: ", ")
     if case .activated(let socket) = source { subject = socket.label }
-    return StartupError(exitCode: exitCode, message: "\(subject): \(reason)", flags: flags)
+    return CommandError(exitCode: exitCode, message: "\(subject): \(reason)", flags: flags)
   }
 }
 
@@ -41,9 +41,9 @@ extension Endpoint {
   /// The endpoints of all listeners, the public ones first.
   static func all(
     _ options: Options, environment: [String: String]
-  ) throws(StartupError) -> [Endpoint] {
+  ) throws(CommandError) -> [Endpoint] {
     let given = options.listeners
-    var all = try ActivatedSocket.all(environment: environment).map { socket throws(StartupError) in
+    var all = try ActivatedSocket.all(environment: environment).map { socket throws(CommandError) in
       try Endpoint(socket, hasTLS: !options.tls.certPath.isEmpty)
     }
     if !all.contains(where: { $0.name == .public }) {
@@ -103,9 +103,9 @@ extension Endpoint {
     "passthrough": .passthrough,
   ]
 
-  private init(_ socket: ActivatedSocket, hasTLS: Bool) throws(StartupError) {
-    func invalid(_ reason: String) -> StartupError {
-      StartupError(exitCode: .usage, message: "\(socket.label): \(reason)")
+  private init(_ socket: ActivatedSocket, hasTLS: Bool) throws(CommandError) {
+    func invalid(_ reason: String) -> CommandError {
+      CommandError(exitCode: .usage, message: "\(socket.label): \(reason)")
     }
     guard let name = Self.names.first(where: { $0.key == socket.name })?.value else {
       throw invalid(

@@ -5,10 +5,10 @@ import TLS
 
 /// What `--check-config` and `--diagnose` can tell about this host without listening or writing.
 package struct HostCheck {
-  package private(set) var errors: [StartupError] = []
+  package private(set) var errors: [CommandError] = []
   package private(set) var warnings: [String] = []
   /// Those on which this user may not listen. Each has a warning, since the service may be another.
-  package private(set) var refusedEndpoints: [(name: Endpoint.Name, error: StartupError)] = []
+  package private(set) var refusedEndpoints: [(name: Endpoint.Name, error: CommandError)] = []
 
   package init(_ configuration: DaemonConfiguration) {
     if let path = configuration.tls?.ticketStatePath,

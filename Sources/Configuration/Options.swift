@@ -17,7 +17,7 @@ struct Options: ParsableCommand {
   @OptionGroup(title: "Commands") var commands: CommandOptions
 
   /// TLS towards clients; nil without a certificate.
-  func tlsConfiguration(_ settings: Settings) throws(StartupError) -> TLSConfiguration? {
+  func tlsConfiguration(_ settings: Settings) throws(CommandError) -> TLSConfiguration? {
     var configuration = try tls.configuration()
     configuration?.knownRoots = settings.vaultAuthorities
     return configuration

@@ -10,7 +10,7 @@ struct Requirement {
   var warns: [OptionKey] = []
   var refuses: [OptionKey] = []
 
-  func report(in settings: inout Settings) throws(StartupError) {
+  func report(in settings: inout Settings) throws(CommandError) {
     let reason = "has no effect \(otherwise)"
     if let flag = refuses.first(where: { settings[$0] != nil }) { throw .usage(flag, reason) }
     for setting in warns.compactMap({ settings[$0] }) { settings.warn(setting, reason) }

@@ -45,7 +45,7 @@ final class Components {
   /// Prepares everything and binds the listeners. No thread is started yet.
   ///
   /// - Throws: one line that names the option or the file, with its exit code.
-  init(_ configuration: DaemonConfiguration) throws(StartupError) {
+  init(_ configuration: DaemonConfiguration) throws(CommandError) {
     try Self.setLimits(configuration)
     logWriter = try Self.openLog(configuration)
     log = Log.lines(logWriter, level: configuration.logLevel)
@@ -67,7 +67,7 @@ final class Components {
     do {
       signals = try SignalReader(Supervisor.handledSignals)
     } catch {
-      throw StartupError("signals", failedWith: error)
+      throw CommandError("signals", failedWith: error)
     }
     let sockets = try configuration.bindSockets()
     for socket in sockets { configuration.logListening(socket, in: lifecycleLog) }
@@ -94,7 +94,7 @@ final class Components {
         passthrough = nil
       }
     } catch {
-      throw StartupError("workers", failedWith: error)
+      throw CommandError("workers", failedWith: error)
     }
     discovery = DiscoveryThread(
       discoverySettings, cell: cell, log: log, save: { [stateFile] in stateFile?.update($0) },
@@ -133,19 +133,19 @@ final class Components {
     for server in servers { try server.start(ended: loopEnded) }
   }
 
-  private static func setLimits(_ configuration: DaemonConfiguration) throws(StartupError) {
+  private static func setLimits(_ configuration: DaemonConfiguration) throws(CommandError) {
     MemoryLimit.limitArenas(to: configuration.connections.arenasMax(workers: configuration.workers))
     do {
       // The limits for connections are calculated from the raised limit.
       try FileDescriptor.raiseLimit()
     } catch {
       let remedy = "RLIMIT_NOFILE: set the soft limit to the hard one (LimitNOFILE= in a unit)"
-      throw StartupError(remedy, failedWith: error)
+      throw CommandError(remedy, failedWith: error)
     }
     FileDescriptor.growTable()
   }
 
-  private static func openLog(_ configuration: DaemonConfiguration) throws(StartupError)
+  private static func openLog(_ configuration: DaemonConfiguration) throws(CommandError)
     -> LogWriter
   {
     let journalStream = configuration.environment["JOURNAL_STREAM"]
@@ -156,23 +156,23 @@ final class Components {
       writer.write(configuration.startupLine)
       return writer
     } catch {
-      throw StartupError("log", failedWith: error)
+      throw CommandError("log", failedWith: error)
     }
   }
 
   private static func makeStateFile(_ configuration: DaemonConfiguration, log: Log)
-    throws(StartupError) -> StateFile?
+    throws(CommandError) -> StateFile?
   {
     guard let path = configuration.stateFile else { return nil }
     do {
       return try StateFile(path: path, log: log)
     } catch {
-      throw StartupError("--state-file", failedWith: error)
+      throw CommandError("--state-file", failedWith: error)
     }
   }
 }
 
-extension StartupError {
+extension CommandError {
   init(_ subject: String, failedWith error: SystemError) {
     self.init(exitCode: .osError, message: "\(subject): \(error)")
   }

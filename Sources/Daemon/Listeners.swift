@@ -57,8 +57,8 @@ extension DaemonConfiguration {
   /// Binds all configured addresses, and adopts the activated sockets.
   ///
   /// - Throws: an address that cannot be bound, with the option that names it.
-  func bindSockets() throws(StartupError) -> [BoundSocket] {
-    try endpoints.map { endpoint throws(StartupError) in (endpoint, try bind(endpoint)) }
+  func bindSockets() throws(CommandError) -> [BoundSocket] {
+    try endpoints.map { endpoint throws(CommandError) in (endpoint, try bind(endpoint)) }
   }
 
   func logListening(_ bound: BoundSocket, in log: Log) {
@@ -90,7 +90,7 @@ extension DaemonConfiguration {
       })
   }
 
-  private func bind(_ endpoint: Endpoint) throws(StartupError) -> ListeningSocket {
+  private func bind(_ endpoint: Endpoint) throws(CommandError) -> ListeningSocket {
     let backlog = limits.capacity.backlog
     let buffers = endpoint.name == .passthrough ? nil : limits.buffers.socket
     func bind(_ address: SocketAddress, isDualStack: Bool = false) throws(SystemError)

@@ -4,7 +4,7 @@ import Sys
 import TLS
 
 /// Sets up signals, standard streams and OpenSSL. Call it first, before any secret is read.
-package func prepareProcess() throws(StartupError) {
+package func prepareProcess() throws(CommandError) {
   // SIGTERM and SIGINT end the process whenever the supervisor is not reading them. The kernel has
   // no such default action for PID 1 in a container.
   for number in [SIGTERM, SIGINT] { signal(number, exitOnSignal) }
@@ -22,7 +22,7 @@ package func prepareProcess() throws(StartupError) {
   }
   // Otherwise libcurl would initialise OpenSSL, with an exit handler.
   guard isOpenSSLStarted else {
-    throw StartupError(
+    throw CommandError(
       exitCode: .configuration, message: "OpenSSL cannot start: check its openssl.cnf")
   }
 }

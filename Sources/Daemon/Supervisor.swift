@@ -11,7 +11,7 @@ import TLS
 import Telemetry
 
 /// Serves until a signal stops the process.
-package func serve(_ configuration: DaemonConfiguration) throws(StartupError) -> ExitCode {
+package func serve(_ configuration: DaemonConfiguration) throws(CommandError) -> ExitCode {
   try configuration.requireClientSocket()
   do {
     return try Supervisor(configuration).run()
@@ -48,7 +48,7 @@ final class Supervisor {
   /// When to check again whether another thread hangs.
   private var nextCheck = MonotonicTime.now()
 
-  init(_ configuration: DaemonConfiguration) throws(StartupError) {
+  init(_ configuration: DaemonConfiguration) throws(CommandError) {
     self.configuration = configuration
     parts = try Components(configuration)
     shutdown = ShutdownSequence(
@@ -61,18 +61,18 @@ final class Supervisor {
   private var lifecycle: Lifecycle { parts.lifecycle }
 
   /// - Throws: the system error of a thread that cannot start.
-  func run() throws(StartupError) -> ExitCode {
-    do { try parts.logWriter.start() } catch { throw StartupError("log", failedWith: error) }
+  func run() throws(CommandError) -> ExitCode {
+    do { try parts.logWriter.start() } catch { throw CommandError("log", failedWith: error) }
     reportLimit()
-    do { try parts.start() } catch { throw StartupError("threads", failedWith: error) }
+    do { try parts.start() } catch { throw CommandError("threads", failedWith: error) }
     parts.systemd?.ready()
     if configuration.isLogDisabled { switchLog(isEnabled: false) }
-    do { try handleSignals() } catch { throw StartupError("signals", failedWith: error) }
+    do { try handleSignals() } catch { throw CommandError("signals", failedWith: error) }
     return try finish()
   }
 
   /// Stops the other threads once all loops have ended.
-  private func finish() throws(StartupError) -> ExitCode {
+  private func finish() throws(CommandError) -> ExitCode {
     for group in parts.groups { group.join() }
     // Nobody reads signals from here on, so a second one ends the process by itself.
     SignalReader.unblock([SIGTERM, SIGINT])
@@ -84,7 +84,7 @@ final class Supervisor {
     // A journal may pause for a while, and the last lines are often the most useful ones.
     defer { parts.logWriter.stop(within: joinTimeout) }
     if let failure = parts.groups.compactMap(\.error).first {
-      throw StartupError(exitCode: .osError, message: "workers: \(failure)")
+      throw CommandError(exitCode: .osError, message: "workers: \(failure)")
     }
     if let count = parts.passthrough?.quietConnectionsClosed, count > 0 {
       parts.lifecycleLog.info(

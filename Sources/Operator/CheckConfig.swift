@@ -3,7 +3,7 @@ import Discovery
 import Glibc
 
 /// `--check-config`: prints the result, on a terminal after a look for the active node.
-package func printConfigurationCheck(_ check: ConfigurationCheck) throws(StartupError) -> ExitCode {
+package func printConfigurationCheck(_ check: ConfigurationCheck) throws(CommandError) -> ExitCode {
   var check = check
   // Only a person waits for the network. `ExecStartPre=` must not.
   if let configuration = check.validConfiguration, isatty(STDOUT_FILENO) == 1 {

@@ -20,10 +20,10 @@ package struct OperatorCommand {
     self.environment = environment
   }
 
-  package func run() throws(StartupError) -> ExitCode {
+  package func run() throws(CommandError) -> ExitCode {
     if let command = ServiceCommand(rawValue: name) { return try run(command) }
     let host = LinuxHost(commandName: "vault-redirector-\(name)")
-    do throws(StartupError) {
+    do throws(CommandError) {
       switch name {
       case "setup": return try setUp(host)
       case "diagnose": return try diagnose(host)
@@ -46,50 +46,50 @@ package struct OperatorCommand {
 
   private var wantsHelp: Bool { arguments.contains("-h") || arguments.contains("--help") }
 
-  private func show(_ help: String) throws(StartupError) -> ExitCode {
+  private func show(_ help: String) throws(CommandError) -> ExitCode {
     try Console.print(help + "\n")
     return .success
   }
 
-  private func setUp(_ host: LinuxHost) throws(StartupError) -> ExitCode {
+  private func setUp(_ host: LinuxHost) throws(CommandError) -> ExitCode {
     if wantsHelp { return try show(SetupArguments.help) }
     if !arguments.contains("--dry-run") {
       try host.requireRoot()
       guard host.hasSystemd else {
-        throw StartupError(exitCode: .osError, message: "systemd does not run on this host")
+        throw CommandError(exitCode: .osError, message: "systemd does not run on this host")
       }
       try host.requireGroup()
     }
     return Setup(arguments: arguments, environment: environment, host: host).run()
   }
 
-  private func diagnose(_ host: LinuxHost) throws(StartupError) -> ExitCode {
+  private func diagnose(_ host: LinuxHost) throws(CommandError) -> ExitCode {
     let usage = "usage: vault-redirector-diagnose [--json]"
     if wantsHelp { return try show(usage) }
     guard arguments.isEmpty || arguments == ["--json"] else {
-      throw StartupError(exitCode: .usage, message: usage)
+      throw CommandError(exitCode: .usage, message: usage)
     }
     try host.requireRoot()
     return try ServiceDiagnosis(host: host).run(asJSON: !arguments.isEmpty)
   }
 
-  private func installCertificate(_ host: LinuxHost) throws(StartupError) -> ExitCode {
+  private func installCertificate(_ host: LinuxHost) throws(CommandError) -> ExitCode {
     if wantsHelp { return try show(RenewalRequest.help) }
     let request = try RenewalRequest(arguments: arguments, environment: environment)
     let directory = host.layout.directory
     guard resolvedPath(directory) != nil else {
-      throw StartupError(exitCode: .configuration, message: "\(directory) is missing; create it")
+      throw CommandError(exitCode: .configuration, message: "\(directory) is missing; create it")
     }
     // access(2) only reads the C string, which lives for the call.
     guard unsafe access(directory, W_OK) == 0 else {
-      throw StartupError(
+      throw CommandError(
         exitCode: .noPermission, message: "cannot write to \(directory); run this as root")
     }
     return InstallCertificate(request: request, host: host).run()
   }
 
   /// In a copy of the service's unit.
-  private func run(_ command: ServiceCommand) throws(StartupError) -> ExitCode {
+  private func run(_ command: ServiceCommand) throws(CommandError) -> ExitCode {
     switch command {
     case .printInvocation:
       try Console.print(jsonLine(Invocation(arguments: arguments, environment: environment)))

@@ -5,7 +5,7 @@ import Discovery
 /// selected one and the reason.
 package func printTarget(
   _ configuration: DaemonConfiguration, asJSON: Bool
-) throws(StartupError) -> ExitCode {
+) throws(CommandError) -> ExitCode {
   for warning in configuration.settings.warnings { Console.warning("warning: \(warning)") }
   let table = discoverOnce(configuration)
   for warning in table.warnings { Console.warning("warning: \(warning)") }

@@ -7,7 +7,7 @@ import Sys
 @main
 struct Main {
   static func main() {
-    do throws(StartupError) {
+    do throws(CommandError) {
       try prepareProcess()
       let arguments = processArguments()
       let environment = processEnvironment()

@@ -69,7 +69,7 @@ struct CommandTests {
 
   @Test(arguments: [("PORTS", "1"), ("PORT", ""), ("HTTPS", "maybe")])
   func someVariablesAreUsageErrorsEvenInTheCheck(suffix: String, value: String) {
-    let error = #expect(throws: StartupError.self) {
+    let error = #expect(throws: CommandError.self) {
       try output("--check-config \(consul)", ["VAULT_REDIRECTOR_" + suffix: value])
     }
     #expect(error?.exitCode == .usage)

@@ -64,7 +64,7 @@ enum Files {
 }
 
 /// Why the program would not start, up to the loading of its TLS files.
-func startupFailure(_ line: String, _ environment: [String: String] = [:]) throws -> StartupError? {
+func startupFailure(_ line: String, _ environment: [String: String] = [:]) throws -> CommandError? {
   let arguments = try words(line).map(Files.fill)
   let environment = try environment.mapValues(Files.fill)
   let command: Command
@@ -74,7 +74,7 @@ func startupFailure(_ line: String, _ environment: [String: String] = [:]) throw
   guard case .serve(let configuration) = command, let tls = configuration.tls else { return nil }
   let tickets = try TicketKeyRing()
   do { _ = try tls.load(tickets: tickets) } catch {
-    return configuration.settings.locate(StartupError(tls: error, in: tls))
+    return configuration.settings.locate(CommandError(tls: error, in: tls))
   }
   return nil
 }

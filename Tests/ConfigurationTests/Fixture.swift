@@ -19,13 +19,13 @@ func merge(
 /// The configuration that a server would start with.
 func configure(
   _ line: String, _ environment: [String: String] = [:], files: [String: String] = [:]
-) throws(StartupError) -> DaemonConfiguration {
+) throws(CommandError) -> DaemonConfiguration {
   try DaemonConfiguration(merge(line, environment, files: files))
 }
 
 func failure(
   _ line: String, _ environment: [String: String] = [:], files: [String: String] = [:]
-) -> StartupError? {
+) -> CommandError? {
   do {
     _ = try configure(line, environment, files: files)
     return nil

@@ -20,7 +20,7 @@ struct TypedValueTests {
 
   @Test func whiteSpaceSeparatesConsulAgents() throws {
     guard case .consul(let settings) = try configure("a:1␣b:2").discovery.source else {
-      throw StartupError.usage("", "not Consul")
+      throw CommandError.usage("", "not Consul")
     }
     #expect(settings.access.description == "a:1,b:2")
   }

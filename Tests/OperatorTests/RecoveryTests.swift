@@ -104,6 +104,6 @@ import Testing
     #expect(try Disk.readCheckingOwner(path)?.isTrusted == true)
     // symlink(2) only reads the two strings.
     unsafe symlink(path, path + ".link")
-    #expect(throws: StartupError.self) { try Disk.readCheckingOwner(path + ".link") }
+    #expect(throws: CommandError.self) { try Disk.readCheckingOwner(path + ".link") }
   }
 }

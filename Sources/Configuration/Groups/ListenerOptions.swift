@@ -33,7 +33,7 @@ struct ListenerOptions: ParsableArguments {
       + "that health checks never queue behind clients. (default: off)")
   var healthListen: TCPAddress?
 
-  func proxyPolicy() throws(StartupError) -> ProxyPolicy {
+  func proxyPolicy() throws(CommandError) -> ProxyPolicy {
     if proxyProtocol.value == .off { return .off }
     guard !proxyProtocolFrom.isEmpty else {
       throw .usage(

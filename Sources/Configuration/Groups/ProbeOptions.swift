@@ -60,18 +60,18 @@ struct ProbeOptions: ParsableArguments {
 
   func nodeURLs(
     _ urls: [String], option: String, redirect: RedirectOptions, environment: Environment
-  ) throws(StartupError) -> NodeURLs {
-    try StartupError.catching { () throws(DiscoveryError) in
+  ) throws(CommandError) -> NodeURLs {
+    try CommandError.catching { () throws(DiscoveryError) in
       try refusePasswords(in: urls, option: option)
     }
-    let addresses = try urls.map { url throws(StartupError) in
-      try StartupError.catching(value: url) { () throws(DiscoveryError) in
+    let addresses = try urls.map { url throws(CommandError) in
+      try CommandError.catching(value: url) { () throws(DiscoveryError) in
         try VaultAddress(url, option: option)
       }
     }
     // Vault's variables are all about TLS, and may be set for other programs.
     let usesTLS = !vaultSeed.isEmpty || addresses.contains { $0.target.scheme == .https }
-    return try StartupError.catching { () throws(DiscoveryError) in
+    return try CommandError.catching { () throws(DiscoveryError) in
       try NodeURLs(
         addresses, option: option, template: redirect.template(),
         probes: settings(usesTLS ? environment : Environment([:])))

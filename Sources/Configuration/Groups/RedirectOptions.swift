@@ -61,9 +61,9 @@ struct RedirectOptions: ParsableArguments {
     }
   }
 
-  func targetGuard() throws(StartupError) -> TargetGuard {
-    let allowed = try allowTarget.map { host throws(StartupError) in
-      try StartupError.catching(value: host) { () throws(DiscoveryError) in try TargetPattern(host)
+  func targetGuard() throws(CommandError) -> TargetGuard {
+    let allowed = try allowTarget.map { host throws(CommandError) in
+      try CommandError.catching(value: host) { () throws(DiscoveryError) in try TargetPattern(host)
       }
     }
     return TargetGuard(

@@ -67,7 +67,7 @@ struct TLSOptions: ParsableArguments {
   }
 
   /// Nil without a certificate.
-  func configuration() throws(StartupError) -> TLSConfiguration? {
+  func configuration() throws(CommandError) -> TLSConfiguration? {
     let keys = keyPath.isEmpty ? certPath.map { _ in nil } : keyPath.map(Optional.some)
     if certPath.count < keys.count { throw .usage(.keyPath, "needs --cert-path as well") }
     if certPath.count > keys.count { throw .usage(.certPath, "needs --key-path as well") }

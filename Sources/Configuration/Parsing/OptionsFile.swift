@@ -5,17 +5,17 @@ import Sys
 enum OptionsFile {
   private static let bytesMax = 1 << 18
 
-  static func read(_ path: String) throws(StartupError) -> String {
+  static func read(_ path: String) throws(CommandError) -> String {
     do {
       return try FileContents(path: path, bytesMax: bytesMax).text
     } catch {
-      throw StartupError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
+      throw CommandError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
     }
   }
 
   /// Errors do not quote the line: the wrong file may have been named, and hold secrets.
-  static func tokens(in line: Substring) throws(StartupError) -> [Token] {
-    func invalid(_ reason: String) -> StartupError { .init(exitCode: .usage, message: reason) }
+  static func tokens(in line: Substring) throws(CommandError) -> [Token] {
+    func invalid(_ reason: String) -> CommandError { .init(exitCode: .usage, message: reason) }
     guard var words = split(line)?[...] else { throw invalid("unterminated quote") }
     guard let first = words.first else { return [] }
     if first.hasPrefix("@") { throw invalid("an options file cannot include another one") }

@@ -28,7 +28,7 @@ package struct Setting: Equatable {
   /// Validates a token. A list gives a setting for each item, and a counter one for each count.
   static func parse(
     _ token: Token, from origin: Origin, in context: ValueContext
-  ) throws(StartupError) -> [Setting] {
+  ) throws(CommandError) -> [Setting] {
     let key = token.flag.key
     // A boolean flag and a counter are written like a `Boolean`.
     let type = token.flag.valueType ?? Boolean.self
@@ -42,7 +42,7 @@ package struct Setting: Equatable {
       let setting = Setting(key: key, isOff: count == 0, origin: origin)
       return Array(repeating: setting, count: max(1, count))
     case .single, .list:
-      return try value.items.map { item throws(StartupError) in
+      return try value.items.map { item throws(CommandError) in
         guard type.init(argument: item) != nil else {
           throw value.invalid(item, expected: type.expected, hint: type.hint(forInvalid: item))
         }
@@ -63,7 +63,7 @@ private struct WrittenValue {
   init(
     _ written: String, of flag: FlagSpec, as type: any OptionValue.Type, from origin: Origin,
     in context: ValueContext
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     key = flag.key
     let isLiteral = type.isLiteral(written, in: context)
     text = isLiteral ? written : trimmed(written)
@@ -89,7 +89,7 @@ private struct WrittenValue {
   }
 
   /// Of a boolean flag, or of a counter.
-  func count(isCounter: Bool) throws(StartupError) -> Int {
+  func count(isCounter: Bool) throws(CommandError) -> Int {
     if isCounter, let count = Count<0, 9>(argument: text) { return count.value }
     guard let boolean = Boolean(argument: text) else {
       throw invalid(text, expected: isCounter ? Count<0, 9>.expected : Boolean.expected, hint: nil)
@@ -97,7 +97,7 @@ private struct WrittenValue {
     return boolean.value ? 1 : 0
   }
 
-  func invalid(_ item: String, expected: String, hint: String?) -> StartupError {
+  func invalid(_ item: String, expected: String, hint: String?) -> CommandError {
     // A comma in a password would split it into items that look harmless.
     let shown = quoted(text.contains("@") ? text : item)
     let remedy = leftoverSyntax(in: text) ?? hint

@@ -7,17 +7,17 @@ package import TLS
 package struct Settings {
   /// The only I/O of the merge.
   struct Files {
-    var read: (String) throws(StartupError) -> String = OptionsFile.read
+    var read: (String) throws(CommandError) -> String = OptionsFile.read
     // access(2) only reads the C string, which lives for the call.
     var exists: (String) -> Bool = { unsafe access($0, F_OK) == 0 }
   }
 
   /// The settings in effect, those from the environment first.
   package private(set) var all: [Setting] = []
-  private(set) var errors: [StartupError] = []
+  private(set) var errors: [CommandError] = []
   /// An unknown or empty variable, or an invalid boolean one. It is a usage error even with
   /// `--check-config`.
-  private(set) var environmentError: StartupError?
+  private(set) var environmentError: CommandError?
   package private(set) var warnings: [String] = []
   let environment: [String: String]
   private let files: Files
@@ -38,7 +38,7 @@ package struct Settings {
       } else if word.hasPrefix("@") {
         addFile(String(words.removeFirst().dropFirst()))
       } else {
-        add(from: .commandLine) { () throws(StartupError) in try Token.removeFirst(from: &words) }
+        add(from: .commandLine) { () throws(CommandError) in try Token.removeFirst(from: &words) }
       }
     }
     addVariables()
@@ -54,7 +54,7 @@ package struct Settings {
   /// The last setting of a flag, unless that turns it off.
   package subscript(key: OptionKey) -> Setting? { all.last { $0.key == key && !$0.isOff } }
 
-  package var firstError: StartupError? { environmentError ?? errors.first }
+  package var firstError: CommandError? { environmentError ?? errors.first }
 
   /// A flag's values as its variable would have them: a boolean has `true` or `false`, and a counter
   /// its count. Empty if it is not set.
@@ -91,7 +91,7 @@ package struct Settings {
   }
 
   /// Adds the origin to an error that was found after the merge.
-  package func locate(_ error: StartupError) -> StartupError {
+  package func locate(_ error: CommandError) -> CommandError {
     let named = error.flags.flatMap { flag in all.filter { $0.key.name == flag } }
     let exact = named.first { error.value != nil && $0.value == error.value }
     guard let setting = exact ?? named.first,
@@ -107,13 +107,13 @@ package struct Settings {
     if !warnings.contains(warning) { warnings.append(warning) }
   }
 
-  private func parse(_ token: Token, from origin: Origin) throws(StartupError) -> [Setting] {
+  private func parse(_ token: Token, from origin: Origin) throws(CommandError) -> [Setting] {
     let context = ValueContext(
       credentialsDirectory: environment["CREDENTIALS_DIRECTORY"], isFile: files.exists)
     return try Setting.parse(token, from: origin, in: context)
   }
 
-  private mutating func add(from origin: Origin, _ tokens: () throws(StartupError) -> [Token]) {
+  private mutating func add(from origin: Origin, _ tokens: () throws(CommandError) -> [Token]) {
     do {
       for token in try tokens() {
         let settings = try parse(token, from: origin)
@@ -126,7 +126,7 @@ package struct Settings {
   }
 
   /// Removes the earlier setting of a flag that takes one value: the last one wins.
-  private mutating func replace(_ flag: FlagSpec, with new: Setting) throws(StartupError) {
+  private mutating func replace(_ flag: FlagSpec, with new: Setting) throws(CommandError) {
     switch flag.kind {
     case .list, .counter: return
     case .boolean, .single: break
@@ -145,7 +145,7 @@ package struct Settings {
       let text = try files.read(path)
       let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
       for (number, line) in zip(1..., lines) {
-        add(from: .file(path, line: number)) { () throws(StartupError) in
+        add(from: .file(path, line: number)) { () throws(CommandError) in
           try OptionsFile.tokens(in: line)
         }
         // This may be the wrong file altogether, and every line an error.

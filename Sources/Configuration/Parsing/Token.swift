@@ -8,7 +8,7 @@ struct Token {
 
   /// Removes one option with its value, or Consul's address, from the front of `words`. A cluster
   /// of letters gives several tokens.
-  static func removeFirst(from words: inout ArraySlice<String>) throws(StartupError) -> [Token] {
+  static func removeFirst(from words: inout ArraySlice<String>) throws(CommandError) -> [Token] {
     guard let word = words.popFirst() else { return [] }
     guard isOption(word) else { return [Token(flag: .consulAddress, value: word)] }
     var tokens: [Token]
@@ -42,7 +42,7 @@ struct Token {
   }
 
   /// Names what happened to an option on its way here. The value may be a secret, and is not shown.
-  private static func checkTyping(_ word: String) throws(StartupError) {
+  private static func checkTyping(_ word: String) throws(CommandError) {
     let name = String(word.prefix { $0 != "=" && !$0.isWhitespace })
     if name.prefix(name.hasPrefix("-") && !name.hasPrefix("--") ? 2 : .max).contains(
       where: isTypographicDash)
@@ -68,7 +68,7 @@ struct Token {
     }
   }
 
-  private static func long(_ word: String) throws(StartupError) -> Token {
+  private static func long(_ word: String) throws(CommandError) -> Token {
     let name = String(word.prefix { $0 != "=" })
     let matches = FlagSpec.letters.values.map(\.name).filter { $0.hasPrefix(name) }
     // `--check` may be meant as `--check-config`, and must not start a server.
@@ -80,7 +80,7 @@ struct Token {
     return Token(flag: flag, value: name == word ? nil : String(word.dropFirst(name.count + 1)))
   }
 
-  private static func short(_ word: String) throws(StartupError) -> [Token] {
+  private static func short(_ word: String) throws(CommandError) -> [Token] {
     // Go's style, as in `vault`. Otherwise `-cert-path=x` would be `-c ert-path=x`.
     let name = String(word.prefix { $0 != "=" })
     if FlagSpec.all["-" + name] != nil {

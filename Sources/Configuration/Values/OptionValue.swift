@@ -20,7 +20,7 @@ protocol OptionValue: ExpressibleByArgument, Declarable, Sendable {
   static func hint(forInvalid text: String) -> String?
   /// What a valid value stands for on this host.
   static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
-    throws(StartupError) -> String
+    throws(CommandError) -> String
 }
 
 extension OptionValue {
@@ -33,7 +33,7 @@ extension OptionValue {
   static func hint(forInvalid text: String) -> String? { nil }
 
   static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
-    throws(StartupError) -> String
+    throws(CommandError) -> String
   {
     text
   }

@@ -22,7 +22,7 @@ struct InputFile: OptionValue {
 
   /// The path of `cred:NAME`; see `LoadCredential=` in systemd.exec(5).
   static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
-    throws(StartupError) -> String
+    throws(CommandError) -> String
   {
     guard text.hasPrefix("cred:") else { return text }
     let name = text.dropFirst("cred:".count)

@@ -62,7 +62,7 @@ final class TLSReloader: @unchecked Sendable {
   /// - Throws: the first file or option that cannot be used.
   init?(
     _ daemon: DaemonConfiguration, log: Log, logWriter: LogWriter, metrics: MetricsRegistry
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     if daemon.tls == nil, daemon.discovery.certificateFiles.isEmpty { return nil }
     configuration = daemon.tls
     outboundPaths = daemon.discovery.certificateFiles
@@ -74,7 +74,7 @@ final class TLSReloader: @unchecked Sendable {
         watch = try CredentialWatch(tls, tickets: keys.ring)
         ticketKeys = keys
       } catch {
-        throw StartupError(tls: error, in: tls)
+        throw CommandError(tls: error, in: tls)
       }
       if daemon.watchesCredentials { nextPoll = .now() + Self.pollInterval }
     }
@@ -84,7 +84,7 @@ final class TLSReloader: @unchecked Sendable {
       wakeup = try Wakeup()
       reloaded = try Wakeup()
     } catch {
-      throw StartupError(exitCode: .osError, message: "credentials: \(error)")
+      throw CommandError(exitCode: .osError, message: "credentials: \(error)")
     }
     contexts = watch?.contexts
     status = Published(

@@ -16,7 +16,7 @@ struct CertificateSlot: Equatable {
   ///   - settings: if they name no certificate, the slots are set-up's.
   static func choose(
     for keyType: String?, in settings: Settings, on host: any Host
-  ) throws(StartupError) -> CertificateSlot {
+  ) throws(CommandError) -> CertificateSlot {
     var slots = try configured(in: settings, on: host)
     if slots.isEmpty {
       let fixed = host.layout.slots
@@ -30,7 +30,7 @@ struct CertificateSlot: Equatable {
       meant = slots.first { liveType($0) == keyType } ?? slots.first { liveType($0) == nil }
     }
     guard let meant else {
-      throw StartupError(
+      throw CommandError(
         exitCode: .configuration,
         message: "the service has \(slots.count) certificates, and none with a key of type "
           + "\(keyType ?? ""); to change their types, run vault-redirector-setup")
@@ -43,7 +43,7 @@ struct CertificateSlot: Equatable {
   /// With the source of each credential in place of its copy, where that is known.
   private static func configured(
     in settings: Settings, on host: any Host
-  ) throws(StartupError) -> [CertificateSlot] {
+  ) throws(CommandError) -> [CertificateSlot] {
     let chains = settings.values(of: .certPath)
     let keys = settings[.keyPath] == nil ? chains : settings.values(of: .keyPath)
     let credentials =
@@ -58,7 +58,7 @@ struct CertificateSlot: Equatable {
     }
   }
 
-  private static func destination(of path: String, _ layout: Layout) throws(StartupError) -> String
+  private static func destination(of path: String, _ layout: Layout) throws(CommandError) -> String
   {
     func isInside(_ path: String) -> Bool {
       guard let parent = resolvedPath(parentDirectory(of: path)),
@@ -69,7 +69,7 @@ struct CertificateSlot: Equatable {
     if isInside(path) { return path }
     if let target = resolvedPath(path), isInside(target) { return target }
     let file = Credentials.isCopy(path) ? "the credential \(fileName(of: path))" : path
-    throw StartupError(
+    throw CommandError(
       exitCode: .configuration,
       message: "the service reads \(redacted(file)), and this command writes only in "
         + "\(layout.directory); replace that file yourself, or give the pair to "
@@ -80,14 +80,14 @@ struct CertificateSlot: Equatable {
   /// a repeated command does not overwrite the previous one.
   func changes(
     chain newChain: [UInt8], key newKey: [UInt8], on host: any Host
-  ) throws(StartupError) -> [FileChange] {
+  ) throws(CommandError) -> [FileChange] {
     var files = [(path: key, bytes: newKey), (path: chain, bytes: newChain)]
     if chain == key {
       let newline = UInt8(ascii: "\n")
       let separator = newChain.last == newline ? [] : [newline]
       files = [(chain, newChain == newKey ? newChain : newChain + separator + newKey)]
     }
-    let live = try files.map { file throws(StartupError) in try host.read(file.path) }
+    let live = try files.map { file throws(CommandError) in try host.read(file.path) }
     let isLive = live == files.map(\.bytes)
     if isLive, files.allSatisfy({ host.isReadableByService($0.path) }) { return [] }
 

@@ -21,7 +21,7 @@ struct InstallCertificate {
     }
   }
 
-  private func install() throws(StartupError) {
+  private func install() throws(CommandError) {
     let chain = try Disk.readStream(request.chain)
     let key = try Disk.readStream(request.key)
     // A set-up that has the lock may be waiting for the service, and the service for this command.
@@ -44,7 +44,7 @@ struct InstallCertificate {
     }
     if let remedy = refusal(of: check) {
       for line in report { host.complain(line) }
-      throw StartupError(exitCode: check.exitCode, message: remedy)
+      throw CommandError(exitCode: check.exitCode, message: remedy)
     }
     for line in report {
       host.say(line.replacing("error: ", with: "warning: ", maxReplacements: 1))
@@ -69,7 +69,7 @@ struct InstallCertificate {
   /// Judges the pair as the service's reload will: with its CAs.
   private func check(
     chain: [UInt8], key: [UInt8]
-  ) throws(StartupError) -> (CertificateSlot, ReplacementCheck) {
+  ) throws(CommandError) -> (CertificateSlot, ReplacementCheck) {
     defer { for path in [checkedChain, checkedKey] { try? host.perform(.remove(path)) } }
     try host.perform(.create(checkedChain, FileContent(bytes: chain, access: .root)))
     try host.perform(.create(checkedKey, FileContent(bytes: key, access: .root)))

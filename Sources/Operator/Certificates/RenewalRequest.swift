@@ -19,7 +19,7 @@ struct RenewalRequest {
   /// live pair, while a manual run reports every fault.
   let isHook: Bool
 
-  init(arguments: [String], environment: [String: String]) throws(StartupError) {
+  init(arguments: [String], environment: [String: String]) throws(CommandError) {
     func variable(_ names: String...) -> String? {
       names.compactMap { environment[$0] }.first { !$0.isEmpty }
     }
@@ -35,7 +35,7 @@ struct RenewalRequest {
       ].compactMap(\.self)
     }
     guard files.count == 2, !files.contains(where: { $0.isEmpty || $0.hasPrefix("-") }) else {
-      throw StartupError(exitCode: .usage, message: Self.usage)
+      throw CommandError(exitCode: .usage, message: Self.usage)
     }
     chain = files[0]
     key = files[1]

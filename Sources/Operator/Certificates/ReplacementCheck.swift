@@ -4,7 +4,7 @@ package import TLS
 
 package func printReplacementCheck(
   _ tls: TLSConfiguration, livePath: String
-) throws(StartupError) -> ExitCode {
+) throws(CommandError) -> ExitCode {
   let check = ReplacementCheck(tls, livePath: livePath)
   try Console.print((check.lines + ["renewal: \(check.action.rawValue)\n"]).joined(separator: "\n"))
   return check.exitCode
@@ -67,6 +67,6 @@ struct ReplacementCheck {
     var line = "error: \(error)"
     if case .keyMismatch = error { line += "; use the key that this certificate was issued for" }
     lines.append(line)
-    exitCode = StartupError(tls: error, in: tls).exitCode
+    exitCode = CommandError(tls: error, in: tls).exitCode
   }
 }

@@ -16,7 +16,7 @@ struct CertificateCheck: DiagnosticCheck {
     do {
       context = try tls.load(tickets: TicketKeyRing())
     } catch {
-      return Set(([error] + tls.fileErrors).map { "\(StartupError(tls: $0, in: tls))" }).sorted()
+      return Set(([error] + tls.fileErrors).map { "\(CommandError(tls: $0, in: tls))" }).sorted()
         .map { .fail(name, $0, remedy: "fix this before a restart: the service would not start") }
     }
     let rejections = context.rejections(at: now)

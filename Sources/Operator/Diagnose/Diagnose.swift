@@ -9,7 +9,7 @@ import Telemetry
 /// - Parameter vaultSecurity: the CAs and the client certificate for connecting to the target.
 package func diagnose(
   _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool
-) throws(StartupError) -> ExitCode {
+) throws(CommandError) -> ExitCode {
   let (report, _) = runChecks(configuration, vaultSecurity: vaultSecurity)
   try Console.print(asJSON ? jsonLine(report) : report.text)
   return report.exitCode

@@ -8,7 +8,7 @@ struct ServiceDiagnosis {
   let host: any Host
 
   /// Prints the report.
-  func run(asJSON: Bool) throws(StartupError) -> ExitCode {
+  func run(asJSON: Bool) throws(CommandError) -> ExitCode {
     let result = try host.runAsService(.diagnose)
     for line in result.errorLines { host.complain(line) }
     var exitCode = result.exitCode
@@ -34,10 +34,10 @@ struct ServiceDiagnosis {
   /// The part that runs as the service. It prints its report as JSON.
   static func runAsService(
     arguments: [String], environment: [String: String]
-  ) throws(StartupError) -> ExitCode {
+  ) throws(CommandError) -> ExitCode {
     let command = try Command(arguments: ["--diagnose"] + arguments, environment: environment)
     guard case .diagnose(let configuration, let security, _) = command else {
-      throw StartupError(exitCode: .usage, message: "the options run a command, and do not serve")
+      throw CommandError(exitCode: .usage, message: "the options run a command, and do not serve")
     }
     let (report, table) = runChecks(configuration, vaultSecurity: security)
     let advice = Advice.all(for: configuration, cluster: table.cluster)
@@ -46,7 +46,7 @@ struct ServiceDiagnosis {
   }
 
   /// A service that starts without its socket listens on another port, and looks healthy.
-  private func socketChecks(of service: SystemdUnit) throws(StartupError) -> [CheckResult] {
+  private func socketChecks(of service: SystemdUnit) throws(CommandError) -> [CheckResult] {
     guard service.isActive else { return [] }
     let missing = try MissingPort.all(of: service, on: host)
     return try host.units(service.socketNames).compactMap { socket in

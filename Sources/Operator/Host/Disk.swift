@@ -14,13 +14,13 @@ struct Disk {
   var isDurable = true
 
   /// Nil if there is no such file.
-  static func read(_ path: String) throws(StartupError) -> [UInt8]? {
+  static func read(_ path: String) throws(CommandError) -> [UInt8]? {
     try contents(of: path, followsLink: true)?.copiedBytes
   }
 
   /// See `Host`. The mode counts too: root makes backups of files that others have written, and
   /// those are not private.
-  static func readCheckingOwner(_ path: String) throws(StartupError) -> (
+  static func readCheckingOwner(_ path: String) throws(CommandError) -> (
     bytes: [UInt8], isTrusted: Bool
   )? {
     guard let file = try contents(of: path, followsLink: false) else { return nil }
@@ -30,18 +30,18 @@ struct Disk {
 
   private static func contents(
     of path: String, followsLink: Bool
-  ) throws(StartupError) -> FileContents? {
+  ) throws(CommandError) -> FileContents? {
     do {
       return try FileContents(
         path: path, bytesMax: bytesMax, followsLink: followsLink, advises: false)
     } catch {
       if error.isMissing { return nil }
-      throw StartupError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
+      throw CommandError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
     }
   }
 
   /// Unlike `read`, this also takes a pipe, such as bash's `<(…)`.
-  static func readStream(_ path: String) throws(StartupError) -> [UInt8] {
+  static func readStream(_ path: String) throws(CommandError) -> [UInt8] {
     var bytes: [UInt8] = []
     do throws(SystemError) {
       let file = FileDescriptor(
@@ -57,12 +57,12 @@ struct Disk {
       }
     } catch {
       let reason = SystemError.text(of: error.code)
-      throw StartupError(
+      throw CommandError(
         exitCode: .noInput, message: "\(redacted(path)): cannot be read: \(reason)")
     }
   }
 
-  func perform(_ operation: FileOperation) throws(StartupError) {
+  func perform(_ operation: FileOperation) throws(CommandError) {
     let path =
       switch operation {
       case .create(let path, _), .link(_, to: let path), .rename(_, to: let path),
@@ -87,7 +87,7 @@ struct Disk {
       }
       try synchronize(directory)
     } catch {
-      throw StartupError(exitCode: .osError, message: "\(redacted(path)): \(error)")
+      throw CommandError(exitCode: .osError, message: "\(redacted(path)): \(error)")
     }
   }
 

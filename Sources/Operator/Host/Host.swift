@@ -8,28 +8,28 @@ protocol Host: AnyObject {
   var layout: Layout { get }
 
   /// Nil if there is no such file.
-  func read(_ path: String) throws(StartupError) -> [UInt8]?
+  func read(_ path: String) throws(CommandError) -> [UInt8]?
   /// Whether only root or this process's user can have written the file: it is theirs, private, and
   /// no link. Both results are of the same file, even if someone replaces it meanwhile.
-  func readCheckingOwner(_ path: String) throws(StartupError) -> (bytes: [UInt8], isTrusted: Bool)?
+  func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   /// Also if this process may not read it.
   func exists(_ path: String) -> Bool
   /// The paths of all files in it; empty if there is no such directory.
   func files(in directory: String) -> [String]
   func isReadableByService(_ path: String) -> Bool
   /// Returns when the change is on the disk.
-  func perform(_ operation: FileOperation) throws(StartupError)
+  func perform(_ operation: FileOperation) throws(CommandError)
 
   /// Those of these units that exist. Empty without systemd.
-  func units(_ names: [String]) throws(StartupError) -> [SystemdUnit]
-  func systemctl(_ words: [String]) throws(StartupError)
+  func units(_ names: [String]) throws(CommandError) -> [SystemdUnit]
+  func systemctl(_ words: [String]) throws(CommandError)
   /// What the service's next start would get; nil if this process cannot have systemd expand it.
-  func expandedInvocation() throws(StartupError) -> Invocation?
+  func expandedInvocation() throws(CommandError) -> Invocation?
   /// Runs a command as the service, beside it.
-  func runAsService(_ command: ServiceCommand) throws(StartupError) -> CommandResult
+  func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult
   /// Lets this service restart without a drain while `body` runs, although its settings have changed.
   func withVerifiedSettings(
-    of service: SystemdUnit, _ body: () throws(StartupError) -> Void) throws(StartupError)
+    of service: SystemdUnit, _ body: () throws(CommandError) -> Void) throws(CommandError)
 
   func discover(_ configuration: DaemonConfiguration) -> ClusterFinding
   /// Empty if the name does not resolve.
@@ -45,7 +45,7 @@ protocol Host: AnyObject {
   /// Keeps other commands from changing the host, for as long as this process lasts.
   ///
   /// - Returns: false if another command has the lock, and `waits` is false.
-  func lock(waits: Bool) throws(StartupError) -> Bool
+  func lock(waits: Bool) throws(CommandError) -> Bool
   /// Whether a command has the lock, which may be this one.
   var isLocked: Bool { get }
   /// From here on, only SIGKILL ends this process or its children.
@@ -56,16 +56,16 @@ protocol Host: AnyObject {
 }
 
 extension Host {
-  func text(_ path: String) throws(StartupError) -> String? {
+  func text(_ path: String) throws(CommandError) -> String? {
     try read(path).map { String(decoding: $0, as: UTF8.self) }
   }
 
-  func checksum(_ path: String) throws(StartupError) -> String? { try read(path)?.checksum }
+  func checksum(_ path: String) throws(CommandError) -> String? { try read(path)?.checksum }
 
-  func unit(_ name: String) throws(StartupError) -> SystemdUnit? { try units([name]).first }
+  func unit(_ name: String) throws(CommandError) -> SystemdUnit? { try units([name]).first }
 
   /// What the service's next start would get, or else an estimate of it.
-  func serviceInvocation() throws(StartupError) -> Invocation {
+  func serviceInvocation() throws(CommandError) -> Invocation {
     try expandedInvocation() ?? Invocation(estimatedOn: self)
   }
 }

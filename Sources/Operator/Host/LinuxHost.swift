@@ -28,27 +28,27 @@ final class LinuxHost: Host {
     layout = Layout.installed(beside: program)
   }
 
-  func requireRoot() throws(StartupError) {
-    if !isRoot { throw StartupError(exitCode: .noPermission, message: "run this as root") }
+  func requireRoot() throws(CommandError) {
+    if !isRoot { throw CommandError(exitCode: .noPermission, message: "run this as root") }
   }
 
   /// The ID of the group for the service's files.
   @discardableResult
-  func requireGroup() throws(StartupError) -> gid_t {
+  func requireGroup() throws(CommandError) -> gid_t {
     let name = layout.group
     // getgrnam(3) returns null or static storage, which no other thread uses. It also knows the
     // groups of a directory service.
     if let id = unsafe groupID(of: name) ?? getgrnam(name)?.pointee.gr_gid { return id }
-    throw StartupError(
+    throw CommandError(
       exitCode: .configuration,
       message: "the group \(name) is missing; run: groupadd --system \(name)")
   }
 
   // MARK: Files
 
-  func read(_ path: String) throws(StartupError) -> [UInt8]? { try Disk.read(path) }
+  func read(_ path: String) throws(CommandError) -> [UInt8]? { try Disk.read(path) }
 
-  func readCheckingOwner(_ path: String) throws(StartupError) -> (bytes: [UInt8], isTrusted: Bool)?
+  func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
     try Disk.readCheckingOwner(path)
   }
@@ -67,32 +67,32 @@ final class LinuxHost: Host {
     }
   }
 
-  func perform(_ operation: FileOperation) throws(StartupError) {
+  func perform(_ operation: FileOperation) throws(CommandError) {
     try Disk(group: try requireGroup()).perform(operation)
   }
 
   // MARK: systemd
 
-  func run(_ words: [String]) throws(StartupError) -> Subprocess {
+  func run(_ words: [String]) throws(CommandError) -> Subprocess {
     // Variables such as SYSTEMD_COLORS change what systemctl prints, and SYSTEMD_OFFLINE what it does.
     let environment = processEnvironment().filter { !$0.key.hasPrefix("SYSTEMD_") }
     do {
       return try Subprocess(words, environment: environment, keepsSignalMask: isIgnoringSignals)
     } catch {
-      throw StartupError(exitCode: .osError, message: "\(error)")
+      throw CommandError(exitCode: .osError, message: "\(error)")
     }
   }
 
   /// What `systemctl` prints, if it succeeds.
-  func query(_ words: [String]) throws(StartupError) -> String {
+  func query(_ words: [String]) throws(CommandError) -> String {
     let result = try run(["systemctl"] + words)
     if result.status == 0 { return result.output }
-    throw StartupError(
+    throw CommandError(
       exitCode: .osError,
       message: "systemctl \(words.joined(separator: " ")) failed: \(result.errors)")
   }
 
-  func units(_ names: [String]) throws(StartupError) -> [SystemdUnit] {
+  func units(_ names: [String]) throws(CommandError) -> [SystemdUnit] {
     guard hasSystemd, !names.isEmpty else { return [] }
     do { return SystemdUnit.all(shown: try query(["show", "--"] + names)) } catch {
       // Without D-Bus, systemd responds only to root.
@@ -101,20 +101,20 @@ final class LinuxHost: Host {
     }
   }
 
-  func systemctl(_ words: [String]) throws(StartupError) { _ = try query(words) }
+  func systemctl(_ words: [String]) throws(CommandError) { _ = try query(words) }
 
-  func expandedInvocation() throws(StartupError) -> Invocation? {
+  func expandedInvocation() throws(CommandError) -> Invocation? {
     guard TemporaryUnit.isPossible, try unit(SystemdUnit.service) != nil else { return nil }
     return try Invocation(json: try runAsService(.printInvocation).output)
   }
 
-  func runAsService(_ command: ServiceCommand) throws(StartupError) -> CommandResult {
+  func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
     try TemporaryUnit(on: self).run(command)
   }
 
   func withVerifiedSettings(
-    of service: SystemdUnit, _ body: () throws(StartupError) -> Void
-  ) throws(StartupError) {
+    of service: SystemdUnit, _ body: () throws(CommandError) -> Void
+  ) throws(CommandError) {
     let directory = service.words("RuntimeDirectory").first
     let handover = directory.map {
       RestartHandover(directory: "/run/\($0)", invocationID: service.invocationID)
@@ -156,7 +156,7 @@ final class LinuxHost: Host {
     return groups.split { $0 == "/" || $0 == "\n" }.contains(SystemdUnit.service[...])
   }
 
-  func lock(waits: Bool) throws(StartupError) -> Bool {
+  func lock(waits: Bool) throws(CommandError) -> Bool {
     let group = try requireGroup()
     do throws(SystemError) {
       let lock = try HostLock(creatingFor: group)
@@ -170,7 +170,7 @@ final class LinuxHost: Host {
       // Without the packages' tmpfiles.d entry, the file is missing until root can create it, and a
       // user outside the group cannot open it. Neither may let a certificate expire.
       if !isRoot || !exists(HostLock.path) { return true }
-      throw StartupError(exitCode: .osError, message: "\(HostLock.path): \(error)")
+      throw CommandError(exitCode: .osError, message: "\(HostLock.path): \(error)")
     }
     return true
   }
@@ -185,7 +185,7 @@ final class LinuxHost: Host {
   }
 
   /// A signal ends a child of `body` at once, and this process only after `body` has cleaned up.
-  func deferringSignals<Result>(_ body: () throws(StartupError) -> Result) throws(StartupError)
+  func deferringSignals<Result>(_ body: () throws(CommandError) -> Result) throws(CommandError)
     -> Result
   {
     SignalReader.block(Self.signals)

@@ -12,14 +12,14 @@ enum RestartTrial {
   /// The configuration, if a process would start with it.
   static func checkStart(
     arguments: [String], environment: [String: String]
-  ) throws(StartupError) -> DaemonConfiguration {
+  ) throws(CommandError) -> DaemonConfiguration {
     let command = try Command(arguments: arguments, environment: environment)
     guard case .serve(let configuration) = command else {
-      throw StartupError(exitCode: .usage, message: "the options run a command, and do not serve")
+      throw CommandError(exitCode: .usage, message: "the options run a command, and do not serve")
     }
     let check = ConfigurationCheck(configuration.settings)
     guard check.errors.isEmpty else {
-      throw StartupError(exitCode: .configuration, message: check.errors.joined(separator: "; "))
+      throw CommandError(exitCode: .configuration, message: check.errors.joined(separator: "; "))
     }
     // Only ExecStart= gets the sockets, so the client port looks like one to bind here.
     let refused = HostCheck(configuration).refusedEndpoints.first { $0.name != .public }
@@ -27,10 +27,10 @@ enum RestartTrial {
     return configuration
   }
 
-  static func checkTarget(_ configuration: DaemonConfiguration) throws(StartupError) {
+  static func checkTarget(_ configuration: DaemonConfiguration) throws(CommandError) {
     guard let reason = discoverOnce(configuration, timeLimit: discoveryTimeLimit).reason else {
       return
     }
-    throw StartupError(exitCode: .unavailable, message: "no active node is found: \(reason)")
+    throw CommandError(exitCode: .unavailable, message: "no active node is found: \(reason)")
   }
 }

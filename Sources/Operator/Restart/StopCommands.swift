@@ -6,7 +6,7 @@ struct StopCommands {
   let environment: [String: String]
 
   /// Runs as root, which alone can query systemd on a host without D-Bus.
-  func checkRestart(on host: LinuxHost) throws(StartupError) {
+  func checkRestart(on host: LinuxHost) throws(CommandError) {
     guard let handover = RestartHandover(environment: environment) else { return }
     let jobs = Jobs(listed: try host.query(["list-jobs", "--no-legend", "--full"]))
     guard jobs.type(for: SystemdUnit.service) == "restart",
@@ -21,7 +21,7 @@ struct StopCommands {
   }
 
   /// Runs as the service, with the environment file as it is now.
-  func tryRestart(arguments: [String]) throws(StartupError) {
+  func tryRestart(arguments: [String]) throws(CommandError) {
     guard let handover = RestartHandover(environment: environment) else { return }
     let isVerified = handover.remove(.verified)
     let isRequested = handover.remove(.request)
@@ -41,13 +41,13 @@ struct StopCommands {
     try leave(.permit, text: permit.text, in: handover)
   }
 
-  private func reportDrain(_ reason: String) throws(StartupError) {
+  private func reportDrain(_ reason: String) throws(CommandError) {
     try Console.print("this restart drains: \(reason)\n")
   }
 
   private func leave(
     _ marker: RestartHandover.Marker, text: String = "", in handover: RestartHandover
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     do { try handover.leave(marker, text: text) } catch {
       try reportDrain("cannot write to the runtime directory: \(error)")
     }

@@ -19,15 +19,15 @@ struct ClusterFinding {
   ///
   /// - Parameter pinned: the one that discovery ran with.
   /// - Throws: if something responds, and these settings still give no target.
-  func cluster(pinned: String?) throws(StartupError) -> String? {
+  func cluster(pinned: String?) throws(CommandError) -> String? {
     if let pinned, let other = clusters.first, !clusters.contains(pinned.lowercased()) {
-      throw StartupError(
+      throw CommandError(
         exitCode: .unavailable,
         message:
           "the nodes belong to the cluster \(other), and not to the pinned \(pinned). If that "
           + "one has been replaced, run this again with --cluster-id \(other)")
     }
-    if target == nil, let mistake { throw StartupError(exitCode: .unavailable, message: mistake) }
+    if target == nil, let mistake { throw CommandError(exitCode: .unavailable, message: mistake) }
     return pinned ?? (clusters.count == 1 ? clusters[0] : nil)
   }
 

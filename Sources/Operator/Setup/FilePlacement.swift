@@ -53,7 +53,7 @@ struct FilePlacement {
   // MARK: Single files
 
   /// - Parameter name: the flag or the variable. Its value need not name a file.
-  mutating func place(_ value: String, of name: String) throws(StartupError) -> Placed {
+  mutating func place(_ value: String, of name: String) throws(CommandError) -> Placed {
     if name.hasSuffix("_CAPATH"), !host.isReadableByService(value) {
       throw .usage(name, "the service cannot read this directory; name a file with the CAs instead")
     }
@@ -83,7 +83,7 @@ struct FilePlacement {
   // MARK: Certificates
 
   /// - Parameter number: 0 for the first pair.
-  mutating func place(chain: String, key: String, number: Int) throws(StartupError) -> Pair {
+  mutating func place(chain: String, key: String, number: Int) throws(CommandError) -> Pair {
     func stays(_ path: String) -> Bool {
       host.isReadableByService(path) && (number > 0 || path.hasPrefix(host.layout.directory + "/"))
     }
@@ -139,17 +139,17 @@ struct FilePlacement {
   /// Reads both files, and records the source.
   private mutating func copy(
     of source: String, namedBy name: String, to path: String
-  ) throws(StartupError) -> Copy {
+  ) throws(CommandError) -> Copy {
     if copies.contains(path) {
       throw .usage(name, "set-up copies two certificates at most; put the others in place yourself")
     }
     copies.append(path)
     let bytes: [UInt8]?
     do { bytes = try host.read(source) } catch {
-      throw StartupError(exitCode: error.exitCode, message: "\(name): \(error)")
+      throw CommandError(exitCode: error.exitCode, message: "\(name): \(error)")
     }
     guard let bytes else {
-      throw StartupError(
+      throw CommandError(
         exitCode: .noInput,
         message: "\(name): \(redacted(source)): cannot be read: No such file or directory")
     }

@@ -37,7 +37,7 @@ struct TextChanges {
   private(set) var scopes: Set<ManagedFile.Scope> = []
   private(set) var checksums: Checksums
 
-  init(wanted: [ManagedFile], recorded: Checksums, host: any Host) throws(StartupError) {
+  init(wanted: [ManagedFile], recorded: Checksums, host: any Host) throws(CommandError) {
     checksums = recorded
     for file in wanted { try write(file, host) }
     // A copied file stays: the settings may name it now.
@@ -47,7 +47,7 @@ struct TextChanges {
     }
   }
 
-  private mutating func write(_ file: ManagedFile, _ host: any Host) throws(StartupError) {
+  private mutating func write(_ file: ManagedFile, _ host: any Host) throws(CommandError) {
     let new = Array(file.text.utf8).checksum
     let present = try host.checksum(file.path)
     let recorded = checksums.byPath.updateValue(new, forKey: file.path)
@@ -63,7 +63,7 @@ struct TextChanges {
     if ![nil, new, recorded].contains(present), !isExample { edited.append(file.path) }
   }
 
-  private mutating func remove(_ path: String, _ host: any Host) throws(StartupError) {
+  private mutating func remove(_ path: String, _ host: any Host) throws(CommandError) {
     let recorded = checksums.byPath.removeValue(forKey: path)
     guard let present = try host.checksum(path) else { return }
     changes.append(.remove(path))

@@ -11,7 +11,7 @@ struct PauseDropIn {
   let file: ManagedFile
 
   /// - Parameter redirectors: each as `NAME:PORT`.
-  init(for unit: SystemdUnit, redirectors: [String], host: any Host) throws(StartupError) {
+  init(for unit: SystemdUnit, redirectors: [String], host: any Host) throws(CommandError) {
     let path = "\(host.layout.unitDirectory)/\(unit.name).d/\(Self.fileName)"
     var ownCommands: [String] = []
     let unitFile = unit["FragmentPath"]
@@ -22,7 +22,7 @@ struct PauseDropIn {
       if file == unitFile || name < Self.fileName {
         for value in values { ownCommands = value.isEmpty ? [] : ownCommands + [value] }
       } else if values.contains("") {
-        throw StartupError(
+        throw CommandError(
           exitCode: .configuration,
           message: "--pause: \(file) resets ExecStop=, which would remove the pause; rename it so "
             + "that it sorts before \(Self.fileName), and run `systemctl daemon-reload`")

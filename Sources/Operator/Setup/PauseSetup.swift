@@ -15,7 +15,7 @@ struct PauseSetup {
   /// unused unit is common.
   private(set) var pausesHere = false
 
-  init(_ request: SetupRequest, _ finding: ClusterFinding, host: any Host) throws(StartupError) {
+  init(_ request: SetupRequest, _ finding: ClusterFinding, host: any Host) throws(CommandError) {
     let names = request.arguments.redirectors
     if names.isEmpty { return }
     guard let admin = request.configuration.endpoints.first(where: { $0.name == .admin }),
@@ -30,9 +30,9 @@ struct PauseSetup {
     let units = try host.units(SystemdUnit.vaultServices)
     pausesHere = units.contains { $0.isStarted || $0.isEnabled }
     guard units.isEmpty || host.hasProgram("curl") else {
-      throw StartupError(exitCode: .configuration, message: "--pause: needs curl; install it")
+      throw CommandError(exitCode: .configuration, message: "--pause: needs curl; install it")
     }
-    dropIns = try units.map { [redirectors] unit throws(StartupError) in
+    dropIns = try units.map { [redirectors] unit throws(CommandError) in
       try PauseDropIn(for: unit, redirectors: redirectors, host: host).file
     }
   }
@@ -40,7 +40,7 @@ struct PauseSetup {
   private mutating func check(
     _ name: RedirectorName, port: UInt16, admin: SocketAddress, _ finding: ClusterFinding,
     _ host: any Host
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     let isNodePort = finding.nodes.contains { $0.address.hasSuffix(":\(port)") }
     if port != admin.port, isNodePort || Self.vaultPorts.contains(port) {
       throw .usage(
@@ -51,7 +51,7 @@ struct PauseSetup {
       let problem = "--pause: \(name.host) does not resolve, so nothing there would pause"
       // An image is built before the nodes and their names exist.
       guard finding.target == nil else {
-        throw StartupError(exitCode: .unavailable, message: problem)
+        throw CommandError(exitCode: .unavailable, message: problem)
       }
       warnings.append(problem)
     }

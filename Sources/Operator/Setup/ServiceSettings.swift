@@ -14,7 +14,7 @@ struct ServiceSettings {
   private var values: [(key: OptionKey, items: [Placed])] = []
   private let request: SetupRequest
 
-  init(_ request: SetupRequest, recorded: Checksums, host: any Host) throws(StartupError) {
+  init(_ request: SetupRequest, recorded: Checksums, host: any Host) throws(CommandError) {
     self.request = request
     placement = FilePlacement(recorded: recorded, host: host)
     let settings = request.configuration.settings
@@ -26,7 +26,7 @@ struct ServiceSettings {
       // A key in its certificate's file needs no flag.
       case .keyPath: items = pairs.allSatisfy { $0.chain == $0.key } ? [] : pairs.map(\.key)
       default:
-        items = try settings.values(of: key).map { value throws(StartupError) in
+        items = try settings.values(of: key).map { value throws(CommandError) in
           try placement.place(value, of: key.name)
         }
       }
@@ -38,17 +38,17 @@ struct ServiceSettings {
     }
   }
 
-  private mutating func placePairs(_ settings: Settings) throws(StartupError) -> [FilePlacement
+  private mutating func placePairs(_ settings: Settings) throws(CommandError) -> [FilePlacement
     .Pair]
   {
     let chains = settings.values(of: .certPath)
     let keys = settings[.keyPath] == nil ? chains : settings.values(of: .keyPath)
-    return try chains.indices.map { number throws(StartupError) in
+    return try chains.indices.map { number throws(CommandError) in
       try placement.place(chain: chains[number], key: keys[number], number: number)
     }
   }
 
-  private static func check(_ items: [String], of key: OptionKey) throws(StartupError) {
+  private static func check(_ items: [String], of key: OptionKey) throws(CommandError) {
     if [.stateFile, .ticketKeyState].contains(key), items.contains(where: { !$0.hasPrefix("/") }) {
       throw .usage(key, "the service needs an absolute path")
     }
@@ -61,14 +61,14 @@ struct ServiceSettings {
 
   /// The configuration that the service will have, with each file where its content is now: a
   /// renewed copy counts, and not its outdated source.
-  func candidate() throws(StartupError) -> DaemonConfiguration {
+  func candidate() throws(CommandError) -> DaemonConfiguration {
     let arguments = values.flatMap { key, items in items.map { Self.argument(key, $0.candidate) } }
     let variables = inherited.map { ($0.name, $0.value.candidate) }
     let configuration = try DaemonConfiguration(
       Settings(arguments: arguments, environment: Dictionary(uniqueKeysWithValues: variables)))
     if let tls = configuration.tls {
       do { _ = try tls.load(tickets: TicketKeyRing()) } catch {
-        throw StartupError(tls: error, in: tls)
+        throw CommandError(tls: error, in: tls)
       }
     }
     return configuration

@@ -42,7 +42,7 @@ final class Setup {
     }
   }
 
-  private func setUp(_ known: SetupPlan?) throws(StartupError) {
+  private func setUp(_ known: SetupPlan?) throws(CommandError) {
     let arguments = try SetupArguments(arguments)
     if !arguments.isDryRun { transaction = try Transaction(on: host) }
     let plan = if let known { known } else { try SetupPlan(arguments, environment, host: host) }
@@ -55,7 +55,7 @@ final class Setup {
 
     let change = plan.service.map { wanted in
       Transaction.ServiceChange(
-        wanted: wanted, check: { () throws(StartupError) in try self.tryService(plan) },
+        wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
         stopSeconds: plan.stopSeconds)
     }
     try transaction.run(plan.files, service: change)
@@ -63,25 +63,25 @@ final class Setup {
   }
 
   /// - Returns: warnings.
-  private func checkSockets(_ plan: SetupPlan) throws(StartupError) -> [String] {
+  private func checkSockets(_ plan: SetupPlan) throws(CommandError) -> [String] {
     let sockets = try host.units([SystemdUnit.socket, SystemdUnit.passthroughSocket])
     return try SocketUnits.check(sockets, against: plan.request.configuration)
   }
 
   /// Root may do what the service may not, and other drop-ins have their say. So the new files are
   /// tried as the service, while the old process still serves.
-  private func tryService(_ plan: SetupPlan) throws(StartupError) {
+  private func tryService(_ plan: SetupPlan) throws(CommandError) {
     _ = try checkSockets(plan)
     guard plan.startsProcess else { return }
     host.say("trying the new settings as the service: up to 5 s")
     let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
     guard result.exitCode != .success else { return }
-    throw StartupError(
+    throw CommandError(
       exitCode: result.exitCode,
       message: "the service would not work: \(result.errorLines.joined(separator: "; "))")
   }
 
-  private func report(_ plan: SetupPlan) throws(StartupError) {
+  private func report(_ plan: SetupPlan) throws(CommandError) {
     let warnings = try checkSockets(plan) + overriddenVariables(plan)
     host.say("running the diagnosis: up to 30 s\n")
     let diagnosis = try ServiceDiagnosis(host: host).run(asJSON: false)
@@ -89,11 +89,11 @@ final class Setup {
     for warning in warnings { host.say("warning: \(warning)") }
     // Without a target, a failed diagnosis is no surprise.
     guard diagnosis != .success, plan.findsTarget else { return }
-    throw StartupError(
+    throw CommandError(
       exitCode: .unavailable, message: "the service runs, but its diagnosis failed; see FAIL above")
   }
 
-  private func overriddenVariables(_ plan: SetupPlan) throws(StartupError) -> [String] {
+  private func overriddenVariables(_ plan: SetupPlan) throws(CommandError) -> [String] {
     let effective = try host.serviceInvocation().environment
     return plan.environmentFile.variables.filter { effective[$0.name] != $0.value }.map {
       "\($0.name): another file overrides set-up's value; see `systemctl cat vault-redirector`"

@@ -31,7 +31,7 @@ struct SetupArguments {
   private(set) var isForced = false
   private(set) var daemonArguments: [String] = []
 
-  init(_ arguments: [String]) throws(StartupError) {
+  init(_ arguments: [String]) throws(CommandError) {
     var balancer: Balancer?
     var words = arguments[...]
     while let word = words.popFirst() {
@@ -56,7 +56,7 @@ struct SetupArguments {
 
   private static func value(
     of word: String, from words: inout ArraySlice<String>
-  ) throws(StartupError) -> String {
+  ) throws(CommandError) -> String {
     let name = word.prefix { $0 != "=" }
     var value = String(word.dropFirst(name.count + 1))
     if name == word, let next = words.first, !Settings.isFlag(next) { value = words.removeFirst() }
@@ -73,8 +73,8 @@ struct RedirectorName {
   /// Nil for the port of this host's `--admin`.
   let port: UInt16?
 
-  init(_ text: String) throws(StartupError) {
-    let invalid = StartupError.usage(
+  init(_ text: String) throws(CommandError) {
+    let invalid = CommandError.usage(
       "--pause", "expected NAME or NAME:PORT, with an IPv6 address in brackets, got \(quoted(text))"
     )
     let parts = HostAndPort(text)

@@ -21,7 +21,7 @@ struct SetupPlan {
 
   init(
     _ arguments: SetupArguments, _ environment: [String: String], host: any Host
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     self.host = host
     let present = try host.serviceInvocation().settings
     request = try SetupRequest(
@@ -61,7 +61,7 @@ struct SetupPlan {
     let reopensSockets = try !hasOpenPorts() || texts.scopes.contains(.sockets)
     planService(restarts: restarts, reopensSockets: reopensSockets, replacesUnit: replacesUnit)
     if disturbsTarget, !findsTarget {
-      throw StartupError(
+      throw CommandError(
         exitCode: .unavailable,
         message: "the service is running, and the new settings find no active node: "
           + "\(finding.reason ?? "no response"). To apply them anyway, stop the service first")
@@ -78,7 +78,7 @@ struct SetupPlan {
   private var runningService: SystemdUnit? { units.first { $0.name == SystemdUnit.service } }
 
   /// Only a running process shows that the sockets work. An active socket unit may have lost its port.
-  private func hasOpenPorts() throws(StartupError) -> Bool {
+  private func hasOpenPorts() throws(CommandError) -> Bool {
     guard let service = runningService, service.isActive else { return false }
     let missing = try MissingPort.all(of: service, on: host)
     return !missing.contains { SystemdUnit.managed.contains($0.socket) }
@@ -130,7 +130,7 @@ struct SetupPlan {
   /// The verdict of a rotation, with the CAs that the service will have.
   private static func check(
     _ pair: FilePlacement.Pair, in candidate: DaemonConfiguration
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     let chain = pair.chain.candidate
     let key = pair.key.candidate
     guard var tls = candidate.tls else { return }
@@ -139,7 +139,7 @@ struct SetupPlan {
     if check.exitCode == .success { return }
     let override = ["vault-redirector-install-certificate", "--force", chain, key].map(shellWord)
     let lines = check.lines + ["to use it anyway, first run: \(override.joined(separator: " "))"]
-    throw StartupError(
+    throw CommandError(
       exitCode: check.exitCode,
       message: "--cert-path: the certificate is refused\n" + lines.joined(separator: "\n"))
   }
@@ -147,13 +147,13 @@ struct SetupPlan {
   /// A node that is no longer trusted costs nothing until it becomes active, and then every call.
   private static func checkTrust(
     _ finding: ClusterFinding, replacing present: DaemonConfiguration, on host: any Host
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     let rejected = finding.nodes.filter { $0.state == .untrusted }
     guard !rejected.isEmpty, present.probesNodes else { return }
     let accepted = host.discover(present).nodes.filter(\.state.hasResponded).map(\.name)
     let lost = rejected.filter { accepted.contains($0.name) }
     guard let first = lost.first else { return }
-    throw StartupError(
+    throw CommandError(
       exitCode: .unavailable,
       message:
         "the new settings reject the certificate of \(lost.map(\.name).joined(separator: ", ")), "
@@ -163,7 +163,7 @@ struct SetupPlan {
   }
 
   /// A trial cannot tell this, because it runs beside the process that has the ports.
-  private func checkPorts() throws(StartupError) {
+  private func checkPorts() throws(CommandError) {
     let socketAddresses = units.filter(\.isActive).flatMap(\.listenAddresses)
     for endpoint in request.configuration.endpoints where endpoint.unixAddress == nil {
       let port = endpoint.address.port
@@ -171,16 +171,16 @@ struct SetupPlan {
       let isOwn = runningService?.user.map(users.contains) ?? false
       if isOwn || socketAddresses.contains(where: { $0.hasSuffix(":\(port)") }) { continue }
       let flag = endpoint.flags.last ?? "--port"
-      throw StartupError(
+      throw CommandError(
         exitCode: .osError,
         message: "\(flag): another program listens on port \(port); stop it, or choose another "
           + "port with \(flag)")
     }
   }
 
-  private func checkEdits(_ paths: [String]) throws(StartupError) {
+  private func checkEdits(_ paths: [String]) throws(CommandError) {
     if paths.isEmpty || request.arguments.isForced { return }
-    throw StartupError(
+    throw CommandError(
       exitCode: .configuration,
       message: "written or edited by hand: \(paths.joined(separator: ", ")). Give what you still "
         + "need from there as flags, and add --force, which keeps each file as FILE~")

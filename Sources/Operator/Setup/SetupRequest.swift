@@ -24,7 +24,7 @@ struct SetupRequest {
   /// - Parameter pinned: the cluster that the service is pinned to now.
   init(
     _ arguments: SetupArguments, environment: [String: String], pinned: String?
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     // The others describe this process, and not the service.
     let environment = environment.filter { name, _ in
       ["VAULT_", "BAO_", "CONSUL_"].contains(where: name.hasPrefix)
@@ -98,7 +98,7 @@ struct SetupRequest {
   static let clusterComment =
     "Only this cluster gets clients. If you replace it, run set-up with --cluster-id NEW_ID."
 
-  private static func check(_ configuration: DaemonConfiguration) throws(StartupError) {
+  private static func check(_ configuration: DaemonConfiguration) throws(CommandError) {
     if let error = HostCheck(configuration).errors.first { throw error }
     for endpoint in configuration.endpoints {
       if endpoint.unixAddress == nil, endpoint.address.port == 0 {

@@ -67,7 +67,7 @@ enum SocketUnits {
   /// - Throws: that another drop-in has removed one.
   static func check(
     _ units: [SystemdUnit], against configuration: DaemonConfiguration
-  ) throws(StartupError) -> [String] {
+  ) throws(CommandError) -> [String] {
     var warnings: [String] = []
     for unit in units {
       let name: Endpoint.Name = unit.name == SystemdUnit.socket ? .public : .passthrough
@@ -79,7 +79,7 @@ enum SocketUnits {
         let count = others.count
         others.removeAll(where: endpoint.spellings.contains)
         guard others.count == count else { continue }
-        throw StartupError(
+        throw CommandError(
           exitCode: .configuration,
           message:
             "\(endpoint.flags.joined(separator: ", ")): a later drop-in replaces the address "

@@ -13,7 +13,7 @@ struct Credentials {
   /// A copy of the unit has a directory of its own, which its `%d` gives.
   static func isCopy(_ path: String) -> Bool { path.hasPrefix(root) }
 
-  init(on host: any Host) throws(StartupError) {
+  init(on host: any Host) throws(CommandError) {
     let service =
       try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: ["Id": [SystemdUnit.service]])
     for path in service.words("FragmentPath") + host.dropIns(of: service) {

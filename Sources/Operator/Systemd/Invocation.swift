@@ -16,9 +16,9 @@ struct Invocation: Codable, Equatable {
 }
 
 extension Invocation {
-  init(json: String) throws(StartupError) {
+  init(json: String) throws(CommandError) {
     do { self = try JSONDecoder().decode(Invocation.self, from: Data(json.utf8)) } catch {
-      throw StartupError(exitCode: .osError, message: "cannot read the service's settings")
+      throw CommandError(exitCode: .osError, message: "cannot read the service's settings")
     }
   }
 

@@ -12,7 +12,7 @@ struct MissingPort: Equatable, CustomStringConvertible {
   var description: String { "the running process does not listen on port \(port) of \(socket)" }
 
   /// Empty without a process, or if its sockets cannot be read.
-  static func all(of service: SystemdUnit, on host: any Host) throws(StartupError) -> [MissingPort]
+  static func all(of service: SystemdUnit, on host: any Host) throws(CommandError) -> [MissingPort]
   {
     guard let pid = Int32(service["MainPID"]), pid > 0,
       let open = host.listeningPorts(ofProcess: pid)

@@ -19,10 +19,10 @@ final class TemporaryUnit {
   private let disk = Disk(group: 0, isDurable: false)
   private var files: [String] = []
 
-  init(on host: LinuxHost) throws(StartupError) {
+  init(on host: LinuxHost) throws(CommandError) {
     self.host = host
     guard let service = try host.unit(SystemdUnit.service) else {
-      throw StartupError(exitCode: .configuration, message: "cannot read \(SystemdUnit.service)")
+      throw CommandError(exitCode: .configuration, message: "cannot read \(SystemdUnit.service)")
     }
     let name = "vault-redirector-diagnose." + String(UInt32.random(in: 0 ... .max), radix: 36)
     let original = UnitFile(try host.query(["cat", SystemdUnit.service]))
@@ -30,8 +30,8 @@ final class TemporaryUnit {
     outputDirectory = "/run/\(name).d"
   }
 
-  func run(_ command: ServiceCommand) throws(StartupError) -> CommandResult {
-    try host.deferringSignals { () throws(StartupError) in
+  func run(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
+    try host.deferringSignals { () throws(CommandError) in
       defer { remove() }
       try install(command)
       return try start()
@@ -39,7 +39,7 @@ final class TemporaryUnit {
   }
 
   /// systemd loads a new unit without a daemon-reload.
-  private func install(_ command: ServiceCommand) throws(StartupError) {
+  private func install(_ command: ServiceCommand) throws(CommandError) {
     let path = "\(Self.unitDirectory)/\(copy.unitName)"
     var dropIn = copy.oneShot(outputIn: outputDirectory)
     // Only for root: the unit may contain a secret, and the output the environment.
@@ -62,19 +62,19 @@ final class TemporaryUnit {
 
   private func create(
     _ path: String, _ text: String, _ access: FileContent.Access
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     files.append(path)
     try disk.perform(.create(path, FileContent(bytes: Array(text.utf8), access: access)))
   }
 
-  private func start() throws(StartupError) -> CommandResult {
+  private func start() throws(CommandError) -> CommandResult {
     let hasRun = try host.run(["systemctl", "start", "--quiet", copy.unitName]).status == 0
     let errors = trimmed(try host.text("\(outputDirectory)/stderr") ?? "")
     guard hasRun, let status = Int32(try host.unit(copy.unitName)?["ExecMainStatus"] ?? "") else {
       let journal = try host.run(
         ["journalctl", "--quiet", "--no-pager", "--output=cat", "--unit=\(copy.name)*"])
       let lines = ["systemd could not run a copy of the service", errors, trimmed(journal.output)]
-      throw StartupError(
+      throw CommandError(
         exitCode: .osError, message: lines.filter { !$0.isEmpty }.joined(separator: "\n"))
     }
     let output = try host.text("\(outputDirectory)/stdout") ?? ""

@@ -28,9 +28,9 @@ struct UnitCopy {
   /// Only `[Service]`, and without `Sockets=`: dependencies would start or stop other units.
   ///
   /// - Throws: that a wrapper starts the daemon. It might ignore the command, and start a server.
-  func text(running command: ServiceCommand) throws(StartupError) -> String {
+  func text(running command: ServiceCommand) throws(CommandError) -> String {
     guard let start else {
-      throw StartupError(
+      throw CommandError(
         exitCode: .configuration,
         message: "ExecStart= does not run \(Self.programName) directly; add --diagnose to its "
           + "command by hand")

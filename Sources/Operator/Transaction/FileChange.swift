@@ -16,7 +16,7 @@ struct FileChange: Equatable {
 
   /// Keeps a file as `FILE~`, which systemd ignores. An earlier one moves to `FILE~.~1~`, and so on,
   /// as with `cp --backup=numbered`.
-  static func backups(of path: String, on host: any Host) throws(StartupError) -> [FileChange] {
+  static func backups(of path: String, on host: any Host) throws(CommandError) -> [FileChange] {
     func keep(_ bytes: [UInt8], of original: String, as backup: String) -> FileChange {
       FileChange(
         path: backup, content: FileContent(bytes: bytes, access: .like(original)),
@@ -34,7 +34,7 @@ struct FileChange: Equatable {
   }
 
   /// The first one that is free.
-  static func numberedBackupPath(of path: String, on host: any Host) throws(StartupError) -> String
+  static func numberedBackupPath(of path: String, on host: any Host) throws(CommandError) -> String
   {
     var number = 1
     while try host.read("\(path)~.~\(number)~") != nil { number += 1 }

@@ -10,7 +10,7 @@ struct Recovery {
   let waitsForUnits: Bool
 
   /// - Returns: whether a transaction has been rolled back.
-  func run() throws(StartupError) -> Bool {
+  func run() throws(CommandError) -> Bool {
     let checked = host.layout.checkedPair
     for path in [checked.key, checked.chain] where host.exists(path) {
       try host.perform(.remove(path))
@@ -27,7 +27,7 @@ struct Recovery {
     return false
   }
 
-  private func rollBack(_ rollback: Rollback) throws(StartupError) {
+  private func rollBack(_ rollback: Rollback) throws(CommandError) {
     host.ignoreSignals()
     host.say("an earlier run was interrupted: rolling back, which can take as long as a drain")
     try rollback.restoreFiles()
@@ -39,25 +39,25 @@ struct Recovery {
   }
 
   /// Nil if there is none.
-  private func journal(_ phase: Journal.Phase) throws(StartupError) -> Journal? {
+  private func journal(_ phase: Journal.Phase) throws(CommandError) -> Journal? {
     let path = phase.path(in: host.layout)
     let file: (bytes: [UInt8], isTrusted: Bool)?
     do { file = try host.readCheckingOwner(path) } catch {
-      throw StartupError(
+      throw CommandError(
         exitCode: error.exitCode,
         message:
           "an earlier run was interrupted: \(error). As root, run: systemctl start \(Self.unit)")
     }
     guard let file else { return nil }
     guard let journal = Journal.decode(file.bytes) else {
-      throw StartupError(
+      throw CommandError(
         exitCode: .configuration,
         message: "\(path) is damaged, or from a later release; run that release's set-up, or "
           + "remove the file and add --force")
     }
     // A renewal's user may write in the directory, and must not have root change anything else.
     guard file.isTrusted || journal.isConfined(to: host.layout.directory) else {
-      throw StartupError(
+      throw CommandError(
         exitCode: .configuration,
         message: "\(path) is not root's, and names a unit or a file that is not directly in "
           + "\(host.layout.directory); repeat the renewal as the file's owner, or remove the file")

@@ -12,14 +12,14 @@ struct Rollback {
 
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
 
-  func restoreFiles() throws(StartupError) {
+  func restoreFiles() throws(CommandError) {
     if let old = journal.service {
       try host.runCommands(old.commandsBeforeFiles(try host.units(SystemdUnit.managed)))
     }
     for file in journal.files.reversed() { try restore(file) }
   }
 
-  private func restore(_ file: Journal.File) throws(StartupError) {
+  private func restore(_ file: Journal.File) throws(CommandError) {
     let present = try host.checksum(file.path)
     let isSaved = try host.read(file.savedPath) != nil
     if present == file.new {
@@ -34,7 +34,7 @@ struct Rollback {
   }
 
   /// - Parameter waits: false if the units wait for this process, so that jobs can only be queued.
-  func restoreService(waits: Bool) throws(StartupError) {
+  func restoreService(waits: Bool) throws(CommandError) {
     guard let old = journal.service else { return }
     let units = try host.units(SystemdUnit.managed)
     // An image may be built without systemd.
@@ -47,7 +47,7 @@ struct Rollback {
     try host.runCommands(jobs.stop + old.commandsAfterFiles(units) + jobs.start)
   }
 
-  func finish() throws(StartupError) {
+  func finish() throws(CommandError) {
     if try host.read(path(.applying)) != nil {
       try host.perform(.rename(path(.applying), to: path(.staged)))
     }
@@ -55,7 +55,7 @@ struct Rollback {
   }
 
   /// Also the last step after a commit.
-  func cleanUp() throws(StartupError) {
+  func cleanUp() throws(CommandError) {
     for file in journal.files {
       try host.perform(.remove(file.stagedPath))
       try host.perform(.remove(file.savedPath))

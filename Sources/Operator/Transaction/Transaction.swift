@@ -16,7 +16,7 @@ final class Transaction {
   struct ServiceChange {
     let wanted: ServiceState
     /// Runs when systemd has the new files, and the old process still serves.
-    let check: () throws(StartupError) -> Void
+    let check: () throws(CommandError) -> Void
     /// The longest that the running process takes to drain and stop.
     let stopSeconds: Int
   }
@@ -33,7 +33,7 @@ final class Transaction {
   private(set) var hasRepaired = false
 
   /// Waits for the lock, and repairs what an earlier command has left.
-  init(on host: any Host) throws(StartupError) {
+  init(on host: any Host) throws(CommandError) {
     self.host = host
     _ = try host.lock(waits: true)
     hasRepaired = try Recovery(host: host, waitsForUnits: true).run()
@@ -41,7 +41,7 @@ final class Transaction {
 
   /// The same for a command that the service's start waits for, so that it can wait neither for a
   /// set-up nor for systemd. Nil if another command has the lock.
-  init?(withoutWaitingOn host: any Host) throws(StartupError) {
+  init?(withoutWaitingOn host: any Host) throws(CommandError) {
     guard try host.lock(waits: false) else { return nil }
     self.host = host
     hasRepaired = try Recovery(host: host, waitsForUnits: false).run()
@@ -49,7 +49,7 @@ final class Transaction {
 
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
 
-  func run(_ changes: [FileChange], service: ServiceChange? = nil) throws(StartupError) {
+  func run(_ changes: [FileChange], service: ServiceChange? = nil) throws(CommandError) {
     if changes.isEmpty, service == nil { return }
     let units = service == nil ? [] : try host.units(SystemdUnit.managed)
     let journal = try journal(of: changes, from: units, to: service?.wanted)
@@ -76,8 +76,8 @@ final class Transaction {
 
   private func journal(
     of changes: [FileChange], from units: [SystemdUnit], to wanted: ServiceState?
-  ) throws(StartupError) -> Journal {
-    let files = try changes.map { change throws(StartupError) in
+  ) throws(CommandError) -> Journal {
+    let files = try changes.map { change throws(CommandError) in
       Journal.File(
         path: change.path, old: try host.checksum(change.path), new: change.content?.bytes.checksum)
     }
@@ -90,7 +90,7 @@ final class Transaction {
 
   // MARK: Forwards
 
-  private func stage(_ changes: [FileChange], _ journal: Journal) throws(StartupError) {
+  private func stage(_ changes: [FileChange], _ journal: Journal) throws(CommandError) {
     let text = FileContent(bytes: Array(jsonLine(journal).utf8), access: .root)
     try host.perform(.create(path(.staged), text))
     for (change, file) in zip(changes, journal.files) {
@@ -101,7 +101,7 @@ final class Transaction {
 
   private func apply(
     _ changes: [FileChange], _ journal: Journal, _ service: ServiceChange?, _ units: [SystemdUnit]
-  ) throws(StartupError) {
+  ) throws(CommandError) {
     try host.runCommands(service?.wanted.commandsBeforeFiles(units) ?? [])
     for (change, file) in zip(changes, journal.files) {
       host.say(change.action)
@@ -121,7 +121,7 @@ final class Transaction {
     } else if !commands.isEmpty {
       host.say("the ports change, so the service drains and stops: up to \(service.stopSeconds) s")
     }
-    try host.withVerifiedSettings(of: running) { () throws(StartupError) in
+    try host.withVerifiedSettings(of: running) { () throws(CommandError) in
       try host.runCommands(commands)
     }
   }
@@ -144,7 +144,7 @@ final class Transaction {
 
 extension Host {
   /// Prints and runs each `systemctl` command.
-  func runCommands(_ commands: [[String]]) throws(StartupError) {
+  func runCommands(_ commands: [[String]]) throws(CommandError) {
     for words in commands {
       say("systemctl \(words.joined(separator: " "))")
       try systemctl(words)

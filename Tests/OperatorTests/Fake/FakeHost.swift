@@ -78,8 +78,8 @@ final class FakeHost: Host {
     NodeReport(name: name, address: String(name.dropFirst(8)), state: state, reason: reason)
   }
 
-  static func failure(_ message: String) -> StartupError {
-    StartupError(exitCode: .osError, message: message)
+  static func failure(_ message: String) -> CommandError {
+    CommandError(exitCode: .osError, message: message)
   }
 
   // MARK: Commands
@@ -176,9 +176,9 @@ final class FakeHost: Host {
 
   // MARK: Host
 
-  func read(_ path: String) throws(StartupError) -> [UInt8]? { try Disk.read(path) }
+  func read(_ path: String) throws(CommandError) -> [UInt8]? { try Disk.read(path) }
 
-  func readCheckingOwner(_ path: String) throws(StartupError) -> (bytes: [UInt8], isTrusted: Bool)?
+  func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
     try read(path).map { ($0, !foreignFiles.contains(path)) }
   }
@@ -202,7 +202,7 @@ final class FakeHost: Host {
     return fault.kind != .error || steps == fault.step ? fault.kind : nil
   }
 
-  func perform(_ operation: FileOperation) throws(StartupError) {
+  func perform(_ operation: FileOperation) throws(CommandError) {
     switch (step(), operation) {
     case (.some(let kind), .create(let path, let content)):
       if kind != .kill || steps == fault?.step {
@@ -220,7 +220,7 @@ final class FakeHost: Host {
       ? vaultUnits : names.compactMap(systemd.show).filter(\.exists)
   }
 
-  func systemctl(_ words: [String]) throws(StartupError) {
+  func systemctl(_ words: [String]) throws(CommandError) {
     let fault = step()
     if fault == .kill { throw Self.failure("killed") }
     systemctlCalls.append(words.joined(separator: " "))
@@ -228,7 +228,7 @@ final class FakeHost: Host {
       if words[0] == "restart" { systemd.stop(SystemdUnit.service) }
       throw Self.failure("systemctl has failed")
     }
-    try changeSystemd { systemd throws(StartupError) in try systemd.run(words, on: self) }
+    try changeSystemd { systemd throws(CommandError) in try systemd.run(words, on: self) }
   }
 
   func expandedInvocation() -> Invocation? {
@@ -238,7 +238,7 @@ final class FakeHost: Host {
     return Invocation(arguments: words.map(String.init), environment: variables)
   }
 
-  func runAsService(_ command: ServiceCommand) throws(StartupError) -> CommandResult {
+  func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
     if command == .diagnose {
       return CommandResult(output: #"{"status":"ok","checks":[],"advice":[]}"#)
     }
@@ -249,8 +249,8 @@ final class FakeHost: Host {
   }
 
   func withVerifiedSettings(
-    of service: SystemdUnit, _ body: () throws(StartupError) -> Void
-  ) throws(StartupError) { try body() }
+    of service: SystemdUnit, _ body: () throws(CommandError) -> Void
+  ) throws(CommandError) { try body() }
 
   func discover(_ configuration: DaemonConfiguration) -> ClusterFinding {
     // Set-up tries the new settings first.
@@ -269,7 +269,7 @@ final class FakeHost: Host {
   func hasProgram(_ name: String) -> Bool { hasCurl }
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>? { systemd.process?.ports }
 
-  func lock(waits: Bool) throws(StartupError) -> Bool {
+  func lock(waits: Bool) throws(CommandError) -> Bool {
     if isLocked, waits { throw Self.failure("waited for the lock") }
     return !isLocked
   }

@@ -60,7 +60,7 @@ struct FakeSystemd: Equatable {
     return SystemdUnit(properties: properties.merging(serviceProperties) { $1 })
   }
 
-  mutating func run(_ words: [String], on host: FakeHost) throws(StartupError) {
+  mutating func run(_ words: [String], on host: FakeHost) throws(CommandError) {
     if words == ["daemon-reload"] { return reload(from: host) }
     let waits = !words.contains("--no-block")
     for name in words.dropFirst() where name != "--no-block" {
@@ -109,7 +109,7 @@ struct FakeSystemd: Equatable {
     }
   }
 
-  private mutating func start(_ name: String, on host: FakeHost) throws(StartupError) {
+  private mutating func start(_ name: String, on host: FakeHost) throws(CommandError) {
     guard let unit = units[name], !unit.isActive else { return }
     if name == SystemdUnit.service {
       for socket in unit.wants { try start(socket, on: host) }

@@ -1,8 +1,9 @@
 import Discovery
 package import TLS
 
-/// Why the program does not start: one line for the operator, and an exit code.
-package struct StartupError: Error, Equatable, CustomStringConvertible {
+/// Why the daemon does not start, or another command fails: one line for the operator, and an
+/// exit code.
+package struct CommandError: Error, Equatable, CustomStringConvertible {
   package let exitCode: ExitCode
   /// Never contains a token, a password or a key.
   package var message: String
@@ -21,16 +22,16 @@ package struct StartupError: Error, Equatable, CustomStringConvertible {
     self.value = value
   }
 
-  package static func usage(_ flag: String, _ reason: String, value: String? = nil) -> StartupError
+  package static func usage(_ flag: String, _ reason: String, value: String? = nil) -> CommandError
   {
-    StartupError(exitCode: .usage, message: "\(flag): \(reason)", flags: [flag], value: value)
+    CommandError(exitCode: .usage, message: "\(flag): \(reason)", flags: [flag], value: value)
   }
 
-  package static func usage(_ key: OptionKey, _ reason: String) -> StartupError {
+  package static func usage(_ key: OptionKey, _ reason: String) -> CommandError {
     usage(key.name, reason)
   }
 
-  func at(_ origin: Origin) -> StartupError {
+  func at(_ origin: Origin) -> CommandError {
     var error = self
     error.origin = origin
     return error
@@ -39,7 +40,7 @@ package struct StartupError: Error, Equatable, CustomStringConvertible {
   package var description: String { (origin?.prefix ?? "") + message }
 }
 
-extension StartupError {
+extension CommandError {
   package init(tls error: TLSError, in tls: TLSConfiguration) {
     let path = error.path
     if case .notPEM(_, let expected, _) = error, expected.hasSuffix("key"),
@@ -82,8 +83,8 @@ extension StartupError {
   /// Runs `body`, and converts its error. `value` is the item of a list that it reads.
   static func catching<Result>(
     value: String? = nil, _ body: () throws(DiscoveryError) -> Result
-  ) throws(StartupError) -> Result {
-    do { return try body() } catch { throw StartupError(discovery: error, value: value) }
+  ) throws(CommandError) -> Result {
+    do { return try body() } catch { throw CommandError(discovery: error, value: value) }
   }
 }
 
