@@ -45,6 +45,7 @@ let package = Package(
     .target(name: "Serving", dependencies: ["Sys", "Telemetry"], swiftSettings: safety),
     .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
     .target(name: "ProxyProtocol", dependencies: ["Sys"], swiftSettings: safety),
+    .target(name: "Handover", dependencies: ["Sys"], swiftSettings: safety),
     .target(name: "Redirect", dependencies: ["HTTP1", "Sys"], swiftSettings: safety),
 
     // Layer 3
@@ -76,14 +77,14 @@ let package = Package(
       name: "Daemon",
       dependencies: [
         "Configuration", "Frontend", "Passthrough", "Discovery", "Status", "TLS", "Redirect", "Sys",
-        "HTTP1", "Serving", "Telemetry",
+        "HTTP1", "Handover", "Serving", "Telemetry",
       ],
       swiftSettings: safety),
     .target(
       name: "Operator",
       dependencies: [
         "Configuration", "Discovery", "Frontend", "Passthrough", "ProxyProtocol", "Redirect", "Sys",
-        "TLS", "Telemetry",
+        "TLS", "Telemetry", "Handover",
       ],
       swiftSettings: safety),
     .executableTarget(
@@ -143,13 +144,14 @@ let package = Package(
       name: "DaemonTests",
       dependencies: [
         "Configuration", "Daemon", "Discovery", "HTTP1", "Redirect", "Serving", "Status", "Sys",
-        "Telemetry", "TestSupport", "TLS",
+        "Handover", "Telemetry", "TestSupport", "TLS",
       ],
       swiftSettings: safety),
     .testTarget(
       name: "OperatorTests",
       dependencies: [
-        "Configuration", "Discovery", "Operator", "Redirect", "Sys", "TLS", "TestSupport",
+        "Configuration", "Discovery", "Handover", "Operator", "Redirect", "Sys", "TLS",
+        "TestSupport",
       ],
       exclude: ["defects"], swiftSettings: safety),
     .testTarget(

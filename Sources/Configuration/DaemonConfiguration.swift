@@ -109,6 +109,20 @@ package struct DaemonConfiguration {
 
   package var environment: [String: String] { settings.environment }
 
+  /// Whether clients wait in the kernel while no process runs.
+  package var hasActivatedClientPorts: Bool {
+    endpoints.allSatisfy { endpoint in
+      if case .activated = endpoint.source { true } else { endpoint.name != .public }
+    }
+  }
+
+  /// Of all that the operator has set. It is part of the restart permit's stored format.
+  package var settingsDigest: String {
+    let variables = clientVariables.map { "\($0.name)=\($0.value)" }
+    let bytes = Array((settings.arguments + variables).joined(separator: "\0").utf8)
+    return sha256Text(bytes.span)
+  }
+
   /// Set-up's mark that only systemd knows the client port. It lacks the prefix of the flags'
   /// variables, because an older release refuses an unknown one of those.
   package static let socketOnlyVariable = "REDIRECTOR_SOCKET_ONLY"

@@ -2,6 +2,7 @@ package import Configuration
 import Discovery
 import Frontend
 import Glibc
+import Handover
 import Passthrough
 import Redirect
 import Serving
@@ -220,17 +221,16 @@ final class Supervisor {
     guard let permit = RestartHandover(environment: configuration.environment)?.takePermit() else {
       return false
     }
-    let destination = parts.cell.destination.load()
-    if let obstacle = permit.obstacle(for: configuration, destination: destination) {
-      let metadata: Log.Metadata = ["reason": "\(obstacle.rawValue)"]
-      parts.lifecycleLog.info(.stopping, "this restart drains", metadata: metadata)
+    let reason = QuickRestart(configuration).begin(
+      permit, destination: parts.cell.destination.load(), lifecycle,
+      StopSchedule(start: .now(), timeout: shutdown.timeout))
+    if let reason {
+      parts.lifecycleLog.info(
+        .stopping, "\(DrainReason.heading)", metadata: ["reason": "\(reason)"])
       return false
     }
-    // The next process has a target. If this one has none, its held requests wait in vain.
-    let schedule = StopSchedule(start: .now(), timeout: shutdown.timeout)
-    let hasBegun = lifecycle.restart(schedule, keepsHolds: destination.node != nil)
     for group in parts.groups { group.wake() }
-    return hasBegun
+    return true
   }
 
   private var openPorts: ShutdownSequence.OpenPorts {

@@ -13,6 +13,9 @@ import Telemetry
 ///     └──────── Hints ────────┘
 /// ```
 final class DiscoveryMachine {
+  /// Far longer than a working registry takes. One without a leader takes eight seconds to fail.
+  private static let savedProbeDelay = Duration.seconds(1)
+
   private(set) var inventory: Inventory
   private(set) var health: SourceHealth
   private var memory: DecisionMemory
@@ -25,6 +28,8 @@ final class DiscoveryMachine {
   private let context: SourceContext
   /// The last process's target, until the first query or probes have succeeded or failed.
   private var savedTarget: RestoredTarget?
+  /// When that node is probed if the registry has still not responded; nil without probes.
+  private var savedProbeAt: MonotonicTime?
   /// When each open request was sent.
   private var sentAt: [Query: MonotonicTime] = [:]
   /// A server that closes idle connections must not cause a probe each time.
@@ -52,6 +57,9 @@ final class DiscoveryMachine {
     publisher = Publisher(configuration.initialStatus, health, cell: cell, context)
     savedTarget = configuration.saved.restoredTarget(
       pinnedCluster: pinnedCluster, staleLimit: configuration.staleLimit, now: now)
+    if savedTarget != nil, inventory.source.isRegistry, inventory.prober != nil {
+      savedProbeAt = now.monotonic + Self.savedProbeDelay
+    }
   }
 
   /// This machine's names and addresses, by which a redirect to ourselves is recognized.
@@ -82,7 +90,7 @@ final class DiscoveryMachine {
 
   /// When to call `due` and `lookupsDue` again if no result comes before.
   var nextAt: MonotonicTime? {
-    [inventory.nextAt, expiry, graceEnd].compactMap(\.self).min()
+    [inventory.nextAt, expiry, graceEnd, savedProbeAt].compactMap(\.self).min()
   }
 
   /// The requests to send now. The caller passes each result to `handle`.
@@ -132,6 +140,14 @@ final class DiscoveryMachine {
     if let graceEnd, graceEnd <= now.monotonic {
       inventory.endGrace()
       hasChanged = true
+    }
+    if let due = savedProbeAt, due <= now.monotonic {
+      savedProbeAt = nil
+      // It becomes the target like any node: by reporting itself active.
+      if let savedTarget {
+        _ = inventory.add(saved: savedTarget.member)
+        hasChanged = true
+      }
     }
     if hasChanged { update(after: cause, now: now) }
   }

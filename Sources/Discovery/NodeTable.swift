@@ -4,9 +4,6 @@ package import Sys
 /// The result of one round of discovery, for `--print-target` and `--diagnose`: every node, which
 /// one is chosen, and why.
 package struct NodeTable: Equatable, Sendable {
-  /// In the reason of a node that was probed with `http://`.
-  package static let expectsTLS = "the port expects TLS; use https://"
-
   /// One node.
   package struct Row: Equatable, Sendable {
     /// Consul's node name, or the probed URL.
@@ -29,6 +26,8 @@ package struct NodeTable: Equatable, Sendable {
   package let node: ActiveNode?
   /// Why there is no target; nil if there is one.
   package let reason: String?
+  /// Those of the source, and of the nodes; empty if there is a target.
+  package let faults: Set<DiscoveryFault>
   package let status: DiscoveryStatus
   package let route: Route?
   /// The target's `cluster_id`; nil without probes.
@@ -61,6 +60,8 @@ extension NodeTable {
     self.status = status
     node = decision.target?.node
     reason = node == nil ? explanation.reasonForNoTarget : nil
+    let nodeFaults = views.compactMap(\.rejection?.fault)
+    faults = node == nil ? machine.inventory.source.faults.union(nodeFaults) : []
     registeredAddress = decision.target?.registeredAddress
     route = decision.routing?.route(to: node?.target)
     var loopbackHosts: [String: String] = [:]

@@ -16,7 +16,8 @@ struct NodeView {
 
   var report: NodeReport {
     NodeReport(
-      name: name, address: address ?? "", state: state, reason: rejection?.text)
+      name: name, address: address ?? "", state: state, reason: rejection?.text,
+      fault: rejection?.fault)
   }
 
   /// The nodes in the registry's order, and then those that it does not list.

@@ -1,6 +1,4 @@
 package import Configuration
-import Discovery
-import Glibc
 import Sys
 
 /// `vault-redirector --operator NAME ARGUMENTS...`, which the unit and the wrappers of the commands
@@ -32,9 +30,9 @@ package struct OperatorCommand {
         if try Transaction(withoutWaitingOn: host) == nil {
           host.say("a set-up or renewal is running, so there is nothing to recover")
         }
-      case "check-restart": try StopCommands(environment: environment).checkRestart(on: host)
+      case "check-restart": StopCommands(environment: environment, host: host).checkRestart()
       case RestartTrial.command:
-        try StopCommands(environment: environment).tryRestart(arguments: arguments)
+        StopCommands(environment: environment, host: host).tryRestart(arguments: arguments)
       default: throw .usage(Self.flag, "is internal")
       }
       return .success
@@ -76,15 +74,7 @@ package struct OperatorCommand {
   private func installCertificate(_ host: LinuxHost) throws(CommandError) -> ExitCode {
     if wantsHelp { return try show(RenewalRequest.help) }
     let request = try RenewalRequest(arguments: arguments, environment: environment)
-    let directory = host.layout.directory
-    guard resolvedPath(directory) != nil else {
-      throw CommandError(exitCode: .configuration, message: "\(directory) is missing; create it")
-    }
-    // access(2) only reads the C string, which lives for the call.
-    guard unsafe access(directory, W_OK) == 0 else {
-      throw CommandError(
-        exitCode: .noPermission, message: "cannot write to \(directory); run this as root")
-    }
+    try host.requireWritableDirectory()
     return InstallCertificate(request: request, host: host).run()
   }
 
@@ -97,7 +87,9 @@ package struct OperatorCommand {
       return try ServiceDiagnosis.runAsService(arguments: arguments, environment: environment)
     case .tryStart, .tryStartAndDiscovery:
       let next = try RestartTrial.checkStart(arguments: arguments, environment: environment)
-      if command == .tryStartAndDiscovery { try RestartTrial.checkTarget(next) }
+      if command == .tryStartAndDiscovery {
+        try RestartTrial.checkTarget(next, on: LinuxHost(commandName: "vault-redirector"))
+      }
     }
     return .success
   }

@@ -176,10 +176,14 @@ package struct NodeReport: Equatable, Sendable {
   package let state: NodeState
   /// The rejection reason; nil for the target, and for any other eligible node.
   package let reason: String?
+  /// Nil for most reasons.
+  package let fault: DiscoveryFault?
 
   package init(
-    name: String, address: String, state: NodeState, reason: String? = nil
+    name: String, address: String, state: NodeState, reason: String? = nil,
+    fault: DiscoveryFault? = nil
   ) {
+    self.fault = fault
     self.name = name
     self.address = address
     self.state = state

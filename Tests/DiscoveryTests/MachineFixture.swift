@@ -69,15 +69,16 @@ final class MachineFixture {
     address: String = "127.0.0.1:8500", rules: SelectionRules = SelectionRules(),
     environment: [String: String] = [:], staleLimit: Duration = .seconds(300),
     pollInterval: Duration = .seconds(5), targets: TargetGuard = TargetGuard(),
-    verifies: Bool = false
+    verifies: Bool = false, saved: SavedState = SavedState(options: "")
   ) throws -> MachineFixture {
     let access = try ConsulAccess(address: address, environment: Environment(environment))
     let source = try ConsulSettings(
       access: access, rules: rules, pollInterval: pollInterval,
       verification: verifies ? ProbeSettings(security: OutboundSecurity()) : nil)
-    return MachineFixture(
-      DiscoveryConfiguration(
-        source: .consul(source), staleLimit: staleLimit, targets: targets, version: "1.2.3"))
+    var configuration = DiscoveryConfiguration(
+      source: .consul(source), staleLimit: staleLimit, targets: targets, version: "1.2.3")
+    configuration.saved = saved
+    return MachineFixture(configuration)
   }
 
   static func probes(_ hosts: [String], staleLimit: Duration = .seconds(300)) throws

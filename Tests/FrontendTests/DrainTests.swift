@@ -145,6 +145,51 @@ struct DrainTests {
     #expect(worker.context.drain.holdsEnd - worker.now == .seconds(keepsHolds ? 15 : 0))
   }
 
+  private func tlsFixture() throws -> WorkerFixture {
+    try WorkerFixture(time: clock.source, security: Listener.Security.tls.get()) {
+      MisbehavingResponder()
+    }
+  }
+
+  @Test(arguments: [true, false]) func onlyARestartClosesAStalledHandshakeEarly(isRestart: Bool)
+    throws
+  {
+    let fixture = try tlsFixture()
+    let client = try RawClient(fixture)
+    try client.send(Array(RawClient.clientHello.prefix(6)))
+    repeat { try fixture.worker.iterate(waiting: 0) } while fixture.worker.hasWork
+    if isRestart {
+      try restart(fixture, keepsHolds: true)
+    } else {
+      fixture.lifecycle.enter(fixture.stopping)
+      fixture.control.wakeup.signal()
+      try fixture.worker.iterate(waiting: 60_000)
+    }
+    clock.advance(by: .milliseconds(1800))
+    try fixture.worker.iterate(waiting: 0)
+    #expect(client.closeReason == nil)
+    clock.advance(by: .milliseconds(400))
+    try fixture.worker.iterate(waiting: 0)
+    #expect(client.closeReason == (isRestart ? .handshakeTimeout : nil))
+  }
+
+  @Test func aRestartDoesNotCountAHandshakesTimeInOurQueue() throws {
+    let fixture = try tlsFixture()
+    let client = try RawClient(fixture)
+    try restart(fixture, keepsHolds: true)
+    try client.sendClientHello()
+    fixture.worker.with(client.connection) {
+      _ = $0.transport.checkReadable()
+      $0.advance()
+    }
+    try #require(client.connection.phase == .handshakeQueued)
+    for _ in 0..<2 {
+      clock.advance(by: client.hasServerHello ? .seconds(1) : .seconds(5))
+      try fixture.worker.iterate(waiting: 0)
+      #expect(client.hasServerHello && client.closeReason == nil)
+    }
+  }
+
   private func restart(_ fixture: WorkerFixture, keepsHolds: Bool) throws {
     let schedule = StopSchedule(start: fixture.worker.now, timeout: .seconds(20))
     #expect(fixture.lifecycle.restart(schedule, keepsHolds: keepsHolds))

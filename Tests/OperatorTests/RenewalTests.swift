@@ -91,6 +91,13 @@ import Testing
     #expect(live("key.pem") == nil)
   }
 
+  @Test func theLivePairIsReadThroughTheHost() throws {
+    try host.renew(first)
+    let other = try authority.issue("other", extensions: "subjectAltName=DNS:other.example.com")
+    host.shadowed[host.layout.slots[0].chain] = try Scratch.read(other.certificate)
+    #expect(try host.renew(second) == .lostName)
+  }
+
   @Test func aRenewalInsideTheServiceDoesNotWaitForASetUp() throws {
     host.isInsideService = true
     host.isLocked = true

@@ -293,6 +293,36 @@ private let unprobed = ClusterFinding(
     #expect((host.steps == 0) == (code != .success))
   }
 
+  @Test(arguments: [
+    (DiscoveryFault.consulToken, ExitCode.unavailable), (.expectsTLS, .unavailable),
+    (.notConsul, .success),
+  ])
+  func theFaultDecidesAndNotItsWords(fault: DiscoveryFault, code: ExitCode) {
+    host.finding = ClusterFinding(reason: "reworded", faults: [fault])
+    #expect(host.setUp("\(simplest) --dry-run") == code)
+    host.finding = ClusterFinding(reason: "CONSUL_HTTP_TOKEN; the port expects TLS; use https://")
+    #expect(host.setUp("\(simplest) --dry-run") == .success)
+  }
+
+  /// Set-up reads the status of the process that runs, which may be an older release's.
+  @Test(arguments: [
+    ("no active node is known: refused", false), ("draining: no active node since 2026", false),
+    ("redirecting to https://a:8200 (a), according to Vault", true),
+  ])
+  func theStatusOfEveryReleaseIsUnderstood(text: String, hasTarget: Bool) {
+    let unit = SystemdUnit(properties: ["ActiveState": ["active"], "StatusText": [text]])
+    #expect(unit.mayHaveTarget == hasTarget)
+  }
+
+  @Test func aJournalIsWrittenAsVersion1() throws {
+    let text = """
+      {"files":[{"new":"ab","path":"/a"}],"service":{"enabled":["a"],"process":"7",\
+      "reopensSockets":true,"replacesUnit":false,"started":["b"]},"version":1}
+
+      """
+    #expect(jsonLine(try #require(Journal.decode(Array(text.utf8)))) == text)
+  }
+
   @Test func aDryRunSaysWhetherARealRunWouldChangeAnything() {
     host.setUp("\(simplest) --dry-run")
     #expect(host.output.last == "unchanged: a real run would change this host")

@@ -1,3 +1,4 @@
+import Redirect
 import Sys
 
 /// The members are the instances of a service in Consul.
@@ -18,6 +19,7 @@ struct ConsulSource: MemberSource {
   }
 
   var isRegistry: Bool { true }
+  var faults: Set<DiscoveryFault> { watch.faults }
   var nextAt: MonotonicTime? { watch.isOpen ? nil : watch.nextAt }
 
   func hosts(_ dns: DNSCache) -> [String] {

@@ -1,3 +1,4 @@
+import Redirect
 import Sys
 
 /// The Consul client's state machine: what to query next and when, and what a response means.
@@ -57,6 +58,8 @@ struct ConsulWatch {
   /// When the next query is due, unless one is open.
   private(set) var nextAt = MonotonicTime.zero
   private(set) var index: UInt64?
+  /// What the last result shows.
+  private(set) var faults: Set<DiscoveryFault> = []
   /// How current the server's data was, by the last response that was not streamed.
   private(set) var freshness: ConsulFreshness?
 
@@ -131,6 +134,7 @@ struct ConsulWatch {
     _ result: OutboundResult, now: MonotonicTime, random: Double
   ) -> Outcome {
     isOpen = false
+    faults = []
     var reason: String
     var isRefused = false
     var retryAfter = Duration?.none
@@ -143,9 +147,11 @@ struct ConsulWatch {
       retryAfter = response.retryAfter
       if response.status == 403 { requestToken() }
       if Self.looksLikeVault(response) {
+        faults.insert(.notConsul)
         reason = safe(
           "this looks like Vault, not Consul: give its URL with --vault-seed; \(reason)")
       } else if response.status == 403 {
+        faults.insert(.consulToken)
         let problem = tokenError ?? token.flatMap(ConsulAccess.mistake)
         let cause = problem.map { "\($0); " } ?? ""
         let what = token == nil ? "a token is required: set" : "consul rejected the token in"
@@ -163,7 +169,8 @@ struct ConsulWatch {
         reason = safe(error.reason)
       }
     }
-    if agent.port == Self.vaultPort, !reason.contains("--vault-seed") {
+    if agent.port == Self.vaultPort, !faults.contains(.notConsul) {
+      faults.insert(.notConsul)
       reason = safe("if this is Vault and not Consul, give its URL with --vault-seed; \(reason)")
     }
     if case .success = result, let cause = agent.pathMistake {
@@ -215,6 +222,8 @@ struct ConsulWatch {
       let warning = "consul hides nodes from this token; it needs service:read and node:read"
       return .instances(entries, .partial, warning: warning)
     }
+    // Before 1.11, Consul does not report that ACLs have filtered the result.
+    if entries.isEmpty, token == nil, now >= rebuiltUntil { faults.insert(.consulToken) }
     // Consul does not send that field without a token, nor in a streamed response.
     if entries.isEmpty, response.fields["x-consul-default-acl-policy"] == "deny",
       token == nil || ConsulFreshness(response).isStreamed

@@ -153,8 +153,10 @@ struct Rejection: Equatable, Sendable {
   let reason: Reason
   /// One line, safe to log.
   let text: String
+  let fault: DiscoveryFault?
 
-  init(_ reason: Reason, _ text: String) {
+  init(_ reason: Reason, _ text: String, fault: DiscoveryFault? = nil) {
+    self.fault = fault
     self.reason = reason
     self.text = text
   }

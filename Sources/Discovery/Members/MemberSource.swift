@@ -15,6 +15,8 @@ protocol MemberSource {
   var nextAt: MonotonicTime? { get }
   /// A file to read before the next `request`, for `handle(token:)`.
   var tokenFileDue: String? { get }
+  /// What its last results show.
+  var faults: Set<DiscoveryFault> { get }
   /// Where the seeds are, with their ports.
   func seedAddresses(_ dns: DNSCache) -> [SocketAddress]
 
@@ -48,6 +50,7 @@ extension MemberSource {
   var leaders: [RedirectTarget] { [] }
   var nextAt: MonotonicTime? { nil }
   var tokenFileDue: String? { nil }
+  var faults: Set<DiscoveryFault> { [] }
   func seedAddresses(_ dns: DNSCache) -> [SocketAddress] { [] }
   func handle(token: Result<String, DiscoveryError>, now: MonotonicTime) {}
   func configuredHosts(_ dns: DNSCache) -> [String] { hosts(dns) }

@@ -17,6 +17,8 @@ enum HealthState: Equatable, Sendable {
   case internalError(String)
   /// The response is not Vault's health; with its status and the likely cause.
   case unexpected(Int, String)
+  /// The port has refused plain HTTP.
+  case expectsTLS
   /// A rate-limit quota has refused the probe; with Vault's text.
   case rateLimited(String)
   /// The node requires a client certificate, or rejects ours.
@@ -43,6 +45,7 @@ enum HealthState: Equatable, Sendable {
   var status: Int {
     switch self {
     case .unexpected(let status, _): status
+    case .expectsTLS: 400
     case .internalError: 500
     case .rateLimited: 429
     default: Self.statuses.first { $0.state == self }?.status ?? 0
@@ -55,7 +58,8 @@ enum HealthState: Equatable, Sendable {
     case .active, .standby, .disasterRecoverySecondary, .performanceStandby, .standbyWithoutActive,
       .uninitialized, .sealed, .removed, .internalError:
       true
-    case .unexpected, .rateLimited, .unauthorized, .refusing, .untrusted, .unreachable, .notSent,
+    case .unexpected, .expectsTLS, .rateLimited, .unauthorized, .refusing, .untrusted, .unreachable,
+      .notSent,
       .unknown:
       false
     }
@@ -83,7 +87,7 @@ enum HealthState: Equatable, Sendable {
     case .uninitialized: .uninitialized
     case .sealed: .sealed
     case .removed: .removed
-    case .unexpected, .internalError: .unexpected
+    case .unexpected, .expectsTLS, .internalError: .unexpected
     case .rateLimited: .rateLimited
     case .unauthorized: .unauthorized
     case .refusing: .refusing
@@ -97,6 +101,7 @@ enum HealthState: Equatable, Sendable {
   var text: String {
     switch self {
     case .unexpected(let status, let cause): "status \(status): \(cause)"
+    case .expectsTLS: "status 400: the port expects TLS; use https://"
     case .internalError(""): "status 500: it has probably lost its storage"
     case .internalError(let text): "status 500: it has probably lost its storage (\(text))"
     case .rateLimited(let reason), .unauthorized(let reason), .refusing(let reason),
@@ -160,6 +165,9 @@ struct HealthReport: Equatable, Sendable {
         retryAfter = response.retryAfter
       } else if response.status == 500, let text = response.errorText {
         state = .internalError(text)
+      } else if response.status == 400, response.body.prefix(256).contains("HTTPS".utf8) {
+        // Go's and nginx's responses to plain HTTP on a TLS port.
+        state = .expectsTLS
       } else {
         state = .unexpected(response.status, Self.likelyCause(of: response))
       }
@@ -167,10 +175,7 @@ struct HealthReport: Equatable, Sendable {
   }
 
   private static func likelyCause(of response: OutboundResponse) -> String {
-    let start = String(decoding: response.body.prefix(256), as: UTF8.self)
-    return switch response.status {
-    // Go's and nginx's responses to plain HTTP on a TLS port.
-    case 400 where start.contains("HTTPS"): NodeTable.expectsTLS
+    switch response.status {
     case 300..<400, 508: "not a Vault node, but a redirector or a load balancer in front of one"
     default: response.errorText ?? "not Vault's response"
     }

@@ -19,7 +19,7 @@ enum ProbeResult: Equatable, Sendable {
     case .standby, .disasterRecoverySecondary, .performanceStandby, .standbyWithoutActive,
       .uninitialized, .sealed, .removed, .internalError, .refusing:
       self = .inactive(state)
-    case .unexpected: self = .unexpected(state)
+    case .unexpected, .expectsTLS: self = .unexpected(state)
     case .rateLimited, .unauthorized: self = .failed(state, misses: 0)
     case .notSent: self = .failed(state, misses: old.misses)
     case .untrusted, .unreachable, .unknown:

@@ -8,6 +8,7 @@ struct LeaderHint: Equatable {
   private(set) var leader: RedirectTarget?
   /// What the operator has to fix.
   private(set) var problem: String?
+  private(set) var fault: DiscoveryFault?
   /// The address is blank, as during an election.
   private(set) var isBlank = false
   /// The node is the leader itself, as one without high availability is.
@@ -27,6 +28,7 @@ struct LeaderHint: Equatable {
       isSelf = true
       if node.scheme == .http, requiresHTTPS {
         problem = "\(node.origin) is its own leader, and \(Self.downgradeProblem(from: node))"
+        fault = .downgrade
       } else {
         leader = node
       }
@@ -40,6 +42,7 @@ struct LeaderHint: Equatable {
         problem =
           "\(node.authority) names \(url.origin) as leader, and "
           + Self.downgradeProblem(from: node)
+        if node.scheme == .http { fault = .downgrade }
         return
       }
       leader = url

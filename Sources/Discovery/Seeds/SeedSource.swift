@@ -25,6 +25,7 @@ struct SeedSource: MemberSource {
   }
 
   var followsLeaders: Bool { true }
+  var faults: Set<DiscoveryFault> { Set(hints.compactMap(\.hint.fault)) }
   var leaders: [RedirectTarget] { known.map(\.url) }
 
   func hosts(_ dns: DNSCache) -> [String] { seedNames(dns).hosts + leaderNames(dns).hosts }

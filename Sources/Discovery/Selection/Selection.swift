@@ -82,7 +82,10 @@ struct Selection: Equatable {
     return switch (node.claim, node.health) {
     case (_, .notActive):
       Rejection(.notActive, state.text)
-    case (_, .unexpected): Rejection(.unexpected, "it responds with \(state.text)")
+    case (_, .unexpected):
+      Rejection(
+        .unexpected, "it responds with \(state.text)",
+        fault: state == .expectsTLS ? .expectsTLS : nil)
     case (_, .down), (_, .unreachable):
       switch state {
       case .untrusted, .unauthorized: Rejection(.tls, state.text)

@@ -4,7 +4,7 @@ package import Sys
 /// Decides which targets clients may be sent to.
 package struct TargetGuard: Sendable {
   /// Follows an address in a rejection.
-  package static let notAllowed = "is outside --allow-target"
+  private static let notAllowed = "is outside --allow-target"
 
   /// The hosts that `--allow-target` permits; nil: all.
   package var allowed: [TargetPattern]?
@@ -30,11 +30,15 @@ package struct TargetGuard: Sendable {
   /// - Parameter url: where the node is probed, which a template makes differ from the target.
   package func rejection(of target: RedirectTarget, probedAt url: RedirectTarget? = nil) -> String?
   {
+    exclusion(of: target, probedAt: url)?.text
+  }
+
+  private func exclusion(of target: RedirectTarget, probedAt url: RedirectTarget?) -> Rejection? {
     if let own = [target, url].compactMap(\.self).first(where: isOurs) {
-      return "\(own.authority) is this redirector's own listener"
+      return Rejection(.forbidden, "\(own.authority) is this redirector's own listener")
     }
     guard let allowed, !allowed.contains(where: { $0.matches(target.host) }) else { return nil }
-    return "\(target.authority) \(Self.notAllowed)"
+    return Rejection(.forbidden, "\(target.authority) \(Self.notAllowed)", fault: .notAllowed)
   }
 
   /// Why the passthrough port must not connect to `address`; nil if it may.
@@ -76,10 +80,10 @@ package struct TargetGuard: Sendable {
   /// The member, excluded if it is forbidden.
   func applied(to member: Member) -> Member {
     guard member.role != .seed,
-      let reason = rejection(of: member.target, probedAt: member.knownEndpoint?.peer)
+      let rejection = exclusion(of: member.target, probedAt: member.knownEndpoint?.peer)
     else { return member }
     var member = member
-    member.claim = .excluded(Rejection(.forbidden, reason))
+    member.claim = .excluded(rejection)
     return member
   }
 

@@ -74,12 +74,15 @@ final class Connection {
     return transport.unsentBytes > 0 ? interest.subtracting(.read).union(.write) : interest
   }
 
-  /// A stop shortens it only for held requests, and for connections that have nothing to lose.
+  /// A stop shortens it only for held requests, and for connections that have no request to lose.
   var deadline: MonotonicTime {
     let usual = since + phase.timeout(context.limits.timeouts, hold: exchange.holdTimeout)
     let drain = context.drain
     guard drain.isStopping else { return usual }
     if phase.isHolding { return min(usual, drain.holdsEnd) }
+    if phase == .handshaking, drain.isRestart, isInFlight {
+      return min(usual, drain.handshakeEnd(waitingSince: since))
+    }
     if phase == .readingHead(.idle) {
       let closeTime = drain.closeTime(of: token)
       if closeTime > since { return min(usual, closeTime) }

@@ -14,6 +14,9 @@ final class DrainController {
   /// How long connections stay after the workers have stopped accepting, so that a response can
   /// close the busy ones. New clients wait for the next process meanwhile.
   private static let lastResponseTime: Duration = .milliseconds(250)
+  /// How long a handshake may wait for its client while new clients wait for the next process. That
+  /// allows for two round trips on a long path, and a retransmission.
+  private static let restartHandshakeTime: Duration = .seconds(2)
   /// Assumed until a full handshake has been measured: that of an RSA-4096 key.
   private static let worstHandshakeCost: Duration = .milliseconds(5)
 
@@ -35,6 +38,8 @@ final class DrainController {
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
   /// Whether this worker has begun to stop.
   private(set) var isStopping = false
+  /// The stop is a quick restart, so no load balancer has sent new clients elsewhere.
+  var isRestart = false
   private var isForceClosing = false
 
   init(state: FrontendState, timeouts: FrontendLimits.Timeouts, hasTLS: Bool) {
@@ -90,6 +95,12 @@ final class DrainController {
   /// accepts any more, or its client would come back for yet another handshake.
   func closeTime(of token: UInt64) -> MonotonicTime {
     schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
+  }
+
+  /// In a quick restart: when a handshake is closed that has waited for its client since this time.
+  /// It has sent no request. While a worker still accepts, it keeps nobody waiting.
+  func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
+    max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }
 
   /// While `closesConnections`: whether the response that is being written closes its connection.

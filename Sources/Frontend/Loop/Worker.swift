@@ -108,7 +108,9 @@ final class Worker: ConnectionSink {
     switch state.lifecycle.stage {
     case .running, .draining, .finishingRelays: break
     case .restarting(let schedule, let keepsHolds):
-      if servesClients { beginStop(deadline: schedule.deadline, keepsHolds: keepsHolds) }
+      guard servesClients else { break }
+      context.drain.isRestart = true
+      beginStop(deadline: schedule.deadline, keepsHolds: keepsHolds)
     case .stopping(let schedule): beginStop(deadline: schedule.deadline, keepsHolds: true)
     case .forceClosing: forceClose()
     }

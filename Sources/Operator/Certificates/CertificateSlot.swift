@@ -23,7 +23,7 @@ struct CertificateSlot: Equatable {
       slots = [fixed[0]] + fixed.dropFirst().filter { host.exists($0.chain) }
     }
     func liveType(_ slot: CertificateSlot) -> String? {
-      CertificateFacts.ofLeaf(in: slot.chain)?.keyType
+      (try? host.read(slot.chain)).flatMap(CertificateFacts.ofLeaf)?.keyType
     }
     var meant: CertificateSlot? = slots[0]
     if slots.count > 1, let keyType {
@@ -36,8 +36,8 @@ struct CertificateSlot: Equatable {
           + "\(keyType ?? ""); to change their types, run vault-redirector-setup")
     }
     return CertificateSlot(
-      chain: try destination(of: meant.chain, host.layout),
-      key: try destination(of: meant.key, host.layout), isCredential: meant.isCredential)
+      chain: try destination(of: meant.chain, on: host),
+      key: try destination(of: meant.key, on: host), isCredential: meant.isCredential)
   }
 
   /// With the source of each credential in place of its copy, where that is known.
@@ -58,21 +58,21 @@ struct CertificateSlot: Equatable {
     }
   }
 
-  private static func destination(of path: String, _ layout: Layout) throws(CommandError) -> String
+  private static func destination(of path: String, on host: any Host) throws(CommandError) -> String
   {
     func isInside(_ path: String) -> Bool {
-      guard let parent = resolvedPath(parentDirectory(of: path)),
-        let directory = resolvedPath(layout.directory)
+      guard let parent = host.resolvedPath(parentDirectory(of: path)),
+        let directory = host.resolvedPath(host.layout.directory)
       else { return false }
       return (parent + "/").hasPrefix(directory + "/")
     }
     if isInside(path) { return path }
-    if let target = resolvedPath(path), isInside(target) { return target }
+    if let target = host.resolvedPath(path), isInside(target) { return target }
     let file = Credentials.isCopy(path) ? "the credential \(fileName(of: path))" : path
     throw CommandError(
       exitCode: .configuration,
       message: "the service reads \(redacted(file)), and this command writes only in "
-        + "\(layout.directory); replace that file yourself, or give the pair to "
+        + "\(host.layout.directory); replace that file yourself, or give the pair to "
         + "vault-redirector-setup")
   }
 

@@ -7,10 +7,6 @@ struct InstallCertificate {
   let request: RenewalRequest
   let host: any Host
 
-  /// The check reads these copies, so that exactly what it has read is installed.
-  private var checkedChain: String { host.layout.checkedPair.chain }
-  private var checkedKey: String { host.layout.checkedPair.key }
-
   func run() -> ExitCode {
     do {
       try install()
@@ -22,8 +18,8 @@ struct InstallCertificate {
   }
 
   private func install() throws(CommandError) {
-    let chain = try Disk.readStream(request.chain)
-    let key = try Disk.readStream(request.key)
+    let chain = NamedBytes(name: request.chain, bytes: try host.readStream(request.chain))
+    let key = NamedBytes(name: request.key, bytes: try host.readStream(request.key))
     // A set-up that has the lock may be waiting for the service, and the service for this command.
     let begun =
       try host.isInsideService ? Transaction(withoutWaitingOn: host) : Transaction(on: host)
@@ -33,24 +29,25 @@ struct InstallCertificate {
       )
     }
     host.ignoreSignals()
-    let (slot, check) = try check(chain: chain, key: key)
+    let settings = serviceInvocation().settings
+    let slot = try CertificateSlot.choose(
+      for: CertificateFacts.ofLeaf(in: chain.bytes)?.keyType, in: settings, on: host)
+    // With the service's CAs, as its reload will judge the pair.
+    let check = ReplacementCheck(
+      chain: chain, key: key, replacing: try host.read(slot.chain), policy: .intermediate,
+      knownRoots: settings.vaultAuthorities)
 
-    let report = check.lines.map {
-      $0.replacing(checkedChain, with: request.chain).replacing(checkedKey, with: request.key)
-    }
     if request.isHook, !request.isForced, check.action == .skip {
       let reason = "it shares no name with \(slot.chain), so it is no renewal"
       return host.say("skipped \(request.chain): \(reason)")
     }
     if let remedy = refusal(of: check) {
-      for line in report { host.complain(line) }
+      for line in check.lines() { host.complain(line) }
       throw CommandError(exitCode: check.exitCode, message: remedy)
     }
-    for line in report {
-      host.say(line.replacing("error: ", with: "warning: ", maxReplacements: 1))
-    }
+    for line in check.lines(isOverridden: true) { host.say(line) }
 
-    let changes = try slot.changes(chain: chain, key: key, on: host)
+    let changes = try slot.changes(chain: chain.bytes, key: key.bytes, on: host)
     try transaction.run(changes)
     let files = slot.chain == slot.key ? slot.chain : "\(slot.chain) and \(slot.key)"
     host.say(changes.isEmpty ? "already installed: \(files)" : "installed \(files)")
@@ -64,22 +61,6 @@ struct InstallCertificate {
     case .skip, .refuse:
       host.say("a reload refuses it; to serve it: systemctl restart vault-redirector")
     }
-  }
-
-  /// Judges the pair as the service's reload will: with its CAs.
-  private func check(
-    chain: [UInt8], key: [UInt8]
-  ) throws(CommandError) -> (CertificateSlot, ReplacementCheck) {
-    defer { for path in [checkedChain, checkedKey] { try? host.perform(.remove(path)) } }
-    try host.perform(.create(checkedChain, FileContent(bytes: chain, access: .root)))
-    try host.perform(.create(checkedKey, FileContent(bytes: key, access: .root)))
-
-    let settings = serviceInvocation().settings
-    let slot = try CertificateSlot.choose(
-      for: CertificateFacts.ofLeaf(in: checkedChain)?.keyType, in: settings, on: host)
-    var tls = TLSConfiguration(credentials: [.init(certificate: checkedChain, key: checkedKey)])
-    tls.knownRoots = settings.vaultAuthorities
-    return (slot, ReplacementCheck(tls, livePath: slot.chain))
   }
 
   /// A unit that cannot start must not let the certificate of its running process expire.

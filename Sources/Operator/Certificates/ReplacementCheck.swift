@@ -5,8 +5,11 @@ package import TLS
 package func printReplacementCheck(
   _ tls: TLSConfiguration, livePath: String
 ) throws(CommandError) -> ExitCode {
-  let check = ReplacementCheck(tls, livePath: livePath)
-  try Console.print((check.lines + ["renewal: \(check.action.rawValue)\n"]).joined(separator: "\n"))
+  let check = ReplacementCheck(in: tls) { () throws(TLSError) in
+    try tls.load(tickets: TicketKeyRing()).replacements(of: livePath, at: WallClock.now())
+  }
+  try Console.print(
+    (check.lines() + ["renewal: \(check.action.rawValue)\n"]).joined(separator: "\n"))
   return check.exitCode
 }
 
@@ -20,22 +23,41 @@ struct ReplacementCheck {
     case install, wait, skip, refuse
   }
 
-  private(set) var lines: [String] = []
+  private var problems: [(isError: Bool, text: String)] = []
   private(set) var exitCode = ExitCode.success
   private var actions: Set<Action> = []
 
-  init(_ tls: TLSConfiguration, livePath: String) {
+  fileprivate init(in tls: TLSConfiguration, _ compare: () throws(TLSError) -> [Replacement]) {
     do {
-      let context = try tls.load(tickets: TicketKeyRing())
-      for (verdict, renewal) in try context.verdicts(replacing: livePath, at: WallClock.now()) {
-        report(verdict)
-        report(renewal)
+      for replacement in try compare() {
+        report(replacement.verdict)
+        report(replacement.renewal)
       }
     } catch {
       report(error, in: tls)
       actions.insert(.refuse)
     }
-    if exitCode == .success { lines.append("the certificate can replace the live one") }
+  }
+
+  /// - Parameter live: nil if there is no such file.
+  init(
+    chain: NamedBytes, key: NamedBytes, replacing live: [UInt8]?, policy: TLSPolicy,
+    knownRoots: ServerAuthorities?
+  ) {
+    let tls = TLSConfiguration(credentials: [.init(certificate: chain.name, key: key.name)])
+    self.init(in: tls) { () throws(TLSError) in
+      [
+        try Replacement(
+          chain: chain, key: key, replacing: live, policy: policy, knownRoots: knownRoots,
+          at: WallClock.now())
+      ]
+    }
+  }
+
+  /// - Parameter isOverridden: the pair is installed despite its errors, so they are warnings.
+  func lines(isOverridden: Bool = false) -> [String] {
+    let lines = problems.map { "\($0.isError && !isOverridden ? "error" : "warning"): \($0.text)" }
+    return exitCode == .success ? lines + ["the certificate can replace the live one"] : lines
   }
 
   var action: Action { Action.allCases.last(where: actions.contains) ?? .refuse }
@@ -52,21 +74,21 @@ struct ReplacementCheck {
   private mutating func report(_ verdict: CertificateVerdict) {
     for warning in verdict.warnings {
       if let rejection = verdict.rejections.first(where: { $0.warning == warning }) {
-        lines.append("error: \(warning); \(rejection.remedy)")
+        problems.append((isError: true, "\(warning); \(rejection.remedy)"))
         exitCode = .unavailable
       } else if case .lostNames = warning {
-        lines.append("error: \(warning)")
+        problems.append((isError: true, "\(warning)"))
         if exitCode == .success { exitCode = .lostName }
       } else {
-        lines.append("warning: \(warning)")
+        problems.append((isError: false, "\(warning)"))
       }
     }
   }
 
   private mutating func report(_ error: TLSError, in tls: TLSConfiguration) {
-    var line = "error: \(error)"
+    var line = "\(error)"
     if case .keyMismatch = error { line += "; use the key that this certificate was issued for" }
-    lines.append(line)
+    problems.append((isError: true, line))
     exitCode = CommandError(tls: error, in: tls).exitCode
   }
 }

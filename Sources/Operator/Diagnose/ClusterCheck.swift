@@ -18,7 +18,7 @@ struct ClusterCheck: DiagnosticCheck {
     }
     return .fail(
       "consul", table.reason ?? "no response",
-      remedy: reasonNames("--vault-seed")
+      remedy: table.faults.contains(.notConsul)
         ? "give Consul's address, or --vault-seed in its place"
         : "check Consul's address and --service; CONSUL_HTTP_TOKEN needs service:read and "
           + "node:read")
@@ -57,28 +57,22 @@ struct ClusterCheck: DiagnosticCheck {
   }
 
   private var noTargetRemedy: String {
-    if table.status.nodes.contains(where: { $0.state == .active && Self.isNotAllowed($0) }) {
+    if table.status.nodes.contains(where: { $0.state == .active && $0.fault == .notAllowed }) {
       return Self.allowRemedy
     }
     let details = "--print-target shows why each node is not selected"
     if members.contains(where: { $0.status != .ok }) { return "fix the members above; \(details)" }
-    guard table.status.source == .seed, !reasonNames("--allow-downgrade") else { return details }
+    // The reason for a downgrade has its own remedy, which a general one would contradict.
+    guard table.status.source == .seed, !table.faults.contains(.downgrade) else { return details }
     return "check that the seed serves /v1/sys/leader, and that api_addr is each node's own URL"
   }
 
-  /// A reason that names a flag has its own remedy, which a general one would contradict.
-  private func reasonNames(_ flag: String) -> Bool { table.reason?.contains(flag) ?? false }
-
   private static let allowRemedy = "if this node is yours, add its host to --allow-target"
-
-  private static func isNotAllowed(_ node: NodeReport) -> Bool {
-    node.reason?.contains(TargetGuard.notAllowed) ?? false
-  }
 
   /// Nil for a healthy state.
   private static func remedy(for node: NodeReport) -> String? {
     switch node.state {
-    case .unknown where isNotAllowed(node): allowRemedy
+    case .unknown where node.fault == .notAllowed: allowRemedy
     case .active, .standby, .performanceStandby: nil
     case .sealed: "unseal it"
     case .uninitialized: "join it to the cluster"

@@ -1,9 +1,10 @@
 import Configuration
+import Handover
 import Sys
 import TLS
 
-/// The only way in which set-up and a renewal reach files, systemd and the network. The simulation
-/// has a fake one.
+/// The only way in which set-up, a renewal, the diagnosis and the stop commands reach files, systemd
+/// and the network. Tests have a fake host; docs/architecture.md lists what goes around it.
 protocol Host: AnyObject {
   var layout: Layout { get }
 
@@ -12,8 +13,10 @@ protocol Host: AnyObject {
   /// Whether only root or this process's user can have written the file: it is theirs, private, and
   /// no link. Both results are of the same file, even if someone replaces it meanwhile.
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
-  /// Also if this process may not read it.
-  func exists(_ path: String) -> Bool
+  /// Unlike `read`, this also takes a pipe, such as bash's `<(…)`.
+  func readStream(_ path: String) throws(CommandError) -> [UInt8]
+  /// Without symbolic links; nil if there is no such file.
+  func resolvedPath(_ path: String) -> String?
   /// The paths of all files in it; empty if there is no such directory.
   func files(in directory: String) -> [String]
   func isReadableByService(_ path: String) -> Bool
@@ -27,11 +30,13 @@ protocol Host: AnyObject {
   func expandedInvocation() throws(CommandError) -> Invocation?
   /// Runs a command as the service, beside it.
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult
-  /// Lets this service restart without a drain while `body` runs, although its settings have changed.
-  func withVerifiedSettings(
-    of service: SystemdUnit, _ body: () throws(CommandError) -> Void) throws(CommandError)
+  func jobs() throws(CommandError) -> Jobs
+  func leave(_ marker: RestartHandover.Marker, text: String, in handover: RestartHandover)
+    throws(SystemError)
+  /// - Returns: whether the marker was there.
+  func remove(_ marker: RestartHandover.Marker, from handover: RestartHandover) -> Bool
 
-  func discover(_ configuration: DaemonConfiguration) -> ClusterFinding
+  func discover(_ configuration: DaemonConfiguration, timeLimit: Duration) -> ClusterFinding
   /// Empty if the name does not resolve.
   func addresses(of name: String) -> [SocketAddress]
   /// The users that listen on this address's port; nil if the address is free.
@@ -60,6 +65,9 @@ extension Host {
     try read(path).map { String(decoding: $0, as: UTF8.self) }
   }
 
+  /// Also if this process may not read the file.
+  func exists(_ path: String) -> Bool { resolvedPath(path) != nil }
+
   func checksum(_ path: String) throws(CommandError) -> String? { try read(path)?.checksum }
 
   func unit(_ name: String) throws(CommandError) -> SystemdUnit? { try units([name]).first }
@@ -67,6 +75,19 @@ extension Host {
   /// What the service's next start would get, or else an estimate of it.
   func serviceInvocation() throws(CommandError) -> Invocation {
     try expandedInvocation() ?? Invocation(estimatedOn: self)
+  }
+
+  /// Lets this service restart without a drain while `body` runs, although its settings have changed.
+  func withVerifiedSettings(
+    of service: SystemdUnit, _ body: () throws(CommandError) -> Void
+  ) throws(CommandError) {
+    guard let directory = service.words("RuntimeDirectory").first else { return try body() }
+    let handover = RestartHandover(
+      directory: "/run/\(directory)", invocationID: service.invocationID)
+    // Without the marker, the restart only drains.
+    try? leave(.verified, text: "", in: handover)
+    defer { _ = remove(.verified, from: handover) }
+    try body()
   }
 }
 

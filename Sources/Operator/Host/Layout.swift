@@ -16,7 +16,7 @@ struct Layout {
     }
   }
 
-  /// A renewal's copies of the new pair, while it checks them.
+  /// Release 1.5.0 copies a new pair here to check it, and leaves it there if it is killed.
   var checkedPair: CertificateSlot {
     CertificateSlot(chain: "\(directory)/.checked-chain~", key: "\(directory)/.checked-key~")
   }

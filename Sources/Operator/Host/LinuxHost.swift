@@ -1,6 +1,7 @@
 import Configuration
 import Discovery
 import Glibc
+import Handover
 import Redirect
 import Sys
 
@@ -14,10 +15,10 @@ final class LinuxHost: Host {
 
   let layout: Layout
   /// The path of this program.
-  let program = resolvedPath("/proc/self/exe") ?? "/usr/bin/vault-redirector"
+  let program = Sys.resolvedPath("/proc/self/exe") ?? "/usr/bin/vault-redirector"
   let isRoot = geteuid() == 0
   /// As sd_booted(3) tells.
-  let hasSystemd = resolvedPath("/run/systemd/system") != nil
+  let hasSystemd = Sys.resolvedPath("/run/systemd/system") != nil
   /// Begins each error message.
   private let commandName: String
   private var isIgnoringSignals = false
@@ -30,6 +31,18 @@ final class LinuxHost: Host {
 
   func requireRoot() throws(CommandError) {
     if !isRoot { throw CommandError(exitCode: .noPermission, message: "run this as root") }
+  }
+
+  func requireWritableDirectory() throws(CommandError) {
+    let directory = layout.directory
+    guard exists(directory) else {
+      throw CommandError(exitCode: .configuration, message: "\(directory) is missing; create it")
+    }
+    // access(2) only reads the C string, which lives for the call.
+    guard unsafe access(directory, W_OK) == 0 else {
+      throw CommandError(
+        exitCode: .noPermission, message: "cannot write to \(directory); run this as root")
+    }
   }
 
   /// The ID of the group for the service's files.
@@ -53,7 +66,9 @@ final class LinuxHost: Host {
     try Disk.readCheckingOwner(path)
   }
 
-  func exists(_ path: String) -> Bool { resolvedPath(path) != nil }
+  func readStream(_ path: String) throws(CommandError) -> [UInt8] { try Disk.readStream(path) }
+
+  func resolvedPath(_ path: String) -> String? { Sys.resolvedPath(path) }
 
   func files(in directory: String) -> [String] {
     (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
@@ -112,23 +127,24 @@ final class LinuxHost: Host {
     try TemporaryUnit(on: self).run(command)
   }
 
-  func withVerifiedSettings(
-    of service: SystemdUnit, _ body: () throws(CommandError) -> Void
-  ) throws(CommandError) {
-    let directory = service.words("RuntimeDirectory").first
-    let handover = directory.map {
-      RestartHandover(directory: "/run/\($0)", invocationID: service.invocationID)
-    }
-    // Without the marker, the restart only drains.
-    try? handover?.leave(.verified)
-    defer { handover?.remove(.verified) }
-    try body()
+  func jobs() throws(CommandError) -> Jobs {
+    Jobs(listed: try query(["list-jobs", "--no-legend", "--full"]))
+  }
+
+  func leave(_ marker: RestartHandover.Marker, text: String, in handover: RestartHandover)
+    throws(SystemError)
+  {
+    try handover.leave(marker, text: text)
+  }
+
+  func remove(_ marker: RestartHandover.Marker, from handover: RestartHandover) -> Bool {
+    handover.remove(marker)
   }
 
   // MARK: The network
 
-  func discover(_ configuration: DaemonConfiguration) -> ClusterFinding {
-    ClusterFinding(discoverOnce(configuration), configuration)
+  func discover(_ configuration: DaemonConfiguration, timeLimit: Duration) -> ClusterFinding {
+    ClusterFinding(discoverOnce(configuration, timeLimit: timeLimit), configuration)
   }
 
   func addresses(of name: String) -> [SocketAddress] {

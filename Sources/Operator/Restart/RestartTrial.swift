@@ -1,5 +1,4 @@
 import Configuration
-import Discovery
 import Sys
 
 /// Tries what the next process will do, beside the running one. It must run as the service: with its
@@ -27,8 +26,10 @@ enum RestartTrial {
     return configuration
   }
 
-  static func checkTarget(_ configuration: DaemonConfiguration) throws(CommandError) {
-    guard let reason = discoverOnce(configuration, timeLimit: discoveryTimeLimit).reason else {
+  static func checkTarget(_ configuration: DaemonConfiguration, on host: any Host)
+    throws(CommandError)
+  {
+    guard let reason = host.discover(configuration, timeLimit: discoveryTimeLimit).reason else {
       return
     }
     throw CommandError(exitCode: .unavailable, message: "no active node is found: \(reason)")

@@ -1,55 +1,71 @@
 import Configuration
+import Handover
 import Sys
 
-/// The unit's two `ExecStop=` commands; see `RestartHandover`. Each prints why a restart drains.
+/// The unit's two `ExecStop=` commands; see `RestartHandover`. Each leaves its marker, or prints why
+/// the restart drains.
 struct StopCommands {
   let environment: [String: String]
+  let host: any Host
 
   /// Runs as root, which alone can query systemd on a host without D-Bus.
-  func checkRestart(on host: LinuxHost) throws(CommandError) {
-    guard let handover = RestartHandover(environment: environment) else { return }
-    let jobs = Jobs(listed: try host.query(["list-jobs", "--no-legend", "--full"]))
-    guard jobs.type(for: SystemdUnit.service) == "restart",
-      let service = try host.unit(SystemdUnit.service)
-    else { return }
-    let check = RestartCheck(service: service, sockets: try host.units(service.socketNames))
-    if let obstacle = check.obstacle(beside: jobs) { return try reportDrain(obstacle) }
-    if let missing = try MissingPort.all(of: service, on: host).first {
-      return try reportDrain("\(missing)")
+  ///
+  /// - Returns: nil if a quick restart is still possible, or if this is a stop.
+  @discardableResult
+  func checkRestart() -> DrainReason? {
+    do {
+      let jobs = try host.jobs()
+      guard jobs.type(for: SystemdUnit.service) == "restart",
+        let service = try host.unit(SystemdUnit.service)
+      else { return nil }
+      let check = RestartCheck(service: service, sockets: try host.units(service.socketNames))
+      let reason =
+        try check.drainReason(beside: jobs)
+        ?? MissingPort.all(of: service, on: host).first?.drainReason
+      return report(reason ?? leave(.request))
+    } catch {
+      return report(.systemdQueryFailed("\(error)"))
     }
-    try leave(.request, in: handover)
   }
 
   /// Runs as the service, with the environment file as it is now.
-  func tryRestart(arguments: [String]) throws(CommandError) {
-    guard let handover = RestartHandover(environment: environment) else { return }
-    let isVerified = handover.remove(.verified)
-    let isRequested = handover.remove(.request)
-    guard isRequested else { return }
-    guard environment["CREDENTIALS_DIRECTORY"] == nil else {
-      return try reportDrain("systemd loads the new credentials only at the start")
-    }
+  ///
+  /// - Returns: nil if it has left a permit, or if the first command has left no request.
+  @discardableResult
+  func tryRestart(arguments: [String]) -> DrainReason? {
+    guard let handover = RestartHandover(environment: environment) else { return nil }
+    let isVerified = host.remove(.verified, from: handover)
+    let isRequested = host.remove(.request, from: handover)
+    guard isRequested else { return nil }
+    guard environment["CREDENTIALS_DIRECTORY"] == nil else { return report(.credentials) }
     let next: DaemonConfiguration
     do {
       next = try RestartTrial.checkStart(arguments: arguments, environment: environment)
-      if next.drainDelay == .zero { return }
-      try RestartTrial.checkTarget(next)
+      if next.drainDelay == .zero { return report(.noDrainDelay) }
+      try RestartTrial.checkTarget(next, on: host)
     } catch {
-      return try reportDrain("the next process would not serve: \(error)")
+      return report(.nextWouldNotServe("\(error)"))
     }
-    let permit = isVerified ? .verifiedBySetup : RestartPermit(for: next)
-    try leave(.permit, text: permit.text, in: handover)
+    let permit: RestartPermit =
+      isVerified ? .verifiedBySetup : .settings(digest: next.settingsDigest)
+    return report(leave(.permit, text: permit.text))
   }
 
-  private func reportDrain(_ reason: String) throws(CommandError) {
-    try Console.print("this restart drains: \(reason)\n")
+  private func report(_ reason: DrainReason?) -> DrainReason? {
+    if let reason { host.say("\(DrainReason.heading): \(reason)") }
+    return reason
   }
 
-  private func leave(
-    _ marker: RestartHandover.Marker, text: String = "", in handover: RestartHandover
-  ) throws(CommandError) {
-    do { try handover.leave(marker, text: text) } catch {
-      try reportDrain("cannot write to the runtime directory: \(error)")
+  /// - Returns: nil if the marker is written.
+  private func leave(_ marker: RestartHandover.Marker, text: String = "") -> DrainReason? {
+    guard let handover = RestartHandover(environment: environment) else {
+      return .markerNotWritten("the unit has no RuntimeDirectory=")
+    }
+    do {
+      try host.leave(marker, text: text, in: handover)
+      return nil
+    } catch {
+      return .markerNotWritten("\(error)")
     }
   }
 }

@@ -9,6 +9,7 @@ struct ClusterFinding {
   var target: String?
   /// Why there is no target.
   var reason: String?
+  var faults: Set<DiscoveryFault> = []
   /// The IDs of the clusters that have unsealed nodes.
   var clusters: [String] = []
   var nodes: [NodeReport] = []
@@ -43,12 +44,10 @@ struct ClusterFinding {
       return "\(reason). Give the nodes' CA with --vault-cacert, and check that their certificates "
         + "have these names"
     }
-    let expectsTLS = nodes.contains { $0.reason?.contains(NodeTable.expectsTLS) ?? false }
-    if expectsTLS || states.contains(.active) || states.contains(.unauthorized) {
+    if faults.contains(.expectsTLS) || states.contains(.active) || states.contains(.unauthorized) {
       return "Vault runs, but no node would get clients: \(reason)"
     }
-    // Only Consul's refusals name that variable.
-    return reason.contains("CONSUL_HTTP_TOKEN") ? "Consul runs, but shows no node: \(reason)" : nil
+    return faults.contains(.consulToken) ? "Consul runs, but shows no node: \(reason)" : nil
   }
 
   /// Whether the seeds have led to loopback, although none of them is there.
@@ -64,7 +63,7 @@ struct ClusterFinding {
 extension ClusterFinding {
   init(_ table: NodeTable, _ configuration: DaemonConfiguration) {
     self.init(
-      target: table.target, reason: table.reason, clusters: table.clusters,
+      target: table.target, reason: table.reason, faults: table.faults, clusters: table.clusters,
       nodes: table.status.nodes, seeds: configuration.settings.values(of: .vaultSeed))
   }
 }

@@ -20,6 +20,7 @@ struct FilePlacement {
   }
 
   typealias Pair = (chain: Placed, key: Placed)
+  typealias NewPair = (chain: NamedBytes, key: NamedBytes, live: [UInt8]?)
 
   /// The name of the copy, by flag and by variable.
   private static let copyNames = [
@@ -40,7 +41,7 @@ struct FilePlacement {
   /// Files in the way of a copy that set-up has never written.
   private(set) var edited: [String] = []
   /// The pairs that replace a live one, or are the first.
-  private(set) var newPairs: [Pair] = []
+  private(set) var newPairs: [NewPair] = []
   /// For each copy that is no longer its source's content: that it stays, and how to replace it.
   private(set) var notes: [String] = []
   private let host: any Host
@@ -107,15 +108,17 @@ struct FilePlacement {
       return (chainCopy.kept, keyCopy.kept)
     }
     changes += try slot.changes(chain: chainCopy.bytes, key: keyCopy.bytes, on: host)
-    newPairs.append((chainCopy.replaced, keyCopy.replaced))
+    newPairs.append((chainCopy.content, keyCopy.content, chainCopy.live))
     return (chainCopy.replaced, keyCopy.replaced)
   }
 
   private func keepsLivePair(_ chain: Copy, _ key: Copy) -> Bool {
-    guard key.live != nil, let live = CertificateFacts.ofLeaf(in: chain.path) else { return false }
+    guard key.live != nil, let live = chain.live.flatMap(CertificateFacts.ofLeaf) else {
+      return false
+    }
     if chain.recorded != nil { return chain.isSourceUnchanged && key.isSourceUnchanged }
     // Release 1.4.0 has not recorded the pair, nor does an installation by hand.
-    guard let source = CertificateFacts.ofLeaf(in: chain.source) else { return false }
+    guard let source = CertificateFacts.ofLeaf(in: chain.bytes) else { return false }
     return source.notBefore < live.notBefore
   }
 
@@ -132,6 +135,7 @@ struct FilePlacement {
 
     var isSourceUnchanged: Bool { bytes.checksum == recorded }
     var change: FileChange { .copy(bytes, to: path, "copy \(source) to \(path)") }
+    var content: NamedBytes { NamedBytes(name: source, bytes: bytes) }
     var kept: Placed { Placed(installed: path, candidate: path) }
     var replaced: Placed { Placed(installed: path, candidate: source) }
   }

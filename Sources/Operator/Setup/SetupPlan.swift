@@ -5,9 +5,11 @@ import TLS
 
 /// Decides what set-up does, from the flags, the host and one run of discovery. It only reads.
 struct SetupPlan {
+  private static let discoveryTimeLimit = Duration.seconds(15)
+
   private(set) var files: [FileChange] = []
   /// Nil if systemd has nothing to do.
-  private(set) var service: ServiceState?
+  private(set) var service: ServiceTransition?
   let environmentFile: EnvironmentFile
   /// What the operator should know, and has left to do.
   let notes: SetupNotes
@@ -33,7 +35,7 @@ struct SetupPlan {
     stopSeconds = Self.stopSeconds(of: presentConfiguration ?? candidate)
 
     host.say("looking for the active node: up to 15 s")
-    let finding = host.discover(candidate)
+    let finding = host.discover(candidate, timeLimit: Self.discoveryTimeLimit)
     findsTarget = finding.target != nil
     units = try host.units(SystemdUnit.managed)
     let clusterID = try finding.cluster(pinned: candidate.settings[.clusterId]?.value)
@@ -118,27 +120,30 @@ struct SetupPlan {
     state.enabled = wanted(present.enabled)
     state.started = wanted(present.started)
     if restarts { state.process = nil }
-    state.reopensSockets = reopensSockets || replacesUnit
-    state.replacesUnit = replacesUnit
+    let transition = ServiceTransition(
+      target: state, reopensSockets: reopensSockets || replacesUnit, replacesUnit: replacesUnit)
 
     let changesUnits = files.contains { $0.path.hasPrefix(host.layout.unitDirectory + "/") }
-    if changesUnits || state != present || !state.commandsToRun(units).isEmpty { service = state }
+    if changesUnits || state != present || !transition.commandsToRun(units).isEmpty {
+      service = transition
+    }
   }
 
   // MARK: Checks
 
   /// The verdict of a rotation, with the CAs that the service will have.
   private static func check(
-    _ pair: FilePlacement.Pair, in candidate: DaemonConfiguration
+    _ pair: FilePlacement.NewPair, in candidate: DaemonConfiguration
   ) throws(CommandError) {
-    let chain = pair.chain.candidate
-    let key = pair.key.candidate
-    guard var tls = candidate.tls else { return }
-    tls.credentials = [.init(certificate: chain, key: key)]
-    let check = ReplacementCheck(tls, livePath: pair.chain.installed)
+    guard let tls = candidate.tls else { return }
+    let check = ReplacementCheck(
+      chain: pair.chain, key: pair.key, replacing: pair.live, policy: tls.policy,
+      knownRoots: tls.knownRoots)
     if check.exitCode == .success { return }
-    let override = ["vault-redirector-install-certificate", "--force", chain, key].map(shellWord)
-    let lines = check.lines + ["to use it anyway, first run: \(override.joined(separator: " "))"]
+    let override = [
+      "vault-redirector-install-certificate", "--force", pair.chain.name, pair.key.name,
+    ].map(shellWord)
+    let lines = check.lines() + ["to use it anyway, first run: \(override.joined(separator: " "))"]
     throw CommandError(
       exitCode: check.exitCode,
       message: "--cert-path: the certificate is refused\n" + lines.joined(separator: "\n"))
@@ -150,7 +155,9 @@ struct SetupPlan {
   ) throws(CommandError) {
     let rejected = finding.nodes.filter { $0.state == .untrusted }
     guard !rejected.isEmpty, present.probesNodes else { return }
-    let accepted = host.discover(present).nodes.filter(\.state.hasResponded).map(\.name)
+    let accepted = host.discover(present, timeLimit: discoveryTimeLimit).nodes.filter(
+      \.state.hasResponded
+    ).map(\.name)
     let lost = rejected.filter { accepted.contains($0.name) }
     guard let first = lost.first else { return }
     throw CommandError(

@@ -1,4 +1,5 @@
 import Configuration
+import Handover
 
 /// A TCP port of one of the service's socket units, on which the running process does not listen.
 ///
@@ -9,7 +10,8 @@ struct MissingPort: Equatable, CustomStringConvertible {
   let socket: String
   let port: UInt16
 
-  var description: String { "the running process does not listen on port \(port) of \(socket)" }
+  var drainReason: DrainReason { .missingPort(port, ofSocket: socket) }
+  var description: String { drainReason.description }
 
   /// Empty without a process, or if its sockets cannot be read.
   static func all(of service: SystemdUnit, on host: any Host) throws(CommandError) -> [MissingPort]

@@ -27,8 +27,8 @@ struct Journal: Codable, Equatable {
 
   private(set) var version = 1
   let files: [File]
-  /// The state to return to; nil if the transaction leaves systemd alone.
-  let service: ServiceState?
+  /// The way back; nil if the transaction leaves systemd alone.
+  let service: ServiceTransition?
 
   /// Whether it names no unit, and only files that are directly in this directory.
   func isConfined(to directory: String) -> Bool {

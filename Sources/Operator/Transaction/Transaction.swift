@@ -1,5 +1,5 @@
 import Configuration
-import Discovery
+import Sys
 
 /// The only code that changes the host. It ends with all of its changes in effect, or with none.
 ///
@@ -14,7 +14,7 @@ import Discovery
 final class Transaction {
   /// What set-up does with systemd.
   struct ServiceChange {
-    let wanted: ServiceState
+    let wanted: ServiceTransition
     /// Runs when systemd has the new files, and the old process still serves.
     let check: () throws(CommandError) -> Void
     /// The longest that the running process takes to drain and stop.
@@ -57,12 +57,13 @@ final class Transaction {
     host.ignoreSignals()
     do {
       try stage(changes, journal)
+      try host.perform(.rename(path(.staged), to: path(.applying)))
     } catch {
-      try? rollback.cleanUp()
+      // Nothing live has changed, so the service is left alone.
+      try? rollback.finish()
       throw error
     }
     do {
-      try host.perform(.rename(path(.staged), to: path(.applying)))
       try apply(changes, journal, service, units)
       try host.perform(.rename(path(.applying), to: path(.staged)))
     } catch {
@@ -75,17 +76,15 @@ final class Transaction {
   }
 
   private func journal(
-    of changes: [FileChange], from units: [SystemdUnit], to wanted: ServiceState?
+    of changes: [FileChange], from units: [SystemdUnit], to wanted: ServiceTransition?
   ) throws(CommandError) -> Journal {
     let files = try changes.map { change throws(CommandError) in
       Journal.File(
         path: change.path, old: try host.checksum(change.path), new: change.content?.bytes.checksum)
     }
-    guard let wanted else { return Journal(files: files, service: nil) }
-    var old = ServiceState(of: units)
-    old.reopensSockets = wanted.reopensSockets
-    old.replacesUnit = wanted.replacesUnit
-    return Journal(files: files, service: old)
+    var back = wanted
+    back?.target = ServiceState(of: units)
+    return Journal(files: files, service: back)
   }
 
   // MARK: Forwards

@@ -91,6 +91,18 @@ package final class FileContents {
     owner = status.st_uid
   }
 
+  /// A private file of this user with these bytes, which the caller has read by other means.
+  package init(bytes: [UInt8], bytesMax: Int) throws(Failure) {
+    if bytes.count > bytesMax { throw .tooLarge(bytesMax: bytesMax) }
+    // The storage has room for all bytes, which are copied into it.
+    unsafe storage = .allocate(capacity: bytes.count + 1)
+    unsafe storage.initialize(from: bytes, count: bytes.count)
+    count = bytes.count
+    mode = 0o600
+    modified = 0
+    owner = geteuid()
+  }
+
   /// True if the file belongs to the user of this process.
   package var isOwn: Bool { owner == geteuid() }
 

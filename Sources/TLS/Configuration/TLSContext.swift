@@ -116,9 +116,7 @@ extension TLSContext {
   /// would do. A file that is missing or unusable counts as no predecessor.
   ///
   /// - Throws: that the file exists, but cannot be read.
-  package func verdicts(replacing path: String, at now: Int64) throws(TLSError)
-    -> [(verdict: CertificateVerdict, renewal: Renewal)]
-  {
+  package func replacements(of path: String, at now: Int64) throws(TLSError) -> [Replacement] {
     var previous: CertificateChain?
     do {
       previous = try PEMFile(path: path).certificates().withLeafFirst
@@ -127,11 +125,7 @@ extension TLSContext {
       let isMissing = unsafe access(path, F_OK) != 0 && errno == ENOENT
       if error.isFileUnreadable, !isMissing { throw error }
     }
-    return credentials.map { new in
-      let verdict = CertificateVerdict(
-        new.chain, file: new.certificatePath, replacing: previous, roots: new.roots, now: now)
-      return (verdict, new.renewal(of: previous, at: now))
-    }
+    return credentials.map { $0.replacement(of: previous, at: now) }
   }
 
   /// Warnings about files and options that can be used nevertheless, at `now`, in Unix time.

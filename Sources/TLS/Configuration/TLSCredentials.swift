@@ -18,16 +18,22 @@ final class TLSCredentials: Sendable {
   /// Reads a chain, in any order, and a key. Both may be in one file.
   ///
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
-  init(
+  convenience init(
     certificatePath: String, keyPath: String, replacing old: TLSCredentials? = nil,
     roots: KnownRoots = KnownRoots(authorities: nil)
   ) throws(TLSError) {
-    self.roots = roots
     let keyFile = try PEMFile(path: keyPath)
-    self.certificatePath = certificatePath
-    self.keyPath = keyPath
+    let file = certificatePath == keyPath ? keyFile : try PEMFile(path: certificatePath)
+    try self.init(file, keyFile: keyFile, replacing: old, roots: roots)
+  }
+
+  init(_ file: PEMFile, keyFile: PEMFile, replacing old: TLSCredentials?, roots: KnownRoots)
+    throws(TLSError)
+  {
+    self.roots = roots
+    certificatePath = file.path
+    keyPath = keyFile.path
     let isOneFile = certificatePath == keyPath
-    let file = isOneFile ? keyFile : try PEMFile(path: certificatePath)
     let certificates = try file.certificates()
     key = try keyFile.privateKey(for: certificates.leaf)
     guard let chain = certificates.ordered(for: key) else {
@@ -69,6 +75,12 @@ final class TLSCredentials: Sendable {
 
   func renewal(of live: CertificateChain?, at now: Int64) -> Renewal {
     Renewal(of: chain, file: certificatePath, replacing: live, roots: roots, now: now)
+  }
+
+  func replacement(of live: CertificateChain?, at now: Int64) -> Replacement {
+    let verdict = CertificateVerdict(
+      chain, file: certificatePath, replacing: live, roots: roots, now: now)
+    return Replacement(verdict: verdict, renewal: renewal(of: live, at: now))
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {

@@ -34,8 +34,8 @@ package struct CertificateFacts: Hashable, Sendable {
   }
 
   /// Those of the leaf in a chain's file; nil if it has none.
-  package static func ofLeaf(in path: String) -> CertificateFacts? {
-    try? PEMFile(path: path).certificates().withLeafFirst.leaf.facts
+  package static func ofLeaf(in bytes: [UInt8]) -> CertificateFacts? {
+    CertificateChain(leafFirstIn: bytes)?.leaf.facts
   }
 
   /// Such as `ECDSA` or `RSA`. A server has one certificate for each.

@@ -23,8 +23,19 @@ struct PEMFile {
 
   /// - Throws: `.file`, `.unusable`, or `.empty` for a file of white space only.
   init(path: String, bytesMax: Int = Self.bytesMax) throws(TLSError) {
+    try self.init(path: path, try Self.contents(path: path, bytesMax: bytesMax))
+  }
+
+  init(_ file: NamedBytes) throws(TLSError) {
+    let contents: FileContents
+    do { contents = try FileContents(bytes: file.bytes, bytesMax: Self.bytesMax) } catch {
+      throw .file(path: file.name, error)
+    }
+    try self.init(path: file.name, contents)
+  }
+
+  private init(path: String, _ contents: FileContents) throws(TLSError) {
     startOpenSSL()
-    let contents = try Self.contents(path: path, bytesMax: bytesMax)
     var scanner = PEMScanner()
     if contents.withBytes({ $0.isBinaryFormat }) {
       contents.withBytes { scanner.scan(binary: $0) }

@@ -1,6 +1,7 @@
 import Configuration
 import Discovery
 import Glibc
+import Handover
 import Redirect
 import Sys
 import TestSupport
@@ -47,6 +48,15 @@ final class FakeHost: Host {
   var isLocked = false
   /// The files that a user other than root has written.
   var foreignFiles: Set<String> = []
+
+  /// Contents that only this host knows, in place of those on the disk.
+  var shadowed: [String: String] = [:]
+  /// A renewal's inputs, which are on no disk.
+  private var streams: [String: [UInt8]] = [:]
+  /// The output of `systemctl list-jobs`; nil if that fails.
+  var listedJobs: String? = ""
+  /// The files of the runtime directory; nil if it is read-only.
+  var markers: [RestartHandover.Marker: String]? = [:]
 
   var fault: (kind: Fault, step: Int)?
   /// A later step that fails too, such as one of the rollback.
@@ -96,7 +106,12 @@ final class FakeHost: Host {
   @discardableResult
   func renew(_ pair: Authority.Pair) throws -> ExitCode {
     begin()
-    let request = try RenewalRequest(arguments: [pair.certificate, pair.key], environment: [:])
+    streams = [
+      "/renewal/chain": Array(try Scratch.read(pair.certificate).utf8),
+      "/renewal/key": Array(try Scratch.read(pair.key).utf8),
+    ]
+    let request = try RenewalRequest(
+      arguments: ["/renewal/chain", "/renewal/key"], environment: [:])
     return InstallCertificate(request: request, host: self).run()
   }
 
@@ -176,14 +191,22 @@ final class FakeHost: Host {
 
   // MARK: Host
 
-  func read(_ path: String) throws(CommandError) -> [UInt8]? { try Disk.read(path) }
+  func read(_ path: String) throws(CommandError) -> [UInt8]? {
+    if let text = shadowed[path] { return Array(text.utf8) }
+    return try Disk.read(path)
+  }
 
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
     try read(path).map { ($0, !foreignFiles.contains(path)) }
   }
 
-  func exists(_ path: String) -> Bool { resolvedPath(path) != nil }
+  func readStream(_ path: String) throws(CommandError) -> [UInt8] {
+    guard let bytes = streams[path] else { throw Self.failure("no such stream: \(path)") }
+    return bytes
+  }
+
+  func resolvedPath(_ path: String) -> String? { Sys.resolvedPath(path) }
 
   func files(in directory: String) -> [String] {
     (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
@@ -248,11 +271,23 @@ final class FakeHost: Host {
     return isForbidden ? CommandResult(status: 71, errors: "Permission denied") : CommandResult()
   }
 
-  func withVerifiedSettings(
-    of service: SystemdUnit, _ body: () throws(CommandError) -> Void
-  ) throws(CommandError) { try body() }
+  func jobs() throws(CommandError) -> Jobs {
+    guard let listedJobs else { throw Self.failure("no connection") }
+    return Jobs(listed: listedJobs)
+  }
 
-  func discover(_ configuration: DaemonConfiguration) -> ClusterFinding {
+  func leave(_ marker: RestartHandover.Marker, text: String, in handover: RestartHandover)
+    throws(SystemError)
+  {
+    guard markers != nil else { throw SystemError("open", code: EROFS) }
+    markers?[marker] = text
+  }
+
+  func remove(_ marker: RestartHandover.Marker, from handover: RestartHandover) -> Bool {
+    markers?.removeValue(forKey: marker) != nil
+  }
+
+  func discover(_ configuration: DaemonConfiguration, timeLimit: Duration) -> ClusterFinding {
     // Set-up tries the new settings first.
     var finding = discoveredWith.isEmpty ? finding : presentFinding ?? finding
     discoveredWith.append(configuration)

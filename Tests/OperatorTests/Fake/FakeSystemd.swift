@@ -46,6 +46,7 @@ struct FakeSystemd: Equatable {
       "Id": [name], "LoadState": [hasFile ? "loaded" : "not-found"],
       "ActiveState": [unit.isActive ? "active" : "inactive"],
       "UnitFileState": [unit.isEnabled ? "enabled" : "disabled"],
+      "FileDescriptorName": [name == SystemdUnit.socket ? "https" : "passthrough"],
       "Listen": unit.addresses.map { "\($0) (Stream)" },
     ]
     guard name == SystemdUnit.service else { return SystemdUnit(properties: properties) }

@@ -218,7 +218,7 @@ final class SetupHistory {
   ///
   /// - Parameter isClean: false if staged files may be left for the next command to remove.
   private func checkOutcome(old: State, new: State, isClean: Bool = true) throws {
-    let staged = [".new~", ".old~", ".staged", ".checked-chain~", ".checked-key~"]
+    let staged = [".new~", ".old~", ".staged"]
     let files = host.files.filter { path, _ in isClean || !staged.contains(where: path.hasSuffix) }
     let matches = [old, new].filter { $0.files == files }
     try require(!matches.isEmpty, "the files are all old or all new")

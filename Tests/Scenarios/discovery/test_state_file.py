@@ -108,6 +108,21 @@ def test_an_unverified_target_has_to_pass_a_probe(
         assert_has_no_target(run)
 
 
+def test_an_active_saved_node_serves_before_a_hanging_consul_has_failed(
+    watch, consul, fake_node, certificates, file
+):
+    node = fake_node()
+    consul.set([entry("vault-a", port=node.port)])
+    options = ("-I", "--state-file", file, "--verify-target", "--vault-cacert", certificates.ca)
+    run = watch(*options)
+    wait_for_target(run, node.origin)
+    stop(run)
+    consul.hang()
+    run = watch(*options)
+    wait_for_target(run, node.origin)
+    assert not logged(run, "discovery_failed")
+
+
 def test_allow_target_is_checked_again(watch, consul, saved):
     consul.refuse()
     assert_has_no_target(watch("--state-file", saved, "--allow-target", "vault-b"))

@@ -88,6 +88,21 @@ def test_drain_that_has_begun_is_finished(service):
     service.systemd.systemctl("kill", "--signal=RTMIN+1")
     service.systemd.wait_for_event("drain_started")
     assert service.drains()
+    service.systemd.wait_for_line("a drain has already begun")
+
+
+def test_stalled_handshake_is_closed_and_is_no_failure(service):
+    """Without the restart's own limit, the old process would wait, and end with exit code 1."""
+    service.configure("--handshake-timeout 10m")
+    service.start(SOCKET)
+    with Connection(8080) as stalled:
+        stalled.send(bytes([22, 3, 1, 0, 200, 1]))
+        assert fetch(service.systemd, service.tls)[0].status == 307
+        began = time.monotonic()
+        service.systemd.systemctl("restart")
+        print(f"restart beside a stalled handshake: {time.monotonic() - began:.2f} s")
+    service.systemd.wait_for_event("stopped")
+    assert "requests_dropped" not in service.systemd.journal()
 
 
 @pytest.mark.parametrize(("flags", "reason"), [

@@ -1,0 +1,53 @@
+/// Why a restart drains like a stop. Whichever step finds the reason logs it, after `heading`.
+package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
+  // Found by `check-restart`, from systemd and the kernel.
+  case systemdQueryFailed(String)
+  case noClientSocket
+  case trialRemoved
+  case startChanged
+  /// With the setting, such as `ExecStartPre`.
+  case addedCommand(String)
+  case startWaits(forUnit: String)
+  case missingPort(UInt16, ofSocket: String)
+
+  // Found by `try-restart`, as the service.
+  case credentials
+  case nextWouldNotServe(String)
+  /// A stop without a delay is as quick, so nobody waits for a trial of discovery.
+  case noDrainDelay
+
+  /// Found by either.
+  case markerNotWritten(String)
+
+  // Found by the daemon, despite a permit.
+  case changedSettings
+  case passthrough
+  case ownSocket
+  case failover
+  /// A load balancer may have noticed that drain.
+  case drainHasBegun
+
+  package static let heading = "this restart drains"
+
+  package var description: String {
+    switch self {
+    case .systemdQueryFailed(let error): "systemd cannot be asked whether it is one: \(error)"
+    case .noClientSocket: "no socket unit listens for clients"
+    case .trialRemoved: "a drop-in has removed the unit's ExecStop="
+    case .startChanged: "a drop-in has changed ExecStart="
+    case .addedCommand(let key): "clients would wait for the unit's \(key)="
+    case .startWaits(let unit): "the start has to wait for \(unit)"
+    case .missingPort(let port, let socket):
+      "the running process does not listen on port \(port) of \(socket)"
+    case .credentials: "systemd loads the new credentials only at the start"
+    case .nextWouldNotServe(let error): "the next process would not serve: \(error)"
+    case .noDrainDelay: "the next settings have no --drain-delay"
+    case .markerNotWritten(let error): "cannot write to the runtime directory: \(error)"
+    case .changedSettings: "the settings have changed"
+    case .passthrough: "a passthrough port stops only when its connections have ended"
+    case .ownSocket: "a client port has no socket unit"
+    case .failover: "clients are waiting for a failover"
+    case .drainHasBegun: "a drain has already begun"
+    }
+  }
+}

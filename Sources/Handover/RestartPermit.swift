@@ -1,0 +1,20 @@
+/// Says that the next process will start at once, and with which settings.
+///
+/// In an upgrade the next release writes it, so its text and the digest are a versioned format.
+package enum RestartPermit: Equatable {
+  case verifiedBySetup
+  case settings(digest: String)
+
+  package init?(text: String) {
+    let words = text.split(separator: " ")
+    guard words.count == 2, words[0] == "1" else { return nil }
+    self = words[1] == "verified" ? .verifiedBySetup : .settings(digest: String(words[1]))
+  }
+
+  package var text: String {
+    switch self {
+    case .verifiedBySetup: "1 verified"
+    case .settings(let digest): "1 \(digest)"
+    }
+  }
+}

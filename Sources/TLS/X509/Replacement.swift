@@ -1,0 +1,47 @@
+/// The content of a file that the caller has read, and its name for messages.
+package struct NamedBytes {
+  package let name: String
+  package let bytes: [UInt8]
+
+  package init(name: String, bytes: [UInt8]) {
+    self.name = name
+    self.bytes = bytes
+  }
+}
+
+/// How a new pair compares with the chain that is live.
+package struct Replacement {
+  package let verdict: CertificateVerdict
+  /// What a reload would do.
+  package let renewal: Renewal
+}
+
+extension Replacement {
+  /// For a caller that installs these bytes afterwards, and so must not have them read twice.
+  ///
+  /// - Parameters:
+  ///   - live: nil if there is no such file. One that is unusable counts as none.
+  ///   - now: Unix time.
+  /// - Throws: why the pair cannot be served.
+  package init(
+    chain: NamedBytes, key: NamedBytes, replacing live: [UInt8]?, policy: TLSPolicy,
+    knownRoots: ServerAuthorities?, at now: Int64
+  ) throws(TLSError) {
+    let keyFile = try PEMFile(key)
+    let new = try TLSCredentials(
+      try PEMFile(chain), keyFile: keyFile, replacing: nil,
+      roots: KnownRoots(authorities: knownRoots))
+    try TLSContext.check(new, under: policy)
+    self = new.replacement(of: live.flatMap(CertificateChain.init(leafFirstIn:)), at: now)
+  }
+}
+
+extension CertificateChain {
+  /// Nil if the file has no usable certificate.
+  init?(leafFirstIn bytes: [UInt8]) {
+    guard let chain = try? PEMFile(NamedBytes(name: "", bytes: bytes)).certificates() else {
+      return nil
+    }
+    self = chain.withLeafFirst
+  }
+}
