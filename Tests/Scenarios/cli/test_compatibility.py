@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness.certs import REPOSITORY
+from harness import logkeys
 from harness.discovery import wait_for_node, wait_for_target
 from harness.interface import interface, run
 from harness.tls import fetch, versioned
@@ -49,10 +49,14 @@ def test_a_released_client_variable_is_still_read(binary, name):
 
 
 def test_log_keys_that_one_run_cannot_show_are_still_written():
-    """Each is a key of some metadata, or of the access log, in the program's source."""
-    source = "".join(file.read_text() for file in REPOSITORY.glob("Sources/**/*.swift"))
-    written = set(re.findall(r'"(\w+)"(?:: |\] = |, )', source))
-    assert set(RELEASED["rare log keys"]) - written == set()
+    assert set(RELEASED["rare log keys"]) - logkeys.written(logkeys.source()) == set()
+
+
+def test_a_renamed_log_key_is_missed_although_json_has_that_word():
+    source = logkeys.source()
+    renamed, count = re.subn(r'"gap_ms": "', '"gap": "', source)
+    assert count > 0 and '"gap_ms"' in renamed
+    assert logkeys.written(source) - logkeys.written(renamed) == {"gap_ms"}
 
 
 @pytest.mark.parametrize("version", ["1.2", "1.3"])

@@ -123,17 +123,8 @@ def test_the_agents_restart_one_after_the_other_under_load(
     assert seen == {(307, a.origin)}
 
 
-def test_a_vanished_node_has_a_grace_where_nodes_are_not_asked(watch, consul):
-    consul.set([entry("vault-a")])
-    watching = watch("--vanish-grace", "60")
-    watching.follow("vault-a")
-    watching.hear(consul.set, [entry("vault-b", tags=STANDBY)])
-    assert watching.node() == "vault-a"
-    watching.hear(consul.set, [entry("vault-b")])
-    assert watching.node() == "vault-b"
-
-
-def test_and_no_longer(watch, consul):
+def test_a_deregistered_node_is_given_up_after_its_grace(watch, consul):
+    """DeregistrationTests has the rules."""
     consul.set([entry("vault-a")])
     watching = watch("--vanish-grace", "0.05")
     watching.follow("vault-a")

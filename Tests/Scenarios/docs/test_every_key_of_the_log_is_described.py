@@ -3,30 +3,10 @@
 import pathlib
 import re
 
-from harness import handbook
+from harness import handbook, logkeys
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-SOURCES = "\n".join(path.read_text() for path in sorted((ROOT / "Sources").rglob("*.swift")))
-
-
-def literal(text: str, start: int) -> str:
-    """The literal in brackets that begins at `start`."""
-    depth = 0
-    for end in range(start, len(text)):
-        depth += {"[": 1, "]": -1}.get(text[end], 0)
-        if depth == 0:
-            return text[start : end + 1]
-    raise AssertionError(f"no end of {text[start:start + 80]}")
-
-
-def keys() -> set[str]:
-    """The keys in the code: of swift-log's metadata, and of lines that are made without it."""
-    starts = re.finditer(
-        r'(?:metadata:|Metadata =) \[(?!:)|\s\(\s*\.\w+,\s+\[(?=\s*"\w+": )', SOURCES)
-    pairs = [literal(SOURCES, match.end() - 1) for match in starts]
-    found = {key for pair in pairs for key in re.findall(r'"(\w+)": ', pair)}
-    found |= set(re.findall(r'metadata\["(\w+)"\] =', SOURCES))
-    return found | set(re.findall(r'\bappend\("(\w+)", ', SOURCES)) | {"ts"}
+SOURCES = logkeys.source()
 
 
 def events() -> list[str]:
@@ -49,7 +29,7 @@ def numeric_keys() -> set[str]:
 
 
 def test_the_table_has_every_key_and_no_other():
-    assert rows().keys() == keys()
+    assert rows().keys() == logkeys.written(SOURCES)
 
 
 def test_it_says_which_are_numbers():

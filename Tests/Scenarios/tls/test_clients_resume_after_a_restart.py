@@ -93,20 +93,16 @@ def test_they_resume_though_the_stop_came_under_load(serving, certificates, kept
     assert all(fetch(new, context, client.result())[2] for client in clients)
 
 
-@pytest.mark.parametrize(("hours", "is_resumed", "words"), [
-    (11, True, None), (23, True, None), (37, False, "its keys have expired"),
-    (-1, False, "is from the future")])
-def test_keys_age_between_two_processes(serving, context, kept, clock, hours, is_resumed, words):
-    clock.move(2 * HOUR)
+def test_keys_expire_between_two_processes(serving, context, kept, clock):
+    """TicketKeyStateTests has the other ages, and every kind of damage."""
     run = start(serving, kept, environment=clock.environment)
     _, session, _ = fetch(run, context)
     run.stop()
-    clock.move((2 + hours) * HOUR)
+    clock.move(37 * HOUR)
     run = start(serving, kept, environment=clock.environment)
-    assert fetch(run, context, session)[2] == is_resumed
-    if words:
-        assert f"{FLAG}: {kept}: {words}" in run.wait_for_event("ticket_state_failed")
-    assert len(warnings(run)) == (1 if words else 0)
+    assert not fetch(run, context, session)[2]
+    assert f"{FLAG}: {kept}: its keys have expired" in run.wait_for_event("ticket_state_failed")
+    assert len(warnings(run)) == 1
 
 
 def test_a_restart_delays_no_rotation(serving, context, kept, clock):
@@ -125,25 +121,11 @@ def test_a_restart_delays_no_rotation(serving, context, kept, clock):
     assert fetch(run, context, session)[2]
 
 
-def changed(content: bytes, at: int) -> bytes:
-    return content[:at] + bytes([content[at] ^ 1]) + content[at + 1:]
-
-
-DAMAGE = {
-    "cut off": lambda path: path.write_bytes(path.read_bytes()[:100]),
-    "empty": lambda path: path.write_bytes(b""),
-    "changed": lambda path: path.write_bytes(changed(path.read_bytes(), 60)),
-    "another version": lambda path: path.write_bytes(changed(path.read_bytes(), 29)),
-    "open to others": lambda path: path.chmod(0o640),
-}
-
-
-@pytest.mark.parametrize("damage", DAMAGE)
-def test_a_file_that_cannot_be_used_is_replaced(serving, context, kept, damage):
+def test_a_file_that_others_can_read_is_replaced(serving, context, kept):
     run = start(serving, kept)
     _, session, _ = fetch(run, context)
     run.stop()
-    DAMAGE[damage](kept)
+    kept.chmod(0o640)
     run = start(serving, kept)
     response, session, resumed = fetch(run, context, session)
     assert (response.status, resumed) == (307, False)
