@@ -2,7 +2,8 @@ package import Configuration
 import Sys
 
 /// `vault-redirector --operator NAME ARGUMENTS...`, which the unit and the wrappers of the commands
-/// run. They are in one package, so this is no released interface.
+/// run. The unit, the wrappers and the program are in one package, so this is no released
+/// interface.
 package struct OperatorCommand {
   private static let flag = "--operator"
 

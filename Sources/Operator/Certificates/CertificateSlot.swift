@@ -2,14 +2,16 @@ import Configuration
 import Sys
 import TLS
 
-/// The files of one pair that the service reads. They may be one file.
+/// The files of one pair that the service reads. Chain and key may share a file.
 struct CertificateSlot: Equatable {
   let chain: String
   let key: String
-  /// systemd copies one of them for the service, which therefore sees a change only at its start.
+  /// systemd copies the chain or the key for the service, which therefore sees a change only at its
+  /// start.
   var isCredential = false
 
-  /// The slot that a new certificate is meant for: the only one, or that with its type of key.
+  /// The slot that a new certificate is meant for: the only slot, or the slot with the same type of
+  /// key.
   ///
   /// - Parameters:
   ///   - keyType: nil if the new certificate cannot be read, which a later check reports.
@@ -76,8 +78,8 @@ struct CertificateSlot: Equatable {
         + "vault-redirector-setup")
   }
 
-  /// Replaces the files, and keeps the previous pair as `FILE~`. Empty if this pair is live, so that
-  /// a repeated command does not overwrite the previous one.
+  /// Replaces the files, and keeps the previous pair as `FILE~`. Empty if this pair is live, so
+  /// that a repeated command does not overwrite the previous pair.
   func changes(
     chain newChain: [UInt8], key newKey: [UInt8], on host: any Host
   ) throws(CommandError) -> [FileChange] {

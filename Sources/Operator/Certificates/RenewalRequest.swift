@@ -15,8 +15,8 @@ struct RenewalRequest {
   let chain: String
   let key: String
   let isForced: Bool
-  /// Nobody watches a hook, and certbot never repeats it. So it refuses only what is worse than the
-  /// live pair, while a manual run reports every fault.
+  /// Nobody watches a hook, and certbot never repeats a hook. So a hook refuses only what is worse
+  /// than the live pair, while a manual run reports every fault.
   let isHook: Bool
 
   init(arguments: [String], environment: [String: String]) throws(CommandError) {

@@ -41,7 +41,7 @@ struct ClusterCheck: DiagnosticCheck {
 
   private var clusters: [CheckResult] {
     table.status.warnings.compactMap { warning in
-      // `LocationCheck` reports that one.
+      // `LocationCheck` reports this warning.
       if case .unresolvedTarget = warning { return nil }
       return .warn("cluster", warning.text, remedy: warning.remedy)
     }

@@ -164,7 +164,7 @@ struct LocationCheck: DiagnosticCheck {
     }
   }
 
-  /// Without probes, discovery does not know it.
+  /// Without probes, discovery does not know the cluster.
   private var discoveredCluster: String? {
     guard table.cluster == nil, let address = table.registeredAddress, let node = table.node else {
       return table.cluster

@@ -140,7 +140,7 @@ struct Disk {
     _ = try systemCall("chmod") { fchmod(file, status.st_mode & 0o777) }
   }
 
-  /// One that exists keeps its mode.
+  /// A directory that exists keeps its mode.
   private func createDirectory(_ path: String) throws(SystemError) {
     if resolvedPath(path) != nil { return }
     try createDirectory(parentDirectory(of: path))

@@ -17,18 +17,18 @@ protocol Host: AnyObject {
   func readStream(_ path: String) throws(CommandError) -> [UInt8]
   /// Without symbolic links; nil if there is no such file.
   func resolvedPath(_ path: String) -> String?
-  /// The paths of all files in it; empty if there is no such directory.
+  /// The paths of all files in the directory; empty if there is no such directory.
   func files(in directory: String) -> [String]
   func isReadableByService(_ path: String) -> Bool
   /// Returns when the change is on the disk.
   func perform(_ operation: FileOperation) throws(CommandError)
 
-  /// Those of these units that exist. Empty without systemd.
+  /// The named units that exist. Empty without systemd.
   func units(_ names: [String]) throws(CommandError) -> [SystemdUnit]
   func systemctl(_ words: [String]) throws(CommandError)
   /// What the service's next start would get; nil if this process cannot have systemd expand it.
   func expandedInvocation() throws(CommandError) -> Invocation?
-  /// Runs a command as the service, beside it.
+  /// Runs a command as the service, which may be running.
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult
   func jobs() throws(CommandError) -> Jobs
   func leave(_ marker: RestartHandover.Marker, text: String, in handover: RestartHandover)
@@ -51,11 +51,11 @@ protocol Host: AnyObject {
   ///
   /// - Returns: false if another command has the lock, and `waits` is false.
   func lock(waits: Bool) throws(CommandError) -> Bool
-  /// Whether a command has the lock, which may be this one.
+  /// Whether this command or another holds the lock.
   var isLocked: Bool { get }
   /// From here on, only SIGKILL ends this process or its children.
   func ignoreSignals()
-  /// These print a line, and cannot fail: the terminal may be gone.
+  /// `say` and `complain` print a line, and cannot fail: the terminal may be gone.
   func say(_ line: String)
   func complain(_ line: String)
 }

@@ -19,7 +19,7 @@ struct HostLock: ~Copyable {
     let flags = O_RDONLY | O_CLOEXEC | (group == nil ? 0 : O_CREAT)
     // open(2) only reads the string.
     file = FileDescriptor(owning: try systemCall("open") { unsafe open(Self.path, flags, 0o600) })
-    // Both fail for a caller who does not own the file, or cannot write to /run.
+    // Both calls fail for a caller who does not own the file, or cannot write to /run.
     if let group, fchown(file.rawValue, 0, group) == 0 { fchmod(file.rawValue, Self.mode) }
   }
 

@@ -5,10 +5,10 @@ struct Layout {
   var directory = "/etc/vault-redirector"
   var unitDirectory = "/etc/systemd/system"
   var environmentFile = "/etc/default/vault-redirector"
-  /// The one through which the service reads its files.
+  /// The group through which the service reads its files.
   var group = "ssl-cert"
 
-  /// Where set-up copies the first pair, and a second one.
+  /// Where set-up copies the first and the second pair.
   var slots: [CertificateSlot] {
     ["", "other-"].map { prefix in
       CertificateSlot(
@@ -22,7 +22,7 @@ struct Layout {
   }
 
   /// The packages differ only in their unit, which is installed beside this program. systemd cannot
-  /// be asked: an image is built without it, and an older unit may hide the packaged one.
+  /// be asked: an image is built without systemd, and an older unit may hide the packaged unit.
   static func installed(beside program: String) -> Layout {
     var layout = Layout()
     let path = "\(parentDirectory(of: program))/../lib/systemd/system/\(SystemdUnit.service)"

@@ -1,13 +1,13 @@
 import Handover
 
-/// Whether systemd will start the next process as soon as this one has ended, and keeps the clients
-/// waiting meanwhile. It reads the unit as it is now, with every drop-in.
+/// Whether systemd will start the next process as soon as the running process has ended, and keeps
+/// the clients waiting meanwhile. The check reads the unit as it is now, with every drop-in.
 struct RestartCheck {
   let service: SystemdUnit
-  /// Those that start the service.
+  /// The socket units that start the service.
   let sockets: [SystemdUnit]
 
-  /// Why each restart of this unit drains; nil if none has to.
+  /// Why each restart of this unit drains; nil if a restart can be quick.
   var drainReason: DrainReason? {
     let listens = sockets.contains { socket in
       socket.isActive && ["https", "http"].contains(socket["FileDescriptorName"])
@@ -27,7 +27,7 @@ struct RestartCheck {
     return nil
   }
 
-  /// The same for the restart that is under way. The start waits for every unit that it is ordered
+  /// Why the restart that is under way drains. The start waits for every unit that it is ordered
   /// after, which includes the sockets.
   func drainReason(beside jobs: Jobs) -> DrainReason? {
     let awaited = service.words("After").first { jobs.type(for: $0) != nil }

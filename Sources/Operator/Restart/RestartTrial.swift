@@ -1,8 +1,8 @@
 import Configuration
 import Sys
 
-/// Tries what the next process will do, beside the running one. It must run as the service: with its
-/// user, sandbox and environment.
+/// Tries what the next process will do, beside the running process. The trial must run with the
+/// service's user, sandbox and environment.
 enum RestartTrial {
   static let command = "try-restart"
   /// Only a node that does not respond takes this long. Clients are served meanwhile.

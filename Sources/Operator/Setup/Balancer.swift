@@ -13,8 +13,8 @@ enum Balancer: String, CaseIterable {
     "give nlb for an AWS Network Load Balancer, classic-elb for a Classic ELB, and haproxy for any "
     + "other TCP load balancer, such as nginx, or for none. An ALB terminates TLS, so use an NLB"
 
-  /// Longer than it takes to stop sending connections to a target whose health check fails, with
-  /// the health check of `instructions`.
+  /// Longer than the load balancer takes to stop sending connections to a target whose health check
+  /// fails, with the health check of `instructions`.
   var drainSeconds: Int {
     switch self {
     case .nlb: 60
@@ -23,13 +23,13 @@ enum Balancer: String, CaseIterable {
     }
   }
 
-  /// Whether it still sends connections when all targets are unhealthy.
+  /// Whether the load balancer still sends connections when all targets are unhealthy.
   var failsOpen: Bool { self == .nlb }
 
   /// Whether its health checks begin with a PROXY header too, which the health port does not accept.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
-  /// Nil if it can send a PROXY header that this mode accepts.
+  /// Nil if the load balancer can send a PROXY header that this mode accepts.
   func proxyProblem(with mode: ProxyProtocolMode) -> String? {
     switch (self, mode) {
     case (.nlb, .v1): "--proxy-protocol: an NLB sends only v2, so every client would be rejected"

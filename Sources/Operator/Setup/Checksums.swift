@@ -1,7 +1,8 @@
 import Configuration
 
 /// What set-up last put at each path. For a text, another checksum means an edit. For a copy, this
-/// is also its source's checksum, so another one there means that the source has changed.
+/// is also its source's checksum, so another checksum of the source means that the source has
+/// changed.
 ///
 /// This is a stored format: a line with the version, and then the lines of sha256sum(1).
 struct Checksums: Equatable {

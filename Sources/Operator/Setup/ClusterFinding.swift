@@ -18,7 +18,7 @@ struct ClusterFinding {
 
   /// The cluster to pin; nil if there is none yet, or more than one.
   ///
-  /// - Parameter pinned: the one that discovery ran with.
+  /// - Parameter pinned: the cluster ID that discovery ran with.
   /// - Throws: if something responds, and these settings still give no target.
   func cluster(pinned: String?) throws(CommandError) -> String? {
     if let pinned, let other = clusters.first, !clusters.contains(pinned.lowercased()) {

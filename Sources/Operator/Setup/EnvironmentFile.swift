@@ -55,7 +55,7 @@ struct EnvironmentFile {
     return lines.filter { !$0.isEmpty && !$0.hasPrefix("#") && !$0.hasPrefix(";") }
   }
 
-  /// Right only for values without escapes. Where systemd runs, `Invocation` has the real ones.
+  /// Right only for values without escapes. Where systemd runs, `Invocation` has the real values.
   static func plainVariables(in text: String) -> [String: String] {
     var variables: [String: String] = [:]
     for line in assignments(in: text) {

@@ -40,9 +40,10 @@ struct FilePlacement {
   private(set) var copies: [String] = []
   /// Files in the way of a copy that set-up has never written.
   private(set) var edited: [String] = []
-  /// The pairs that replace a live one, or are the first.
+  /// The pairs that replace a live pair, or fill an empty slot.
   private(set) var newPairs: [NewPair] = []
-  /// For each copy that is no longer its source's content: that it stays, and how to replace it.
+  /// A note for each copy that differs from its source: the copy stays, and this command replaces
+  /// it.
   private(set) var notes: [String] = []
   private let host: any Host
 

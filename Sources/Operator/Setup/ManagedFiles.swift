@@ -11,7 +11,7 @@ struct ManagedFile: Equatable {
 
   let path: String
   let text: String
-  /// The same with secrets masked. If they differ, only root may read the file.
+  /// The text with secrets masked. If the two texts differ, only root may read the file.
   let shownText: String
   let affects: Scope
 

@@ -11,8 +11,8 @@ struct PauseSetup {
   private(set) var redirectors: [String] = []
   private(set) var dropIns: [ManagedFile] = []
   private(set) var warnings: [String] = []
-  /// Whether a Vault on this host runs, or will after a boot. Its package comes with the CLI, so an
-  /// unused unit is common.
+  /// Whether a Vault on this host runs, or will after a boot. Vault's package has both the CLI and
+  /// the unit, so an unused unit is common.
   private(set) var pausesHere = false
 
   init(_ request: SetupRequest, _ finding: ClusterFinding, host: any Host) throws(CommandError) {

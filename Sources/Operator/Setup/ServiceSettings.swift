@@ -107,7 +107,8 @@ struct ServiceSettings {
     inherited.map { .init(name: $0.name, value: $0.value.installed) }
   }
 
-  /// The command that gives the same files. It names the installed ones, so it needs no others.
+  /// The command that gives the same files. The command names the installed files, so it works
+  /// without the originals.
   private var command: String {
     var words = inheritedVariables.map { variable in
       let isShown = !variable.isSecret && !variable.value.contains(where: \.isNewline)

@@ -16,7 +16,7 @@ final class Setup {
     self.host = host
   }
 
-  /// Its last line says whether anything has changed, also after an error.
+  /// The last line of output says whether anything has changed, also after an error.
   ///
   /// - Parameter known: for the simulation, which runs one plan many times.
   func run(plan known: SetupPlan? = nil) -> ExitCode {
@@ -68,8 +68,8 @@ final class Setup {
     return try SocketUnits.check(sockets, against: plan.request.configuration)
   }
 
-  /// Root may do what the service may not, and other drop-ins have their say. So the new files are
-  /// tried as the service, while the old process still serves.
+  /// Root may do what the service may not, and other drop-ins may override these settings. So the
+  /// new files are tried as the service, while the old process still serves.
   private func tryService(_ plan: SetupPlan) throws(CommandError) {
     _ = try checkSockets(plan)
     guard plan.startsProcess else { return }

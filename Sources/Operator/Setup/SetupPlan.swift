@@ -3,7 +3,7 @@ import Frontend
 import Sys
 import TLS
 
-/// Decides what set-up does, from the flags, the host and one run of discovery. It only reads.
+/// Decides what set-up does, from the flags, the host and one run of discovery. A plan only reads.
 struct SetupPlan {
   private static let discoveryTimeLimit = Duration.seconds(15)
 
@@ -50,7 +50,7 @@ struct SetupPlan {
     for pair in placement.newPairs { try Self.check(pair, in: candidate) }
     let texts = try TextChanges(
       wanted: wantedTexts + pause.dropIns, recorded: placement.checksums, host: host)
-    // An older unit here, such as the Python program's, would override the packaged one.
+    // An older unit here, such as the Python program's, would override the packaged unit.
     let localUnit = "\(host.layout.unitDirectory)/\(SystemdUnit.service)"
     let replacesUnit = try host.read(localUnit) != nil
 
@@ -88,7 +88,8 @@ struct SetupPlan {
 
   var startsProcess: Bool { service?.commandsToRun(units).isEmpty == false }
 
-  /// Whether it replaces a process that has a target. Every image boots with one that has none.
+  /// Whether the plan replaces a process that has a target. A baked image boots with a service that
+  /// has no target yet.
   var disturbsTarget: Bool { startsProcess && runningService?.mayHaveTarget == true }
 
   private var wantedTexts: [ManagedFile] {
@@ -169,7 +170,8 @@ struct SetupPlan {
         + "certificate, or add --force")
   }
 
-  /// A trial cannot tell this, because it runs beside the process that has the ports.
+  /// A trial cannot tell whether a port is free, because the trial runs beside the process that has
+  /// the ports.
   private func checkPorts() throws(CommandError) {
     let socketAddresses = units.filter(\.isActive).flatMap(\.listenAddresses)
     for endpoint in request.configuration.endpoints where endpoint.unixAddress == nil {

@@ -25,7 +25,7 @@ struct SetupRequest {
   init(
     _ arguments: SetupArguments, environment: [String: String], pinned: String?
   ) throws(CommandError) {
-    // The others describe this process, and not the service.
+    // Other variables describe this process, and not the service.
     let environment = environment.filter { name, _ in
       ["VAULT_", "BAO_", "CONSUL_"].contains(where: name.hasPrefix)
     }
@@ -80,7 +80,7 @@ struct SetupRequest {
 
     var probesNodes = given[.vaultAddr] != nil || given[.vaultSeed] != nil
     if !probesNodes {
-      // It verifies a certificate, which an http target does not have.
+      // `--verify-target` verifies a certificate, which an http target does not have.
       let template = given[.targetTemplate]?.value?.lowercased()
       let canVerify = template?.hasPrefix("https:") ?? (given[.https] != nil)
       if canVerify {

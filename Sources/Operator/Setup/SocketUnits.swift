@@ -63,8 +63,8 @@ enum SocketUnits {
 
   /// Compares the addresses that systemd has with those of the flags.
   ///
-  /// - Returns: a warning for each one that another drop-in has added.
-  /// - Throws: that another drop-in has removed one.
+  /// - Returns: a warning for each address that another drop-in has added.
+  /// - Throws: that another drop-in has removed an address.
   static func check(
     _ units: [SystemdUnit], against configuration: DaemonConfiguration
   ) throws(CommandError) -> [String] {
@@ -92,7 +92,8 @@ enum SocketUnits {
 }
 
 extension Endpoint {
-  /// How `SystemdUnit.listenAddresses` may have it. A bare port is IPv4 on a host without IPv6.
+  /// How `SystemdUnit.listenAddresses` may spell this address. A bare port is IPv4 on a host
+  /// without IPv6.
   fileprivate var spellings: [String] {
     let host = address.host.prefix { $0 != "%" }
     let own = address.family == .ipv6 ? "[\(host)]:\(address.port)" : "\(host):\(address.port)"

@@ -36,7 +36,8 @@ extension Invocation {
       do {
         variables.merge(EnvironmentFile.plainVariables(in: try host.text(path) ?? "")) { $1 }
       } catch {
-        // A file with a token is for root alone. It may override every setting, so none is known.
+        // A file with a token is for root alone. The file may override every setting, so no setting
+        // is known.
         return
       }
     }

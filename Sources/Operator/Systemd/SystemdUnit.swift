@@ -5,9 +5,9 @@ struct SystemdUnit: Equatable {
   static let service = "vault-redirector.service"
   static let socket = "vault-redirector.socket"
   static let passthroughSocket = "vault-redirector-passthrough.socket"
-  /// Those that set-up manages, in the order in which they start.
+  /// The units that set-up manages, in the order in which they start.
   static let managed = [socket, passthroughSocket, service]
-  /// Either may be an alias.
+  /// Either name may be an alias.
   static let vaultServices = ["vault.service", "openbao.service"]
 
   /// A property that is a list of structures, such as `ExecStart`, has a line for each.
@@ -31,7 +31,7 @@ struct SystemdUnit: Equatable {
     return units
   }
 
-  /// Empty if the property is.
+  /// Empty if the property is missing.
   subscript(key: String) -> String { properties[key]?.first ?? "" }
 
   /// The items of a property that lists names or paths.
@@ -54,7 +54,7 @@ struct SystemdUnit: Equatable {
   var isActive: Bool { ["active", "reloading"].contains(self["ActiveState"]) }
   var isEnabled: Bool { self["UnitFileState"].hasPrefix("enabled") }
 
-  /// Also while systemd tries again and again to start it.
+  /// Also while systemd tries again and again to start the unit.
   var isStarted: Bool { isActive || self["ActiveState"] == "activating" }
   var isStopped: Bool { ["inactive", "failed"].contains(self["ActiveState"]) }
   /// Changes with each start.
@@ -71,7 +71,7 @@ struct SystemdUnit: Equatable {
     (properties["Listen"] ?? []).map { String($0.prefix { $0 != " " && $0 != "%" }) }
   }
 
-  /// Those of them that are TCP ports.
+  /// The TCP ports among a socket unit's addresses.
   var tcpPorts: [UInt16] {
     zip(listenAddresses, properties["Listen"] ?? []).compactMap { address, line in
       let isIP = address.first == "[" || address.first?.isNumber == true

@@ -27,7 +27,8 @@ struct UnitCopy {
 
   /// Only `[Service]`, and without `Sockets=`: dependencies would start or stop other units.
   ///
-  /// - Throws: that a wrapper starts the daemon. It might ignore the command, and start a server.
+  /// - Throws: that a wrapper starts the daemon. The wrapper might ignore the command, and start a
+  ///   server.
   func text(running command: ServiceCommand) throws(CommandError) -> String {
     guard let start else {
       throw CommandError(
@@ -39,11 +40,11 @@ struct UnitCopy {
     return Self.text(kept, "\(start.program) --operator \(command.rawValue)\(start.arguments)")
   }
 
-  /// Without the sandbox, so that it also works where the service cannot start. The program is this
-  /// one, since the unit may be an older program's.
+  /// Without the sandbox, so that it also works where the service cannot start. The copy runs this
+  /// program, since the unit may name an older program.
   func textPrintingInvocation(with program: String) -> String {
     var kept = original.assignments.filter { Self.invocationKeys.contains($0.key) }
-    // It loads no credentials, but a path to one must stay recognizable.
+    // The copy loads no credentials, but a credential's path must stay recognizable.
     kept.append(.init(key: "Environment", value: "CREDENTIALS_DIRECTORY=\(Credentials.directory)"))
     let command = ServiceCommand.printInvocation.rawValue
     return Self.text(kept, "\"\(program)\" --operator \(command)\(start?.arguments ?? " $OPTIONS")")
@@ -65,7 +66,8 @@ struct UnitCopy {
     var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
     // The service's runtime directory must outlast this unit.
     lines.append("RuntimeDirectoryPreserve=yes")
-    // With a dynamic user, preserving a directory that the service does not would move it.
+    // With a dynamic user, systemd moves a preserved directory. So the copy must not preserve a
+    // directory unless the service does.
     if service["RuntimeDirectoryPreserve"] == "no" {
       lines.append("RuntimeDirectory=")
       lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }
@@ -73,8 +75,8 @@ struct UnitCopy {
     return lines
   }
 
-  /// Its own network namespace lets the copy of a socket bind the same addresses, and keeps clients
-  /// away. A Unix socket becomes an abstract one, which that namespace isolates too.
+  /// A network namespace of its own lets the copy of a socket bind the same addresses, and keeps
+  /// clients away. A Unix socket becomes an abstract socket, which the namespace isolates too.
   func copy(of socket: SystemdUnit) -> [String] {
     var lines = ["[Socket]", "Service=\(unitName)", "PrivateNetwork=yes", "FreeBind=yes"]
     lines += ["BindIPv6Only", "FileDescriptorName"].map { "\($0)=\(socket[$0])" }

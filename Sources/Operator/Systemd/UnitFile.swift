@@ -1,7 +1,7 @@
 import Sys
 
-/// The assignments in the `[Service]` section of a unit's text; see systemd.syntax(7). It is for
-/// copying them, since `systemctl show` does not give back their quotes and prefixes.
+/// The assignments in the `[Service]` section of a unit's text; see systemd.syntax(7). They are
+/// read from the text, since `systemctl show` does not give back their quotes and prefixes.
 struct UnitFile {
   struct Assignment {
     let key: String
@@ -32,7 +32,7 @@ struct UnitFile {
     }
   }
 
-  /// An empty one resets a list.
+  /// An empty value resets a list.
   func values(of key: String) -> [String] { assignments.filter { $0.key == key }.map(\.value) }
 
   /// Expands the specifiers that give the service's name, and leaves the others.
@@ -55,13 +55,13 @@ struct UnitFile {
 }
 
 extension Host {
-  /// The paths of a unit's drop-ins, in the order in which they apply, which is that of their names.
-  /// Until a `daemon-reload`, systemd does not even know that there is a new one.
+  /// The paths of a unit's drop-ins, in the order in which they apply, which is that of their
+  /// names. Until a `daemon-reload`, systemd does not even know that there is a new drop-in.
   func dropIns(of unit: SystemdUnit) -> [String] {
     let names = Set([unit.name] + unit.words("Names"))
     let present = names.flatMap { files(in: "\(layout.unitDirectory)/\($0).d") }
     let paths = unit.words("DropInPaths") + present.filter { $0.hasSuffix(".conf") }
-    // One in /etc hides another of the same name.
+    // A drop-in in /etc hides a packaged drop-in of the same name.
     let byName = Dictionary(paths.map { (fileName(of: $0), $0) }) { _, local in local }
     return byName.sorted(by: <).map(\.value)
   }

@@ -3,7 +3,7 @@ import Configuration
 /// One file that a transaction writes or removes.
 struct FileChange: Equatable {
   let path: String
-  /// Nil removes it.
+  /// Nil removes the file.
   let content: FileContent?
   /// For the operator, such as `copy ca.pem to /etc/vault-redirector/ca.pem`.
   let action: String
@@ -14,8 +14,8 @@ struct FileChange: Equatable {
     FileChange(path: path, content: nil, action: "remove \(path)")
   }
 
-  /// Keeps a file as `FILE~`, which systemd ignores. An earlier one moves to `FILE~.~1~`, and so on,
-  /// as with `cp --backup=numbered`.
+  /// Keeps a file as `FILE~`, which systemd ignores. An earlier backup moves to `FILE~.~1~`, and so
+  /// on, as with `cp --backup=numbered`.
   static func backups(of path: String, on host: any Host) throws(CommandError) -> [FileChange] {
     func keep(_ bytes: [UInt8], of original: String, as backup: String) -> FileChange {
       FileChange(
@@ -33,7 +33,7 @@ struct FileChange: Equatable {
     return changes
   }
 
-  /// The first one that is free.
+  /// The first such path that is free.
   static func numberedBackupPath(of path: String, on host: any Host) throws(CommandError) -> String
   {
     var number = 1

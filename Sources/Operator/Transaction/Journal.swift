@@ -8,7 +8,7 @@ struct Journal: Codable, Equatable {
   enum Phase: String {
     /// Only the staged files exist, or the transaction has ended. Removing them is all that is left.
     case staged
-    /// The host may be anywhere between the old state and the new one.
+    /// The host may be anywhere between the old and the new state.
     case applying
 
     func path(in layout: Layout) -> String { "\(layout.directory)/transaction.\(rawValue)" }
@@ -20,7 +20,7 @@ struct Journal: Codable, Equatable {
     let old: String?
     let new: String?
 
-    /// systemd ignores both, like every name that ends with a tilde.
+    /// systemd ignores the staged and the saved file, like every name that ends with a tilde.
     var stagedPath: String { path + ".new~" }
     var savedPath: String { path + ".old~" }
   }

@@ -31,7 +31,7 @@ struct Recovery {
     host.ignoreSignals()
     host.say("an earlier run was interrupted: rolling back, which can take as long as a drain")
     try rollback.restoreFiles()
-    // The old settings may be what does not start. That must not keep better ones out.
+    // The old settings may not start either. That failure must not block better settings.
     do { try rollback.restoreService(waits: waitsForUnits) } catch {
       host.complain("warning: \(error)")
     }

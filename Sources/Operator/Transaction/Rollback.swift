@@ -26,7 +26,7 @@ struct Rollback {
       if isSaved { try host.perform(.rename(file.savedPath, to: file.path)) }
       if file.old == nil { try host.perform(.remove(file.path)) }
     } else if present != file.old, isSaved {
-      // Someone has written it since. Neither that nor the old content may be lost.
+      // Someone has written the file since. Neither that edit nor the old content may be lost.
       let backup = try FileChange.numberedBackupPath(of: file.path, on: host)
       host.say("\(file.path) has changed since, and stays; its earlier content is in \(backup)")
       try host.perform(.rename(file.savedPath, to: backup))

@@ -36,8 +36,9 @@ struct ServiceTransition: Equatable {
       + Self.command("start", target.started)
   }
 
-  /// The same as jobs that nobody waits for. A unit's job replaces its earlier one, so no unit is in
-  /// both lists. At boot, the units that are enabled start, as they would without a transaction.
+  /// The stops and starts as jobs that nobody waits for. A new job replaces the unit's earlier job,
+  /// so no unit is in both lists. At boot, the units that are enabled start, as they would without
+  /// a transaction.
   func commandsToQueue(_ units: [SystemdUnit]) -> (stop: [[String]], start: [[String]]) {
     let isBoot = units.allSatisfy(\.isStopped)
     let wanted = isBoot ? target.enabled : target.started

@@ -1,7 +1,8 @@
 import Configuration
 import Sys
 
-/// The only code that changes the host. It ends with all of its changes in effect, or with none.
+/// The only code that changes the host. A transaction ends with all of its changes in effect, or
+/// with none.
 ///
 /// ```
 /// stage    write the journal, each new file as FILE.new~, and a link to each old one as FILE.old~
@@ -23,7 +24,7 @@ final class Transaction {
 
   enum Outcome {
     case untouched, committed, rolledBack
-    /// The rollback has failed too. The next command tries it again.
+    /// The rollback has failed too. The next command or boot repeats the rollback.
     case unfinished
   }
 
@@ -39,8 +40,8 @@ final class Transaction {
     hasRepaired = try Recovery(host: host, waitsForUnits: true).run()
   }
 
-  /// The same for a command that the service's start waits for, so that it can wait neither for a
-  /// set-up nor for systemd. Nil if another command has the lock.
+  /// For a command that the service's start waits for. Such a command can wait neither for a set-up
+  /// nor for systemd. Nil if another command has the lock.
   init?(withoutWaitingOn host: any Host) throws(CommandError) {
     guard try host.lock(waits: false) else { return nil }
     self.host = host
@@ -71,7 +72,7 @@ final class Transaction {
       throw error
     }
     outcome = .committed
-    // The next command does this otherwise.
+    // If this fails, the next command cleans up.
     try? rollback.cleanUp()
   }
 
