@@ -17,6 +17,9 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # The seed's name has four dots. With the default of 5, each search domain is tried first.
+      dnsConfig:
+        options: [{name: ndots, value: "4"}]
       # More than --drain-delay and --shutdown-timeout together.
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -31,7 +34,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: vault-redirector}
       containers:
         - name: vault-redirector
-          image: registry.example.com/vault-redirector:1.5.0
+          image: registry.example.com/vault-redirector:1.6.0
           args:
             - --verbose
             - --port=8080
