@@ -38,9 +38,8 @@ final class DiscoveryMachine {
   /// - Parameter random: returns numbers in 0..<1, for jitter.
   init(
     _ configuration: DiscoveryConfiguration, cell: ActiveNodeCell, log: Log,
-    metrics: DiscoveryMetrics,
-    sourceAddress: @escaping (SocketAddress) -> SocketAddress? = Sys.sourceAddress(towards:),
-    random: @escaping () -> Double = { .random(in: 0..<1) }
+    metrics: DiscoveryMetrics, random: @escaping () -> Double = { .random(in: 0..<1) },
+    sourceAddress: @escaping (SocketAddress) -> SocketAddress? = Sys.sourceAddress(towards:)
   ) {
     let now = cell.time.now()
     let pinnedCluster = configuration.probeSettings?.clusterID?.lowercased()

@@ -60,9 +60,8 @@ final class MachineFixture {
   init(_ configuration: DiscoveryConfiguration, random: Double = 0.5) {
     cell = ActiveNodeCell(status: configuration.initialStatus, time: clock.source)
     machine = DiscoveryMachine(
-      configuration, cell: cell, log: logged.log, metrics: metrics,
-      sourceAddress: { _ in SocketAddress(numeric: Self.outboundAddress, port: 1) },
-      random: { random })
+      configuration, cell: cell, log: logged.log, metrics: metrics, random: { random },
+      sourceAddress: { _ in SocketAddress(numeric: Self.outboundAddress, port: 1) })
   }
 
   static func consul(
