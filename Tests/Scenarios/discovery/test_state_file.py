@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -118,8 +119,10 @@ def test_an_active_saved_node_serves_before_a_hanging_consul_has_failed(
     wait_for_target(run, node.origin)
     stop(run)
     consul.hang()
+    began = time.monotonic()
     run = watch(*options)
     wait_for_target(run, node.origin)
+    print(f"start beside a hanging Consul: {time.monotonic() - began:.2f} s")
     assert not logged(run, "discovery_failed")
 
 

@@ -81,7 +81,11 @@ def host(tmp_path):
             system.put(pair.certificate, f"/root/{name}.pem")
             system.put(pair.key, f"/root/{name}.key")
         system.put(preload(tmp_path, CUT)["LD_PRELOAD"], "/root/cut.so")
-        yield Host(system)
+        host = Host(system)
+        # The container boots to basic.target. A real boot has queued the service's start too.
+        host.type("""mkdir /etc/systemd/system/basic.target.d
+            printf '[Unit]\\nWants=multi-user.target' >/etc/systemd/system/basic.target.d/a.conf""")
+        yield host
 
 
 @pytest.mark.parametrize("command", [RENEW, CHANGE_PORTS], ids=["renewal", "ports"])
