@@ -31,7 +31,7 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
 
   package var description: String {
     switch self {
-    case .systemdQueryFailed(let error): "systemd cannot be asked whether it is one: \(error)"
+    case .systemdQueryFailed(let error): "systemd cannot be queried: \(error)"
     case .noClientSocket: "no socket unit listens for clients"
     case .trialRemoved: "a drop-in has removed the unit's ExecStop="
     case .startChanged: "a drop-in has changed ExecStart="

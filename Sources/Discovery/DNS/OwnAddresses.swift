@@ -19,8 +19,8 @@ struct OwnAddresses {
   func preferred(for host: String) -> [String]? {
     let local = Set(dns[host].lastResponse.map(\.address.host))
     let own = members.filter { $0.url.host == host }
-    let seeds = source.seedAddresses(dns).filter { seed in own.contains { $0.url.port == seed.port }
-    }
+    let ports = own.map(\.url.port)
+    let seeds = source.seedAddresses(dns).filter { ports.contains($0.port) }
     let known = (own.compactMap(\.registeredAddress) + seeds).map(\.host)
     let peers = members.flatMap(addresses).filter { !$0.isLoopback && !local.contains($0.host) }
     let outbound = peers.prefix(Self.peersMax).compactMap { sourceAddress($0)?.host }

@@ -141,14 +141,15 @@ def test_a_sealed_cluster(problems, certificates):
     ("DNS:vault.example.com", None, False),
     ("IP:192.0.2.1", "localhost", False)])
 def test_an_ingress_that_routes_by_host(
-    problems, vault, certificates, tmp_path, names, routed_host, warns,
+    problems, certificates, tmp_path, names, routed_host, warns,
 ):
     authority = Authority(tmp_path / "ca")
     pair = authority.issue("common.example.com", extensions=f"subjectAltName={names}")
     pair.key.chmod(0o600)
-    vault.routed_host = routed_host
-    found = problems("-c", pair.certificate, "-k", pair.key, "--vault-cacert", certificates.ca,
-                     "--vault-addr", f"https://localhost:{vault.port}")
+    with StandInVault(certificates) as vault:
+        vault.routed_host = routed_host
+        found = problems("-c", pair.certificate, "-k", pair.key, "--vault-cacert", certificates.ca,
+                         "--vault-addr", f"https://localhost:{vault.port}")
     found.pop("certificate", None)
     if warns:
         only(found, "location_host", "warn", "`Host: vault.example.com`")

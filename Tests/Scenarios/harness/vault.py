@@ -172,7 +172,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         status, body = 404, {}
         if vault.delay:
             time.sleep(vault.delay)
-        if vault.routed_host not in (None, self.headers["Host"].split(":")[0]):
+        if vault.routed_host and vault.routed_host != self.headers["Host"].split(":")[0]:
             body = b"default backend - 404"
         elif self.path.startswith("/v1/sys/health"):
             status = vault.status
