@@ -133,6 +133,6 @@ def test_systemd_understands_every_line(installed):
     add_drop_in(installed, "socket.conf")
     units = [
         f"./{path.name}" for path in installed.iterdir() if path.suffix in (".service", ".socket")]
-    assert len(units) == 4
+    assert len(units) == 5
     done = judge("verify", *units, folder=installed)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
