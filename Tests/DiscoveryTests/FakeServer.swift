@@ -2,6 +2,7 @@
 import Glibc
 import Synchronization
 import Sys
+import TestSupport
 
 /// A server on the loopback interface that responds to each request with the next of its replies. It
 /// can fail in all the ways that Consul and Vault can.
@@ -24,8 +25,6 @@ final class FakeServer: Sendable {
     var connections = 0
     /// The descriptors of the open connections.
     var open: Set<Int32> = []
-    /// A test that waits for this many requests.
-    var waiter: (count: Int, continuation: CheckedContinuation<Void, Never>)?
   }
 
   let port: UInt16
@@ -68,15 +67,9 @@ final class FakeServer: Sendable {
   /// How many connections were accepted so far.
   var connections: Int { state.withLock { $0.connections } }
 
-  /// Waits until this many requests have arrived in total. Only one caller can wait at a time.
-  func reached(requests count: Int) async {
-    await withCheckedContinuation { continuation in
-      let isReached = state.withLock { state in
-        if state.heads.count < count { state.waiter = (count, continuation) }
-        return state.heads.count >= count
-      }
-      if isReached { continuation.resume() }
-    }
+  /// Waits until this many requests have arrived in total.
+  func reached(requests count: Int) throws {
+    try waitUntil("request \(count)") { heads.count >= count }
   }
 
   /// Ends every connection, as a process does when it stops.
@@ -109,10 +102,6 @@ final class FakeServer: Sendable {
     while let head = readHead(connection) {
       let reply: Reply = state.withLock { state in
         state.heads.append(head)
-        if let waiter = state.waiter, state.heads.count >= waiter.count {
-          state.waiter = nil
-          waiter.continuation.resume()
-        }
         return state.replies.isEmpty ? last : state.replies.removeFirst()
       }
       switch reply {

@@ -2,30 +2,34 @@
 import Redirect
 import Synchronization
 import Sys
+import TestSupport
 
 /// A watcher with its thread and libcurl, and the nodes that it publishes, in order.
 final class LiveFixture {
   let cell: ActiveNodeCell
   let logged = LogCapture()
   let watcher: DiscoveryThread
-  private var changes: AsyncStream<String?>.Iterator
+  private let changes = Changes()
+
+  /// The authorities that the watcher has published, and that the test has not read yet.
+  private final class Changes: Sendable {
+    let unread = Mutex<[String?]>([])
+  }
 
   init(
     _ configuration: DiscoveryConfiguration, time: TimeSource = .system,
     findHosts: @escaping @Sendable () -> LocalHosts = LocalHosts.current
   ) {
     let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: time)
-    let (stream, continuation) = AsyncStream.makeStream(of: String?.self)
     // Observers also run when a node becomes suspect or changes state. Skip those calls.
     let last = Mutex<ActiveNodeSnapshot.Change?>(nil)
-    cell.observe {
+    cell.observe { [changes] in
       let change = cell.load().changes.last
       let previous = last.withLock { exchange(&$0, with: change) }
       guard previous != change else { return }
-      continuation.yield(change?.node?.target.authority)
+      changes.unread.withLock { $0.append(change?.node?.target.authority) }
     }
     self.cell = cell
-    changes = stream.makeAsyncIterator()
     watcher = DiscoveryThread(
       configuration, cell: cell, log: logged.log, time: time, findHosts: findHosts)
   }
@@ -41,7 +45,8 @@ final class LiveFixture {
   }
 
   /// Waits for the next publication. Returns the node's authority, or nil for no node.
-  func nextChange() async -> String? {
-    await changes.next() ?? nil
+  func nextChange() throws -> String? {
+    try waitUntil("a publication") { changes.unread.withLock { !$0.isEmpty } }
+    return changes.unread.withLock { $0.removeFirst() }
   }
 }

@@ -6,21 +6,21 @@ import Sys
 import TestSupport
 import Testing
 
-@Suite("The watcher with real connections", .timeLimit(.minutes(5)))
+@Suite("The watcher with real connections")
 struct LiveTests {
   private static let first = FakeServer.Reply.consul(entry("vault-a"), index: 7)
 
   @Test("Blocking queries share one connection and send the token and our User-Agent")
-  func follows() async throws {
+  func follows() throws {
     let server = try FakeServer([
       Self.first, .consul(entry("vault-b"), index: 9), .consul("", index: 11),
     ])
     let fixture = try LiveFixture.consul(
       [server.authority], environment: ["CONSUL_HTTP_TOKEN": "s.secret"])
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == "vault-a:8200")
-    #expect(await fixture.nextChange() == "vault-b:8200")
-    #expect(await fixture.nextChange() == nil)
+    #expect(try fixture.nextChange() == "vault-a:8200")
+    #expect(try fixture.nextChange() == "vault-b:8200")
+    #expect(try fixture.nextChange() == nil)
     fixture.watcher.stop()
     #expect(server.connections == 1)
     let heads = server.heads
@@ -62,15 +62,15 @@ struct LiveTests {
   @Test(
     "After a broken response the last node stays, and the next response counts",
     arguments: broken.keys.sorted())
-  func survives(name: String) async throws {
+  func survives(name: String) throws {
     let reply = try #require(Self.broken[name])
     // libcurl repeats a request once if a kept connection turns out to be closed, so the reply is
     // there twice.
     let server = try FakeServer([Self.first, reply, reply, .consul(entry("vault-b"), index: 12)])
     let fixture = try LiveFixture.consul([server.authority])
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == "vault-a:8200")
-    #expect(await fixture.nextChange() == "vault-b:8200")
+    #expect(try fixture.nextChange() == "vault-a:8200")
+    #expect(try fixture.nextChange() == "vault-b:8200")
     fixture.watcher.stop()
     #expect(fixture.logged.lines(containing: "warning discovery_failed").count == 1)
     #expect(fixture.logged.lines(containing: "kept=http://vault-a:8200").count == 1)
@@ -78,12 +78,12 @@ struct LiveTests {
   }
 
   @Test("`stop` does not wait for an open blocking query")
-  func stop() async throws {
+  func stop() throws {
     let server = try FakeServer([Self.first])
     let fixture = try LiveFixture.consul([server.authority], wait: .seconds(600))
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == "vault-a:8200")
-    await server.reached(requests: 2)
+    #expect(try fixture.nextChange() == "vault-a:8200")
+    try server.reached(requests: 2)
     fixture.watcher.stop()
     #expect(fixture.cell.load().node != nil)
   }
@@ -110,7 +110,7 @@ struct LiveTests {
   }
 
   @Test("A stuck thread is detected, and its own status applies again when it resumes")
-  func hangs() async throws {
+  func hangs() throws {
     let server = try FakeServer([Self.first])
     let gate = Gate()
     let fixture = try held(by: gate, at: server)
@@ -119,11 +119,11 @@ struct LiveTests {
     #expect(fixture.cell.load().status.state == .starting)
     for _ in 0..<3 { fixture.watcher.check() }
     #expect(fixture.cell.load().status.state == .silent)
-    #expect(await fixture.nextChange() == nil)
+    #expect(try fixture.nextChange() == nil)
     gate.isOpen.store(true, ordering: .releasing)
-    #expect(await fixture.nextChange() == "vault-a:8200")
+    #expect(try fixture.nextChange() == "vault-a:8200")
     // The thread beats only in its next iteration.
-    while !fixture.watcher.check() { try await Task.sleep(for: .milliseconds(1)) }
+    try waitUntil("a heartbeat") { fixture.watcher.check() }
     #expect(fixture.cell.load().status.state == .current)
     #expect(fixture.logged.lines(containing: "discovery_stuck").count == 1)
     #expect(fixture.logged.lines(containing: "discovery_resumed").count == 1)
@@ -136,29 +136,29 @@ struct LiveTests {
     let gate = Gate()
     let fixture = try held(by: gate, at: server)
     try fixture.watcher.start()
-    while !gate.isReached.load(ordering: .acquiring) { _ = poll(nil, 0, 1) }
+    try waitUntil("the thread at the gate") { gate.isReached.load(ordering: .acquiring) }
     #expect(!fixture.watcher.stop(within: .milliseconds(1)))
     gate.isOpen.store(true, ordering: .releasing)
   }
 
   @Test("After a refused connection, the next address is tried")
-  func nextAddress() async throws {
+  func nextAddress() throws {
     let server = try FakeServer([Self.first])
     let fixture = try LiveFixture.consul([FakeServer.refusing().authority, server.authority])
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == "vault-a:8200")
+    #expect(try fixture.nextChange() == "vault-a:8200")
     fixture.watcher.stop()
   }
 
   @Test("A reload gives up a hanging query and queries again at once")
-  func reload() async throws {
+  func reload() throws {
     let server = try FakeServer([Self.first, .hang, .consul(entry("vault-b"), index: 8)])
     let fixture = try LiveFixture.consul([server.authority])
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == "vault-a:8200")
-    await server.reached(requests: 2)
+    #expect(try fixture.nextChange() == "vault-a:8200")
+    try server.reached(requests: 2)
     fixture.watcher.reload()
-    #expect(await fixture.nextChange() == "vault-b:8200")
+    #expect(try fixture.nextChange() == "vault-b:8200")
     fixture.watcher.stop()
   }
 
@@ -174,7 +174,7 @@ struct LiveTests {
   }
 
   @Test("This machine's names are read again every minute")
-  func hosts() async throws {
+  func hosts() throws {
     let server = try FakeServer([], last: Self.first)
     let source = try ConsulSettings(
       access: try ConsulAccess(address: server.authority, environment: Environment([:])),
@@ -187,18 +187,18 @@ struct LiveTests {
         source: .consul(source), targets: TargetGuard(listeners: [listener]), version: "1.2.3"),
       time: clock.source, findHosts: { hosts.found })
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == "vault-a:8200")
-    await server.reached(requests: 2)
+    #expect(try fixture.nextChange() == "vault-a:8200")
+    try server.reached(requests: 2)
     #expect(hosts.reads.load(ordering: .relaxed) == 1)
     hosts.names.withLock { $0 = ["vault-a"] }
     clock.advance(by: .seconds(60))
-    #expect(await fixture.nextChange() == nil)
+    #expect(try fixture.nextChange() == nil)
     #expect(hosts.reads.load(ordering: .relaxed) == 2)
     fixture.watcher.stop()
   }
 
   @Test("The active node is found although others hang, reset or refuse")
-  func probes() async throws {
+  func probes() throws {
     let hung = try FakeServer([.hang, .hang, .hang])
     let resetting = try FakeServer([.reset(after: []), .reset(after: []), .reset(after: [])])
     let active = try FakeServer([.vault(200)])
@@ -213,13 +213,13 @@ struct LiveTests {
         timeout: .seconds(50)))
     let fixture = LiveFixture(DiscoveryConfiguration(source: .nodes(source), version: "1.2.3"))
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == active.authority)
+    #expect(try fixture.nextChange() == active.authority)
     fixture.watcher.stop()
     #expect(active.heads[0].hasPrefix("GET /v1/sys/health HTTP/1.1\r\n"))
   }
 
   @Test("Probes use one connection to each node, even if there are many nodes")
-  func keepAlive() async throws {
+  func keepAlive() throws {
     let nodes = try (0..<8).map { try FakeServer([], last: .vault($0 == 7 ? 200 : 429)) }
     let source = try NodeURLs(
       try nodes.map { try VaultAddress("http://\($0.authority)") },
@@ -228,11 +228,11 @@ struct LiveTests {
         timeout: .seconds(50)))
     let fixture = LiveFixture(DiscoveryConfiguration(source: .nodes(source), version: "1.2.3"))
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == nodes[7].authority)
+    #expect(try fixture.nextChange() == nodes[7].authority)
     // Until the active node is found, connections are replaced after a second.
-    for node in nodes { await node.reached(requests: node.heads.count + 1) }
+    for node in nodes { try node.reached(requests: node.heads.count + 1) }
     let connections = nodes.map(\.connections)
-    for node in nodes { await node.reached(requests: node.heads.count + 6) }
+    for node in nodes { try node.reached(requests: node.heads.count + 6) }
     fixture.watcher.stop()
     #expect(nodes.map(\.connections) == connections)
   }
@@ -388,7 +388,7 @@ struct LiveTests {
   }
 
   @Test("After a reload, nodes are probed over new connections")
-  func reloadReconnects() async throws {
+  func reloadReconnects() throws {
     let node = try FakeServer([], last: .vault(200))
     let source = try NodeURLs(
       [try VaultAddress("http://\(node.authority)")],
@@ -401,11 +401,11 @@ struct LiveTests {
       DiscoveryConfiguration(source: .nodes(source), version: "1"),
       findHosts: { LocalHosts(names: [], failure: nil) })
     try fixture.watcher.start()
-    #expect(await fixture.nextChange() == node.authority)
-    await node.reached(requests: 5)
+    #expect(try fixture.nextChange() == node.authority)
+    try node.reached(requests: 5)
     #expect(node.connections == 1)
     fixture.watcher.reload()
-    await node.reached(requests: node.heads.count + 5)
+    try node.reached(requests: node.heads.count + 5)
     #expect(node.connections == 2)
     fixture.watcher.stop()
     #expect(fixture.cell.load().node != nil)

@@ -1,5 +1,6 @@
 import Synchronization
 import Sys
+import TestSupport
 
 /// Two Vault nodes over TLS, and a Consul agent that lists them. Node 0 leads at first.
 ///
