@@ -92,19 +92,3 @@ package enum Command {
     throw .usage("--generate-completion-script", "expected bash, zsh or fish")
   }
 }
-
-extension Options {
-  /// Parses settings that have no errors, and adds a warning for each one that has no effect.
-  init(_ settings: inout Settings) throws(CommandError) {
-    do {
-      self = try Self.parse(settings.arguments)
-    } catch {
-      // Its message is not shown, since it quotes values.
-      throw CommandError(exitCode: .usage, message: "internal error: valid options were rejected")
-    }
-    let requirements = Requirement.all(self, environment: settings.environment)
-    for requirement in requirements where !requirement.isMet {
-      try requirement.report(in: &settings)
-    }
-  }
-}

@@ -36,13 +36,6 @@ struct MergeTests {
     return type.allValueStrings.first?.uppercased() ?? samples[type.valueName, default: "a"]
   }
 
-  /// In one command line, because a debug build of ArgumentParser is slow to begin a parse.
-  @Test func argumentParserAcceptsEveryMergedFlag() throws {
-    let arguments = Self.names.flatMap { merge("\($0)=\(Self.sample(for: $0))").arguments }
-    #expect(arguments.count == Self.names.count)
-    _ = try Options.parse(arguments)
-  }
-
   @Test(arguments: names)
   func everyFlagIsTheSameFromEveryOrigin(name: String) throws {
     let flag = try #require(FlagSpec.all[name])

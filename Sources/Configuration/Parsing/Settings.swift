@@ -83,7 +83,7 @@ package struct Settings {
   /// Whether a word of a command line is a flag, and so not the value of the one before it.
   package static func isFlag(_ word: String) -> Bool { Token.isOption(word) }
 
-  /// The settings in the one spelling that ArgumentParser gets.
+  /// The settings in one canonical spelling. The restart permit stores their digest.
   var arguments: [String] {
     let options = all.filter { !$0.isOff && $0.key != .consulHostPort }
     return options.map { $0.key.name + ($0.value.map { "=" + $0 } ?? "") }
