@@ -93,8 +93,10 @@ let package = Package(
 
     // What tests of two modules share.
     .target(name: "GuardPage", path: "Tests/GuardPage", swiftSettings: safety),
+    .target(name: "CTestEnvironment", path: "Tests/CTestEnvironment", publicHeadersPath: "."),
     .target(
-      name: "TestSupport", dependencies: ["Sys"], path: "Tests/TestSupport", swiftSettings: safety),
+      name: "TestSupport", dependencies: ["Sys", "CTestEnvironment"], path: "Tests/TestSupport",
+      swiftSettings: safety),
     .target(
       name: "RelaySimulation",
       dependencies: ["Passthrough", "Redirect", "Serving", "Sys", "Telemetry", "TestSupport"],
