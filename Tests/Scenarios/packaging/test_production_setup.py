@@ -3,6 +3,9 @@
 Three fresh hosts each run Vault or OpenBao with Raft's default timing, the redirector and, in one
 variant, a Consul server. The manual's HAProxy is in front of them. The tests of a variant share
 its hosts, and each leaves them healthy.
+
+The tier runs every event in the first variant, and in another variant only the events in which
+that variant differs. Naming this file runs every event in every variant.
 """
 
 import concurrent.futures
@@ -29,6 +32,7 @@ from harness.http import Connection
 from harness.lan import Lan
 from harness.network import private_network
 from harness.polling import wait_until
+from harness.selection import named_paths
 from harness.systemd import FreshSystem, obstacle
 
 pytestmark = pytest.mark.packaging
@@ -113,6 +117,25 @@ VARIANTS = {
     "vault-consul": Variant(has_consul=True, setup=SETUP_WITH_CONSUL, port=8443),
     "openbao-seed": Variant(program="bao", unit="openbao"),
     "vault-relay": Variant(relays=True, setup=SETUP_WITH_SEED + RELAY)}
+WHOLE_VARIANT = "vault-seed"
+
+
+def differs_in(*variants):
+    """Has the tier run a test in these variants too."""
+    assert set(variants) <= set(VARIANTS)
+
+    def record(test):
+        test.differing_variants = variants
+        return test
+
+    return record
+
+
+def pytest_generate_tests(metafunc):
+    variants = list(VARIANTS)
+    if metafunc.definition.path.resolve() not in named_paths(metafunc.config):
+        variants = [WHOLE_VARIANT, *getattr(metafunc.function, "differing_variants", ())]
+    metafunc.parametrize("site", variants, indirect=True, scope="module")
 
 
 def wait(what, probe):
@@ -343,7 +366,7 @@ def start_servers(site, certificates):
     assert site.cluster.call(site.active(), "PUT", "kv/x", {"value": "x"}).status == 204
 
 
-@pytest.fixture(scope="module", params=VARIANTS)
+@pytest.fixture(scope="module")
 def site(request, certificates, tmp_path_factory):
     """The test itself runs on the balancer's host."""
     assert obstacle() is None
@@ -444,6 +467,8 @@ class Load:
                 X_Vault_Token=self._site.cluster.root_token)
 
 
+# Consul's leader stops with the host; a redirector with a passthrough port drains as it stops.
+@differs_in("vault-consul", "vault-relay")
 def test_reboot_of_each_host_fails_no_call(site):
     site.make_active_host_lead_consul()
     with Load(site, "reboots") as load:
@@ -461,6 +486,8 @@ def test_reboot_of_each_host_fails_no_call(site):
     assert load.failures == []
 
 
+# Each variant has its own source of the new leader, unit of Vault, or listener of Vault.
+@differs_in("vault-consul", "openbao-seed", "vault-relay")
 def test_rolling_restart_of_vault_fails_no_call(site):
     with Load(site, "rolling restart") as load:
         for host in [*site.standbys(), site.active()]:
@@ -497,6 +524,8 @@ def test_package_upgrade_on_all_hosts_fails_no_call(site):
     assert before.isdisjoint(site.processes())
 
 
+# With a passthrough port, set-up restarts a service that drains.
+@differs_in("vault-relay")
 def test_changed_flag_on_all_hosts_fails_no_call(site):
     before = site.processes()
     with Load(site, "set-up") as load:
@@ -506,21 +535,34 @@ def test_changed_flag_on_all_hosts_fails_no_call(site):
     assert before.isdisjoint(site.processes())
 
 
-@pytest.mark.parametrize("mistake", ["key", "discovery"])
-def test_restart_of_one_host_with_a_mistake_fails_no_call(site, mistake):
+def restart_one_host_with_a_mistake(site, mistake, path, edit):
+    """Breaks a file with the command `edit`, and then restores it. Returns the failed calls."""
     host = site.standbys()[0]
-    path, edit = {
-        "key": ("/etc/vault-redirector/key.pem", "openssl genpkey -algorithm ed25519 >"),
-        "discovery": ("/etc/default/vault-redirector", "sed -i 's/:8[25]00/:8/'")}[mistake]
     with Load(site, f"wrong {mistake}") as load:
         host.shell(f"cp {path} good; {edit} {path}; systemctl restart vault-redirector || true")
         load.wait_for_more()
         assert host.name not in site.balancer.healthy()
         host.shell(f"cat good >{path}; systemctl restart vault-redirector")
         load.wait_for_recovery()
-    assert load.failures == []
+    return load.failures
 
 
+def test_restart_of_one_host_with_a_wrong_key_fails_no_call(site):
+    failures = restart_one_host_with_a_mistake(
+        site, "key", "/etc/vault-redirector/key.pem", "openssl genpkey -algorithm ed25519 >")
+    assert failures == []
+
+
+# The wrong address is Consul's.
+@differs_in("vault-consul")
+def test_restart_of_one_host_with_a_wrong_discovery_address_fails_no_call(site):
+    failures = restart_one_host_with_a_mistake(
+        site, "discovery", "/etc/default/vault-redirector", "sed -i 's/:8[25]00/:8/'")
+    assert failures == []
+
+
+# With a passthrough port, the package restarts a service that drains.
+@differs_in("vault-relay")
 def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
     host = site.standbys()[0]
     host.system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/root/old.deb")
@@ -531,6 +573,8 @@ def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
     assert load.failures == []
 
 
+# Each variant learns the node's name in its own way, or relays to the node.
+@differs_in("vault-consul", "openbao-seed", "vault-relay")
 def test_active_host_s_own_redirector_serves_under_its_loopback_name(site):
     site.wait_until_healthy()
     host = site.active()
@@ -596,6 +640,8 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
     assert load.failures == []
 
 
+# Consul reports the new leader; OpenBao has its own command and election.
+@differs_in("vault-consul", "openbao-seed")
 def test_step_down_fails_no_call(site):
     with Load(site, "step-down") as load:
         active = site.active()
@@ -615,6 +661,8 @@ def test_step_down_fails_no_call(site):
     assert load.failures == []
 
 
+# Consul loses its leader at the same time.
+@differs_in("vault-consul")
 def test_power_loss_of_the_active_host_fails_at_most_three_calls(site):
     site.make_active_host_lead_consul()
     with Load(site, "power loss") as load:
