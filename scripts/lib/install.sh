@@ -295,6 +295,20 @@ need_binary() {
   export REDIRECTOR_BINARY
 }
 
+# Every debug build has the same flags, so that none invalidates another.
+debug=(--package-path "$root" --explicit-target-dependency-import-check error)
+
+# Like need_binary, but builds the debug binary, which takes half the CPU time.
+need_debug_binary() {
+  if [ -z "${REDIRECTOR_BINARY:-}" ]; then
+    need_build
+    echo "Building the debug binary; the first time takes a few minutes."
+    quietly swift build "${debug[@]}" --product vault-redirector
+    REDIRECTOR_BINARY=$root/.build/debug/vault-redirector
+  fi
+  need_binary
+}
+
 need_certificates() {
   command -v openssl >/dev/null || install_packages openssl
 }
