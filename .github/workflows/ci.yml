@@ -27,7 +27,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          fetch-depth: 0 # The upgrade test builds release 1.3.0.
+          fetch-depth: 0 # The upgrade test builds an earlier release from the history.
       - name: Trust the checkout, which belongs to the runner's user
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
