@@ -1,6 +1,7 @@
-/// A cause that commands decide by. Its message may be reworded, so nobody searches that.
+/// Why discovery finds no target. Commands decide by this value, and never search a message, which
+/// may be reworded.
 package enum DiscoveryFault: Sendable {
-  /// Consul has refused the token, or shows no node to a caller without one.
+  /// Consul has refused the token, or its ACLs may hide all nodes from a caller without a token.
   case consulToken
   /// Consul's address is probably Vault's.
   case notConsul

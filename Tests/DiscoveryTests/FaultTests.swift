@@ -25,6 +25,19 @@ struct FaultTests {
     #expect(faults(fixture) == [])
   }
 
+  @Test(arguments: [("allow", false), ("deny", true), (nil, true)] as [(String?, Bool)])
+  func anEmptyListWithoutAToken(defaultPolicy: String?, mayBeHidden: Bool) throws {
+    let fixture = try MachineFixture.consul()
+    var response = consulResponse("")
+    response.fields["x-consul-default-acl-policy"] = defaultPolicy
+    try fixture.consul(response)
+    #expect(faults(fixture) == (mayBeHidden ? [.consulToken] : []))
+    let reason = try #require(fixture.status.lastError)
+    #expect(reason.contains("CONSUL_HTTP_TOKEN") == mayBeHidden)
+    #expect(reason.contains("Vault is not up") == (defaultPolicy != "deny"))
+    #expect(reason.contains("SIGHUP") == (defaultPolicy != "deny"))
+  }
+
   @Test func vaultsPortIsProbablyNotConsuls() throws {
     let fixture = try MachineFixture.consul(address: "127.0.0.1:8200")
     try fixture.consulFails()

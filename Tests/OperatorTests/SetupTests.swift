@@ -295,11 +295,12 @@ private let unprobed = ClusterFinding(
 
   @Test(arguments: [
     (DiscoveryFault.consulToken, ExitCode.unavailable), (.expectsTLS, .unavailable),
-    (.notConsul, .success),
+    (.notConsul, .unavailable),
   ])
   func theFaultDecidesAndNotItsWords(fault: DiscoveryFault, code: ExitCode) {
     host.finding = ClusterFinding(reason: "reworded", faults: [fault])
     #expect(host.setUp("\(simplest) --dry-run") == code)
+    #expect(host.setUp("\(simplest) --dry-run --force") == code)
     host.finding = ClusterFinding(reason: "CONSUL_HTTP_TOKEN; the port expects TLS; use https://")
     #expect(host.setUp("\(simplest) --dry-run") == .success)
   }

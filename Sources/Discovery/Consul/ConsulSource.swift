@@ -71,13 +71,16 @@ struct ConsulSource: MemberSource {
       metadata: ["reason": "\(error)"])
   }
 
-  /// Before 1.11, Consul does not report that ACLs have filtered the result.
+  /// The causes of an empty list that Consul's response does not rule out.
   private var emptyHint: String {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
-    return "consul lists no instance of --service \(service): check the name"
-      + (settings.access.token == .none
-        ? ", or set CONSUL_HTTP_TOKEN if consul has ACLs"
-        : ", and that the token has service:read and node:read")
+    var causes = ["the name is wrong", "Vault is not up", "it has left consul at a SIGHUP"]
+    if settings.access.token != .none {
+      causes.append("the token lacks service:read and node:read")
+    } else if faults.contains(.consulToken) {
+      causes.append("consul has ACLs, and CONSUL_HTTP_TOKEN is not set")
+    }
+    return "consul lists no instance of --service \(service): " + causes.joined(separator: ", or ")
   }
 }
 

@@ -222,10 +222,14 @@ struct ConsulWatch {
       let warning = "consul hides nodes from this token; it needs service:read and node:read"
       return .instances(entries, .partial, warning: warning)
     }
-    // Before 1.11, Consul does not report that ACLs have filtered the result.
-    if entries.isEmpty, token == nil, now >= rebuiltUntil { faults.insert(.consulToken) }
-    // Consul does not send that field without a token, nor in a streamed response.
-    if entries.isEmpty, response.fields["x-consul-default-acl-policy"] == "deny",
+    // Consul does not report filtering without a token, in a streamed response, or before 1.11.
+    // Since 1.9 it sends its default policy, also without ACLs. Before that, an empty list cannot be
+    // told from one that ACLs hide.
+    let defaultPolicy = response.fields["x-consul-default-acl-policy"]
+    if entries.isEmpty, token == nil, defaultPolicy != "allow", now >= rebuiltUntil {
+      faults.insert(.consulToken)
+    }
+    if entries.isEmpty, defaultPolicy == "deny",
       token == nil || ConsulFreshness(response).isStreamed
     {
       let warning =

@@ -21,7 +21,7 @@ struct ClusterCheck: DiagnosticCheck {
       remedy: table.faults.contains(.notConsul)
         ? "give Consul's address, or --vault-seed in its place"
         : "check Consul's address and --service; CONSUL_HTTP_TOKEN needs service:read and "
-          + "node:read")
+          + "node:read; a Vault that has left Consul at a SIGHUP needs a restart")
   }
 
   private var members: [CheckResult] {

@@ -47,6 +47,7 @@ struct ClusterFinding {
     if faults.contains(.expectsTLS) || states.contains(.active) || states.contains(.unauthorized) {
       return "Vault runs, but no node would get clients: \(reason)"
     }
+    if faults.contains(.notConsul) { return "Consul does not respond at this address: \(reason)" }
     return faults.contains(.consulToken) ? "Consul runs, but shows no node: \(reason)" : nil
   }
 
