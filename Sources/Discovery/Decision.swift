@@ -72,6 +72,7 @@ extension Decision {
       activeAt = probes.activeAt
       if probes.isLastKnownNode { warnings.append(.lastKnownNode) }
     }
+    if facts.deregisteredActive == url { warnings.append(.activeNodeDeregistered) }
     if name?.hasFailed == true { warnings.append(.unresolvedTarget(url.host)) }
     if let routeGuard = facts.routeGuard {
       routing = Routing(member, routeGuard) { facts.names[$0]?.isComplete ?? false }

@@ -76,7 +76,7 @@ final class DiscoveryMachine {
     if let target = memory.target, let confirmed = health.lastKnown {
       let isVerified = inventory.prober != nil
       state.target = SavedState.Target(target, confirmed: confirmed, isVerified: isVerified)
-    } else if savedTarget != nil {
+    } else if savedTarget != nil || inventory.unlistedSaved != nil {
       state.target = configuration.saved.target
     }
     state.cluster = memory.affinity.current
@@ -224,7 +224,10 @@ final class DiscoveryMachine {
       endpoint: endpoint, report: report, current: memory.target?.knownEndpoint)
     inventory.record(outcome, sent: sent, now: now.monotonic)
     health.record(probe: report.state, hasTarget: hasTarget, now: now)
-    return report.state == .active ? .reportedActive(endpoint) : .other
+    guard report.state == .active else { return .other }
+    // A node that has announced its stop is expected to leave the registry.
+    if !isTargetPaused { inventory.record(active: node.member.target, probeSentAt: sent) }
+    return .reportedActive(endpoint)
   }
 
   private func handleSource(_ result: OutboundResult, now: Moment) {
@@ -274,12 +277,26 @@ final class DiscoveryMachine {
   private func offerSavedTarget(isNeeded: Bool, now: MonotonicTime) -> Member? {
     guard let saved = savedTarget, health.state != .starting else { return nil }
     savedTarget = nil
-    guard health.state == .silent, isNeeded else { return nil }
+    guard isNeeded else { return nil }
+    guard health.state == .silent else {
+      probeIfDeregistered(saved, now: now)
+      return nil
+    }
     let member = inventory.add(saved: saved.member)
     // With probes, a node that has never passed one has to do that first.
     let isUsable = saved.isVerified || inventory.prober == nil
     if isUsable { health.restore(confirmed: saved.confirmed) }
     return inventory.refresh(target: isUsable ? member : nil, now: now)
+  }
+
+  /// The registry may have lost the active node, which the last process went on probing. The node
+  /// becomes the target like any other: by reporting itself active.
+  private func probeIfDeregistered(_ saved: RestoredTarget, now: MonotonicTime) {
+    guard inventory.source.isRegistry, inventory.prober != nil, saved.isVerified,
+      let list = inventory.membership.list, !list.hasActive
+    else { return }
+    inventory.add(unlistedSaved: saved.member)
+    _ = inventory.refresh(target: nil, now: now)
   }
 }
 

@@ -173,6 +173,10 @@ final class DiscoveryMetrics: Sendable {
     guard status.source == .consul else { return families }
     families += [
       MetricFamily(
+        "active_node_deregistered", .gauge,
+        help: "1 while the active node responds to probes, but Consul no longer lists it.",
+        [MetricSample(status.warnings.contains(.activeNodeDeregistered) ? 1 : 0)]),
+      MetricFamily(
         "discovery_index", .gauge, help: "X-Consul-Index of the last response.",
         status.index.map { [MetricSample(Double($0))] } ?? []),
       MetricFamily(

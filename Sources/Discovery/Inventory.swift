@@ -18,6 +18,8 @@ struct Inventory {
   private var isOutdated = true
   /// The source's request, while its server's name is being resolved.
   private var unresolved: (request: OutboundRequest, deadline: MonotonicTime)?
+  /// The last process's target, while it is probed although the registry does not list it.
+  private(set) var unlistedSaved: Member?
 
   init(_ configuration: DiscoveryConfiguration, _ context: SourceContext, now: MonotonicTime) {
     self.configuration = configuration
@@ -109,6 +111,10 @@ struct Inventory {
 
   mutating func endGrace() { membership.endGrace() }
 
+  mutating func record(active target: RedirectTarget, probeSentAt: MonotonicTime) {
+    membership.record(active: target, probeSentAt: probeSentAt)
+  }
+
   mutating func beganConnecting(to endpoint: NodeEndpoint) { prober?.beganConnecting(to: endpoint) }
 
   mutating func setLocalHosts(_ hosts: Set<String>) {
@@ -161,6 +167,7 @@ struct Inventory {
       let isNew = list.members != membership.list?.members
       let isAccepted = membership.update(list, hasTarget: hasTarget)
       guard isAccepted else { break }
+      reviewUnlistedSaved(after: list)
       isOutdated = true
       prober?.scheduleNow(now)
       // A node that was replaced has its old name at a new address.
@@ -178,6 +185,27 @@ struct Inventory {
     if let known = prober?.node(at: member.target) { return known.member }
     membership.addProbeable(member)
     return member
+  }
+
+  /// Has the last process's target probed, although the registry's list lacks it. As an unlisted
+  /// member it introduces no cluster, and yields to any listed node that is active.
+  mutating func add(unlistedSaved saved: Member) {
+    var member = saved
+    member.isListed = false
+    unlistedSaved = member
+    membership.addProbeable(member)
+    isOutdated = true
+  }
+
+  /// A busy registry can send its next list before the node's first probe has ended.
+  private mutating func reviewUnlistedSaved(after list: MemberList) {
+    guard let member = unlistedSaved else { return }
+    let isAwaited = prober?.node(at: member.target)?.result == .pending
+    if isAwaited, !list.hasActive {
+      membership.addProbeable(member)
+    } else {
+      unlistedSaved = nil
+    }
   }
 
   mutating func apply(_ hints: DecisionHints, now: MonotonicTime) {
@@ -220,7 +248,8 @@ struct Inventory {
     return Facts(
       nodes: Aliases.merge(nodes, target: target?.target), list: membership.list,
       names: names, areProbesOn: prober != nil, isIncomplete: isIncomplete,
-      routeGuard: configuration.findsRoutes ? targets : nil)
+      routeGuard: configuration.findsRoutes ? targets : nil,
+      deregisteredActive: membership.deregisteredActive)
   }
 
   private mutating func orderOwnAddresses() {

@@ -167,6 +167,7 @@ final class Publisher {
             ["nodes": "\(([name] + names).joined(separator: " "))", "first": "\(name)"]
           )
         case .lastKnownNode: (.lastKnownNode, ["node": "\(name)"])
+        case .activeNodeDeregistered: (.activeNodeDeregistered, ["node": "\(name)"])
         case .unresolvedTarget(let host): (.targetUnresolved, ["name": "\(host)"])
         }
       log.warning(event, "\(warning.text); \(warning.remedy)", metadata: metadata)

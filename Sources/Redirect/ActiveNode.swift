@@ -144,6 +144,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
   case otherActiveNodes([String])
   /// With seeds: nothing else responds that could name the target's successor.
   case lastKnownNode
+  /// With Consul and probes: the target is still active, although Consul has lost it.
+  case activeNodeDeregistered
   /// The target's host.
   case unresolvedTarget(String)
 
@@ -154,6 +156,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
     case .otherActiveNodes(let names):
       "more than one node is active, and these get no clients: \(names.prefix(5).joined(separator: ", "))"
     case .lastKnownNode: "the leader is the only known node, so nothing could name its successor"
+    case .activeNodeDeregistered:
+      "the active node is no longer registered in consul, and a successor may not be either"
     case .unresolvedTarget(let host): "the target's name \(host) does not resolve on this host"
     }
   }
@@ -163,6 +167,9 @@ package enum DiscoveryWarning: Equatable, Sendable {
     case .otherClusters: "remove them, or set --cluster-id if theirs is the right one"
     case .otherActiveNodes: "look for a clone, a restored copy, or one node under two names"
     case .lastKnownNode: "use a DNS name for all nodes, or a load balancer, as the seed"
+    case .activeNodeDeregistered:
+      "give Vault a service_registration block, and restart the standbys first and the active "
+        + "node last"
     case .unresolvedTarget: "check that clients can resolve it"
     }
   }

@@ -48,6 +48,7 @@ package enum Event: String, CaseIterable, Sendable {
   // Discovery
   case activeNodeChanged = "active_node_changed"
   case activeNodeSuspect = "active_node_suspect"
+  case activeNodeDeregistered = "active_node_deregistered"
   case pauseStarted = "pause_started"
   case pauseExpired = "pause_expired"
   case failoverCompleted = "failover_completed"

@@ -1,7 +1,7 @@
 import Redirect
 import Sys
 
-/// The source's last list, completed from earlier ones where it is partial, and the grace period of
+/// The source's last list, completed from earlier ones where it is partial, and what is known about
 /// a target that has been deregistered.
 struct Membership {
   private let isRegistry: Bool
@@ -13,13 +13,18 @@ struct Membership {
   private(set) var probeable: [Member] = []
   /// The index of each target in `list`.
   private var indices: [RedirectTarget: Int] = [:]
-  private var absence = Absence.no
+  /// Nil unless the current target is missing from a registry's complete list.
+  private var absence: Absence?
+  /// The target, once it has reported itself active after its grace period. A partial list restarts
+  /// the grace period, but does not show that the node is back, so this outlasts `absence`.
+  private(set) var deregisteredActive: RedirectTarget?
 
-  /// Whether the current target is missing from a registry's complete list.
-  private enum Absence: Equatable {
-    case no
-    case since(MonotonicTime)
-    case pastGrace
+  private struct Absence {
+    let target: RedirectTarget
+    /// When `--vanish-grace` is over.
+    let deadline: MonotonicTime
+    /// Also before the deadline, if the node has announced its stop.
+    var isPastGrace = false
   }
 
   init(isRegistry: Bool, isProbed: Bool, grace: Duration) {
@@ -29,7 +34,8 @@ struct Membership {
   }
 
   var graceEnd: MonotonicTime? {
-    if case .since(let start) = absence { start + grace } else { nil }
+    guard let absence, !absence.isPastGrace else { return nil }
+    return absence.deadline
   }
 
   func member(at target: RedirectTarget) -> Member? {
@@ -52,7 +58,7 @@ struct Membership {
   private var claimOfUnlisted: Claim {
     guard isRegistry else { return .none }
     return list?.completeness == .complete
-      ? .deregistered(isRecent: absence != .pastGrace) : .unknown
+      ? .deregistered(isRecent: absence?.isPastGrace != true) : .unknown
   }
 
   /// - Returns: false if the list is ignored: a stale one is used only if there is no better one.
@@ -76,7 +82,8 @@ struct Membership {
 
   /// The next complete list replaces it.
   mutating func addProbeable(_ member: Member) {
-    if !probeable.contains(where: { $0.target == member.target }) { probeable.append(member) }
+    let isKnown = probeable.contains { $0.target == member.target }
+    if !isKnown, indices[member.target] == nil { probeable.append(member) }
   }
 
   mutating func expire() {
@@ -85,14 +92,26 @@ struct Membership {
 
   /// Starts or cancels the grace period.
   mutating func track(_ target: RedirectTarget?, now: MonotonicTime) {
-    if let target, isRegistry, list?.completeness == .complete, indices[target] == nil {
-      if absence == .no { absence = .since(now) }
-    } else {
-      absence = .no
+    guard let target, isRegistry, indices[target] == nil else {
+      absence = nil
+      deregisteredActive = nil
+      return
+    }
+    if list?.completeness != .complete {
+      absence = nil
+    } else if absence == nil {
+      absence = Absence(target: target, deadline: now + grace)
     }
   }
 
-  mutating func endGrace() { absence = .pastGrace }
+  mutating func endGrace() { absence?.isPastGrace = true }
+
+  /// A node that stops leaves the registry first, and may still respond as active. So only a probe
+  /// that was sent after the whole grace period counts.
+  mutating func record(active target: RedirectTarget, probeSentAt: MonotonicTime) {
+    guard let absence, absence.target == target, absence.isPastGrace else { return }
+    if probeSentAt >= absence.deadline { deregisteredActive = target }
+  }
 
   private mutating func replace(with new: MemberList?) {
     list = new

@@ -21,6 +21,8 @@ struct Facts {
   let isIncomplete: Bool
   /// What the passthrough port may connect to; nil without that port.
   let routeGuard: TargetGuard?
+  /// The last decision's target, if it has stayed active after the registry has lost it.
+  var deregisteredActive: RedirectTarget?
   /// The last decision's target as it is described now; nil if its URL leads to another host now.
   var lastTarget: Member?
   /// The last process's target, in the one pass in which the first query or probes have failed.

@@ -179,6 +179,11 @@ CASES = {
         {"discovery_last_known_node": after(5, 1)}, {14.75: "", 15: "LastKnownNode warning"}),
     "the only other seed reboots": (
         {"discovery_last_known_node": [Part(5, 0), Part(8, 1), *always(0)]}, {12.75: "", 15: ""}),
+    "consul has lost the active node": (
+        {"active_node_deregistered": after(5, 1)},
+        {9.75: "", 10: "ActiveNodeDeregistered warning"}),
+    "the active node's consul agent is away for three minutes": (
+        {"active_node_deregistered": [Part(5, 0), Part(3, 1), *always(0)]}, {7.75: "", 10: ""}),
     "four elections in an hour": (
         {"active_node_changes_total": [Part(2, 1), Part(10, 1, 0.8), *always(9)]},
         {12: "", 20: ""}),

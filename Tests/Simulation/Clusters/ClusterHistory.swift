@@ -6,6 +6,7 @@ enum ClusterHistory: CaseIterable {
   case rebootBesideStray, crashBehindBalancer, coldStartBehindBalancer, restoredCopy, listedClone,
     forcedRestore, plannedReplacement, restartedDevServer, balancerAsAPIAddress
   case reusedAddress, unsealedAfterCutOver, survivorWithoutQuorum, blueGreen, recoveredNode
+  case lostRegistration
 
   func run(seed: UInt64, isTracing: Bool) throws {
     let run = try HistoryRun(self, seed: seed)
@@ -82,7 +83,31 @@ enum ClusterHistory: CaseIterable {
     case .survivorWithoutQuorum: try Self.leaveSurvivor(run)
     case .blueGreen: try Self.moveToGreen(run)
     case .recoveredNode: try Self.recoverOutvotedNode(run)
+    case .lostRegistration: try Self.loseRegistration(run)
     }
+  }
+
+  /// Consul loses the active node, or all nodes, and the redirector restarts. While it is down the
+  /// next time, a listed node takes over, and the saved node is a deposed leader or another cluster's.
+  private static func loseRegistration(_ run: HistoryRun) throws {
+    let world = run.world
+    try run.expect(0)
+    try run.step { run.register(run.flipCoin() ? [] : [1, 2]) }
+    try world.restart()
+    try run.expect(0)
+    guard world.cell.load().status.warnings.contains(.activeNodeDeregistered) else {
+      throw Violation("an active node that Consul has lost raises a warning", "no warning")
+    }
+    let isReplaced = run.flipCoin()
+    run.cluster([0], id: isReplaced ? "staging" : ClusterNode.firstCluster, isWrong: true)
+    if isReplaced {
+      try world.restart()
+      try world.advance(Int64(ClusterAffinity.takeoverDelay.wholeMilliseconds) + 5000)
+    }
+    run.cluster([1, 2])
+    run.register([1, 2])
+    try world.restart()
+    try run.expect(1)
   }
 
   /// A past leader's address goes to a staging node. Then production has an election.

@@ -32,6 +32,7 @@ final class HistoryRun {
       case .reusedAddress, .unsealedAfterCutOver, .blueGreen: (.seed, 4, .balancer)
       case .survivorWithoutQuorum: (.seed, 5, .balancer)
       case .recoveredNode: (eitherMode, 3, .all)
+      case .lostRegistration: (.verified, 3, .all)
       }
     var settings = ClusterSettings(
       mode: layout.mode, nodeCount: layout.nodeCount, seeds: layout.seeds, &random)
@@ -70,6 +71,16 @@ final class HistoryRun {
       world.nodes[index].activeSince = world.electionCount * 10
       if isWrong { world.wrongNodes?.insert(world.nodes[index].name) }
     }
+  }
+
+  /// Consul lists exactly these nodes, each with the tag of its present state.
+  func register(_ members: [Int]) {
+    world.consul.index += 1
+    for index in world.nodes.indices {
+      world.nodes[index].isRegistered = members.contains(index)
+      world.nodes[index].tag = world.nodes[index].state == .active ? "active" : "standby"
+    }
+    world.wakeQueries()
   }
 
   func crash(_ members: [Int]) {

@@ -91,6 +91,15 @@ groups:
             {{ $labels.instance }} knows no Vault node but the leader
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorlastknownnode
 
+      - alert: VaultRedirectorActiveNodeDeregistered
+        expr: last_over_time(vault_redirector_active_node_deregistered[5m]) == 1
+        for: 5m # Outlasts a restart of the node's Consul agent.
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} redirects to a Vault node that Consul no longer lists
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectoractivenodederegistered
+
       # On a port without clients, a scanner alone can set the gauge. It lasts for a minute after the
       # last connection, so `for` ignores a short scan. As on the status page, `admin` is no outage.
       # Below one failure in five seconds, the cause may be a single stray client of a quiet port.
