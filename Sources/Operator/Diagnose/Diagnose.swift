@@ -1,7 +1,6 @@
 package import Configuration
 package import Discovery
 import Sys
-import TLS
 import Telemetry
 
 /// `--diagnose`: runs discovery once, checks the result as a client would, and prints each check.
@@ -25,7 +24,6 @@ func runChecks(
     ClusterCheck(table: table),
     LocationCheck(
       table: table, security: vaultSecurity, servesTLS: configuration.tls != nil,
-      ownNames: (try? configuration.tls?.load(tickets: TicketKeyRing()))?.dnsNames ?? [],
       relays: configuration.passthrough != nil,
       listensOnLoopback: configuration.endpoints.allSatisfy {
         $0.name != .public || $0.address.isLoopback

@@ -4,13 +4,12 @@ import Sys
 
 /// The redirect's `Location`, as an ordinary client on this host sees it.
 struct LocationCheck: DiagnosticCheck {
-  private static let ownNamesMax = 8
+  /// No proxy has a route for this name (RFC 6761), and Vault accepts any name.
+  private static let foreignHost = "vault-redirector.invalid"
 
   let table: NodeTable
   let security: OutboundSecurity
   let servesTLS: Bool
-  /// The DNS names in the redirector's own certificates.
-  let ownNames: [String]
   /// Whether there is a passthrough port.
   let relays: Bool
   /// Whether all public listeners are on loopback, so that all clients are local.
@@ -59,29 +58,25 @@ struct LocationCheck: DiagnosticCheck {
     }
   }
 
-  /// The CLIs and agents send the node the `Host` that they have sent us. A proxy that routes by it
-  /// fails them, while curl works. A certificate may also have the nodes' names, so several are tried.
+  /// The CLIs and agents send the node the `Host` that they have sent us. A proxy that routes by that
+  /// header fails them, while curl works.
   private func firstHost(
     at target: RedirectTarget, _ probe: LocationProbe, _ addresses: [SocketAddress]
   ) -> [CheckResult] {
-    // A wildcard is no valid host.
-    let names = ownNames.compactMap { RedirectTarget(scheme: .https, host: $0, port: 443)?.host }
-    for name in names.filter({ $0 != target.host.lowercased() }).prefix(Self.ownNamesMax) {
-      let problem: String
-      switch probe.connect(to: addresses, keepingHost: name) {
-      case .response(.unexpected, let text, _): problem = "the response is not Vault's (\(text))"
-      case .unreachable(let reason): problem = "there is no response (\(reason))"
-      default: continue
-      }
-      return [
-        .warn(
-          "location_host",
-          "with `Host: \(name)` at \(target.origin), \(problem); the CLIs and agents keep that header "
-            + "after a redirect",
-          remedy: "route to the nodes by TCP or SNI, and not by the Host header")
-      ]
+    let problem: String
+    switch probe.connect(to: addresses, keepingHost: Self.foreignHost) {
+    case .response(.unexpected, let text, _): problem = "the response is not Vault's (\(text))"
+    case .unreachable(let reason): problem = "there is no response (\(reason))"
+    default: return []
     }
-    return []
+    return [
+      .warn(
+        "location_host",
+        "with `Host: \(Self.foreignHost)` at \(target.origin), \(problem); the CLIs and agents keep "
+          + "their first Host after a redirect, so they fail unless the proxy there routes the load "
+          + "balancer's name and port",
+        remedy: "route to the nodes by TCP or SNI, and not by the Host header")
+    ]
   }
 
   private func address(of target: RedirectTarget, _ addresses: [SocketAddress]) -> CheckResult {

@@ -96,13 +96,6 @@ package final class TLSContext: @unchecked Sendable {
 extension TLSContext {
   package var facts: [CertificateFacts] { credentials.map(\.facts) }
 
-  /// Those among the leaves' subject alternative names, which may be wildcards.
-  package var dnsNames: [String] {
-    credentials.flatMap(\.chain.leaf.hostNames).filter {
-      SocketAddress(numeric: $0, port: 0) == nil
-    }
-  }
-
   package var expiring: [Expiring] {
     credentials.flatMap { $0.expiring(at: WallClock.now()) } + (clients?.load().expiring ?? [])
   }

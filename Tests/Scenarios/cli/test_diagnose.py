@@ -136,13 +136,12 @@ def test_a_sealed_cluster(problems, certificates):
     assert "unseal" in found["member"] and found["active_node"].startswith("fail")
 
 
-@pytest.mark.parametrize(("names", "routed_host", "warns"), [
-    ("DNS:*.example.com,DNS:localhost,DNS:vault.example.com", "localhost", True),
-    ("DNS:vault.example.com", None, False),
-    ("IP:192.0.2.1", "localhost", False)])
-def test_an_ingress_that_routes_by_host(
-    problems, certificates, tmp_path, names, routed_host, warns,
-):
+@pytest.mark.parametrize(("names", "routed_host"), [
+    ("DNS:vault.example.com", "localhost"),
+    ("DNS:*.example.com", "localhost"),
+    ("DNS:localhost", "localhost"),
+    ("DNS:vault.example.com", None)])
+def test_an_ingress_that_routes_by_host(problems, certificates, tmp_path, names, routed_host):
     authority = Authority(tmp_path / "ca")
     pair = authority.issue("common.example.com", extensions=f"subjectAltName={names}")
     pair.key.chmod(0o600)
@@ -151,8 +150,8 @@ def test_an_ingress_that_routes_by_host(
         found = problems("-c", pair.certificate, "-k", pair.key, "--vault-cacert", certificates.ca,
                          "--vault-addr", f"https://localhost:{vault.port}")
     found.pop("certificate", None)
-    if warns:
-        only(found, "location_host", "warn", "`Host: vault.example.com`")
+    if routed_host:
+        only(found, "location_host", "warn", "unless the proxy there routes")
     else:
         assert found == {}
-    assert "common.example.com" not in vault.hosts
+    assert set(vault.hosts) == {f"localhost:{vault.port}", "vault-redirector.invalid"}
