@@ -75,7 +75,6 @@ _DIRECTIVES = {
     "PrivateTmp": Means((("--tmpfs", "/tmp"), ("--tmpfs", "/var/tmp"))),
     "PrivateDevices": Means((("--dev", "/dev"),), calls=("@raw-io",)),
     "ProtectClock": Means(calls=("@clock",)),
-    "ProtectHostname": Means((("--unshare-uts",),), calls=("sethostname", "setdomainname")),
     "ProtectKernelLogs": Means(calls=("syslog",)),
     "ProtectKernelModules": Means((("--tmpfs", "/usr/lib/modules"),), calls=("@module",)),
     "ProtectKernelTunables": Means(

@@ -46,6 +46,15 @@ def test_a_start_ends_when_clients_are_served(systemd, tls):
         "redirecting to https://192.0.2.1:8200 (vault-a)"))
 
 
+def test_the_service_sees_a_new_host_name_and_cannot_set_one(systemd):
+    systemd.add("[Service]\nExecStartPre=-/usr/bin/hostname set-by-the-service\n")
+    systemd.systemctl("start")
+    systemd.wait_for_line("you must be root to change the host name")
+    systemd.run("hostname", "vault-a")
+    (process,) = systemd.show("MainPID")
+    assert systemd.run("nsenter", "--uts", "--target", process, "hostname") == "vault-a\n"
+
+
 def test_a_port_below_1024(systemd, tls):
     systemd.port = 443
     systemd.add((FILES / "low-port.conf").read_text() + "Environment=VAULT_REDIRECTOR_PORT=443\n")

@@ -43,7 +43,7 @@ int main(void) {
   TRY("LockPersonality", personality(ADDR_NO_RANDOMIZE));
   TRY("MemoryDenyWriteExecute", mprotect(page, 4096, PROT_READ | PROT_EXEC));
   TRY("ProtectClock", clock_settime(CLOCK_REALTIME, &time));
-  TRY("ProtectHostname", sethostname(name, 1));
+  TRY("sethostname", sethostname(name, 1));
   TRY("ProtectKernelLogs", syscall(SYS_syslog, 3, 0, 0));
   TRY("ProtectKernelModules", syscall(SYS_delete_module, name, 0));
   TRY("SystemCallFilter", ptrace(PTRACE_TRACEME, 0, 0, 0));
@@ -63,7 +63,7 @@ FORBIDDEN = {
     "RestrictAddressFamilies": "EAFNOSUPPORT", "RestrictNamespaces": "EPERM",
     "RestrictRealtime": "EPERM",
     "RestrictSUIDSGID": "EPERM", "LockPersonality": "EPERM", "MemoryDenyWriteExecute": "EPERM",
-    "ProtectClock": "EPERM", "ProtectHostname": "EPERM", "ProtectKernelLogs": "EPERM",
+    "ProtectClock": "EPERM", "sethostname": "EPERM", "ProtectKernelLogs": "EPERM",
     "ProtectKernelModules": "EPERM", "SystemCallFilter": "EPERM", "ProtectSystem": "EROFS",
     "ProtectControlGroups": "EROFS", "ProtectKernelTunables": "ENOENT", "ProcSubset": "ENOENT",
     "ProtectProc": "ENOENT", "PrivateDevices": "ENOENT", "PrivateTmp": "ENOENT", "nothing": "0"}
