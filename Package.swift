@@ -102,7 +102,7 @@ let package = Package(
       dependencies: ["Passthrough", "Redirect", "Serving", "Sys", "Telemetry", "TestSupport"],
       path: "Tests/RelaySimulation", exclude: ["defects"], swiftSettings: safety),
 
-    .testTarget(name: "SysTests", dependencies: ["Sys"], swiftSettings: safety),
+    .testTarget(name: "SysTests", dependencies: ["Sys", "TestSupport"], swiftSettings: safety),
     .testTarget(
       name: "HTTP1Tests", dependencies: ["HTTP1", "GuardPage"], swiftSettings: safety),
     .testTarget(name: "TelemetryTests", dependencies: ["Telemetry", "Sys"], swiftSettings: safety),

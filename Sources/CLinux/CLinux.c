@@ -36,6 +36,8 @@ int clinux_unread(int socket) {
   return ioctl(socket, SIOCINQ, &bytes) == 0 ? bytes : -1;
 }
 
+int clinux_syncfs(int file) { return syncfs(file); }
+
 int clinux_forbid_dumps(void) { return prctl(PR_SET_DUMPABLE, 0, 0, 0, 0); }
 
 uint64_t clinux_memory_bytes(void) {

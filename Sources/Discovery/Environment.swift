@@ -78,9 +78,11 @@ func readFile(_ path: String, option: String) throws(DiscoveryError) -> String {
   do {
     return try FileContents(path: path, bytesMax: 1 << 20).text
   } catch {
-    if case .tooLarge = error {
+    switch error {
+    case .tooLarge, .untrustedLink:
       throw .invalidContent(option: option, path: path, reason: "\(error)")
+    case .unreadable, .notRegular:
+      throw .unreadable(option: option, path: path, reason: "\(error)")
     }
-    throw .unreadable(option: option, path: path, reason: "\(error)")
   }
 }

@@ -16,12 +16,12 @@ import Testing
   @Test func theServiceWantsEachOfItsSockets() {
     host.setUp("\(simplest) --passthrough-listen :8082")
     #expect(
-      host.lines(in: host.socketsDropIn) == [
+      host.lines(in: host.layout.socketsDropIn) == [
         "[Unit]", "Wants=\(SystemdUnit.socket) \(relay)", "[Service]",
         "Environment=REDIRECTOR_SOCKET_ONLY=1",
       ])
     host.setUp(simplest)
-    #expect(host.lines(in: host.socketsDropIn).contains("Wants=\(SystemdUnit.socket)"))
+    #expect(host.lines(in: host.layout.socketsDropIn).contains("Wants=\(SystemdUnit.socket)"))
   }
 
   @Test func aRollbackReopensThePassthroughPortThatWasToBeRemoved() {

@@ -79,6 +79,11 @@ import Testing
     ("LoadCredential=tls.key:/etc/ssl/tls.key", "tls.key", false),
     ("LoadCredential=tls.key:DIRECTORY/private.key\nLoadCredential=", "tls.key", false),
     ("LoadCredentialEncrypted=tls.key:DIRECTORY/private.key", "tls.key", false),
+    ("LoadCredential=k:DIRECTORY/private.key\nLoadCredentialEncrypted=k:/etc/k", "k", false),
+    ("LoadCredentialEncrypted=k:/etc/k\nLoadCredential=k:DIRECTORY/private.key", "k", true),
+    ("LoadCredential=k:DIRECTORY/private.key\nLoadCredentialEncrypted=", "k", false),
+    ("LoadCredential=k:DIRECTORY/private.key\nLoadCredential=k", "k", false),
+    ("LoadCredential=tls:DIRECTORY\nLoadCredentialEncrypted=tls:/etc/k", "tls_private.key", false),
   ])
   func aCredentialIsFollowedToItsSource(lines: String, name: String, installs: Bool) throws {
     let directory = host.layout.directory
@@ -89,6 +94,51 @@ import Testing
     #expect(try live("private.key") == (installs ? Scratch.read(second.key) : nil))
     #expect((live("chain.pem") != nil) == installs)
     #expect(live("key.pem") == nil)
+  }
+
+  private func useDirectoryCredential(files: [String]) {
+    let directory = host.layout.directory
+    host[file: "\(host.layout.unitDirectory)/\(SystemdUnit.service).d/key.conf"] =
+      "[Service]\nLoadCredential=tls:\(directory)"
+    host[file: host.layout.environmentFile] = "OPTIONS=-c \(directory)/chain.pem -k cred:tls_a_b_c"
+    for name in files { host[file: "\(directory)/\(name)"] = "old" }
+  }
+
+  @Test(
+    arguments: [
+      (["a/b/c"], "a/b/c"), (["a_b/c"], "a_b/c"), (["a/b_c", "a/b/other"], "a/b_c"),
+      (["a_b_c", "a/b_c"], "a/b_c"), (["a", "a_b_c"], "a_b_c"), (["a/other"], "a_b_c"),
+    ] as [([String], String)])
+  func aDirectoryCredentialIncludesItsSubdirectories(files: [String], read: String) throws {
+    useDirectoryCredential(files: files)
+    #expect(try host.renew(second) == .success)
+    let key = try Scratch.read(second.key)
+    #expect(host.files.filter { $0.value == key }.map(\.key) == ["\(host.layout.directory)/\(read)"])
+  }
+
+  @Test func aClosedSubdirectoryMayHaveTheCredential() throws {
+    useDirectoryCredential(files: ["a/b_c"])
+    host.unreadable = ["\(host.layout.directory)/a/"]
+    #expect(try host.renew(second) == .configuration)
+    #expect(host.steps == 0)
+  }
+
+  @Test(arguments: [nil, "chain.pem", "key.pem"])
+  func withUnreadableSettingsOnlySetUpsWholePairIsRenewed(missing: String?) throws {
+    host.setUp("\(simplest) \(flags(first))")
+    if let missing { host[file: "\(host.layout.directory)/\(missing)"] = nil }
+    host.canRunUnits = false
+    host.unreadable = [host.layout.environmentFile]
+    #expect(try host.renew(second) == (missing == nil ? .success : .configuration))
+    #expect(host.hasPrinted("warning: cannot read the service's settings"))
+    #expect(try (live("key.pem") == Scratch.read(second.key)) == (missing == nil))
+  }
+
+  @Test func aFirstInstallationInAnImageCreatesSetUpsPair() throws {
+    host.canRunUnits = false
+    #expect(try host.renew(first) == .success)
+    #expect(try live("key.pem") == Scratch.read(first.key))
+    #expect(!host.hasPrinted("cannot read"))
   }
 
   @Test func theLivePairIsReadThroughTheHost() throws {

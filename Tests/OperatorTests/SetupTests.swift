@@ -88,7 +88,7 @@ private let unprobed = ClusterFinding(
     #expect([host["VERIFY_TARGET"], host["HTTPS"], host["IP"]] == ["true", "true", "true"])
     #expect([host["VERBOSE"], host["CLUSTER_ID"], host["PORT"]] == ["2", "blue", nil])
     #expect(
-      host.lines(in: host.portDropIn) == [
+      host.lines(in: host.layout.portDropIn) == [
         "[Socket]", "ListenStream=", "ListenStream=8443", "FileDescriptorName=http", "FreeBind=yes",
       ])
     #expect(
@@ -113,7 +113,7 @@ private let unprobed = ClusterFinding(
   @Test func passthroughBecomesASocketUnitAndGoesAgain() {
     let relay = SystemdUnit.passthroughSocket
     host.setUp("\(simplest) --passthrough-listen 127.0.0.1:8082")
-    #expect(host.lines(in: host.passthroughUnit).contains("ListenStream=127.0.0.1:8082"))
+    #expect(host.lines(in: host.layout.passthroughUnit).contains("ListenStream=127.0.0.1:8082"))
     #expect(host["PASSTHROUGH_LISTEN"] == nil)
     host.setUp(simplest)
     #expect(
@@ -121,7 +121,7 @@ private let unprobed = ClusterFinding(
         "disable \(relay)", "daemon-reload", "stop \(service) \(relay) \(socket)",
         "start \(socket) \(service)",
       ])
-    #expect(host[file: host.passthroughUnit] == nil)
+    #expect(host[file: host.layout.passthroughUnit] == nil)
   }
 
   @Test func aTokenIsForRootAloneAndNeverShown() throws {
@@ -343,7 +343,7 @@ private let unprobed = ClusterFinding(
   }
 
   @Test(arguments: [true, false]) func anEditedFileNeedsForceAndIsKept(isEnvironment: Bool) throws {
-    let path = isEnvironment ? host.layout.environmentFile : host.portDropIn
+    let path = isEnvironment ? host.layout.environmentFile : host.layout.portDropIn
     host.setUp(simplest)
     let original = try #require(host[file: path])
     for edit in ["FIRST=yes\n", "SECOND=yes\n"] {

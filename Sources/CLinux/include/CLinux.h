@@ -12,6 +12,7 @@
 #include <sys/inotify.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/types.h>
 
 /// accept4(2) with SOCK_NONBLOCK | SOCK_CLOEXEC. glibc declares it only under _GNU_SOURCE.
 int clinux_accept4(int listener, struct sockaddr *_Nullable address, socklen_t *_Nullable length);
@@ -53,6 +54,15 @@ int32_t clinux_gettid(void);
 
 /// Sets the name of the calling thread for ps and gdb; at most 15 bytes.
 void clinux_name_thread(const char *_Nonnull name);
+
+/// Writes everything that is pending on the file system of this file to the disk (syncfs(2)); -1 on
+/// failure.
+int clinux_syncfs(int file);
+
+/// open(2) with the rights of this user and this group alone: without other groups, capabilities, or
+/// the links of /proc to this process's own files. The caller must be root, and keeps its rights.
+/// Returns -1 on failure, with EPERM or ENOSYS if the rights cannot be dropped.
+int clinux_open_as(uid_t user, gid_t group, const char *_Nonnull path, int flags);
 
 // CLinux.c also interposes getaddrinfo(3) for the whole process, libcurl's threads included. After
 // a truncated response, glibc's would retry over TCP without a timeout: each lookup could leak a

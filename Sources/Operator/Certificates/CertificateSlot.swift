@@ -15,11 +15,12 @@ struct CertificateSlot: Equatable {
   ///
   /// - Parameters:
   ///   - keyType: nil if the new certificate cannot be read, which a later check reports.
-  ///   - settings: if they name no certificate, the slots are set-up's.
+  ///   - settings: if they name no certificate, the slots are set-up's. Nil if they cannot be read.
   static func choose(
-    for keyType: String?, in settings: Settings, on host: any Host
+    for keyType: String?, in settings: Settings?, on host: any Host
   ) throws(CommandError) -> CertificateSlot {
-    var slots = try configured(in: settings, on: host)
+    var slots: [CertificateSlot] = []
+    if let settings { slots = try configured(in: settings, on: host) }
     if slots.isEmpty {
       let fixed = host.layout.slots
       slots = [fixed[0]] + fixed.dropFirst().filter { host.exists($0.chain) }
@@ -36,6 +37,12 @@ struct CertificateSlot: Equatable {
         exitCode: .configuration,
         message: "the service has \(slots.count) certificates, and none with a key of type "
           + "\(keyType ?? ""); to change their types, run vault-redirector-setup")
+    }
+    if settings == nil, let missing = [meant.chain, meant.key].first(where: { !host.exists($0) }) {
+      throw CommandError(
+        exitCode: .configuration,
+        message: "\(missing) is missing, so the service may read other files; run this as root, or "
+          + "move the token from the environment file to CONSUL_HTTP_TOKEN_FILE")
     }
     return CertificateSlot(
       chain: try destination(of: meant.chain, on: host),
@@ -60,16 +67,17 @@ struct CertificateSlot: Equatable {
     }
   }
 
+  /// Without links to directories, through which root does not write if others can have made them.
   private static func destination(of path: String, on host: any Host) throws(CommandError) -> String
   {
-    func isInside(_ path: String) -> Bool {
+    func pathInside(_ path: String) -> String? {
       guard let parent = host.resolvedPath(parentDirectory(of: path)),
-        let directory = host.resolvedPath(host.layout.directory)
-      else { return false }
-      return (parent + "/").hasPrefix(directory + "/")
+        let directory = host.resolvedPath(host.layout.directory),
+        (parent + "/").hasPrefix(directory + "/")
+      else { return nil }
+      return "\(host.layout.directory)\(parent.dropFirst(directory.count))/\(fileName(of: path))"
     }
-    if isInside(path) { return path }
-    if let target = host.resolvedPath(path), isInside(target) { return target }
+    if let inside = pathInside(path) ?? host.resolvedPath(path).flatMap(pathInside) { return inside }
     let file = Credentials.isCopy(path) ? "the credential \(fileName(of: path))" : path
     throw CommandError(
       exitCode: .configuration,

@@ -29,13 +29,13 @@ struct InstallCertificate {
       )
     }
     host.ignoreSignals()
-    let settings = serviceInvocation().settings
+    let settings = serviceInvocation()?.settings
     let slot = try CertificateSlot.choose(
       for: CertificateFacts.ofLeaf(in: chain.bytes)?.keyType, in: settings, on: host)
     // With the service's CAs, as its reload will judge the pair.
     let check = ReplacementCheck(
       chain: chain, key: key, replacing: try host.read(slot.chain), policy: .intermediate,
-      knownRoots: settings.vaultAuthorities)
+      knownRoots: settings?.vaultAuthorities)
 
     if request.isHook, !request.isForced, check.action == .skip {
       let reason = "it shares no name with \(slot.chain), so it is no renewal"
@@ -64,10 +64,17 @@ struct InstallCertificate {
   }
 
   /// A unit that cannot start must not let the certificate of its running process expire.
-  private func serviceInvocation() -> Invocation {
-    do { return try host.serviceInvocation() } catch {
+  ///
+  /// - Returns: nil if the settings cannot be read.
+  private func serviceInvocation() -> Invocation? {
+    do {
+      if let expanded = try host.expandedInvocation() { return expanded }
+    } catch {
       host.complain("warning: taking the paths from the environment file: \(error)")
-      return Invocation(estimatedOn: host)
+    }
+    do { return try Invocation(estimatedOn: host) } catch {
+      host.complain("warning: cannot read the service's settings; assuming set-up's pair: \(error)")
+      return nil
     }
   }
 

@@ -4,18 +4,28 @@ import Sys
 
 /// The system calls behind `FileOperation`. Each `unsafe` here passes C strings and local values,
 /// which the kernel uses only during the call.
+///
+/// Every path is opened through `LinkGuard`. A change then works on the open directory, so that no
+/// link which appears meanwhile can lead it elsewhere.
 struct Disk {
   /// The largest file that the daemon reads is a CRL.
   private static let bytesMax = 64 << 20
+  private static let directoryFlags = O_RDONLY | O_DIRECTORY | O_CLOEXEC
 
   /// The group of the files that are for the service.
   let group: gid_t
   /// Whether each change waits for the disk, so that their order survives a power loss.
   var isDurable = true
 
+  // MARK: Reading
+
   /// Nil if there is no such file.
-  static func read(_ path: String) throws(CommandError) -> [UInt8]? {
-    try contents(of: path, followsLink: true)?.copiedBytes
+  static func content(of path: String) throws(CommandError) -> FileContent? {
+    try contents(of: path, followsLink: true).map { file in
+      FileContent(
+        bytes: file.copiedBytes,
+        access: .exactly(owner: file.owner, group: file.group, mode: file.mode))
+    }
   }
 
   /// See `Host`. The mode counts too: root makes backups of files that others have written, and
@@ -36,82 +46,90 @@ struct Disk {
         path: path, bytesMax: bytesMax, followsLink: followsLink, advises: false)
     } catch {
       if error.isMissing { return nil }
-      throw CommandError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
+      throw CommandError(reading: path, error)
     }
   }
 
-  /// Unlike `read`, this also takes a pipe, such as bash's `<(…)`.
+  /// Unlike `content`, this also takes a pipe, such as bash's `<(…)`.
   static func readStream(_ path: String) throws(CommandError) -> [UInt8] {
-    var bytes: [UInt8] = []
-    do throws(SystemError) {
-      let file = FileDescriptor(
-        owning: try systemCall("open") { unsafe open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY) })
+    do throws(FileContents.Failure) {
+      let file = try LinkGuard.open(path, flags: O_RDONLY | O_CLOEXEC | O_NOCTTY)
+      var bytes: [UInt8] = []
       var buffer = [UInt8](repeating: 0, count: 64 << 10)
-      while true {
-        let count = try systemCall("read") {
-          unsafe Glibc.read(file.rawValue, &buffer, buffer.count)
-        }
+      while bytes.count <= bytesMax {
+        let count = unsafe read(file.rawValue, &buffer, buffer.count)
         if count == 0 { return bytes }
-        bytes += buffer[..<count]
-        if bytes.count > bytesMax { throw SystemError("read", code: EFBIG) }
+        if count < 0, errno != EINTR { throw .unreadable(errno) }
+        if count > 0 { bytes += buffer[..<count] }
       }
+      throw .unreadable(EFBIG)
     } catch {
-      let reason = SystemError.text(of: error.code)
-      throw CommandError(
-        exitCode: .noInput, message: "\(redacted(path)): cannot be read: \(reason)")
+      throw CommandError(reading: path, error)
     }
   }
+
+  // MARK: Changing
 
   func perform(_ operation: FileOperation) throws(CommandError) {
-    let path =
-      switch operation {
-      case .create(let path, _), .link(_, to: let path), .rename(_, to: let path),
-        .remove(let path):
-        path
-      }
-    let directory = parentDirectory(of: path)
+    let path = operation.path
+    let parent = parentDirectory(of: path)
+    if case .remove = operation, resolvedPath(parent) == nil { return }
+    let directory = try openDirectory(parent)
     do throws(SystemError) {
-      switch operation {
-      case .create(_, let content):
-        try unlinkIfPresent(path)
-        try create(path, content)
-      case .link(let original, _):
-        try unlinkIfPresent(path)
-        try linkOrCopy(original, to: path)
-      case .rename(let original, _):
-        _ = try systemCall("rename") { unsafe rename(original, path) }
-      case .remove:
-        try unlinkIfPresent(path)
-        // This fails unless the directory is empty.
-        if directory.hasSuffix(".d") { unsafe rmdir(directory) }
-      }
-      try synchronize(directory)
+      try perform(operation, in: directory.rawValue)
+      try synchronize(directory.rawValue)
     } catch {
       throw CommandError(exitCode: .osError, message: "\(redacted(path)): \(error)")
+    }
+    // This fails unless the directory is empty.
+    if case .remove = operation, parent.hasSuffix(".d") { unsafe rmdir(parent) }
+  }
+
+  private func perform(_ operation: FileOperation, in directory: Int32) throws(SystemError) {
+    let name = fileName(of: operation.path)
+    switch operation {
+    case .create(_, let content):
+      try unlinkIfPresent(name, in: directory)
+      try create(name, in: directory, content)
+    case .link(let original, _):
+      try unlinkIfPresent(name, in: directory)
+      try linkOrCopy(original, to: name, in: directory)
+    case .rename(let original, _):
+      _ = try systemCall("rename") {
+        unsafe renameat(directory, fileName(of: original), directory, name)
+      }
+    case .remove:
+      try unlinkIfPresent(name, in: directory)
     }
   }
 
   /// `fs.protected_hardlinks` forbids a link to another user's file that the caller cannot write.
-  private func linkOrCopy(_ original: String, to path: String) throws(SystemError) {
+  private func linkOrCopy(_ original: String, to name: String, in directory: Int32)
+    throws(SystemError)
+  {
     do {
-      _ = try systemCall("link") { unsafe link(original, path) }
+      _ = try systemCall("link") {
+        unsafe linkat(directory, fileName(of: original), directory, name, 0)
+      }
     } catch {
-      guard error.code == EPERM, let bytes = try? Self.read(original) else { throw error }
-      try create(path, FileContent(bytes: bytes, access: .like(original)))
+      guard error.code == EPERM, let content = try? Self.content(of: original) else { throw error }
+      try create(name, in: directory, content)
     }
   }
 
-  private func unlinkIfPresent(_ path: String) throws(SystemError) {
+  private func unlinkIfPresent(_ name: String, in directory: Int32) throws(SystemError) {
     // On a read-only file system, unlink(2) fails even for a file that is missing.
     var status = stat()
-    if unsafe lstat(path, &status) != 0 { return }
-    _ = try systemCall("unlink") { unsafe unlink(path) }
+    if unsafe fstatat(directory, name, &status, AT_SYMLINK_NOFOLLOW) != 0 { return }
+    _ = try systemCall("unlink") { unsafe unlinkat(directory, name, 0) }
   }
 
-  private func create(_ path: String, _ content: FileContent) throws(SystemError) {
-    try createDirectory(parentDirectory(of: path))
+  private func create(_ name: String, in directory: Int32, _ content: FileContent)
+    throws(SystemError)
+  {
     let flags = O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC
-    let file = FileDescriptor(owning: try systemCall("open") { unsafe open(path, flags, 0o600) })
+    let file = FileDescriptor(
+      owning: try systemCall("open") { unsafe openat(directory, name, flags, 0o600) })
     try setAccess(content.access, of: file.rawValue)
     var rest = content.bytes[...]
     while !rest.isEmpty {
@@ -120,7 +138,7 @@ struct Disk {
       }
       rest = rest.dropFirst(count)
     }
-    if isDurable { _ = try systemCall("fsync") { fsync(file.rawValue) } }
+    try synchronize(file.rawValue)
   }
 
   private func setAccess(_ access: FileContent.Access, of file: Int32) throws(SystemError) {
@@ -132,7 +150,10 @@ struct Disk {
     case .service:
       status.st_mode = 0o640
       status.st_gid = group
-    case .like(let model): _ = try systemCall("stat") { unsafe stat(model, &status) }
+    case .exactly(let owner, let group, let mode):
+      status.st_uid = owner
+      status.st_gid = group
+      status.st_mode = mode
     }
     // Only root can give a file away.
     let owner = geteuid() == 0 ? status.st_uid : geteuid()
@@ -140,21 +161,66 @@ struct Disk {
     _ = try systemCall("chmod") { fchmod(file, status.st_mode & 0o777) }
   }
 
-  /// A directory that exists keeps its mode.
-  private func createDirectory(_ path: String) throws(SystemError) {
-    if resolvedPath(path) != nil { return }
-    try createDirectory(parentDirectory(of: path))
-    _ = try systemCall("mkdir") { unsafe mkdir(path, 0o755) }
-    // Whatever the caller's umask is.
-    _ = try systemCall("chmod") { unsafe chmod(path, 0o755) }
-    try synchronize(parentDirectory(of: path))
+  /// Creates a directory that is missing. A directory that exists keeps its mode.
+  private func openDirectory(_ path: String) throws(CommandError) -> FileDescriptor {
+    do {
+      return try LinkGuard.open(path, flags: Self.directoryFlags, isForChange: true)
+    } catch {
+      guard error.isMissing else { throw CommandError(reading: path, error, otherwise: .osError) }
+    }
+    let parent = try openDirectory(parentDirectory(of: path))
+    let name = fileName(of: path)
+    do throws(SystemError) {
+      _ = try systemCall("mkdir") { unsafe mkdirat(parent.rawValue, name, 0o755) }
+      let directory = FileDescriptor(
+        owning: try systemCall("open") {
+          unsafe openat(parent.rawValue, name, Self.directoryFlags | O_NOFOLLOW)
+        })
+      // Whatever the caller's umask is.
+      _ = try systemCall("chmod") { fchmod(directory.rawValue, 0o755) }
+      try synchronize(parent.rawValue)
+      return directory
+    } catch {
+      throw CommandError(exitCode: .osError, message: "\(redacted(path)): \(error)")
+    }
   }
 
-  private func synchronize(_ directory: String) throws(SystemError) {
-    guard isDurable, resolvedPath(directory) != nil else { return }
-    let file = FileDescriptor(
-      owning: try systemCall("open") { unsafe open(directory, O_RDONLY | O_CLOEXEC) })
-    _ = try systemCall("fsync") { fsync(file.rawValue) }
+  // MARK: Flushing
+
+  private func synchronize(_ file: Int32) throws(SystemError) {
+    if isDurable { _ = try systemCall("fsync") { fsync(file) } }
+  }
+
+  static func flush(_ scope: FlushScope, at path: String) throws(CommandError) {
+    let file = try openToFlush(path)
+    do throws(SystemError) {
+      switch scope {
+      case .file: _ = try systemCall("fsync") { fsync(file.rawValue) }
+      case .fileSystem: try file.synchronizeFileSystem()
+      }
+    } catch {
+      // A read-only image has nothing to write.
+      if error.code == EINVAL || error.code == EROFS { return }
+      throw CommandError(exitCode: .osError, message: "\(redacted(path)): \(error)")
+    }
+  }
+
+  private static func openToFlush(_ path: String) throws(CommandError) -> FileDescriptor {
+    do {
+      return try LinkGuard.open(path, flags: O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)
+    } catch {
+      throw CommandError(reading: path, error)
+    }
+  }
+}
+
+extension CommandError {
+  fileprivate init(
+    reading path: String, _ failure: FileContents.Failure, otherwise exitCode: ExitCode = .noInput
+  ) {
+    var exitCode = exitCode
+    if case .untrustedLink = failure { exitCode = .configuration }
+    self.init(exitCode: exitCode, message: "\(redacted(path)): \(failure)")
   }
 }
 

@@ -8,8 +8,9 @@ import TLS
 protocol Host: AnyObject {
   var layout: Layout { get }
 
-  /// Nil if there is no such file.
-  func read(_ path: String) throws(CommandError) -> [UInt8]?
+  /// The bytes and the access of one file, even if someone replaces it meanwhile. Nil if there is no
+  /// such file.
+  func content(of path: String) throws(CommandError) -> FileContent?
   /// Whether only root or this process's user can have written the file: it is theirs, private, and
   /// no link. Both results are of the same file, even if someone replaces it meanwhile.
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
@@ -19,9 +20,13 @@ protocol Host: AnyObject {
   func resolvedPath(_ path: String) -> String?
   /// The paths of all files in the directory; empty if there is no such directory.
   func files(in directory: String) -> [String]
+  /// False for a link to a directory.
+  func isDirectory(_ path: String) -> Bool
   func isReadableByService(_ path: String) -> Bool
   /// Returns when the change is on the disk.
   func perform(_ operation: FileOperation) throws(CommandError)
+  /// Returns when what others have written is on the disk.
+  func flush(_ scope: FlushScope, at path: String) throws(CommandError)
 
   /// The named units that exist. Empty without systemd.
   func units(_ names: [String]) throws(CommandError) -> [SystemdUnit]
@@ -61,6 +66,9 @@ protocol Host: AnyObject {
 }
 
 extension Host {
+  /// Nil if there is no such file.
+  func read(_ path: String) throws(CommandError) -> [UInt8]? { try content(of: path)?.bytes }
+
   func text(_ path: String) throws(CommandError) -> String? {
     try read(path).map { String(decoding: $0, as: UTF8.self) }
   }
@@ -74,7 +82,7 @@ extension Host {
 
   /// What the service's next start would get, or else an estimate of it.
   func serviceInvocation() throws(CommandError) -> Invocation {
-    try expandedInvocation() ?? Invocation(estimatedOn: self)
+    try expandedInvocation() ?? (try? Invocation(estimatedOn: self)) ?? Invocation()
   }
 
   /// Lets this service restart without a drain while `body` runs, although its settings have changed.
@@ -91,6 +99,7 @@ extension Host {
   }
 }
 
+/// The two paths of an operation are in one directory.
 enum FileOperation: Equatable {
   /// Also its directory. A file that is there is removed first.
   case create(String, FileContent)
@@ -99,13 +108,27 @@ enum FileOperation: Equatable {
   case rename(String, to: String)
   /// Also the directory of drop-ins that it leaves empty. A missing file is no error.
   case remove(String)
+
+  /// The file that changes.
+  var path: String {
+    switch self {
+    case .create(let path, _), .link(_, to: let path), .rename(_, to: let path), .remove(let path):
+      path
+    }
+  }
+}
+
+enum FlushScope {
+  /// One file or directory: fsync(2).
+  case file
+  /// The whole file system that a path is on: syncfs(2).
+  case fileSystem
 }
 
 struct FileContent: Equatable {
   enum Access: Equatable {
     case everyone, service, root
-    /// The owner, group and mode of this file.
-    case like(String)
+    case exactly(owner: UInt32, group: UInt32, mode: UInt32)
   }
 
   let bytes: [UInt8]

@@ -16,6 +16,27 @@ struct Layout {
     }
   }
 
+  var portDropIn: String { "\(unitDirectory)/\(SystemdUnit.socket).d/port.conf" }
+  var socketsDropIn: String { "\(unitDirectory)/\(SystemdUnit.service).d/sockets.conf" }
+  var consulDropIn: String { "\(unitDirectory)/\(SystemdUnit.service).d/consul.conf" }
+  var passthroughUnit: String { "\(unitDirectory)/\(SystemdUnit.passthroughSocket)" }
+
+  func pauseDropIn(ofUnit name: String) -> String {
+    "\(unitDirectory)/\(name).d/\(PauseDropIn.fileName)"
+  }
+
+  /// Whether set-up can have written this unit or drop-in. A renewal's user can add any path to
+  /// set-up's record. The Debian package's `postrm` has the same list.
+  func isManagedUnitFile(_ path: String) -> Bool {
+    if [portDropIn, socketsDropIn, consulDropIn, passthroughUnit].contains(path) { return true }
+    let unit = String(fileName(of: parentDirectory(of: path)).dropLast(".d".count))
+    // As in systemd.unit(5).
+    let isUnitName = unit.allSatisfy {
+      $0.isASCII && ($0.isLetter || $0.isNumber || #":-_.\@"#.contains($0))
+    }
+    return isUnitName && unit.hasSuffix(".service") && path == pauseDropIn(ofUnit: unit)
+  }
+
   /// Release 1.5.0 copies a new pair here to check it, and leaves it there if it is killed.
   var checkedPair: CertificateSlot {
     CertificateSlot(chain: "\(directory)/.checked-chain~", key: "\(directory)/.checked-key~")

@@ -27,6 +27,11 @@ final class LinuxHost: Host {
   init(commandName: String) {
     self.commandName = commandName
     layout = Layout.installed(beside: program)
+    // A renewal's user may write the directory, and must gain nothing from root's commands.
+    if isRoot {
+      LinkGuard(directory: layout.directory, groupName: layout.group, groupID: serviceGroupID)
+        .install()
+    }
   }
 
   func requireRoot() throws(CommandError) {
@@ -45,13 +50,17 @@ final class LinuxHost: Host {
     }
   }
 
-  /// The ID of the group for the service's files.
-  @discardableResult
-  func requireGroup() throws(CommandError) -> gid_t {
-    let name = layout.group
+  /// The ID of the group for the service's files; nil if that group is missing.
+  private var serviceGroupID: gid_t? {
     // getgrnam(3) returns null or static storage, which no other thread uses. It also knows the
     // groups of a directory service.
-    if let id = unsafe groupID(of: name) ?? getgrnam(name)?.pointee.gr_gid { return id }
+    unsafe groupID(of: layout.group) ?? getgrnam(layout.group)?.pointee.gr_gid
+  }
+
+  @discardableResult
+  func requireGroup() throws(CommandError) -> gid_t {
+    if let serviceGroupID { return serviceGroupID }
+    let name = layout.group
     throw CommandError(
       exitCode: .configuration,
       message: "the group \(name) is missing; run: groupadd --system \(name)")
@@ -59,7 +68,7 @@ final class LinuxHost: Host {
 
   // MARK: Files
 
-  func read(_ path: String) throws(CommandError) -> [UInt8]? { try Disk.read(path) }
+  func content(of path: String) throws(CommandError) -> FileContent? { try Disk.content(of: path) }
 
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
@@ -74,6 +83,8 @@ final class LinuxHost: Host {
     (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
   }
 
+  func isDirectory(_ path: String) -> Bool { Sys.isDirectory(path) }
+
   func isReadableByService(_ path: String) -> Bool {
     guard path.hasPrefix("/"), let resolved = resolvedPath(path) else { return false }
     return [path, resolved].allSatisfy { path in
@@ -84,6 +95,10 @@ final class LinuxHost: Host {
 
   func perform(_ operation: FileOperation) throws(CommandError) {
     try Disk(group: try requireGroup()).perform(operation)
+  }
+
+  func flush(_ scope: FlushScope, at path: String) throws(CommandError) {
+    try Disk.flush(scope, at: path)
   }
 
   // MARK: systemd

@@ -38,6 +38,8 @@ struct FilePlacement {
   private(set) var checksums: Checksums
   /// The paths of all copies.
   private(set) var copies: [String] = []
+  /// The files that the service will read as someone else has written them.
+  private(set) var filesInPlace: [String] = []
   /// Files in the way of a copy that set-up has never written.
   private(set) var edited: [String] = []
   /// The pairs that replace a live pair, or fill an empty slot.
@@ -56,12 +58,18 @@ struct FilePlacement {
 
   /// - Parameter name: the flag or the variable. Its value need not name a file.
   mutating func place(_ value: String, of name: String) throws(CommandError) -> Placed {
-    if name.hasSuffix("_CAPATH"), !host.isReadableByService(value) {
-      throw .usage(name, "the service cannot read this directory; name a file with the CAs instead")
+    if name.hasSuffix("_CAPATH") {
+      guard host.isReadableByService(value) else {
+        throw .usage(
+          name, "the service cannot read this directory; name a file with the CAs instead")
+      }
+      filesInPlace += host.files(in: value)
+      return useInPlace(value)
     }
-    guard let copyName = Self.copyNames[name], !host.isReadableByService(value) else {
+    guard let copyName = Self.copyNames[name] else {
       return Placed(installed: value, candidate: value)
     }
+    if host.isReadableByService(value) { return useInPlace(value) }
     let copy = try copy(of: value, namedBy: name, to: "\(host.layout.directory)/\(copyName)")
     if copy.live == copy.bytes || (copy.live != nil && copy.isSourceUnchanged) {
       keep(copy)
@@ -82,6 +90,11 @@ struct FilePlacement {
     return copy.replaced
   }
 
+  private mutating func useInPlace(_ path: String) -> Placed {
+    filesInPlace.append(path)
+    return Placed(installed: path, candidate: path)
+  }
+
   // MARK: Certificates
 
   /// - Parameter number: 0 for the first pair.
@@ -89,9 +102,7 @@ struct FilePlacement {
     func stays(_ path: String) -> Bool {
       host.isReadableByService(path) && (number > 0 || path.hasPrefix(host.layout.directory + "/"))
     }
-    if stays(chain), stays(key) {
-      return (Placed(installed: chain, candidate: chain), Placed(installed: key, candidate: key))
-    }
+    if stays(chain), stays(key) { return (useInPlace(chain), useInPlace(key)) }
     let slot = host.layout.slots[min(number, 1)]
     let chainCopy = try copy(of: chain, namedBy: "--cert-path", to: slot.chain)
     let keyCopy = try copy(of: key, namedBy: "--key-path", to: slot.key)
@@ -165,7 +176,10 @@ struct FilePlacement {
 
   /// The content stays, but the service must be able to read it.
   private mutating func keep(_ copy: Copy) {
-    guard let live = copy.live, !host.isReadableByService(copy.path) else { return }
+    guard let live = copy.live, !host.isReadableByService(copy.path) else {
+      filesInPlace.append(copy.path)
+      return
+    }
     changes.append(.copy(live, to: copy.path, "let the service read \(copy.path)"))
   }
 }

@@ -41,7 +41,7 @@ struct TextChanges {
     checksums = recorded
     for file in wanted { try write(file, host) }
     // A copied file stays: the settings may name it now.
-    let units = recorded.byPath.keys.filter { $0.hasPrefix(host.layout.unitDirectory + "/") }
+    let units = recorded.byPath.keys.filter(host.layout.isManagedUnitFile)
     for path in units.sorted() where !wanted.contains(where: { $0.path == path }) {
       try remove(path, host)
     }

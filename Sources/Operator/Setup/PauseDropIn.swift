@@ -12,7 +12,7 @@ struct PauseDropIn {
 
   /// - Parameter redirectors: each as `NAME:PORT`.
   init(for unit: SystemdUnit, redirectors: [String], host: any Host) throws(CommandError) {
-    let path = "\(host.layout.unitDirectory)/\(unit.name).d/\(Self.fileName)"
+    let path = host.layout.pauseDropIn(ofUnit: unit.name)
     var ownCommands: [String] = []
     let unitFile = unit["FragmentPath"]
     for file in unit.words("FragmentPath") + host.dropIns(of: unit) {

@@ -58,7 +58,7 @@ final class Setup {
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
         stopSeconds: plan.stopSeconds)
     }
-    try transaction.run(plan.files, service: change)
+    try transaction.run(plan.files, service: change, filesInPlace: plan.filesInPlace)
     try report(plan)
   }
 

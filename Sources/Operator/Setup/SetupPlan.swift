@@ -8,6 +8,8 @@ struct SetupPlan {
   private static let discoveryTimeLimit = Duration.seconds(15)
 
   private(set) var files: [FileChange] = []
+  /// The files that the settings name, and that set-up does not write.
+  let filesInPlace: [String]
   /// Nil if systemd has nothing to do.
   private(set) var service: ServiceTransition?
   let environmentFile: EnvironmentFile
@@ -47,6 +49,7 @@ struct SetupPlan {
     notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID)
 
     let placement = settings.placement
+    filesInPlace = placement.filesInPlace
     for pair in placement.newPairs { try Self.check(pair, in: candidate) }
     let texts = try TextChanges(
       wanted: wantedTexts + pause.dropIns, recorded: placement.checksums, host: host)
@@ -101,8 +104,7 @@ struct SetupPlan {
         "# Written by vault-redirector-setup. At a reboot, the agent runs until the drain has ended.",
         "[Unit]", "After=consul.service",
       ]
-      let path = "\(layout.unitDirectory)/\(SystemdUnit.service).d/consul.conf"
-      texts.append(ManagedFile(path, lines: lines, affects: .nothing))
+      texts.append(ManagedFile(layout.consulDropIn, lines: lines, affects: .nothing))
     }
     return texts
   }
@@ -111,7 +113,7 @@ struct SetupPlan {
     let present = ServiceState(of: units)
     // A passthrough socket that the operator has added is not set-up's to close.
     let relay = SystemdUnit.passthroughSocket
-    let removesRelay = files.contains(.remove("\(host.layout.unitDirectory)/\(relay)"))
+    let removesRelay = files.contains(.remove(host.layout.passthroughUnit))
     func wanted(_ present: [String]) -> [String] {
       let relays =
         request.configuration.passthrough != nil || (present.contains(relay) && !removesRelay)

@@ -20,15 +20,13 @@ enum SocketUnits {
       // For the daemon, `::` has no IPv4 clients. For systemd, it has them by default.
       return lines + (hasIPv6Wildcard ? ["BindIPv6Only=ipv6-only"] : [])
     }
-    let portPath = "\(layout.unitDirectory)/\(SystemdUnit.socket).d/port.conf"
-    let passthroughPath = "\(layout.unitDirectory)/\(SystemdUnit.passthroughSocket)"
     // At boot, sockets are bound before the network has its addresses.
     let freeBind = "FreeBind=yes"
 
     var port = ["# Written by vault-redirector-setup, from --port and --bind.", "[Socket]"]
     port += ["ListenStream="] + listenLines(.public)
     port += ["FileDescriptorName=\(configuration.tls == nil ? "http" : "https")", freeBind]
-    var files = [ManagedFile(portPath, lines: port, affects: .sockets)]
+    var files = [ManagedFile(layout.portDropIn, lines: port, affects: .sockets)]
 
     let relays = listenLines(.passthrough)
     if !relays.isEmpty {
@@ -38,7 +36,7 @@ enum SocketUnits {
       unit += ["Service=\(SystemdUnit.service)", "# As in \(SystemdUnit.socket)."]
       unit += ["TriggerLimitIntervalSec=1min", "TriggerLimitBurst=100", ""]
       unit += ["[Install]", "WantedBy=sockets.target"]
-      files.append(ManagedFile(passthroughPath, lines: unit, affects: .sockets))
+      files.append(ManagedFile(layout.passthroughUnit, lines: unit, affects: .sockets))
     }
     let sockets = [SystemdUnit.socket] + (relays.isEmpty ? [] : [SystemdUnit.passthroughSocket])
     return files + [serviceDropIn(wanting: sockets, in: layout)]
@@ -57,8 +55,7 @@ enum SocketUnits {
       "# Without its socket, the service fails instead of listening on another port.",
       "Environment=\(DaemonConfiguration.socketOnlyVariable)=1",
     ]
-    let path = "\(layout.unitDirectory)/\(SystemdUnit.service).d/sockets.conf"
-    return ManagedFile(path, lines: lines, affects: .nothing)
+    return ManagedFile(layout.socketsDropIn, lines: lines, affects: .nothing)
   }
 
   /// Compares the addresses that systemd has with those of the flags.

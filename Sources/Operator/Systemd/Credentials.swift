@@ -7,31 +7,80 @@ struct Credentials {
   /// Where the service finds the copies.
   static let directory = root + SystemdUnit.service
 
-  /// By the credential's name. A directory stands for its files, each as `NAME_FILE`.
-  private var sources: [String: String] = [:]
+  private enum Source {
+    /// A directory stands for the files in and below it, each as `NAME_PATH` with `_` for `/`.
+    case plain(path: String)
+    /// It is encrypted, or in one of systemd's credential stores.
+    case other
+  }
+
+  /// By the credential's name.
+  private var sources: [String: Source] = [:]
+  private let host: any Host
 
   /// A copy of the unit has a directory of its own, which its `%d` gives.
   static func isCopy(_ path: String) -> Bool { path.hasPrefix(root) }
 
   init(on host: any Host) throws(CommandError) {
+    self.host = host
     let service =
       try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: ["Id": [SystemdUnit.service]])
     for path in service.words("FragmentPath") + host.dropIns(of: service) {
-      for value in UnitFile(try host.text(path) ?? "").values(of: "LoadCredential") {
-        if value.isEmpty { sources = [:] }
-        let parts = UnitFile.expandingServiceName(in: value).split(separator: ":", maxSplits: 1)
-        if parts.count == 2 { sources[String(parts[0])] = String(parts[1]) }
-      }
+      for assignment in UnitFile(try host.text(path) ?? "").assignments { apply(assignment) }
     }
   }
 
-  /// Nil if the unit does not name a plain file for that copy, as with an encrypted credential.
+  /// Both settings fill one table, in which the later line wins.
+  private mutating func apply(_ assignment: UnitFile.Assignment) {
+    let isPlain = assignment.key == "LoadCredential"
+    guard isPlain || assignment.key == "LoadCredentialEncrypted" else { return }
+    let value = UnitFile.expandingServiceName(in: assignment.value)
+    if value.isEmpty {
+      sources = [:]
+      return
+    }
+    let name = value.prefix { $0 != ":" }
+    let path = String(value.dropFirst(name.count + 1))
+    sources[String(name)] = isPlain && path.hasPrefix("/") ? .plain(path: path) : .other
+  }
+
+  /// Nil if the unit does not name a plain file for that copy, or if that cannot be known.
   func source(of copy: String) -> String? {
     let name = fileName(of: copy)
-    var source = sources[name]
-    if source == nil, let directory = sources.first(where: { name.hasPrefix($0.key + "_") }) {
-      source = "\(directory.value)/\(name.dropFirst(directory.key.count + 1))"
+    if let source = sources[name] {
+      guard case .plain(let path) = source else { return nil }
+      return path
     }
-    return source?.hasPrefix("/") == true ? source : nil
+    var newFile: String?
+    for prefix in sources.keys.sorted() where name.hasPrefix(prefix + "_") {
+      guard case .plain(let directory)? = sources[prefix] else { return nil }
+      let rest = name.dropFirst(prefix.count + 1)
+      do {
+        if let file = try existingFile(named: rest, below: directory) { return file }
+      } catch {
+        return nil
+      }
+      newFile = "\(directory)/\(rest)"
+    }
+    return newFile
+  }
+
+  /// systemd walks a directory in the order of names, enters no link, and keeps the first file of
+  /// each name. So `a/b` comes before `a_b`.
+  ///
+  /// - Throws: that a directory on the way is closed to this user.
+  private func existingFile(named name: Substring, below directory: String) throws(CommandError)
+    -> String?
+  {
+    for separator in name.indices.dropFirst() where name[separator] == "_" {
+      let subdirectory = "\(directory)/\(name[..<separator])"
+      guard host.isDirectory(subdirectory) else { continue }
+      let rest = name[separator...].dropFirst()
+      if let file = try existingFile(named: rest, below: subdirectory) { return file }
+    }
+    let path = "\(directory)/\(name)"
+    if host.exists(path) { return path }
+    // Only an attempt to read tells a missing file from one in a closed directory.
+    return try host.read(path) == nil ? nil : path
   }
 }

@@ -24,7 +24,10 @@ extension Invocation {
 
   /// Where no copy of the unit can run: from what systemd shows of the service, if anything, and from
   /// the environment files. Right only for values without escapes.
-  init(estimatedOn host: any Host) {
+  ///
+  /// - Throws: that an environment file cannot be read, as one with a token is for root alone. The
+  ///   file may override every setting, so no setting is known.
+  init(estimatedOn host: any Host) throws(CommandError) {
     self.init()
     let service = try? host.unit(SystemdUnit.service)
     var variables: [String: String] = [:]
@@ -33,13 +36,7 @@ extension Invocation {
       variables[String(name)] = String(assignment.dropFirst(name.count + 1))
     }
     for path in service?.environmentFiles ?? [host.layout.environmentFile] {
-      do {
-        variables.merge(EnvironmentFile.plainVariables(in: try host.text(path) ?? "")) { $1 }
-      } catch {
-        // A file with a token is for root alone. The file may override every setting, so no setting
-        // is known.
-        return
-      }
+      variables.merge(EnvironmentFile.plainVariables(in: try host.text(path) ?? "")) { $1 }
     }
     environment = variables
     variables["CREDENTIALS_DIRECTORY"] = Credentials.directory

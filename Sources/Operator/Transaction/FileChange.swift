@@ -17,15 +17,17 @@ struct FileChange: Equatable {
   /// Keeps a file as `FILE~`, which systemd ignores. An earlier backup moves to `FILE~.~1~`, and so
   /// on, as with `cp --backup=numbered`.
   static func backups(of path: String, on host: any Host) throws(CommandError) -> [FileChange] {
-    func keep(_ bytes: [UInt8], of original: String, as backup: String) -> FileChange {
-      FileChange(
-        path: backup, content: FileContent(bytes: bytes, access: .like(original)),
-        action: "keep \(original) as \(backup)")
+    // With the access of the file that was read. Another user's bytes must never become a private
+    // file of root's, which that user could rename to the journal.
+    func keep(_ content: FileContent, of original: String, as backup: String) -> FileChange {
+      FileChange(path: backup, content: content, action: "keep \(original) as \(backup)")
     }
     let backup = path + "~"
-    let earlier = try host.read(backup)
-    guard let bytes = try host.read(path), bytes != earlier else { return [] }
-    var changes = [keep(bytes, of: path, as: backup)]
+    let earlier = try host.content(of: backup)
+    guard let present = try host.content(of: path), present.bytes != earlier?.bytes else {
+      return []
+    }
+    var changes = [keep(present, of: path, as: backup)]
     if let earlier {
       let numbered = try numberedBackupPath(of: path, on: host)
       changes.insert(keep(earlier, of: backup, as: numbered), at: 0)

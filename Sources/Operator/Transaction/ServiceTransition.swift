@@ -19,6 +19,11 @@ struct ServiceTransition: Equatable {
     return [["daemon-reload"]] + Self.command(replacesUnit ? "reenable" : "enable", missing)
   }
 
+  /// Whether one of those commands enables or disables a unit.
+  func changesLinks(_ units: [SystemdUnit]) -> Bool {
+    (commandsBeforeFiles(units) + commandsAfterFiles(units)).contains { $0 != ["daemon-reload"] }
+  }
+
   /// The commands that stop and start units.
   func commandsToRun(_ units: [SystemdUnit]) -> [[String]] {
     let service = SystemdUnit.service

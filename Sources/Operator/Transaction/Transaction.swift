@@ -50,7 +50,10 @@ final class Transaction {
 
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
 
-  func run(_ changes: [FileChange], service: ServiceChange? = nil) throws(CommandError) {
+  /// - Parameter filesInPlace: the other files that the new settings need.
+  func run(_ changes: [FileChange], service: ServiceChange? = nil, filesInPlace: [String] = [])
+    throws(CommandError)
+  {
     if changes.isEmpty, service == nil { return }
     let units = service == nil ? [] : try host.units(SystemdUnit.managed)
     let journal = try journal(of: changes, from: units, to: service?.wanted)
@@ -64,11 +67,14 @@ final class Transaction {
       try? rollback.finish()
       throw error
     }
+    let changesLinks = service?.wanted.changesLinks(units) ?? false
     do {
       try apply(changes, journal, service, units)
+      Flush(host: host).files(filesInPlace)
+      if changesLinks { Flush(host: host).unitLinks() }
       try host.perform(.rename(path(.applying), to: path(.staged)))
     } catch {
-      rollBackAfterFailure(rollback)
+      rollBackAfterFailure(rollback, changesLinks: changesLinks)
       throw error
     }
     outcome = .committed
@@ -128,11 +134,12 @@ final class Transaction {
 
   // MARK: Backwards
 
-  private func rollBackAfterFailure(_ rollback: Rollback) {
+  private func rollBackAfterFailure(_ rollback: Rollback, changesLinks: Bool) {
     host.say("that has failed: rolling back, which can take as long as a drain")
     do {
       try rollback.restoreFiles()
       try rollback.restoreService(waits: true)
+      if changesLinks { Flush(host: host).unitLinks() }
       try rollback.finish()
       outcome = .rolledBack
     } catch {

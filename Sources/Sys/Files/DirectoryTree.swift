@@ -13,9 +13,9 @@ package func files(below root: String, entriesMax: Int) throws(SystemError) -> [
     if pending.count > entriesMax { throw SystemError("readdir", code: E2BIG) }
     let path = pending[index]
     index += 1
+    // stat(2) fills this if it returns 0.
     var status = stat()
-    // Both calls fill `status` if they return 0.
-    if unsafe lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR {
+    if isDirectory(path) {
       do { pending += try entries(of: path, countMax: entriesMax) } catch { found.append(path) }
     } else if unsafe stat(path, &status) != 0 {
       found.append(path)

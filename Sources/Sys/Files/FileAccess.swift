@@ -8,6 +8,13 @@ package func resolvedPath(_ path: String) -> String? {
   return unsafe String(cString: resolved)
 }
 
+/// False for a link to a directory.
+package func isDirectory(_ path: String) -> Bool {
+  var status = stat()
+  // lstat(2) fills `status` if it returns 0.
+  return unsafe lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+}
+
 /// Whether a user who owns nothing, and is only in this group, may read the file or directory at an
 /// absolute path. It goes by the modes alone, and not by ACLs.
 package func isReadable(_ path: String, byGroup group: String) -> Bool {

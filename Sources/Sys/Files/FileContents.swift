@@ -11,6 +11,8 @@ package final class FileContents {
     /// It is a directory, a FIFO, a device or a socket, as `kind` says.
     case notRegular(kind: String)
     case tooLarge(bytesMax: Int)
+    /// `LinkGuard` does not follow this link. With a group, it would if that group could read the file.
+    case untrustedLink(String, group: String?)
 
     package var isMissing: Bool { self == .unreadable(ENOENT) }
 
@@ -23,6 +25,10 @@ package final class FileContents {
       case .unreadable(let code, _): "cannot be read: \(SystemError.text(of: code))"
       case .notRegular(let kind): "is \(kind) and not a regular file"
       case .tooLarge(let bytesMax): "is too large: the limit is \(bytesMax) bytes"
+      case .untrustedLink(let link, let group):
+        "\(redacted(link)) is a symbolic link in a directory that not only root may write"
+          + (group.map { ", and the group \($0) cannot read its target" } ?? "")
+          + "; replace the link with what it stands for, or let only root write that directory"
       }
     }
   }
@@ -33,6 +39,7 @@ package final class FileContents {
   package let modified: Int64
   /// The ID of the user that the file belongs to.
   package let owner: UInt32
+  package let group: UInt32
   // Owned by this object alone: allocated in `init`, wiped and freed in `deinit`. The first `count`
   // bytes are initialized.
   private let storage: UnsafeMutablePointer<UInt8>
@@ -50,12 +57,7 @@ package final class FileContents {
   {
     // Without O_NONBLOCK, opening a FIFO would block until another process writes to it.
     let flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY | (followsLink ? 0 : O_NOFOLLOW)
-    let fd = unsafe open(path, flags)
-    if fd < 0 {
-      let code = errno
-      throw .unreadable(code, advice: code == EACCES && advises ? permissionAdvice(for: path) : nil)
-    }
-    let descriptor = FileDescriptor(owning: fd)
+    let descriptor = try Self.open(path, flags: flags, advises: advises)
     var status = stat()
     // The descriptor is open, and fstat fills `status` if it returns 0.
     if unsafe fstat(descriptor.rawValue, &status) != 0 { throw .unreadable(errno) }
@@ -89,6 +91,16 @@ package final class FileContents {
     mode = status.st_mode & 0o777
     modified = Int64(status.st_mtim.tv_sec)
     owner = status.st_uid
+    group = status.st_gid
+  }
+
+  private static func open(_ path: String, flags: Int32, advises: Bool) throws(Failure)
+    -> FileDescriptor
+  {
+    do { return try LinkGuard.open(path, flags: flags) } catch {
+      guard advises, error == .unreadable(EACCES) else { throw error }
+      throw .unreadable(EACCES, advice: permissionAdvice(for: path))
+    }
   }
 
   /// A private file of this user with these bytes, which the caller has read by other means.
@@ -101,6 +113,7 @@ package final class FileContents {
     mode = 0o600
     modified = 0
     owner = geteuid()
+    group = getegid()
   }
 
   /// True if the file belongs to the user of this process.

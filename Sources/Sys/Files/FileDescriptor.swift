@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 
 /// An open descriptor with one owner. It closes when its owner releases it.
@@ -14,6 +15,11 @@ package struct FileDescriptor: ~Copyable, Sendable {
     // close(2) on Linux frees the descriptor whatever it returns. A second call could close a
     // descriptor that another thread has opened since.
     _ = close(rawValue)
+  }
+
+  /// Returns when all pending changes of this file's whole file system are on the disk.
+  package func synchronizeFileSystem() throws(SystemError) {
+    _ = try systemCall("syncfs") { clinux_syncfs(rawValue) }
   }
 }
 

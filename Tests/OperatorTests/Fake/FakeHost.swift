@@ -49,6 +49,10 @@ final class FakeHost: Host {
   /// The files that a user other than root has written.
   var foreignFiles: Set<String> = []
 
+  /// The beginnings of the paths that the caller may not read.
+  var unreadable: Set<String> = []
+  var canFlush = true
+
   /// Contents that only this host knows, in place of those on the disk.
   var shadowed: [String: String] = [:]
   /// A renewal's inputs, which are on no disk.
@@ -61,9 +65,11 @@ final class FakeHost: Host {
   var fault: (kind: Fault, step: Int)?
   /// A later step that fails too, such as one of the rollback.
   var secondErrorStep: Int?
-  /// These three are about the last command.
+  /// These are about the last command.
   private(set) var steps = 0
   private(set) var systemctlCalls: [String] = []
+  /// Each `systemctl VERB`, `rename TO`, `fsync PATH` and `syncfs PATH`.
+  private(set) var operations: [String] = []
   private(set) var output: [String] = []
   private(set) var discoveredWith: [DaemonConfiguration] = []
   private let disk = Disk(group: getegid(), isDurable: false)
@@ -118,6 +124,7 @@ final class FakeHost: Host {
   func begin() {
     steps = 0
     systemctlCalls = []
+    operations = []
     output = []
     discoveredWith = []
   }
@@ -141,10 +148,6 @@ final class FakeHost: Host {
   func hasPrinted(_ text: String) -> Bool { output.contains { $0.contains(text) } }
 
   // MARK: Files, as the operator sees them
-
-  var portDropIn: String { "\(layout.unitDirectory)/\(SystemdUnit.socket).d/port.conf" }
-  var socketsDropIn: String { "\(layout.unitDirectory)/\(SystemdUnit.service).d/sockets.conf" }
-  var passthroughUnit: String { "\(layout.unitDirectory)/\(SystemdUnit.passthroughSocket)" }
 
   subscript(file path: String) -> String? {
     get { try? text(path) }
@@ -183,7 +186,7 @@ final class FakeHost: Host {
   func configuredAddresses(of socket: String) -> [String] {
     let isRelay = socket == SystemdUnit.passthroughSocket
     if !isRelay, let overridingAddresses { return overridingAddresses }
-    let values = lines(in: isRelay ? passthroughUnit : portDropIn)
+    let values = lines(in: isRelay ? layout.passthroughUnit : layout.portDropIn)
       .filter { $0.hasPrefix("ListenStream=") }.map { $0.dropFirst("ListenStream=".count) }
     let addresses = values.filter { !$0.isEmpty }.map { UInt16($0) == nil ? "\($0)" : "[::]:\($0)" }
     return addresses.isEmpty && !isRelay ? ["[::]:8080"] : addresses
@@ -191,9 +194,12 @@ final class FakeHost: Host {
 
   // MARK: Host
 
-  func read(_ path: String) throws(CommandError) -> [UInt8]? {
-    if let text = shadowed[path] { return Array(text.utf8) }
-    return try Disk.read(path)
+  func content(of path: String) throws(CommandError) -> FileContent? {
+    if unreadable.contains(where: path.hasPrefix) {
+      throw CommandError(exitCode: .noInput, message: "\(path): Permission denied")
+    }
+    if let text = shadowed[path] { return FileContent(bytes: Array(text.utf8), access: .service) }
+    return try Disk.content(of: path)
   }
 
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
@@ -206,7 +212,12 @@ final class FakeHost: Host {
     return bytes
   }
 
-  func resolvedPath(_ path: String) -> String? { Sys.resolvedPath(path) }
+  func resolvedPath(_ path: String) -> String? {
+    let isInClosedDirectory = unreadable.contains { $0.hasSuffix("/") && path.hasPrefix($0) }
+    return isInClosedDirectory ? nil : Sys.resolvedPath(path)
+  }
+
+  func isDirectory(_ path: String) -> Bool { Sys.isDirectory(path) }
 
   func files(in directory: String) -> [String] {
     (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
@@ -236,6 +247,12 @@ final class FakeHost: Host {
     case (.error, _), (.kill, _): throw Self.failure("cannot change a file")
     case (.fullDisk, _), (nil, _): try disk.perform(operation)
     }
+    if case .rename(_, let path) = operation { operations.append("rename \(path)") }
+  }
+
+  func flush(_ scope: FlushScope, at path: String) throws(CommandError) {
+    guard canFlush else { throw Self.failure("Input/output error") }
+    operations.append("\(scope == .file ? "fsync" : "syncfs") \(path)")
   }
 
   func units(_ names: [String]) -> [SystemdUnit] {
@@ -247,6 +264,7 @@ final class FakeHost: Host {
     let fault = step()
     if fault == .kill { throw Self.failure("killed") }
     systemctlCalls.append(words.joined(separator: " "))
+    operations.append("systemctl \(words[0])")
     if fault == .error {
       if words[0] == "restart" { systemd.stop(SystemdUnit.service) }
       throw Self.failure("systemctl has failed")

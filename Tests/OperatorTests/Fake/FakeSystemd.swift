@@ -65,7 +65,7 @@ struct FakeSystemd: Equatable {
     if words == ["daemon-reload"] { return reload(from: host) }
     let waits = !words.contains("--no-block")
     for name in words.dropFirst() where name != "--no-block" {
-      let exists = name != SystemdUnit.passthroughSocket || host[file: host.passthroughUnit] != nil
+      let exists = name != SystemdUnit.passthroughSocket || host[file: host.layout.passthroughUnit] != nil
       switch words[0] {
       case "stop" where units[name] == nil: throw FakeHost.failure("not loaded: \(name)")
       case "stop":
@@ -137,7 +137,7 @@ struct FakeSystemd: Equatable {
       unit.addresses = addresses
       units[name] = addresses.isEmpty && !unit.isActive ? nil : unit
     }
-    let dropIn = EnvironmentFile.plainVariables(in: host[file: host.socketsDropIn] ?? "")
+    let dropIn = EnvironmentFile.plainVariables(in: host[file: host.layout.socketsDropIn] ?? "")
     units[SystemdUnit.service]?.wants = (dropIn["Wants"] ?? "").split(separator: " ").map(
       String.init)
     units[SystemdUnit.service]?.isSocketOnly = dropIn["Environment"] != nil

@@ -100,7 +100,7 @@ final class SetupHistory {
   }
 
   private func edit() {
-    let path = random.pick([host.layout.environmentFile, host.portDropIn])
+    let path = random.pick([host.layout.environmentFile, host.layout.portDropIn])
     let line = "EDIT\(random.next())=yes\n"
     story.append("edit \(path)")
     edits.append(line)

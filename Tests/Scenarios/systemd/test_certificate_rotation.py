@@ -244,6 +244,18 @@ def test_credential_is_followed_to_its_source(systemd, key):
     systemd.systemctl("start")
 
 
+def test_directory_credential_is_renewed_where_systemd_finds_it(systemd):
+    systemd.run("mount", "--make-rshared", "/run")  # Credentials need this in a container.
+    # The second file has the same name as a credential, and systemd skips it.
+    systemd.run("sh", "-ec", f"cd {LIVE}; mkdir -p tls/private; cp key.pem tls/private_key.pem;"
+                " mv key.pem tls/private")
+    systemd.add(f"[Service]\nLoadCredential=tls:{LIVE}/tls\nEnvironment='OPTIONS=-S 127.0.0.1:8500"
+                f" -c {LIVE}/chain.pem -k cred:tls_private_key.pem'\n")
+    code, text = run(systemd, "same-ca", f"{INSTALL} chain.pem key.pem")
+    assert code == 0, text
+    systemd.systemctl("start")
+
+
 def test_aws_fetch_keeps_a_working_secret(systemd, tmp_path):
     """With a fake AWS CLI. The packaging tier has the real one."""
     tools = tmp_path / "etc/tools"

@@ -1,0 +1,154 @@
+import CLinux
+import Glibc
+import Synchronization
+
+/// Keeps root from following another user's symbolic links to files that the user cannot reach.
+///
+/// Whoever may write a directory can put a link in place of any entry, at any moment, and can rename
+/// root's own links. So below such a directory, root opens one name at a time and follows no link. A
+/// path with a link is opened with a group's rights instead, and the kernel decides.
+package struct LinkGuard: Sendable {
+  package typealias Failure = FileContents.Failure
+
+  /// Owns no file, unlike `nobody`: Debian and systemd both leave this ID unused.
+  private static let nobodyElse: UInt32 = 65533
+  /// As in path_resolution(7).
+  private static let linksMax = 40
+  private static let installed = Mutex<LinkGuard?>(nil)
+
+  /// Links elsewhere, and those that only root can have made, are followed as usual.
+  private let directory: String
+  private let groupName: String
+  private let groupID: gid_t
+
+  /// - Parameter groupID: nil if the group is missing. A link must then lead to a public file.
+  package init(directory: String, groupName: String, groupID: UInt32?) {
+    self.directory = directory
+    self.groupName = groupName
+    self.groupID = groupID ?? Self.nobodyElse
+  }
+
+  /// From now on, this guards every `FileContents` of the process, and so every loader.
+  package func install() { Self.installed.withLock { $0 = self } }
+
+  /// open(2), through the installed guard if there is one.
+  ///
+  /// - Parameter isForChange: the file is a directory in which root will write. The group's right to
+  ///   read is not enough then, and every link that another user can have made is refused.
+  package static func open(_ path: String, flags: Int32, isForChange: Bool = false) throws(Failure)
+    -> FileDescriptor
+  {
+    guard let installed = installed.withLock({ $0 }) else { return try openPlainly(path, flags) }
+    return try installed.open(path, flags: flags, isForChange: isForChange)
+  }
+
+  func open(_ path: String, flags: Int32, isForChange: Bool) throws(Failure) -> FileDescriptor {
+    guard let shared = try firstSharedDirectory(on: path) else {
+      return try Self.openPlainly(path, flags)
+    }
+    let directoryFlags = O_RDONLY | O_DIRECTORY | O_CLOEXEC
+    var file = try Self.openPlainly(shared.path, shared.rest.isEmpty ? flags : directoryFlags)
+    var reached = shared.path
+    for (index, name) in shared.rest.enumerated() {
+      reached += "/" + name
+      let isLast = index == shared.rest.count - 1
+      // openat(2) only reads the string.
+      let next = unsafe openat(file.rawValue, name, (isLast ? flags : directoryFlags) | O_NOFOLLOW)
+      let code = errno
+      if next >= 0 {
+        file = FileDescriptor(owning: next)
+        continue
+      }
+      guard Self.status(of: reached)?.isLink == true else { throw .unreadable(code) }
+      if isForChange { throw .untrustedLink(reached, group: nil) }
+      return try openAsGroup(path, flags, through: reached)
+    }
+    return file
+  }
+
+  private static func openPlainly(_ path: String, _ flags: Int32) throws(Failure) -> FileDescriptor
+  {
+    do {
+      // open(2) only reads the string.
+      return FileDescriptor(owning: try systemCall("open") { unsafe Glibc.open(path, flags) })
+    } catch {
+      throw .unreadable(error.code)
+    }
+  }
+
+  private func openAsGroup(_ path: String, _ flags: Int32, through link: String) throws(Failure)
+    -> FileDescriptor
+  {
+    // The function only reads the string, and has done so when it returns.
+    let file = unsafe clinux_open_as(Self.nobodyElse, groupID, path, flags)
+    let code = errno
+    if file >= 0 { return FileDescriptor(owning: file) }
+    throw code == ENOENT ? .unreadable(code) : .untrustedLink(link, group: groupName)
+  }
+
+  /// The first directory on the way to `path` that is in or below `directory`, and that a user other
+  /// than root may write; and the names that follow it. No such user can change the way up to there.
+  private func firstSharedDirectory(on path: String) throws(Failure)
+    -> (path: String, rest: [String])?
+  {
+    guard let guarded = resolvedPath(directory).flatMap(Self.status) else { return nil }
+    var rest = Self.names(in: path)
+    if path.utf8.first != UInt8(ascii: "/") {
+      guard let workingDirectory = resolvedPath(".") else { throw .unreadable(ENOENT) }
+      rest = Self.names(in: workingDirectory) + rest
+    }
+    // The directories from the root to here, without links.
+    var way: [(path: String, isGuarded: Bool)] = []
+    var links = 0
+    while !rest.isEmpty {
+      let name = rest.removeFirst()
+      if name == ".." {
+        _ = way.popLast()
+        continue
+      }
+      let next = (way.last?.path ?? "") + "/" + name
+      guard let status = Self.status(of: next) else { return nil }
+      if status.isLink {
+        links += 1
+        guard links <= Self.linksMax, let target = Self.target(ofLink: next) else { return nil }
+        if target.utf8.first == UInt8(ascii: "/") { way = [] }
+        rest = Self.names(in: target) + rest
+        continue
+      }
+      let isGuarded = way.last?.isGuarded == true || status.isSameFile(as: guarded)
+      if isGuarded, status.isSharedDirectory { return (next, rest) }
+      way.append((next, isGuarded))
+    }
+    return nil
+  }
+
+  private static func names(in path: String) -> [String] {
+    let names = path.utf8.split(separator: UInt8(ascii: "/"))
+    return names.map { String(decoding: $0, as: UTF8.self) }.filter { $0 != "." }
+  }
+
+  private static func status(of path: String) -> stat? {
+    var status = stat()
+    // lstat(2) fills `status` if it returns 0.
+    return unsafe lstat(path, &status) == 0 ? status : nil
+  }
+
+  private static func target(ofLink path: String) -> String? {
+    var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
+    // readlink(2) leaves the array's last byte, so the text ends with a NUL.
+    return unsafe readlink(path, &buffer, buffer.count - 1) > 0 ? String(untilNUL: buffer) : nil
+  }
+}
+
+extension stat {
+  fileprivate var isLink: Bool { st_mode & S_IFMT == S_IFLNK }
+
+  /// With an ACL, the group's bits are the most that any named user or group may do (acl(5)).
+  fileprivate var isSharedDirectory: Bool {
+    st_mode & S_IFMT == S_IFDIR && (st_uid != 0 || st_mode & (S_IWGRP | S_IWOTH) != 0)
+  }
+
+  fileprivate func isSameFile(as other: stat) -> Bool {
+    st_dev == other.st_dev && st_ino == other.st_ino
+  }
+}
