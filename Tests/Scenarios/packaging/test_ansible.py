@@ -86,4 +86,4 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
 
         shutil.copy(os.environ["REDIRECTOR_OLD_PACKAGE"], tmp_path / "files/vault-redirector.deb")
         assert changes() == 3
-        assert host.run("vault-redirector", "--version").split()[1] == "1.5.0"
+        assert host.run("vault-redirector", "--version").split()[1] == "1.6.0"

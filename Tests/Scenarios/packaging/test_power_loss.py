@@ -21,20 +21,26 @@ SET_UP = ("vault-redirector-setup --balancer haproxy --drain-delay 0 -c old.pem 
           " --vault-seed https://127.0.0.1:1")
 RENEW = "vault-redirector-install-certificate new.pem new.key"
 CHANGE_PORTS = f"{SET_UP} --port 8443 --passthrough-listen :8082"
-# Kills the program before its rename number $CUT in /etc.
+# Kills the program, and not its child systemctl, before its rename number $CUT. Release 1.6.0 calls
+# rename(2).
 CUT = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
-int rename(const char *from, const char *to) {
+int renameat(int from_directory, const char *from, int to_directory, const char *to) {
     static int count;
-    if (strncmp(to, "/etc/", 5) == 0 && ++count == atoi(getenv("CUT"))) raise(SIGKILL);
-    int (*next)(const char *, const char *) = dlsym(RTLD_NEXT, "rename");
-    return next(from, to);
+    int is_ours = strcmp(program_invocation_short_name, "vault-redirector") == 0;
+    if (is_ours && ++count == atoi(getenv("CUT"))) raise(SIGKILL);
+    int (*next)(int, const char *, int, const char *) = dlsym(RTLD_NEXT, "renameat");
+    return next(from_directory, from, to_directory, to);
 }
+
+int rename(const char *from, const char *to) { return renameat(AT_FDCWD, from, AT_FDCWD, to); }
 """
 
 
@@ -56,6 +62,9 @@ class Host:
     def boot(self):
         self.system.reset()
         self.type("systemctl start multi-user.target")
+
+    def wait_for_jobs(self):
+        self.type('until test -z "$(systemctl list-jobs --no-legend)"; do sleep 0.05; done')
 
     def state(self):
         """The files, the enabled units, the ports that the service has, and its certificate."""
@@ -121,10 +130,36 @@ def test_journal_of_the_last_release_is_rolled_back(host):
     host.type(SET_UP)
     old = host.type(f"cat {LIVE}/* /etc/systemd/system/*.socket.d/*")
     assert host.is_cut(CHANGE_PORTS, 4)
+    # The upgrade of a stopped host starts nothing, and leaves the journal to the boot.
+    host.type("systemctl stop vault-redirector.socket vault-redirector.service")
     host.install(PACKAGE)
+    host.type(f"test -e {JOURNAL}")
     host.boot()
     assert host.type(f"cat {LIVE}/* /etc/systemd/system/*.socket.d/*") == old
     assert "8080\nserial=" in host.state()
+
+
+@pytest.mark.parametrize("number", [4, 7])
+def test_upgrade_of_a_serving_host_first_rolls_a_killed_run_back(host, number):
+    host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
+    host.type(f"{SET_UP} --port 8443")
+    old = host.state()
+    assert "8443\nserial=" in old
+    assert host.is_cut(f"{SET_UP} --port 9443 --passthrough-listen :8082", number)
+    host.install(PACKAGE)
+    host.wait_for_jobs()
+    assert host.state() == old
+
+
+def test_upgrade_that_may_not_restart_the_service_recovers_nothing(host):
+    host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
+    host.type(SET_UP)
+    assert host.is_cut(CHANGE_PORTS, 4)
+    process = host.system.show("MainPID")
+    host.type("printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d")
+    host.install(PACKAGE)
+    host.type(f"test -e {JOURNAL}")
+    assert host.system.show("MainPID") == process
 
 
 def test_diagnosis_names_the_journal_and_its_remedy_works_without_a_boot(host):
@@ -134,8 +169,8 @@ def test_diagnosis_names_the_journal_and_its_remedy_works_without_a_boot(host):
     assert host.is_cut(CHANGE_PORTS, 4)
     assert JOURNAL in host.state()
     host.type(f"flock /run/vault-redirector.lock systemctl start {RECOVER}; test -e {JOURNAL}")
-    host.type(f"""systemctl start {RECOVER}
-        until test -z "$(systemctl list-jobs --no-legend)"; do sleep 0.05; done""")
+    host.type(f"systemctl start {RECOVER}")
+    host.wait_for_jobs()
     assert host.state() == old
 
 

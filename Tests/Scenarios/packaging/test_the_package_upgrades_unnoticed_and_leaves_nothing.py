@@ -156,14 +156,13 @@ def test_a_rollback_keeps_what_setup_wrote(system, certificates):
     install(system, PACKAGE)
     set_up(system, certificates)
     settings = system.run("cat", DEFAULT)
-    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.5.0-1.deb")
+    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.6.0-1.deb")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
     assert system.run("cat", DEFAULT) == settings
     wait_until("a redirect", lambda: fetch(system, certificates.client_context())[0].status == 307)
     # The older set-up knows the newer one's files by their record.
-    assert "\nchanged: the new settings" in set_up(system, certificates)
-    assert system.run("find", "/etc", "-name", "sockets.conf") == ""
+    assert "\nchanged: the new settings" in set_up(system, certificates, "--hold", "5")
 
 
 def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
@@ -198,6 +197,28 @@ def test_a_purge_removes_what_setup_wrote(system, certificates):
     system.run("dpkg", "--purge", "vault-redirector")
     assert system.run("find", "/etc", "-name", "*redirector*") == ""
     assert system.run("systemctl", "list-sockets", "--no-legend", "vault-redirector*") == ""
+
+
+def test_a_purge_ignores_the_lines_that_a_renewal_s_user_has_added(system, certificates):
+    units = "/etc/systemd/system"
+    names = ["other.socket", "other.service", "../../../srv/file", "other.service.d/own.conf",
+             "../other.service.d/pause-redirectors.conf"]
+    install(system, PACKAGE)
+    set_up(system, certificates)
+    system.run("sh", "-ec", f"""
+        chgrp ssl-cert /etc/vault-redirector; chmod g+w /etc/vault-redirector
+        cd {units}; mkdir other.service.d ../other.service.d; touch {" ".join(names)}
+        printf '[Socket]\\nListenStream=7000\\n' >other.socket
+        printf '[Service]\\nExecStart=sleep infinity\\n' >other.service
+        systemctl start other.socket""")
+    lines = "".join(f"0  {units}/{name}\n" for name in [*names, f"../../..{units}/*"])
+    system.run("setpriv", "--reuid", "1000", "--regid", "1000", "--groups", "ssl-cert", "sh", "-ec",
+               f"cd /etc/vault-redirector; cp setup.sha256 new; printf '{lines}' >>new;"
+               " mv -f new setup.sha256")
+    system.run("dpkg", "--purge", "vault-redirector")
+    system.run("ls", *(f"{units}/{name}" for name in names))
+    assert system.run("systemctl", "is-active", "other.socket") == "active\n"
+    assert system.run("find", units, "-name", "*redirector*") == ""
 
 
 def test_removal_closes_every_port_and_a_new_install_opens_them(system, certificates):
@@ -298,6 +319,15 @@ def test_the_rpm_is_installed_upgraded_and_erased(
     start(system, certificates, HOOK)
     system.wait_for_line("listener=health")
     # This runs the same scriptlets as an upgrade.
+    assert_upgrade_is_unnoticed(system, certificates, lambda: system.run(
+        "rpm", "--reinstall", "--nodeps", "/srv/package.rpm"))
+    # A killed renewal has replaced the key, and not yet the chain.
+    system.run("systemctl", "start", *UNITS)
+    system.run("sh", "-ec", f"""
+        sum() {{ sha256sum <$1 | cut -d ' ' -f 1; }}
+        mv {KEY} {KEY}.old~; echo another >{KEY}
+        printf '{{"version":1,"files":[{{"path":"%s","old":"%s","new":"%s"}}]}}' \\
+          {KEY} $(sum {KEY}.old~) $(sum {KEY}) >/etc/vault-redirector/transaction.applying""")
     assert_upgrade_is_unnoticed(system, certificates, lambda: system.run(
         "rpm", "--reinstall", "--nodeps", "/srv/package.rpm"))
     relay = "vault-redirector-passthrough.socket"

@@ -51,6 +51,11 @@ groupadd --system --force %{key_group}
 if [ -d /run/systemd/system ]; then
   systemd-tmpfiles --create %{name}.conf || :
   systemctl daemon-reload || :
+  # The restart of an upgrade must not load what a killed set-up or renewal has left. On a stopped
+  # host, the recovery would start the units.
+  if systemctl --quiet is-active %{name}.service; then
+    systemctl start %{name}-recover.service || :
+  fi
 fi
 
 # The sockets stop first, also those that set-up has written: they would start the service again.
