@@ -116,20 +116,20 @@ package struct DaemonConfiguration {
     }
   }
 
-  /// Of all that the operator has set. It is part of the restart permit's stored format.
+  /// The digest of all the operator's settings, which is part of the restart permit's stored format.
   package var settingsDigest: String {
     let variables = clientVariables.map { "\($0.name)=\($0.value)" }
     let bytes = Array((settings.arguments + variables).joined(separator: "\0").utf8)
     return sha256Text(bytes.span)
   }
 
-  /// Set-up's mark that only systemd knows the client port. It lacks the prefix of the flags'
-  /// variables, because an older release refuses an unknown one of those.
+  /// Set-up sets this variable if only systemd knows the client port. The name lacks the prefix
+  /// `VAULT_REDIRECTOR_`, because an older release refuses an unknown variable with that prefix.
   package static let socketOnlyVariable = "REDIRECTOR_SOCKET_ONLY"
 
-  /// For the process that serves: no other command gets the sockets.
+  /// Only the daemon calls this check, because no other command gets the sockets.
   ///
-  /// - Throws: that it would listen on `--port`, where no client looks for it.
+  /// - Throws: that the daemon would listen on `--port`, where no client connects.
   package func requireClientSocket() throws(CommandError) {
     guard environment[Self.socketOnlyVariable] == "1", !hasActivatedClientPorts else { return }
     throw CommandError(

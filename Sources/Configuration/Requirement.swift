@@ -17,9 +17,9 @@ struct Requirement {
   }
 
   static func all(_ options: Options, environment: [String: String]) -> [Requirement] {
-    // They take the place of options.
+    // Sockets from systemd take the place of options.
     let sockets = ActivatedSocket.all(environment: environment)
-    // systemd passes them only to `ExecStart=`, so a check in `ExecStartPre=` cannot know them.
+    // Only `ExecStart=` gets the sockets, so a check in `ExecStartPre=` cannot know them.
     let areSocketsHidden = options.commands.checkConfig && environment["INVOCATION_ID"] != nil
     let mayHaveRelaySocket = areSocketsHidden || sockets.contains { $0.name == "passthrough" }
     var all = ofDiscovery(options)

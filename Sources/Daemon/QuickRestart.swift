@@ -23,7 +23,7 @@ struct QuickRestart {
     if hasPassthroughPort { return .passthrough }
     if !hasActivatedClientPorts { return .ownSocket }
     if destination.suspicion == .lasting { return .failover }
-    // The next process has a target. If this one has none, its held requests wait in vain.
+    // The next process has a target. If this process has none, its held requests wait in vain.
     let hasBegun = lifecycle.restart(schedule, keepsHolds: destination.node != nil)
     return hasBegun ? nil : .drainHasBegun
   }

@@ -13,7 +13,7 @@ import Telemetry
 ///     └──────── Hints ────────┘
 /// ```
 final class DiscoveryMachine {
-  /// Far longer than a working registry takes. One without a leader takes eight seconds to fail.
+  /// A working registry responds far sooner. A registry without a leader takes 8 s to fail.
   private static let savedProbeDelay = Duration.seconds(1)
 
   private(set) var inventory: Inventory
@@ -142,7 +142,7 @@ final class DiscoveryMachine {
     }
     if let due = savedProbeAt, due <= now.monotonic {
       savedProbeAt = nil
-      // It becomes the target like any node: by reporting itself active.
+      // The saved node becomes the target like any node: by reporting itself active.
       if let savedTarget {
         _ = inventory.add(saved: savedTarget.member)
         hasChanged = true

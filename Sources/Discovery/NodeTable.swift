@@ -26,7 +26,7 @@ package struct NodeTable: Equatable, Sendable {
   package let node: ActiveNode?
   /// Why there is no target; nil if there is one.
   package let reason: String?
-  /// Those of the source, and of the nodes; empty if there is a target.
+  /// The faults of the source and of the nodes; empty if there is a target.
   package let faults: Set<DiscoveryFault>
   package let status: DiscoveryStatus
   package let route: Route?

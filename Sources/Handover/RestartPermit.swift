@@ -1,6 +1,6 @@
 /// Says that the next process will start at once, and with which settings.
 ///
-/// In an upgrade the next release writes it, so its text and the digest are a versioned format.
+/// In an upgrade the next release writes the permit, so its text and digest are a versioned format.
 package enum RestartPermit: Equatable {
   case verifiedBySetup
   case settings(digest: String)

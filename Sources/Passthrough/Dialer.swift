@@ -5,7 +5,7 @@ import Serving
 import Sys
 import Telemetry
 
-/// Gets one client a connection to the active node, and holds it while that is not possible.
+/// Gets one client a connection to the active node, and holds the client while none is possible.
 struct Dialer {
   enum Progress {
     case connecting, held
@@ -18,7 +18,7 @@ struct Dialer {
   private let context: RelayContext
   private(set) var node: RelaySocket?
   private(set) var address: SocketAddress?
-  /// The one that `address` is from.
+  /// The route that `address` is from.
   private var route: Route?
   /// The addresses of the route that have failed in this attempt.
   private var failed: [SocketAddress] = []
@@ -57,9 +57,9 @@ struct Dialer {
   private mutating func connect() -> Progress {
     let untried = (context.routes.route?.addresses ?? []).filter { !failed.contains($0) }
     let last = context.shared.lastGood.withLock { $0 }
-    // A route whose order has changed knows better.
+    // If discovery has reordered the addresses, start again with the first.
     var lastGood = last?.route == context.routes.route ? last?.address : nil
-    // Loopback stays the last resort: there the node takes each client for a local one.
+    // Loopback stays the last resort: the node would treat each client as a local client.
     if lastGood?.isLoopback == true, untried.first?.isLoopback == false { lastGood = nil }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
       let isHeld = wait()
@@ -76,10 +76,10 @@ struct Dialer {
 
   /// Sends the PROXY header once the node has accepted.
   ///
-  /// - Returns: false if it is still connecting: the event may be one of an earlier attempt.
+  /// - Returns: false if the socket is still connecting: the event may be an earlier attempt's.
   mutating func finish(header: [UInt8]?) throws(SystemError) -> Bool {
     guard let node, try node.socket.hasConnected() else { return false }
-    // An empty send buffer takes it whole.
+    // An empty send buffer takes the whole header.
     if let header, node.socket.send(header.span) != .bytes(header.count) {
       throw SystemError("send", code: ECONNRESET)
     }

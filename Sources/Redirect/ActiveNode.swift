@@ -183,7 +183,7 @@ package struct NodeReport: Equatable, Sendable {
   package let state: NodeState
   /// The rejection reason; nil for the target, and for any other eligible node.
   package let reason: String?
-  /// Nil for most reasons.
+  /// The reason as a value, for commands; nil for most reasons.
   package let fault: DiscoveryFault?
 
   package init(

@@ -58,7 +58,7 @@ struct ConsulWatch {
   /// When the next query is due, unless one is open.
   private(set) var nextAt = MonotonicTime.zero
   private(set) var index: UInt64?
-  /// What the last result shows.
+  /// The faults that the last query has shown.
   private(set) var faults: Set<DiscoveryFault> = []
   /// How current the server's data was, by the last response that was not streamed.
   private(set) var freshness: ConsulFreshness?

@@ -1,12 +1,13 @@
 import Redirect
 import Sys
 
-/// Which of this host's addresses a node on it should be reached at, when its name has all of them.
+/// Chooses the address of a node on this host, when the node's name has all local addresses.
 ///
-/// Vault may listen on one only. On all, it accepts a PROXY header only from the addresses that the
-/// operator has listed, and a connection to a local address also comes from that address.
+/// Vault may listen on only one of these addresses. If Vault listens on all, it accepts a PROXY header
+/// only from the addresses that the operator has listed, and a connection to a local address also
+/// comes from that address.
 struct OwnAddresses {
-  /// Each costs three system calls, and nodes rarely need different routes.
+  /// Each peer's route costs three system calls, and nodes rarely need different routes.
   private static let peersMax = 16
 
   let members: [Member]
@@ -14,8 +15,8 @@ struct OwnAddresses {
   let dns: DNSCache
   let sourceAddress: (_ peer: SocketAddress) -> SocketAddress?
 
-  /// First what Consul or a seed has for that node, and then what this host uses towards the other
-  /// nodes. Nil if nothing is known, and a lookup that may tell has not ended.
+  /// First the address that Consul or a seed has for that node, and then this host's source addresses
+  /// towards the other nodes. Nil if no such address is known yet, and a lookup is still open.
   func preferred(for host: String) -> [String]? {
     let local = Set(dns[host].lastResponse.map(\.address.host))
     let own = members.filter { $0.url.host == host }

@@ -32,7 +32,7 @@ struct ResolvedName {
 
   /// Whether it stands for a node at each address, like a headless service.
   var isShared: Bool { sharedAt != nil }
-  /// Whether it is this host's name with several of its addresses, which are all one node's.
+  /// Whether the name is this host's own, with several local addresses that are all one node's.
   var isOwn: Bool { found.first?.address.isOfOwnName == true }
   /// By the last response alone. One address of each family belongs to one node.
   var hasSeveralAddresses: Bool {

@@ -98,7 +98,7 @@ struct ResolvedAddress: Hashable, Sendable {
   let address: SocketAddress
   /// From reverse DNS. Nil if the address has no name, or none was requested.
   var name: String?
-  /// It is one of several addresses that this host's own name has, all of them local.
+  /// The address is one of several that this host's own name has, all of them local.
   var isOfOwnName = false
 }
 

@@ -15,7 +15,7 @@ protocol MemberSource {
   var nextAt: MonotonicTime? { get }
   /// A file to read before the next `request`, for `handle(token:)`.
   var tokenFileDue: String? { get }
-  /// What its last results show.
+  /// The faults that the source's last results have shown.
   var faults: Set<DiscoveryFault> { get }
   /// Where the seeds are, with their ports.
   func seedAddresses(_ dns: DNSCache) -> [SocketAddress]

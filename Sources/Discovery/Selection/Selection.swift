@@ -1,7 +1,7 @@
 import Redirect
 
 /// Chooses the target from all that is known. The core is one table, `verdict`, which is shown in
-/// docs/architecture.md.
+/// docs/design-discovery.md.
 ///
 /// With probes, a node that reports itself active is the active one, and the source's claims only
 /// break ties. Without them only the claims count.

@@ -74,7 +74,7 @@ final class Connection {
     return transport.unsentBytes > 0 ? interest.subtracting(.read).union(.write) : interest
   }
 
-  /// A stop shortens it only for held requests, and for connections that have no request to lose.
+  /// A stop shortens the deadline only of a held request, or of a connection without a request.
   var deadline: MonotonicTime {
     let usual = since + phase.timeout(context.limits.timeouts, hold: exchange.holdTimeout)
     let drain = context.drain

@@ -98,7 +98,7 @@ final class DrainController {
   }
 
   /// In a quick restart: when a handshake is closed that has waited for its client since this time.
-  /// It has sent no request. While a worker still accepts, it keeps nobody waiting.
+  /// That client has sent no request. While a worker still accepts, the handshake delays nobody.
   func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }

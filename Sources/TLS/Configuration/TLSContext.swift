@@ -17,7 +17,7 @@ package final class TLSContext: @unchecked Sendable {
   let clients: ClientTrustStore?
   private let ticketWarning: TLSWarning?
   private let policy: TLSPolicy
-  /// Retained for the ticket callback.
+  /// The ticket keys, retained for the ticket callback.
   private let tickets: TicketKeyRing
   /// The key exchange groups in effect, in OpenSSL's notation.
   private let groups: String
@@ -100,7 +100,7 @@ extension TLSContext {
     credentials.flatMap { $0.expiring(at: WallClock.now()) } + (clients?.load().expiring ?? [])
   }
 
-  /// Why clients reject its certificates at `now`, in Unix time.
+  /// Why clients reject this context's certificates at `now`, in Unix time.
   package func rejections(at now: Int64) -> [CertificateVerdict.Rejection] {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
@@ -168,7 +168,7 @@ extension TLSContext {
 
   private var trial: TrialHandshake { TrialHandshake(credentials: credentials, policy: policy) }
 
-  /// Only then is it worth a handshake at each start to see whether clients can connect.
+  /// Whether an option overrides the policy. Only such settings get a trial handshake at each start.
   private var hasUncommonSettings: Bool {
     !policy.cipherSuites.split(separator: ":").contains("TLS_AES_128_GCM_SHA256")
       || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }

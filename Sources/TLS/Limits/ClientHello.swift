@@ -7,6 +7,18 @@ import COpenSSL
 /// cost megabytes of memory for a connection, or tens of milliseconds of a worker's time. Real
 /// clients stay far below every bound.
 extension TLSContext {
+  /// The values of IANA's registry "TLS ExtensionType Values".
+  private enum ExtensionType: UInt32 {
+    case statusRequest = 5
+    case supportedGroups = 10
+    case signatureAlgorithms = 13
+    case alpn = 16
+    case preSharedKey = 41
+    case certificateAuthorities = 47
+    case signatureAlgorithmsCert = 50
+    case keyShare = 51
+  }
+
   /// Cipher suites; OpenSSL itself knows fewer than 200.
   private static let suitesMax = 512
   /// Key exchange groups, 2 bytes each.
@@ -42,37 +54,37 @@ extension TLSContext {
   private static func isWithinBounds(_ ssl: OpaquePointer) -> Bool {
     // With nil, OpenSSL only returns the length of its own list, 2 bytes for each suite.
     guard unsafe SSL_client_hello_get0_ciphers(ssl, nil) <= 2 * suitesMax else { return false }
-    return unsafe bytes(of: 5, in: ssl) <= responderBytesMax
-      && bytes(of: 10, in: ssl) <= 2 + 2 * groupsMax
-      && bytes(of: 13, in: ssl) <= 2 + 2 * signatureAlgorithmsMax
-      && bytes(of: 50, in: ssl) <= 2 + 2 * signatureAlgorithmsMax
-      && bytes(of: 16, in: ssl) <= alpnBytesMax
-      && bytes(of: 47, in: ssl) <= authorityBytesMax
-      && entries(of: 41, in: ssl, trailerBytes: 4) <= offeredSessionsMax
-      && entries(of: 47, in: ssl) <= authoritiesMax
-      && entries(of: 51, in: ssl, headerBytes: 2) <= keySharesMax
+    return unsafe bytes(of: .statusRequest, in: ssl) <= responderBytesMax
+      && bytes(of: .supportedGroups, in: ssl) <= 2 + 2 * groupsMax
+      && bytes(of: .signatureAlgorithms, in: ssl) <= 2 + 2 * signatureAlgorithmsMax
+      && bytes(of: .signatureAlgorithmsCert, in: ssl) <= 2 + 2 * signatureAlgorithmsMax
+      && bytes(of: .alpn, in: ssl) <= alpnBytesMax
+      && bytes(of: .certificateAuthorities, in: ssl) <= authorityBytesMax
+      && entries(of: .preSharedKey, in: ssl, trailerBytes: 4) <= offeredSessionsMax
+      && entries(of: .certificateAuthorities, in: ssl) <= authoritiesMax
+      && entries(of: .keyShare, in: ssl, headerBytes: 2) <= keySharesMax
   }
 
   /// The length of an extension in bytes; 0 if the client did not send it.
-  private static func bytes(of type: UInt32, in ssl: OpaquePointer) -> Int {
+  private static func bytes(of type: ExtensionType, in ssl: OpaquePointer) -> Int {
     var start: UnsafePointer<UInt8>?
     var count = 0
     // If the extension is there, OpenSSL sets both variables to its own bytes; only the count is
     // used.
-    return unsafe SSL_client_hello_get0_ext(ssl, type, &start, &count) == 1 ? count : 0
+    return unsafe SSL_client_hello_get0_ext(ssl, type.rawValue, &start, &count) == 1 ? count : 0
   }
 
   /// The number of entries in an extension that begins with a list: 2 bytes of length, then the
   /// entries. Each entry has a header of `headerBytes`, 2 bytes of length, a value, and a trailer
   /// of `trailerBytes`.
   private static func entries(
-    of type: UInt32, in ssl: OpaquePointer, headerBytes: Int = 0, trailerBytes: Int = 0
+    of type: ExtensionType, in ssl: OpaquePointer, headerBytes: Int = 0, trailerBytes: Int = 0
   ) -> Int {
     var start: UnsafePointer<UInt8>?
     var count = 0
     // If the extension is there, OpenSSL sets both variables to its own bytes, `count` of which are
     // readable.
-    guard unsafe SSL_client_hello_get0_ext(ssl, type, &start, &count) == 1, let start = unsafe start
+    guard unsafe SSL_client_hello_get0_ext(ssl, type.rawValue, &start, &count) == 1, let start = unsafe start
     else { return 0 }
     let bytes = unsafe UnsafeBufferPointer(start: start, count: count)
     guard bytes.count >= 2 else { return 0 }

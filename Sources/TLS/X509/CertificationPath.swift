@@ -25,7 +25,7 @@ struct CertificationPath {
     }
   }
 
-  /// One that OpenSSL has built, with the leaf first.
+  /// A path that OpenSSL has built, with the leaf first.
   init(verified certificates: [Certificate]) { self.certificates = certificates }
 
   /// A root before its cross-certificate, and a reissue before the certificate that it replaces.
