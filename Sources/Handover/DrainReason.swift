@@ -27,7 +27,9 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   /// A load balancer may have noticed that drain.
   case drainHasBegun
 
-  package static let heading = "this restart drains"
+  /// A stop drains only if the running process has a `--drain-delay`, which the unit's commands
+  /// cannot know.
+  package static let heading = "this restart is a plain stop and start"
 
   package var description: String {
     switch self {

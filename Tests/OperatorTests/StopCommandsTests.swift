@@ -40,7 +40,7 @@ import Testing
       #expect(host.output.isEmpty)
       return nil
     }
-    #expect(host.output == ["this restart drains: \(reason)"])
+    #expect(host.output == ["this restart is a plain stop and start: \(reason)"])
     #expect(host.markers?[.permit] == nil)
     return reason
   }

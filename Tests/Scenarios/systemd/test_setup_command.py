@@ -296,7 +296,7 @@ def test_port_that_changed_at_a_reload_is_never_healthy(host, vault, certificate
 
     assert shell(host, f"systemctl restart {UNIT}")[1] != 0
     assert host.show("ExecMainStatus") == ["71"]
-    host.wait_for_line("this restart drains")
+    host.wait_for_line("this restart is a plain stop and start")
     host.wait_for_line("systemd has passed no socket")
     assert shell(host, remedy)[1] == 0
     assert serves(host, certificates, 8444)
