@@ -12,7 +12,9 @@ struct LostRegistrationTests {
 
     private(set) var fixture: MachineFixture
     /// The nodes' responses. Those of any other node stay open.
-    var nodes = ["a": vaultResponse(200, cluster: "ours"), "b": vaultResponse(429, cluster: "ours")]
+    var nodes = [
+      "a": vaultResponse(200, cluster: "ours"), "b": vaultResponse(429, cluster: "ours"),
+    ]
     /// Every node that has been the target since the last start.
     private(set) var targets: Set<String> = []
     private var index = 7

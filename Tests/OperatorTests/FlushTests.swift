@@ -30,7 +30,9 @@ import Testing
     // symlink(2) only reads the two strings.
     unsafe symlink(ca, link)
     #expect(host.setUp("\(simplest) -c \(chain) -k \(key) --vault-cacert \(link)") == .success)
-    let directories = [host.layout.directory, "\(host.root)/pki/new", "\(host.root)/pki", host.root]
+    let directories = [
+      host.layout.directory, "\(host.root)/pki/new", "\(host.root)/pki", host.root,
+    ]
     for path in [chain, key, ca] + directories { #expect(beforeCommit.contains("fsync \(path)")) }
     #expect(host.operations.last == commit)
   }

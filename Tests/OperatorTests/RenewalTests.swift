@@ -113,7 +113,8 @@ import Testing
     useDirectoryCredential(files: files)
     #expect(try host.renew(second) == .success)
     let key = try Scratch.read(second.key)
-    #expect(host.files.filter { $0.value == key }.map(\.key) == ["\(host.layout.directory)/\(read)"])
+    #expect(
+      host.files.filter { $0.value == key }.map(\.key) == ["\(host.layout.directory)/\(read)"])
   }
 
   @Test func aClosedSubdirectoryMayHaveTheCredential() throws {

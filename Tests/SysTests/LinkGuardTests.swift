@@ -100,7 +100,9 @@ final class LinkGuardTests {
     _ = consume file
   }
 
-  @Test(arguments: [(0, 0o755, true), (1000, 0o755, false), (0, 0o757, false)] as [(uid_t, mode_t, Bool)])
+  @Test(
+    arguments: [(0, 0o755, true), (1000, 0o755, false), (0, 0o757, false)]
+      as [(uid_t, mode_t, Bool)])
   func onlyADirectoryThatOthersMayWriteIsGuarded(owner: uid_t, mode: mode_t, follows: Bool) {
     link("shared/key", to: "../secret")
     unsafe chown(shared, owner, 0)

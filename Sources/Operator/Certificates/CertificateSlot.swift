@@ -77,7 +77,9 @@ struct CertificateSlot: Equatable {
       else { return nil }
       return "\(host.layout.directory)\(parent.dropFirst(directory.count))/\(fileName(of: path))"
     }
-    if let inside = pathInside(path) ?? host.resolvedPath(path).flatMap(pathInside) { return inside }
+    if let inside = pathInside(path) ?? host.resolvedPath(path).flatMap(pathInside) {
+      return inside
+    }
     let file = Credentials.isCopy(path) ? "the credential \(fileName(of: path))" : path
     throw CommandError(
       exitCode: .configuration,

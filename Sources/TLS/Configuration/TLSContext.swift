@@ -168,7 +168,7 @@ extension TLSContext {
 
   private var trial: TrialHandshake { TrialHandshake(credentials: credentials, policy: policy) }
 
-  /// Whether an option overrides the policy. Only such settings get a trial handshake at each start.
+  /// Only uncommon settings are worth a handshake at each start, to see whether clients can connect.
   private var hasUncommonSettings: Bool {
     !policy.cipherSuites.split(separator: ":").contains("TLS_AES_128_GCM_SHA256")
       || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }

@@ -84,7 +84,8 @@ extension TLSContext {
     var count = 0
     // If the extension is there, OpenSSL sets both variables to its own bytes, `count` of which are
     // readable.
-    guard unsafe SSL_client_hello_get0_ext(ssl, type.rawValue, &start, &count) == 1, let start = unsafe start
+    guard unsafe SSL_client_hello_get0_ext(ssl, type.rawValue, &start, &count) == 1,
+      let start = unsafe start
     else { return 0 }
     let bytes = unsafe UnsafeBufferPointer(start: start, count: count)
     guard bytes.count >= 2 else { return 0 }

@@ -65,7 +65,8 @@ struct FakeSystemd: Equatable {
     if words == ["daemon-reload"] { return reload(from: host) }
     let waits = !words.contains("--no-block")
     for name in words.dropFirst() where name != "--no-block" {
-      let exists = name != SystemdUnit.passthroughSocket || host[file: host.layout.passthroughUnit] != nil
+      let exists =
+        name != SystemdUnit.passthroughSocket || host[file: host.layout.passthroughUnit] != nil
       switch words[0] {
       case "stop" where units[name] == nil: throw FakeHost.failure("not loaded: \(name)")
       case "stop":
