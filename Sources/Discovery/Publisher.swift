@@ -65,12 +65,19 @@ final class Publisher {
     if new.isConclusive || new.target != nil || old.target != nil { publishTarget(after: old) }
   }
 
+  /// What `status.lastError` was sanitized from. Most events repeat the previous error.
+  private var unsanitizedError: String?
+
   private func publishStatus() {
     status.state = health.state
     status.lastSuccess = health.lastSuccess
     status.lastKnown = health.lastKnown
     status.staleAt = health.staleAt
-    status.lastError = explanation.lastError.map { sanitized($0) }
+    let error = explanation.lastError
+    if error != unsanitizedError {
+      unsanitizedError = error
+      status.lastError = error.map { sanitized($0) }
+    }
     status.targetAddresses = decision.addresses
     status.warnings = decision.warnings
     status.routeError = decision.routing?.error
