@@ -257,8 +257,10 @@ struct CatalogTests {
   @Test("The union of ACL-filtered responses obeys the instance limit")
   func union() throws {
     let fixture = try MachineFixture.consul(rules: SelectionRules(scheme: .https), verifies: true)
-    for round in 0..<3 {
-      let names = (0..<600).map { "vault-\(round)-\($0)" }
+    // The second response crosses the limit, and the third adds to a full list.
+    let half = ServiceEntry.instancesMax / 2
+    for (round, count) in [half, half + 2, 2].enumerated() {
+      let names = (0..<count).map { "vault-\(round)-\($0)" }
       let checks = #"[{"CheckID":"a","Status":"passing"}]"#
       let entries = names.map { entry($0, checks: checks) }.joined(separator: ",")
       var response = consulResponse(entries, index: "\(7 + round)")
