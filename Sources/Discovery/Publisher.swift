@@ -14,6 +14,8 @@ final class Publisher {
   private var decision = Decision()
   private var health: SourceHealth
   private var status: DiscoveryStatus
+  /// What `status.lastError` was sanitized from. Most events repeat the previous error.
+  private var unsanitizedError: String?
   private var views: [NodeView] = []
   private var rejections: [RedirectTarget: Rejection.Reason] = [:]
   private var hasFoundTarget = false
@@ -64,9 +66,6 @@ final class Publisher {
     }
     if new.isConclusive || new.target != nil || old.target != nil { publishTarget(after: old) }
   }
-
-  /// What `status.lastError` was sanitized from. Most events repeat the previous error.
-  private var unsanitizedError: String?
 
   private func publishStatus() {
     status.state = health.state

@@ -1,5 +1,6 @@
 import Redirect
 import Sys
+import TestSupport
 import Testing
 
 @testable import Discovery
@@ -34,7 +35,9 @@ struct LostRegistrationTests {
     }
 
     func restart(verifies: Bool = true, keepsTarget: Bool = true) throws {
-      let saved = fixture.machine.savedState
+      var saved = fixture.machine.savedState
+      // The next fixture's clock starts over.
+      saved.target?.confirmed = ManualClock().now.epochSeconds
       fixture = try Self.start(verifies: verifies, saved: keepsTarget ? saved : saved.withoutTarget)
       open = []
       targets = []

@@ -129,6 +129,9 @@ import Testing
     host.setUp("\(simplest) \(flags(first))")
     if let missing { host[file: "\(host.layout.directory)/\(missing)"] = nil }
     host.canRunUnits = false
+    host.systemd.serviceProperties["EnvironmentFiles"] = [
+      "\(host.layout.environmentFile) (ignore_errors=yes)"
+    ]
     host.unreadable = [host.layout.environmentFile]
     #expect(try host.renew(second) == (missing == nil ? .success : .configuration))
     #expect(host.hasPrinted("warning: cannot read the service's settings"))

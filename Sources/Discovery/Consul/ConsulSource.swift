@@ -74,7 +74,7 @@ struct ConsulSource: MemberSource {
   /// The causes of an empty list that Consul's response does not rule out.
   private var emptyHint: String {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
-    var causes = ["the name is wrong", "Vault is not up", "it has left consul at a SIGHUP"]
+    var causes = ["the name is wrong", "Vault is not up", "Vault has left consul at a SIGHUP"]
     if settings.access.token != .none {
       causes.append("the token lacks service:read and node:read")
     } else if faults.contains(.consulToken) {
