@@ -14,7 +14,8 @@ host, vault = test_setup_command.host, test_setup_command.vault
 
 LIVE = "/etc/vault-redirector"
 USER = "setpriv --reuid 1000 --regid 1000 --groups ssl-cert"
-RENEW = "vault-redirector-install-certificate /run/next/chain.pem /run/next/key.pem"
+# The next pair has fewer names than the first.
+RENEW = "vault-redirector-install-certificate --force /run/next/chain.pem /run/next/key.pem"
 SECRET = "not-for-this-user"
 # One by its mode, and one by its directory alone.
 HIDDEN = ["/run/hidden", "/run/closed/readable"]
