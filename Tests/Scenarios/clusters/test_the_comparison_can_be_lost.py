@@ -105,7 +105,8 @@ def test_a_planned_stop_pauses_the_redirector_and_restarts_the_node(
 @pytest.mark.parametrize("server", ["Vault", "OpenBao"])
 def test_the_readme_has_the_medians_of_the_raw_figures(server):
     results = json.loads((contenders.HERE / "measured.json").read_text())
-    rows = [row for row in report.FAILOVERS if row.title.startswith(server)]
+    rows = [row for row in report.FAILOVERS
+            if row.title.startswith(server) and outages.PLANNED_STOP not in row.title]
     lines = (REPOSITORY / "README.md").read_text().splitlines()
     for kind in outages.KINDS:
         [line] = [line for line in lines if line.startswith(f"| {server} with {kind.name} |")]

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import ssl
 import subprocess
 import sys
 
@@ -15,6 +16,7 @@ from harness.consul import entry
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.ports import Port
+from harness.tls import versioned
 
 LIBRARIES = handbook.REPOSITORY / ".tools/seed"
 ENVIRONMENT = {"PYTHONPATH": str(LIBRARIES), "PYTHONWARNINGS": "ignore", "TZ": "JST-9"}
@@ -148,6 +150,17 @@ def test_the_same_flags_give_the_same_redirect(start, options, origin):
     target = "/v1/a%2Fb?list=true"
     for which in BOTH:
         assert start(which, options).get(target)["Location"] == f"{origin}:8200{target}"
+
+
+def test_only_the_old_one_passes_a_tls_check_without_ecdhe(start, certificates):
+    """A Classic ELB's HTTPS and SSL checks are reported to offer such ciphers."""
+    check = versioned(certificates.client_context(), "1.2")
+    old, new = (start(which, "-S -c rsa-chain.pem -k rsa-key.pem") for which in BOTH)
+    check.set_ciphers("AES256-GCM-SHA384")
+    with Connection(old.port, tls=check) as connection:
+        assert connection.request("GET", HEALTH).status == 200
+    with pytest.raises(ssl.SSLError, match="HANDSHAKE_FAILURE"):
+        Connection(new.port, tls=check)
 
 
 def test_the_check_decides_only_now(start):

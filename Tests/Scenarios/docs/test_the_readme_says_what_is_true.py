@@ -1,4 +1,4 @@
-"""The README's commands run, and it and the setup pages name only flags that exist."""
+"""The commands of the README and the trial run, and the setup pages name only flags that exist."""
 
 import os
 import pathlib
@@ -12,17 +12,22 @@ from harness import handbook
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 README = (ROOT / "README.md").read_text()
+(README_UNIT,) = handbook.blocks("../README", language="ini")
 UNIT = (ROOT / "scripts/deploy/systemd/vault-redirector.service").read_text()
 
 
 def commands() -> list[str]:
-    blocks = re.findall(r"```sh\n(.*?)```", README, re.DOTALL)
+    blocks = re.findall(r"```sh\n(.*?)```", README + handbook.text("trial"), re.DOTALL)
     return re.sub(r"\\\n *| +#.*", "", "".join(blocks)).splitlines()
 
 
 def exec_start() -> str:
     options = re.search(r'^Environment="OPTIONS=(.*)"$', UNIT, re.MULTILINE)[1]
     return re.search(r"^ExecStart=(.*)$", UNIT, re.MULTILINE)[1].replace("$OPTIONS", options)
+
+
+def readme_exec_start() -> str:
+    return re.search(r"(?m)^ExecStart=(.*)$", README_UNIT.replace("\\\n", ""))[1]
 
 
 def flags(text: str) -> set[str]:
@@ -45,7 +50,9 @@ def test_a_script_is_there_and_can_be_run(command):
 
 
 @pytest.mark.parametrize(
-    "command", [c for c in commands() if c.startswith("vault-redirector ")] + [exec_start()])
+    "command",
+    [c for c in commands() if c.startswith("vault-redirector ")]
+    + [exec_start(), readme_exec_start()])
 def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     certs = tmp_path / "certs"
     certs.mkdir()
@@ -61,7 +68,7 @@ def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-@pytest.mark.parametrize("page", ["../README", "install", "clients", "load-balancers"])
+@pytest.mark.parametrize("page", ["../README", "trial", "install", "clients", "load-balancers"])
 def test_flags_and_variables_exist(help_text, page):
     text = re.sub(r"(?ms)^```.*?^```", "", handbook.text(page))
     named = flags(" ".join(re.findall(r"`(-[^`]*)`", text))) - {"--connect-to", "--fail", "--retry"}
@@ -77,6 +84,10 @@ def test_the_guide_and_the_example_show_one_setup_command():
         if each.startswith("vault-redirector-setup ")]
     example = (ROOT / "scripts/deploy/systemd/vault-redirector.env").read_text()
     assert command in re.sub(r"\\\n# *", "", example)
+
+
+def test_the_migration_gives_the_readme_s_unit():
+    assert handbook.blocks("migration", language="ini") == [README_UNIT]
 
 
 def test_the_check_shows_a_redirect(serving, certificates, tmp_path):
