@@ -2,6 +2,10 @@
 
 import concurrent.futures
 import contextlib
+import ipaddress
+import pathlib
+import re
+import socket
 import time
 
 import pytest
@@ -150,8 +154,32 @@ def test_held_requests_outlast_a_restart_in_a_failover(service):
     service.systemd.wait_for_line("clients are waiting for a failover")
 
 
-@pytest.mark.parametrize("idle", [200, pytest.param(5000, marks=pytest.mark.slow)])
-def test_new_clients_are_served_while_idle_connections_close(service, many_descriptors, idle):
+def leave_in_time_wait(count):
+    """Opens and closes connections in the container's network. They last for a minute."""
+    if count == 0:
+        return
+    pathlib.Path("/proc/sys/net/ipv4/tcp_max_tw_buckets").write_text(str(2 * count))
+    with socket.create_server(("0.0.0.0", 0)) as listener:
+        port = listener.getsockname()[1]
+        for number in range(count):
+            # Each has an address of its own, so that none replaces an earlier one.
+            address = ipaddress.IPv4Address("127.1.0.0") + number
+            with socket.socket() as client:
+                client.connect((str(address), port))
+                listener.accept()[0].close()
+
+
+def sockets_in_time_wait():
+    statistics = pathlib.Path("/proc/thread-self/net/sockstat").read_text()
+    return int(re.search(r" tw (\d+)", statistics)[1])
+
+
+@pytest.mark.parametrize(("idle", "time_wait"), [
+    (200, 0), pytest.param(5000, 0, marks=pytest.mark.slow),
+    pytest.param(200, 130_000, marks=pytest.mark.slow)])
+def test_new_clients_are_served_while_idle_connections_close(
+    service, many_descriptors, idle, time_wait
+):
     """Prints how long they waited. The pool's clients never read again, as in Python."""
     service.start(SOCKET)
     waits, checks = [], []
@@ -159,6 +187,7 @@ def test_new_clients_are_served_while_idle_connections_close(service, many_descr
         for _ in range(idle):
             connection = pool.enter_context(Connection(8080, tls=service.tls))
             assert connection.request("GET", "/v1/a").status == 307
+        leave_in_time_wait(time_wait)
         began = time.monotonic()
         restart = threads.submit(service.systemd.systemctl, "restart")
         while not restart.done():
@@ -168,7 +197,8 @@ def test_new_clients_are_served_while_idle_connections_close(service, many_descr
             checks.append(service.health())
             concurrent.futures.wait([restart], timeout=0.02)
         restart.result()
-        print(f"{idle} idle: restart {time.monotonic() - began:.2f} s,"
+        print(f"{idle} idle, {time_wait} in TIME_WAIT: restart {time.monotonic() - began:.2f} s,"
               f" longest wait {max(waits):.2f} s, {len(waits)} calls")
+    assert sockets_in_time_wait() >= time_wait
     # A call between two checks returns only once a process serves.
     assert all(200 in pair for pair in zip(checks, checks[1:], strict=False)), checks
