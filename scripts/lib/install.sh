@@ -433,6 +433,7 @@ need_tiers() {
         install_hashicorp
         need_program haproxy
         need_ansible
+        need_seed
         install_conda kubernetes kubernetes-server kubernetes-client etcd
         install_conda glibc-2.34 "sysroot_linux-$(uname -m | sed s/x86_64/64/)=2.34"
         install_conda libcurl-7 libcurl=7.79.1 openssl=3.0
