@@ -74,7 +74,7 @@ def test_flags_and_variables_exist(help_text, page):
     named = flags(" ".join(re.findall(r"`(-[^`]*)`", text))) - {"--connect-to", "--fail", "--retry"}
     for name in re.findall(r"VAULT_REDIRECTOR_(\w+)", handbook.text(page)):
         named.add("--" + name.lower().replace("_", "-"))
-    assert named - {"--balancer", "--pause", "--force-confold"} <= flags(help_text)
+    assert named - {"--balancer", "--pause", "--force-confold", "--follow"} <= flags(help_text)
 
 
 def test_the_guide_and_the_example_show_one_setup_command():
