@@ -1,7 +1,7 @@
 """`apt install` and `vault-redirector-setup` are all that routine operations need to fail no call.
 
 Three fresh hosts each run Vault or OpenBao with Raft's default timing, the redirector and, in one
-variant, a Consul server. The manual's HAProxy is in front of them. The tests of a variant share
+variant, a Consul server. HAProxy is in front of them. The tests of a variant share
 its hosts, and each leaves them healthy.
 
 The tier runs every event in the first variant, and in another variant only the events in which
