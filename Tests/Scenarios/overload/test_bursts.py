@@ -85,5 +85,8 @@ def test_its_memory_is_given_back_at_once_though_others_stay(serving, certificat
                 assert client.socket.recv(1)
             # It lies above them in the heap, which malloc only shortens.
             assert staying.enter_context(Connection(run.port, tls=context)).request("GET", "/")
-            assert run.memory()["Anonymous"] - before > 10e6
-        wait_until("memory to come back", lambda: run.memory()["Anonymous"] - before < 5e6)
+            growth = run.memory()["Anonymous"] - before
+            assert growth > 10e6
+        # If a trim comes while they leave, the next one is due only after a quarter of the
+        # remaining connections have closed. So the memory of up to 150 of the 400 may stay.
+        wait_until("memory to come back", lambda: run.memory()["Anonymous"] - before < growth / 2)
