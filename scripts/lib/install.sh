@@ -295,8 +295,10 @@ need_binary() {
   export REDIRECTOR_BINARY
 }
 
-# Every debug build has the same flags, so that none invalidates another.
-debug=(--package-path "$root" --explicit-target-dependency-import-check error)
+# Every debug build has the same flags, so that none invalidates another. SwiftPM finds tests in an
+# index of our own modules. Indexing Foundation and the other system modules would only take time.
+debug=(--package-path "$root" --explicit-target-dependency-import-check error
+  -Xswiftc -index-ignore-system-modules)
 
 # Like need_binary, but builds the debug binary, which takes half the CPU time.
 need_debug_binary() {
