@@ -101,7 +101,8 @@ def test_an_unverified_target_has_to_pass_a_probe(
     stop(run)
     consul.refuse()
     trust = ["--vault-cacert", certificates.ca] if is_trusted else []
-    run = watch("-I", "--state-file", file, "--verify-target", *trust)
+    # Without our CA, each probe first loads the system's CAs, which takes a busy machine seconds.
+    run = watch("-I", "--state-file", file, "--verify-target", "--probe-timeout", "60", *trust)
     if is_trusted:
         wait_for_target(run, node.origin)
     else:
