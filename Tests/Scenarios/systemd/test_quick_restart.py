@@ -167,6 +167,8 @@ def leave_in_time_wait(count):
             with socket.socket() as client:
                 client.connect((str(address), port))
                 listener.accept()[0].close()
+    # Here, and not after the restart, by when the first of them may have expired.
+    assert sockets_in_time_wait() >= count, "this machine cannot keep so many sockets in TIME_WAIT"
 
 
 def sockets_in_time_wait():
