@@ -200,7 +200,12 @@ final class Supervisor {
     default:
       if lifecycle.stage.isFinal {
         // The exit code that a shell reports for a process that the signal itself ended.
-        exitWithoutWorkers(.forcedExit, "second signal: exiting immediately", code: 128 + signal)
+        exitWithoutWorkers(
+          .forcedExit,
+          """
+          second signal: exiting immediately; a possible cause is an ExecStop= or a shell wrapper \
+          that signals this process in addition to systemd
+          """, code: 128 + signal)
       }
       // Health checks fail before systemd is notified.
       if beginQuickRestart() {

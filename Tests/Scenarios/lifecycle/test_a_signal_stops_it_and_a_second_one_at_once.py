@@ -130,7 +130,7 @@ def test_the_second_signal_exits_at_once(serving, dial, number):
         run.wait_for_event("stopping")
         run.signal(number)
         assert run.wait() == 128 + number
-        run.wait_for_event("forced_exit")
+        assert "ExecStop=" in run.wait_for_event("forced_exit")
 
 
 def test_a_drain_that_takes_too_long_ends_all_the_same(serving, dial):
