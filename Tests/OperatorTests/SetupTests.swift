@@ -76,6 +76,12 @@ private let unprobed = ClusterFinding(
     #expect(host.hasPrinted("warning: --proxy-protocol") == warns)
   }
 
+  @Test(arguments: ["nlb", "classic-elb"])
+  func anAWSBalancerNeedsCrossZoneLoadBalancing(kind: String) {
+    host.setUp("--balancer \(kind) \(seed)")
+    #expect(host.hasPrinted("cross-zone load balancing"))
+  }
+
   @Test func withoutPauseTheAdminPortIsLocal() {
     host.setUp(simplest)
     #expect(host["ADMIN"] == "127.0.0.1:9090")

@@ -58,7 +58,8 @@ enum Balancer: String, CaseIterable {
       if proxyMode != .off { lines.append("Turn PROXY v2 on, and client IP preservation off.") }
     case .classicELB:
       lines = [
-        "Add this host to a TCP listener for instance port \(port), with connection draining.",
+        "Add this host to a TCP listener for instance port \(port).",
+        "Turn connection draining and cross-zone load balancing on.",
         "Check \(check): interval 5 s, timeout 4 s, both thresholds 2.",
       ]
       if proxyMode != .off { lines.append("Enable the PROXY protocol for port \(port).") }
