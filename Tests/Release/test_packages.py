@@ -139,6 +139,14 @@ def test_each_boot_wants_the_recovery(prefixes, kind):
     assert f"ExecStart={program}/vault-redirector --operator recover" in link.read_text()
 
 
+@pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
+def test_the_preset_disables_only_the_socket(prefixes, kind):
+    prefix = prefixes[kind].parent if kind == "deb" else prefixes[kind]
+    lines = one(prefix, "lib/systemd/system-preset/*.preset").read_text().splitlines()
+    rules = [line for line in lines if not line.startswith("#")]
+    assert rules == ["disable vault-redirector.socket"]
+
+
 def test_the_rpm_requires_only_what_its_distributions_provide(release):
     required = said("rpm", "--query", "--requires", one(release, "*.rpm")).splitlines()
     assert "libcurl.so.4()(64bit)" in required

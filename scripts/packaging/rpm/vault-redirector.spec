@@ -84,6 +84,7 @@ fi
 /usr/lib/systemd/system/%{name}.*
 /usr/lib/systemd/system/%{name}-recover.service
 /usr/lib/systemd/system/sockets.target.wants/%{name}-recover.service
+/usr/lib/systemd/system-preset/90-%{name}.preset
 /usr/lib/tmpfiles.d/%{name}.conf
 /usr/share/bash-completion
 /usr/share/fish
