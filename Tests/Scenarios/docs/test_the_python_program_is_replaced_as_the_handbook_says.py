@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import signal
 import ssl
 import subprocess
@@ -12,6 +13,8 @@ import sys
 import pytest
 
 from harness import handbook
+from harness.authority import Authority, join
+from harness.certs import Certificates
 from harness.consul import entry
 from harness.http import Connection
 from harness.polling import wait_until
@@ -60,7 +63,7 @@ class Run:
             signal.signal(number, signal.SIG_DFL)
 
     def get(self, target="/v1/a"):
-        with Connection(self.port, tls=self._tls, seconds=60) as connection:
+        with Connection(self.port, tls=self._tls, server_hostname="127.0.0.1") as connection:
             return connection.request("GET", target)
 
     def health(self):
@@ -89,7 +92,7 @@ def launch(stack, certificates, consul, tmp_path):
     """Runs a command until the test ends. Consul lists an active node and a standby."""
     consul.set([entry("vault-a", "192.0.2.1"), STANDBY])
 
-    def launch(words, port):
+    def launch(words, port, certificates=certificates):
         run = Run(words, port, certificates, tmp_path / f"{port}.log")
         stack.callback(run.end)
         wait_until("its start", run.answers_or_has_ended)
@@ -114,7 +117,21 @@ def start(launch, free_port, binary, consul):
     return start
 
 
-def test_there_and_back_again(launch, free_port, binary, consul, certificates):
+@pytest.fixture
+def without_localhost(tmp_path):
+    """As a real certificate is. The address is for `Run`."""
+    authority = Authority(tmp_path / "authority")
+    pair = authority.issue(
+        "vault.example.com", extensions="subjectAltName=DNS:vault.example.com,IP:127.0.0.1\n")
+    certificates = Certificates(tmp_path)
+    join(certificates.chain, pair.certificate, authority.certificate)
+    shutil.copy(pair.key, certificates.key)
+    shutil.copy(authority.certificate, certificates.ca)
+    return certificates
+
+
+def test_there_and_back_again(launch, free_port, binary, consul, without_localhost):
+    certificates = without_localhost
     port = free_port()
     here = {
         "8443": str(port), "127.0.0.1:8500": consul.address, "/usr/bin/vault-redirector": binary}
@@ -123,13 +140,13 @@ def test_there_and_back_again(launch, free_port, binary, consul, certificates):
         for command in handbook.commands("migration") if "-setup " not in command]
     shell = lambda command: ["sh", "-ec", f"{options}; exec {command}"]
 
-    run = launch(shell(old), port)
+    run = launch(shell(old), port, certificates)
     said = [subprocess.check_output(shell(check), cwd=certificates.directory) for check in checks]
     assert all(b"vault-a:8200" in each for each in said[-2:])
     for command in (new, old):
         run.process.terminate()
         assert run.process.wait(60) == 0
-        run = launch(shell(command), port)
+        run = launch(shell(command), port, certificates)
         assert run.get()["Location"] == "https://vault-a:8200/v1/a"
         assert (run.health()["version"] == "0.2.0") == (command == old)
 

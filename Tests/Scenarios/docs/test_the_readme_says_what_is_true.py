@@ -12,7 +12,7 @@ from harness import handbook
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 README = (ROOT / "README.md").read_text()
-(README_UNIT,) = handbook.blocks("../README", language="ini")
+(OWN_UNIT,) = handbook.blocks("own-unit", language="ini")
 UNIT = (ROOT / "scripts/deploy/systemd/vault-redirector.service").read_text()
 
 
@@ -26,8 +26,8 @@ def exec_start() -> str:
     return re.search(r"^ExecStart=(.*)$", UNIT, re.MULTILINE)[1].replace("$OPTIONS", options)
 
 
-def readme_exec_start() -> str:
-    return re.search(r"(?m)^ExecStart=(.*)$", README_UNIT.replace("\\\n", ""))[1]
+def own_exec_start() -> str:
+    return re.search(r"(?m)^ExecStart=(.*)$", OWN_UNIT.replace("\\\n", ""))[1]
 
 
 def flags(text: str) -> set[str]:
@@ -52,7 +52,7 @@ def test_a_script_is_there_and_can_be_run(command):
 @pytest.mark.parametrize(
     "command",
     [c for c in commands() if c.startswith("vault-redirector ")]
-    + [exec_start(), readme_exec_start()])
+    + [exec_start(), own_exec_start()])
 def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     certs = tmp_path / "certs"
     certs.mkdir()
@@ -68,7 +68,8 @@ def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-@pytest.mark.parametrize("page", ["../README", "trial", "install", "clients", "load-balancers"])
+@pytest.mark.parametrize(
+    "page", ["../README", "trial", "install", "own-unit", "clients", "load-balancers"])
 def test_flags_and_variables_exist(help_text, page):
     text = re.sub(r"(?ms)^```.*?^```", "", handbook.text(page))
     named = flags(" ".join(re.findall(r"`(-[^`]*)`", text))) - {"--connect-to", "--fail", "--retry"}
@@ -78,7 +79,7 @@ def test_flags_and_variables_exist(help_text, page):
 
 
 def test_the_guide_and_the_example_show_one_setup_command():
-    guide = ["../README", "install", "load-balancers", "clients", "operations", "runbook"]
+    guide = ["install", "load-balancers", "clients", "operations", "runbook"]
     (command,) = [
         each for page in guide for each in handbook.commands(page)
         if each.startswith("vault-redirector-setup ")]
@@ -86,8 +87,10 @@ def test_the_guide_and_the_example_show_one_setup_command():
     assert command in re.sub(r"\\\n# *", "", example)
 
 
-def test_the_migration_gives_the_readme_s_unit():
-    assert handbook.blocks("migration", language="ini") == [README_UNIT]
+def test_only_one_page_has_a_whole_unit():
+    pages = [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
+    found = [page.name for page in pages if re.search(r"(?m)^ExecStart=/", page.read_text())]
+    assert found == ["own-unit.md"]
 
 
 def test_the_check_shows_a_redirect(serving, certificates, tmp_path):

@@ -233,11 +233,13 @@ def test_the_socket_moves_to_port_443(terminal):
 def test_the_set_up_by_hand_gets_no_advice(terminal):
     (step,) = steps("setup")["By hand"]
     cluster = "$(curl -s https://vault-a.example.com:8200/v1/sys/health | jq -r .cluster_id)"
-    terminal.type(f"systemctl disable --now {UNITS}")
+    drop_in = "/etc/systemd/system/vault-redirector.service.d/sockets.conf"
+    terminal.type(f"systemctl disable --now {UNITS}; mv {drop_in} sockets.conf")
     try:
         assert "ADVICE" not in terminal.type(step.typed.replace("=CLUSTER_ID", f"={cluster}"))
         terminal.follow(steps("install")["First redirect"][1:])
     finally:
+        terminal.type(f"mv sockets.conf {drop_in}; systemctl daemon-reload")
         terminal.type("systemctl kill -s KILL vault-redirector")
 
 

@@ -1,0 +1,288 @@
+"""The README's deployment: a Classic ELB in front of two hosts with Vault and Consul.
+
+Two fresh hosts each run Vault and a Consul agent, of which the first is the only server. Only its
+storage registers Vault in Consul. HAProxy imitates the ELB, on the test's own host.
+"""
+
+import concurrent.futures
+import contextlib
+import csv
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import urllib.parse
+
+from . import handbook, openbao
+from .authority import NAMELESS, Authority, join
+from .certs import Certificates
+from .http import Connection
+from .lan import Lan
+from .metrics import Metrics
+from .network import private_network
+from .polling import wait_until
+from .systemd import FreshSystem
+from .terminal import Terminal
+
+ADDRESSES = {"vault-a.example.com": "192.0.2.1", "vault-b.example.com": "192.0.2.2"}
+CONSUL_SERVER = "192.0.2.1"
+ELB_NAME = "vault.example.com"
+ELB_ADDRESS = "192.0.2.21"
+
+DEPLOYMENT = "Deploy with systemd, Consul and an ELB"
+README_ELB = re.search(
+    r"listener from (?P<listener>\d+) to (?P<port>\d+), and the check"
+    r" `HTTP:(?P<check_port>\d+)(?P<path>\S+)` every (?P<interval>\d+) s,"
+    r" with a timeout of (?P<timeout>\d+) s and both thresholds at (?P<threshold>\d+)",
+    handbook.sections("../README")[DEPLOYMENT].replace("\n", " ")).groupdict()
+
+# There is a backend for each kind of check, so that the check can change without a reload. No
+# connection is retried. A host returns sooner than at an ELB, which only shortens the test.
+HAPROXY = """
+global
+  maxconn 200
+  stats socket abns@elb level admin
+defaults
+  mode tcp
+  retries 0
+  timeout connect {timeout}s
+  timeout check {timeout}s
+  timeout client 60s
+  timeout server 60s
+  default-server check inter {interval}s fall {threshold} rise 1 downinter 500ms
+frontend elb
+  bind :{listener}
+  use_backend %[str(check),map({map})]
+backend tcp
+  server vault-a.example.com 192.0.2.1:{port}
+  server vault-b.example.com 192.0.2.2:{port}
+backend http
+  option httpchk GET {path}
+  http-check expect status 200
+  server vault-a.example.com 192.0.2.1:{port} port {check_port}
+  server vault-b.example.com 192.0.2.2:{port} port {check_port}
+"""
+
+
+def wait(what, probe):
+    """Polls slowly, to leave the CPU to the servers."""
+    return wait_until(what, probe, seconds=120, interval=0.3)
+
+
+class Host(openbao.Node):
+    """A Vault node and the system that it runs on."""
+
+    def __init__(self, name, node_name, system, directory):
+        super().__init__(name, 8200, directory)
+        self.node_name = node_name  # In Consul.
+        directory.mkdir()
+        self.address = ADDRESSES[name]
+        self.system = system
+        self.shell = Terminal(system).type
+
+    @property
+    def api(self):
+        return f"https://{self.address}:{self.port}"
+
+    def write(self, path, text):
+        file = self.directory / os.path.basename(path)
+        file.write_text(text)
+        self.system.put(file, path)
+
+    def upload(self, certificates):
+        for file in (certificates.ca, certificates.chain, certificates.key):
+            self.system.put(file, f"/root/{file.name}")
+
+    def start_servers(self):
+        names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
+        self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
+        is_server = self.address == CONSUL_SERVER
+        self.write("/etc/consul.json", json.dumps({
+            "server": is_server, "bootstrap": is_server, "node_name": self.node_name,
+            "retry_join": [CONSUL_SERVER], "retry_interval": "1s", "bind_addr": self.address,
+            "data_dir": "/opt/consul", "disable_update_check": True,
+            "performance": {"raft_multiplier": 1}}))
+        self.write("/etc/vault.json", json.dumps({
+            "api_addr": f"https://{self.name}:8200", "disable_mlock": True,
+            "storage": {"consul": {"address": "127.0.0.1:8500"}},
+            "listener": [{"tcp": {
+                "address": "0.0.0.0:8200", "tls_cert_file": "/etc/vault.d/chain.pem",
+                "tls_key_file": "/etc/vault.d/key.pem"}}]}))
+        self.shell("""
+            systemd-run --unit consul consul agent -config-file=/etc/consul.json
+            apt-get install --yes --no-install-recommends python3 curl
+            install -D -t /etc/vault.d chain.pem key.pem""")
+        wait("Consul's leader", lambda: self.listed("consul"))
+        self.shell("systemd-run --unit vault --setenv HOME vault server -config=/etc/vault.json")
+
+    def listed(self, service):
+        """The tags of each node that the local agent lists; None while the agent has no leader."""
+        url = f"http://127.0.0.1:8500/v1/health/service/{service}"
+        with contextlib.suppress(json.JSONDecodeError):
+            entries = json.loads(self.shell(f"curl -sf {url}", check=False))
+            return {entry["Node"]["Node"]: entry["Service"]["Tags"] for entry in entries}
+        return None
+
+    def invocation(self):
+        """systemd's ID of the redirector's running process."""
+        return self.system.show("InvocationID")[0]
+
+    def log_of(self, invocation):
+        return self.shell(f"journalctl _SYSTEMD_INVOCATION_ID={invocation}")
+
+    def has_warned(self):
+        """Whether the running process has logged that Consul has lost the active node."""
+        return "event=active_node_deregistered " in self.log_of(self.invocation())
+
+    def gauge(self):
+        metrics = Metrics(self.shell("curl -sS http://127.0.0.1:9090/metrics"))
+        return metrics("active_node_deregistered")
+
+    def connect(self, certificates):
+        tls = certificates.client_context()
+        return Connection(int(README_ELB["port"]), self.address, tls, server_hostname=ELB_NAME)
+
+
+class Elb:
+    """Has one check for all hosts, and serves nobody when all of them fail that check."""
+
+    def __init__(self, directory):
+        self._file = directory / "haproxy.cfg"
+        self._check = "tcp"
+        self._map = directory / "backend.map"
+        self._map.write_text(f"check {self._check}\n")
+        self._file.write_text(HAPROXY.format(map=self._map, **README_ELB))
+
+    def __enter__(self):
+        with self._file.with_suffix(".log").open("w") as log:
+            self._process = subprocess.Popen(["haproxy", "-db", "-f", self._file], stderr=log)
+        return self
+
+    def __exit__(self, *_):
+        self._process.kill()
+        self._process.wait()
+
+    def check_by_http(self):
+        self._check = "http"
+        self.wait_until_healthy()
+        assert self._command(f"set map {self._map} check {self._check}").strip() == ""
+
+    @contextlib.contextmanager
+    def out_of_rotation(self, host):
+        """Lets open connections finish first, as connection draining does."""
+        self._command(f"set server {self._check}/{host.name} state maint")
+        wait("connections to finish", lambda: self._servers()[host.name]["scur"] == "0")
+        yield
+        self._command(f"set server {self._check}/{host.name} state ready")
+
+    def wait_until_healthy(self):
+        def is_healthy(server):
+            return server["status"].startswith("UP") and server["check_status"].endswith("OK")
+
+        wait("the ELB's checks", lambda: all(map(is_healthy, self._servers().values())))
+
+    def connections(self):
+        """How many each host has got from the present backend."""
+        return {name: int(server["stot"]) for name, server in self._servers().items()}
+
+    def _servers(self):
+        rows = csv.DictReader(self._command("show stat").splitlines())
+        return {row["svname"]: row for row in rows
+                if row["# pxname"] == self._check and row["svname"] in ADDRESSES}
+
+    def _command(self, line):
+        with socket.socket(socket.AF_UNIX) as connection:
+            # HAProxy pads an abstract name to the full size of sun_path.
+            wait("HAProxy", lambda: connection.connect_ex("\0elb".ljust(108, "\0")) == 0)
+            connection.sendall(f"{line}\n".encode())
+            with connection.makefile() as response:
+                return response.read()
+
+
+class Clients:
+    """Write a secret through the ELB, on new connections, and never retry."""
+
+    def __init__(self, cluster):
+        self._token = cluster.root_token
+        self._tls = cluster.certificates.client_context()
+        self._tls.set_ecdh_curve("prime256v1")
+        self.calls = 0
+        self.failures = []
+
+    def call(self):
+        try:
+            redirect = self._write(ELB_NAME, ELB_ADDRESS, int(README_ELB["listener"]))
+            assert redirect.status == 307, redirect.body
+            node = urllib.parse.urlsplit(redirect["Location"])
+            response = self._write(node.hostname, ADDRESSES[node.hostname], node.port)
+            assert response.status == 204, response.body
+        except Exception as error:
+            self.failures.append(repr(error))
+        self.calls += 1
+
+    def _write(self, name, address, port):
+        with Connection(port, address, self._tls, server_hostname=name) as connection:
+            return connection.request("PUT", "/v1/kv/x", b'{"a": "b"}', X_Vault_Token=self._token)
+
+
+class Issuer:
+    """Issues certificates as a real CA does: none has the name localhost."""
+
+    def __init__(self, directory):
+        self._directory = directory
+        self._root = Authority(directory / "root")
+        self._intermediate = Authority(directory / "intermediate", "Intermediate", self._root)
+
+    def issue(self, name):
+        """One certificate for the ELB's name and all nodes, in a directory with this name."""
+        names = [f"DNS:{host}" for host in (ELB_NAME, *ADDRESSES)]
+        names += [f"IP:{address}" for address in ADDRESSES.values()]
+        pair = self._intermediate.issue(
+            ELB_NAME, extensions=f"{NAMELESS}subjectAltName={','.join(names)}\n")
+        certificates = Certificates(self._directory / name)
+        certificates.directory.mkdir()
+        join(certificates.chain, pair.certificate, self._intermediate.certificate)
+        shutil.copy(pair.key, certificates.key)
+        shutil.copy(self._root.certificate, certificates.ca)
+        return certificates
+
+
+@contextlib.contextmanager
+def running_cluster(directory, certificates, system, layer, short_names):
+    """Both hosts with an unsealed Vault, but without a redirector or the ELB.
+
+    With `short_names`, Consul knows each node by the first label of its name, which no certificate
+    has, and no host resolves.
+    """
+    cluster = openbao.Cluster(directory, certificates, size=0)
+    hosts = cluster.nodes
+    with contextlib.ExitStack() as stack:
+        for name in ADDRESSES:
+            node_name = name.partition(".")[0] if short_names else name
+            booted = stack.enter_context(FreshSystem(system, layer))
+            hosts.append(Host(name, node_name, booted, directory / name))
+        stack.callback(save_journals, hosts, directory)
+        stack.enter_context(private_network())
+        lan = Lan(ELB_ADDRESS)
+        for host in hosts:
+            lan.connect(host.address, host.system.pid)
+            host.upload(certificates)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(Host.start_servers, hosts))
+        wait("Vault's start", lambda: all(map(cluster.health, hosts)))
+        cluster.initialize()
+        for host in hosts:
+            cluster.unseal(host)
+        active = wait("an active node", cluster.active)
+        assert cluster.call(active, "POST", "sys/mounts/kv", {"type": "kv"}).status == 204
+        wait("the active tag", lambda: "active" in active.listed("vault").get(active.node_name, []))
+        yield cluster
+
+
+def save_journals(hosts, directory):
+    for host in hosts:
+        journal = host.system.run("journalctl", "--output=short-precise", check=False)
+        (directory / f"{host.name}.log").write_text(journal)
+    print(f"The hosts' journals and HAProxy's log are in {directory}.")
