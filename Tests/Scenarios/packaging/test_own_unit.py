@@ -1,5 +1,6 @@
 """The unit of docs/own-unit.md, beside the real package, on a fresh host."""
 
+import contextlib
 import os
 import subprocess
 
@@ -7,6 +8,7 @@ import pytest
 
 from harness import handbook
 from harness.authority import Authority
+from harness.certs import Certificates
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
 from harness.systemd import UNIT, FreshSystem, obstacle
@@ -22,6 +24,7 @@ START, ROTATION = handbook.blocks("own-unit")
 README_SETUP, _ = handbook.blocks("../README", "Deploy with systemd, Consul and an ELB")
 (BY_HAND,) = handbook.blocks("setup", "By hand")
 LIVE = "/etc/vault-redirector"
+NODE = "192.0.2.1"
 SOCKET = "vault-redirector.socket"
 TOOLS = "--no-install-recommends curl jq"
 # systemd's default: a unit that starts more often than this in 10 s stays failed.
@@ -69,22 +72,31 @@ def tools_in_apt_s_cache():
         check=True, stdout=subprocess.DEVNULL)
 
 
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory):
+    return Certificates.make(tmp_path_factory.mktemp("certs"), NODE)
+
+
 @pytest.fixture
 def host(tools_in_apt_s_cache, certificates):
     """With the package, the operator's files in /root, and an active node in Consul."""
     assert obstacle() is None
     consul = StandInConsul()
     consul.port = 8500  # The unit asks this one, and nobody else has it in that network.
-    with FreshSystem(SYSTEM) as system, consul, StandInVault(certificates) as vault:
+    with FreshSystem(SYSTEM) as system, consul, contextlib.ExitStack() as stack:
+        # This thread is in the container's network.
+        subprocess.run(["ip", "address", "add", NODE, "dev", "lo"], check=True)
+        vault = stack.enter_context(StandInVault(certificates, host=NODE))
         vault.cluster_id = "blue"
-        vault.leader = vault.origin
-        consul.set([entry("127.0.0.1", port=vault.port)])
+        consul.set([entry(NODE, address=NODE, port=vault.port)])
         system.port = 8443
         for file in (certificates.chain, certificates.key, certificates.ca):
             system.put(file, f"/root/{file.name}")
         system.put(PACKAGE, "/root/package.deb")
         host = Host(system, certificates)
         host.type("dpkg --install package.deb")
+        # The presets enable it, and each boot would then wait two minutes for a network.
+        host.type("systemctl mask systemd-networkd-wait-online")
         yield host
 
 
