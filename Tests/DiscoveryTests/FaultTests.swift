@@ -26,14 +26,15 @@ struct FaultTests {
   }
 
   @Test(arguments: [("allow", false), ("deny", true), (nil, true)] as [(String?, Bool)])
-  func anEmptyListWithoutAToken(defaultPolicy: String?, mayBeHidden: Bool) throws {
+  func anEmptyListWithoutAToken(defaultPolicy: String?, isFault: Bool) throws {
     let fixture = try MachineFixture.consul()
     var response = consulResponse("")
     response.fields["x-consul-default-acl-policy"] = defaultPolicy
     try fixture.consul(response)
-    #expect(faults(fixture) == (mayBeHidden ? [.consulToken] : []))
+    #expect(faults(fixture) == (isFault ? [.consulToken] : []))
     let reason = try #require(fixture.status.lastError)
-    #expect(reason.contains("CONSUL_HTTP_TOKEN") == mayBeHidden)
+    // The header has the agent's policy, and the servers' may differ.
+    #expect(reason.contains("CONSUL_HTTP_TOKEN"))
     #expect(reason.contains("Vault is not up") == (defaultPolicy != "deny"))
     #expect(reason.contains("SIGHUP") == (defaultPolicy != "deny"))
   }

@@ -71,13 +71,14 @@ struct ConsulSource: MemberSource {
       metadata: ["reason": "\(error)"])
   }
 
-  /// The causes of an empty list that Consul's response does not rule out.
+  /// The causes of an empty list. Consul's response cannot rule ACLs out: the default policy in its
+  /// header is the local agent's setting, and the servers may still deny.
   private var emptyHint: String {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
     var causes = ["the name is wrong", "Vault is not up", "Vault has left consul at a SIGHUP"]
     if settings.access.token != .none {
       causes.append("the token lacks service:read and node:read")
-    } else if faults.contains(.consulToken) {
+    } else {
       causes.append("consul has ACLs, and CONSUL_HTTP_TOKEN is not set")
     }
     return "consul lists no instance of --service \(service): " + causes.joined(separator: ", or ")

@@ -223,8 +223,8 @@ struct ConsulWatch {
       return .instances(entries, .partial, warning: warning)
     }
     // Consul does not report filtering without a token, in a streamed response, or before 1.11.
-    // Since 1.9 it sends its default policy, also without ACLs. Before that, an empty list cannot be
-    // told from one that ACLs hide.
+    // Since 1.9 an agent sends its own default policy, also without ACLs. With `allow`, an empty list
+    // is no reason to refuse a set-up, although the servers may still hide the nodes.
     let defaultPolicy = response.fields["x-consul-default-acl-policy"]
     if entries.isEmpty, token == nil, defaultPolicy != "allow", now >= rebuiltUntil {
       faults.insert(.consulToken)

@@ -72,7 +72,7 @@ struct SetupNotes {
     if let target = finding.target {
       lines.append("Clients are redirected to \(target).")
     } else {
-      lines.append("Vault is not up yet: \(finding.reason ?? "no response").")
+      lines.append("No active node was found: \(finding.reason ?? "no response").")
     }
     if let clusterID {
       lines.append("Only the cluster \(clusterID) gets clients.")

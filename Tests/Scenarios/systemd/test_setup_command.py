@@ -262,6 +262,13 @@ def test_wrong_scheme_or_token_is_no_vault_that_is_down(host):
     assert code == 69 and "CONSUL_HTTP_TOKEN" in text, text
 
 
+def test_empty_list_from_an_agent_that_allows_succeeds_and_names_the_token(host):
+    with StandInConsul() as consul:
+        consul.set([], X_Consul_Default_ACL_Policy="allow")
+        text, code = shell(host, f"vault-redirector-setup --balancer nlb {consul.address}")
+    assert code == 0 and re.search("No active node was found: .*CONSUL_HTTP_TOKEN", text), text
+
+
 def test_shared_certificate_with_the_passthrough_port_is_a_warning(host, tmp_path):
     authority = Authority(tmp_path / "nodes")
     pair = authority.issue(extensions="subjectAltName=DNS:vault.example.com")
