@@ -128,6 +128,32 @@ import Testing
     #expect(reason.contains("key"))
   }
 
+  @Test(arguments: [true, false])
+  func `names a spare certificate that is too weak`(hasShortKey: Bool) throws {
+    let spare = try fixtures.clientAuthority.issue(
+      "spare", key: hasShortKey ? ["rsa:1024"] : Authority.p256,
+      digest: hasShortKey ? "sha256" : "sha1")
+    let strong = fixtures.clientAuthority.pair.certificate
+    let chain = try Scratch.join(try Scratch.join(fixtures.ecdsaChain, spare.certificate), strong)
+    let error = try #require(self.error(certificate: chain))
+    #expect(!error.isFileUnreadable)
+    #expect(error.description.hasPrefix("\(chain): `CN=spare,O=Example` (serial "))
+    #expect(error.description.contains("if clients do not need this certificate, remove it"))
+  }
+
+  @Test func `blames a weak leaf before a weak spare certificate`() throws {
+    let leaf = try fixtures.intermediateAuthority.issue("leaf", digest: "sha1")
+    let spare = try fixtures.intermediateAuthority.issue("spare", digest: "sha1")
+    let chain = try Scratch.join(spare.certificate, leaf.certificate)
+    let error = try #require(self.error(certificate: chain, key: leaf.key))
+    #expect(error.description.contains("issue a stronger leaf"))
+  }
+
+  @Test func `says that only the first of several keys is read`() throws {
+    let keys = try Scratch.join(fixtures.rsaKey, fixtures.ecdsaKey)
+    #expect(try #require(error(key: keys)).description.contains("only the first is read"))
+  }
+
   @Test func `refuses two pairs with keys of one type`() throws {
     let other = try fixtures.intermediateAuthority.issue("other")
     let pair = TLSConfiguration.CredentialPaths(certificate: other.certificate, key: other.key)

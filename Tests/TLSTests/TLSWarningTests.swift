@@ -73,6 +73,32 @@ import Testing
     #expect(try warnings(chain, fixtures.ecdsaKey) == [expected])
   }
 
+  @Test(arguments: [true, false])
+  func `serves the first of several leaves, and says so`(hasIntermediateBetween: Bool) throws {
+    let authority = fixtures.intermediateAuthority
+    let old = try authority.issue("localhost")
+    let new = try authority.issue("localhost", until: "20400101000000Z", existingKey: old.key)
+    let first =
+      hasIntermediateBetween
+      ? try Scratch.join(old.certificate, fixtures.intermediate) : old.certificate
+    let chain = try Scratch.join(first, try Scratch.join(new.certificate, fixtures.intermediate))
+    let alone = try fixtures.context([.init(certificate: old.certificate, key: old.key)]).facts[0]
+    let pair = TLSConfiguration.CredentialPaths(certificate: chain, key: old.key)
+
+    #expect(try fixtures.context([pair]).facts[0].serial == alone.serial)
+    let expected = TLSWarning.severalLeaves(
+      path: chain, serial: alone.serial, notAfter: alone.notAfter)
+    #expect(try warnings(chain, old.key) == [expected])
+    #expect(try pair.checkForClient(at: now) == [expected])
+  }
+
+  @Test func `takes a repeated chain neither for several leaves nor for a missing root`() throws {
+    let chain = try Scratch.join(fixtures.ecdsaChain, fixtures.ecdsaChain)
+    let warnings = try warnings(chain, fixtures.ecdsaKey)
+    try #require(warnings.count == 1)
+    #expect(warnings[0].description.contains("remove that certificate if it is repeated or spare"))
+  }
+
   @Test func `finds a missing intermediate`() throws {
     let leaf = fixtures.ecdsaLeaf
     let wrong = try Scratch.join(leaf, fixtures.root)

@@ -61,7 +61,7 @@ package struct Authority: Sendable {
   package func issue(
     _ name: String, organization: String? = "Example", key: [String] = Authority.p256,
     extensions: String = leafExtensions, from start: String? = nil, until end: String? = nil,
-    existingKey: String? = nil
+    existingKey: String? = nil, digest: String = "sha256"
   ) throws -> Pair {
     let new = Pair(
       certificate: Scratch.file("\(name).pem"), key: existingKey ?? Scratch.file("\(name).key"))
@@ -75,6 +75,7 @@ package struct Authority: Sendable {
     arguments += [
       "-out", new.certificate, "-extfile", try Scratch.write(extensions, "\(name).ext"),
     ]
+    arguments += ["-md", digest]
     if let start { arguments += ["-startdate", start] }
     if let end { arguments += ["-enddate", end] }
     try Self.openssl(arguments)

@@ -67,7 +67,7 @@ package final class TLSContext: @unchecked Sendable {
 
   /// Checks whether OpenSSL accepts a pair under `policy`, whatever the other pairs are.
   ///
-  /// - Throws: `.tooWeak` or `.unusable` for the pair; `.policy` or `.weakPolicy` for the policy.
+  /// - Throws: that the pair is too weak or unusable; `.policy` or `.weakPolicy` for the policy.
   static func check(_ pair: TLSCredentials, under policy: TLSPolicy) throws(TLSError) {
     guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { throw .fromErrorQueue() }
     // No other code has a pointer to the context.

@@ -37,7 +37,9 @@ final class TLSCredentials: Sendable {
     let certificates = try file.certificates()
     key = try keyFile.privateKey(for: certificates.leaf)
     guard let chain = certificates.ordered(for: key) else {
-      throw .keyMismatch(certificatePath: certificatePath, keyPath: keyPath)
+      let keyCount = keyFile.items.count { $0.kind == .privateKey }
+      throw .keyMismatch(
+        certificatePath: certificatePath, keyPath: keyPath, hasMoreKeys: keyCount > 1)
     }
     self.chain = chain
     let isUnchanged = old?.chain.isSame(as: chain) ?? false
@@ -101,15 +103,46 @@ final class TLSCredentials: Sendable {
     let issuers = unsafe chain.certificates.count > 1 ? stack.pointer : nil
     defer { withExtendedLifetime(stack) {} }
     if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, issuers, 1) == 1 { return }
-    throw tlsError(OpenSSLError.takeFirst())
+    guard let error = OpenSSLError.takeFirst() else {
+      throw .library(reason: "rejected a certificate without a reason")
+    }
+    let weaknesses = [SSL_R_EE_KEY_TOO_SMALL, SSL_R_CA_KEY_TOO_SMALL, SSL_R_CA_MD_TOO_WEAK]
+    guard error.library == ERR_LIB_SSL, weaknesses.contains(error.reason) else {
+      throw .unusable(path: certificatePath, reason: error.text)
+    }
+    throw try unsafe weakness(error, in: context)
   }
 
-  private func tlsError(_ error: OpenSSLError?) -> TLSError {
-    guard let error else { return .library(reason: "rejected a certificate without a reason") }
-    let weaknesses = [SSL_R_EE_KEY_TOO_SMALL, SSL_R_CA_KEY_TOO_SMALL, SSL_R_CA_MD_TOO_WEAK]
-    if error.library == ERR_LIB_SSL, weaknesses.contains(error.reason) {
-      return .tooWeak(path: certificatePath, reason: error.text)
+  /// Names the certificate that the context's security level rejects, which OpenSSL's error does not.
+  /// OpenSSL checks the leaf, and then the others in their order.
+  private func weakness(_ error: OpenSSLError, in context: OpaquePointer) throws(TLSError)
+    -> TLSError
+  {
+    if try unsafe accepts(leafWith: [], in: context) {
+      for other in chain.certificates.dropFirst() {
+        if try unsafe accepts(leafWith: [other], in: context) { continue }
+        let facts = other.facts
+        return .weakChainCertificate(
+          path: certificatePath, subject: facts.subject, serial: facts.serial, reason: error.text)
+      }
     }
-    return .unusable(path: certificatePath, reason: error.text)
+    return .tooWeak(path: certificatePath, reason: error.text)
+  }
+
+  /// Tries them in a session, which has the context's security level, and leaves the context as it is.
+  private func accepts(leafWith others: [Certificate], in context: OpaquePointer) throws(TLSError)
+    -> Bool
+  {
+    // The session is freed here, and takes its own references until then.
+    guard let stack = CertificateStack(others), let session = unsafe SSL_new(context) else {
+      throw .fromErrorQueue()
+    }
+    defer {
+      unsafe SSL_free(session)
+      withExtendedLifetime(stack) {}
+      ERR_clear_error()
+    }
+    let leaf = unsafe chain.leaf.pointer
+    return unsafe SSL_use_cert_and_key(session, leaf, key.pointer, stack.pointer, 1) == 1
   }
 }

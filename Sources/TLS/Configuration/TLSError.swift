@@ -13,12 +13,15 @@ package enum TLSError: Error, Equatable, Sendable {
   case damaged(path: String, reason: String)
   /// A daemon cannot prompt for the password.
   case encryptedKey(path: String)
-  case keyMismatch(certificatePath: String, keyPath: String)
+  /// With `hasMoreKeys`, the key's file has further keys, which were not tried.
+  case keyMismatch(certificatePath: String, keyPath: String, hasMoreKeys: Bool = false)
   /// Two pairs have keys of the same type, but a context can serve only one key of each type.
   case sameKeyType(firstPath: String, secondPath: String, key: String)
   case ticketKeys(path: String, reason: String)
-  /// OpenSSL's security level (2 or higher) rejects a key or a signature of the chain.
+  /// OpenSSL's security level (2 or higher) rejects the leaf's key or signature.
   case tooWeak(path: String, reason: String)
+  /// The same for another certificate of the chain, which clients may or may not need.
+  case weakChainCertificate(path: String, subject: String, serial: String, reason: String)
   case unusable(path: String, reason: String)
   /// Clients would reject a new chain, but not the old one.
   case rejectedByClients(CertificateVerdict.Rejection)
@@ -47,7 +50,8 @@ package enum TLSError: Error, Equatable, Sendable {
     switch self {
     case .file(let path, _), .empty(let path), .beingWritten(let path),
       .notPEM(let path, _, _), .damaged(let path, _), .encryptedKey(let path),
-      .keyMismatch(_, let path), .sameKeyType(_, let path, _),
+      .keyMismatch(_, let path, _), .sameKeyType(_, let path, _),
+      .weakChainCertificate(let path, _, _, _),
       .ticketKeys(let path, _), .tooWeak(let path, _), .unusable(let path, _):
       path
     case .rejectedByClients, .policy, .weakPolicy, .library: nil
@@ -67,14 +71,19 @@ extension TLSError: CustomStringConvertible {
     case .damaged(let path, let reason): "\(path): is damaged: \(reason)"
     case .encryptedKey(let path):
       "\(path): the key is encrypted: decrypt it with `openssl pkey -in … -out …`"
-    case .keyMismatch(let certificate, let key):
-      "\(key): is not the key of the first certificate in \(certificate)"
+    case .keyMismatch(let certificate, let key, let hasMoreKeys):
+      "\(key): is not the key of any leaf certificate in \(certificate)"
+        + (hasMoreKeys ? "; the file has several keys, and only the first is read" : "")
     case .sameKeyType(let first, let second, let key):
       "\(second): has a key of the same type as \(first) (\(key)): use one pair for each type"
     case .ticketKeys(let path, let reason): "\(redacted(path)): \(reason)"
     case .tooWeak(let path, let reason):
-      "\(path): is too weak: \(reason); issue a stronger one, or check the security level in "
+      "\(path): is too weak: \(reason); issue a stronger leaf, or check the security level in "
         + "openssl.cnf"
+    case .weakChainCertificate(let path, let subject, let serial, let reason):
+      "\(path): `\(subject)` (serial \(serial)) is too weak: \(reason); if clients do not need this "
+        + "certificate, remove it from the file. Otherwise have the CA replace it, or check the "
+        + "security level in openssl.cnf"
     case .unusable(let path, let reason): "\(path): cannot be used: \(reason)"
     case .rejectedByClients(let rejection): "\(rejection.warning); \(rejection.remedy)"
     case .policy(let option, let value):

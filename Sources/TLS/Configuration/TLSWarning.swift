@@ -9,8 +9,14 @@ package enum TLSWarning: Hashable, Sendable {
   /// RFC 5480 §2.1.1 forbids explicit curve parameters.
   case explicitCurve(path: String, subject: String)
   case unknownCipher(option: String, name: String)
+  /// Different certificates have the key. The serial number and the date are the served one's.
+  case severalLeaves(path: String, serial: String, notAfter: Int64)
+  /// The certificates are not one path, or they would have been sorted.
   case chainOutOfOrder(path: String, subject: String)
   case missingIssuer(path: String, subject: String, issuer: String)
+  /// The file lacks the issuer of an intermediate, which is followed by `next`. Whether clients need
+  /// that issuer is unknown: it may be their root.
+  case gapOrSpare(path: String, subject: String, issuer: String, next: String)
   case expired(path: String, subject: String, notAfter: Int64)
   case notYetValid(path: String, subject: String, notBefore: Int64)
   /// Clients have ignored the common name for years.
@@ -72,8 +78,15 @@ extension TLSWarning: CustomStringConvertible {
       "--tls-ciphers: `\(name)` is ignored: TLS 1.3 suites belong in --tls-ciphersuites"
     case .unknownCipher(let option, let name):
       "\(option): `\(name)` is ignored: \(openSSLVersionText()) has no such cipher"
+    case .severalLeaves(let path, let serial, let notAfter):
+      "\(path): several different leaves have this key, and the first is served (serial \(serial), "
+        + "valid until \(WallClock.text(notAfter))): keep the one that you want, and remove the others"
     case .chainOutOfOrder(let path, let subject):
-      "\(path): the chain is out of order: the issuer of `\(subject)` must follow it"
+      "\(path): the chain is out of order: the issuer of `\(subject)` must follow it; remove any "
+        + "repeated or spare certificate, and add any that is missing"
+    case .gapOrSpare(let path, let subject, let issuer, let next):
+      "\(path): `\(subject)` is followed by `\(next)`, which is not its issuer: remove that "
+        + "certificate if it is repeated or spare, or else add the certificate of `\(issuer)`"
     case .missingIssuer(let path, let subject, let issuer):
       "\(path): the issuer of `\(subject)` is missing: add the certificate of `\(issuer)`"
     case .expired(let path, let subject, let notAfter):

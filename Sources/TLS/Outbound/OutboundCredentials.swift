@@ -104,14 +104,17 @@ extension TLSConfiguration.CredentialPaths {
   /// Checks the files of an outbound client certificate.
   ///
   /// - Parameter now: Unix time.
-  /// - Returns: warnings about what is skipped, and about each certificate that has expired.
+  /// - Returns: warnings about what is skipped, about a second leaf, and about each certificate that
+  ///   has expired.
   /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
   package func checkForClient(at now: Int64) throws(TLSError) -> [TLSWarning] {
     let credentials = try TLSCredentials(certificatePath: certificate, keyPath: key)
     let expiring = credentials.chain.facts.map {
       Expiring.certificate(.outbound, path: certificate, $0)
     }
-    return credentials.skipped + expiring.compactMap { $0.warning(at: now) }
+    var warnings = credentials.skipped
+    if let warning = credentials.chain.severalLeaves(path: certificate) { warnings.append(warning) }
+    return warnings + expiring.compactMap { $0.warning(at: now) }
   }
 
   /// Reads the files, and makes `context`, an `SSL_CTX` for clients, present this certificate.

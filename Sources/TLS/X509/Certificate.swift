@@ -86,6 +86,13 @@ final class Certificate: @unchecked Sendable {
 
   func isSame(as other: Certificate) -> Bool { unsafe X509_cmp(pointer, other.pointer) == 0 }
 
+  func hasSameKey(as other: Certificate) -> Bool {
+    guard let key = unsafe publicKey, let otherKey = unsafe other.publicKey else { return false }
+    ERR_set_mark()
+    defer { ERR_pop_to_mark() }
+    return unsafe EVP_PKEY_eq(key, otherKey) == 1
+  }
+
   /// By name and key alone: `child` may name the serial number of another certificate of its CA.
   func hasSigned(_ child: Certificate) -> Bool {
     let subject = unsafe X509_get_subject_name(pointer)

@@ -40,8 +40,8 @@ struct CertificateChain: Sendable {
     return hosts.isEmpty ? all : hosts
   }
 
-  /// This chain with the certificate of `key` first; nil if no leaf has this key. If the others
-  /// form one path from there, each is followed by its issuer. Otherwise they keep their order.
+  /// This chain with the first certificate of `key` in front; nil if no leaf has this key. If the
+  /// others form one path from there, each is followed by its issuer. Otherwise they keep their order.
   func ordered(for key: PrivateKey) -> CertificateChain? {
     defer { ERR_clear_error() }
     var rest = certificates
@@ -96,6 +96,16 @@ struct CertificateChain: Sendable {
     return CertificateChain(certificates: [leaf] + certificates.filter { $0 !== leaf })
   }
 
+  /// A warning if another certificate has the leaf's key, as when a renewal was appended to the file.
+  /// The first stays the leaf: the dates do not show which one is meant, since an old certificate may
+  /// outlive its renewal.
+  func severalLeaves(path: String) -> TLSWarning? {
+    let hasOther = certificates.contains { $0.hasSameKey(as: leaf) && !$0.isSame(as: leaf) }
+    guard hasOther else { return nil }
+    let served = leaf.facts
+    return .severalLeaves(path: path, serial: served.serial, notAfter: served.notAfter)
+  }
+
   /// A warning about the first certificate that should be followed by its issuer but is not.
   ///
   /// A root needs no issuer. The last of several certificates needs none either: its issuer is a
@@ -111,9 +121,13 @@ struct CertificateChain: Sendable {
       if certificates[index].isSelfSigned { continue }
       if index + 1 < facts.count, isIssuer(index + 1) { continue }
       let subject = facts[index].subject
-      return facts.indices.contains(where: isIssuer)
-        ? .chainOutOfOrder(path: path, subject: subject)
-        : .missingIssuer(path: path, subject: subject, issuer: facts[index].issuer)
+      let issuer = facts[index].issuer
+      if facts.indices.contains(where: isIssuer) {
+        return .chainOutOfOrder(path: path, subject: subject)
+      }
+      if index == 0 { return .missingIssuer(path: path, subject: subject, issuer: issuer) }
+      return .gapOrSpare(
+        path: path, subject: subject, issuer: issuer, next: facts[index + 1].subject)
     }
     return nil
   }

@@ -120,13 +120,16 @@ package struct CertificateVerdict: Sendable {
   }
 
   private mutating func checkLinks(since previous: CertificateChain?) {
+    let severalLeaves = chain.severalLeaves(path: file)
+    if let severalLeaves { warnings.append(severalLeaves) }
     if let previous, hasLostLink(since: previous) || hasWrongIntermediate(since: previous),
       !reachesKnownRoot
     {
       let top = path.top.facts
       reject(
         .missingIntermediate, .missingIssuer(path: file, subject: top.subject, issuer: top.issuer))
-    } else if let warning = chain.brokenLink(path: file) {
+    } else if severalLeaves == nil, let warning = chain.brokenLink(path: file) {
+      // A second leaf always breaks the order, so that says nothing about the rest.
       warnings.append(warning)
     }
   }

@@ -61,7 +61,7 @@ def test_a_key_of_another_certificate_is_a_warning(binary, root, variables):
     assert done.returncode == 0
     assert done.stdout.startswith(
         f"warning: {variables}_CLIENT_KEY: {other.key}: "
-        f"is not the key of the first certificate in {pair.certificate}")
+        f"is not the key of any leaf certificate in {pair.certificate}")
 
 
 def test_a_key_that_no_connection_needs_is_a_warning(binary, root):

@@ -65,7 +65,7 @@ def test_it_is_told_of_once_and_tried_again_when_it_changes(serving, authority, 
     replace(certificate, new.certificate)
     wait_for_count(run, "tls_reloads_total", 1, result="failure")
     [line] = wait_for_failures(run, 1)
-    assert f"{key}: is not the key of the first certificate in {certificate}" in line
+    assert f"{key}: is not the key of any leaf certificate in {certificate}" in line
     assert "level=error" in line
     # Any change in the directory makes it look at its files again, but it logs nothing.
     for number in range(20):
