@@ -12,8 +12,7 @@ struct request {
   gid_t group;
   const char *path;
   int flags;
-  int file;
-  int error;
+  struct clinux_open_result result;
 };
 
 // The kernel keeps credentials for each thread. glibc's wrappers would change those of all threads.
@@ -32,21 +31,20 @@ static void *open_on_thread(void *argument) {
   // A link such as /proc/self/cwd would lead past a directory that the user may not enter.
   struct open_how how = {.flags = (uint64_t)request->flags, .resolve = RESOLVE_NO_MAGICLINKS};
   if (drop_rights_of_thread(request->user, request->group) == 0) {
-    request->file = (int)syscall(SYS_openat2, AT_FDCWD, request->path, &how, sizeof how);
+    request->result.file = (int)syscall(SYS_openat2, AT_FDCWD, request->path, &how, sizeof how);
+  } else {
+    request->result.is_user_refused = true;
   }
-  request->error = errno;
+  request->result.error = errno;
   return NULL;
 }
 
 // The thread never gets its rights back, and ends after this one call.
-int clinux_open_as(uid_t user, gid_t group, const char *path, int flags) {
-  struct request request = {user, group, path, flags, .file = -1};
+struct clinux_open_result clinux_open_as(uid_t user, gid_t group, const char *path, int flags) {
+  struct request request = {user, group, path, flags, .result = {.file = -1}};
   pthread_t thread;
   int error = pthread_create(&thread, NULL, open_on_thread, &request);
-  if (error == 0) {
-    pthread_join(thread, NULL);
-    error = request.error;
-  }
-  errno = error;
-  return request.file;
+  if (error != 0) return (struct clinux_open_result){.file = -1, .error = error};
+  pthread_join(thread, NULL);
+  return request.result;
 }

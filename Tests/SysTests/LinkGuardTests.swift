@@ -55,8 +55,13 @@ final class LinkGuardTests {
     }
   }
 
-  private func refusal(of name: String) -> Result<String, FileContents.Failure> {
-    .failure(.untrustedLink("\(root)/\(name)", group: "keys"))
+  private func refusal(
+    of name: String, below directory: String = "shared",
+    _ cause: UntrustedLink.Cause = .deniedToGroup("keys")
+  ) -> Result<String, FileContents.Failure> {
+    let link = UntrustedLink(
+      path: "\(root)/\(name)", sharedDirectory: "\(root)/\(directory)", cause: cause)
+    return .failure(.untrustedLink(link))
   }
 
   @Test(arguments: ["secret", "for-roots-group", "private/readable"])
@@ -81,8 +86,19 @@ final class LinkGuardTests {
     link("shared/directory", to: "../private")
     #expect(read("shared/directory/readable") == refusal(of: "shared/directory"))
     link("shared/open", to: root)
-    let refusal = FileContents.Failure.untrustedLink("\(shared)/open", group: nil)
-    #expect(read("shared/open", isForChange: true) == .failure(refusal))
+    #expect(read("shared/open", isForChange: true) == refusal(of: "shared/open", .forChange))
+  }
+
+  @Test(arguments: [("key", ELOOP), ("../for-the-service/key", ENOTDIR)])
+  func anotherErrorIsNotBlamedOnTheGroup(target: String, code: Int32) {
+    link("shared/key", to: target)
+    #expect(read("shared/key") == refusal(of: "shared/key", .failedAsGroup("keys", errno: code)))
+  }
+
+  @Test func theSharedDirectoryIsNamedAndNotTheLinksOwn() {
+    link("shared/below/key", to: "../../secret")
+    let failure = #expect(throws: FileContents.Failure.self) { try read("shared/below/key").get() }
+    #expect(failure?.description.hasSuffix("let only root write \(shared)") == true)
   }
 
   @Test(arguments: ["alias/key", "file", "private/.././/shared/key"])
@@ -96,7 +112,9 @@ final class LinkGuardTests {
   @Test func theProcesssOwnDescriptorsAreOutOfReach() {
     let file = FileDescriptor(owning: unsafe open("\(root)/private/readable", O_RDONLY))
     link("shared/key", to: "/proc/self/fd/\(file.rawValue)")
-    #expect(read("shared/key") == refusal(of: "shared/key"))
+    // The kernel's error for the link in /proc depends on its version.
+    let failure = #expect(throws: FileContents.Failure.self) { try read("shared/key").get() }
+    #expect(failure?.description.hasPrefix("\(shared)/key is a symbolic link") == true)
     _ = consume file
   }
 
@@ -114,6 +132,6 @@ final class LinkGuardTests {
     unsafe chmod(shared, 0o755)
     unsafe chown("\(shared)/below", 1000, 0)
     link("shared/below/key", to: "../../secret")
-    #expect(read("shared/below/key") == refusal(of: "shared/below/key"))
+    #expect(read("shared/below/key") == refusal(of: "shared/below/key", below: "shared/below"))
   }
 }

@@ -6,6 +6,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -59,10 +60,20 @@ void clinux_name_thread(const char *_Nonnull name);
 /// failure.
 int clinux_syncfs(int file);
 
+struct clinux_open_result {
+  /// -1 on failure.
+  int file;
+  /// The errno of that failure.
+  int error;
+  /// The failure was in the change of user, so the file was not tried.
+  bool is_user_refused;
+};
+
 /// open(2) with the rights of this user and this group alone: without other groups, capabilities, or
 /// the links of /proc to this process's own files. The caller must be root, and keeps its rights.
-/// Returns -1 on failure, with EPERM or ENOSYS if the rights cannot be dropped.
-int clinux_open_as(uid_t user, gid_t group, const char *_Nonnull path, int flags);
+/// The process may be dumpable afterwards.
+struct clinux_open_result clinux_open_as(uid_t user, gid_t group, const char *_Nonnull path,
+                                         int flags);
 
 // CLinux.c also interposes getaddrinfo(3) for the whole process, libcurl's threads included. After
 // a truncated response, glibc's would retry over TCP without a timeout: each lookup could leak a

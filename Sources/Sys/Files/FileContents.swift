@@ -11,8 +11,7 @@ package final class FileContents {
     /// It is a directory, a FIFO, a device or a socket, as `kind` says.
     case notRegular(kind: String)
     case tooLarge(bytesMax: Int)
-    /// `LinkGuard` does not follow this link. With a group, it would if that group could read the file.
-    case untrustedLink(String, group: String?)
+    case untrustedLink(UntrustedLink)
 
     package var isMissing: Bool { self == .unreadable(ENOENT) }
 
@@ -25,10 +24,7 @@ package final class FileContents {
       case .unreadable(let code, _): "cannot be read: \(SystemError.text(of: code))"
       case .notRegular(let kind): "is \(kind) and not a regular file"
       case .tooLarge(let bytesMax): "is too large: the limit is \(bytesMax) bytes"
-      case .untrustedLink(let link, let group):
-        "\(redacted(link)) is a symbolic link in a directory that not only root may write"
-          + (group.map { ", and the group \($0) cannot read its target" } ?? "")
-          + "; replace the link with what it stands for, or let only root write that directory"
+      case .untrustedLink(let link): link.description
       }
     }
   }

@@ -60,8 +60,11 @@ package struct LinkGuard: Sendable {
         continue
       }
       guard Self.status(of: reached)?.isLink == true else { throw .unreadable(code) }
-      if isForChange { throw .untrustedLink(reached, group: nil) }
-      return try openAsGroup(path, flags, through: reached)
+      if isForChange {
+        let link = UntrustedLink(path: reached, sharedDirectory: shared.path, cause: .forChange)
+        throw .untrustedLink(link)
+      }
+      return try openAsGroup(path, flags, through: reached, below: shared.path)
     }
     return file
   }
@@ -76,14 +79,25 @@ package struct LinkGuard: Sendable {
     }
   }
 
-  private func openAsGroup(_ path: String, _ flags: Int32, through link: String) throws(Failure)
-    -> FileDescriptor
-  {
+  private func openAsGroup(
+    _ path: String, _ flags: Int32, through link: String, below sharedDirectory: String
+  ) throws(Failure) -> FileDescriptor {
     // The function only reads the string, and has done so when it returns.
-    let file = unsafe clinux_open_as(Self.nobodyElse, groupID, path, flags)
-    let code = errno
-    if file >= 0 { return FileDescriptor(owning: file) }
-    throw code == ENOENT ? .unreadable(code) : .untrustedLink(link, group: groupName)
+    let result = unsafe clinux_open_as(Self.nobodyElse, groupID, path, flags)
+    // A thread's change of user resets the whole process's flag to fs.suid_dumpable (prctl(2)). The
+    // start has already warned if a sandbox forbids this call.
+    try? forbidDumps()
+    if result.file >= 0 { return FileDescriptor(owning: result.file) }
+
+    let cause: UntrustedLink.Cause
+    switch result.error {
+    case let code where result.is_user_refused: cause = .cannotActAsGroup(groupName, errno: code)
+    case ENOSYS, EPERM: cause = .cannotActAsGroup(groupName, errno: result.error)
+    case EACCES: cause = .deniedToGroup(groupName)
+    case ENOENT: throw .unreadable(ENOENT)
+    default: cause = .failedAsGroup(groupName, errno: result.error)
+    }
+    throw .untrustedLink(UntrustedLink(path: link, sharedDirectory: sharedDirectory, cause: cause))
   }
 
   /// The first directory on the way to `path` that is in or below `directory`, and that a user other

@@ -1,9 +1,12 @@
 """A user who may write /etc/vault-redirector gains nothing from root's commands."""
 
+import shutil
+
 import pytest
 
 import test_setup_command
 from harness.authority import Authority
+from harness.preload import preload
 from harness.systemd import obstacle
 from test_setup_command import ENVIRONMENT, command, serves, set_up, shell
 
@@ -19,6 +22,30 @@ RENEW = "vault-redirector-install-certificate --force /run/next/chain.pem /run/n
 SECRET = "not-for-this-user"
 # One by its mode, and one by its directory alone.
 HIDDEN = ["/run/hidden", "/run/closed/readable"]
+# Does what the kernel does with fs.suid_dumpable=1, and prints the flag at the exit.
+SUID_DUMPABLE = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+
+static int has_changed_user;
+
+long syscall(long number, long a, long b, long c, long d, long e, long f) {
+    long (*next)(long, ...) = dlsym(RTLD_NEXT, "syscall");
+    long result = next(number, a, b, c, d, e, f);
+    if (number == SYS_setresuid && result == 0) {
+        has_changed_user = 1;
+        prctl(PR_SET_DUMPABLE, 1);
+    }
+    return result;
+}
+
+__attribute__((destructor)) static void report(void) {
+    if (has_changed_user) dprintf(2, "dumpable=%d\n", prctl(PR_GET_DUMPABLE));
+}
+"""
 
 
 @pytest.fixture
@@ -99,6 +126,38 @@ def test_links_that_give_nothing_away_still_work(shared, vault, certificates):
     shared.run("sed", "-i", "s,/current/,/,", ENVIRONMENT)
     text, code = shell(shared, f"chmod g-w {LIVE}; ln -sf /root/key.pem {LIVE}/key.pem; {RENEW}")
     assert code == 0, text
+
+
+@pytest.fixture
+def linked(shared):
+    """The live key is a link to a file that the group can read."""
+    shared.run("install", "-m", "640", "-g", "ssl-cert", "/root/key.pem", "/run/for-the-service")
+    as_user(shared, "ln -sf /run/for-the-service key.pem")
+    return shared
+
+
+@pytest.mark.parametrize("setting", [
+    "RestrictSUIDSGID=yes", "CapabilityBoundingSet=~CAP_SETUID", "SystemCallFilter=~openat2:EPERM",
+    "SystemCallFilter=~setresuid:EACCES"])
+def test_sandbox_that_keeps_root_from_following_a_link_is_named(linked, setting):
+    linked.run("sh", "-c", f"""cat >/etc/systemd/system/renew.service <<END
+[Service]
+Type=oneshot
+ExecStart=/usr/local/bin/{RENEW}
+StandardOutput=file:/run/renew.log
+{setting}
+END""")
+    text, _ = shell(linked, "systemctl start renew; cat /run/renew.log")
+    assert linked.run("systemctl", "show", "--value", "--property=ExecMainStatus", "renew") == "78\n"
+    assert "cannot read its target" not in text
+    assert all(cause in text for cause in ("RestrictSUIDSGID=", "CAP_SETUID", "5.6")), text
+
+
+def test_process_is_not_dumpable_after_it_has_followed_a_link(linked, tmp_path):
+    library = preload(tmp_path, SUID_DUMPABLE)["LD_PRELOAD"]
+    shutil.copy(library, f"/proc/{linked.pid}/root/run/dumpable.so")
+    text, code = shell(linked, f"LD_PRELOAD=/run/dumpable.so {RENEW}")
+    assert code == 0 and text.endswith("dumpable=0"), text
 
 
 def test_line_in_the_record_removes_nothing(shared, vault):
