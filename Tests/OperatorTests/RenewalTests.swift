@@ -96,6 +96,62 @@ import Testing
     #expect(live("key.pem") == nil)
   }
 
+  /// Beside it, the plain directory `vault_tls` has the key.
+  @Test(arguments: [
+    ("LoadCredentialEncrypted=vault:OTHER/file", true),
+    ("LoadCredentialEncrypted=vault:OTHER/missing", true),
+    ("LoadCredentialEncrypted=vault", true),
+    ("LoadCredential=vault:OTHER/file", true),
+    ("LoadCredential=vault", true),
+    ("LoadCredential=vault:OTHER/%H", true),
+    ("LoadCredentialEncrypted=vault:OTHER/without", true),
+    ("LoadCredentialEncrypted=vault:OTHER/with", false),
+    ("LoadCredentialEncrypted=vault:OTHER/below", false),
+    ("LoadCredentialEncrypted=vault:OTHER/link", false),
+    ("LoadCredentialEncrypted=vault:OTHER/closed/file", false),
+    ("LoadCredentialEncrypted=vault:%E/vault", false),
+  ])
+  func onlyADirectoryCredentialHasNamesBelowIt(line: String, installs: Bool) throws {
+    let directory = host.layout.directory
+    let other = "\(directory)/other"
+    for name in ["file", "without/key.pem", "with/tls_key.pem", "below/tls/key.pem", "closed/file"]
+    {
+      host[file: "\(other)/\(name)"] = "encrypted"
+    }
+    try Subprocess.run("ln", "-s", "with", "\(other)/link")
+    host.unreadable = ["\(other)/closed/"]
+    host[file: "\(directory)/tls/key.pem"] = "old"
+    host[file: "\(host.layout.unitDirectory)/\(SystemdUnit.service).d/key.conf"] = """
+      [Service]
+      \(line.replacing("OTHER", with: other))
+      LoadCredential=vault_tls:\(directory)/tls
+      """
+    host[file: host.layout.environmentFile] =
+      "OPTIONS=-c \(directory)/chain.pem -k cred:vault_tls_key.pem"
+    #expect(try host.renew(second) == (installs ? .success : .configuration))
+    #expect(try live("tls/key.pem") == (installs ? Scratch.read(second.key) : "old"))
+    #expect(host.hasPrinted("whose source is encrypted") == !installs)
+  }
+
+  @Test func aPlainDirectoryCredentialIsFoundThroughALink() throws {
+    let directory = host.layout.directory
+    host[file: "\(directory)/v1/key.pem"] = "old"
+    try Subprocess.run("ln", "-s", "v1", "\(directory)/current")
+    host[file: "\(host.layout.unitDirectory)/\(SystemdUnit.service).d/key.conf"] =
+      "[Service]\nLoadCredential=tls:\(directory)/current"
+    host[file: host.layout.environmentFile] =
+      "OPTIONS=-c \(directory)/chain.pem -k cred:tls_key.pem"
+    #expect(try host.renew(second) == .success)
+    #expect(try live("v1/key.pem") == Scratch.read(second.key))
+  }
+
+  @Test func aMissingDirectoryIsNotCalledOutside() throws {
+    let directory = "\(host.layout.directory)/missing"
+    host[file: host.layout.environmentFile] = "OPTIONS=-c \(directory)/a -k \(directory)/b"
+    #expect(try host.renew(second) == .configuration)
+    #expect(host.hasPrinted("whose directory is missing"))
+  }
+
   private func useDirectoryCredential(files: [String]) {
     let directory = host.layout.directory
     host[file: "\(host.layout.unitDirectory)/\(SystemdUnit.service).d/key.conf"] =

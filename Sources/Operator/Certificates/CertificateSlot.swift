@@ -80,11 +80,17 @@ struct CertificateSlot: Equatable {
     if let inside = pathInside(path) ?? host.resolvedPath(path).flatMap(pathInside) {
       return inside
     }
-    let file = Credentials.isCopy(path) ? "the credential \(fileName(of: path))" : path
+    var problem = "\(redacted(path)), and this command writes only in \(host.layout.directory)"
+    if Credentials.isCopy(path) {
+      problem =
+        "the credential \(redacted(fileName(of: path))), whose source is encrypted, is missing, "
+        + "is not a path in the unit's LoadCredential=, or cannot be examined by this user"
+    } else if host.resolvedPath(parentDirectory(of: path)) == nil {
+      problem = "\(redacted(path)), whose directory is missing or closed to this user"
+    }
     throw CommandError(
       exitCode: .configuration,
-      message: "the service reads \(redacted(file)), and this command writes only in "
-        + "\(host.layout.directory); replace that file yourself, or give the pair to "
+      message: "the service reads \(problem); replace that file yourself, or give the pair to "
         + "vault-redirector-setup")
   }
 

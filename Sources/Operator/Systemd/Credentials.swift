@@ -7,11 +7,14 @@ struct Credentials {
   /// Where the service finds the copies.
   static let directory = root + SystemdUnit.service
 
-  private enum Source {
-    /// A directory stands for the files in and below it, each as `NAME_PATH` with `_` for `/`.
-    case plain(path: String)
-    /// It is encrypted, or in one of systemd's credential stores.
-    case other
+  /// If it is a directory, it stands for the files in and below it, each as `NAME_PATH` with `_` for
+  /// `/`.
+  private struct Source {
+    /// Unless it is absolute, it is the name of one file in systemd's credential stores.
+    let path: String
+    let isEncrypted: Bool
+
+    var isAbsolute: Bool { path.hasPrefix("/") }
   }
 
   /// By the credential's name.
@@ -41,28 +44,54 @@ struct Credentials {
     }
     let name = value.prefix { $0 != ":" }
     let path = String(value.dropFirst(name.count + 1))
-    sources[String(name)] = isPlain && path.hasPrefix("/") ? .plain(path: path) : .other
+    sources[String(name)] = Source(path: path, isEncrypted: !isPlain)
   }
 
   /// Nil if the unit does not name a plain file for that copy, or if that cannot be known.
   func source(of copy: String) -> String? {
     let name = fileName(of: copy)
     if let source = sources[name] {
-      guard case .plain(let path) = source else { return nil }
-      return path
+      return source.isAbsolute && !source.isEncrypted ? source.path : nil
+    }
+    return try? sourceInDirectory(of: name)
+  }
+
+  /// A file that is missing belongs in the plain directory with the longest name.
+  ///
+  /// - Throws: that a credential which may have this name below it cannot be examined.
+  private func sourceInDirectory(of name: String) throws(CommandError) -> String? {
+    let prefixes = sources.filter { name.hasPrefix($0.key + "_") }.sorted { $0.key < $1.key }
+    // systemd loads credentials in no defined order, so an encrypted file of this name may win.
+    for (prefix, source) in prefixes where source.isEncrypted {
+      // Only systemd can expand a specifier.
+      if source.path.contains("%") { return nil }
+      guard try isDirectory(source) else { continue }
+      let rest = name.dropFirst(prefix.count + 1)
+      if try existingFile(named: rest, below: source.path) != nil { return nil }
     }
     var newFile: String?
-    for prefix in sources.keys.sorted() where name.hasPrefix(prefix + "_") {
-      guard case .plain(let directory)? = sources[prefix] else { return nil }
+    for (prefix, source) in prefixes where !source.isEncrypted {
+      guard try isDirectory(source) else { continue }
       let rest = name.dropFirst(prefix.count + 1)
-      do {
-        if let file = try existingFile(named: rest, below: directory) { return file }
-      } catch {
-        return nil
-      }
-      newFile = "\(directory)/\(rest)"
+      if let file = try existingFile(named: rest, below: source.path) { return file }
+      newFile = "\(source.path)/\(rest)"
     }
     return newFile
+  }
+
+  /// systemd follows a link in the source's own path.
+  ///
+  /// - Throws: that a directory on the way is closed to this user.
+  private func isDirectory(_ source: Source) throws(CommandError) -> Bool {
+    guard source.isAbsolute, try exists(source.path) else { return false }
+    return host.resolvedPath(source.path).map(host.isDirectory) == true
+  }
+
+  /// - Throws: that a directory on the way is closed to this user.
+  private func exists(_ path: String) throws(CommandError) -> Bool {
+    if host.exists(path) { return true }
+    // Only an attempt to read tells a missing file from one in a closed directory.
+    return try host.read(path) != nil
   }
 
   /// systemd walks a directory in the order of names, enters no link, and keeps the first file of
@@ -79,8 +108,6 @@ struct Credentials {
       if let file = try existingFile(named: rest, below: subdirectory) { return file }
     }
     let path = "\(directory)/\(name)"
-    if host.exists(path) { return path }
-    // Only an attempt to read tells a missing file from one in a closed directory.
-    return try host.read(path) == nil ? nil : path
+    return try exists(path) ? path : nil
   }
 }

@@ -256,6 +256,19 @@ def test_directory_credential_is_renewed_where_systemd_finds_it(systemd):
     systemd.systemctl("start")
 
 
+def test_encrypted_file_has_no_names_below_it(systemd):
+    systemd.run("mount", "--make-rshared", "/run")  # Credentials need this in a container.
+    systemd.run("sh", "-ec", f"""
+        cd {LIVE}; mkdir tls; mv key.pem tls
+        echo token | systemd-creds encrypt --with-key=host --name=vault - /run/token""")
+    systemd.add(f"[Service]\nLoadCredentialEncrypted=vault:/run/token\n"
+                f"LoadCredential=vault_tls:{LIVE}/tls\nEnvironment='OPTIONS=-S 127.0.0.1:8500"
+                f" -c {LIVE}/chain.pem -k cred:vault_tls_key.pem'\n")
+    code, text = run(systemd, "same-ca", f"{INSTALL} chain.pem key.pem")
+    assert code == 0, text
+    systemd.systemctl("start")
+
+
 def test_aws_fetch_keeps_a_working_secret(systemd, tmp_path):
     """With a fake AWS CLI. The packaging tier has the real one."""
     tools = tmp_path / "etc/tools"
