@@ -21,13 +21,11 @@ SET_UP = ("vault-redirector-setup --balancer haproxy --drain-delay 0 -c old.pem 
           " --vault-seed https://127.0.0.1:1")
 RENEW = "vault-redirector-install-certificate new.pem new.key"
 CHANGE_PORTS = f"{SET_UP} --port 8443 --passthrough-listen :8082"
-# Kills the program, and not its child systemctl, before its rename number $CUT. Release 1.6.0 calls
-# rename(2).
+# Kills the program, and not its child systemctl, before its rename number $CUT.
 CUT = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -39,8 +37,6 @@ int renameat(int from_directory, const char *from, int to_directory, const char 
     int (*next)(int, const char *, int, const char *) = dlsym(RTLD_NEXT, "renameat");
     return next(from_directory, from, to_directory, to);
 }
-
-int rename(const char *from, const char *to) { return renameat(AT_FDCWD, from, AT_FDCWD, to); }
 """
 
 
