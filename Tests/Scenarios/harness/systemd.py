@@ -82,11 +82,6 @@ class Systemd:
     def __exit__(self, *_):
         self._end()
 
-    @property
-    def pid(self) -> int:
-        """Of its systemd, on the machine."""
-        return self._process
-
     def _wait_for_start(self):
         wait_until("systemd's start", lambda: self.run(
             "systemctl", "is-system-running", check=False).strip() in ("running", "degraded"))
@@ -147,6 +142,11 @@ class FreshSystem(Systemd):
 
     def __init__(self, directory: str, *layers: pathlib.Path):
         self._directories = [*layers, directory]
+
+    @property
+    def pid(self) -> int:
+        """Of its systemd, on the machine."""
+        return self._process
 
     def _contents(self) -> list[object]:
         return ["--system", *self._directories]

@@ -1,6 +1,8 @@
 """A user who may write /etc/vault-redirector gains nothing from root's commands."""
 
-import shutil
+import base64
+import gzip
+import pathlib
 
 import pytest
 
@@ -148,14 +150,15 @@ StandardOutput=file:/run/renew.log
 {setting}
 END""")
     text, _ = shell(linked, "systemctl start renew; cat /run/renew.log")
-    assert linked.run("systemctl", "show", "--value", "--property=ExecMainStatus", "renew") == "78\n"
+    assert linked.run("systemctl", "show", "--value", "-p", "ExecMainStatus", "renew") == "78\n"
     assert "cannot read its target" not in text
     assert all(cause in text for cause in ("RestrictSUIDSGID=", "CAP_SETUID", "5.6")), text
 
 
 def test_process_is_not_dumpable_after_it_has_followed_a_link(linked, tmp_path):
-    library = preload(tmp_path, SUID_DUMPABLE)["LD_PRELOAD"]
-    shutil.copy(library, f"/proc/{linked.pid}/root/run/dumpable.so")
+    library = pathlib.Path(preload(tmp_path, SUID_DUMPABLE)["LD_PRELOAD"])
+    encoded = base64.b64encode(gzip.compress(library.read_bytes())).decode()
+    linked.run("sh", "-ec", f"echo {encoded} | base64 -d | gunzip >/run/dumpable.so")
     text, code = shell(linked, f"LD_PRELOAD=/run/dumpable.so {RENEW}")
     assert code == 0 and text.endswith("dumpable=0"), text
 
