@@ -171,6 +171,14 @@ class FreshSystem(Systemd):
         self._wait_for_start()
 
 
+def fill_apt_cache(directory: str, packages: str):
+    """Downloads these into a system before it boots: a `FreshSystem` has no network."""
+    download = f"apt-get install --yes --download-only {packages}"
+    subprocess.run(
+        ["chroot", directory, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
+        check=True, stdout=subprocess.DEVNULL)
+
+
 def _own_version() -> int:
     """Of the machine's systemd."""
     return int(subprocess.check_output(["systemctl", "--version"]).split()[1])

@@ -8,12 +8,11 @@ package, makes the system, and runs this. Each test begins where the first redir
 """
 
 import os
-import subprocess
 
 import pytest
 
 from harness import handbook, openbao
-from harness.systemd import FreshSystem, obstacle
+from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.terminal import Terminal, steps
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
@@ -110,19 +109,11 @@ LAYOUTS = {
 pytestmark = pytest.mark.packaging
 
 
-def download_packages():
-    """Fills apt's cache, because the container has no way out."""
-    download = f"apt-get install -y --download-only {TOOLS}"
-    subprocess.run(
-        ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        check=True, stdout=subprocess.DEVNULL)
-
-
 @pytest.fixture(scope="module")
 def installed():
     """A terminal after the steps of install.md."""
     assert obstacle() is None
-    download_packages()
+    fill_apt_cache(SYSTEM, TOOLS)
     with FreshSystem(SYSTEM) as system:
         system.put(PACKAGE, "/root/vault-redirector_1.deb")
         system.put(openbao.binary(), "/usr/local/bin/bao")

@@ -6,14 +6,13 @@ import os
 import re
 import shutil
 import ssl
-import subprocess
 
 import pytest
 
 from harness import handbook, real
 from harness.background import repeating
 from harness.classic import DEPLOYMENT, README_ELB, Clients, Elb, Issuer, running_cluster, wait
-from harness.systemd import UNIT, obstacle
+from harness.systemd import UNIT, fill_apt_cache, obstacle
 
 pytestmark = pytest.mark.packaging
 
@@ -43,10 +42,7 @@ WantedBy=multi-user.target
 @pytest.fixture
 def layer(tmp_path):
     """Vault, Consul and 0.2.0, which the hosts share. Python is in apt's cache."""
-    download = "apt-get install --yes --download-only --no-install-recommends python3"
-    subprocess.run(
-        ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        check=True, stdout=subprocess.DEVNULL)
+    fill_apt_cache(SYSTEM, "--no-install-recommends python3")
     layer = tmp_path / "layer"
     shutil.copytree(handbook.REPOSITORY / ".tools/seed", layer / "opt/seed")
     (layer / "usr/bin").mkdir(parents=True)

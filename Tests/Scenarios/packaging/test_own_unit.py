@@ -11,7 +11,7 @@ from harness.authority import Authority
 from harness.certs import Certificates
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
-from harness.systemd import UNIT, FreshSystem, obstacle
+from harness.systemd import UNIT, FreshSystem, fill_apt_cache, obstacle
 from harness.terminal import Terminal, steps
 from harness.tls import fetch
 from harness.vault import StandInVault
@@ -65,11 +65,7 @@ class Host:
 
 @pytest.fixture(scope="module")
 def tools_in_apt_s_cache():
-    """The container has no network."""
-    download = f"apt-get install --yes --download-only {TOOLS}"
-    subprocess.run(
-        ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        check=True, stdout=subprocess.DEVNULL)
+    fill_apt_cache(SYSTEM, TOOLS)
 
 
 @pytest.fixture(scope="module")
