@@ -9,15 +9,18 @@ let sourceURL =
   Context.environment["REDIRECTOR_SOURCE_URL"].flatMap { $0.isEmpty ? nil : $0 }
   ?? "https://unpublished.invalid/vault-redirector"
 
-let safety: [SwiftSetting] = [
+var safety: [SwiftSetting] = [
   .strictMemorySafety(),
-  .treatAllWarnings(as: .error),
   .enableUpcomingFeature("ExistentialAny"),
   .enableUpcomingFeature("InternalImportsByDefault"),
   // Run-time exclusivity checks cost a tenth of a redirect. Unit tests and simulators keep them.
   .unsafeFlags(
     isSimulation ? [] : ["-enforce-exclusivity=unchecked"], .when(configuration: .release)),
 ]
+// Set by `scripts/check` and CI. A newer compiler's warning must not fail a user's build.
+if Context.environment["REDIRECTOR_WARNINGS_AS_ERRORS", default: ""] != "" {
+  safety.append(.treatAllWarnings(as: .error))
+}
 
 let package = Package(
   name: "vault-redirector",

@@ -89,6 +89,7 @@ def test_the_provenance_names_the_files_the_commit_and_the_toolchain(release, ch
     build = statement["predicate"]["buildDefinition"]
     commit = said("git", "-C", checkout, "rev-parse", "HEAD")
     assert build["resolvedDependencies"][0]["digest"] == {"gitCommit": commit}
-    assert f"({build['internalParameters']['toolchain']['swift']})" in said("swift", "--version")
+    swift = said(checkout / "scripts/lib/swift", "--version")
+    assert f"({build['internalParameters']['toolchain']['swift']})" in swift
     is_prebuilt = bool(os.environ.get("REDIRECTOR_BINARY"))
     assert ("prebuiltBinary" in build["externalParameters"]) == is_prebuilt

@@ -5,6 +5,7 @@
 # sourcing, `root` is the path of the repository, and `python3` finds the packages in .tools/python.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+swift=$root/scripts/lib/swift
 python_tools=$root/.tools/python
 export PYTHONPATH=$python_tools${PYTHONPATH:+:$PYTHONPATH}
 export PATH=$PATH:$root/.tools/bin:/usr/sbin:/sbin # Debian keeps nginx and haproxy in sbin
@@ -241,13 +242,21 @@ old_package() {
 }
 
 need_swift() {
-  local version
-  [ -z "${has_swift:-}" ] || return 0
-  command -v swift >/dev/null || die "no swift in PATH: install Swift 6.3 from swift.org"
-  version=$(swift --version 2>&1 | sed -n 's/.*Swift version \([0-9.]*\).*/\1/p') || true
+  local program output version
+  local remedy='get Swift 6.3 with `swiftly install 6.3`, or use the image swift:6.3-bookworm'
+  program=$(command -v swift) ||
+    die "no swift in PATH: ${SUDO_USER:+run this without sudo, which resets PATH; or }$remedy"
+  [ "${checked_swift:-}" != "$program" ] || return 0
+  output=$("$swift" --version 2>&1) || {
+    echo "$output" >&2
+    die "$program does not run: $remedy"
+  }
+  version=$(sed -n 's/.*Swift version \([0-9.]*\).*/\1/p' <<<"$output")
   printf '%s\n' 6.3 "$version" | sort -CV ||
-    die "needs Swift 6.3 or newer, found ${version:-one that does not run}: see swift.org"
-  has_swift=1
+    die "found Swift ${version:-of an unknown version}: $remedy"
+  [[ $version. == 6.3.* ]] ||
+    echo "${0##*/}: continuing with Swift $version, but only 6.3 is tested" >&2
+  export checked_swift=$program # The scripts call each other, and one notice is enough.
 }
 
 need_python() {
@@ -305,7 +314,7 @@ need_debug_binary() {
   if [ -z "${REDIRECTOR_BINARY:-}" ]; then
     need_build
     echo "Building the debug binary; the first time takes a few minutes."
-    quietly swift build "${debug[@]}" --product vault-redirector
+    quietly "$swift" build "${debug[@]}" --product vault-redirector
     REDIRECTOR_BINARY=$root/.build/debug/vault-redirector
   fi
   need_binary

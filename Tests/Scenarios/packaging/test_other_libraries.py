@@ -117,7 +117,7 @@ def test_the_tls_module_passes_its_unit_tests_with_openssl_4(tmp_path):
         shutil.copytree(REPOSITORY / directory, tmp_path / directory)
     (tmp_path / "Package.swift").write_text(TLS_PACKAGE)
     subprocess.run(
-        ["swift", "test", "--package-path", tmp_path, "--disable-xctest",
+        [REPOSITORY / "scripts/lib/swift", "test", "--package-path", tmp_path, "--disable-xctest",
          "-debug-info-format", "none", "-Xcc", f"-I{openssl}/include",
          "-Xswiftc", f"-L{openssl}/lib", "-Xlinker", f"-rpath={openssl}/lib"],
         check=True)

@@ -42,7 +42,7 @@ class Part:
 
 
 def swift_tag() -> str:
-    return json.loads(said("swift", "-print-target-info"))["swiftCompilerTag"]
+    return json.loads(said("swift", "-print-target-info", cwd=ROOT))["swiftCompilerTag"]
 
 
 def installed_version(package: str) -> str:
