@@ -479,6 +479,8 @@ need_signing() {
 }
 
 need_release_test() {
+  need_checkout
+  need_build
   need_package
   need_image
   need_signing
@@ -495,11 +497,27 @@ need_release_test() {
     kubernetes-validate==1.37.0 cloudcoil-models-prometheus-operator==0.80.1.0
 }
 
+# Refuses a source tree that cannot be packed. Run this before anything is installed or built.
+need_checkout() {
+  local path error special='[[:space:]"'\''`$&;|<>()\]'
+  path=$(realpath "$root")
+  # dh_installdocs gives a shell this path without quotes.
+  [[ ! $path =~ $special ]] ||
+    die "debhelper fails in '$path', because of the '${BASH_REMATCH[0]}':" \
+      "clone to a path without spaces or shell metacharacters"
+  error=$(git -C "$root" cat-file -e HEAD:./scripts/package 2>&1) || {
+    echo "$error" >&2
+    die "a package takes its date and origin from a git commit, and git finds none for $root:" \
+      "build in a clone. In a source archive, first run:" \
+      "git init && git add . && git commit -m Import"
+  }
+}
+
 need_package() {
-  need_swift
-  need_python
-  need_build
+  need_toolchains
   command -v dh >/dev/null || install_packages debhelper
+  [ -z "${REDIRECTOR_BINARY:-}" ] || return 0
+  need_build
   # Without this archive, scripts/build makes a binary for this distribution only.
   [ -f "$(gcc -print-file-name=libstdc++.a 2>/dev/null)" ] || install_packages g++
 }

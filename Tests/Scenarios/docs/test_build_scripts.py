@@ -59,3 +59,14 @@ def test_an_unusable_swift_is_refused_with_cause_and_remedy(run, tmp_path, versi
     assert cause in errors
     assert "swiftly install 6.3" in errors and "swift:6.3-bookworm" in errors
     assert len(calls) == 1
+
+
+@pytest.mark.parametrize("script", ["package", "release", "image"])
+@pytest.mark.parametrize("directory, remedy", [
+    ("my projects", "a path without spaces"), ("copy(1)", "shell metacharacters"),
+    ("archive", "git init"),
+])
+def test_a_tree_that_cannot_be_packed_is_refused_first(run, tmp_path, script, directory, remedy):
+    errors, calls = run(copy_scripts(tmp_path / directory) / script)
+    assert directory in errors and remedy in errors
+    assert calls == []
