@@ -146,7 +146,7 @@ extension StatusReport {
         name = issuer.clipped(to: 256)
         reason = "its CRL is not signed by a client CA"
       case .lostNames, .rejectedBySome, .notStrictlyValid, .uncommonKey, .noCipherForKeys,
-        .noCommonGroup, .noCompatibleClient:
+        .noCommonGroup, .noCompatibleClient, .weakSignatureAboveIssuer:
         return .warning("\(warning)".clipped(to: 400))
       default: return nil
       }

@@ -38,14 +38,14 @@ private struct Hierarchy: Sendable {
   /// `files`, with the one at `level` issued anew. A CA keeps its name and its key.
   func files(
     changing level: Int, extensions: String? = nil, dates: (from: String, until: String)? = nil,
-    key: [String] = Authority.p256
+    key: [String] = Authority.p256, digest: String = "sha256"
   ) throws -> [String] {
     var files = files
     files[level] = try authorities[level].issue(
       level == 0 ? "new" : "CA \(level)", key: key,
       extensions: extensions ?? (level == 0 ? names : ca),
       from: dates?.from, until: dates?.until,
-      existingKey: level == 0 ? nil : authorities[level - 1].pair.key
+      existingKey: level == 0 ? nil : authorities[level - 1].pair.key, digest: digest
     ).certificate
     return files
   }
@@ -393,5 +393,47 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     }
     #expect(try skipped(beside: fixtures.ecdsaChain) == [])
     #expect(try skipped(beside: fixtures.rsaChain) != [])
+  }
+}
+
+@Suite struct SignatureStrengthTests {
+  @Test(arguments: [0, 1])
+  func `SHA-1 on the leaf or its issuer is refused, unless the live chain has it`(level: Int) throws
+  {
+    let hierarchy = try Hierarchy.of(depth: 3)
+    let weak = try hierarchy.files(changing: level, digest: "sha1")
+    let cause: CertificateVerdict.Rejection.Cause =
+      level == 0 ? .weakLeafSignature : .weakIntermediateSignature
+    #expect(try verdict(weak).rejections.map(\.cause) == [cause])
+    #expect(try renewal(weak, of: hierarchy.files).refusal == cause)
+    #expect(try renewal(weak, of: hierarchy.files(changing: level, digest: "sha1")) == .install)
+    let weakElsewhere = try hierarchy.files(changing: 1 - level, digest: "sha1")
+    #expect(try renewal(weak, of: weakElsewhere).refusal == cause)
+  }
+
+  @Test func `SHA-1 higher on the path is a warning`() throws {
+    let hierarchy = try Hierarchy.of(depth: 3)
+    let weak = try hierarchy.files(changing: 2, digest: "sha1")
+    let warning = TLSWarning.weakSignatureAboveIssuer(path: "new", subject: "CN=CA 2,O=Example")
+    #expect(try verdict(weak).warnings == [warning])
+    #expect(try renewal(weak, of: hierarchy.files) == .install)
+  }
+
+  @Test func `a root and a spare certificate do not count`() throws {
+    let root = try Authority("Old root", digest: "sha1")
+    let leaf = try root.issue("leaf", extensions: names)
+    let spare = try root.issue("spare", extensions: ca, digest: "sha1")
+    let files = [leaf.certificate, root.pair.certificate, spare.certificate]
+    #expect(try chain(files).certificates.map(\.hasWeakSignature) == [false, true, true])
+    #expect(try verdict(files).warnings == [])
+  }
+
+  @Test func `an unknown algorithm does not count`() throws {
+    let ecdsaWithSHA256: [UInt8] = [0x2A, 0x86, 0x48, 0xCE, 0x3D, 4, 3, 2]
+    let unassigned: [UInt8] = [0x2A, 0x86, 0x48, 0xCE, 0x3D, 4, 3, 99]
+    let der = try chain([Hierarchy.of(depth: 1).leaf]).leaf.der
+    try #require(der.contains(ecdsaWithSHA256))
+    let unknown = try #require(Certificate(der: der.replacing(ecdsaWithSHA256, with: unassigned)))
+    #expect(!unknown.hasWeakSignature)
   }
 }

@@ -1,7 +1,9 @@
-import TestSupport
+import COpenSSL
 import Sys
-import TLS
+import TestSupport
 import Testing
+
+@testable import TLS
 
 @Suite struct TLSCredentialsTests {
   private let fixtures: Fixtures
@@ -135,6 +137,10 @@ import Testing
       digest: hasShortKey ? "sha256" : "sha1")
     let strong = fixtures.clientAuthority.pair.certificate
     let chain = try Scratch.join(try Scratch.join(fixtures.ecdsaChain, spare.certificate), strong)
+    if !hasShortKey, try openSSLServes(spare.certificate) {
+      #expect(self.error(certificate: chain) == nil)
+      return
+    }
     let error = try #require(self.error(certificate: chain))
     #expect(!error.isFileUnreadable)
     #expect(error.description.hasPrefix("\(chain): `CN=spare,O=Example` (serial "))
@@ -145,8 +151,24 @@ import Testing
     let leaf = try fixtures.intermediateAuthority.issue("leaf", digest: "sha1")
     let spare = try fixtures.intermediateAuthority.issue("spare", digest: "sha1")
     let chain = try Scratch.join(spare.certificate, leaf.certificate)
+    if try openSSLServes(leaf.certificate) {
+      let context = try fixtures.context([.init(certificate: chain, key: leaf.key)])
+      #expect(context.rejections(at: WallClock.now()).map(\.cause) == [.weakLeafSignature])
+      return
+    }
     let error = try #require(self.error(certificate: chain, key: leaf.key))
     #expect(error.description.contains("issue a stronger leaf"))
+  }
+
+  /// At security level 2. Whether OpenSSL checks the signature depends on its patch release.
+  private func openSSLServes(_ path: String) throws -> Bool {
+    let certificate = try PEMFile(path: path).certificates().leaf
+    // This function owns the context, which takes its own reference to the certificate.
+    let context = unsafe SSL_CTX_new(TLS_server_method())
+    defer { unsafe SSL_CTX_free(context) }
+    defer { ERR_clear_error() }
+    unsafe SSL_CTX_set_security_level(context, 2)
+    return unsafe SSL_CTX_use_certificate(context, certificate.pointer) == 1
   }
 
   @Test func `says that only the first of several keys is read`() throws {

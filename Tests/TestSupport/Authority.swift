@@ -24,16 +24,19 @@ package struct Authority: Sendable {
   private let configuration: String
 
   /// Creates a root, or an intermediate that `issuer` signs.
-  package init(_ name: String, issuer: Authority? = nil, key: [String] = p256) throws {
+  package init(
+    _ name: String, issuer: Authority? = nil, key: [String] = p256, digest: String = "sha256"
+  ) throws {
     let extensions = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign,cRLSign"
     if let issuer {
-      pair = try issuer.issue(name, key: key, extensions: extensions)
+      pair = try issuer.issue(name, key: key, extensions: extensions, digest: digest)
     } else {
       pair = Pair(certificate: Scratch.file("\(name).pem"), key: Scratch.file("\(name).key"))
       let lines = extensions.split(separator: "\n").flatMap { ["-addext", String($0)] }
       try Self.openssl(
         ["req", "-x509", "-nodes", "-days", "30", "-config", "/dev/null", "-subj", "/CN=\(name)"]
-          + ["-newkey"] + key + ["-keyout", pair.key, "-out", pair.certificate] + lines)
+          + ["-\(digest)", "-newkey"] + key + ["-keyout", pair.key, "-out", pair.certificate]
+          + lines)
     }
     configuration = try Scratch.write(
       """

@@ -32,6 +32,9 @@ package enum TLSWarning: Hashable, Sendable {
   /// No common client accepts the leaf's type of key.
   case unsupportedKey(path: String, key: String)
   case uncommonKey(path: String, subject: String, key: String)
+  /// On the leaf, or on the certificate of the leaf's issuer.
+  case weakSignature(path: String, subject: String)
+  case weakSignatureAboveIssuer(path: String, subject: String)
   case rejectedBySome(path: String, trait: String)
   /// A reload keeps the previous certificate until the new one is valid.
   case renewalWaits(path: String, until: Int64)
@@ -111,6 +114,11 @@ extension TLSWarning: CustomStringConvertible {
     case .uncommonKey(let path, let subject, let key):
       "\(path): `\(subject)` has a key of type \(key): Go clients, such as the vault and bao "
         + "commands, reject it; use RSA or P-256"
+    case .weakSignature(let path, let subject):
+      "\(path): `\(subject)` has a weak signature, such as SHA-1: clients reject it"
+    case .weakSignatureAboveIssuer(let path, let subject):
+      "\(path): `\(subject)` has a weak signature, such as SHA-1: clients that need this certificate "
+        + "reject it; remove it if it is a cross-certificate, or else have the CA sign it with SHA-256"
     case .rejectedBySome(let path, let trait):
       "\(path): some clients reject a chain with \(trait): test yours, or issue another certificate"
     case .renewalWaits(let path, let until):

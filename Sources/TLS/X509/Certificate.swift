@@ -64,6 +64,17 @@ final class Certificate: @unchecked Sendable {
   /// Whether its basic constraints say `CA:TRUE`. Other results of OpenSSL's are for old roots.
   var isAuthority: Bool { unsafe X509_check_ca(pointer) == 1 }
 
+  /// Whether its issuer's signature has under 80 bits of security, as with SHA-1 or MD5. That is below
+  /// OpenSSL's lowest security level. False for an algorithm that this OpenSSL does not know.
+  var hasWeakSignature: Bool {
+    var bits: Int32 = 0
+    ERR_set_mark()
+    defer { ERR_pop_to_mark() }
+    // OpenSSL writes only the results that are not null.
+    guard unsafe X509_get_signature_info(pointer, nil, nil, &bits, nil) == 1 else { return false }
+    return bits < 80
+  }
+
   var hasExplicitCurve: Bool {
     guard let key = unsafe publicKey else { return false }
     return unsafe copenssl_has_explicit_curve(key) == 1

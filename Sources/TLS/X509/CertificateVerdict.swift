@@ -11,6 +11,7 @@ package struct CertificateVerdict: Sendable {
     package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
       case explicitCurve, unsupportedKey, noSubjectAlternativeName
+      case weakLeafSignature, weakIntermediateSignature
       /// Only as a replacement: the system's CAs verify the previous chain, but not this one.
       case lostSystemTrust
       /// With OpenSSL's `X509_V_ERR_…`.
@@ -29,6 +30,8 @@ package struct CertificateVerdict: Sendable {
       case .missingIntermediate: "use the full chain, with every intermediate up to the root"
       case .explicitCurve: "issue a certificate for a key with a named curve, such as P-256"
       case .unsupportedKey: "issue a certificate for an RSA or a P-256 key"
+      case .weakLeafSignature: "have the CA sign the certificate with SHA-256"
+      case .weakIntermediateSignature: "use an intermediate that is signed with SHA-256"
       case .lostSystemTrust:
         "use the full chain, such as fullchain.pem. If your clients trust its root, add that to "
           + "--vault-cacert, or install the pair with --force and restart"
@@ -73,6 +76,7 @@ package struct CertificateVerdict: Sendable {
     checkDates()
     verify()
     checkKeys()
+    checkSignatures()
     checkWhatOpenSSLAccepts()
     if let previous { checkSystemTrust(since: previous) }
     // A name may have been dropped on purpose, so this is no rejection.
@@ -183,6 +187,21 @@ package struct CertificateVerdict: Sendable {
         reject(.unsupportedKey, .unsupportedKey(path: file, key: facts.key))
       case .some, .none:
         warnings.append(.uncommonKey(path: file, subject: facts.subject, key: facts.key))
+      }
+    }
+  }
+
+  /// A newer OpenSSL serves a chain whatever its signatures are (openssl PR 31271). Clients do not
+  /// check a root's signature, and a certificate above the leaf's issuer may be a cross-certificate
+  /// of their root.
+  private mutating func checkSignatures() {
+    for (depth, certificate) in path.certificates.enumerated() {
+      guard certificate.hasWeakSignature, !certificate.isSelfSigned else { continue }
+      let subject = certificate.facts.subject
+      switch depth {
+      case 0: reject(.weakLeafSignature, .weakSignature(path: file, subject: subject))
+      case 1: reject(.weakIntermediateSignature, .weakSignature(path: file, subject: subject))
+      default: warnings.append(.weakSignatureAboveIssuer(path: file, subject: subject))
       }
     }
   }
