@@ -22,7 +22,7 @@ def check(binary):
     def run(*arguments):
         done = subprocess.run(
             [binary, "--check-config", *map(str, arguments)], stdin=subprocess.DEVNULL,
-            capture_output=True, text=True, timeout=60, env={"VAULT_REDIRECTOR_PORT": "1"})
+            capture_output=True, text=True, timeout=60, env={"VAULT_REDIRECTOR_PORT": "0"})
         *lines, verdict = (done.stdout + done.stderr).splitlines()
         assert verdict.startswith(f"configuration is {'invalid' if done.returncode else 'valid'}")
         return done.returncode, lines
@@ -46,8 +46,8 @@ def test_each_error_has_a_line(check, certificates, tmp_path):
     code, lines = check(*words, "--bind", "192.0.2.1", "--vault-addr", "https://127.0.0.1:1")
     assert code == 78 and all(line.startswith("error: ") for line in lines)
     assert [line.split()[1] for line in lines] == ["--vault-cacert:", "--key-path:"]
-    code, [line] = check("--bind", "192.0.2.1", CONSUL)
-    assert code == 78 and line.startswith("error: --bind, --port: cannot listen on 192.0.2.1:1")
+    code, [line] = check("--bind", "192.0.2.1", "--port", 8443, CONSUL)
+    assert code == 78 and line.startswith("error: --bind, --port: cannot listen on 192.0.2.1:8443")
 
 
 def test_a_socket_that_was_left_stays(check, tmp_path):
@@ -97,7 +97,7 @@ def test_a_ca_that_verifies_no_node_is_noticed(binary, pki, tmp_path):
             value = file
         done = subprocess.run(
             [binary, "--check-config", "--vault-addr", "https://127.0.0.1:1"], capture_output=True,
-            text=True, timeout=60, env={"VAULT_REDIRECTOR_PORT": "1", name: str(value)})
+            text=True, timeout=60, env={"VAULT_REDIRECTOR_PORT": "0", name: str(value)})
         return done.returncode, done.stdout.splitlines()[0]
 
     old = expired.certificate.read_text()
@@ -134,8 +134,14 @@ def test_the_file_of_ticket_keys_is_judged(check, certificates, tmp_path):
         assert (
             lines[0].startswith(f"warning: --ticket-key-state: {path}: ") and reason in lines[0]
         ), lines
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="platform lacks root, for chown")
+def test_another_user_s_file_of_ticket_keys_may_be_the_service_s(check, certificates, tmp_path):
+    state = tmp_path / "state"
+    words = [*tls(certificates), "--ticket-key-state"]
+    state.write_text("something else")
     os.chown(state, 61184, -1)
-    # The service may run as that user.
     assert not any("warning" in line for line in check(*words, state, CONSUL)[1])
 
 
@@ -144,7 +150,7 @@ def on_a_terminal(binary, *arguments) -> tuple[int, list[str]]:
     with os.fdopen(ours, "rb", buffering=0) as output:
         process = subprocess.Popen(
             [binary, "--check-config", *arguments], stdin=subprocess.DEVNULL, stdout=terminal,
-            env={"VAULT_REDIRECTOR_PORT": "1"})
+            env={"VAULT_REDIRECTOR_PORT": "0"})
         os.close(terminal)
         text = b""
         try:

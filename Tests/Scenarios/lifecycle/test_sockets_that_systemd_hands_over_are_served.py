@@ -147,6 +147,7 @@ def test_other_machines_may_reach_it_if_that_is_permitted(redirector):
             assert connection.request("POST", "/drain").status == 403
 
 
+@pytest.mark.systemd
 def test_systemds_own_tool_is_understood(binary, tmp_path):
     """systemd-socket-activate starts the program at the first connection, which is then served."""
     with listening() as found:

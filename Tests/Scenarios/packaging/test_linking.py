@@ -1,6 +1,7 @@
 """The release binary asks no more of its host than RHEL 9 and Amazon Linux 2023 have."""
 
 import pathlib
+import platform
 import re
 import subprocess
 
@@ -50,6 +51,9 @@ def release(binary):
     return binary
 
 
+@pytest.mark.skipif(
+    platform.freedesktop_os_release().get("VERSION_CODENAME") != "bookworm",
+    reason="platform lacks Debian 12: the ceiling holds only for a build there")
 def test_no_symbol_version_is_above_the_ceiling(release):
     assert versions_above_the_ceiling(release) == []
 
