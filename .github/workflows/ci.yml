@@ -19,12 +19,14 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
+    env:
+      REDIRECTOR_WARNINGS_AS_ERRORS: "1"
     container:
       image: swift:6.3-bookworm
       # The tests make namespaces and boot systemd. --init reaps their orphans.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           persist-credentials: false
           fetch-depth: 0 # The upgrade test builds an earlier release from the history.
@@ -32,7 +34,7 @@ jobs:
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           git config --system --add safe.directory "$GITHUB_WORKSPACE/.git"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -62,7 +64,7 @@ jobs:
       image: swift:6.3-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
@@ -70,12 +72,33 @@ jobs:
       - run: ${{ matrix.command }}
       - name: Keep the inputs that a fuzzer has found
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: found-${{ strategy.job-index }}
           path: .build-fuzz/run/*/found
           include-hidden-files: true
           if-no-files-found: ignore
+
+  without-root:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: swift:6.3-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Add an ordinary user with sudo, and a copy of the checkout
+        run: |
+          apt-get update
+          apt-get install -y sudo
+          useradd --create-home tester
+          echo 'tester ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/tester
+          cp -r . /home/tester/checkout
+          chown -R tester: /home/tester/checkout
+      - run: runuser --login tester --command 'cd checkout && scripts/test'
 
   # The files are not signed: the release key stays with the publisher.
   release:
@@ -96,7 +119,7 @@ jobs:
       image: swift:6.3-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           persist-credentials: false
           fetch-depth: 0 # The release tests clone the checkout.
@@ -104,7 +127,7 @@ jobs:
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           git config --system --add safe.directory "$GITHUB_WORKSPACE/.git"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -114,7 +137,7 @@ jobs:
           dpkg --extract .build/release-files/vault-redirector_*.deb /opt/released
           REDIRECTOR_BINARY=/opt/released/usr/bin/vault-redirector scripts/test
       - run: scripts/test-release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: vault-redirector-${{ matrix.architecture }}
           path: .build/release-files
