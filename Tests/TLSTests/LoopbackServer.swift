@@ -88,10 +88,24 @@ final class LoopbackServer {
     for number in 0..<connections {
       let descriptor = try nextConnection()
       defer { close(descriptor) }
-      outcomes.append(try serve(try context(number), descriptor, response))
+      let outcome = try serve(try context(number), descriptor, response)
+      if outcome.failure != nil { try linger(descriptor) }
+      outcomes.append(outcome)
     }
     let (status, text) = try process.wait()
     return (outcomes, status, text)
+  }
+
+  /// Discards input until the client closes, as a worker does after an alert. A close with unread
+  /// input is a reset, which fails the client's next write before it has read the alert.
+  private func linger(_ descriptor: Int32) throws {
+    shutdown(descriptor, Int32(SHUT_WR))
+    var discarded = [UInt8](repeating: 0, count: 4096)
+    while true {
+      try wait(for: descriptor)
+      // recv(2) writes at most as many bytes as the array has.
+      if unsafe recv(descriptor, &discarded, discarded.count, 0) <= 0 { return }
+    }
   }
 
   private func nextConnection() throws -> Int32 {
@@ -166,6 +180,11 @@ final class LoopbackServer {
         outcome.yields += 1
         bio.setReadBudget(bytes: readBudgetBytes)
       case .closed, .failed:
+        // As a worker does. Without it, a client tries to send an alert on its half-closed socket.
+        if progress == .closed, !hasResponded {
+          session.closeNotify()
+          try flush(to: descriptor, &outcome)
+        }
         outcome.end = progress
         return outcome
       }

@@ -153,6 +153,7 @@ import Testing
     let context = try fixtures.context(tickets: try TicketKeyRing())
     let client = [
       "openssl", "s_client", "-connect", "127.0.0.2:\(server.port)", "-ign_eof", "-showcerts",
+      "-nameopt", "RFC2253",
     ]
     let (outcomes, _, output) = try server.serve(client: client, input: "hi\n") { _ in context }
     #expect(outcomes[0].received == Array("hi\n".utf8))
@@ -160,8 +161,7 @@ import Testing
     #expect(output.contains("Max Early Data: 0"))
     #expect(output.contains("TLS session ticket lifetime hint: 86400"))
     let subjects = output.split(separator: "\n").filter { $0.contains(" s:") }
-    #expect(
-      subjects == [" 0 s:O = Example, CN = localhost", " 1 s:O = Example, CN = Intermediate"])
+    #expect(subjects == [" 0 s:CN=localhost,O=Example", " 1 s:CN=Intermediate,O=Example"])
   }
 
   @Test func `reports the version of OpenSSL`() {

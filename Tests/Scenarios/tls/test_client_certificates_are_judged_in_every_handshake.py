@@ -118,10 +118,9 @@ def test_the_alert_tells_the_client_why(asking, connect, version):
     for shown, words in alerts.items():
         # With TLS 1.3 the refusal comes after the client has finished its handshake and sent a
         # request: it is the read that fails.
-        with pytest.raises((ssl.SSLError, ConnectionError)) as raised:
+        with pytest.raises(ssl.SSLError) as raised:
             fetch(run, connect(shown, version))
-        if isinstance(raised.value, ssl.SSLError):
-            assert words in str(raised.value).replace("_", " ").lower()
+        assert words in str(raised.value).replace("_", " ").lower()
 
 
 @pytest.mark.parametrize("version", VERSIONS)
