@@ -46,8 +46,8 @@ def test_each_error_has_a_line(check, certificates, tmp_path):
     code, lines = check(*words, "--bind", "192.0.2.1", "--vault-addr", "https://127.0.0.1:1")
     assert code == 78 and all(line.startswith("error: ") for line in lines)
     assert [line.split()[1] for line in lines] == ["--vault-cacert:", "--key-path:"]
-    code, [line] = check("--bind", "192.0.2.1", "--port", 8443, CONSUL)
-    assert code == 78 and line.startswith("error: --bind, --port: cannot listen on 192.0.2.1:8443")
+    code, [line] = check("--bind", "192.0.2.1", CONSUL)
+    assert code == 78 and line.startswith("error: --bind, --port: cannot listen on 192.0.2.1:0")
 
 
 def test_a_socket_that_was_left_stays(check, tmp_path):
