@@ -48,7 +48,9 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     packaging = config.rootpath.resolve() / "packaging"
     names_packaging = any(path.is_relative_to(packaging) for path in named_paths(config))
     needs = sorted(tiers)
-    if is_everything or names_packaging or (config.option.markexpr and tiers):
+    # The debug binary needs the toolchain's libraries, which a test's container may lack.
+    has_container = "systemd" in tiers
+    if is_everything or names_packaging or has_container or (config.option.markexpr and tiers):
         needs.append("release")
     if is_everything:
         needs.append("everything")
