@@ -146,7 +146,8 @@ extension StatusReport {
         name = issuer.clipped(to: 256)
         reason = "its CRL is not signed by a client CA"
       case .lostNames, .rejectedBySome, .notStrictlyValid, .uncommonKey, .noCipherForKeys,
-        .noCommonGroup, .noCompatibleClient, .weakSignatureAboveIssuer:
+        .noCommonGroup, .noCompatibleClient, .weakSignatureAboveIssuer, .looksSelfSigned,
+        .issuerNameEncoding, .negativeSerial:
         return .warning("\(warning)".clipped(to: 400))
       default: return nil
       }

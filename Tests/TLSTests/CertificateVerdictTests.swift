@@ -437,3 +437,45 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(!unknown.hasWeakSignature)
   }
 }
+
+@Suite struct AddressRenewalTests {
+  private func compare(live: String, new: String) throws -> (lost: [TLSWarning], renewal: Renewal) {
+    let root = try Hierarchy.of(depth: 1).authorities[0]
+    let files = try [live, new].map {
+      [
+        try root.issue("leaf", extensions: "subjectAltName=\($0)").certificate,
+        root.pair.certificate,
+      ]
+    }
+    let verdict = CertificateVerdict(
+      try chain(files[1]), file: "new", replacing: try chain(files[0]),
+      roots: KnownRoots(authorities: nil), now: now)
+    return (verdict.warnings, try renewal(files[1], of: files[0]))
+  }
+
+  private let lostAddress = TLSWarning.lostNames(path: "new", names: ["IP:192.0.2.7"])
+
+  @Test(
+    arguments: ["IP:192.0.2.7", "IP:192.0.2.7,DNS:192.0.2.7"], ["DNS:192.0.2.7", "DNS:*.0.2.7"])
+  func `no DNS name replaces the only address`(live: String, new: String) throws {
+    let result = try compare(live: live, new: new)
+    #expect(result.lost == [lostAddress])
+    #expect(result.renewal == .skip(.init(cause: .otherNames, warning: lostAddress)))
+  }
+
+  @Test func `is installed with a warning if another name remains`() throws {
+    let result = try compare(live: "DNS:vault,IP:192.0.2.7", new: "DNS:vault,DNS:192.0.2.7")
+    #expect(result.lost == [lostAddress])
+    #expect(result.renewal == .install)
+  }
+
+  @Test(arguments: [
+    ("DNS:192.0.2.7", "IP:192.0.2.7"), ("DNS:2001:db8::7", "IP:2001:db8::7"),
+    ("DNS:192.0.2.7,IP:192.0.2.7", "IP:192.0.2.7"), ("DNS:192.0.2.7", "DNS:192.0.2.7"),
+  ])
+  func `a correction or the same mistake loses nothing`(live: String, new: String) throws {
+    let result = try compare(live: live, new: new)
+    #expect(result.lost == [])
+    #expect(result.renewal == .install)
+  }
+}

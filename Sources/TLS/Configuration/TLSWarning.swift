@@ -35,6 +35,11 @@ package enum TLSWarning: Hashable, Sendable {
   /// On the leaf, or on the certificate of the leaf's issuer.
   case weakSignature(path: String, subject: String)
   case weakSignatureAboveIssuer(path: String, subject: String)
+  /// The leaf has its CA's subject, and no key identifier tells the two apart.
+  case looksSelfSigned(path: String, subject: String)
+  /// The issuer name matches its CA's subject for OpenSSL, but not byte for byte.
+  case issuerNameEncoding(path: String, subject: String)
+  case negativeSerial(path: String, subject: String)
   case rejectedBySome(path: String, trait: String)
   /// A reload keeps the previous certificate until the new one is valid.
   case renewalWaits(path: String, until: Int64)
@@ -119,6 +124,15 @@ extension TLSWarning: CustomStringConvertible {
     case .weakSignatureAboveIssuer(let path, let subject):
       "\(path): `\(subject)` has a weak signature, such as SHA-1: clients that need this certificate "
         + "reject it; remove it if it is a cross-certificate, or else have the CA sign it with SHA-256"
+    case .looksSelfSigned(let path, let subject):
+      "\(path): the leaf has its CA's subject, `\(subject)`: OpenSSL's clients, such as curl, reject "
+        + "it as self-signed; issue it with another subject"
+    case .issuerNameEncoding(let path, let subject):
+      "\(path): the issuer name of `\(subject)` differs from its CA's subject in string type, case or "
+        + "spacing: Go clients, such as the vault and bao commands, reject it; have the CA reissue it"
+    case .negativeSerial(let path, let subject):
+      "\(path): `\(subject)` has a negative serial number: since Go 1.23, Go clients, such as the "
+        + "vault and bao commands, reject it; have the CA reissue it"
     case .rejectedBySome(let path, let trait):
       "\(path): some clients reject a chain with \(trait): test yours, or issue another certificate"
     case .renewalWaits(let path, let until):

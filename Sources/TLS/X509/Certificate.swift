@@ -80,19 +80,23 @@ final class Certificate: @unchecked Sendable {
     return unsafe copenssl_has_explicit_curve(key) == 1
   }
 
-  /// The DNS names and IP addresses among its alternative names, in lower case.
-  var hostNames: [String] {
-    let names = unsafe CertificateFacts.alternativeNames(of: pointer)
-    return names.compactMap { name in
-      guard let prefix = ["DNS:", "IP Address:"].first(where: name.hasPrefix) else { return nil }
-      return name.dropFirst(prefix.count).lowercased()
-    }
+  /// RFC 5280 §4.1.2.2 forbids that.
+  var hasNegativeSerial: Bool {
+    unsafe ASN1_STRING_type(X509_get0_serialNumber(pointer)) == V_ASN1_NEG_INTEGER
   }
 
-  /// Whether it has this name of `hostNames`, or a wildcard for it.
-  func covers(_ name: String) -> Bool {
-    let wildcard = "*" + name.drop { $0 != "." }
-    return hostNames.contains { $0 == name || $0 == wildcard }
+  /// The DNS names and IP addresses among its alternative names. An address that is listed as both
+  /// counts as the address.
+  var hostNames: [HostName] {
+    let printed = unsafe CertificateFacts.alternativeNames(of: pointer)
+    let names = printed.compactMap(HostName.init(printed:))
+    return names.filter { name in !names.contains { $0.corrects(name) } }
+  }
+
+  /// The names of `previous` whose clients would reject this certificate.
+  func namesLost(since previous: Certificate) -> [HostName] {
+    let names = hostNames
+    return previous.hostNames.filter { old in !names.contains { $0.replaces(old) } }
   }
 
   func isSame(as other: Certificate) -> Bool { unsafe X509_cmp(pointer, other.pointer) == 0 }
@@ -114,6 +118,22 @@ final class Certificate: @unchecked Sendable {
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
     return unsafe X509_verify(child.pointer, key) == 1
+  }
+
+  /// Whether the issuer name of `child` has the very bytes of this subject, as Go requires. OpenSSL
+  /// ignores string types, case and repeated spaces.
+  func isNamedExactly(by child: Certificate) -> Bool {
+    let subject = unsafe Self.der(ofName: X509_get_subject_name(pointer))
+    let issuer = unsafe Self.der(ofName: X509_get_issuer_name(child.pointer))
+    return subject == issuer
+  }
+
+  private static func der(ofName name: OpaquePointer?) -> [UInt8] {
+    var bytes: UnsafePointer<UInt8>?
+    var count = 0
+    // The name owns `count` bytes, which are copied.
+    guard unsafe X509_NAME_get0_der(name, &bytes, &count) == 1 else { return [] }
+    return unsafe Array(UnsafeBufferPointer(start: bytes, count: count))
   }
 
   /// Whether a CRL distribution point is named relative to the issuer, which RFC 5280 §4.2.1.13

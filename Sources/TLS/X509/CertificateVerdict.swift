@@ -74,14 +74,16 @@ package struct CertificateVerdict: Sendable {
     path = CertificationPath(in: chain, at: now)
     checkLinks(since: previous)
     checkDates()
-    verify()
+    let pathToRoot = pathWithRootOfLoneLeaf()
+    verify(strictly: pathToRoot)
+    checkIssuerNames(on: pathToRoot)
     checkKeys()
     checkSignatures()
     checkWhatOpenSSLAccepts()
     if let previous { checkSystemTrust(since: previous) }
     // A name may have been dropped on purpose, so this is no rejection.
-    let lost = previous?.leaf.hostNames.filter { !chain.leaf.covers($0) } ?? []
-    if !lost.isEmpty { warnings.append(.lostNames(path: file, names: lost)) }
+    let lost = previous.map { chain.leaf.namesLost(since: $0.leaf) } ?? []
+    if !lost.isEmpty { warnings.append(.lostNames(path: file, names: lost.map(\.description))) }
   }
 
   private mutating func reject(_ cause: Rejection.Cause, _ warning: TLSWarning) {
@@ -91,16 +93,16 @@ package struct CertificateVerdict: Sendable {
 
   private var reachesKnownRoot: Bool { roots.verify(chain, at: now) != nil }
 
-  /// OpenSSL makes its strict checks only on a path of two or more. So a leaf that is alone gets its
-  /// root, if that is known.
-  private var strictPath: CertificationPath {
+  /// OpenSSL's strict checks and a comparison of names need a path of two or more. So a leaf that is
+  /// alone gets its root, if that is known.
+  private func pathWithRootOfLoneLeaf() -> CertificationPath {
     guard path.certificates.count == 1, !path.top.isSelfSigned,
       let verified = roots.verify(chain, at: now)
     else { return path }
     return CertificationPath(verified: verified)
   }
 
-  private mutating func verify() {
+  private mutating func verify(strictly strictPath: CertificationPath) {
     func subject(of error: VerificationError) -> String {
       error.subject ?? chain.leaf.facts.subject
     }
@@ -111,6 +113,18 @@ package struct CertificateVerdict: Sendable {
     } else if let error = strictPath.verificationError(isStrict: true) {
       warnings.append(
         .notStrictlyValid(path: file, subject: subject(of: error), reason: "\(error)"))
+    }
+  }
+
+  private mutating func checkIssuerNames(on path: CertificationPath) {
+    if chain.leaf.isSelfSigned, !chain.leaf.hasSigned(chain.leaf) {
+      warnings.append(.looksSelfSigned(path: file, subject: chain.leaf.facts.subject))
+    }
+    for (child, issuer) in zip(path.certificates, path.certificates.dropFirst()) {
+      // Go may choose another certificate of the same CA.
+      let issuers = [issuer] + chain.issuers(of: child).filter { $0.isValid(at: now) }
+      if issuers.contains(where: { $0.isNamedExactly(by: child) }) { continue }
+      warnings.append(.issuerNameEncoding(path: file, subject: child.facts.subject))
     }
   }
 
@@ -210,6 +224,9 @@ package struct CertificateVerdict: Sendable {
     let leaf = chain.leaf
     if leaf.hostNames.isEmpty {
       reject(.noSubjectAlternativeName, .noSubjectAlternativeName(path: file))
+    }
+    for certificate in chain.certificates where certificate.hasNegativeSerial {
+      warnings.append(.negativeSerial(path: file, subject: certificate.facts.subject))
     }
     var traits: [String] = []
     if !leaf.maySign { traits.append("no digitalSignature in the leaf's key usage") }

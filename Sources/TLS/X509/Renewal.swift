@@ -23,7 +23,7 @@ package enum Renewal: Equatable, Sendable {
     guard let live else { return }
     // Even beside an expired leaf: once it was live, the real renewal would share no name with it.
     if new.leaf.isUnrelated(to: live.leaf) {
-      let warning = TLSWarning.lostNames(path: file, names: live.leaf.hostNames)
+      let warning = TLSWarning.lostNames(path: file, names: live.leaf.hostNames.map(\.description))
       self = .skip(.init(cause: .otherNames, warning: warning))
       return
     }
@@ -50,8 +50,12 @@ package enum Renewal: Equatable, Sendable {
 }
 
 extension Certificate {
-  fileprivate func isUnrelated(to other: Certificate) -> Bool {
-    if hostNames.isEmpty || other.hostNames.isEmpty { return false }
-    return !hostNames.contains(where: other.covers) && !other.hostNames.contains(where: covers)
+  fileprivate func isUnrelated(to live: Certificate) -> Bool {
+    let names = hostNames
+    let liveNames = live.hostNames
+    if names.isEmpty || liveNames.isEmpty { return false }
+    return !liveNames.contains { old in
+      names.contains { $0.replaces(old) || old.isWildcard(for: $0) }
+    }
   }
 }

@@ -17,7 +17,9 @@ DAYS = datetime.timedelta(days=1)
 NAMES = "subjectAltName=DNS:vault.example.com,IP:127.0.0.1\n"
 # The exit code of --check-replacement.
 # CertificateVerdictTests.swift has every fault.
-CANDIDATES = {"same CA": 0, "other key type": 0, "another name": 65, "intermediate missing": 69}
+CANDIDATES = {
+    "same CA": 0, "other key type": 0, "another name": 65, "address as a DNS name": 65,
+    "intermediate missing": 69}
 
 
 @pytest.fixture(scope="module")
@@ -37,6 +39,7 @@ def bundles(tmp_path_factory):
         "same CA": bundle(old, [old]),
         "other key type": bundle(old, [old], kind=RSA),
         "another name": bundle(old, [old], NAMES.replace("vault.", "other.")),
+        "address as a DNS name": bundle(old, [old], NAMES.replace("IP:", "DNS:")),
         "no SAN": bundle(old, [old], NAMELESS),
         "intermediate missing": bundle(old, []),
         "54 days left": bundle(old, [old], start=-311 * DAYS, end=54 * DAYS),
