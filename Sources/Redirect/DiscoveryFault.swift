@@ -3,6 +3,8 @@
 package enum DiscoveryFault: Sendable {
   /// Consul has refused the token, or its ACLs may hide all nodes from a caller without a token.
   case consulToken
+  /// This process may not open Consul's Unix socket.
+  case consulSocketDenied
   /// Consul's address is probably Vault's.
   case notConsul
   /// The seeds and their leader use http, and clients would come over https.
@@ -11,4 +13,8 @@ package enum DiscoveryFault: Sendable {
   case expectsTLS
   /// A node is outside `--allow-target`.
   case notAllowed
+  /// A node's name has no address.
+  case unresolvedName
+  /// A node's certificate lacks the name that its probe has verified.
+  case nameNotInCertificate
 }

@@ -79,7 +79,8 @@ struct ConsulSource: MemberSource {
     if settings.access.token != .none {
       causes.append("the token lacks service:read and node:read")
     } else {
-      causes.append("consul has ACLs, and CONSUL_HTTP_TOKEN is not set")
+      causes.append(
+        "consul has ACLs, and neither CONSUL_HTTP_TOKEN nor CONSUL_HTTP_TOKEN_FILE is set")
     }
     return "consul lists no instance of --service \(service): " + causes.joined(separator: ", or ")
   }

@@ -142,6 +142,7 @@ struct ConsulWatch {
     case .failure(let failure):
       reason = safe(failure.reason)
       isRefused = failure.kind == .refused
+      if failure.isSocketDenied { faults.insert(.consulSocketDenied) }
     case .success(let response) where response.status != 200:
       reason = self.reason(of: response)
       retryAfter = response.retryAfter
@@ -234,8 +235,8 @@ struct ConsulWatch {
     {
       let warning =
         token == nil
-        ? "consul shows no node without a token: set CONSUL_HTTP_TOKEN to one with service:read "
-          + "and node:read"
+        ? "consul shows no node without a token: set CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE to "
+          + "one with service:read and node:read"
         : "no node visible; check --service, and that the token has service:read and node:read"
       return .instances([], .partial, warning: warning)
     }

@@ -116,4 +116,6 @@ struct OutboundFailure: Error, Equatable, Sendable {
   let reason: String
   /// The cause of a `.tls` failure, if it is one of these.
   var tlsFault: TLSFault?
+  /// Whether the permissions of a Unix socket, or of a directory above it, forbid the connection.
+  var isSocketDenied = false
 }

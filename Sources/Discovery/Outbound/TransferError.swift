@@ -27,6 +27,9 @@ struct TransferError {
       let reason = sanitized(hint.map { "\($0) (\(message))" } ?? message)
       return OutboundFailure(kind: kind, reason: reason, tlsFault: kind == .tls ? tlsFault : nil)
     }
+    if let path = request.unixSocket, code == CURLE_COULDNT_CONNECT, systemError != 0 {
+      return connectFailure(atUnixSocket: path)
+    }
     let isVault = request.service == .vault
     if isClientCertificateRejected {
       let prefix = isVault ? "VAULT" : "CONSUL"
@@ -60,6 +63,14 @@ struct TransferError {
       .reset,
       "closed by the peer during the TLS handshake: it is stopping, or accepts only the PROXY "
         + "protocol or other source addresses")
+  }
+
+  /// libcurl's message would name the URL's host and port, and no cause.
+  private func connectFailure(atUnixSocket path: String) -> OutboundFailure {
+    let isDenied = systemError == EACCES
+    var reason = "cannot connect to \(path): \(SystemError.text(of: systemError))"
+    if isDenied { reason += "; a service needs the socket's group in SupplementaryGroups=" }
+    return OutboundFailure(kind: kind, reason: sanitized(reason), isSocketDenied: isDenied)
   }
 
   private var isClientCertificateRejected: Bool {

@@ -26,10 +26,10 @@ enum HealthState: Equatable, Sendable {
   /// The connection was refused or reset: Vault does not run there.
   case refusing(String)
   /// The handshake failed, or the certificate is not trusted.
-  case untrusted(String)
+  case untrusted(String, isWrongName: Bool)
   case unreachable(String)
   /// The fault is on our side: DNS, memory, or an unusable certificate file.
-  case notSent(String)
+  case notSent(String, isUnresolved: Bool)
   /// Not probed yet.
   case unknown
 
@@ -97,6 +97,15 @@ enum HealthState: Equatable, Sendable {
     }
   }
 
+  var fault: DiscoveryFault? {
+    switch self {
+    case .expectsTLS: .expectsTLS
+    case .untrusted(_, isWrongName: true): .nameNotInCertificate
+    case .notSent(_, isUnresolved: true): .unresolvedName
+    default: nil
+    }
+  }
+
   /// The name, with the details of an error.
   var text: String {
     switch self {
@@ -105,7 +114,7 @@ enum HealthState: Equatable, Sendable {
     case .internalError(""): "status 500: it has probably lost its storage"
     case .internalError(let text): "status 500: it has probably lost its storage (\(text))"
     case .rateLimited(let reason), .unauthorized(let reason), .refusing(let reason),
-      .untrusted(let reason), .unreachable(let reason), .notSent(let reason):
+      .untrusted(let reason, _), .unreachable(let reason), .notSent(let reason, _):
       "\(reported.rawValue): \(reason)"
     default: reported.rawValue
     }
@@ -147,9 +156,10 @@ struct HealthReport: Equatable, Sendable {
       state =
         switch failure.kind {
         case .refused, .reset: .refusing(failure.reason)
-        case .tls: .untrusted(failure.reason)
+        case .tls: .untrusted(failure.reason, isWrongName: failure.tlsFault == .wrongName)
         case .clientCertificate: .unauthorized(failure.reason)
-        case .unresolved, .local: .notSent(failure.reason)
+        case .unresolved, .local:
+          .notSent(failure.reason, isUnresolved: failure.kind == .unresolved)
         default: .unreachable(failure.reason)
         }
     case .success(let response):

@@ -83,14 +83,12 @@ struct Selection: Equatable {
     case (_, .notActive):
       Rejection(.notActive, state.text)
     case (_, .unexpected):
-      Rejection(
-        .unexpected, "it responds with \(state.text)",
-        fault: state == .expectsTLS ? .expectsTLS : nil)
+      Rejection(.unexpected, "it responds with \(state.text)", fault: state.fault)
     case (_, .down), (_, .unreachable):
       switch state {
-      case .untrusted, .unauthorized: Rejection(.tls, state.text)
+      case .untrusted, .unauthorized: Rejection(.tls, state.text, fault: state.fault)
       case .rateLimited: Rejection(.unexpected, state.text)
-      default: Rejection(.unreachable, state.text)
+      default: Rejection(.unreachable, state.text, fault: state.fault)
       }
     case (.standby(let text), _): Rejection(.registration, text)
     case (.unhealthy(let text), _): Rejection(.critical, text)
