@@ -3,7 +3,10 @@ import Redirect
 
 /// What discovery found: Consul and its token, the members, and the active node.
 struct ClusterCheck: DiagnosticCheck {
+  static let activeNodeCheck = "active_node"
+
   let table: NodeTable
+  let nodeNameRemedy: NodeNameRemedy?
 
   func run() -> [CheckResult] {
     guard table.status.source == .consul else { return members + clusters + [activeNode] }
@@ -16,12 +19,20 @@ struct ClusterCheck: DiagnosticCheck {
     guard table.rows.isEmpty else {
       return .ok("consul", "instances of the service: \(table.rows.count)")
     }
-    return .fail(
-      "consul", table.reason ?? "no response",
-      remedy: table.faults.contains(.notConsul)
-        ? "give Consul's address, or --vault-seed in its place"
-        : "check Consul's address and --service; CONSUL_HTTP_TOKEN needs service:read and "
-          + "node:read; a Vault that has left Consul at a SIGHUP needs a restart")
+    return .fail("consul", table.reason ?? "no response", remedy: consulRemedy)
+  }
+
+  private var consulRemedy: String {
+    if table.faults.contains(.notConsul) {
+      return "give Consul's address, or --vault-seed in its place"
+    }
+    if table.faults.contains(.consulSocketDenied) {
+      return "create a group just for the socket, let it open the socket and enter its directory, "
+        + "and add it to the service with SupplementaryGroups=; see security.md"
+    }
+    return "check Consul's address and --service; the token in CONSUL_HTTP_TOKEN or "
+      + "CONSUL_HTTP_TOKEN_FILE needs service:read and node:read; a Vault that has left Consul at a "
+      + "SIGHUP needs a restart"
   }
 
   private var members: [CheckResult] {
@@ -30,6 +41,9 @@ struct ClusterCheck: DiagnosticCheck {
       guard var remedy = Self.remedy(for: node) else { return .ok("member", message) }
       if node.state == .refusing, let host = table.loopbackHosts[node.name] {
         remedy = "\(host) resolves to loopback on this host; if Vault runs, " + hostsRemedy
+      }
+      if let nodeNameRemedy, nodeNameRemedy.applies(to: node) {
+        remedy += "; or, \(nodeNameRemedy.text)"
       }
       let reason = node.reason.map {
         $0.hasPrefix(node.state.rawValue)
@@ -48,12 +62,13 @@ struct ClusterCheck: DiagnosticCheck {
   }
 
   private var activeNode: CheckResult {
+    let name = Self.activeNodeCheck
     guard let node = table.node else {
-      return .fail("active_node", table.reason ?? "no node is active", remedy: noTargetRemedy)
+      return .fail(name, table.reason ?? "no node is active", remedy: noTargetRemedy)
     }
     let message = "\(node.name), at \(node.target.origin)"
-    guard let warning = table.status.lastError else { return .ok("active_node", message) }
-    return .warn("active_node", "\(message), but: \(warning)", remedy: "see --print-target")
+    guard let warning = table.status.lastError else { return .ok(name, message) }
+    return .warn(name, "\(message), but: \(warning)", remedy: "see --print-target")
   }
 
   private var noTargetRemedy: String {
@@ -73,6 +88,7 @@ struct ClusterCheck: DiagnosticCheck {
   private static func remedy(for node: NodeReport) -> String? {
     switch node.state {
     case .unknown where node.fault == .notAllowed: allowRemedy
+    case .unreachable where node.fault == .unresolvedName: "check the name, and this host's DNS"
     case .active, .standby, .performanceStandby: nil
     case .sealed: "unseal it"
     case .uninitialized: "join it to the cluster"

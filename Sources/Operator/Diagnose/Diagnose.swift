@@ -19,11 +19,13 @@ func runChecks(
   _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity
 ) -> (DiagnosticReport, NodeTable) {
   let table = discoverOnce(configuration)
+  let nodeNameRemedy = NodeNameRemedy(for: configuration.discovery)
   let checks: [any DiagnosticCheck] = [
     CertificateCheck(tls: configuration.tls, now: WallClock.now()),
-    ClusterCheck(table: table),
+    ClusterCheck(table: table, nodeNameRemedy: nodeNameRemedy),
     LocationCheck(
-      table: table, security: vaultSecurity, servesTLS: configuration.tls != nil,
+      table: table, nodeNameRemedy: nodeNameRemedy, security: vaultSecurity,
+      servesTLS: configuration.tls != nil,
       relays: configuration.passthrough != nil,
       listensOnLoopback: configuration.endpoints.allSatisfy {
         $0.name != .public || $0.address.isLoopback

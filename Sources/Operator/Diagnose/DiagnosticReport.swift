@@ -41,6 +41,10 @@ struct DiagnosticReport: Codable {
 
   var exitCode: ExitCode { status == .fail ? .unavailable : .success }
 
+  var hasFoundTarget: Bool {
+    checks.contains { $0.check == ClusterCheck.activeNodeCheck && $0.status != .fail }
+  }
+
   var text: String {
     let results = checks.map { result in
       let status = result.status == .ok ? "OK  " : result.status.rawValue.uppercased()

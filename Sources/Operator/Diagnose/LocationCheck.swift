@@ -8,6 +8,7 @@ struct LocationCheck: DiagnosticCheck {
   private static let foreignHost = "vault-redirector.invalid"
 
   let table: NodeTable
+  let nodeNameRemedy: NodeNameRemedy?
   let security: OutboundSecurity
   let servesTLS: Bool
   /// Whether there is a passthrough port.
@@ -16,8 +17,9 @@ struct LocationCheck: DiagnosticCheck {
   let listensOnLoopback: Bool
 
   private var otherTarget: String {
-    switch table.status.source {
-    case .consul: "choose another host with --target or --target-template"
+    let hint = nodeNameRemedy.map { ": \($0.text)" } ?? ""
+    return switch table.status.source {
+    case .consul: "choose another host with --target or --target-template" + hint
     case .probe: "change --vault-addr or --target-template"
     case .seed: "change the node's api_addr or --target-template"
     }

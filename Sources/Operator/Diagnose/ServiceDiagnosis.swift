@@ -13,10 +13,15 @@ struct ServiceDiagnosis {
     for line in result.errorLines { host.complain(line) }
     var exitCode = result.exitCode
     let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
-    let hostChecks = try interruptedTransaction() + socketChecks(of: service)
+    var hostChecks = try interruptedTransaction() + socketChecks(of: service)
     // Invalid options give no report.
     let json = Data(result.output.utf8)
-    if let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json) {
+    let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json)
+    if let warning = try ServiceCheck(host: host).run(expectsTarget: inner?.hasFoundTarget ?? false)
+    {
+      hostChecks.append(warning)
+    }
+    if let inner {
       let vaults = try host.units(SystemdUnit.vaultServices)
       let report = DiagnosticReport(
         checks: hostChecks + inner.checks,

@@ -60,6 +60,7 @@ protocol Host: AnyObject {
   var isLocked: Bool { get }
   /// From here on, only SIGKILL ends this process or its children.
   func ignoreSignals()
+  func sleep(seconds: UInt32)
   /// `say` and `complain` print a line, and cannot fail: the terminal may be gone.
   func say(_ line: String)
   func complain(_ line: String)

@@ -224,6 +224,8 @@ final class LinuxHost: Host {
     return try body()
   }
 
+  func sleep(seconds: UInt32) { Glibc.sleep(seconds) }
+
   func say(_ line: String) { try? writeToStandardOutput(line + "\n") }
 
   func complain(_ line: String) { writeToStandardError("\(commandName): \(line)\n") }

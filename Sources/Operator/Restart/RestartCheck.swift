@@ -30,7 +30,7 @@ struct RestartCheck {
   /// Why the restart that is under way drains. The start waits for every unit that it is ordered
   /// after, which includes the sockets.
   func drainReason(beside jobs: Jobs) -> DrainReason? {
-    let awaited = service.words("After").first { jobs.type(for: $0) != nil }
+    let awaited = jobs.unit(awaitedBy: service)
     return drainReason ?? awaited.map { .startWaits(forUnit: $0) }
   }
 }

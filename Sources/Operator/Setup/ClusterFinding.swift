@@ -15,6 +15,7 @@ struct ClusterFinding {
   var nodes: [NodeReport] = []
   /// The URLs of `--vault-seed`.
   var seeds: [String] = []
+  var nodeNameRemedy: NodeNameRemedy?
 
   /// The cluster to pin; nil if there is none yet, or more than one.
   ///
@@ -41,8 +42,12 @@ struct ClusterFinding {
         + "configuration, set api_addr to the node's own name"
     }
     if states.contains(.untrusted) {
-      return "\(reason). Give the nodes' CA with --vault-cacert, and check that their certificates "
-        + "have these names"
+      var remedy =
+        "Give the nodes' CA with --vault-cacert, and check that their certificates have these names"
+      if let nodeNameRemedy, nodes.contains(where: nodeNameRemedy.applies) {
+        remedy += "; or, \(nodeNameRemedy.text)"
+      }
+      return "\(reason). \(remedy)"
     }
     if faults.contains(.expectsTLS) || states.contains(.active) || states.contains(.unauthorized) {
       return "Vault runs, but no node would get clients: \(reason)"
@@ -65,7 +70,8 @@ extension ClusterFinding {
   init(_ table: NodeTable, _ configuration: DaemonConfiguration) {
     self.init(
       target: table.target, reason: table.reason, faults: table.faults, clusters: table.clusters,
-      nodes: table.status.nodes, seeds: configuration.settings.values(of: .vaultSeed))
+      nodes: table.status.nodes, seeds: configuration.settings.values(of: .vaultSeed),
+      nodeNameRemedy: NodeNameRemedy(for: configuration.discovery))
   }
 }
 

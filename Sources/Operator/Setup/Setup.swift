@@ -50,7 +50,7 @@ final class Setup {
       let isInterrupted = host.exists(Journal.Phase.applying.path(in: host.layout))
       if isInterrupted { host.say("would first roll back a run that has not finished") }
       wouldChange = isInterrupted || plan.changesHost
-      return host.say((plan.preview + [plan.notes.text]).joined(separator: "\n"))
+      return host.say((plan.preview + [plan.notes.text(namesTarget: true)]).joined(separator: "\n"))
     }
 
     let change = plan.service.map { wanted in
@@ -83,9 +83,10 @@ final class Setup {
 
   private func report(_ plan: SetupPlan) throws(CommandError) {
     let warnings = try checkSockets(plan) + overriddenVariables(plan)
-    host.say("running the diagnosis: up to 30 s\n")
+    host.say("running the diagnosis: up to 45 s\n")
     let diagnosis = try ServiceDiagnosis(host: host).run(asJSON: false)
-    host.say(plan.notes.text)
+    let mayHaveTarget = try host.unit(SystemdUnit.service)?.mayHaveTarget ?? false
+    host.say(plan.notes.text(namesTarget: diagnosis == .success && mayHaveTarget))
     for warning in warnings { host.say("warning: \(warning)") }
     // Without a target, a failed diagnosis is no surprise.
     guard diagnosis != .success, plan.findsTarget else { return }

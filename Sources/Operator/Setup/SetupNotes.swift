@@ -2,7 +2,10 @@ import Configuration
 
 /// What set-up prints last: the state that it leaves, and what the operator still has to do.
 struct SetupNotes {
-  private var paragraphs: [[String]] = []
+  private let paragraphs: [[String]]
+  private let target: String?
+  private let cluster: [String]
+  private let warnings: [String]
 
   init(
     _ request: SetupRequest, _ settings: ServiceSettings, _ finding: ClusterFinding,
@@ -16,13 +19,19 @@ struct SetupNotes {
       Self.files(settings),
       ["At the load balancer:"] + instructions.map { "  " + $0 },
       Self.pause(pause, adminPort: configuration.port(of: .admin) ?? 0),
-      Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes),
-      (pause.warnings + [proxyProblem].compactMap(\.self)).map { "warning: \($0)" },
     ]
+    target = finding.target
+    cluster = Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes)
+    warnings = (pause.warnings + [proxyProblem].compactMap(\.self)).map { "warning: \($0)" }
   }
 
-  var text: String {
-    paragraphs.filter { !$0.isEmpty }.map { "\n" + $0.joined(separator: "\n") + "\n" }.joined()
+  /// - Parameter namesTarget: false if the service does not work. Set-up has found the target as
+  ///   root, which may reach what the service cannot.
+  func text(namesTarget: Bool) -> String {
+    var state = cluster
+    if namesTarget, let target { state.insert("Clients are redirected to \(target).", at: 0) }
+    let all = paragraphs + [state, warnings]
+    return all.filter { !$0.isEmpty }.map { "\n" + $0.joined(separator: "\n") + "\n" }.joined()
   }
 
   private static func files(_ settings: ServiceSettings) -> [String] {
@@ -69,9 +78,7 @@ struct SetupNotes {
     _ finding: ClusterFinding, clusterID: String?, probes: Bool
   ) -> [String] {
     var lines: [String] = []
-    if let target = finding.target {
-      lines.append("Clients are redirected to \(target).")
-    } else {
+    if finding.target == nil {
       lines.append("No active node was found: \(finding.reason ?? "no response").")
     }
     if let clusterID {
@@ -82,7 +89,9 @@ struct SetupNotes {
         "The nodes belong to several clusters: \(finding.clusters.joined(separator: ", ")).")
       lines.append("Run this again with --cluster-id, to pin the right one.")
     } else if probes {
-      lines.append("Run this again once Vault is unsealed, to pin its cluster.")
+      let isSealed = finding.nodes.contains { $0.state == .sealed || $0.state == .uninitialized }
+      let condition = isSealed ? "Vault is unsealed" : "the diagnosis finds the active node"
+      lines.append("Run this again once \(condition), to pin its cluster.")
     }
     return lines
   }

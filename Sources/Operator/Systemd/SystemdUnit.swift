@@ -57,11 +57,21 @@ struct SystemdUnit: Equatable {
   /// Also while systemd tries again and again to start the unit.
   var isStarted: Bool { isActive || self["ActiveState"] == "activating" }
   var isStopped: Bool { ["inactive", "failed"].contains(self["ActiveState"]) }
+  var hasFailed: Bool { self["ActiveState"] == "failed" }
+  /// Because of `Restart=`: during `RestartSec=`, or during the start that follows.
+  var isRestartingAutomatically: Bool {
+    let restarts = Int(self["NRestarts"]) ?? 0
+    let isStartingAgain = self["ActiveState"] == "activating" && restarts > 0
+    return self["SubState"].hasPrefix("auto-restart") || isStartingAgain
+  }
   /// Changes with each start.
   var invocationID: String { self["InvocationID"] }
 
+  /// False for a unit without `Type=notify`, whose status text is empty.
+  var reportsNoTarget: Bool { isActive && self["StatusText"].contains(Readiness.noTargetText) }
+
   /// Whether the service runs, and has not reported that it lacks a target.
-  var mayHaveTarget: Bool { isActive && !self["StatusText"].contains(Readiness.noTargetText) }
+  var mayHaveTarget: Bool { isActive && !reportsNoTarget }
 
   /// The user of a service's process; nil if it has none.
   var user: UInt32? { isStopped ? nil : UInt32(self["UID"]) ?? 0 }

@@ -119,17 +119,33 @@ final class Transaction {
     try service.check()
 
     let commands = service.wanted.commandsToRun(units)
-    guard let running = units.first(where: { $0.name == SystemdUnit.service && $0.isActive }) else {
-      return try host.runCommands(commands)
-    }
-    if commands.count == 1 {
-      host.say("the restart takes a few seconds, or up to \(service.stopSeconds) s if it drains")
-    } else if !commands.isEmpty {
-      host.say("the ports change, so the service drains and stops: up to \(service.stopSeconds) s")
-    }
+    let running = units.first { $0.name == SystemdUnit.service && $0.isActive }
+    announce(commands, isRunning: running != nil, stopSeconds: service.stopSeconds)
+    guard let running else { return try host.runCommands(commands) }
     try host.withVerifiedSettings(of: running) { () throws(CommandError) in
       try host.runCommands(commands)
     }
+  }
+
+  /// Says how long the commands that stop and start the service may take.
+  private func announce(_ commands: [[String]], isRunning: Bool, stopSeconds: Int) {
+    if commands.isEmpty { return }
+    // Queried anew, because the new files may have added an `After=`.
+    let service = try? host.unit(SystemdUnit.service)
+    let awaited = service.flatMap { try? host.jobs().unit(awaitedBy: $0) }
+    if isRunning {
+      if commands.count > 1 {
+        host.say("the ports change, so the service drains and stops: up to \(stopSeconds) s")
+      } else if awaited != nil {
+        host.say("the service drains and stops: up to \(stopSeconds) s")
+      } else {
+        host.say("the restart takes a few seconds, or up to \(stopSeconds) s if it drains")
+      }
+    }
+    guard let awaited else { return }
+    host.say(
+      "the start will wait for \(awaited), which systemd is still starting or stopping, and this "
+        + "host serves no client meanwhile; see `systemctl list-jobs`")
   }
 
   // MARK: Backwards

@@ -38,6 +38,11 @@ final class FakeHost: Host {
   /// Files outside `root` that the service may read where they are.
   var readable: Set<String> = []
   var hasCurl = true
+  /// What the checks report in a copy of the service.
+  var diagnosis: [CheckResult] = []
+  /// After so many seconds of sleep, the service finds its target.
+  var secondsUntilTarget: UInt32?
+  private(set) var sleptSeconds: UInt32 = 0
 
   /// What discovery finds with the service's present settings, if that differs from `finding`.
   var presentFinding: ClusterFinding?
@@ -281,7 +286,7 @@ final class FakeHost: Host {
 
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
     if command == .diagnose {
-      return CommandResult(output: #"{"status":"ok","checks":[],"advice":[]}"#)
+      return CommandResult(output: jsonLine(DiagnosticReport(checks: diagnosis)))
     }
     let fault = step()
     if fault == .error || fault == .kill { throw Self.failure("systemd has failed") }
@@ -325,6 +330,11 @@ final class FakeHost: Host {
   func lock(waits: Bool) throws(CommandError) -> Bool {
     if isLocked, waits { throw Self.failure("waited for the lock") }
     return !isLocked
+  }
+
+  func sleep(seconds: UInt32) {
+    sleptSeconds += seconds
+    if sleptSeconds == secondsUntilTarget { systemd.hasTarget = true }
   }
 
   func ignoreSignals() {}

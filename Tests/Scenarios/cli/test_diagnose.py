@@ -155,3 +155,40 @@ def test_an_ingress_that_routes_by_host(problems, certificates, tmp_path, names,
     else:
         assert found == {}
     assert set(vault.hosts) == {f"localhost:{vault.port}", "vault-redirector.invalid"}
+
+
+@pytest.mark.parametrize("probes", [[], ["--verify-target"]])
+@pytest.mark.parametrize("name", ["a" * 64 + ".invalid", "localhost"])
+def test_target_service_is_offered_for_an_unusable_node_name(
+        problems, consul, tmp_path, name, probes):
+    authority = Authority(tmp_path / "ca")
+    words = ["-S", "--vault-cacert", authority.certificate, *probes, consul.address]
+    with node_with(authority.issue(extensions="subjectAltName=IP:127.0.0.1")) as vault:
+        consul.set([entry(name, port=vault.port)])
+        assert "--target service" in str(problems(*words))
+        assert problems(*words, "--target", "service") == {}
+
+        # It would not help where api_addr has that name.
+        consul.set([entry(name, address=name, port=vault.port)])
+        found = problems(*words, "--target", "service")
+        assert found and "--target service" not in str(found)
+
+
+def test_target_service_is_not_offered_for_an_unknown_ca(problems, consul, vault, tmp_path):
+    consul.set([entry("localhost", port=vault.port)])
+    other = Authority(tmp_path / "ca").certificate
+    found = problems("-S", "--verify-target", "--vault-cacert", other, consul.address)
+    assert "untrusted" in found["member"] and "--target service" not in str(found)
+
+
+def test_a_missing_unix_socket(problems):
+    found = problems("unix:///nonexistent/consul.sock")
+    only(found, "consul", "fail", "/nonexistent/consul.sock: No such file or directory")
+    assert "port 80" not in found["consul"] and "SupplementaryGroups" not in found["consul"]
+
+
+@pytest.mark.parametrize("policy", ["allow", "deny"])
+def test_an_empty_consul_names_the_token_file(run, consul, policy):
+    consul.set([], X_Consul_Default_ACL_Policy=policy)
+    check = json.loads(run("--json", consul.address).stdout)["checks"][-1]
+    assert "CONSUL_HTTP_TOKEN_FILE" in check["message"], check

@@ -38,6 +38,23 @@ def systemd(binary, certificates, tmp_path):
             yield systemd
 
 
+@pytest.fixture
+def host_with_vault(binary, certificates, tmp_path):
+    """A unit without sockets, and a function that sets its options: by default, working ones."""
+    with Systemd(tmp_path, binary, certificates) as systemd, StandInVault(certificates) as vault:
+        vault.leader = vault.origin
+        (tmp_path / "etc/default").mkdir()
+        systemd.replace(ca=certificates.ca)
+        working = f"--vault-addr {vault.origin} --vault-cacert /etc/vault-redirector/ca.pem"
+
+        def configure(options=working):
+            (tmp_path / "etc/default/vault-redirector").write_text(
+                "OPTIONS=-c /etc/vault-redirector/chain.pem -k /etc/vault-redirector/key.pem"
+                f" --bind 127.0.0.1 {options}\n")
+
+        yield systemd, configure
+
+
 def diagnose(systemd, flag=""):
     """The output and the exit code."""
     output = systemd.run("sh", "-c", f"vault-redirector-diagnose {flag}; echo $?")
@@ -138,3 +155,32 @@ def test_unix_socket_stays_with_the_service(systemd):
     assert "active_node" in diagnose(systemd)[0]
     systemd.run(
         "curl", "-f", "--unix-socket", "/run/vault-redirector-admin.sock", "localhost/metrics")
+
+
+def test_a_service_that_does_not_serve_is_a_warning(host_with_vault):
+    systemd, configure = host_with_vault
+
+    def problems():
+        text, code = diagnose(systemd, "--json")
+        assert code == 0, text
+        return [each for each in json.loads(text)["checks"] if each["status"] != "ok"]
+
+    def repair(words):
+        (check,) = problems()
+        assert (check["check"], check["status"]) == ("service", "warn")
+        assert words in check["message"]
+        systemd.run("systemctl", *check["remedy"].split("systemctl ")[-1].split())
+        assert problems() == []
+
+    configure()
+    repair("is inactive")
+    systemd.add("[Service]\nRestartSec=1h\n")
+    for options, words in [
+        ("--holt", "has failed"),
+        ("--vault-addr https://127.0.0.1:1 --vault-cacert /missing", "auto-restart"),
+        ("--vault-addr https://127.0.0.1:1", "its status is: no active node"),
+    ]:
+        configure(options)
+        systemd.systemctl("restart", check=False)
+        configure()
+        repair(words)

@@ -9,6 +9,7 @@ import types
 
 import pytest
 
+from harness import handbook
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
@@ -97,6 +98,7 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
 
     text, code = set_up(host, vault)
     assert code == 0 and "OK    active_node" in text, text
+    assert "WARN  service" not in text and "will wait" not in text, text
     assert fetch(host, certificates.client_context())[0]["Location"].startswith(vault.origin)
     assert host.systemctl("is-enabled", "vault-redirector.socket").split() == 2 * ["enabled"]
     before = snapshot(host)
@@ -350,3 +352,75 @@ def test_ca_that_a_standby_still_needs_is_not_removed(host, vault, tmp_path, mod
         assert code == 69 and "which the present ones accept" in text, text
         assert contents(host) == before
         assert shell(host, f"{line} --force")[1] == 0
+
+
+@pytest.fixture
+def agent(vault):
+    with StandInConsul() as consul:
+        consul.set([entry("vault-a", port=vault.port)])
+        yield consul
+
+
+def consul_command(vault, address, flags="--target service"):
+    return command(vault, flags).replace(f"--vault-seed {vault.origin}", f"-S {address}")
+
+
+def test_an_unusable_node_name_offers_target_service(host, tmp_path):
+    authority = Authority(tmp_path / "nodes")
+    pair = authority.issue(extensions="subjectAltName=IP:127.0.0.1")
+    shell(host, f"echo '{authority.certificate.read_text()}' >ca.pem")
+    files = types.SimpleNamespace(chain=pair.certificate, key=pair.key)
+    with StandInVault(files) as vault, StandInConsul() as consul:
+        consul.set([entry("vault-a", port=vault.port)])
+        text, code = shell(host, consul_command(vault, consul.address, ""))
+        assert code == 0 and "use --target service" in text and "sealed" not in text, text
+
+        # The name now resolves, but the certificate lacks it.
+        shell(host, "echo 127.0.0.1 vault-a >>/etc/hosts")
+        text, code = shell(host, consul_command(vault, consul.address, ""))
+        assert code == 69 and "use --target service" in text, text
+        assert shell(host, consul_command(vault, consul.address))[1] == 0
+
+
+def test_consul_s_socket_needs_a_group(host, vault, agent, certificates):
+    host.run("sh", "-ec", f"""
+        echo consul-socket:x:870: >>/etc/group
+        cd /etc/systemd/system
+        printf '%s\\n' [Socket] ListenStream=/run/consul.sock SocketGroup=consul-socket \\
+          SocketMode=0660 >agent.socket
+        printf '%s\\n' [Service] 'ExecStart=/lib/systemd/systemd-socket-proxyd {agent.address}' \\
+          >agent.service
+        systemctl start agent.socket""")
+    line = consul_command(vault, "unix:///run/consul.sock")
+    text, code = shell(host, line)
+    assert code == 69 and "/run/consul.sock: Permission denied" in text, text
+    assert re.search("remedy: .*SupplementaryGroups=", text), text
+    assert "Clients are redirected" not in text and "port 80 " not in text, text
+
+    (drop_in,) = handbook.blocks("security", "Consul's Unix socket", language="ini")
+    shell(host, f"""echo '{drop_in}' >/etc/systemd/system/{UNIT}.d/override.conf
+        systemctl daemon-reload && systemctl restart {UNIT}""")
+    text, code = shell(host, line)
+    assert code == 0 and "Clients are redirected" in text, text
+    assert serves(host, certificates)
+
+
+def test_a_restart_that_waits_for_consul_s_unit_is_announced(host, vault, agent):
+    line = consul_command(vault, agent.address)
+    assert shell(host, line)[1] == 0
+    host.run("sh", "-ec", """
+        printf '%s\\n' [Service] Type=notify TimeoutStartSec=infinity 'ExecStart=sleep infinity' \\
+          >/etc/systemd/system/consul.service
+        systemctl daemon-reload
+        systemctl start --no-block consul""")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        result = pool.submit(shell, host, f"{line} --hold 50 >/run/output")
+        try:
+            wait_until("the stop", lambda: host.show("ActiveState") == ["inactive"])
+            text = host.run("cat", "/run/output")
+            diagnosis, _ = shell(host, "vault-redirector-diagnose")
+        finally:
+            host.run("systemctl", "stop", "consul")
+    assert "will wait for consul.service" in text and "takes a few seconds" not in text, text
+    assert "its start waits for consul.service" in diagnosis, diagnosis
+    assert result.result()[1] == 0

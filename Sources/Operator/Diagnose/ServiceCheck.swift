@@ -1,0 +1,65 @@
+import Configuration
+import Sys
+
+/// Whether the service itself serves. The other checks run in a copy of its unit, so they pass while
+/// the service is stopped, or still runs with older settings.
+struct ServiceCheck {
+  /// A process that has just started may take as long to find the target as the diagnosis may.
+  private static let targetWaitSeconds = 15
+
+  let host: any Host
+
+  /// Nil if nothing is wrong.
+  ///
+  /// - Parameter expectsTarget: whether the diagnosis has found an active node.
+  func run(expectsTarget: Bool) throws(CommandError) -> CheckResult? {
+    if expectsTarget { try waitForTarget() }
+    guard let service = try host.unit(SystemdUnit.service) else { return nil }
+    if expectsTarget, service.reportsNoTarget {
+      return warning(
+        "has no target, although this diagnosis has found one; its status is: "
+          + sanitized(service["StatusText"]),
+        remedy: "a changed setting takes effect only at a start: systemctl restart \(service.name)")
+    }
+    return try checkState(of: service)
+  }
+
+  private func waitForTarget() throws(CommandError) {
+    for _ in 0..<Self.targetWaitSeconds {
+      guard let service = try host.unit(SystemdUnit.service), service.reportsNoTarget else {
+        return
+      }
+      host.sleep(seconds: 1)
+    }
+  }
+
+  private func checkState(of service: SystemdUnit) throws(CommandError) -> CheckResult? {
+    if service.isStopped, let jobs = try? host.jobs(), jobs.type(for: service.name) != nil,
+      let awaited = jobs.unit(awaitedBy: service)
+    {
+      return warning(
+        "is \(service["ActiveState"]), and its start waits for \(awaited)",
+        remedy: "see `systemctl list-jobs` and `systemctl status \(awaited)`")
+    }
+    let repair =
+      "fix the cause that `journalctl -u \(service.name)` shows, and run: systemctl restart "
+      + service.name
+    if service.hasFailed { return warning("has failed (\(service["Result"]))", remedy: repair) }
+    if service.isRestartingAutomatically {
+      let state = "\(service["ActiveState"]) (\(service["SubState"]))"
+      return warning("is \(state): it has exited, and systemd is restarting it", remedy: repair)
+    }
+    guard service.isStopped else { return nil }
+    let sockets = try host.units(service.socketNames)
+    // The first client starts the service.
+    if sockets.contains(where: \.isActive) { return nil }
+    let units = sockets.filter(service.uses).map(\.name) + [service.name]
+    return warning(
+      "is inactive, so this host serves no client",
+      remedy: "systemctl start \(units.joined(separator: " "))")
+  }
+
+  private func warning(_ problem: String, remedy: String) -> CheckResult {
+    .warn("service", "\(SystemdUnit.service) \(problem)", remedy: remedy)
+  }
+}

@@ -1,0 +1,92 @@
+import Configuration
+import Testing
+
+@testable import Operator
+
+private let service = SystemdUnit.service
+
+@Suite struct ServiceCheckTests {
+  let host = FakeHost()
+
+  init() {
+    host.diagnosis = [.ok("active_node", "vault-a")]
+    host.setUp(simplest)
+  }
+
+  /// The warning and its remedy; empty if there is none.
+  private func warning(exitCode: ExitCode = .success) throws -> String {
+    host.begin()
+    #expect(try ServiceDiagnosis(host: host).run(asJSON: false) == exitCode)
+    let lines = host.output.joined().split(separator: "\n")
+    return lines.drop { !$0.hasPrefix("WARN  service: ") }.prefix(2).joined()
+  }
+
+  @Test func anOrdinarySetUpNeitherWarnsNorWaits() throws {
+    #expect(!host.hasPrinted("WARN"))
+    #expect(try warning() == "")
+    #expect(host.sleptSeconds == 0)
+  }
+
+  @Test func aStoppedServiceIsAFaultOnlyWithoutItsSocket() throws {
+    host.systemd.stop(service)
+    #expect(try warning() == "")
+    host.systemd.stop(SystemdUnit.socket)
+    #expect(try warning().contains("is inactive"))
+    #expect(try warning().hasSuffix("systemctl start \(SystemdUnit.socket) \(service)"))
+  }
+
+  @Test(arguments: [
+    ("failed", "failed", "0", "has failed (exit-code)"),
+    ("activating", "auto-restart", "0", "is activating (auto-restart)"),
+    ("activating", "start-pre", "3", "is activating (start-pre)"),
+    ("activating", "start-pre", "0", nil), ("active", "running", "3", nil),
+  ])
+  func aFailingServiceIsAFaultAlsoWithItsSocket(
+    state: String, subState: String, restarts: String, text: String?
+  ) throws {
+    host.systemd.serviceProperties = [
+      "ActiveState": [state], "SubState": [subState], "NRestarts": [restarts],
+      "Result": ["exit-code"],
+    ]
+    let warning = try warning()
+    if let text {
+      #expect(warning.contains(text) && warning.contains("journalctl"))
+    } else {
+      #expect(warning == "")
+    }
+  }
+
+  @Test func aStartThatWaitsNamesTheUnit() throws {
+    host.systemd.stop(service)
+    host.systemd.serviceProperties = ["After": ["consul.service"]]
+    host.listedJobs = "1 consul.service start running\n2 \(service) start waiting"
+    #expect(try warning().contains("its start waits for consul.service"))
+  }
+
+  @Test func aServiceWithoutTheTargetIsReportedAfterFifteenSeconds() throws {
+    host.systemd.hasTarget = false
+    let warning = try warning()
+    #expect(warning.contains("no active node is known") && warning.contains("systemctl restart"))
+    #expect(host.sleptSeconds == 15)
+  }
+
+  @Test(arguments: [2, 15] as [UInt32])
+  func aServiceMayFindTheTargetLate(seconds: UInt32) throws {
+    host.systemd.hasTarget = false
+    host.secondsUntilTarget = seconds
+    #expect(try warning() == "")
+    #expect(host.sleptSeconds == seconds)
+  }
+
+  @Test func theServiceIsNotBlamedIfTheDiagnosisFindsNoTargetEither() throws {
+    host.systemd.hasTarget = false
+    host.diagnosis = [.fail("active_node", "all nodes are sealed", remedy: "unseal them")]
+    #expect(try warning(exitCode: .unavailable) == "")
+    #expect(host.sleptSeconds == 0)
+  }
+
+  @Test func anEmptyStatusIsNoFault() throws {
+    host.systemd.serviceProperties = ["StatusText": []]
+    #expect(try warning() == "")
+  }
+}

@@ -1,0 +1,52 @@
+import Configuration
+import Redirect
+import Testing
+
+@testable import Operator
+
+@Suite struct SetupMessageTests {
+  let host = FakeHost()
+
+  @Test func theTargetIsNamedOnlyIfTheServiceWorks() {
+    let claim = "Clients are redirected to https://vault-a:8200."
+    host.setUp(simplest)
+    #expect(host.hasPrinted(claim))
+
+    host.diagnosis = [.fail("consul", "Permission denied", remedy: "add the group")]
+    #expect(host.setUp(simplest) == .unavailable)
+    #expect(!host.hasPrinted(claim))
+
+    host.diagnosis = [.ok("active_node", "vault-a")]
+    host.systemd.hasTarget = false
+    #expect(host.setUp(simplest) == .success)
+    #expect(!host.hasPrinted(claim))
+  }
+
+  @Test func anUnreachableVaultIsNotCalledSealed() {
+    host.finding = ClusterFinding(reason: "no route", nodes: [FakeHost.node(.unreachable)])
+    #expect(host.setUp(simplest) == .success)
+    #expect(host.hasPrinted("Run this again once"))
+    #expect(!host.hasPrinted("sealed"))
+  }
+
+  @Test(arguments: [true, false])
+  func aWaitForConsulIsAnnouncedBeforeTheStart(isRunning: Bool) throws {
+    if isRunning { host.setUp(simplest) }
+    host.systemd.serviceProperties = ["After": ["network.target consul.service"]]
+    host.listedJobs = "7 consul.service start running"
+    #expect(host.setUp("\(simplest) --hold 50") == .success)
+    let index = try #require(host.output.firstIndex { $0.contains("will wait for consul.service") })
+    #expect(host.output[index + 1].hasPrefix(isRunning ? "systemctl restart" : "systemctl start"))
+    #expect(!host.hasPrinted("takes a few seconds"))
+  }
+
+  @Test(arguments: ["7 ssh.service start running", nil])
+  func otherJobsOrAFailedQueryChangeNothing(jobs: String?) {
+    host.setUp(simplest)
+    host.systemd.serviceProperties = ["After": ["consul.service"]]
+    host.listedJobs = jobs
+    #expect(host.setUp("\(simplest) --hold 50") == .success)
+    #expect(host.hasPrinted("takes a few seconds"))
+    #expect(!host.hasPrinted("will wait"))
+  }
+}
