@@ -11,6 +11,7 @@
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/sysinfo.h>
+#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -37,6 +38,12 @@ int clinux_unread(int socket) {
 }
 
 int clinux_syncfs(int file) { return syncfs(file); }
+
+static const char access_acl[] = "system.posix_acl_access";
+
+ssize_t clinux_acl_size(int file) { return fgetxattr(file, access_acl, NULL, 0); }
+
+int clinux_remove_acl(int file) { return fremovexattr(file, access_acl); }
 
 int clinux_forbid_dumps(void) { return prctl(PR_SET_DUMPABLE, 0, 0, 0, 0); }
 

@@ -60,6 +60,13 @@ void clinux_name_thread(const char *_Nonnull name);
 /// failure.
 int clinux_syncfs(int file);
 
+/// The size of this file's access ACL (acl(5), fgetxattr(2)); -1 on failure, with ENODATA if it has
+/// none.
+ssize_t clinux_acl_size(int file);
+
+/// Removes this file's access ACL (fremovexattr(2)); -1 on failure.
+int clinux_remove_acl(int file);
+
 struct clinux_open_result {
   /// -1 on failure.
   int file;

@@ -6,9 +6,9 @@ import TLS
 struct CertificateSlot: Equatable {
   let chain: String
   let key: String
-  /// systemd copies the chain or the key for the service, which therefore sees a change only at its
-  /// start.
-  var isCredential = false
+  /// systemd copies such a file for the service, which therefore sees a change only at its start.
+  var isChainCredential = false
+  var isKeyCredential = false
 
   /// The slot that a new certificate is meant for: the only slot, or the slot with the same type of
   /// key.
@@ -46,7 +46,8 @@ struct CertificateSlot: Equatable {
     }
     return CertificateSlot(
       chain: try destination(of: meant.chain, on: host),
-      key: try destination(of: meant.key, on: host), isCredential: meant.isCredential)
+      key: try destination(of: meant.key, on: host),
+      isChainCredential: meant.isChainCredential, isKeyCredential: meant.isKeyCredential)
   }
 
   /// With the source of each credential in place of its copy, where that is known.
@@ -63,7 +64,7 @@ struct CertificateSlot: Equatable {
     return zip(chains, keys).map { chain, key in
       CertificateSlot(
         chain: source(chain), key: source(key),
-        isCredential: Credentials.isCopy(chain) || Credentials.isCopy(key))
+        isChainCredential: Credentials.isCopy(chain), isKeyCredential: Credentials.isCopy(key))
     }
   }
 
@@ -92,34 +93,5 @@ struct CertificateSlot: Equatable {
       exitCode: .configuration,
       message: "the service reads \(problem); replace that file yourself, or give the pair to "
         + "vault-redirector-setup")
-  }
-
-  /// Replaces the files, and keeps the previous pair as `FILE~`. Empty if this pair is live, so
-  /// that a repeated command does not overwrite the previous pair.
-  func changes(
-    chain newChain: [UInt8], key newKey: [UInt8], on host: any Host
-  ) throws(CommandError) -> [FileChange] {
-    var files = [(path: key, bytes: newKey), (path: chain, bytes: newChain)]
-    if chain == key {
-      let newline = UInt8(ascii: "\n")
-      let separator = newChain.last == newline ? [] : [newline]
-      files = [(chain, newChain == newKey ? newChain : newChain + separator + newKey)]
-    }
-    let live = try files.map { file throws(CommandError) in try host.read(file.path) }
-    let isLive = live == files.map(\.bytes)
-    if isLive, files.allSatisfy({ host.isReadableByService($0.path) }) { return [] }
-
-    var changes: [FileChange] = []
-    for case (let file, let previous?) in zip(files, live) where !isLive {
-      changes.append(.copy(previous, to: file.path + "~", "keep \(file.path) as \(file.path)~"))
-    }
-    return changes + files.map { .copy($0.bytes, to: $0.path, "install \($0.path)") }
-  }
-}
-
-extension FileChange {
-  /// A file that only the service's group can read.
-  static func copy(_ bytes: [UInt8], to path: String, _ action: String) -> FileChange {
-    FileChange(path: path, content: FileContent(bytes: bytes, access: .service), action: action)
   }
 }

@@ -47,12 +47,15 @@ struct InstallCertificate {
     }
     for line in check.lines(isOverridden: true) { host.say(line) }
 
-    let changes = try slot.changes(chain: chain.bytes, key: key.bytes, on: host)
-    try transaction.run(changes)
+    let installation = try PairInstallation(
+      chain: chain.bytes, key: key.bytes, in: slot, keepsAccess: host.serviceLacksKeyGroup, on: host
+    )
+    try transaction.run(installation.changes)
+    for warning in installation.warnings { host.complain("warning: \(warning)") }
     let files = slot.chain == slot.key ? slot.chain : "\(slot.chain) and \(slot.key)"
-    host.say(changes.isEmpty ? "already installed: \(files)" : "installed \(files)")
+    host.say(installation.changes.isEmpty ? "already installed: \(files)" : "installed \(files)")
     switch check.action {
-    case .install where slot.isCredential:
+    case .install where slot.isChainCredential || slot.isKeyCredential:
       host.say(
         "systemd copies a credential at the start; to serve it: systemctl restart vault-redirector")
     case .install: break

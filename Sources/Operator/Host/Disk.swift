@@ -28,6 +28,19 @@ struct Disk {
     }
   }
 
+  /// See `Host`.
+  static func plainFile(at path: String) -> PlainFile? {
+    do {
+      let descriptor = try FileContents.open(path, followsLink: false, advises: false)
+      let file = try FileContents(reading: descriptor, bytesMax: bytesMax)
+      if descriptor.mayHaveACL { return nil }
+      return PlainFile(
+        bytes: file.copiedBytes, owner: file.owner, group: file.group, mode: file.mode)
+    } catch {
+      return nil
+    }
+  }
+
   /// See `Host`. The mode counts too: root makes backups of files that others have written, and
   /// those are not private.
   static func readCheckingOwner(_ path: String) throws(CommandError) -> (
@@ -130,7 +143,7 @@ struct Disk {
     let flags = O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC
     let file = FileDescriptor(
       owning: try systemCall("open") { unsafe openat(directory, name, flags, 0o600) })
-    try setAccess(content.access, of: file.rawValue)
+    try setAccess(content.access, of: file)
     var rest = content.bytes[...]
     while !rest.isEmpty {
       let count = try systemCall("write") {
@@ -141,7 +154,10 @@ struct Disk {
     try synchronize(file.rawValue)
   }
 
-  private func setAccess(_ access: FileContent.Access, of file: Int32) throws(SystemError) {
+  private func setAccess(_ access: FileContent.Access, of descriptor: borrowing FileDescriptor)
+    throws(SystemError)
+  {
+    let file = descriptor.rawValue
     var status = stat()
     _ = try systemCall("fstat") { unsafe fstat(file, &status) }
     switch access {
@@ -150,15 +166,18 @@ struct Disk {
     case .service:
       status.st_mode = 0o640
       status.st_gid = group
-    case .exactly(let owner, let group, let mode):
+    case .exactly(let owner, let group, let mode), .withoutACL(let owner, let group, let mode):
       status.st_uid = owner
       status.st_gid = group
       status.st_mode = mode
     }
-    // Only root can give a file away.
-    let owner = geteuid() == 0 ? status.st_uid : geteuid()
-    _ = try systemCall("chown") { fchown(file, owner, status.st_gid) }
+    // Until the mode changes, it masks every entry of an inherited ACL.
+    if case .withoutACL = access { try descriptor.removeACL() }
+    _ = try systemCall("chown") { fchown(file, geteuid(), status.st_gid) }
     _ = try systemCall("chmod") { fchmod(file, status.st_mode & 0o777) }
+    // Only root can give a file away. That comes last: afterwards, chmod(2) would need CAP_FOWNER.
+    guard geteuid() == 0 else { return }
+    _ = try systemCall("chown") { fchown(file, status.st_uid, status.st_gid) }
   }
 
   /// Creates a directory that is missing. A directory that exists keeps its mode.

@@ -11,6 +11,9 @@ protocol Host: AnyObject {
   /// The bytes and the access of one file, even if someone replaces it meanwhile. Nil if there is no
   /// such file.
   func content(of path: String) throws(CommandError) -> FileContent?
+  /// Like `content`, but nil unless the path names a readable, regular file without an ACL. A link
+  /// is not followed.
+  func plainFile(at path: String) -> PlainFile?
   /// Whether only root or this process's user can have written the file: it is theirs, private, and
   /// no link. Both results are of the same file, even if someone replaces it meanwhile.
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
@@ -27,6 +30,14 @@ protocol Host: AnyObject {
   func perform(_ operation: FileOperation) throws(CommandError)
   /// Returns when what others have written is on the disk.
   func flush(_ scope: FlushScope, at path: String) throws(CommandError)
+
+  /// A user or a group is a name or a number, as in a unit. Nil if the name is unknown.
+  func userID(of user: String) -> UInt32?
+  func groupID(of group: String) -> UInt32?
+  /// The groups that the user database gives to a process of this user; none for an unknown user.
+  ///
+  /// - Parameter primaryGroup: replaces the user's own, as `Group=` does.
+  func groups(ofUser user: String, primaryGroup: UInt32?) -> [UInt32]
 
   /// The named units that exist. Empty without systemd.
   func units(_ names: [String]) throws(CommandError) -> [SystemdUnit]
@@ -50,6 +61,7 @@ protocol Host: AnyObject {
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>?
   func hasProgram(_ name: String) -> Bool
 
+  var isRoot: Bool { get }
   /// Whether this process is a command of the service's unit, such as its `ExecStartPre=`.
   var isInsideService: Bool { get }
   /// Keeps other commands from changing the host, for as long as this process lasts.
@@ -130,10 +142,20 @@ struct FileContent: Equatable {
   enum Access: Equatable {
     case everyone, service, root
     case exactly(owner: UInt32, group: UInt32, mode: UInt32)
+    /// Unlike the others, this file does not inherit its directory's default ACL.
+    case withoutACL(owner: UInt32, group: UInt32, mode: UInt32)
   }
 
   let bytes: [UInt8]
   let access: Access
+}
+
+/// A file whose owner, group and mode alone decide who may read it at its path.
+struct PlainFile {
+  let bytes: [UInt8]
+  let owner: UInt32
+  let group: UInt32
+  let mode: UInt32
 }
 
 /// What `OperatorCommand` does in a copy of the service's unit.

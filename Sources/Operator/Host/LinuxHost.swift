@@ -51,11 +51,7 @@ final class LinuxHost: Host {
   }
 
   /// The ID of the group for the service's files; nil if that group is missing.
-  private var serviceGroupID: gid_t? {
-    // getgrnam(3) returns null or static storage, which no other thread uses. It also knows the
-    // groups of a directory service.
-    unsafe groupID(of: layout.group) ?? getgrnam(layout.group)?.pointee.gr_gid
-  }
+  private var serviceGroupID: gid_t? { groupID(of: layout.group) }
 
   @discardableResult
   func requireGroup() throws(CommandError) -> gid_t {
@@ -69,6 +65,8 @@ final class LinuxHost: Host {
   // MARK: Files
 
   func content(of path: String) throws(CommandError) -> FileContent? { try Disk.content(of: path) }
+
+  func plainFile(at path: String) -> PlainFile? { Disk.plainFile(at: path) }
 
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
@@ -99,6 +97,16 @@ final class LinuxHost: Host {
 
   func flush(_ scope: FlushScope, at path: String) throws(CommandError) {
     try Disk.flush(scope, at: path)
+  }
+
+  // MARK: Users and groups
+
+  func userID(of user: String) -> UInt32? { UserDatabase.userID(of: user) }
+
+  func groupID(of group: String) -> UInt32? { UserDatabase.groupID(of: group) }
+
+  func groups(ofUser user: String, primaryGroup: UInt32?) -> [UInt32] {
+    UserDatabase.groups(ofUser: user, primaryGroup: primaryGroup)
   }
 
   // MARK: systemd

@@ -119,7 +119,10 @@ struct FilePlacement {
       }
       return (chainCopy.kept, keyCopy.kept)
     }
-    changes += try slot.changes(chain: chainCopy.bytes, key: keyCopy.bytes, on: host)
+    // The packaged unit, which set-up configures, has the key's group.
+    let installation = try PairInstallation(
+      chain: chainCopy.bytes, key: keyCopy.bytes, in: slot, keepsAccess: false, on: host)
+    changes += installation.changes
     newPairs.append((chainCopy.content, keyCopy.content, chainCopy.live))
     return (chainCopy.replaced, keyCopy.replaced)
   }

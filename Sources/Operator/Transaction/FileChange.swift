@@ -10,6 +10,13 @@ struct FileChange: Equatable {
   /// For `--dry-run`: the text, with secrets masked.
   var shownText = ""
 
+  /// By default, a file that only the service's group can read.
+  static func copy(
+    _ bytes: [UInt8], to path: String, access: FileContent.Access = .service, _ action: String
+  ) -> FileChange {
+    FileChange(path: path, content: FileContent(bytes: bytes, access: access), action: action)
+  }
+
   static func remove(_ path: String) -> FileChange {
     FileChange(path: path, content: nil, action: "remove \(path)")
   }

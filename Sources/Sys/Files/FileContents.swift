@@ -48,12 +48,17 @@ package final class FileContents {
   ///   - followsLink: false if the path must not name a symbolic link (ELOOP).
   ///   - advises: false if letting this user read the file is not the remedy for EACCES.
   /// - Throws: `unreadable` also if the file grows meanwhile (EAGAIN).
-  package init(path: String, bytesMax: Int, followsLink: Bool = true, advises: Bool = true)
-    throws(Failure)
-  {
-    // Without O_NONBLOCK, opening a FIFO would block until another process writes to it.
-    let flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY | (followsLink ? 0 : O_NOFOLLOW)
-    let descriptor = try Self.open(path, flags: flags, advises: advises)
+  package convenience init(
+    path: String, bytesMax: Int, followsLink: Bool = true, advises: Bool = true
+  ) throws(Failure) {
+    let descriptor = try Self.open(path, followsLink: followsLink, advises: advises)
+    try self.init(reading: descriptor, bytesMax: bytesMax)
+  }
+
+  /// For a caller that needs to know more about the very file that it reads.
+  ///
+  /// - Parameter descriptor: fresh from `open`.
+  package init(reading descriptor: borrowing FileDescriptor, bytesMax: Int) throws(Failure) {
     var status = stat()
     // The descriptor is open, and fstat fills `status` if it returns 0.
     if unsafe fstat(descriptor.rawValue, &status) != 0 { throw .unreadable(errno) }
@@ -90,9 +95,11 @@ package final class FileContents {
     group = status.st_gid
   }
 
-  private static func open(_ path: String, flags: Int32, advises: Bool) throws(Failure)
+  package static func open(_ path: String, followsLink: Bool, advises: Bool) throws(Failure)
     -> FileDescriptor
   {
+    // Without O_NONBLOCK, opening a FIFO would block until another process writes to it.
+    let flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY | (followsLink ? 0 : O_NOFOLLOW)
     do { return try LinkGuard.open(path, flags: flags) } catch {
       guard advises, error == .unreadable(EACCES) else { throw error }
       throw .unreadable(EACCES, advice: permissionAdvice(for: path))

@@ -9,6 +9,12 @@ package struct NamedBytes {
   }
 }
 
+/// Whether a file with these bytes has a private key, even one that is encrypted or damaged.
+package func containsPrivateKey(_ bytes: [UInt8]) -> Bool {
+  guard let file = try? PEMFile(NamedBytes(name: "", bytes: bytes)) else { return false }
+  return file.items.contains { $0.kind == .privateKey }
+}
+
 /// How a new pair compares with the chain that is live.
 package struct Replacement {
   package let verdict: CertificateVerdict

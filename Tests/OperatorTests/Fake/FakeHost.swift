@@ -48,11 +48,16 @@ final class FakeHost: Host {
   var presentFinding: ClusterFinding?
   /// Whether systemd can expand the service's settings; not for a caller with few rights.
   var canRunUnits = true
+  var isRoot = true
   var isInsideService = false
   /// Another command has the lock.
   var isLocked = false
   /// The files that a user other than root has written.
   var foreignFiles: Set<String> = []
+
+  /// The user database. The first of a user's groups is the primary group.
+  var users: [String: (id: UInt32, groups: [UInt32])] = ["root": (0, [0])]
+  var groupIDs: [String: UInt32] = ["root": 0, "ssl-cert": 101]
 
   /// The beginnings of the paths that the caller may not read.
   var unreadable: Set<String> = []
@@ -207,6 +212,8 @@ final class FakeHost: Host {
     return try Disk.content(of: path)
   }
 
+  func plainFile(at path: String) -> PlainFile? { Disk.plainFile(at: path) }
+
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
     try read(path).map { ($0, !foreignFiles.contains(path)) }
@@ -258,6 +265,14 @@ final class FakeHost: Host {
   func flush(_ scope: FlushScope, at path: String) throws(CommandError) {
     guard canFlush else { throw Self.failure("Input/output error") }
     operations.append("\(scope == .file ? "fsync" : "syncfs") \(path)")
+  }
+
+  func userID(of user: String) -> UInt32? { UInt32(user) ?? users[user]?.id }
+  func groupID(of group: String) -> UInt32? { UInt32(group) ?? groupIDs[group] }
+
+  func groups(ofUser user: String, primaryGroup: UInt32?) -> [UInt32] {
+    guard let entry = users.values.first(where: { $0.id == userID(of: user) }) else { return [] }
+    return [primaryGroup ?? entry.groups[0]] + entry.groups.dropFirst()
   }
 
   func units(_ names: [String]) -> [SystemdUnit] {
