@@ -428,6 +428,21 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try verdict(files).warnings == [])
   }
 
+  @Test(arguments: [0, 1])
+  func `SHA-224 is a warning`(level: Int) throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let files = try hierarchy.files(changing: level, digest: "sha224")
+    let warning = TLSWarning.rejectedBySome(path: "new", trait: "a SHA-224 signature")
+    #expect(try verdict(files).warnings == [warning])
+    #expect(try renewal(files, of: hierarchy.files) == .install)
+  }
+
+  @Test func `SHA-224 on a root does not count`() throws {
+    let root = try Authority("Root", digest: "sha224")
+    let leaf = try root.issue("leaf", extensions: names)
+    #expect(try verdict([leaf.certificate, root.pair.certificate]).warnings == [])
+  }
+
   @Test func `an unknown algorithm does not count`() throws {
     let ecdsaWithSHA256: [UInt8] = [0x2A, 0x86, 0x48, 0xCE, 0x3D, 4, 3, 2]
     let unassigned: [UInt8] = [0x2A, 0x86, 0x48, 0xCE, 0x3D, 4, 3, 99]
@@ -435,6 +450,68 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     try #require(der.contains(ecdsaWithSHA256))
     let unknown = try #require(Certificate(der: der.replacing(ecdsaWithSHA256, with: unassigned)))
     #expect(!unknown.hasWeakSignature)
+  }
+}
+
+/// Clients stop at the first root that they know, and take the first valid issuer that they are sent.
+@Suite struct ClientsPathTests {
+  private let hierarchy: Hierarchy
+
+  init() throws { hierarchy = try Hierarchy.of(depth: 2) }
+
+  private func strictlyRejected(_ verdict: CertificateVerdict) -> [String] {
+    verdict.warnings.compactMap {
+      if case .notStrictlyValid(_, let subject, _) = $0 { subject } else { nil }
+    }
+  }
+
+  /// As in GoDaddy's long bundle.
+  @Test(arguments: CertificateVerdictTests.laxAuthorities)
+  func `a lax root above a known root does not count`(extensions: String) throws {
+    let older = try Authority("Older root")
+    let lax = try older.issue(
+      "Older root", organization: nil, extensions: extensions, existingKey: older.pair.key)
+    let cross = try older.issue(
+      "Root 2", organization: nil, extensions: ca, existingKey: hierarchy.authorities[1].pair.key)
+    let files = hierarchy.files + [cross.certificate, lax.certificate]
+    #expect(try verdict(files, knowing: hierarchy.root).warnings == [])
+    #expect(try strictlyRejected(verdict(files, knowing: lax.certificate)) == ["CN=Older root"])
+    #expect(try strictlyRejected(verdict(files)) == ["CN=Older root"])
+  }
+
+  @Test(arguments: CertificateVerdictTests.laxAuthorities)
+  func `a lax CA below a known root still counts`(extensions: String) throws {
+    let files = try hierarchy.files(changing: 1, extensions: extensions)
+    #expect(try strictlyRejected(verdict(files, knowing: hierarchy.root)) == ["CN=CA 1,O=Example"])
+  }
+
+  private func intermediate(digest: String, until end: String) throws -> String {
+    try hierarchy.files(changing: 1, dates: (past.from, end), digest: digest)[1]
+  }
+
+  @Test(arguments: [true, false], [true, false])
+  func `of two twins the first counts`(isWeakFirst: Bool, doesWeakLastLonger: Bool) throws {
+    let weak = try intermediate(
+      digest: "sha1", until: doesWeakLastLonger ? future.until : future.from)
+    let strong = try intermediate(
+      digest: "sha256", until: doesWeakLastLonger ? future.from : future.until)
+    let files = [hierarchy.leaf] + (isWeakFirst ? [weak, strong] : [strong, weak])
+    let known = try renewal(files, of: hierarchy.files, system: [hierarchy.root])
+    #expect(known.refusal == (isWeakFirst ? .weakIntermediateSignature : nil))
+    let unknown = try renewal(files, of: hierarchy.files)
+    #expect(unknown.refusal == (doesWeakLastLonger ? .weakIntermediateSignature : nil))
+  }
+
+  @Test(arguments: 1...2)
+  func `a weak cross-certificate of a known root does not count`(depth: Int) throws {
+    let hierarchy = try Hierarchy.of(depth: depth)
+    let cross = try Authority("Older root").issue(
+      "Root \(depth)", organization: nil, extensions: ca,
+      existingKey: hierarchy.authorities[depth - 1].pair.key, digest: "sha1")
+    let files = hierarchy.files + [cross.certificate]
+    #expect(try verdict(files, knowing: hierarchy.root).warnings == [])
+    #expect(try renewal(files, of: hierarchy.files, system: [hierarchy.root]) == .install)
+    #expect(try verdict(files).warnings.count == 1)
   }
 }
 

@@ -1,4 +1,5 @@
 import COpenSSL
+import Sys
 
 /// A certificate chain and its key, loaded from two files and checked to belong together.
 /// Immutable.
@@ -36,7 +37,7 @@ final class TLSCredentials: Sendable {
     let isOneFile = certificatePath == keyPath
     let certificates = try file.certificates()
     key = try keyFile.privateKey(for: certificates.leaf)
-    guard let chain = certificates.ordered(for: key) else {
+    guard let chain = certificates.ordered(for: key, at: WallClock.now()) else {
       let keyCount = keyFile.items.count { $0.kind == .privateKey }
       throw .keyMismatch(
         certificatePath: certificatePath, keyPath: keyPath, hasMoreKeys: keyCount > 1)

@@ -67,12 +67,22 @@ final class Certificate: @unchecked Sendable {
   /// Whether its issuer's signature has under 80 bits of security, as with SHA-1 or MD5. That is below
   /// OpenSSL's lowest security level. False for an algorithm that this OpenSSL does not know.
   var hasWeakSignature: Bool {
+    guard let signature else { return false }
+    return signature.securityBits < 80
+  }
+
+  /// Go knows no signature algorithm with that digest.
+  var isSignedWithSHA224: Bool { signature?.digest == NID_sha224 }
+
+  /// Nil for an algorithm that this OpenSSL does not know.
+  private var signature: (digest: Int32, securityBits: Int32)? {
+    var digest: Int32 = 0
     var bits: Int32 = 0
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
     // OpenSSL writes only the results that are not null.
-    guard unsafe X509_get_signature_info(pointer, nil, nil, &bits, nil) == 1 else { return false }
-    return bits < 80
+    guard unsafe X509_get_signature_info(pointer, &digest, nil, &bits, nil) == 1 else { return nil }
+    return (digest, bits)
   }
 
   var hasExplicitCurve: Bool {
@@ -118,6 +128,13 @@ final class Certificate: @unchecked Sendable {
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
     return unsafe X509_verify(child.pointer, key) == 1
+  }
+
+  /// Whether this has the name and the key of that root, from another issuer.
+  func isCrossCertificate(of root: Certificate) -> Bool {
+    guard root.isSelfSigned, !isSelfSigned, hasSameKey(as: root) else { return false }
+    let subject = unsafe X509_get_subject_name(pointer)
+    return unsafe X509_NAME_cmp(subject, X509_get_subject_name(root.pointer)) == 0
   }
 
   /// Whether the issuer name of `child` has the very bytes of this subject, as Go requires. OpenSSL

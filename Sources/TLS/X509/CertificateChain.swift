@@ -42,7 +42,12 @@ struct CertificateChain: Sendable {
 
   /// This chain with the first certificate of `key` in front; nil if no leaf has this key. If the
   /// others form one path from there, each is followed by its issuer. Otherwise they keep their order.
-  func ordered(for key: PrivateKey) -> CertificateChain? {
+  ///
+  /// A root with a valid cross-certificate comes last. OpenSSL's clients stop at the first root that
+  /// they are sent, so those with only the older root would never reach the cross-certificate.
+  ///
+  /// - Parameter now: Unix time.
+  func ordered(for key: PrivateKey, at now: Int64) -> CertificateChain? {
     defer { ERR_clear_error() }
     var rest = certificates
     let owner = rest.firstIndex { unsafe X509_check_private_key($0.pointer, key.pointer) == 1 }
@@ -50,16 +55,27 @@ struct CertificateChain: Sendable {
     let leaf = rest.remove(at: owner)
     // The key of a CA in the chain was given by mistake.
     if owner > 0, rest.contains(where: leaf.hasSigned) { return nil }
-    let unordered = CertificateChain(certificates: [leaf] + rest)
+    let valid = rest.filter { $0.isValid(at: now) }
+    let crossSigned = rest.filter { root in valid.contains { $0.isCrossCertificate(of: root) } }
+    rest.removeAll { crossSigned.contains(where: $0.isSame) }
+    let path = Self.path(from: leaf, throughAll: rest) ?? [leaf] + rest
+    return CertificateChain(certificates: path + crossSigned)
+  }
+
+  /// Each certificate followed by its issuer; nil if some are left over.
+  private static func path(from leaf: Certificate, throughAll others: [Certificate])
+    -> [Certificate]?
+  {
+    var rest = others
     var path = [leaf]
     while let last = path.last, !rest.isEmpty {
       let issuer = rest.firstIndex {
         unsafe X509_check_issued($0.pointer, last.pointer) == X509_V_OK
       }
-      guard let issuer else { return unordered }
+      guard let issuer else { return nil }
       path.append(rest.remove(at: issuer))
     }
-    return CertificateChain(certificates: path)
+    return path
   }
 
   func isSame(as other: CertificateChain) -> Bool {
@@ -110,16 +126,18 @@ struct CertificateChain: Sendable {
   ///
   /// A root needs no issuer. The last of several certificates needs none either: its issuer is a
   /// root that clients have. A leaf alone does need its issuer, because few CAs work without an
-  /// intermediate.
+  /// intermediate. Cross-signed roots at the end are where they belong, and count as issuers only.
   func brokenLink(path: String) -> TLSWarning? {
     let facts = self.facts
-    for index in facts.indices where index == 0 || index + 1 < facts.count {
+    let end = certificates.count - crossSignedRootsAtEnd
+    for index in 0..<end where index == 0 || index + 1 < end {
       let certificate = unsafe certificates[index].pointer
       func isIssuer(_ other: Int) -> Bool {
         unsafe X509_check_issued(certificates[other].pointer, certificate) == X509_V_OK
       }
       if certificates[index].isSelfSigned { continue }
-      if index + 1 < facts.count, isIssuer(index + 1) { continue }
+      if index + 1 < end, isIssuer(index + 1) { continue }
+      if (end..<facts.count).contains(where: isIssuer) { continue }
       let subject = facts[index].subject
       let issuer = facts[index].issuer
       if facts.indices.contains(where: isIssuer) {
@@ -130,5 +148,14 @@ struct CertificateChain: Sendable {
         path: path, subject: subject, issuer: issuer, next: facts[index + 1].subject)
     }
     return nil
+  }
+
+  /// How many there are. Dates do not count: a cross-certificate may expire while the chain is served.
+  private var crossSignedRootsAtEnd: Int {
+    let others = certificates.dropFirst()
+    let roots = others.reversed().prefix { root in
+      others.contains { $0.isCrossCertificate(of: root) }
+    }
+    return roots.count
   }
 }

@@ -74,11 +74,11 @@ package struct CertificateVerdict: Sendable {
     path = CertificationPath(in: chain, at: now)
     checkLinks(since: previous)
     checkDates()
-    let pathToRoot = pathWithRootOfLoneLeaf()
-    verify(strictly: pathToRoot)
-    checkIssuerNames(on: pathToRoot)
+    let clientsPath = pathOfClients()
+    verify(strictly: clientsPath)
+    checkIssuerNames(on: clientsPath)
     checkKeys()
-    checkSignatures()
+    checkSignatures(on: clientsPath)
     checkWhatOpenSSLAccepts()
     if let previous { checkSystemTrust(since: previous) }
     // A name may have been dropped on purpose, so this is no rejection.
@@ -93,13 +93,19 @@ package struct CertificateVerdict: Sendable {
 
   private var reachesKnownRoot: Bool { roots.verify(chain, at: now) != nil }
 
-  /// OpenSSL's strict checks and a comparison of names need a path of two or more. So a leaf that is
-  /// alone gets its root, if that is known.
-  private func pathWithRootOfLoneLeaf() -> CertificationPath {
-    guard path.certificates.count == 1, !path.top.isSelfSigned,
-      let verified = roots.verify(chain, at: now)
-    else { return path }
+  /// Clients stop at the first root that they know, and take the first valid issuer that they are
+  /// sent. So this is the path that OpenSSL builds to a known root, or else the file's own path.
+  private func pathOfClients() -> CertificationPath {
+    guard needsKnownRoots, let verified = roots.verify(chain, at: now) else { return path }
     return CertificationPath(verified: verified)
+  }
+
+  /// Reading the system's CAs is slow, and would not change the verdict on an ordinary chain.
+  private var needsKnownRoots: Bool {
+    // OpenSSL's strict checks and a comparison of names need a path of two or more.
+    let isLeafAlone = path.certificates.count == 1 && !path.top.isSelfSigned
+    let hasWeakSignature = chain.certificates.contains { $0.hasWeakSignature && !$0.isSelfSigned }
+    return isLeafAlone || hasWeakSignature || path.verificationError(isStrict: true) != nil
   }
 
   private mutating func verify(strictly strictPath: CertificationPath) {
@@ -208,7 +214,10 @@ package struct CertificateVerdict: Sendable {
   /// A newer OpenSSL serves a chain whatever its signatures are (openssl PR 31271). Clients do not
   /// check a root's signature, and a certificate above the leaf's issuer may be a cross-certificate
   /// of their root.
-  private mutating func checkSignatures() {
+  private mutating func checkSignatures(on path: CertificationPath) {
+    if path.certificates.contains(where: { $0.isSignedWithSHA224 && !$0.isSelfSigned }) {
+      warnings.append(.rejectedBySome(path: file, trait: "a SHA-224 signature"))
+    }
     for (depth, certificate) in path.certificates.enumerated() {
       guard certificate.hasWeakSignature, !certificate.isSelfSigned else { continue }
       let subject = certificate.facts.subject
