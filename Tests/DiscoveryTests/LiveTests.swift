@@ -271,6 +271,25 @@ struct LiveTests {
     }
   }
 
+  @Test("A Unix socket with a full backlog is named")
+  func fullBacklog() throws {
+    let path = Scratch.file("consul.sock")
+    let listener = try ListeningSocket(binding: try #require(UnixAddress(path)), backlog: 0)
+    var request = OutboundRequest(
+      usesTLS: false, host: "localhost", port: 80, path: "/", timeout: .seconds(2),
+      connectTimeout: .seconds(2), bodyBytesMax: 100, security: OutboundSecurity())
+    request.unixSocket = path
+    // Nobody accepts the first connection, so it stays in the backlog.
+    _ = perform(TransferLoop(), request)
+    guard case .failure(let failure) = perform(TransferLoop(), request) else {
+      Issue.record("the socket has responded")
+      return
+    }
+    #expect(failure.reason.hasPrefix("cannot connect to \(path): "))
+    #expect(!failure.reason.contains("localhost"))
+    _ = consume listener
+  }
+
   @Test("A file that cannot be used is a fault on our side")
   func ownFailure() throws {
     let node = try FakeServer([.hang])

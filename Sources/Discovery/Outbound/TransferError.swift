@@ -27,7 +27,7 @@ struct TransferError {
       let reason = sanitized(hint.map { "\($0) (\(message))" } ?? message)
       return OutboundFailure(kind: kind, reason: reason, tlsFault: kind == .tls ? tlsFault : nil)
     }
-    if let path = request.unixSocket, code == CURLE_COULDNT_CONNECT, systemError != 0 {
+    if let path = request.unixSocket, code == CURLE_COULDNT_CONNECT {
       return connectFailure(atUnixSocket: path)
     }
     let isVault = request.service == .vault
@@ -68,7 +68,12 @@ struct TransferError {
   /// libcurl's message would name the URL's host and port, and no cause.
   private func connectFailure(atUnixSocket path: String) -> OutboundFailure {
     let isDenied = systemError == EACCES
-    var reason = "cannot connect to \(path): \(SystemError.text(of: systemError))"
+    // libcurl gives no errno if the socket's backlog is full.
+    let cause =
+      systemError == 0
+      ? "the server may be overloaded or stuck, so that its backlog is full"
+      : SystemError.text(of: systemError)
+    var reason = "cannot connect to \(path): \(cause)"
     if isDenied { reason += "; a service needs the socket's group in SupplementaryGroups=" }
     return OutboundFailure(kind: kind, reason: sanitized(reason), isSocketDenied: isDenied)
   }
