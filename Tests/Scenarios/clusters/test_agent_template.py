@@ -1,5 +1,7 @@
-"""The packaged agent template writes a whole chain under a PKI of three tiers."""
+"""The packaged agent template writes a whole chain, and renews it in time."""
 
+import contextlib
+import functools
 import grp
 import os
 import pwd
@@ -27,23 +29,58 @@ auto_auth {{
 """
 
 
-def make_three_tiers(cluster, node):
-    """Returns the root's certificate. The engine `pki` has the third tier."""
-    def post(path, **body):
-        response = cluster.call(node, "POST", path, body)
-        assert response.status in (200, 204), (path, response)
-        return response.body.get("data")
+def post(cluster, node, path, **body):
+    response = cluster.call(node, "POST", path, body)
+    assert response.status in (200, 204), (path, response)
+    return response.body.get("data")
 
+
+def mount_pki(call, mount, hours):
+    call(f"sys/mounts/{mount}", type="pki", config={"max_lease_ttl": f"{hours}h"})
+
+
+def make_three_tiers(call):
+    """Returns the root's certificate. The engine `pki` has the third tier."""
     for mount, hours in (("root", 9000), ("policy", 8000), ("pki", 7000)):
-        post(f"sys/mounts/{mount}", type="pki", config={"max_lease_ttl": f"{hours}h"})
-    root = post("root/root/generate/internal", common_name="Root", key_type="ec", ttl="9000h")
+        mount_pki(call, mount, hours)
+    root = call("root/root/generate/internal", common_name="Root", key_type="ec", ttl="9000h")
     for issuer, mount, hours in (("root", "policy", 8000), ("policy", "pki", 7000)):
-        request = post(f"{mount}/intermediate/generate/internal", common_name=mount, key_type="ec")
-        signed = post(f"{issuer}/root/sign-intermediate", csr=request["csr"], ttl=f"{hours}h")
+        request = call(f"{mount}/intermediate/generate/internal", common_name=mount, key_type="ec")
+        signed = call(f"{issuer}/root/sign-intermediate", csr=request["csr"], ttl=f"{hours}h")
         chain = "\n".join([signed["certificate"], *signed["ca_chain"]])
-        post(f"{mount}/intermediate/set-signed", certificate=chain)
-    post("pki/roles/vault-redirector", allow_any_name=True, key_type="ec")
+        call(f"{mount}/intermediate/set-signed", certificate=chain)
+    call("pki/roles/vault-redirector", allow_any_name=True, key_type="ec")
     return root["certificate"]
+
+
+@contextlib.contextmanager
+def running_agent(program, cluster, node, certificates, directory):
+    """With the template, which writes to `directory`."""
+    (directory / "token").write_text(cluster.root_token)
+    template = TEMPLATE.read_text().replace("/etc/vault-redirector", str(directory))
+    template = template.replace('"ssl-cert"', f'"{grp.getgrgid(os.getgid()).gr_name}"')
+    template = template.replace('"root"', f'"{pwd.getpwuid(os.getuid()).pw_name}"')
+    (directory / "agent.hcl").write_text(
+        AGENT.format(address=node.api, ca=certificates.ca, token=directory / "token") + template)
+    with subprocess.Popen(
+            [program, "agent", "-config", directory / "agent.hcl"],
+            env={**os.environ, "HOME": str(directory)}) as agent:
+        try:
+            yield
+        finally:
+            agent.kill()
+
+
+def assert_no_warning(binary, chain, key):
+    report = subprocess.check_output(
+        [binary, "--check-config", "-S", "127.0.0.1:8500", "-c", chain, "-k", key], text=True)
+    assert "warning" not in report
+
+
+def connect_with_curl(run, root):
+    subprocess.run(
+        ["curl", "-sS", "--cacert", root, "--connect-to", f"::127.0.0.1:{run.port}",
+         "https://vault.example.com/"], check=True)
 
 
 @pytest.mark.parametrize("server", ["vault", "openbao"])
@@ -55,25 +92,59 @@ def test_a_client_that_trusts_only_the_root_connects(
     chain, key, root = (tmp_path / f"{name}.pem" for name in ("chain", "key", "root"))
     with openbao.Cluster(tmp_path, certificates, 1, program, settings) as cluster:
         node = cluster.serve()
-        root.write_text(make_three_tiers(cluster, node))
-        (tmp_path / "token").write_text(cluster.root_token)
-        template = TEMPLATE.read_text().replace("/etc/vault-redirector", str(tmp_path))
-        template = template.replace('"ssl-cert"', f'"{grp.getgrgid(os.getgid()).gr_name}"')
-        template = template.replace('"root"', f'"{pwd.getpwuid(os.getuid()).pw_name}"')
-        (tmp_path / "agent.hcl").write_text(
-            AGENT.format(address=node.api, ca=certificates.ca, token=tmp_path / "token") + template)
-        with subprocess.Popen(
-                [program, "agent", "-config", tmp_path / "agent.hcl"],
-                env={**os.environ, "HOME": str(tmp_path)}) as agent:
-            try:
-                wait_until("the files", lambda: key.exists() and chain.exists())
-            finally:
-                agent.kill()
+        root.write_text(make_three_tiers(functools.partial(post, cluster, node)))
+        with running_agent(program, cluster, node, certificates, tmp_path):
+            wait_until("the files", lambda: key.exists() and chain.exists())
 
-    report = subprocess.check_output(
-        [binary, "--check-config", "-S", "127.0.0.1:8500", "-c", chain, "-k", key], text=True)
-    assert "warning" not in report
+    assert_no_warning(binary, chain, key)
+    connect_with_curl(serving("-c", chain, "-k", key, tls=False), root)
+
+
+@pytest.fixture
+def real_vault(certificates, tmp_path):
+    """Yields a function that posts to a Vault with the engine `pki`, and one that runs an agent."""
+    program = real.program("vault")
+    with openbao.Cluster(tmp_path, certificates, 1, program, "disable_mlock = true") as cluster:
+        node = cluster.serve()
+        call = functools.partial(post, cluster, node)
+        mount_pki(call, "pki", 9000)
+        call("pki/roles/vault-redirector", allow_any_name=True, key_type="ec")
+        yield call, lambda: running_agent(program, cluster, node, certificates, tmp_path)
+
+
+def test_vault_s_agent_renews_before_the_first_expiry_warning(real_vault, tmp_path):
+    call, agent = real_vault
+    call("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="9000h",
+         not_before_duration="1000h")
+    # 65 % of its lifetime has passed, and the first warning is at 67 %.
+    call("pki/roles/aged", allow_any_name=True, key_type="ec", not_before_duration="650h")
+    aged = call("pki/issue/aged", common_name="vault.example.com", ttl="350h")
+    key = tmp_path / "key.pem"
+    key.write_text(f"{aged['certificate']}\n{aged['issuing_ca']}\n{aged['private_key']}\n")
+    with agent():
+        wait_until("a new key", lambda: aged["private_key"] not in key.read_text())
+
+
+@pytest.mark.parametrize("new_name", ["Root", "New root"])
+def test_clients_with_either_root_connect_after_a_root_rotation(
+    real_vault, binary, serving, tmp_path, new_name
+):
+    call, agent = real_vault
+    root = {"key_type": "ec", "ttl": "9000h"}
+    old = call("pki/root/generate/internal", common_name="Root", **root)
+    new = call("pki/root/rotate/internal", common_name=new_name, **root)
+    request = call("pki/intermediate/cross-sign", common_name=new_name, key_ref=new["key_id"])
+    cross = call(f"pki/issuer/{old['issuer_id']}/sign-intermediate", csr=request["csr"],
+                 common_name=new_name, ttl="8000h")
+    call("pki/intermediate/set-signed", certificate=cross["certificate"])
+    call("pki/root/replace", default=new["issuer_id"])
+    chain, key = tmp_path / "chain.pem", tmp_path / "key.pem"
+    with agent():
+        wait_until("the files", lambda: key.exists() and chain.exists())
+    assert chain.read_text().count("BEGIN CERTIFICATE") == 4
+
+    assert_no_warning(binary, chain, key)
     run = serving("-c", chain, "-k", key, tls=False)
-    subprocess.run(
-        ["curl", "-sS", "--cacert", root, "--connect-to", f"::127.0.0.1:{run.port}",
-         "https://vault.example.com/"], check=True)
+    for trusted in (old, new):
+        (tmp_path / "root.pem").write_text(trusted["certificate"])
+        connect_with_curl(run, tmp_path / "root.pem")

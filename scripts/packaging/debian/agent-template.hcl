@@ -1,6 +1,14 @@
 # For the configuration of an agent of Vault or OpenBao that runs as root: it gets a certificate from
 # the secrets engine `pki`, and a new one in time. Adapt the role and the name. A running
 # vault-redirector loads new files without a restart.
+
+# By default, the agent renews at about 90 % of the lifetime, when the redirector's status is already
+# Critical. An agent has only one template_config block, which applies to all its templates: if yours
+# has one, add the setting there. OpenBao 2.7.2 ignores it; see "Renew automatically" in operations.md.
+template_config {
+  lease_renewal_threshold = 0.6
+}
+
 template {
   # The key, and the certificate from which the agent knows, also after a restart, when to renew.
   # Never write a key with writeToFile: every user can open its file until it sets the permissions.
