@@ -165,3 +165,18 @@ package enum DiscoveryError: Error, Equatable, Sendable {
     }
   }
 }
+
+/// Refuses addresses with a password. Call it with a whole list, before an error can quote a part
+/// of it: a comma in a password splits it, and the rest of it looks like another address.
+///
+/// - Throws: `.invalid`, naming `option`.
+package func refusePasswords(
+  in addresses: [String], option: String
+) throws(DiscoveryError) {
+  // The path of a Unix socket may have any character.
+  guard addresses.contains(where: { $0.contains("@") && !$0.lowercased().hasPrefix("unix:") })
+  else { return }
+  let hint = option.hasPrefix("CONSUL_") ? ", and put those into CONSUL_HTTP_AUTH" : ""
+  throw .invalid(
+    option: option, reason: "an address has an @; write it without a user and a password" + hint)
+}

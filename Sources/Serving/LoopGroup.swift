@@ -17,7 +17,8 @@ package final class LoopGroup: Sendable {
   private let failure = Mutex<SystemError?>(nil)
   private let stuckCount = Atomic(0)
   private let health = Mutex(
-    (outcomes: Outcomes(), log: OutcomeLog(), problem: ListenerProblem?.none))
+    (detector: ListenerFailureDetector(), log: ListenerFailureLog(), problem: ListenerProblem?.none)
+  )
 
   /// - Parameter parent: each connection also needs one of these slots.
   package init(
@@ -68,11 +69,11 @@ package final class LoopGroup: Sendable {
   package func checkOutcomes(now: MonotonicTime) {
     let totals = Dictionary(uniqueKeysWithValues: Outcome.allCases.map { ($0, total($0)) })
     health.withLock { health in
-      let cause = health.outcomes.update(totals, now: now)
+      let cause = health.detector.update(totals, now: now)
       health.log.update(cause, listener: name, log: log, now: now)
       health.problem = nil
       guard let cause else { return }
-      let rate = health.outcomes.perSecond(cause, now: now)
+      let rate = health.detector.perSecond(cause, now: now)
       health.problem = ListenerProblem(listener: name, cause: cause, failuresPerSecond: rate)
     }
   }

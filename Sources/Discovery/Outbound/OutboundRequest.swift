@@ -119,3 +119,9 @@ struct OutboundFailure: Error, Equatable, Sendable {
   /// Whether the permissions of a Unix socket, or of a directory above it, forbid the connection.
   var isSocketDenied = false
 }
+
+/// Whether `text` is visible ASCII and spaces (RFC 9110 §5.5), and so cannot end a field and start
+/// another.
+func isFieldValue(_ text: String) -> Bool {
+  text.utf8.allSatisfy { $0 >= 0x20 && $0 <= 0x7e }
+}

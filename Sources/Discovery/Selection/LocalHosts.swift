@@ -34,3 +34,8 @@ package struct LocalHosts: Equatable, Sendable {
     return LocalHosts(names: hosts, failure: nil)
   }
 }
+
+/// False if there are none.
+func areLoopback(_ hosts: [String]) -> Bool {
+  !hosts.isEmpty && hosts.allSatisfy { SocketAddress(numeric: $0, port: 0)?.isLoopback == true }
+}

@@ -74,6 +74,9 @@ extension Duration {
     return Int64(attoseconds / 1_000_000_000)
   }
 
+  /// Rounded towards zero; at most 292 years.
+  package var wholeMilliseconds: Int { Int(wholeNanoseconds / 1_000_000) }
+
   package var decimalSeconds: Double {
     Double(wholeNanoseconds) / 1_000_000_000
   }

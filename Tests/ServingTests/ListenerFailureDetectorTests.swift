@@ -3,14 +3,14 @@ import Sys
 import Testing
 
 @Suite("A listener's health follows from its recent connections")
-struct OutcomesTests {
+struct ListenerFailureDetectorTests {
   private final class Listener {
-    private var outcomes = Outcomes()
+    private var detector = ListenerFailureDetector()
     private var totals: [Outcome: UInt64] = [:]
     private var now = MonotonicTime.zero
 
     func problem(_ cause: Outcome) -> ListenerProblem {
-      let rate = outcomes.perSecond(cause, now: now)
+      let rate = detector.perSecond(cause, now: now)
       return ListenerProblem(listener: "public", cause: cause, failuresPerSecond: rate)
     }
 
@@ -21,7 +21,7 @@ struct OutcomesTests {
       for _ in 0..<seconds {
         totals.merge(counts, uniquingKeysWith: +)
         now = now + .seconds(1)
-        cause = outcomes.update(totals, now: now)
+        cause = detector.update(totals, now: now)
       }
       return cause
     }

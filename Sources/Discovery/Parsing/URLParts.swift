@@ -29,21 +29,6 @@ struct URLParts {
   }
 }
 
-/// Refuses addresses with a password. Call it with a whole list, before an error can quote a part
-/// of it: a comma in a password splits it, and the rest of it looks like another address.
-///
-/// - Throws: `.invalid`, naming `option`.
-package func refusePasswords(
-  in addresses: [String], option: String
-) throws(DiscoveryError) {
-  // The path of a Unix socket may have any character.
-  guard addresses.contains(where: { $0.contains("@") && !$0.lowercased().hasPrefix("unix:") })
-  else { return }
-  let hint = option.hasPrefix("CONSUL_") ? ", and put those into CONSUL_HTTP_AUTH" : ""
-  throw .invalid(
-    option: option, reason: "an address has an @; write it without a user and a password" + hint)
-}
-
 /// `text` with everything but unreserved characters percent-encoded (RFC 3986 §2.3).
 func percentEncoded(_ text: String) -> String {
   var result = ""
@@ -59,12 +44,6 @@ func percentEncoded(_ text: String) -> String {
     }
   }
   return result
-}
-
-/// Whether `text` is visible ASCII and spaces (RFC 9110 §5.5), and so cannot end a field and start
-/// another.
-func isFieldValue(_ text: String) -> Bool {
-  text.utf8.allSatisfy { $0 >= 0x20 && $0 <= 0x7e }
 }
 
 /// Reads `host`, `host:port`, `[address]` or `[address]:port`; nil if the text is anything else. A
@@ -92,14 +71,4 @@ func hostAndPort(_ text: some StringProtocol) -> (host: String, port: UInt16?)? 
 /// A host as written in a URL (RFC 3986 §3.2.2).
 func bracketed(_ host: String) -> String {
   host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]" : host
-}
-
-extension Duration {
-  /// Rounded towards zero; at most 292 years.
-  var wholeMilliseconds: Int { Int(wholeNanoseconds / 1_000_000) }
-}
-
-/// False if there are none.
-func areLoopback(_ hosts: [String]) -> Bool {
-  !hosts.isEmpty && hosts.allSatisfy { SocketAddress(numeric: $0, port: 0)?.isLoopback == true }
 }

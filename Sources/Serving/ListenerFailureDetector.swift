@@ -2,7 +2,7 @@ import Sys
 import Telemetry
 
 /// Detects a failing listener from the connections of the last seconds, and at least five.
-struct Outcomes {
+struct ListenerFailureDetector {
   /// Short enough that an outage, and its end, show within ten seconds.
   static let window = Duration.seconds(6)
   static let failuresMin: UInt64 = 5
@@ -47,7 +47,7 @@ struct Outcomes {
 }
 
 /// Logs when a listener begins to fail, once a minute while it does, and when that has ended.
-struct OutcomeLog {
+struct ListenerFailureLog {
   private var limiter = LogLimiter(burst: 3, interval: .seconds(60))
   private var logged: (cause: Outcome, at: MonotonicTime)?
 
