@@ -107,3 +107,14 @@ def test_rotation_and_restore_keep_the_service_running(systemd, authority, pairs
             assert "warning" not in output, output
             listed = terminal.type(f"stat -c %U:%G:%a {LIVE}/{{chain,key}}.pem {LIVE}/*.pem~")
             assert listed.split() == 2 * (after or before)
+
+
+def test_a_renewal_s_user_gains_nothing_from_a_link(systemd):
+    systemd.add("[Service]\nUser=front\n")
+    output = Terminal(systemd).type(f"""
+        install -g ssl-cert -m 775 -d {LIVE}; install -m 700 -d /run/closed
+        install -m 644 /etc/old/chain.pem {LIVE}; install -m 644 /etc/old/key.pem /run/closed
+        setpriv --reuid 1000 --regid 1000 --groups ssl-cert ln -s /run/closed/key.pem {LIVE}
+        cd /etc/new; set +e; {ROTATION}
+        echo "exit $?"; ls {LIVE}""")
+    assert output.split()[-4:] == ["exit", "78", "chain.pem", "key.pem"], output
