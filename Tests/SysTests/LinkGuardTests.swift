@@ -77,6 +77,16 @@ final class LinkGuardTests {
     #expect(read("shared/key") == .success("for-the-service"))
   }
 
+  /// Or the caller would take the target's permissions for those of the link's path.
+  @Test func rootsOwnLinkIntoTheDirectoryIsStillALink() {
+    link("key", to: "shared/below/own")
+    let linkGuard = LinkGuard(directory: shared, groupName: "keys", groupID: Self.group)
+    let path = "\(root)/key"
+    #expect(throws: FileContents.Failure.unreadable(ELOOP)) {
+      _ = try linkGuard.open(path, flags: O_RDONLY | O_NOFOLLOW, isForChange: false)
+    }
+  }
+
   @Test func withoutALinkRootReadsAnyFile() {
     #expect(read("shared/below/own") == .success("shared/below/own"))
     #expect(read("shared/missing") == .failure(.unreadable(ENOENT)))

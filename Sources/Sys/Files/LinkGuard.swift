@@ -43,7 +43,8 @@ package struct LinkGuard: Sendable {
   }
 
   func open(_ path: String, flags: Int32, isForChange: Bool) throws(Failure) -> FileDescriptor {
-    guard let shared = try firstSharedDirectory(on: path) else {
+    let followsLastLink = flags & O_NOFOLLOW == 0
+    guard let shared = try firstSharedDirectory(on: path, followsLastLink: followsLastLink) else {
       return try Self.openPlainly(path, flags)
     }
     let directoryFlags = O_RDONLY | O_DIRECTORY | O_CLOEXEC
@@ -102,7 +103,7 @@ package struct LinkGuard: Sendable {
 
   /// The first directory on the way to `path` that is in or below `directory`, and that a user other
   /// than root may write; and the names that follow it. No such user can change the way up to there.
-  private func firstSharedDirectory(on path: String) throws(Failure)
+  private func firstSharedDirectory(on path: String, followsLastLink: Bool) throws(Failure)
     -> (path: String, rest: [String])?
   {
     guard let guarded = resolvedPath(directory).flatMap(Self.status) else { return nil }
@@ -123,6 +124,7 @@ package struct LinkGuard: Sendable {
       let next = (way.last?.path ?? "") + "/" + name
       guard let status = Self.status(of: next) else { return nil }
       if status.isLink {
+        if rest.isEmpty, !followsLastLink { return nil }
         links += 1
         guard links <= Self.linksMax, let target = Self.target(ofLink: next) else { return nil }
         if target.utf8.first == UInt8(ascii: "/") { way = [] }
