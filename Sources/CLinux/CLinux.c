@@ -41,7 +41,13 @@ int clinux_syncfs(int file) { return syncfs(file); }
 
 static const char access_acl[] = "system.posix_acl_access";
 
-ssize_t clinux_acl_size(int file) { return fgetxattr(file, access_acl, NULL, 0); }
+ssize_t clinux_get_acl(int file, void *bytes, size_t size) {
+  return fgetxattr(file, access_acl, bytes, size);
+}
+
+int clinux_set_acl(int file, const void *bytes, size_t size) {
+  return fsetxattr(file, access_acl, bytes, size, 0);
+}
 
 int clinux_remove_acl(int file) { return fremovexattr(file, access_acl); }
 

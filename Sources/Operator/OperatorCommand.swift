@@ -83,7 +83,10 @@ package struct OperatorCommand {
   private func run(_ command: ServiceCommand) throws(CommandError) -> ExitCode {
     switch command {
     case .printInvocation:
-      try Console.print(jsonLine(Invocation(arguments: arguments, environment: environment)))
+      try Console.print(
+        jsonLine(Invocation.Printed(arguments: arguments, environment: environment)))
+    case .openFiles:
+      try Console.print(jsonLine(ReadTrial.open(arguments)))
     case .diagnose:
       return try ServiceDiagnosis.runAsService(arguments: arguments, environment: environment)
     case .tryStart, .tryStartAndDiscovery:

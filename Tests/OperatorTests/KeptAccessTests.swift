@@ -8,73 +8,41 @@ import Testing
 
 /// A rotation for a service that reads its files through rights of its own.
 @Suite struct KeptAccessTests {
-  private static let pairs = Result {
-    let authority = try Authority("kept")
-    return try (0..<2).map { _ in try authority.issue("localhost") }
-  }
-
-  /// Without root, a test can give files only to itself, so that only their modes tell them apart.
-  private static let owner = geteuid() == 0 ? 4242 : geteuid()
-  private static let group = geteuid() == 0 ? 4243 : getegid()
   private static let released = "\(geteuid()):\(getegid()) 640"
 
-  let host = FakeHost()
-  let first: Authority.Pair
-  let second: Authority.Pair
-  var chain: String { host.layout.slots[0].chain }
-  var key: String { host.layout.slots[0].key }
+  let site: OwnUnitSite
+  var host: FakeHost { site.host }
+  var first: Authority.Pair { site.first }
+  var second: Authority.Pair { site.second }
+  var chain: String { site.chain }
+  var key: String { site.key }
 
+  /// No copy of the unit can run, so each file with new permissions gets a warning.
   init() throws {
-    first = try Self.pairs.get()[0]
-    second = try Self.pairs.get()[1]
-    host.groupIDs["front"] = 900
-    host.groupIDs["tls"] = 901
-    host.groupIDs["alias"] = 101
-    host.users["front"] = (900, [900])
-    host.users["member"] = (910, [900, 101])
-    host.users["primary"] = (911, [101])
-    host.users["toor"] = (0, [0])
-    setUnit("User=front")
-    host[file: host.layout.environmentFile] = "OPTIONS=-c \(chain) -k \(key)"
-    try place(first.certificate, at: chain, mode: 0o644)
-    try place(first.key, at: key, mode: 0o400)
-  }
-
-  private func setUnit(_ settings: String) {
-    host.systemd.serviceProperties = [:]
-    for setting in settings.split(separator: ";") {
-      let parts = setting.split(separator: "=").map(String.init)
-      host.systemd.serviceProperties[parts[0]] = [parts[1]]
-    }
-  }
-
-  private func place(_ source: String, at path: String, owner: UInt32 = Self.owner, mode: UInt32)
-    throws
-  {
-    let access = FileContent.Access.exactly(owner: owner, group: Self.group, mode: mode)
-    try host.perform(
-      .create(path, FileContent(bytes: Array(Scratch.read(source).utf8), access: access)))
+    site = try OwnUnitSite()
+    host.canRunUnits = false
   }
 
   private func access(_ path: String) throws -> String {
-    let file = try FileContents(path: path, bytesMax: 1 << 20, followsLink: false)
-    return "\(file.owner):\(file.group) \(String(file.mode, radix: 8))"
+    let file = try #require(try Disk.file(at: path)?.permissions)
+    let acl = file.acl == nil ? "" : "+"
+    return "\(file.owner):\(file.group) \(String(file.mode, radix: 8))\(acl)"
   }
 
-  private func kept(_ mode: String) -> String { "\(Self.owner):\(Self.group) \(mode)" }
+  private func kept(_ mode: String) -> String {
+    "\(OwnUnitSite.owner):\(OwnUnitSite.group) \(mode)"
+  }
 
   /// The files of which the last command has warned.
-  private var warnedFiles: [String] {
-    let warnings = host.output.filter { $0.contains("SupplementaryGroups=ssl-cert") }
-    return warnings.map { String($0.split(separator: " ")[1]) }
-  }
+  private var warnedFiles: [String] { host.warnings.map { String($0.split(separator: " ")[1]) } }
 
   @Test(arguments: [
     "User=front", "User=900", "User=front;Group=front", "User=primary;Group=front", "User=unknown",
     "User=vault-redirector;Group=vault-redirector;DynamicUser=yes;SupplementaryGroups=tls",
+    "User=member;Group=root", "User=operator",
   ])
   func aServiceWithoutTheGroupKeepsItsAccess(unit: String) throws {
-    setUnit(unit)
+    site.setUnit(unit)
     #expect(try host.renew(second) == .success)
     #expect(try host[file: key] == Scratch.read(second.key))
     #expect(try host[file: key + "~"] == Scratch.read(first.key))
@@ -90,7 +58,7 @@ import Testing
     "User=front;SupplementaryGroups=alias", "User=front;LoadState=not-found",
   ])
   func anyOtherServiceGetsTheKeyGroup(unit: String) throws {
-    setUnit(unit)
+    site.setUnit(unit)
     // The first renewal has the live pair, and only repairs.
     for pair in [first, second] {
       #expect(try host.renew(pair) == .success)
@@ -108,7 +76,7 @@ import Testing
 
   @Test func aCombinedFileKeepsItsAccess() throws {
     host[file: host.layout.environmentFile] = "OPTIONS=-c \(key)"
-    try place(Scratch.join(first.certificate, first.key), at: key, mode: 0o440)
+    try site.place(Scratch.join(first.certificate, first.key), at: key, mode: 0o440)
     #expect(try host.renew(second) == .success)
     #expect(try [key, key + "~"].map(access) == [kept("440"), kept("440")])
   }
@@ -117,17 +85,11 @@ import Testing
     host[file: key] = nil
     #expect(try host.renew(second) == .success)
     #expect(try [chain, key].map(access) == [kept("644"), Self.released])
-    #expect(warnedFiles == [])
-  }
-
-  private func useKeyAsCredential() {
-    host[file: "\(host.layout.unitDirectory)/\(SystemdUnit.service).d/key.conf"] =
-      "[Service]\nLoadCredential=key:\(key)"
-    host[file: host.layout.environmentFile] = "OPTIONS=-c \(chain) -k cred:key"
+    #expect(warnedFiles == [key])
   }
 
   @Test func onlyTheCredentialOfAPairGetsTheKeyGroup() throws {
-    useKeyAsCredential()
+    site.useKeyAsCredential()
     #expect(try host.renew(second) == .success)
     #expect(try [chain, key].map(access) == [kept("644"), Self.released])
     #expect(warnedFiles == [])
@@ -144,17 +106,16 @@ import Testing
 
   @Test(arguments: [false, true])
   func aPublicChainThatGetsAKeyIsProtectedLikeTheKey(isKeyCredential: Bool) throws {
-    if isKeyCredential { useKeyAsCredential() }
-    let both = try Scratch.join(second.certificate, second.key)
-    #expect(try host.renew(.init(certificate: both, key: both)) == .success)
+    if isKeyCredential { site.useKeyAsCredential() }
+    #expect(try host.renew(site.secondInOneFile) == .success)
     #expect(try access(chain) == (isKeyCredential ? Self.released : kept("400")))
     #expect(try access(chain + "~") == kept("644"))
-    #expect(warnedFiles == (isKeyCredential ? [chain] : []))
+    #expect(warnedFiles == [chain])
   }
 
   @Test func aLinkDoesNotKeepItsTargetsAccess() throws {
     let target = "\(host.layout.directory)/closed/key.pem"
-    try place(first.key, at: target, mode: 0o644)
+    try site.place(first.key, at: target, mode: 0o644)
     try Subprocess.run("ln", "-sf", target, key)
     #expect(try host.renew(first) == .success)
     #expect(host.steps == 0)
@@ -163,25 +124,84 @@ import Testing
     #expect(
       try [chain, key, key + "~"].map(access) == [kept("644"), Self.released, Self.released])
     #expect(warnedFiles == [key])
+    #expect(host.output.count { $0.contains("no longer reach the service") } == 1)
   }
 
-  @Test(.enabled(if: ACL.isSupported)) func aFileWithAnACLDoesNotKeepItsMode() throws {
-    try ACL.set("access", of: key)
+  @Test(.enabled(if: TestACL.isSupported)) func aFileKeepsItsACL() throws {
+    try TestACL.set("access", of: key)
+    let before = try Disk.file(at: key)?.permissions
     #expect(try host.renew(second) == .success)
-    #expect(
-      try [chain, key, key + "~"].map(access) == [kept("644"), Self.released, Self.released])
+    #expect(try [key, key + "~"].map(access) == [kept("640+"), kept("640+")])
+    #expect(try [key, key + "~"].map { try Disk.file(at: $0)?.permissions } == [before, before])
+    #expect(warnedFiles == [])
+  }
+
+  @Test(.enabled(if: TestACL.isSupported)) func aKeptFileInheritsNoACL() throws {
+    try site.place(first.key, at: key, mode: 0o440)
+    try TestACL.set("default", of: host.layout.directory)
+    #expect(try host.renew(second) == .success)
+    #expect(try [key, key + "~"].map(access) == [kept("440"), kept("440")])
+  }
+
+  @Test(.enabled(if: TestACL.isSupported), arguments: ["User=front", "User=member"])
+  func onlyALiveFileInheritsADefaultACL(unit: String) throws {
+    site.setUnit(unit)
+    let target = "\(host.layout.directory)/closed/key.pem"
+    try site.place(first.key, at: target, mode: 0o644)
+    try Subprocess.run("ln", "-sf", target, key)
+    try TestACL.set("default", of: host.layout.directory)
+    #expect(try host.renew(second) == .success)
+    #expect(try [key, key + "~"].map(access) == [Self.released + "+", Self.released])
+  }
+
+  @Test func aChainsFileThatBecomesTheKeysFileIsClosedToOthers() throws {
+    site.setOptions("-c \(chain)")
+    #expect(try host.renew(second) == .success)
+    #expect(try [chain, chain + "~"].map(access) == [kept("640"), kept("644")])
+    #expect(warnedFiles == [chain])
+  }
+
+  @Test func aPlaceholderForTheKeyIsClosedToOthers() throws {
+    for path in [chain, key] { try site.place(nil, at: path, mode: 0o644) }
+    #expect(try host.renew(second) == .success)
+    #expect(try [chain, key].map(access) == [kept("644"), kept("640")])
     #expect(warnedFiles == [key])
   }
 
-  @Test(.enabled(if: ACL.isSupported)) func aKeptFileInheritsNoACL() throws {
-    try place(first.key, at: key, mode: 0o440)
-    try ACL.set("default", of: host.layout.directory)
+  /// The mode's bits for the group are the ACL's mask, which the group itself never had.
+  @Test(.enabled(if: TestACL.isSupported), arguments: [(0, "600"), (4, "640")])
+  func aPlaceholderForTheKeyLosesItsACL(groupPermissions: Int, mode: String) throws {
+    try site.place(nil, at: key, mode: 0o600)
+    try TestACL.set("access", of: key, groupPermissions: groupPermissions)
     #expect(try host.renew(second) == .success)
-    #expect([key, key + "~"].map { Disk.plainFile(at: $0)?.mode } == [0o440, 0o440])
+    #expect(try access(key) == kept(mode))
+  }
+
+  @Test(.enabled(if: geteuid() == 0)) func noFirstKeyPassesForAJournal() throws {
+    try site.place(nil, at: key, owner: 0, mode: 0o604)
+    #expect(try host.renew(second) == .success)
+    #expect(try access(key) == Self.released)
+  }
+
+  @Test(arguments: [OwnUnitSite.owner] + (geteuid() == 0 ? [0] : []))
+  func aKeyFromAnotherDirectoryIsOnlyForItsOwnerInTheChainsFile(owner: UInt32) throws {
+    let closedKey = "\(host.layout.directory)/private/key.pem"
+    try site.place(first.key, at: closedKey, owner: owner, mode: 0o644)
+    site.setOptions("-c \(chain) -k \(closedKey)")
+    #expect(try host.renew(site.secondInOneFile) == .success)
+    #expect(try access(chain) == (owner == 0 ? Self.released : kept("600")))
+    #expect(try access(closedKey) == "\(owner):\(OwnUnitSite.group) 644")
+    #expect(warnedFiles == [chain])
+  }
+
+  @Test func aStaleKeyInAPublicChainDoesNotKeepItPublic() throws {
+    try site.place(Scratch.join(first.certificate, first.key), at: chain, mode: 0o644)
+    #expect(try host.renew(site.secondInOneFile) == .success)
+    #expect(try [chain, key].map(access) == [kept("400"), kept("400")])
   }
 
   @Test(.enabled(if: geteuid() == 0)) func noBackupPassesForAJournal() throws {
-    try place(first.key, at: key, owner: 0, mode: 0o600)
+    try site.place(first.key, at: key, owner: 0, mode: 0o600)
     #expect(try host.renew(second) == .success)
     #expect(
       try [key, key + "~"].map { try Disk.readCheckingOwner($0)?.isTrusted } == [false, false])
@@ -197,15 +217,15 @@ import Testing
 }
 
 /// An ACL that lets the user 4244 read. Python sets it, because setfacl may not be installed.
-private enum ACL {
+private enum TestACL {
   static let isSupported = (try? set("access", of: Scratch.write("", "acl"))) != nil
 
   /// - Parameter kind: `access` or `default`.
-  static func set(_ kind: String, of path: String) throws {
+  static func set(_ kind: String, of path: String, groupPermissions: Int = 0) throws {
     // The version, and then a tag, permissions and an ID for: owner, user, group, mask, others.
     let script = """
       import os, struct, sys
-      entries = [(1, 6, -1), (2, 4, 4244), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
+      entries = [(1, 6, -1), (2, 4, 4244), (4, \(groupPermissions), -1), (16, 4, -1), (32, 0, -1)]
       value = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *each) for each in entries)
       os.setxattr(sys.argv[2], "system.posix_acl_" + sys.argv[1], value)
       """
@@ -220,6 +240,7 @@ private enum ACL {
     #expect(["root", "4242", "no such"].map(UserDatabase.groupID) == [0, 4242, nil])
     #expect(UserDatabase.groups(ofUser: "root", primaryGroup: nil).contains(0))
     #expect(UserDatabase.groups(ofUser: "0", primaryGroup: 4242).contains(4242))
+    #expect(["0", "no such"].map(UserDatabase.homeDirectory) == ["/root", nil])
     #expect(UserDatabase.groups(ofUser: "no such", primaryGroup: nil) == [])
   }
 }

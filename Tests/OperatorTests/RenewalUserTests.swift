@@ -48,6 +48,18 @@ import Testing
     #expect(host[file: path] == nil)
   }
 
+  /// A closed directory may be all that protects the target.
+  @Test func aBackupOfALinksTargetIsOnlyForRoot() throws {
+    let path = "\(host.layout.directory)/ca.pem"
+    let target = "\(host.layout.directory)/closed/key.pem"
+    try host.perform(.create(target, FileContent(bytes: [1], access: .everyone)))
+    try Subprocess.run("ln", "-s", target, path)
+    let access = FileContent.Access.exactly(Permissions(owner: 0, group: 0, mode: 0o640))
+    #expect(
+      try FileChange.backups(of: path, on: host).map(\.content)
+        == [FileContent(bytes: [1], access: access)])
+  }
+
   /// Otherwise the user's bytes would become a private file of root's, which passes as a journal.
   @Test func aBackupHasTheAccessOfTheFileThatWasRead() throws {
     let path = "\(host.layout.directory)/ca.pem"

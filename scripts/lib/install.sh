@@ -396,7 +396,7 @@ need_tiers() {
   for tier in "$@"; do
     case $tier in
       default | vault | rivals) ;;
-      systemd) packages+=($systemd) ;;
+      systemd) packages+=($systemd acl:setfacl) ;;
       slow) packages+=($systemd testssl.sh:testssl bsdextrautils:hexdump) ;;
       clients) packages+=(golang-go:go nodejs:node default-jdk-headless:javac chromium:chromium) ;;
       packaging)

@@ -60,9 +60,12 @@ void clinux_name_thread(const char *_Nonnull name);
 /// failure.
 int clinux_syncfs(int file);
 
-/// The size of this file's access ACL (acl(5), fgetxattr(2)); -1 on failure, with ENODATA if it has
-/// none.
-ssize_t clinux_acl_size(int file);
+/// Reads this file's access ACL (acl(5), fgetxattr(2)), and returns its size; -1 on failure, with
+/// ENODATA if it has none.
+ssize_t clinux_get_acl(int file, void *_Nonnull bytes, size_t size);
+
+/// Replaces this file's access ACL, and with it the mode (fsetxattr(2)); -1 on failure.
+int clinux_set_acl(int file, const void *_Nonnull bytes, size_t size);
 
 /// Removes this file's access ACL (fremovexattr(2)); -1 on failure.
 int clinux_remove_acl(int file);

@@ -21,14 +21,26 @@ package struct Settings {
   package private(set) var warnings: [String] = []
   let environment: [String: String]
   private let files: Files
+  private let context: ValueContext
 
-  package init(arguments: [String], environment: [String: String]) {
-    self.init(arguments: arguments, environment: environment, files: Files())
+  /// - Parameter workingDirectory: where the relative paths of input files begin, if these are the
+  ///   settings of another process.
+  package init(arguments: [String], environment: [String: String], workingDirectory: String? = nil)
+  {
+    self.init(
+      arguments: arguments, environment: environment, workingDirectory: workingDirectory,
+      files: Files())
   }
 
-  init(arguments: [String], environment: [String: String], files: Files) {
+  init(
+    arguments: [String], environment: [String: String], workingDirectory: String? = nil,
+    files: Files
+  ) {
     self.environment = environment
     self.files = files
+    context = ValueContext(
+      credentialsDirectory: environment["CREDENTIALS_DIRECTORY"],
+      workingDirectory: workingDirectory, fileExists: files.exists)
     var words = arguments[...]
     while let word = words.first {
       if word == "--" {
@@ -76,8 +88,13 @@ package struct Settings {
 
   /// The CAs of the Vault nodes; nil for the system's.
   package var vaultAuthorities: ServerAuthorities? {
-    try? AuthoritySource.vault(Environment(environment), file: self[.vaultCacert]?.value)?
-      .authorities
+    let source = try? AuthoritySource.vault(
+      Environment(environment), file: self[.vaultCacert]?.value)
+    return switch source?.authorities {
+    case .file(let path): .file(context.resolve(path))
+    case .tree(let path): .tree(context.resolve(path))
+    case let other: other
+    }
   }
 
   /// Whether a word of a command line is a flag, and so not the value of the one before it.
@@ -108,9 +125,7 @@ package struct Settings {
   }
 
   private func parse(_ token: Token, from origin: Origin) throws(CommandError) -> [Setting] {
-    let context = ValueContext(
-      credentialsDirectory: environment["CREDENTIALS_DIRECTORY"], isFile: files.exists)
-    return try Setting.parse(token, from: origin, in: context)
+    try Setting.parse(token, from: origin, in: context)
   }
 
   private mutating func add(from origin: Origin, _ tokens: () throws(CommandError) -> [Token]) {
@@ -142,7 +157,7 @@ package struct Settings {
 
   private mutating func addFile(_ path: String) {
     do {
-      let text = try files.read(path)
+      let text = try files.read(context.resolve(path))
       let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
       for (number, line) in zip(1..., lines) {
         add(from: .file(path, line: number)) { () throws(CommandError) in

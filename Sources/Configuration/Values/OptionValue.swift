@@ -43,7 +43,17 @@ extension OptionValue {
 struct ValueContext {
   /// systemd's `CREDENTIALS_DIRECTORY`.
   let credentialsDirectory: String?
-  let isFile: (_ path: String) -> Bool
+  /// That of another process whose settings these are. Nil leaves relative paths as they are.
+  let workingDirectory: String?
+  let fileExists: (_ path: String) -> Bool
+
+  func isFile(_ path: String) -> Bool { fileExists(resolve(path)) }
+
+  /// The path by which this process reaches that file.
+  func resolve(_ path: String) -> String {
+    guard let workingDirectory, !path.hasPrefix("/") else { return path }
+    return workingDirectory + (workingDirectory.hasSuffix("/") ? "" : "/") + path
+  }
 }
 
 /// Declares options by their help text; the value's type supplies the rest.

@@ -24,7 +24,7 @@ struct InputFile: OptionValue {
   static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
     throws(CommandError) -> String
   {
-    guard text.hasPrefix("cred:") else { return text }
+    guard text.hasPrefix("cred:") else { return context.resolve(text) }
     let name = text.dropFirst("cred:".count)
     guard !name.isEmpty, !name.contains("/"), !name.contains(".."), !looksLikeKey(String(name))
     else { throw .usage(key, "expected cred:NAME, with LoadCredential=NAME:/PATH in the unit") }

@@ -10,6 +10,9 @@ struct CertificateSlot: Equatable {
   var isChainCredential = false
   var isKeyCredential = false
 
+  /// For messages.
+  var files: String { chain == key ? chain : "\(chain) and \(key)" }
+
   /// The slot that a new certificate is meant for: the only slot, or the slot with the same type of
   /// key.
   ///

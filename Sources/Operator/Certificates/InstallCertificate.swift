@@ -4,6 +4,10 @@ import TLS
 
 /// `vault-redirector-install-certificate`: checks a new pair, and only then gives it to the service.
 struct InstallCertificate {
+  private static let wrapperRemedy =
+    "set VAULT_REDIRECTOR_CERT_PATH and VAULT_REDIRECTOR_KEY_PATH in the unit's environment, or "
+    + "check the pair with `vault-redirector --check-replacement`, and copy it yourself"
+
   let request: RenewalRequest
   let host: any Host
 
@@ -29,7 +33,8 @@ struct InstallCertificate {
       )
     }
     host.ignoreSignals()
-    let settings = serviceInvocation()?.settings
+    let invocation = serviceInvocation()
+    let settings = invocation?.settings
     let slot = try CertificateSlot.choose(
       for: CertificateFacts.ofLeaf(in: chain.bytes)?.keyType, in: settings, on: host)
     // With the service's CAs, as its reload will judge the pair.
@@ -45,15 +50,28 @@ struct InstallCertificate {
       for line in check.lines() { host.complain(line) }
       throw CommandError(exitCode: check.exitCode, message: remedy)
     }
-    for line in check.lines(isOverridden: true) { host.say(line) }
+    let service = try? host.unit(SystemdUnit.service)
+    // Without a running service, a rotation takes nothing down.
+    let protectsService = service?.isActive == true && !request.isForced
+    let hasWrapper = invocation?.hasWrapper == true
+    if hasWrapper, protectsService, !host.exists(slot.chain) {
+      throw CommandError(
+        exitCode: .configuration,
+        message:
+          "a wrapper starts the daemon, and \(slot.chain) is missing, so the running service "
+          + "reads other files; \(Self.wrapperRemedy). To install these files anyway, add --force")
+    }
+    for line in check.lines(isOverridden: true) + check.approval(for: slot.files) { host.say(line) }
 
-    let installation = try PairInstallation(
-      chain: chain.bytes, key: key.bytes, in: slot, keepsAccess: host.serviceLacksKeyGroup, on: host
-    )
-    try transaction.run(installation.changes)
-    for warning in installation.warnings { host.complain("warning: \(warning)") }
-    let files = slot.chain == slot.key ? slot.chain : "\(slot.chain) and \(slot.key)"
-    host.say(installation.changes.isEmpty ? "already installed: \(files)" : "installed \(files)")
+    let isSlotAssumed = hasWrapper && settings?[.certPath] == nil
+    if isSlotAssumed {
+      host.complain(
+        "warning: a wrapper starts the daemon, and no setting names a certificate, so set-up's names "
+          + "are assumed: \(slot.files). If the service reads other files, \(Self.wrapperRemedy)")
+    }
+    try write(
+      chain: chain.bytes, key: key.bytes, to: slot, of: service, in: transaction,
+      refusesUnreadable: protectsService && !isSlotAssumed)
     switch check.action {
     case .install where slot.isChainCredential || slot.isKeyCredential:
       host.say(
@@ -64,6 +82,39 @@ struct InstallCertificate {
     case .skip, .refuse:
       host.say("a reload refuses it; to serve it: systemctl restart vault-redirector")
     }
+  }
+
+  /// - Parameters:
+  ///   - service: nil if there is no such unit, or it cannot be queried.
+  ///   - refusesUnreadable: false if a pair that the service cannot read only gets a warning.
+  private func write(
+    chain: [UInt8], key: [UInt8], to slot: CertificateSlot, of service: SystemdUnit?,
+    in transaction: Transaction, refusesUnreadable: Bool
+  ) throws(CommandError) {
+    let lacksKeyGroup = service.map(host.lacksKeyGroup) ?? false
+    let installation = try PairInstallation(
+      chain: chain, key: key, in: slot, keepsAccess: lacksKeyGroup, on: host)
+    var warnings: [String] = []
+    try transaction.run(installation.changes) { () throws(CommandError) in
+      guard let service, lacksKeyGroup else { return }
+      if service.needsDaemonReload {
+        host.complain(
+          "warning: \(service.name) has changed on disk, and the files' access follows the unit that "
+            + "systemd has loaded; run `systemctl daemon-reload`, and then repeat this command")
+      }
+      // A script may give a first pair to the service afterwards.
+      let isBinding = refusesUnreadable && !installation.createsFile
+      let trial = ReadTrial(
+        service: service, installation: installation, isBinding: isBinding, host: host)
+      warnings = try trial.run()
+    }
+    for warning in warnings { host.complain("warning: \(warning)") }
+    for link in installation.replacedLinks {
+      host.say(
+        "\(link) was a symbolic link, and is now a file: later changes of its target no longer reach "
+          + "the service")
+    }
+    host.say("\(installation.changes.isEmpty ? "already installed:" : "installed") \(slot.files)")
   }
 
   /// A unit that cannot start must not let the certificate of its running process expire.

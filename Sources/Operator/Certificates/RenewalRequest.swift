@@ -10,6 +10,7 @@ struct RenewalRequest {
     the service's pair with that type of key. Keeps the previous files as FILE~.
 
       --force  Install a certificate that lacks a name of the live one, or that clients reject.
+               Also install files that the running service could not read, or does not use.
     """
 
   let chain: String

@@ -8,8 +8,8 @@ package func printReplacementCheck(
   let check = ReplacementCheck(in: tls) { () throws(TLSError) in
     try tls.load(tickets: TicketKeyRing()).replacements(of: livePath, at: WallClock.now())
   }
-  try Console.print(
-    (check.lines() + ["renewal: \(check.action.rawValue)\n"]).joined(separator: "\n"))
+  let lines = check.lines() + check.approval(for: livePath) + ["renewal: \(check.action.rawValue)"]
+  try Console.print(lines.joined(separator: "\n") + "\n")
   return check.exitCode
 }
 
@@ -26,12 +26,14 @@ struct ReplacementCheck {
   private var problems: [(isError: Bool, text: String)] = []
   private(set) var exitCode = ExitCode.success
   private var actions: Set<Action> = []
+  private var hasPredecessor = false
 
   fileprivate init(in tls: TLSConfiguration, _ compare: () throws(TLSError) -> [Replacement]) {
     do {
       for replacement in try compare() {
         report(replacement.verdict)
         report(replacement.renewal)
+        hasPredecessor = replacement.hasPredecessor
       }
     } catch {
       report(error, in: tls)
@@ -56,8 +58,16 @@ struct ReplacementCheck {
 
   /// - Parameter isOverridden: the pair is installed despite its errors, so they are warnings.
   func lines(isOverridden: Bool = false) -> [String] {
-    let lines = problems.map { "\($0.isError && !isOverridden ? "error" : "warning"): \($0.text)" }
-    return exitCode == .success ? lines + ["the certificate can replace the live one"] : lines
+    problems.map { "\($0.isError && !isOverridden ? "error" : "warning"): \($0.text)" }
+  }
+
+  /// One line if the pair has no error, and otherwise none.
+  ///
+  /// - Parameter liveFiles: where the live pair was looked for.
+  func approval(for liveFiles: String) -> [String] {
+    guard exitCode == .success else { return [] }
+    if hasPredecessor { return ["the certificate can replace the live one"] }
+    return ["the certificate is usable; \(redacted(liveFiles)) had no pair to compare it with"]
   }
 
   var action: Action { Action.allCases.last(where: actions.contains) ?? .refuse }

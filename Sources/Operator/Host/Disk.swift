@@ -20,25 +20,19 @@ struct Disk {
   // MARK: Reading
 
   /// Nil if there is no such file.
-  static func content(of path: String) throws(CommandError) -> FileContent? {
-    try contents(of: path, followsLink: true).map { file in
-      FileContent(
-        bytes: file.copiedBytes,
-        access: .exactly(owner: file.owner, group: file.group, mode: file.mode))
+  static func file(at path: String) throws(CommandError) -> ExistingFile? {
+    if let file = try? regularFile(at: path) { return file }
+    return try contents(of: path, followsLink: true).map { target in
+      ExistingFile(bytes: target.copiedBytes, permissions: nil)
     }
   }
 
-  /// See `Host`.
-  static func plainFile(at path: String) -> PlainFile? {
-    do {
-      let descriptor = try FileContents.open(path, followsLink: false, advises: false)
-      let file = try FileContents(reading: descriptor, bytesMax: bytesMax)
-      if descriptor.mayHaveACL { return nil }
-      return PlainFile(
-        bytes: file.copiedBytes, owner: file.owner, group: file.group, mode: file.mode)
-    } catch {
-      return nil
-    }
+  private static func regularFile(at path: String) throws -> ExistingFile {
+    let descriptor = try FileContents.open(path, followsLink: false, advises: false)
+    let file = try FileContents(reading: descriptor, bytesMax: bytesMax)
+    let permissions = Permissions(
+      owner: file.owner, group: file.group, mode: file.mode, acl: try ACL(of: descriptor))
+    return ExistingFile(bytes: file.copiedBytes, permissions: permissions)
   }
 
   /// See `Host`. The mode counts too: root makes backups of files that others have written, and
@@ -125,8 +119,9 @@ struct Disk {
         unsafe linkat(directory, fileName(of: original), directory, name, 0)
       }
     } catch {
-      guard error.code == EPERM, let content = try? Self.content(of: original) else { throw error }
-      try create(name, in: directory, content)
+      guard error.code == EPERM, let file = try? Self.file(at: original) else { throw error }
+      let access = file.permissions.map(FileContent.Access.exactly) ?? .keyGroupOnly
+      try create(name, in: directory, FileContent(bytes: file.bytes, access: access))
     }
   }
 
@@ -163,17 +158,23 @@ struct Disk {
     switch access {
     case .root: status.st_mode = 0o600
     case .everyone: status.st_mode = 0o644
-    case .service:
+    case .service, .keyGroupOnly:
       status.st_mode = 0o640
       status.st_gid = group
-    case .exactly(let owner, let group, let mode), .withoutACL(let owner, let group, let mode):
-      status.st_uid = owner
-      status.st_gid = group
-      status.st_mode = mode
+    case .exactly(let permissions):
+      status.st_uid = permissions.owner
+      status.st_gid = permissions.group
+      status.st_mode = permissions.mode
     }
-    // Until the mode changes, it masks every entry of an inherited ACL.
-    if case .withoutACL = access { try descriptor.removeACL() }
     _ = try systemCall("chown") { fchown(file, geteuid(), status.st_gid) }
+    // Until the mode changes, it masks every entry of an inherited ACL.
+    switch access {
+    case .root, .everyone, .service: break
+    case .keyGroupOnly: try ACL.remove(from: descriptor)
+    case .exactly(let permissions):
+      try ACL.remove(from: descriptor)
+      try permissions.acl?.apply(to: descriptor)
+    }
     _ = try systemCall("chmod") { fchmod(file, status.st_mode & 0o777) }
     // Only root can give a file away. That comes last: afterwards, chmod(2) would need CAP_FOWNER.
     guard geteuid() == 0 else { return }

@@ -8,12 +8,8 @@ import TLS
 protocol Host: AnyObject {
   var layout: Layout { get }
 
-  /// The bytes and the access of one file, even if someone replaces it meanwhile. Nil if there is no
-  /// such file.
-  func content(of path: String) throws(CommandError) -> FileContent?
-  /// Like `content`, but nil unless the path names a readable, regular file without an ACL. A link
-  /// is not followed.
-  func plainFile(at path: String) -> PlainFile?
+  /// Nil if there is no such file.
+  func file(at path: String) throws(CommandError) -> ExistingFile?
   /// Whether only root or this process's user can have written the file: it is theirs, private, and
   /// no link. Both results are of the same file, even if someone replaces it meanwhile.
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
@@ -25,6 +21,7 @@ protocol Host: AnyObject {
   func files(in directory: String) -> [String]
   /// False for a link to a directory.
   func isDirectory(_ path: String) -> Bool
+  func isLink(_ path: String) -> Bool
   func isReadableByService(_ path: String) -> Bool
   /// Returns when the change is on the disk.
   func perform(_ operation: FileOperation) throws(CommandError)
@@ -34,7 +31,10 @@ protocol Host: AnyObject {
   /// A user or a group is a name or a number, as in a unit. Nil if the name is unknown.
   func userID(of user: String) -> UInt32?
   func groupID(of group: String) -> UInt32?
-  /// The groups that the user database gives to a process of this user; none for an unknown user.
+  /// Nil for an unknown user.
+  func homeDirectory(ofUser user: String) -> String?
+  /// The groups that the user database gives to a process of this user, the primary group first; none
+  /// for an unknown user.
   ///
   /// - Parameter primaryGroup: replaces the user's own, as `Group=` does.
   func groups(ofUser user: String, primaryGroup: UInt32?) -> [UInt32]
@@ -46,6 +46,10 @@ protocol Host: AnyObject {
   func expandedInvocation() throws(CommandError) -> Invocation?
   /// Runs a command as the service, which may be running.
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult
+  /// Opens files as the service, which may be running.
+  ///
+  /// - Returns: for each file, 0 or an errno. Nil if this process cannot have systemd run a unit.
+  func openAsService(_ paths: [String]) throws(CommandError) -> [Int32]?
   func jobs() throws(CommandError) -> Jobs
   func leave(_ marker: RestartHandover.Marker, text: String, in handover: RestartHandover)
     throws(SystemError)
@@ -80,7 +84,7 @@ protocol Host: AnyObject {
 
 extension Host {
   /// Nil if there is no such file.
-  func read(_ path: String) throws(CommandError) -> [UInt8]? { try content(of: path)?.bytes }
+  func read(_ path: String) throws(CommandError) -> [UInt8]? { try file(at: path)?.bytes }
 
   func text(_ path: String) throws(CommandError) -> String? {
     try read(path).map { String(decoding: $0, as: UTF8.self) }
@@ -138,32 +142,13 @@ enum FlushScope {
   case fileSystem
 }
 
-struct FileContent: Equatable {
-  enum Access: Equatable {
-    case everyone, service, root
-    case exactly(owner: UInt32, group: UInt32, mode: UInt32)
-    /// Unlike the others, this file does not inherit its directory's default ACL.
-    case withoutACL(owner: UInt32, group: UInt32, mode: UInt32)
-  }
-
-  let bytes: [UInt8]
-  let access: Access
-}
-
-/// A file whose owner, group and mode alone decide who may read it at its path.
-struct PlainFile {
-  let bytes: [UInt8]
-  let owner: UInt32
-  let group: UInt32
-  let mode: UInt32
-}
-
 /// What `OperatorCommand` does in a copy of the service's unit.
 enum ServiceCommand: String {
   case tryStart = "try-start"
   case tryStartAndDiscovery = "try-start-and-discovery"
   case diagnose = "diagnose-service"
   case printInvocation = "print-invocation"
+  case openFiles = "open-files"
 }
 
 struct CommandResult {

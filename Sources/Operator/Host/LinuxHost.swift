@@ -64,9 +64,7 @@ final class LinuxHost: Host {
 
   // MARK: Files
 
-  func content(of path: String) throws(CommandError) -> FileContent? { try Disk.content(of: path) }
-
-  func plainFile(at path: String) -> PlainFile? { Disk.plainFile(at: path) }
+  func file(at path: String) throws(CommandError) -> ExistingFile? { try Disk.file(at: path) }
 
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
@@ -82,6 +80,8 @@ final class LinuxHost: Host {
   }
 
   func isDirectory(_ path: String) -> Bool { Sys.isDirectory(path) }
+
+  func isLink(_ path: String) -> Bool { Sys.isLink(path) }
 
   func isReadableByService(_ path: String) -> Bool {
     guard path.hasPrefix("/"), let resolved = resolvedPath(path) else { return false }
@@ -104,6 +104,8 @@ final class LinuxHost: Host {
   func userID(of user: String) -> UInt32? { UserDatabase.userID(of: user) }
 
   func groupID(of group: String) -> UInt32? { UserDatabase.groupID(of: group) }
+
+  func homeDirectory(ofUser user: String) -> String? { UserDatabase.homeDirectory(ofUser: user) }
 
   func groups(ofUser user: String, primaryGroup: UInt32?) -> [UInt32] {
     UserDatabase.groups(ofUser: user, primaryGroup: primaryGroup)
@@ -143,11 +145,16 @@ final class LinuxHost: Host {
 
   func expandedInvocation() throws(CommandError) -> Invocation? {
     guard TemporaryUnit.isPossible, try unit(SystemdUnit.service) != nil else { return nil }
-    return try Invocation(json: try runAsService(.printInvocation).output)
+    return try TemporaryUnit(on: self).invocation()
   }
 
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
     try TemporaryUnit(on: self).run(command)
+  }
+
+  func openAsService(_ paths: [String]) throws(CommandError) -> [Int32]? {
+    guard TemporaryUnit.isPossible else { return nil }
+    return try TemporaryUnit(on: self).open(paths)
   }
 
   func jobs() throws(CommandError) -> Jobs {

@@ -13,6 +13,7 @@ enum UserDatabase {
     let name: String
     let id: uid_t
     let group: gid_t
+    let home: String
   }
 
   static func userID(of user: String) -> uid_t? { uid_t(user) ?? entry(of: user)?.id }
@@ -20,6 +21,8 @@ enum UserDatabase {
   static func groupID(of group: String) -> gid_t? {
     unsafe gid_t(group) ?? Sys.groupID(of: group) ?? getgrnam(group)?.pointee.gr_gid
   }
+
+  static func homeDirectory(ofUser user: String) -> String? { entry(of: user)?.home }
 
   static func groups(ofUser user: String, primaryGroup: gid_t?) -> [gid_t] {
     guard let entry = entry(of: user) else { return [] }
@@ -33,6 +36,8 @@ enum UserDatabase {
   private static func entry(of user: String) -> User? {
     let found = if let id = uid_t(user) { unsafe getpwuid(id) } else { unsafe getpwnam(user) }
     guard let entry = unsafe found?.pointee else { return nil }
-    return unsafe User(name: String(cString: entry.pw_name), id: entry.pw_uid, group: entry.pw_gid)
+    return unsafe User(
+      name: String(cString: entry.pw_name), id: entry.pw_uid, group: entry.pw_gid,
+      home: entry.pw_dir.map { unsafe String(cString: $0) } ?? "/")
   }
 }

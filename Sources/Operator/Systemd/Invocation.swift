@@ -1,27 +1,31 @@
 import Configuration
-import FoundationEssentials
 
 /// The command line and the environment of the service's next start. Set-up and a renewal take the
 /// service's settings from here, and the diagnosis runs with them: systemd expands both for a copy of
 /// the unit, so they include every drop-in and environment file.
-struct Invocation: Codable, Equatable {
+struct Invocation: Equatable {
+  /// What the copy prints.
+  struct Printed: Codable {
+    let arguments: [String]
+    let environment: [String: String]
+  }
+
   var arguments: [String] = []
   var environment: [String: String] = [:]
+  var workingDirectory = "/"
+  /// Another program starts the daemon, and may add arguments and variables that are not seen here.
+  var hasWrapper = false
 
   var settings: Settings {
     // An estimate lacks the variable, but `cred:NAME` must stay valid.
     let credentials = ["CREDENTIALS_DIRECTORY": Credentials.directory]
-    return Settings(arguments: arguments, environment: environment.merging(credentials) { $1 })
+    return Settings(
+      arguments: arguments, environment: environment.merging(credentials) { $1 },
+      workingDirectory: workingDirectory)
   }
 }
 
 extension Invocation {
-  init(json: String) throws(CommandError) {
-    do { self = try JSONDecoder().decode(Invocation.self, from: Data(json.utf8)) } catch {
-      throw CommandError(exitCode: .osError, message: "cannot read the service's settings")
-    }
-  }
-
   /// Where no copy of the unit can run: from what systemd shows of the service, if anything, and from
   /// the environment files. Right only for values without escapes.
   ///
@@ -40,8 +44,12 @@ extension Invocation {
     }
     environment = variables
     variables["CREDENTIALS_DIRECTORY"] = Credentials.directory
-    let command = service?.commands("ExecStart").last?.dropFirst() ?? ["$OPTIONS"]
-    arguments = command.flatMap { Self.expand($0, with: variables) }
+    let command = service?.commands("ExecStart").last ?? [SystemdUnit.programName, "$OPTIONS"]
+    // The words before the daemon's name are a wrapper's own, such as the `-c` of a shell.
+    let program = command.firstIndex { fileName(of: $0) == SystemdUnit.programName }
+    hasWrapper = program != 0
+    arguments = command.dropFirst((program ?? 0) + 1).flatMap { Self.expand($0, with: variables) }
+    if let service { workingDirectory = host.workingDirectory(of: service) }
   }
 
   /// As in a command line of systemd.service(5).

@@ -2,6 +2,8 @@ import Redirect
 
 /// A unit, as `systemctl show` describes it.
 struct SystemdUnit: Equatable {
+  /// Any other program in `ExecStart=` is a wrapper.
+  static let programName = "vault-redirector"
   static let service = "vault-redirector.service"
   static let socket = "vault-redirector.socket"
   static let passthroughSocket = "vault-redirector-passthrough.socket"
@@ -52,6 +54,8 @@ struct SystemdUnit: Equatable {
   /// A unit whose file has been removed goes on until it is stopped.
   var exists: Bool { self["LoadState"] == "loaded" || isStarted }
   var isActive: Bool { ["active", "reloading"].contains(self["ActiveState"]) }
+  /// Its files differ from what systemd has loaded. Other changes of units can cause this too.
+  var needsDaemonReload: Bool { self["NeedDaemonReload"] == "yes" }
   var isEnabled: Bool { self["UnitFileState"].hasPrefix("enabled") }
 
   /// Also while systemd tries again and again to start the unit.

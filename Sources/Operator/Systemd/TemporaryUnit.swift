@@ -1,4 +1,5 @@
 import Configuration
+import FoundationEssentials
 import Glibc
 import Sys
 
@@ -30,34 +31,61 @@ final class TemporaryUnit {
     outputDirectory = "/run/\(name).d"
   }
 
+  /// Runs the service's own program, with its arguments and sockets.
   func run(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
+    let sockets = try host.units(copy.service.socketNames).filter(copy.service.uses)
+    return try run(try copy.text(running: command), dropIn: copy.sharingDirectories, sockets)
+  }
+
+  func invocation() throws(CommandError) -> Invocation {
+    let result = try run(copy.textPrintingInvocation(with: host.program), dropIn: [], [])
+    let printed: Invocation.Printed = try decode(result, "the service's settings")
+    return Invocation(
+      arguments: printed.arguments, environment: printed.environment,
+      workingDirectory: host.workingDirectory(of: copy.service), hasWrapper: copy.hasWrapper)
+  }
+
+  /// See `Host.openAsService`.
+  func open(_ paths: [String]) throws(CommandError) -> [Int32] {
+    let result = try run(copy.textOpening(paths, with: host.program), dropIn: copy.onlyRights, [])
+    return try decode(result, "the result of the service's copy")
+  }
+
+  private func decode<Value: Decodable>(_ result: CommandResult, _ name: String)
+    throws(CommandError) -> Value
+  {
+    do { return try JSONDecoder().decode(Value.self, from: Data(result.output.utf8)) } catch {
+      throw CommandError(exitCode: .osError, message: "cannot read \(name)")
+    }
+  }
+
+  private func run(_ text: String, dropIn: [String], _ sockets: [SystemdUnit]) throws(CommandError)
+    -> CommandResult
+  {
     try host.deferringSignals { () throws(CommandError) in
       defer { remove() }
-      try install(command)
+      try install(text, dropIn: dropIn, sockets)
       return try start()
     }
   }
 
   /// systemd loads a new unit without a daemon-reload.
-  private func install(_ command: ServiceCommand) throws(CommandError) {
+  private func install(_ text: String, dropIn: [String], _ sockets: [SystemdUnit])
+    throws(CommandError)
+  {
     let path = "\(Self.unitDirectory)/\(copy.unitName)"
-    var dropIn = copy.oneShot(outputIn: outputDirectory)
+    var lines = copy.oneShot(outputIn: outputDirectory) + dropIn
     // Only for root: the unit may contain a secret, and the output the environment.
-    if command == .printInvocation {
-      try create(path, copy.textPrintingInvocation(with: host.program), .root)
-    } else {
-      try create(path, try copy.text(running: command), .root)
-      dropIn += copy.sharingDirectories
-      for socket in try host.units(copy.service.socketNames) where copy.service.uses(socket) {
-        let name = "\(copy.name)-\(socket.name)"
-        let text = copy.copy(of: socket).joined(separator: "\n")
-        try create("\(Self.unitDirectory)/\(name)", text, .everyone)
-        dropIn += ["[Unit]", "Requires=\(name)"]
-      }
+    try create(path, text, .root)
+    for socket in sockets {
+      let name = "\(copy.name)-\(socket.name)"
+      let text = copy.copy(of: socket).joined(separator: "\n")
+      try create("\(Self.unitDirectory)/\(name)", text, .everyone)
+      lines += ["[Unit]", "Requires=\(name)"]
     }
     for stream in ["stdout", "stderr"] { try create("\(outputDirectory)/\(stream)", "", .root) }
     // This name sorts after the drop-ins for all services.
-    try create("\(path).d/~copy.conf", dropIn.joined(separator: "\n"), .everyone)
+    try create("\(path).d/~copy.conf", lines.joined(separator: "\n"), .everyone)
   }
 
   private func create(

@@ -3,7 +3,8 @@ import Configuration
 /// The text of a unit that runs one command in place of the service: with the same options,
 /// environment, user, credentials, sandbox and socket addresses. The service may be running.
 struct UnitCopy {
-  private static let programName = "vault-redirector"
+  /// The quotes and the prefixes that a command's first word can have; see systemd.service(5).
+  private static let marks = "\"'@:+!|-"
   /// All that makes up an `Invocation`.
   private static let invocationKeys = [
     "Environment", "EnvironmentFile", "PassEnvironment", "UnsetEnvironment",
@@ -21,23 +22,29 @@ struct UnitCopy {
   private var start: (program: Substring, arguments: Substring)? {
     guard let line = original.values(of: "ExecStart").last else { return nil }
     let program = line.prefix { !$0.isWhitespace }
-    guard program.split(separator: "/").last == Self.programName[...] else { return nil }
+    let path = program.drop(while: Self.marks.contains).filter { $0 != "\"" && $0 != "'" }
+    guard fileName(of: path) == SystemdUnit.programName else { return nil }
     return (program, line.dropFirst(program.count))
   }
 
+  var hasWrapper: Bool { start == nil }
+
   /// Only `[Service]`, and without `Sockets=`: dependencies would start or stop other units.
-  ///
+  private var settings: [UnitFile.Assignment] {
+    original.assignments.filter { !["Sockets", "ExecStart"].contains($0.key) }
+  }
+
   /// - Throws: that a wrapper starts the daemon. The wrapper might ignore the command, and start a
   ///   server.
   func text(running command: ServiceCommand) throws(CommandError) -> String {
     guard let start else {
       throw CommandError(
         exitCode: .configuration,
-        message: "ExecStart= does not run \(Self.programName) directly; add --diagnose to its "
+        message:
+          "ExecStart= does not run \(SystemdUnit.programName) directly; add --diagnose to its "
           + "command by hand")
     }
-    let kept = original.assignments.filter { !["Sockets", "ExecStart"].contains($0.key) }
-    return Self.text(kept, "\(start.program) --operator \(command.rawValue)\(start.arguments)")
+    return Self.text(settings, "\(start.program) --operator \(command.rawValue)\(start.arguments)")
   }
 
   /// Without the sandbox, so that it also works where the service cannot start. The copy runs this
@@ -48,6 +55,15 @@ struct UnitCopy {
     kept.append(.init(key: "Environment", value: "CREDENTIALS_DIRECTORY=\(Credentials.directory)"))
     let command = ServiceCommand.printInvocation.rawValue
     return Self.text(kept, "\"\(program)\" --operator \(command)\(start?.arguments ?? " $OPTIONS")")
+  }
+
+  /// The copy runs this program, also in place of a wrapper.
+  func textOpening(_ paths: [String], with program: String) -> String {
+    let prefixes = original.values(of: "ExecStart").last?.prefix(while: Self.marks.contains) ?? ""
+    // With `+` or `!`, a command runs as root despite `User=`.
+    let privileges = prefixes.filter { $0 == "+" || $0 == "!" }
+    let words = [privileges + program, "--operator", ServiceCommand.openFiles.rawValue] + paths
+    return Self.text(settings, words.map(UnitFile.quoted).joined(separator: " "))
   }
 
   /// The drop-in that runs the command once, and keeps its output in this directory.
@@ -72,6 +88,21 @@ struct UnitCopy {
       lines.append("RuntimeDirectory=")
       lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }
     }
+    return lines
+  }
+
+  /// The rest of that drop-in, for a copy that needs the service's rights, and none of its files.
+  var onlyRights: [String] {
+    // The unit on the disk may have changed, but a restart uses what systemd has loaded.
+    var lines = ["User", "Group"].map { "\($0)=\(service[$0])" }
+    lines.append("DynamicUser=\(service["DynamicUser"] == "yes")")
+    lines += ["SupplementaryGroups=", "SupplementaryGroups=\(service["SupplementaryGroups"])"]
+    // For another user, systemd would move or chown these, although the service is using them.
+    lines += ["Runtime", "State", "Cache", "Logs", "Configuration"].map { "\($0)Directory=" }
+    // Either may be missing before the first start.
+    lines += ["WorkingDirectory=", "LoadCredential="]
+    // A profile allows paths, and not those of staged files.
+    lines.append("AppArmorProfile=")
     return lines
   }
 

@@ -35,6 +35,20 @@ struct UnitFile {
   /// An empty value resets a list.
   func values(of key: String) -> [String] { assignments.filter { $0.key == key }.map(\.value) }
 
+  /// One word of a command line, in which systemd expands nothing. A renewal's user can choose the
+  /// name of a directory, and must not add a word or a line to a unit with it.
+  static func quoted(_ word: String) -> String {
+    let escaped = word.utf8.map { byte in
+      switch Unicode.Scalar(byte) {
+      case "%": "%%"
+      case "$": "$$"
+      case "\"", "\\", ..<" ", "\u{7F}"...: "\\x" + (byte < 16 ? "0" : "") + String(byte, radix: 16)
+      case let scalar: String(scalar)
+      }
+    }
+    return "\"" + escaped.joined() + "\""
+  }
+
   /// Expands the specifiers that give the service's name, and leaves the others.
   static func expandingServiceName(in text: String) -> String {
     var result = ""

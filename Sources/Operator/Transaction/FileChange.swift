@@ -10,6 +10,8 @@ struct FileChange: Equatable {
   /// For `--dry-run`: the text, with secrets masked.
   var shownText = ""
 
+  var stagedPath: String { Journal.File.stagedPath(of: path) }
+
   /// By default, a file that only the service's group can read.
   static func copy(
     _ bytes: [UInt8], to path: String, access: FileContent.Access = .service, _ action: String
@@ -24,14 +26,16 @@ struct FileChange: Equatable {
   /// Keeps a file as `FILE~`, which systemd ignores. An earlier backup moves to `FILE~.~1~`, and so
   /// on, as with `cp --backup=numbered`.
   static func backups(of path: String, on host: any Host) throws(CommandError) -> [FileChange] {
-    // With the access of the file that was read. Another user's bytes must never become a private
-    // file of root's, which that user could rename to the journal.
-    func keep(_ content: FileContent, of original: String, as backup: String) -> FileChange {
-      FileChange(path: backup, content: content, action: "keep \(original) as \(backup)")
+    // With the access of the file that was read, and for root alone if that was a link's target.
+    // Another user's bytes must never get root's mode 600: that user could rename them to the journal.
+    func keep(_ file: ExistingFile, of original: String, as backup: String) -> FileChange {
+      let permissions = file.permissions ?? Permissions(owner: 0, group: 0, mode: 0o640)
+      return .copy(
+        file.bytes, to: backup, access: .exactly(permissions), "keep \(original) as \(backup)")
     }
     let backup = path + "~"
-    let earlier = try host.content(of: backup)
-    guard let present = try host.content(of: path), present.bytes != earlier?.bytes else {
+    let earlier = try host.file(at: backup)
+    guard let present = try host.file(at: path), present.bytes != earlier?.bytes else {
       return []
     }
     var changes = [keep(present, of: path, as: backup)]

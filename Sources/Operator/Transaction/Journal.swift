@@ -21,7 +21,8 @@ struct Journal: Codable, Equatable {
     let new: String?
 
     /// systemd ignores the staged and the saved file, like every name that ends with a tilde.
-    var stagedPath: String { path + ".new~" }
+    static func stagedPath(of path: String) -> String { path + ".new~" }
+    var stagedPath: String { Self.stagedPath(of: path) }
     var savedPath: String { path + ".old~" }
   }
 

@@ -50,17 +50,22 @@ final class Transaction {
 
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
 
-  /// - Parameter filesInPlace: the other files that the new settings need.
-  func run(_ changes: [FileChange], service: ServiceChange? = nil, filesInPlace: [String] = [])
-    throws(CommandError)
-  {
-    if changes.isEmpty, service == nil { return }
+  /// - Parameters:
+  ///   - filesInPlace: the other files that the new settings need.
+  ///   - checkStaged: runs when the new files are staged, if any, and no live file has been touched.
+  func run(
+    _ changes: [FileChange], service: ServiceChange? = nil, filesInPlace: [String] = [],
+    checkStaged: () throws(CommandError) -> Void = {}
+  ) throws(CommandError) {
+    if changes.isEmpty, service == nil { return try checkStaged() }
     let units = service == nil ? [] : try host.units(SystemdUnit.managed)
     let journal = try journal(of: changes, from: units, to: service?.wanted)
     let rollback = Rollback(of: journal, on: host)
     host.ignoreSignals()
     do {
       try stage(changes, journal)
+      try checkStaged()
+      try saveOldFiles(journal)
       try host.perform(.rename(path(.staged), to: path(.applying)))
     } catch {
       // Nothing live has changed, so the service is left alone.
@@ -99,9 +104,14 @@ final class Transaction {
   private func stage(_ changes: [FileChange], _ journal: Journal) throws(CommandError) {
     let text = FileContent(bytes: Array(jsonLine(journal).utf8), access: .root)
     try host.perform(.create(path(.staged), text))
-    for (change, file) in zip(changes, journal.files) {
-      if let content = change.content { try host.perform(.create(file.stagedPath, content)) }
-      if file.old != nil { try host.perform(.link(file.path, to: file.savedPath)) }
+    for change in changes {
+      if let content = change.content { try host.perform(.create(change.stagedPath, content)) }
+    }
+  }
+
+  private func saveOldFiles(_ journal: Journal) throws(CommandError) {
+    for file in journal.files where file.old != nil {
+      try host.perform(.link(file.path, to: file.savedPath))
     }
   }
 

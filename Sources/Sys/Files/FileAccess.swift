@@ -15,6 +15,13 @@ package func isDirectory(_ path: String) -> Bool {
   return unsafe lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
 }
 
+/// Whether the last name of the path is a symbolic link, even one that leads nowhere.
+package func isLink(_ path: String) -> Bool {
+  var status = stat()
+  // lstat(2) fills `status` if it returns 0.
+  return unsafe lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFLNK
+}
+
 /// Whether a user who owns nothing, and is only in this group, may read the file or directory at an
 /// absolute path. It goes by the modes alone, and not by ACLs.
 package func isReadable(_ path: String, byGroup group: String) -> Bool {

@@ -21,19 +21,6 @@ package struct FileDescriptor: ~Copyable, Sendable {
   package func synchronizeFileSystem() throws(SystemError) {
     _ = try systemCall("syncfs") { clinux_syncfs(rawValue) }
   }
-
-  /// False if the file's owner, group and mode alone decide who may read it (acl(5)).
-  package var mayHaveACL: Bool {
-    if clinux_acl_size(rawValue) >= 0 { return true }
-    let code = errno
-    return code != ENODATA && code != EOPNOTSUPP
-  }
-
-  /// A new file has an ACL if its directory has a default ACL.
-  package func removeACL() throws(SystemError) {
-    guard mayHaveACL else { return }
-    _ = try systemCall("fremovexattr") { clinux_remove_acl(rawValue) }
-  }
 }
 
 /// The process's limits on open descriptors (getrlimit(2), RLIMIT_NOFILE).

@@ -83,7 +83,8 @@ final class TLSCredentials: Sendable {
   func replacement(of live: CertificateChain?, at now: Int64) -> Replacement {
     let verdict = CertificateVerdict(
       chain, file: certificatePath, replacing: live, roots: roots, now: now)
-    return Replacement(verdict: verdict, renewal: renewal(of: live, at: now))
+    return Replacement(
+      verdict: verdict, renewal: renewal(of: live, at: now), hasPredecessor: live != nil)
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {

@@ -20,6 +20,8 @@ final class FakeHost: Host {
     case kill
   }
 
+  enum RenewalMode { case byHand, forced, hook }
+
   /// A trial finds the first, and only a start the second.
   static let forbiddenSetting = "VAULT_REDIRECTOR_HEALTH_LISTEN=:80"
   static let fatalSetting = "VAULT_REDIRECTOR_HOLD=13"
@@ -48,6 +50,10 @@ final class FakeHost: Host {
   var presentFinding: ClusterFinding?
   /// Whether systemd can expand the service's settings; not for a caller with few rights.
   var canRunUnits = true
+  /// What a copy of the unit finds in `ExecStart=`.
+  var hasWrapper = false
+  /// The errno that a copy of the unit gets, by the beginning of a path; nil if the copy fails.
+  var openErrors: [String: Int32]? = [:]
   var isRoot = true
   var isInsideService = false
   /// Another command has the lock.
@@ -57,6 +63,7 @@ final class FakeHost: Host {
 
   /// The user database. The first of a user's groups is the primary group.
   var users: [String: (id: UInt32, groups: [UInt32])] = ["root": (0, [0])]
+  var homes: [UInt32: String] = [:]
   var groupIDs: [String: UInt32] = ["root": 0, "ssl-cert": 101]
 
   /// The beginnings of the paths that the caller may not read.
@@ -80,6 +87,8 @@ final class FakeHost: Host {
   private(set) var systemctlCalls: [String] = []
   /// Each `systemctl VERB`, `rename TO`, `fsync PATH` and `syncfs PATH`.
   private(set) var operations: [String] = []
+  /// The contents of the files that a copy of the unit has tried, by path.
+  private(set) var triedFiles: [String: String] = [:]
   private(set) var output: [String] = []
   private(set) var discoveredWith: [DaemonConfiguration] = []
   private let disk = Disk(group: getegid(), isDurable: false)
@@ -120,14 +129,21 @@ final class FakeHost: Host {
   }
 
   @discardableResult
-  func renew(_ pair: Authority.Pair) throws -> ExitCode {
+  func renew(_ pair: Authority.Pair, as mode: RenewalMode = .byHand) throws -> ExitCode {
     begin()
     streams = [
       "/renewal/chain": Array(try Scratch.read(pair.certificate).utf8),
       "/renewal/key": Array(try Scratch.read(pair.key).utf8),
     ]
+    let arguments: [String] =
+      switch mode {
+      case .byHand: ["/renewal/chain", "/renewal/key"]
+      case .forced: ["--force", "/renewal/chain", "/renewal/key"]
+      case .hook: []
+      }
     let request = try RenewalRequest(
-      arguments: ["/renewal/chain", "/renewal/key"], environment: [:])
+      arguments: arguments,
+      environment: ["LEGO_CERT_PATH": "/renewal/chain", "LEGO_CERT_KEY_PATH": "/renewal/key"])
     return InstallCertificate(request: request, host: self).run()
   }
 
@@ -135,6 +151,7 @@ final class FakeHost: Host {
     steps = 0
     systemctlCalls = []
     operations = []
+    triedFiles = [:]
     output = []
     discoveredWith = []
   }
@@ -154,6 +171,8 @@ final class FakeHost: Host {
     defer { systemd = next }
     try change(&next)
   }
+
+  var warnings: [String] { output.filter { $0.hasPrefix("warning: ") } }
 
   func hasPrinted(_ text: String) -> Bool { output.contains { $0.contains(text) } }
 
@@ -204,15 +223,13 @@ final class FakeHost: Host {
 
   // MARK: Host
 
-  func content(of path: String) throws(CommandError) -> FileContent? {
+  func file(at path: String) throws(CommandError) -> ExistingFile? {
     if unreadable.contains(where: path.hasPrefix) {
       throw CommandError(exitCode: .noInput, message: "\(path): Permission denied")
     }
-    if let text = shadowed[path] { return FileContent(bytes: Array(text.utf8), access: .service) }
-    return try Disk.content(of: path)
+    if let text = shadowed[path] { return ExistingFile(bytes: Array(text.utf8), permissions: nil) }
+    return try Disk.file(at: path)
   }
-
-  func plainFile(at path: String) -> PlainFile? { Disk.plainFile(at: path) }
 
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   {
@@ -230,6 +247,8 @@ final class FakeHost: Host {
   }
 
   func isDirectory(_ path: String) -> Bool { Sys.isDirectory(path) }
+
+  func isLink(_ path: String) -> Bool { Sys.isLink(path) }
 
   func files(in directory: String) -> [String] {
     (try? Sys.files(below: directory, entriesMax: 4096)) ?? []
@@ -270,6 +289,8 @@ final class FakeHost: Host {
   func userID(of user: String) -> UInt32? { UInt32(user) ?? users[user]?.id }
   func groupID(of group: String) -> UInt32? { UInt32(group) ?? groupIDs[group] }
 
+  func homeDirectory(ofUser user: String) -> String? { userID(of: user).flatMap { homes[$0] } }
+
   func groups(ofUser user: String, primaryGroup: UInt32?) -> [UInt32] {
     guard let entry = users.values.first(where: { $0.id == userID(of: user) }) else { return [] }
     return [primaryGroup ?? entry.groups[0]] + entry.groups.dropFirst()
@@ -296,7 +317,17 @@ final class FakeHost: Host {
     guard canRunUnits else { return nil }
     let variables = variables
     let words = variables["OPTIONS"]?.split(separator: " ") ?? []
-    return Invocation(arguments: words.map(String.init), environment: variables)
+    return Invocation(
+      arguments: words.map(String.init), environment: variables,
+      workingDirectory: systemd.show(SystemdUnit.service).map(workingDirectory) ?? "/",
+      hasWrapper: hasWrapper)
+  }
+
+  func openAsService(_ paths: [String]) throws(CommandError) -> [Int32]? {
+    guard canRunUnits else { return nil }
+    triedFiles = Dictionary(uniqueKeysWithValues: paths.map { ($0, self[file: $0] ?? "") })
+    guard let openErrors else { throw Self.failure("systemd could not run a copy of the service") }
+    return paths.map { path in openErrors.first { path.hasPrefix($0.key) }?.value ?? 0 }
   }
 
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult {

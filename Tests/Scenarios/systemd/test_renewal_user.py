@@ -108,6 +108,17 @@ def test_no_link_brings_content_into_the_directory(shared, vault):
     assert shared.run("cat", HIDDEN[1]) == f"{SECRET}\n"
 
 
+def test_set_up_s_copy_of_a_link_s_target_is_only_for_root(shared, vault):
+    """This user may write the directory, and is not in the key's group."""
+    outsider = "setpriv --reuid 1001 --regid 1001 --clear-groups"
+    shared.run("sh", "-ec", f"""
+        chgrp ssl-cert /run/closed; chmod 750 /run/closed; chown 1001 {LIVE}
+        {outsider} ln -sf {HIDDEN[1]} {LIVE}/ca.pem; echo >>/root/ca.pem""")
+    text, code = set_up(shared, vault, "--force")
+    assert code == 0 and shared.run("cat", f"{LIVE}/ca.pem~") == f"{SECRET}\n", text
+    assert shell(shared, f"{outsider} grep -rls {SECRET} {LIVE}")[0] == ""
+
+
 def test_links_that_give_nothing_away_still_work(shared, vault, certificates):
     shared.run("install", "-m", "640", "-g", "ssl-cert", "/root/key.pem", "/run/for-the-service")
     as_user(shared, "ln -sf /run/for-the-service key.pem")

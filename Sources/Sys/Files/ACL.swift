@@ -1,0 +1,48 @@
+import CLinux
+import Glibc
+
+/// A file's access ACL (acl(5)), as the kernel stores it. The group's bits in such a file's mode are
+/// the ACL's mask, and not the permissions of the file's group.
+package struct ACL: Equatable, Sendable {
+  /// The kernel's `XATTR_SIZE_MAX`.
+  private static let bytesMax = 64 << 10
+  /// `ACL_GROUP_OBJ`.
+  private static let owningGroupTag: UInt8 = 4
+
+  /// A version of 4 bytes. Each entry then has a tag (2), permissions (2) and an ID (4), all
+  /// little-endian.
+  private let bytes: [UInt8]
+
+  /// Nil if the file's owner, group and mode alone decide who may read it.
+  package init?(of file: borrowing FileDescriptor) throws(SystemError) {
+    var buffer = [UInt8](repeating: 0, count: Self.bytesMax)
+    // The kernel writes at most as many bytes as the array has.
+    let count = unsafe clinux_get_acl(file.rawValue, &buffer, buffer.count)
+    let code = errno
+    if count < 0 {
+      if code == ENODATA || code == EOPNOTSUPP { return nil }
+      throw SystemError("fgetxattr", code: code)
+    }
+    bytes = Array(buffer[..<count])
+  }
+
+  /// The three permission bits of the file's own group, before the mask applies.
+  package var owningGroupPermissions: UInt32 {
+    let entries = stride(from: 4, to: bytes.count - 7, by: 8)
+    guard let entry = entries.first(where: { bytes[$0] == Self.owningGroupTag }) else { return 0 }
+    return UInt32(bytes[entry + 2] & 0o7)
+  }
+
+  package func apply(to file: borrowing FileDescriptor) throws(SystemError) {
+    let descriptor = file.rawValue
+    // The kernel only reads the array, and only during the call.
+    _ = try systemCall("fsetxattr") { unsafe clinux_set_acl(descriptor, bytes, bytes.count) }
+  }
+
+  /// A new file has an ACL if its directory has a default ACL.
+  package static func remove(from file: borrowing FileDescriptor) throws(SystemError) {
+    guard try ACL(of: file) != nil else { return }
+    let descriptor = file.rawValue
+    _ = try systemCall("fremovexattr") { clinux_remove_acl(descriptor) }
+  }
+}

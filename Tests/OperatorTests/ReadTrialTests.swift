@@ -1,0 +1,170 @@
+import Configuration
+import Glibc
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// A rotation lets a copy of the unit open the files, if the service lacks the key's group.
+@Suite struct ReadTrialTests {
+  private static let running = "User=front;ActiveState=active"
+
+  let site: OwnUnitSite
+  var host: FakeHost { site.host }
+
+  init() throws {
+    site = try OwnUnitSite()
+    site.setUnit(Self.running)
+  }
+
+  private var isInstalled: Bool {
+    get throws { try host[file: site.key] == Scratch.read(site.second.key) }
+  }
+
+  private var isWarnedOfDenial: Bool {
+    host.warnings.contains { $0.contains("cannot read \(site.key),") }
+  }
+
+  private func linkKey() throws {
+    let target = "\(site.directory)/certbot/privkey.pem"
+    try site.place(site.first.key, at: target, mode: 0o440)
+    try Subprocess.run("ln", "-sf", target, site.key)
+  }
+
+  @Test func theStagedFilesAreTried() throws {
+    #expect(try host.renew(site.second) == .success)
+    let staged = [
+      site.chain + ".new~": try Scratch.read(site.second.certificate),
+      site.key + ".new~": try Scratch.read(site.second.key),
+    ]
+    #expect(host.triedFiles == staged)
+    #expect(host.warnings == [])
+  }
+
+  @Test func aCopyThatCanReadEndsEveryWarning() throws {
+    try linkKey()
+    #expect(try host.renew(site.second) == .success)
+    #expect(host.warnings == [])
+  }
+
+  @Test(arguments: [FakeHost.RenewalMode.byHand, .hook])
+  func aDenialChangesNothing(mode: FakeHost.RenewalMode) throws {
+    try linkKey()
+    host.openErrors = [site.key: EACCES]
+    let before = host.files
+    #expect(try host.renew(site.second, as: mode) == .configuration)
+    #expect(host.files == before && host.isLink(site.key) && host.operations == [])
+    let message = try #require(host.output.last)
+    for part in ["cannot read \(site.key),", "SupplementaryGroups=ssl-cert", "daemon-reload"] {
+      #expect(message.contains(part))
+    }
+  }
+
+  @Test func aDenialOutranksAnotherFailure() throws {
+    host.openErrors = [site.key: ENOENT, site.chain: EACCES]
+    #expect(try host.renew(site.second) == .configuration)
+  }
+
+  @Test func aPairThatIsLiveIsTriedInPlace() throws {
+    host.openErrors = [site.key: EACCES]
+    #expect(try host.renew(site.first) == .configuration)
+    #expect(Set(host.triedFiles.keys) == [site.chain, site.key])
+    #expect(host.steps == 0)
+  }
+
+  @Test func aCredentialIsNotTried() throws {
+    site.useKeyAsCredential()
+    #expect(try host.renew(site.second) == .success)
+    #expect(Array(host.triedFiles.keys) == [site.chain + ".new~"])
+  }
+
+  @Test(arguments: ["User=root", "User=member", "User=front;SupplementaryGroups=ssl-cert"])
+  func aServiceWithTheGroupGetsNoTrialAndNoWarning(unit: String) throws {
+    site.setUnit("\(unit);ActiveState=active;NeedDaemonReload=yes")
+    #expect(try host.renew(site.second) == .success)
+    #expect(host.triedFiles == [:] && host.warnings == [])
+  }
+
+  @Test(arguments: ["stopped", "starting", "no chain", "no key", "assumed", "forced"])
+  func aDenialIsOnlyAWarning(reason: String) throws {
+    switch reason {
+    case "stopped": site.setUnit("User=front")
+    case "starting": site.setUnit("User=front;ActiveState=activating")
+    case "no chain": host[file: site.chain] = nil
+    case "no key": host[file: site.key] = nil
+    case "assumed":
+      site.setOptions("")
+      host.hasWrapper = true
+    default: break
+    }
+    host.openErrors = [site.key: EACCES]
+    #expect(try host.renew(site.second, as: reason == "forced" ? .forced : .byHand) == .success)
+    #expect(try isInstalled)
+    #expect(isWarnedOfDenial)
+  }
+
+  @Test(arguments: [nil, ENOENT])
+  func anotherFailureInstallsWithTheWarningsOfNoTrial(code: Int32?) throws {
+    try linkKey()
+    host.openErrors = code.map { [site.key: $0] }
+    #expect(try host.renew(site.second, as: .hook) == .success)
+    #expect(try isInstalled)
+    #expect(host.warnings.count == 2)
+    #expect(host.hasPrinted("warning: cannot try the files as the service"))
+    #expect(host.hasPrinted("because it was a symbolic link"))
+  }
+
+  @Test func aUnitThatHasChangedOnDiskNeedsAReloadAndARepetition() throws {
+    site.setUnit("\(Self.running);NeedDaemonReload=yes")
+    #expect(try host.renew(site.second) == .success)
+    #expect(host.warnings.count == 1)
+    #expect(host.hasPrinted("run `systemctl daemon-reload`, and then repeat this command"))
+  }
+
+  @Test func theCopyReportsTheKernelsResultForEachFile() {
+    #expect(ReadTrial.open([site.chain, site.chain + ".missing"]) == [0, ENOENT])
+  }
+
+  // MARK: The copy's text
+
+  private func copy(_ unit: String, loaded: [String: [String]] = [:]) -> UnitCopy {
+    UnitCopy(
+      name: "copy", service: SystemdUnit(properties: loaded),
+      original: UnitFile("[Service]\n" + unit))
+  }
+
+  @Test(arguments: [
+    ("/usr/bin/vault-redirector -S", ""), ("-+/usr/bin/vault-redirector", "+"),
+    ("!/bin/sh -c 'exec vault-redirector'", "!"), ("\"@!!/opt/start\" name +1", "!!"),
+  ])
+  func theCopyRunsThisProgramWithTheUnitsPrivileges(start: String, prefix: String) {
+    let text = copy("ExecStart=\(start)").textOpening(["/a"], with: "/bin/new")
+    let command = #""\#(prefix)/bin/new" "--operator" "open-files" "/a""#
+    #expect(UnitFile(text).values(of: "ExecStart") == [command])
+  }
+
+  @Test(arguments: [
+    ("/usr/bin/vault-redirector -S", false), ("\"/usr/bin/vault-redirector\" -S", false),
+    ("-vault-redirector", false), ("/bin/sh -c vault-redirector", true), ("/opt/start", true),
+  ])
+  func onlyAnotherProgramIsAWrapper(start: String, isWrapper: Bool) {
+    #expect(copy("ExecStart=\(start)").hasWrapper == isWrapper)
+  }
+
+  @Test func aPathStaysOneWordThatSystemdDoesNotExpand() {
+    #expect(UnitFile.quoted("/a b\"\n%n$X\\é") == #""/a b\x22\x0a%%n$$X\x5c\xc3\xa9""#)
+  }
+
+  @Test func theCopyHasTheLoadedAccountAndNoDirectoryOfTheService() {
+    let loaded = ["User": ["front"], "SupplementaryGroups": ["tls a"], "DynamicUser": ["no"]]
+    let lines = copy("DynamicUser=yes\nStateDirectory=vault-redirector", loaded: loaded).onlyRights
+    let account = [
+      "User=front", "Group=", "DynamicUser=false", "SupplementaryGroups=",
+      "SupplementaryGroups=tls a",
+    ]
+    #expect(lines.starts(with: account))
+    for kind in ["Runtime", "State", "Cache", "Logs", "Configuration"] {
+      #expect(lines.contains("\(kind)Directory="))
+    }
+  }
+}
