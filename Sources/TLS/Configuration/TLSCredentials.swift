@@ -8,7 +8,10 @@ final class TLSCredentials: Sendable {
   let keyPath: String
   let facts: CertificateFacts
 
+  /// The whole file, which is what every verdict is about.
   let chain: CertificateChain
+  /// What a handshake has of it.
+  let sentChain: CertificateChain
   /// The last different chain that was served in its place.
   private let previousChain: CertificateChain?
   let roots: KnownRoots
@@ -37,12 +40,14 @@ final class TLSCredentials: Sendable {
     let isOneFile = certificatePath == keyPath
     let certificates = try file.certificates()
     key = try keyFile.privateKey(for: certificates.leaf)
-    guard let chain = certificates.ordered(for: key, at: WallClock.now()) else {
+    let now = WallClock.now()
+    guard let chain = certificates.ordered(for: key, at: now) else {
       let keyCount = keyFile.items.count { $0.kind == .privateKey }
       throw .keyMismatch(
         certificatePath: certificatePath, keyPath: keyPath, hasMoreKeys: keyCount > 1)
     }
     self.chain = chain
+    sentChain = chain.sent(at: now)
     let isUnchanged = old?.chain.isSame(as: chain) ?? false
     previousChain = isUnchanged ? old?.previousChain : old?.chain
     facts = chain.leaf.facts
@@ -65,7 +70,10 @@ final class TLSCredentials: Sendable {
 
   /// The certificates that a server's clients need at `now`, in Unix time.
   func expiring(at now: Int64) -> [Expiring] {
-    chain.neededByClients(at: now, roots: roots).map { certificate in
+    let needed =
+      chain.neededByClients(at: now, roots: roots)
+      + chain.neededByOlderClients(at: now, roots: roots)
+    return needed.map { certificate in
       .certificate(
         certificate === chain.leaf ? .leaf : .chain, path: certificatePath, certificate.facts)
     }
@@ -95,14 +103,14 @@ final class TLSCredentials: Sendable {
 
   /// Sets the certificate, chain and key that `context` uses for this type of key.
   func install(in context: OpaquePointer) throws(TLSError) {
-    guard let stack = CertificateStack(Array(chain.certificates.dropFirst())) else {
+    guard let stack = CertificateStack(Array(sentChain.certificates.dropFirst())) else {
       throw .fromErrorQueue()
     }
     ERR_clear_error()
     // The context takes its own references.
     let leaf = unsafe chain.leaf.pointer
     // Without a chain, a client's context completes one from its CAs.
-    let issuers = unsafe chain.certificates.count > 1 ? stack.pointer : nil
+    let issuers = unsafe sentChain.certificates.count > 1 ? stack.pointer : nil
     defer { withExtendedLifetime(stack) {} }
     if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, issuers, 1) == 1 { return }
     guard let error = OpenSSLError.takeFirst() else {
@@ -121,7 +129,7 @@ final class TLSCredentials: Sendable {
     -> TLSError
   {
     if try unsafe accepts(leafWith: [], in: context) {
-      for other in chain.certificates.dropFirst() {
+      for other in sentChain.certificates.dropFirst() {
         if try unsafe accepts(leafWith: [other], in: context) { continue }
         let facts = other.facts
         return .weakChainCertificate(

@@ -21,7 +21,7 @@ package enum TLSWarning: Hashable, Sendable {
   case notYetValid(path: String, subject: String, notBefore: Int64)
   /// Clients have ignored the common name for years.
   case noSubjectAlternativeName(path: String)
-  /// A certificate that no client needs is expired, or not valid yet.
+  /// A certificate is expired or not valid yet, and the chain reaches a root without it.
   case invalidSpare(path: String, subject: String)
   /// `reason` is OpenSSL's text.
   case unverified(path: String, subject: String, reason: String)
@@ -105,7 +105,8 @@ extension TLSWarning: CustomStringConvertible {
       "\(path): the leaf has no DNS name or IP address as a subject alternative name: "
         + "clients reject it"
     case .invalidSpare(let path, let subject):
-      "\(path): `\(subject)` is expired or not valid yet, but clients do not need it"
+      "\(path): `\(subject)` is expired or not valid yet: if it is a cross-certificate, clients "
+        + "that have only the older root need a valid one; otherwise remove it"
     case .unverified(let path, let subject, let reason):
       "\(path): `\(subject)` fails verification: \(reason)"
     case .notStrictlyValid(let path, let subject, let reason):

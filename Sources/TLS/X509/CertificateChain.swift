@@ -43,8 +43,7 @@ struct CertificateChain: Sendable {
   /// This chain with the first certificate of `key` in front; nil if no leaf has this key. If the
   /// others form one path from there, each is followed by its issuer. Otherwise they keep their order.
   ///
-  /// A root with a valid cross-certificate comes last. OpenSSL's clients stop at the first root that
-  /// they are sent, so those with only the older root would never reach the cross-certificate.
+  /// A root with a valid cross-certificate comes last: it is not sent, and is no part of that path.
   ///
   /// - Parameter now: Unix time.
   func ordered(for key: PrivateKey, at now: Int64) -> CertificateChain? {
@@ -55,11 +54,31 @@ struct CertificateChain: Sendable {
     let leaf = rest.remove(at: owner)
     // The key of a CA in the chain was given by mistake.
     if owner > 0, rest.contains(where: leaf.hasSigned) { return nil }
-    let valid = rest.filter { $0.isValid(at: now) }
-    let crossSigned = rest.filter { root in valid.contains { $0.isCrossCertificate(of: root) } }
+    let crossSigned = Self.crossSignedRoots(among: rest, at: now)
     rest.removeAll { crossSigned.contains(where: $0.isSame) }
     let path = Self.path(from: leaf, throughAll: rest) ?? [leaf] + rest
     return CertificateChain(certificates: path + crossSigned)
+  }
+
+  /// An ordered chain as a handshake has it: without the roots that have a valid cross-certificate.
+  ///
+  /// A client that trusts such a root has it already, and no place in the chain suits every library.
+  /// With only the older root, OpenSSL fails if the newer root comes before its cross-certificate, and
+  /// Java if it comes last. With only the newer root, GnuTLS fails if that root follows the older one.
+  ///
+  /// - Parameter now: Unix time.
+  func sent(at now: Int64) -> CertificateChain {
+    let others = Array(certificates.dropFirst())
+    let crossSigned = Self.crossSignedRoots(among: others, at: now)
+    return CertificateChain(
+      certificates: [leaf] + others.filter { !crossSigned.contains(where: $0.isSame) })
+  }
+
+  private static func crossSignedRoots(among certificates: [Certificate], at now: Int64)
+    -> [Certificate]
+  {
+    let valid = certificates.filter { $0.isValid(at: now) }
+    return certificates.filter { root in valid.contains { $0.isCrossCertificate(of: root) } }
   }
 
   /// Each certificate followed by its issuer; nil if some are left over.
@@ -100,6 +119,21 @@ struct CertificateChain: Sendable {
     }
     guard causesAlarm, let verified = roots.verify(self, at: now) else { return needed }
     return needed.filter { verified.contains(where: $0.isSame) }
+  }
+
+  /// The further valid certificates that clients need if they lack a cross-signed root of the file.
+  ///
+  /// - Parameter now: Unix time.
+  func neededByOlderClients(at now: Int64, roots: KnownRoots) -> [Certificate] {
+    let sent = sent(at: now)
+    if sent.certificates.count == certificates.count { return [] }
+    let neededByAll = neededByClients(at: now, roots: roots)
+    let path = sent.neededByClients(at: now, roots: roots)
+    // Where two roots have signed each other, the last step only leads back to the first root.
+    let steps = path.indices.prefix { index in
+      !path[..<index].contains { $0.hasSigned(path[index]) }
+    }
+    return path[steps].filter { $0.isValid(at: now) && !neededByAll.contains(where: $0.isSame) }
   }
 
   /// For a server's chain whose key is not at hand: its leaf is the one that has signed no other.

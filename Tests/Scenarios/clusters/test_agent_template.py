@@ -9,13 +9,14 @@ import subprocess
 
 import pytest
 
-from harness import openbao, real
+from harness import libraries, openbao, real
 from harness.certs import REPOSITORY
 from harness.polling import wait_until
 
 pytestmark = pytest.mark.vault
 
 TEMPLATE = REPOSITORY / "scripts/packaging/debian/agent-template.hcl"
+NAME = "vault.example.com"
 AGENT = """
 vault {{
   address = "{address}"
@@ -77,12 +78,6 @@ def assert_no_warning(binary, chain, key):
     assert "warning" not in report
 
 
-def connect_with_curl(run, root):
-    subprocess.run(
-        ["curl", "-sS", "--cacert", root, "--connect-to", f"::127.0.0.1:{run.port}",
-         "https://vault.example.com/"], check=True)
-
-
 @pytest.mark.parametrize("server", ["vault", "openbao"])
 def test_a_client_that_trusts_only_the_root_connects(
     server, binary, serving, certificates, tmp_path
@@ -97,7 +92,7 @@ def test_a_client_that_trusts_only_the_root_connects(
             wait_until("the files", lambda: key.exists() and chain.exists())
 
     assert_no_warning(binary, chain, key)
-    connect_with_curl(serving("-c", chain, "-k", key, tls=False), root)
+    libraries.connect_with_curl(serving("-c", chain, "-k", key, tls=False).port, root, NAME)
 
 
 @pytest.fixture
@@ -147,4 +142,7 @@ def test_clients_with_either_root_connect_after_a_root_rotation(
     run = serving("-c", chain, "-k", key, tls=False)
     for trusted in (old, new):
         (tmp_path / "root.pem").write_text(trusted["certificate"])
-        connect_with_curl(run, tmp_path / "root.pem")
+        libraries.connect_with_curl(run.port, tmp_path / "root.pem", NAME)
+        libraries.connect_with_gnutls(run.port, tmp_path / "root.pem", NAME)
+        if libraries.HAS_JAVA:
+            libraries.compile_java(tmp_path)(run.port, tmp_path / "root.pem")
