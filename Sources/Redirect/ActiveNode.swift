@@ -168,8 +168,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
     case .otherActiveNodes: "look for a clone, a restored copy, or one node under two names"
     case .lastKnownNode: "use a DNS name for all nodes, or a load balancer, as the seed"
     case .activeNodeDeregistered:
-      "give Vault a service_registration block, and restart the standbys first and the active "
-        + "node last"
+      "start the Consul agent on that node's host; only if that agent runs, give Vault a "
+        + "service_registration block, and restart the standbys first and the active node last"
     case .unresolvedTarget: "check that clients can resolve it"
     }
   }

@@ -119,6 +119,11 @@ struct LostRegistrationTests {
     #expect(!deployment.fixture.status.warnings.contains(.lastKnownNode))
   }
 
+  @Test func theRemedyBeginsWithTheAgentAndNotWithARestartOfVault() throws {
+    let remedy = try #require(warning().fixture.status.warnings.first).remedy
+    #expect(remedy.hasPrefix("start the Consul agent"))
+  }
+
   @Test func aProbeFromWithinTheGraceRaisesNothing() throws {
     let deployment = try Deployment()
     deployment.list([Self.standby])

@@ -75,7 +75,10 @@ struct ConsulSource: MemberSource {
   /// header is the local agent's setting, and the servers may still deny.
   private var emptyHint: String {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
-    var causes = ["the name is wrong", "Vault is not up", "Vault has left consul at a SIGHUP"]
+    var causes = [
+      "the name is wrong", "Vault is not up", "its consul agents are stopped",
+      "Vault has left consul at a SIGHUP",
+    ]
     if settings.access.token != .none {
       causes.append("the token lacks service:read and node:read")
     } else {

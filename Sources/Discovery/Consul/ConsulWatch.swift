@@ -143,6 +143,7 @@ struct ConsulWatch {
       reason = safe(failure.reason)
       isRefused = failure.kind == .refused
       if failure.isSocketDenied { faults.insert(.consulSocketDenied) }
+      if failure.lacksCABundle { faults.insert(.noCABundle) }
     case .success(let response) where response.status != 200:
       reason = self.reason(of: response)
       retryAfter = response.retryAfter

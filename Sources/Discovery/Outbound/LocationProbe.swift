@@ -8,6 +8,8 @@ package struct LocationProbe {
     /// The response to `/v1/sys/health`; with https, over a verified connection.
     case response(NodeState, text: String, cluster: String?)
     case unreachable(String)
+    /// Nothing can be verified on this host.
+    case noCABundle(String)
     /// The port speaks TLS and the target is http, or the reverse.
     case wrongScheme
     case wrongName(String)
@@ -108,6 +110,7 @@ package struct LocationProbe {
       case .unknownIssuer: .unknownIssuer(failure.reason)
       case .invalidCertificate: .invalidCertificate(failure.reason)
       case nil where failure.kind == .clientCertificate: .clientCertificateRequired(failure.reason)
+      case nil where failure.lacksCABundle: .noCABundle(failure.reason)
       case nil: .unreachable(failure.reason)
       }
     }

@@ -118,6 +118,8 @@ struct OutboundFailure: Error, Equatable, Sendable {
   var tlsFault: TLSFault?
   /// Whether the permissions of a Unix socket, or of a directory above it, forbid the connection.
   var isSocketDenied = false
+  /// Whether the system's CAs were to be used, and cannot be loaded.
+  var lacksCABundle = false
 }
 
 /// Whether `text` is visible ASCII and spaces (RFC 9110 §5.5), and so cannot end a field and start

@@ -31,6 +31,14 @@ struct TransferError {
       return connectFailure(atUnixSocket: path)
     }
     let isVault = request.service == .vault
+    // libcurl itself reads no other CAs than the system's.
+    if code == CURLE_SSL_CACERT_BADFILE {
+      let option = isVault ? "--vault-cacert" : "CONSUL_CACERT"
+      var failure = failure(
+        .local, "this host has no usable CA bundle: set \(option), or install ca-certificates")
+      failure.lacksCABundle = true
+      return failure
+    }
     if isClientCertificateRejected {
       let prefix = isVault ? "VAULT" : "CONSUL"
       let variables = "\(prefix)_CLIENT_CERT and \(prefix)_CLIENT_KEY"
@@ -122,7 +130,7 @@ struct TransferError {
     case CURLE_COULDNT_RESOLVE_HOST: .unresolved
     case CURLE_OPERATION_TIMEDOUT: .timedOut
     case CURLE_SSL_CONNECT_ERROR, CURLE_PEER_FAILED_VERIFICATION: .tls
-    case CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_OUT_OF_MEMORY: .local
+    case CURLE_SSL_CERTPROBLEM, CURLE_OUT_OF_MEMORY: .local
     case CURLE_FILESIZE_EXCEEDED: .tooLarge
     default: .broken
     }

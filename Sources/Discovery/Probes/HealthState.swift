@@ -29,7 +29,7 @@ enum HealthState: Equatable, Sendable {
   case untrusted(String, isWrongName: Bool)
   case unreachable(String)
   /// The fault is on our side: DNS, memory, or an unusable certificate file.
-  case notSent(String, isUnresolved: Bool)
+  case notSent(String, DiscoveryFault?)
   /// Not probed yet.
   case unknown
 
@@ -101,7 +101,7 @@ enum HealthState: Equatable, Sendable {
     switch self {
     case .expectsTLS: .expectsTLS
     case .untrusted(_, isWrongName: true): .nameNotInCertificate
-    case .notSent(_, isUnresolved: true): .unresolvedName
+    case .notSent(_, let fault): fault
     default: nil
     }
   }
@@ -158,8 +158,8 @@ struct HealthReport: Equatable, Sendable {
         case .refused, .reset: .refusing(failure.reason)
         case .tls: .untrusted(failure.reason, isWrongName: failure.tlsFault == .wrongName)
         case .clientCertificate: .unauthorized(failure.reason)
-        case .unresolved, .local:
-          .notSent(failure.reason, isUnresolved: failure.kind == .unresolved)
+        case .unresolved: .notSent(failure.reason, .unresolvedName)
+        case .local: .notSent(failure.reason, failure.lacksCABundle ? .noCABundle : nil)
         default: .unreachable(failure.reason)
         }
     case .success(let response):

@@ -60,7 +60,7 @@ struct ProbedNode {
     guard case .unresolved(let failure) = member.endpoint else { return }
     schedule = .never
     samplesLeft = 0
-    if let failure { result = .failed(.notSent(failure, isUnresolved: true), misses: 1) }
+    if let failure { result = .failed(.notSent(failure, .unresolvedName), misses: 1) }
   }
 
   /// Keeps the results, although the member's target or addresses may have changed.

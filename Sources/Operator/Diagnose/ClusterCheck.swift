@@ -4,6 +4,8 @@ import Redirect
 /// What discovery found: Consul and its token, the members, and the active node.
 struct ClusterCheck: DiagnosticCheck {
   static let activeNodeCheck = "active_node"
+  static let caBundleRemedy =
+    "give the nodes' root CA with --vault-cacert, or install ca-certificates if that CA is public"
 
   let table: NodeTable
   let nodeNameRemedy: NodeNameRemedy?
@@ -30,9 +32,12 @@ struct ClusterCheck: DiagnosticCheck {
       return "create a group just for the socket, let it open the socket and enter its directory, "
         + "and add it to the service with SupplementaryGroups=; see security.md"
     }
+    if table.faults.contains(.noCABundle) {
+      return "give Consul's CA with CONSUL_CACERT, or install ca-certificates if that CA is public"
+    }
     return "check Consul's address and --service; the token in CONSUL_HTTP_TOKEN or "
-      + "CONSUL_HTTP_TOKEN_FILE needs service:read and node:read; a Vault that has left Consul at a "
-      + "SIGHUP needs a restart"
+      + "CONSUL_HTTP_TOKEN_FILE needs service:read and node:read; start the Consul agents on Vault's "
+      + "hosts; a Vault that has left Consul at a SIGHUP needs a restart"
   }
 
   private var members: [CheckResult] {
@@ -89,6 +94,7 @@ struct ClusterCheck: DiagnosticCheck {
     switch node.state {
     case .unknown where node.fault == .notAllowed: allowRemedy
     case .unreachable where node.fault == .unresolvedName: "check the name, and this host's DNS"
+    case .unreachable where node.fault == .noCABundle: caBundleRemedy
     case .active, .standby, .performanceStandby: nil
     case .sealed: "unseal it"
     case .uninitialized: "join it to the cluster"

@@ -110,6 +110,8 @@ struct LocationCheck: DiagnosticCheck {
     case .unreachable(let reason):
       let remedy = "check the port and the firewall, or \(otherTarget)"
       return [.fail(name, "\(target.origin): \(reason)", remedy: remedy)]
+    case .noCABundle(let reason):
+      return [.fail(name, "\(target.origin): \(reason)", remedy: ClusterCheck.caBundleRemedy)]
     case .wrongScheme where target.scheme == .http:
       let remedy = "choose https with \(scheme)"
       return [

@@ -16,10 +16,13 @@ package func isDirectory(_ path: String) -> Bool {
 }
 
 /// Whether the last name of the path is a symbolic link, even one that leads nowhere.
-package func isLink(_ path: String) -> Bool {
-  var status = stat()
-  // lstat(2) fills `status` if it returns 0.
-  return unsafe lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFLNK
+package func isLink(_ path: String) -> Bool { symbolicLinkText(at: path) != nil }
+
+/// The path that a symbolic link holds; nil for any other file.
+func symbolicLinkText(at path: String) -> String? {
+  var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
+  // readlink(2) leaves the array's last byte, so the text ends with a NUL.
+  return unsafe readlink(path, &buffer, buffer.count - 1) > 0 ? String(untilNUL: buffer) : nil
 }
 
 /// Whether a user who owns nothing, and is only in this group, may read the file or directory at an

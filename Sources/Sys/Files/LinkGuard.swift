@@ -126,7 +126,7 @@ package struct LinkGuard: Sendable {
       if status.isLink {
         if rest.isEmpty, !followsLastLink { return nil }
         links += 1
-        guard links <= Self.linksMax, let target = Self.target(ofLink: next) else { return nil }
+        guard links <= Self.linksMax, let target = symbolicLinkText(at: next) else { return nil }
         if target.utf8.first == UInt8(ascii: "/") { way = [] }
         rest = Self.names(in: target) + rest
         continue
@@ -147,12 +147,6 @@ package struct LinkGuard: Sendable {
     var status = stat()
     // lstat(2) fills `status` if it returns 0.
     return unsafe lstat(path, &status) == 0 ? status : nil
-  }
-
-  private static func target(ofLink path: String) -> String? {
-    var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
-    // readlink(2) leaves the array's last byte, so the text ends with a NUL.
-    return unsafe readlink(path, &buffer, buffer.count - 1) > 0 ? String(untilNUL: buffer) : nil
   }
 }
 

@@ -10,6 +10,7 @@ import pytest
 
 from harness.authority import Authority
 from harness.consul import entry
+from harness.hosts import OWN_MOUNTS
 from harness.vault import StandInVault
 
 NAME_ONLY = "basicConstraints = CA:FALSE\nsubjectAltName = DNS:localhost\n"
@@ -50,6 +51,27 @@ def only(found: dict[str, str], check: str, status: str, text: str):
 
 def node_with(pair) -> StandInVault:
     return StandInVault(types.SimpleNamespace(chain=pair.certificate, key=pair.key))
+
+
+@pytest.mark.parametrize("mode", ["consul", "verified", "direct", "seed", "consul's TLS"])
+def test_a_missing_ca_bundle_is_named(binary, consul, certificates, mode):
+    hide = [*OWN_MOUNTS, "sh", "-c", 'mount -t tmpfs tmpfs /etc/ssl/certs && exec "$@"', "sh"]
+    if subprocess.run([*hide, "true"], check=False).returncode != 0:
+        pytest.skip("platform lacks mount namespaces")
+    with StandInVault(certificates) as vault:
+        consul.set([entry("localhost", port=vault.port)])
+        url = f"https://127.0.0.1:{vault.port}"
+        words = {
+            "consul": ["-S", consul.address], "verified": ["-S", "--verify-target", consul.address],
+            "direct": ["--vault-addr", url], "seed": ["--vault-seed", url], "consul's TLS": [url]}
+        done = subprocess.run(
+            [*hide, binary, "--diagnose", "--json", "--bind", "127.0.0.1", *words[mode]],
+            capture_output=True, text=True, check=False)
+    first = next(
+        check for check in json.loads(done.stdout)["checks"] if "bundle" in check["message"])
+    option = "CONSUL_CACERT" if mode == "consul's TLS" else "--vault-cacert"
+    assert option in first["remedy"] and "ca-certificates" in first["remedy"], done.stdout
+    assert done.returncode == 69 and "firewall" not in done.stdout
 
 
 def test_a_healthy_setup(run, consul, certificates):

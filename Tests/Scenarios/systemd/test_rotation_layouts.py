@@ -202,6 +202,20 @@ def test_files_that_the_service_has_lost_are_refused_until_the_remedy(host, dama
     assert code == 0 and "warning" not in text and host.served() == "new", text
 
 
+@pytest.mark.parametrize("files", [
+    "install -m 700 -d /run/closed; mv *.pem /run/closed; ln -s /run/closed/*.pem .",
+    "install -m 700 -d v1; mv *.pem v1; ln -s v1/*.pem .",
+    "chmod 700 ."])
+def test_the_printed_commands_open_a_pair_in_a_closed_directory(host, files):
+    host.arrange(Layout("serves", files, is_running=False))
+    check = f"setpriv --reuid front --regid front --clear-groups {PROGRAM} {PAIR} --check-config"
+    code, text = host.run(check)
+    assert code != 0 and "mode 700" in text, text
+    host.type("\n".join(text.split("`")[1::2]))
+    host.systemd.systemctl("start")
+    assert host.served() == "old"
+
+
 def test_a_script_may_chown_a_first_pair(host):
     host.arrange(Layout("serves", "rm *.pem", is_running=False))
     text = host.type(f"""
