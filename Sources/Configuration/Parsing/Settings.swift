@@ -20,6 +20,8 @@ package struct Settings {
   private(set) var environmentError: CommandError?
   package private(set) var warnings: [String] = []
   let environment: [String: String]
+  /// Settings whose value seems to have swallowed further options.
+  private var joined: [(setting: Setting, argument: JoinedArgument)] = []
   private let files: Files
   private let context: ValueContext
 
@@ -42,16 +44,11 @@ package struct Settings {
       credentialsDirectory: environment["CREDENTIALS_DIRECTORY"],
       workingDirectory: workingDirectory, fileExists: files.exists)
     var words = arguments[...]
-    while let word = words.first {
-      if word == "--" {
-        let rest = words.dropFirst().map { Token(flag: .consulAddress, value: $0) }
-        add(from: .commandLine) { rest }
-        break
-      } else if word.hasPrefix("@") {
-        addFile(String(words.removeFirst().dropFirst()))
-      } else {
-        add(from: .commandLine) { () throws(CommandError) in try Token.removeFirst(from: &words) }
-      }
+    while !words.isEmpty {
+      let remaining = words
+      let errorCount = errors.count
+      addOption(from: &words)
+      noteIfJoined(remaining.dropLast(words.count), errorsFrom: errorCount)
     }
     addVariables()
     for setting in all {
@@ -108,15 +105,29 @@ package struct Settings {
   }
 
   /// Adds the origin to an error that was found after the merge.
-  package func locate(_ error: CommandError) -> CommandError {
+  package func locate(_ found: CommandError) -> CommandError {
+    let error = explainingJoinedArgument(found)
     let named = error.flags.flatMap { flag in all.filter { $0.key.name == flag } }
     let exact = named.first { error.value != nil && $0.value == error.value }
     guard let setting = exact ?? named.first,
       exact != nil || named.allSatisfy({ $0.key != setting.key || $0.origin == setting.origin })
     else { return error }
-    var error = error.at(setting.origin)
-    if let hint = setting.value.flatMap(leftoverSyntax) { error.message += "; \(hint)" }
-    return error
+    var located = error.at(setting.origin)
+    if let hint = setting.value.flatMap(leftoverSyntax) { located.message += "; \(hint)" }
+    return located
+  }
+
+  /// For an error that was found after the merge: names several options in one argument as its cause.
+  package func explainingJoinedArgument(_ error: CommandError) -> CommandError {
+    let inEffect = joined.filter { all.contains($0.setting) }
+    if let own = inEffect.first(where: { error.flags.contains($0.setting.key.name) }) {
+      return own.argument.explaining(error)
+    }
+    // An option that is missing may be among the swallowed ones.
+    guard error.exitCode == .usage, let other = inEffect.first else { return error }
+    var extended = error
+    extended.message = "\(other.argument.explanation). As given, \(error.message)"
+    return extended
   }
 
   mutating func warn(_ setting: Setting, _ reason: String) {
@@ -126,6 +137,36 @@ package struct Settings {
 
   private func parse(_ token: Token, from origin: Origin) throws(CommandError) -> [Setting] {
     try Setting.parse(token, from: origin, in: context)
+  }
+
+  /// Removes one option with its value from the front of `words`, or all that follows `--`.
+  private mutating func addOption(from words: inout ArraySlice<String>) {
+    if words.first == "--" {
+      let rest = words.dropFirst().map { Token(flag: .consulAddress, value: $0) }
+      words = []
+      add(from: .commandLine) { rest }
+    } else if words.first?.hasPrefix("@") == true {
+      addFile(String(words.removeFirst().dropFirst()))
+    } else {
+      add(from: .commandLine) { () throws(CommandError) in try Token.removeFirst(from: &words) }
+    }
+  }
+
+  /// - Parameters:
+  ///   - arguments: those that were just added.
+  ///   - firstError: the index of their first error, if they have any.
+  private mutating func noteIfJoined(_ arguments: ArraySlice<String>, errorsFrom firstError: Int) {
+    guard firstError == errors.count else {
+      // An error in a line of a file is not the argument's.
+      if case .file = errors[firstError].origin { return }
+      guard let argument = JoinedArgument(invalid: arguments) else { return }
+      errors[firstError] = argument.explaining(errors[firstError])
+      return
+    }
+    guard let argument = JoinedArgument(withLaterOption: arguments), let setting = all.last,
+      setting.origin == .commandLine, let value = setting.value, !files.exists(value)
+    else { return }
+    joined.append((setting, argument))
   }
 
   private mutating func add(from origin: Origin, _ tokens: () throws(CommandError) -> [Token]) {

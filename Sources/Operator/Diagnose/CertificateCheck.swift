@@ -5,6 +5,7 @@ import TLS
 /// The listener's own certificates, and the other TLS files.
 struct CertificateCheck: DiagnosticCheck {
   let tls: TLSConfiguration?
+  let settings: Settings
   /// Unix time.
   let now: Int64
 
@@ -16,7 +17,8 @@ struct CertificateCheck: DiagnosticCheck {
     do {
       context = try tls.load(tickets: TicketKeyRing())
     } catch {
-      return Set(([error] + tls.fileErrors).map { "\(CommandError(tls: $0, in: tls))" }).sorted()
+      let errors = ([error] + tls.fileErrors).map { CommandError(tls: $0, in: tls) }
+      return Set(errors.map { "\(settings.explainingJoinedArgument($0))" }).sorted()
         .map { .fail(name, $0, remedy: "fix this before a restart: the service would not start") }
     }
     let rejections = context.rejections(at: now)

@@ -21,7 +21,8 @@ func runChecks(
   let table = discoverOnce(configuration)
   let nodeNameRemedy = NodeNameRemedy(for: configuration.discovery)
   let checks: [any DiagnosticCheck] = [
-    CertificateCheck(tls: configuration.tls, now: WallClock.now()),
+    CertificateCheck(
+      tls: configuration.tls, settings: configuration.settings, now: WallClock.now()),
     ClusterCheck(table: table, nodeNameRemedy: nodeNameRemedy),
     LocationCheck(
       table: table, nodeNameRemedy: nodeNameRemedy, security: vaultSecurity,
