@@ -111,4 +111,11 @@ struct ConfigurationCheckTests {
     let flags = Set(FlagSpec.all.values.map(\.key))
     #expect(Set(OptionKey.allCases).subtracting(flags) == [.consulHostPort])
   }
+
+  @Test func aClientCertificateWithoutItsLeafIsOnlyAWarning() throws {
+    let variables = ["VAULT_CLIENT_CERT": "{intermediate}", "VAULT_CLIENT_KEY": "{key}"]
+    let (exitCode, lines) = try checkConfig("--vault-addr https://a", variables)
+    #expect(exitCode == .success)
+    #expect(lines.contains { $0.hasPrefix("warning: ") && $0.contains("has no leaf") }, "\(lines)")
+  }
 }

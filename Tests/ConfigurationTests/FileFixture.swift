@@ -24,6 +24,7 @@ enum Files {
       "rsaChain": try Scratch.join(rsa.certificate, intermediate.pair.certificate),
       "rsaKey": rsa.key, "second": second.certificate, "secondKey": second.key,
       "weak": weak.certificate, "weakKey": weak.key, "ca": root.pair.certificate,
+      "intermediate": intermediate.pair.certificate,
       "expiredCA": expiredCA.certificate, "directory": Scratch.directory, "device": "/dev/zero",
       "empty": try Scratch.write(" \n\n", "empty"),
       "large": try Scratch.write(String(repeating: "x", count: 2 << 20), "large"),

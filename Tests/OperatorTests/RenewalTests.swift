@@ -35,6 +35,20 @@ import Testing
     #expect(try live("key.pem~") == Scratch.read(second.key))
   }
 
+  @Test(arguments: [FakeHost.RenewalMode.byHand, .hook])
+  func aChainWithoutItsLeafIsNotBlamedOnTheKey(mode: FakeHost.RenewalMode) throws {
+    try host.renew(first)
+    let intermediate = try Authority("intermediate", issuer: authority)
+    let leaf = try intermediate.issue("localhost")
+    let issuers = Authority.Pair(certificate: intermediate.pair.certificate, key: leaf.key)
+    #expect(try host.renew(issuers, as: mode) == .configuration)
+    #expect(host.hasPrinted("has no leaf") && !host.hasPrinted("use the key"))
+
+    let mismatch = Authority.Pair(certificate: leaf.certificate, key: second.key)
+    #expect(try host.renew(mismatch, as: mode) == .configuration)
+    #expect(host.hasPrinted("use the key") && !host.hasPrinted("has no leaf"))
+  }
+
   @Test(arguments: [true, false]) func withoutARecordTheLaterPairWins(isSourceLater: Bool) throws {
     try host.renew(isSourceLater ? first : second)
     #expect(host.setUp("\(simplest) \(flags(isSourceLater ? second : first))") == .success)

@@ -120,6 +120,35 @@ import Testing
     #expect(error(key: issuers) == .keyMismatch(certificatePath: chain, keyPath: issuers))
   }
 
+  @Test func `says that a file of issuers has no leaf`() throws {
+    let key = fixtures.ecdsaKey
+    for file in [fixtures.intermediate, try Scratch.join(fixtures.root, fixtures.intermediate)] {
+      let found = try #require(error(certificate: file, key: key))
+      #expect(found == .keyMismatch(certificatePath: file, keyPath: key, hasNoLeaf: true))
+      #expect(found.description.contains("has no leaf"))
+      #expect(found.description.contains("fullchain.pem"))
+    }
+  }
+
+  @Test func `takes a CA for a leaf if it is self-signed or has a host's name`() throws {
+    let named = try fixtures.intermediateAuthority.issue(
+      "named", extensions: "basicConstraints=CA:TRUE\nsubjectAltName=IP:127.0.0.1")
+    #expect(error(certificate: named.certificate, key: named.key) == nil)
+    let key = fixtures.ecdsaKey
+    let chain = try Scratch.join(fixtures.intermediate, named.certificate)
+    for file in [fixtures.root, named.certificate, chain] {
+      #expect(
+        error(certificate: file, key: key) == .keyMismatch(certificatePath: file, keyPath: key))
+    }
+  }
+
+  @Test func `does not blame the file for the key of one of its CAs`() throws {
+    let file = try Scratch.join(fixtures.intermediate, fixtures.root)
+    let key = fixtures.rootAuthority.pair.key
+    #expect(error(certificate: file, key: key) == .keyMismatch(certificatePath: file, keyPath: key))
+    #expect(error(certificate: file, key: fixtures.intermediateAuthority.pair.key) == nil)
+  }
+
   @Test func `refuses a weak key`() throws {
     let weak = try fixtures.intermediateAuthority.issue("weak", key: ["rsa:1024"])
     let error = error(certificate: weak.certificate, key: weak.key)

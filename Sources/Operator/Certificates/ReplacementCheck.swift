@@ -97,7 +97,9 @@ struct ReplacementCheck {
 
   private mutating func report(_ error: TLSError, in tls: TLSConfiguration) {
     var line = "\(error)"
-    if case .keyMismatch = error { line += "; use the key that this certificate was issued for" }
+    if case .keyMismatch(_, _, _, hasNoLeaf: false) = error {
+      line += "; use the key that this certificate was issued for"
+    }
     problems.append((isError: true, line))
     exitCode = CommandError(tls: error, in: tls).exitCode
   }

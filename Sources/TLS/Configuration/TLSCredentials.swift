@@ -44,7 +44,8 @@ final class TLSCredentials: Sendable {
     guard let chain = certificates.ordered(for: key, at: now) else {
       let keyCount = keyFile.items.count { $0.kind == .privateKey }
       throw .keyMismatch(
-        certificatePath: certificatePath, keyPath: keyPath, hasMoreKeys: keyCount > 1)
+        certificatePath: certificatePath, keyPath: keyPath, hasMoreKeys: keyCount > 1,
+        hasNoLeaf: certificates.lacksLeaf(for: key))
     }
     self.chain = chain
     sentChain = chain.sent(at: now)

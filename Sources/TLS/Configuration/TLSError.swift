@@ -13,8 +13,10 @@ package enum TLSError: Error, Equatable, Sendable {
   case damaged(path: String, reason: String)
   /// A daemon cannot prompt for the password.
   case encryptedKey(path: String)
-  /// With `hasMoreKeys`, the key's file has further keys, which were not tried.
-  case keyMismatch(certificatePath: String, keyPath: String, hasMoreKeys: Bool = false)
+  /// With `hasMoreKeys`, the key's file has further keys, which were not tried. With `hasNoLeaf`, the
+  /// certificate's file has only a leaf's issuers, so no key would do.
+  case keyMismatch(
+    certificatePath: String, keyPath: String, hasMoreKeys: Bool = false, hasNoLeaf: Bool = false)
   /// Two pairs have keys of the same type, but a context can serve only one key of each type.
   case sameKeyType(firstPath: String, secondPath: String, key: String)
   case ticketKeys(path: String, reason: String)
@@ -50,7 +52,7 @@ package enum TLSError: Error, Equatable, Sendable {
     switch self {
     case .file(let path, _), .empty(let path), .beingWritten(let path),
       .notPEM(let path, _, _), .damaged(let path, _), .encryptedKey(let path),
-      .keyMismatch(_, let path, _), .sameKeyType(_, let path, _),
+      .keyMismatch(_, let path, _, _), .sameKeyType(_, let path, _),
       .weakChainCertificate(let path, _, _, _),
       .ticketKeys(let path, _), .tooWeak(let path, _), .unusable(let path, _):
       path
@@ -71,7 +73,10 @@ extension TLSError: CustomStringConvertible {
     case .damaged(let path, let reason): "\(path): is damaged: \(reason)"
     case .encryptedKey(let path):
       "\(path): the key is encrypted: decrypt it with `openssl pkey -in … -out …`"
-    case .keyMismatch(let certificate, let key, let hasMoreKeys):
+    case .keyMismatch(let certificate, let key, _, hasNoLeaf: true):
+      "\(key): has no certificate in \(certificate): that file has no leaf, only CAs; use the full "
+        + "chain, which certbot calls fullchain.pem"
+    case .keyMismatch(let certificate, let key, let hasMoreKeys, hasNoLeaf: false):
       "\(key): is not the key of any leaf certificate in \(certificate)"
         + (hasMoreKeys ? "; the file has several keys, and only the first is read" : "")
     case .sameKeyType(let first, let second, let key):

@@ -48,9 +48,8 @@ struct CertificateChain: Sendable {
   /// - Parameter now: Unix time.
   func ordered(for key: PrivateKey, at now: Int64) -> CertificateChain? {
     defer { ERR_clear_error() }
+    guard let owner = index(of: key) else { return nil }
     var rest = certificates
-    let owner = rest.firstIndex { unsafe X509_check_private_key($0.pointer, key.pointer) == 1 }
-    guard let owner else { return nil }
     let leaf = rest.remove(at: owner)
     // The key of a CA in the chain was given by mistake.
     if owner > 0, rest.contains(where: leaf.hasSigned) { return nil }
@@ -58,6 +57,20 @@ struct CertificateChain: Sendable {
     rest.removeAll { crossSigned.contains(where: $0.isSame) }
     let path = Self.path(from: leaf, throughAll: rest) ?? [leaf] + rest
     return CertificateChain(certificates: path + crossSigned)
+  }
+
+  /// Whether the file evidently has only the issuers of that key's certificate, as certbot's
+  /// `chain.pem` does. A leaf may call itself a CA, but is then self-signed or has a host's name.
+  func lacksLeaf(for key: PrivateKey) -> Bool {
+    defer { ERR_clear_error() }
+    guard index(of: key) == nil, certificates.allSatisfy(\.isAuthority) else { return false }
+    let lowest = withLeafFirst.leaf
+    return !lowest.isSelfSigned && lowest.hostNames.isEmpty
+  }
+
+  /// Of the first certificate with this key. It leaves errors in OpenSSL's queue.
+  private func index(of key: PrivateKey) -> Int? {
+    certificates.firstIndex { unsafe X509_check_private_key($0.pointer, key.pointer) == 1 }
   }
 
   /// An ordered chain as a handshake has it: without the roots that have a valid cross-certificate.
