@@ -28,7 +28,7 @@ package struct HostCheck {
   private static func stateFileProblem(_ path: String) -> String? {
     do { _ = try SavedState.replaceableFile(at: path) } catch { return "\(error)" }
     return ReplaceableFile.directoryProblem(
-      of: path, remedy: "create it, or set StateDirectory= in the unit")
+      of: path, remedy: "create it, or set StateDirectory= in the unit and restart the service")
   }
 
   /// Whether this host has the address, and this user may listen on it.

@@ -136,7 +136,8 @@ struct Requirement {
     guard let flag = addressFlags[socket.name] else { return nil }
     return Requirement(
       isMet: false,
-      otherwise: "with systemd's socket `\(socket.name)`: set ListenStream= in its unit",
+      otherwise: "with systemd's socket `\(socket.name)`: set ListenStream= in its unit, run "
+        + "`systemctl daemon-reload`, stop the service, restart the socket, and start the service",
       warns: flag == .bind ? [.port] : [], refuses: [flag])
   }
 }

@@ -173,7 +173,7 @@ package final class DiscoveryThread: @unchecked Sendable {
           .localAddressesUnknown,
           """
           this machine's own addresses are unknown: a redirect to itself may go unnoticed; \
-          a systemd unit needs AF_NETLINK in RestrictAddressFamilies=
+          a systemd unit needs AF_NETLINK in RestrictAddressFamilies=, and then a restart
           """,
           metadata: ["reason": "\(failure)"])
       }

@@ -8,6 +8,9 @@ import Testing
 /// A rotation lets a copy of the unit open the files, if the service lacks the key's group.
 @Suite struct ReadTrialTests {
   private static let running = "User=front;ActiveState=active"
+  private static let steps =
+    "run `systemctl daemon-reload`, repeat this command, and only then run "
+    + "`systemctl restart vault-redirector`"
 
   let site: OwnUnitSite
   var host: FakeHost { site.host }
@@ -55,7 +58,7 @@ import Testing
     #expect(try host.renew(site.second, as: mode) == .configuration)
     #expect(host.files == before && host.isLink(site.key) && host.operations == [])
     let message = try #require(host.output.last)
-    for part in ["cannot read \(site.key),", "SupplementaryGroups=ssl-cert", "daemon-reload"] {
+    for part in ["cannot read \(site.key),", "SupplementaryGroups=ssl-cert", Self.steps] {
       #expect(message.contains(part))
     }
   }
@@ -112,13 +115,14 @@ import Testing
     #expect(host.warnings.count == 2)
     #expect(host.hasPrinted("warning: cannot try the files as the service"))
     #expect(host.hasPrinted("because it was a symbolic link"))
+    #expect(host.hasPrinted(Self.steps))
   }
 
-  @Test func aUnitThatHasChangedOnDiskNeedsAReloadAndARepetition() throws {
+  @Test func aUnitThatHasChangedOnDiskNeedsAReloadARepetitionAndARestart() throws {
     site.setUnit("\(Self.running);NeedDaemonReload=yes")
     #expect(try host.renew(site.second) == .success)
     #expect(host.warnings.count == 1)
-    #expect(host.hasPrinted("run `systemctl daemon-reload`, and then repeat this command"))
+    #expect(host.hasPrinted(Self.steps))
   }
 
   @Test func theCopyReportsTheKernelsResultForEachFile() {

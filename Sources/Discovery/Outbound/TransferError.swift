@@ -82,7 +82,9 @@ struct TransferError {
       ? "the server may be overloaded or stuck, so that its backlog is full"
       : SystemError.text(of: systemError)
     var reason = "cannot connect to \(path): \(cause)"
-    if isDenied { reason += "; a service needs the socket's group in SupplementaryGroups=" }
+    if isDenied {
+      reason += "; a service needs the socket's group in SupplementaryGroups=, and then a restart"
+    }
     return OutboundFailure(kind: kind, reason: sanitized(reason), isSocketDenied: isDenied)
   }
 

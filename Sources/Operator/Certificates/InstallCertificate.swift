@@ -4,9 +4,14 @@ import TLS
 
 /// `vault-redirector-install-certificate`: checks a new pair, and only then gives it to the service.
 struct InstallCertificate {
+  /// The running process keeps its user, groups and environment, so it may not see the new pair.
+  static let stepsAfterUnitChange =
+    "run `systemctl daemon-reload`, repeat this command, and only then run "
+    + "`systemctl restart vault-redirector`"
   private static let wrapperRemedy =
-    "set VAULT_REDIRECTOR_CERT_PATH and VAULT_REDIRECTOR_KEY_PATH in the unit's environment, or "
-    + "check the pair with `vault-redirector --check-replacement`, and copy it yourself"
+    "check the pair with `vault-redirector --check-replacement`, and copy it yourself; or set "
+    + "VAULT_REDIRECTOR_CERT_PATH and VAULT_REDIRECTOR_KEY_PATH in the unit's environment, "
+    + stepsAfterUnitChange
 
   let request: RenewalRequest
   let host: any Host
@@ -100,7 +105,7 @@ struct InstallCertificate {
       if service.needsDaemonReload {
         host.complain(
           "warning: \(service.name) has changed on disk, and the files' access follows the unit that "
-            + "systemd has loaded; run `systemctl daemon-reload`, and then repeat this command")
+            + "systemd has loaded; \(Self.stepsAfterUnitChange)")
       }
       // A script may give a first pair to the service afterwards.
       let isBinding = refusesUnreadable && !installation.createsFile

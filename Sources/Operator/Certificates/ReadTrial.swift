@@ -70,13 +70,13 @@ struct ReadTrial {
   private var untriedWarnings: [String] {
     installation.changedAccess.map { file in
       "\(file.path) has new permissions, because \(file.reason), so the service may be unable to "
-        + "read it; before a restart, \(remedy)"
+        + "read it; \(remedy)"
     }
   }
 
-  /// The repeated command gives the files to that group.
+  /// The repeated command gives the files to that group, which only a new process has.
   private var remedy: String {
-    "add SupplementaryGroups=\(host.layout.group) to the unit, run `systemctl daemon-reload`, and "
-      + "repeat this command"
+    "add SupplementaryGroups=\(host.layout.group) to the unit, "
+      + InstallCertificate.stepsAfterUnitChange
   }
 }

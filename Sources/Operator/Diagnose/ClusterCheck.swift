@@ -30,7 +30,7 @@ struct ClusterCheck: DiagnosticCheck {
     }
     if table.faults.contains(.consulSocketDenied) {
       return "create a group just for the socket, let it open the socket and enter its directory, "
-        + "and add it to the service with SupplementaryGroups=; see security.md"
+        + "add it to the service with SupplementaryGroups=, and restart the service; see security.md"
     }
     if table.faults.contains(.noCABundle) {
       return "give Consul's CA with CONSUL_CACERT, or install ca-certificates if that CA is public"

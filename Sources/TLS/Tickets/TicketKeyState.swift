@@ -61,7 +61,7 @@ package struct TicketKeyState: Sendable {
     } catch {
       return error
     }
-    let remedy = "RuntimeDirectory= in a unit makes one below /run"
+    let remedy = "RuntimeDirectory= in a unit makes one below /run, at the service's next start"
     return ReplaceableFile.directoryProblem(of: path, remedy: remedy).map {
       .ticketKeys(path: path, reason: $0)
     }

@@ -202,6 +202,18 @@ def test_files_that_the_service_has_lost_are_refused_until_the_remedy(host, dama
     assert code == 0 and "warning" not in text and host.served() == "new", text
 
 
+def test_the_printed_remedy_makes_a_hook_s_pair_live(host):
+    """The running process lacks the group, so a reload cannot read the new files."""
+    hook = f"cd /etc/new; LEGO_CERT_PATH=chain.pem LEGO_CERT_KEY_PATH=key.pem {INSTALL}"
+    host.arrange(LAYOUTS["links"])
+    code, text = host.run(hook)
+    assert code == 78, text
+    reload, restart = text.split("`")[1::2]
+    host.save_unit(Layout("serves", unit="User=front\nSupplementaryGroups=ssl-cert"))
+    host.type(f"{reload}; {hook}; {restart}")
+    assert host.served() == "new"
+
+
 @pytest.mark.parametrize("files", [
     "install -m 700 -d /run/closed; mv *.pem /run/closed; ln -s /run/closed/*.pem .",
     "install -m 700 -d v1; mv *.pem v1; ln -s v1/*.pem .",
