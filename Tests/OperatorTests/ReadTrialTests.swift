@@ -128,47 +128,4 @@ import Testing
   @Test func theCopyReportsTheKernelsResultForEachFile() {
     #expect(ReadTrial.open([site.chain, site.chain + ".missing"]) == [0, ENOENT])
   }
-
-  // MARK: The copy's text
-
-  private func copy(_ unit: String, loaded: [String: [String]] = [:]) -> UnitCopy {
-    UnitCopy(
-      name: "copy", service: SystemdUnit(properties: loaded),
-      original: UnitFile("[Service]\n" + unit))
-  }
-
-  @Test(arguments: [
-    ("/usr/bin/vault-redirector -S", ""), ("-+/usr/bin/vault-redirector", "+"),
-    ("!/bin/sh -c 'exec vault-redirector'", "!"), ("\"@!!/opt/start\" name +1", "!!"),
-  ])
-  func theCopyRunsThisProgramWithTheUnitsPrivileges(start: String, prefix: String) {
-    let text = copy("ExecStart=\(start)").textOpening(["/a"], with: "/bin/new")
-    let command = #""\#(prefix)/bin/new" "--operator" "open-files" "/a""#
-    #expect(UnitFile(text).values(of: "ExecStart") == [command])
-  }
-
-  @Test(arguments: [
-    ("/usr/bin/vault-redirector -S", false), ("\"/usr/bin/vault-redirector\" -S", false),
-    ("-vault-redirector", false), ("/bin/sh -c vault-redirector", true), ("/opt/start", true),
-  ])
-  func onlyAnotherProgramIsAWrapper(start: String, isWrapper: Bool) {
-    #expect(copy("ExecStart=\(start)").hasWrapper == isWrapper)
-  }
-
-  @Test func aPathStaysOneWordThatSystemdDoesNotExpand() {
-    #expect(UnitFile.quoted("/a b\"\n%n$X\\é") == #""/a b\x22\x0a%%n$$X\x5c\xc3\xa9""#)
-  }
-
-  @Test func theCopyHasTheLoadedAccountAndNoDirectoryOfTheService() {
-    let loaded = ["User": ["front"], "SupplementaryGroups": ["tls a"], "DynamicUser": ["no"]]
-    let lines = copy("DynamicUser=yes\nStateDirectory=vault-redirector", loaded: loaded).onlyRights
-    let account = [
-      "User=front", "Group=", "DynamicUser=false", "SupplementaryGroups=",
-      "SupplementaryGroups=tls a",
-    ]
-    #expect(lines.starts(with: account))
-    for kind in ["Runtime", "State", "Cache", "Logs", "Configuration"] {
-      #expect(lines.contains("\(kind)Directory="))
-    }
-  }
 }

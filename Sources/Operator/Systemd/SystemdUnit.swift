@@ -68,6 +68,8 @@ struct SystemdUnit: Equatable {
     let isStartingAgain = self["ActiveState"] == "activating" && restarts > 0
     return self["SubState"].hasPrefix("auto-restart") || isStartingAgain
   }
+  /// Of a service that is stopped, or waits for `RestartSec=`.
+  var hasNoProcess: Bool { isStopped || self["SubState"].hasPrefix("auto-restart") }
   /// Changes with each start.
   var invocationID: String { self["InvocationID"] }
 
@@ -99,6 +101,11 @@ struct SystemdUnit: Equatable {
     (properties["EnvironmentFiles"] ?? []).map {
       $0.split(separator: " ").dropLast().joined(separator: " ")
     }
+  }
+
+  /// The paths of the drop-ins that other units have too, such as those in `service.d`.
+  var sharedDropIns: [String] {
+    words("DropInPaths").filter { fileName(of: parentDirectory(of: $0)) != name + ".d" }
   }
 
   /// The socket units that start a service.

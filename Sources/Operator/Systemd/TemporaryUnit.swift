@@ -27,7 +27,10 @@ final class TemporaryUnit {
     }
     let name = "vault-redirector-diagnose." + String(UInt32.random(in: 0 ... .max), radix: 36)
     let original = UnitFile(try host.query(["cat", SystemdUnit.service]))
-    copy = UnitCopy(name: name, service: service, original: original)
+    let inherited = service.sharedDropIns.compactMap { try? host.text($0) }
+    copy = UnitCopy(
+      name: name, service: service, original: original,
+      inherited: UnitFile(inherited.joined(separator: "\n\n")))
     outputDirectory = "/run/\(name).d"
   }
 
@@ -73,19 +76,24 @@ final class TemporaryUnit {
   private func install(_ text: String, dropIn: [String], _ sockets: [SystemdUnit])
     throws(CommandError)
   {
-    let path = "\(Self.unitDirectory)/\(copy.unitName)"
     var lines = copy.oneShot(outputIn: outputDirectory) + dropIn
     // Only for root: the unit may contain a secret, and the output the environment.
-    try create(path, text, .root)
+    try create("\(Self.unitDirectory)/\(copy.unitName)", text, .root)
     for socket in sockets {
       let name = "\(copy.name)-\(socket.name)"
       let text = copy.copy(of: socket).joined(separator: "\n")
       try create("\(Self.unitDirectory)/\(name)", text, .everyone)
+      try addDropIn(UnitCopy.withoutActions, to: name)
       lines += ["[Unit]", "Requires=\(name)"]
     }
     for stream in ["stdout", "stderr"] { try create("\(outputDirectory)/\(stream)", "", .root) }
-    // This name sorts after the drop-ins for all services.
-    try create("\(path).d/~copy.conf", lines.joined(separator: "\n"), .everyone)
+    try addDropIn(lines, to: copy.unitName)
+  }
+
+  private func addDropIn(_ lines: [String], to unit: String) throws(CommandError) {
+    // This name sorts after the drop-ins for all units of a type.
+    let path = "\(Self.unitDirectory)/\(unit).d/~copy.conf"
+    try create(path, lines.joined(separator: "\n"), .everyone)
   }
 
   private func create(

@@ -10,11 +10,20 @@ struct UnitCopy {
     "Environment", "EnvironmentFile", "PassEnvironment", "UnsetEnvironment",
   ]
 
+  /// The drop-in of every copy, also of a socket. A failed copy must not reboot the host, whatever the
+  /// unit or a drop-in for all units says.
+  static let withoutActions = [
+    "[Unit]", "FailureAction=none", "SuccessAction=none", "StartLimitAction=none",
+    "JobTimeoutAction=none",
+  ]
+
   /// Without `.service`.
   let name: String
   let service: SystemdUnit
   /// The service's unit and its drop-ins.
   let original: UnitFile
+  /// Those of the drop-ins that systemd applies to the copy too, such as the ones for all services.
+  var inherited = UnitFile("")
 
   var unitName: String { name + ".service" }
 
@@ -31,7 +40,36 @@ struct UnitCopy {
 
   /// Only `[Service]`, and without `Sockets=`: dependencies would start or stop other units.
   private var settings: [UnitFile.Assignment] {
-    original.assignments.filter { !["Sockets", "ExecStart"].contains($0.key) }
+    // A oneshot unit cannot have `ExitType=cgroup`.
+    let leftOut = ["Sockets", "ExecStart", "ExitType", "NFTSet"]
+    return original.assignments.filter { !leftOut.contains($0.key) }
+      + firewallEntries.map { .init(key: "NFTSet", value: $0) }
+  }
+
+  /// The entries of `NFTSet=`, by which the copy passes the same firewall as the service.
+  ///
+  /// When a unit ends, systemd removes its user and group from their sets, even if another unit still
+  /// runs with them. While the service runs, they are in those sets without the copy's entries.
+  private var firewallEntries: [String] {
+    let lines = original.values(of: "NFTSet")
+    let reset = lines.lastIndex(of: "") ?? lines.startIndex
+    let entries = lines[reset...].flatMap { $0.split(whereSeparator: \.isWhitespace) }
+    let kept = entries.filter { entry in
+      let isForControlGroup = entry.drop(while: "\"'".contains).hasPrefix("cgroup:")
+      return isForControlGroup || service.hasNoProcess
+    }
+    return kept.map(String.init)
+  }
+
+  /// What is left out of the copy's text comes back with an inherited drop-in. Only then is it reset,
+  /// because an older systemd logs a key that it does not know.
+  private var inheritedResets: [String] {
+    var lines: [String] = []
+    if !inherited.values(of: "ExitType").isEmpty { lines.append("ExitType=main") }
+    if !inherited.values(of: "NFTSet").isEmpty {
+      lines += ["NFTSet="] + firewallEntries.map { "NFTSet=\($0)" }
+    }
+    return lines.map(UnitFile.expandingServiceName)
   }
 
   /// - Throws: that a wrapper starts the daemon. The wrapper might ignore the command, and start a
@@ -68,12 +106,12 @@ struct UnitCopy {
 
   /// The drop-in that runs the command once, and keeps its output in this directory.
   func oneShot(outputIn directory: String) -> [String] {
-    [
+    Self.withoutActions + [
       "[Service]", "Type=oneshot", "RemainAfterExit=yes", "Restart=no", "RestartForceExitStatus=",
       "WatchdogSec=0", "TimeoutStartSec=2min", "SuccessExitStatus=64 66 69 71 78",
       "ExecCondition=", "ExecStartPre=", "ExecStartPost=", "ExecStop=", "ExecStopPost=", "PIDFile=",
       "StandardOutput=file:\(directory)/stdout", "StandardError=file:\(directory)/stderr",
-    ]
+    ] + inheritedResets
   }
 
   /// The rest of that drop-in, for a copy with the sandbox.
