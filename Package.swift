@@ -98,8 +98,8 @@ let package = Package(
     .target(name: "GuardPage", path: "Tests/GuardPage", swiftSettings: safety),
     .target(name: "CTestEnvironment", path: "Tests/CTestEnvironment", publicHeadersPath: "."),
     .target(
-      name: "TestSupport", dependencies: ["Sys", "CTestEnvironment"], path: "Tests/TestSupport",
-      swiftSettings: safety),
+      name: "TestSupport", dependencies: ["Sys", "Telemetry", "CTestEnvironment"],
+      path: "Tests/TestSupport", swiftSettings: safety),
     .target(
       name: "RelaySimulation",
       dependencies: ["Passthrough", "Redirect", "Serving", "Sys", "Telemetry", "TestSupport"],

@@ -117,11 +117,22 @@ package struct DiscoveryConfiguration: Sendable {
 
   /// The files with the client certificates for Consul and the nodes.
   package var certificateFiles: Set<String> {
-    var files = [probeSettings?.security.certificateFile]
-    if case .consul(let source) = source, source.access.endpoints.contains(where: \.usesTLS) {
-      files.append(source.access.security.certificateFile)
-    }
-    return Set(files.compactMap(\.self))
+    Set([probeSettings?.security, consulSecurity].compactMap { $0?.certificateFile })
+  }
+
+  /// The configured CAs that verify the nodes, and those that verify Consul.
+  package var authoritiesInUse: [AuthoritySource] {
+    // With Consul, only https nodes are probed.
+    let probesUseTLS = urls?.addresses.contains { $0.target.scheme == .https } ?? true
+    let nodeSecurity = probesUseTLS ? probeSettings?.security : nil
+    let verifying = [nodeSecurity, consulSecurity].compactMap(\.self).filter(\.verifies)
+    return verifying.compactMap(\.authoritySource)
+  }
+
+  /// Nil unless Consul is queried over TLS.
+  private var consulSecurity: OutboundSecurity? {
+    guard case .consul(let source) = source else { return nil }
+    return source.access.endpoints.contains(where: \.usesTLS) ? source.access.security : nil
   }
 
   /// Nil if probes are off.

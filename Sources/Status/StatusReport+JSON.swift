@@ -69,12 +69,12 @@ extension StatusReport {
 
   private func writeExpiring(to json: inout JSONText) {
     for (key, list) in [
-      ("certificates", certificates(.leaf, .chain, .outbound)),
+      ("certificates", certificates(.leaf, .chain, .outbound, .serverAuthority)),
       ("client_cas", certificates(.clientAuthority)),
       ("revocation_lists", revocationLists),
     ] {
       json.list(key, list.items) { json, one in
-        if case .certificate(let role, _, _) = one { json.member("role", role.rawValue) }
+        if let role = one.certificate?.role { json.member("role", role.rawValue) }
         json.member(key == "revocation_lists" ? "issuer" : "subject", one.name)
         json.member("not_after", WallClock.text(one.end))
         json.member("days_left", one.daysLeft(at: now))

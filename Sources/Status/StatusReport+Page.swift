@@ -294,12 +294,13 @@ extension StatusReport.Severity {
 
 extension Expiring {
   fileprivate var kind: String {
-    switch self {
-    case .certificate(.leaf, _, let facts): "server certificate, \(facts.key)"
-    case .certificate(.chain, _, _): "chain certificate"
-    case .certificate(.clientAuthority, _, _): "client CA"
-    case .certificate(.outbound, _, _): "outbound client certificate"
-    case .revocationList: "CRL"
+    guard let (role, facts) = certificate else { return "CRL" }
+    return switch role {
+    case .leaf: "server certificate, \(facts.key)"
+    case .chain: "chain certificate"
+    case .clientAuthority: "client CA"
+    case .outbound: "outbound client certificate"
+    case .serverAuthority: "server CA in \(option)"
     }
   }
 }

@@ -178,7 +178,6 @@ extension StatusReport {
     allExpiring.items.compactMap { one in
       let severity = one.severity(at: now)
       if severity == .fine { return nil }
-      let what = if case .certificate = one { "certificate" } else { "CRL" }
       let left = Duration.seconds(one.end - now.epochSeconds)
       let end =
         if one.isNotYetValid(at: now) {
@@ -188,7 +187,15 @@ extension StatusReport {
         } else {
           "expires in \(left.humanReadable)"
         }
-      return Problem(severity: severity, text: "The \(what) of \(one.name) \(end)")
+      let text =
+        switch one {
+        case .certificate: "The certificate of \(one.name) \(end)"
+        case .serverAuthority(let option, let path, _):
+          "The longest-lived CA in \(option)" + (path.map { " (\($0.clipped(to: 256)))" } ?? "")
+            + ", \(one.name), \(end): add its successor"
+        case .revocationList: "The CRL of \(one.name) \(end)"
+        }
+      return Problem(severity: severity, text: text)
     }
   }
 }

@@ -52,7 +52,9 @@ package struct StatusReport: Sendable {
     self.setup = setup
     self.readiness = readiness
     self.process = process
-    self.expiring = Set(expiring).sorted { ($0.end, $0.name) < ($1.end, $1.name) }
+    self.expiring = Set(expiring).sorted {
+      ($0.end, $0.name, $0.option) < ($1.end, $1.name, $1.option)
+    }
     let hosts = readiness.snapshot.status.nodes.compactMap { Self.parts(ofURL: $0.name)?.host }
     let occurrences = Dictionary(grouping: hosts, by: \.self)
     sharedHosts = Set(occurrences.filter { $0.value.count > 1 }.keys)
@@ -99,7 +101,7 @@ package struct StatusReport: Sendable {
   func certificates(_ roles: Expiring.Role...) -> Excerpt<Expiring> {
     excerpt(
       expiring.filter { one in
-        if case .certificate(let role, _, _) = one { roles.contains(role) } else { false }
+        if let role = one.certificate?.role { roles.contains(role) } else { false }
       })
   }
 
@@ -126,7 +128,7 @@ extension Expiring {
   var name: String {
     let name =
       switch self {
-      case .certificate(_, _, let facts): facts.subject
+      case .certificate(_, _, let facts), .serverAuthority(_, _, let facts): facts.subject
       case .revocationList(_, let issuer, _, _): issuer
       }
     // Names are unbounded, and the response size is limited.
@@ -139,7 +141,16 @@ extension Expiring {
     return Int64(days.rounded(.down))
   }
 
-  func isNotYetValid(at now: Moment) -> Bool { start > now.epochSeconds }
+  /// The flag or variable that names a server CA; empty for any other entry.
+  var option: String {
+    if case .serverAuthority(let option, _, _) = self { option } else { "" }
+  }
+
+  /// Never for the servers' CA, which may be a successor that was added ahead of time.
+  func isNotYetValid(at now: Moment) -> Bool {
+    if case .serverAuthority = self { return false }
+    return start > now.epochSeconds
+  }
 
   func severity(at now: Moment) -> StatusReport.Severity {
     if isNotYetValid(at: now) { return .alarm }

@@ -36,13 +36,7 @@ struct TLSReloaderTests {
 
   private func reload(with pair: Authority.Pair) throws {
     try Scratch.write(Scratch.read(pair.certificate) + Scratch.read(pair.key), to: path)
-    let poller = try Poller()
-    try poller.add(reloader.reloaded.fileDescriptor, .read, token: 0)
-    reloader.reload()
-    while reloader.isReloading {
-      _ = try poller.wait(milliseconds: 60_000)
-      reloader.reloaded.clear()
-    }
+    try reloader.reloadAndWait()
   }
 
   @Test func aReloadPublishesTheNewCertificate() throws {
@@ -58,5 +52,17 @@ struct TLSReloaderTests {
     try reload(with: authority.issue("new"))
     #expect(servedName == "new")
     #expect(!reloader.status.load().hasFailedReload)
+  }
+}
+
+extension TLSReloader {
+  func reloadAndWait() throws {
+    let poller = try Poller()
+    try poller.add(reloaded.fileDescriptor, .read, token: 0)
+    reload()
+    while isReloading {
+      _ = try poller.wait(milliseconds: 60_000)
+      reloaded.clear()
+    }
   }
 }

@@ -1,6 +1,7 @@
 @testable import Discovery
 import Redirect
 import Telemetry
+import TestSupport
 import Testing
 
 @Suite("The metrics and the node table of discovery")

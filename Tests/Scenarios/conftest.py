@@ -214,8 +214,11 @@ def every_metric(binary, certificates, vault, tmp_path_factory) -> Metrics:
     words += ["--passthrough-listen", "127.0.0.1:0"]
     with StandInConsul() as consul:
         consul.set([entry("vault-a", port=vault.port)])
+        client = {"VAULT_CLIENT_CERT": str(certificates.chain),
+                  "VAULT_CLIENT_KEY": str(certificates.key)}
         run = Redirector(
-            *words, consul.address, binary=binary, log=directory / "log", listeners=4)
+            *words, consul.address, binary=binary, log=directory / "log", listeners=4,
+            environment=client)
         try:
             run.wait_for_event("active_node_changed")
             return scrape(run)

@@ -256,6 +256,7 @@ import Testing
     let names = context.expiring.map { item in
       switch item {
       case .certificate(let role, _, let facts): "\(role.rawValue) \(facts.commonName ?? "")"
+      case .serverAuthority(let option, _, _): option
       case .revocationList(_, let issuer, _, _): issuer
       }
     }

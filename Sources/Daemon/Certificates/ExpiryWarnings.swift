@@ -9,8 +9,9 @@ struct ExpiryWarnings {
 
   /// Logs one line when a third of a lifetime is left, one when a sixth is left, and one at the
   /// end. If the clock was ahead and is set back, the warnings come again at their time.
-  mutating func warn(of expiring: [Expiring], in log: Log) {
-    let now = WallClock.now()
+  ///
+  /// - Parameter now: Unix time.
+  mutating func warn(of expiring: [Expiring], at now: Int64, in log: Log) {
     var stages: [Expiring: ExpiryStage] = [:]
     for one in Set(expiring) {
       let stage = one.stage(at: now)
@@ -34,6 +35,17 @@ extension Log {
           "role": "\(role.rawValue)", "subject": "\(facts.subject)", "serial": "\(facts.serial)",
           "expires": "\(end)", "file": "\(path)",
         ])
+    case .serverAuthority(let option, let path, let facts):
+      var metadata: Metadata = [
+        "role": "\(Expiring.Role.serverAuthority.rawValue)", "subject": "\(facts.subject)",
+        "serial": "\(facts.serial)", "expires": "\(end)", "option": "\(option)",
+      ]
+      if let path { metadata["file"] = "\(path)" }
+      warning(
+        hasExpired ? .certificateExpired : .certificateExpiring,
+        hasExpired
+          ? "the longest-lived CA in \(option) has expired: add its successor"
+          : "the longest-lived CA in \(option) expires soon: add its successor", metadata: metadata)
     case .revocationList(let path, let issuer, _, _):
       warning(
         hasExpired ? .crlExpired : .crlExpiring,

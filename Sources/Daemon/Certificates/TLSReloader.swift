@@ -6,9 +6,9 @@ import TLS
 import Telemetry
 
 /// Keeps all TLS files up to date, on its own thread named `credentials`: reloads the listeners'
-/// files, rotates ticket keys, and warns before anything expires, outbound client certificates
-/// included. Loading a long CRL takes seconds and a file system can hang, so on the main thread
-/// this would delay signals.
+/// files, rotates ticket keys, and warns before anything expires, including the client certificates
+/// and CAs for Consul and the nodes. Loading a long CRL takes seconds and a file system can hang, so
+/// on the main thread this would delay signals.
 ///
 /// It polls the files when inotify reports a change, and again every 400 ms until they settle. It
 /// also polls every 10 seconds, because some file systems report no changes.
@@ -35,6 +35,7 @@ final class TLSReloader: @unchecked Sendable {
 
   private let configuration: TLSConfiguration?
   private let outboundPaths: Set<String>
+  private let serverAuthorities: [AuthoritySource]
   private let log: Log
   private let logWriter: LogWriter
   private let wakeup: Wakeup
@@ -63,9 +64,10 @@ final class TLSReloader: @unchecked Sendable {
   init?(
     _ daemon: DaemonConfiguration, log: Log, logWriter: LogWriter, metrics: MetricsRegistry
   ) throws(CommandError) {
-    if daemon.tls == nil, daemon.discovery.certificateFiles.isEmpty { return nil }
     configuration = daemon.tls
     outboundPaths = daemon.discovery.certificateFiles
+    serverAuthorities = daemon.discovery.authoritiesInUse
+    if daemon.tls == nil, outboundPaths.isEmpty, serverAuthorities.isEmpty { return nil }
     self.log = log
     self.logWriter = logWriter
     if let tls = daemon.tls {
@@ -181,12 +183,16 @@ final class TLSReloader: @unchecked Sendable {
     watch?.releaseRetired()
   }
 
-  /// Only for their dates: each outbound connection reads the files itself.
+  /// Only for their dates: each outbound connection reads the files itself. Discovery logs why a file
+  /// is unusable, and its last known dates are kept.
   private func readOutboundCertificates() {
     for path in outboundPaths {
-      // Discovery logs why a file is unusable. Its last known dates are kept.
       guard let found = try? Expiring.outbound(in: path) else { continue }
       status.update { $0.outbound[path] = found }
+    }
+    for source in serverAuthorities {
+      guard let last = try? source.authorities.lastToExpire(option: source.name) else { continue }
+      status.update { $0.serverAuthorities[source.name] = last }
     }
   }
 
@@ -252,7 +258,7 @@ final class TLSReloader: @unchecked Sendable {
     }
     unlogged.warnings = []
     loggedWarnings = Set(warnings)
-    expiry.warn(of: status.load().expiring, in: log)
+    expiry.warn(of: status.load().expiring, at: WallClock.now(), in: log)
     logStaleTicketKeys()
   }
 

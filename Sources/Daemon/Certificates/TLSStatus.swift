@@ -14,6 +14,8 @@ struct TLSStatus: Sendable {
   var listener: [Expiring]?
   /// The outbound client certificates by path, as they could last be read.
   var outbound: [String: [Expiring]] = [:]
+  /// For Consul and for the nodes, the CA that expires last, by the option that names it.
+  var serverAuthorities: [String: Expiring] = [:]
   /// Warnings about the files in effect, without expiries.
   var warnings: [TLSWarning] = []
   var rejections: [CertificateVerdict.Rejection] = []
@@ -25,7 +27,9 @@ struct TLSStatus: Sendable {
   private(set) var consecutiveFailures = 0
   private(set) var lastReload = WallClock.now()
 
-  var expiring: [Expiring] { (listener ?? []) + outbound.values.joined() }
+  var expiring: [Expiring] {
+    (listener ?? []) + outbound.values.joined() + serverAuthorities.values
+  }
 
   /// If so, a file's old content is in effect.
   var hasFailedReload: Bool { consecutiveFailures > 0 }
@@ -74,7 +78,7 @@ struct TLSStatus: Sendable {
   private static func certificateFamilies(_ expiring: [Expiring]) -> [MetricFamily] {
     let selected = Expiring.Role.allCases.flatMap { role in
       first(expiring) { one in
-        guard case .certificate(role, _, let facts) = one else { return nil }
+        guard let (ownRole, facts) = one.certificate, ownRole == role else { return nil }
         return [
           ("cn", (facts.commonName ?? "").clipped(to: labelBytesMax)),
           ("serial", facts.serial.clipped(to: labelBytesMax)), ("key", facts.key),

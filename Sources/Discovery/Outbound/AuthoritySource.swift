@@ -2,7 +2,7 @@ package import TLS
 
 /// The option or variable that names the trusted CAs. The first one that is set wins, in the order
 /// of the Vault and Consul CLIs.
-package struct AuthoritySource {
+package struct AuthoritySource: Hashable, Sendable {
   package let name: String
   package let authorities: ServerAuthorities
 

@@ -3,8 +3,8 @@ package import TLS
 
 /// TLS of an outgoing connection: how to check the server, and which certificate to present.
 package struct OutboundSecurity: Hashable, Sendable {
-  /// The trusted CAs; nil for the system's.
-  package var authorities: ServerAuthorities?
+  /// The trusted CAs, and the option that names them; nil for the system's.
+  var authoritySource: AuthoritySource?
   /// The PEM file with our certificate; set together with `keyFile`.
   package var certificateFile: String?
   /// The PEM file with the certificate's private key.
@@ -18,6 +18,9 @@ package struct OutboundSecurity: Hashable, Sendable {
 
   /// Verifies the server by the system's CAs, and presents no certificate.
   package init() {}
+
+  /// Nil for the system's.
+  package var authorities: ServerAuthorities? { authoritySource?.authorities }
 }
 
 extension OutboundSecurity {
@@ -65,17 +68,16 @@ extension OutboundSecurity {
     verifies = verification.isOn
     if let source {
       let name = source.name
-      let authorities = source.authorities
       if name.hasPrefix("--"), !verifies {
         throw .invalid(
           option: name, reason: "has no effect with \(verification.variable): unset one of them")
       }
       do {
-        warnings = try authorities.check(at: WallClock.now()).map { "\(name): \($0)" }
+        warnings = try source.authorities.check(at: WallClock.now()).map { "\(name): \($0)" }
       } catch {
         throw .credentials(options: name, error)
       }
-      self.authorities = authorities
+      authoritySource = source
       if !verifies { warnings = ["\(name): has no effect with \(verification.variable)"] }
     }
     if let name = environment[variable("TLS_SERVER_NAME")] {

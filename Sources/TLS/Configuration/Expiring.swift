@@ -8,16 +8,29 @@ package enum Expiring: Hashable, Sendable {
     case clientAuthority = "client_ca"
     /// An outbound client certificate for Consul or Vault, or one of its chain.
     case outbound = "shown"
+    case serverAuthority = "server_ca"
   }
 
   case certificate(Role, path: String, CertificateFacts)
+  /// Of the CAs that verify Consul or the nodes, the one that expires last. `option` is the flag or
+  /// variable that names them, and `path` is nil if that has the PEM text itself.
+  case serverAuthority(option: String, path: String?, CertificateFacts)
   /// `issuer` is in RFC 2253 form.
   case revocationList(path: String, issuer: String, lastUpdate: Int64, nextUpdate: Int64)
+
+  /// Nil for a CRL.
+  package var certificate: (role: Role, facts: CertificateFacts)? {
+    switch self {
+    case .certificate(let role, _, let facts): (role, facts)
+    case .serverAuthority(_, _, let facts): (.serverAuthority, facts)
+    case .revocationList: nil
+    }
+  }
 
   /// The first second of validity.
   package var start: Int64 {
     switch self {
-    case .certificate(_, _, let facts): facts.notBefore
+    case .certificate(_, _, let facts), .serverAuthority(_, _, let facts): facts.notBefore
     case .revocationList(_, _, let lastUpdate, _): lastUpdate
     }
   }
@@ -25,7 +38,7 @@ package enum Expiring: Hashable, Sendable {
   /// The last second of validity.
   package var end: Int64 {
     switch self {
-    case .certificate(_, _, let facts): facts.notAfter
+    case .certificate(_, _, let facts), .serverAuthority(_, _, let facts): facts.notAfter
     case .revocationList(_, _, _, let nextUpdate): nextUpdate
     }
   }
@@ -50,6 +63,8 @@ package enum Expiring: Hashable, Sendable {
     return switch self {
     case .certificate(_, let path, let facts):
       .expired(path: path, subject: facts.subject, notAfter: facts.notAfter)
+    case .serverAuthority(let option, let path, let facts):
+      .expired(path: path ?? option, subject: facts.subject, notAfter: facts.notAfter)
     case .revocationList(let path, let issuer, _, let nextUpdate):
       .revocationListExpired(path: path, issuer: issuer, nextUpdate: nextUpdate)
     }

@@ -29,6 +29,16 @@ package enum ServerAuthorities: Hashable, Sendable {
     return warnings + facts.compactMap { $0.invalidity(at: now, path: name) }
   }
 
+  /// The CA that expires last, after which no server is verified; nil if there is none. A server's own
+  /// CA may expire earlier, but the files do not show which one that is.
+  ///
+  /// - Parameter option: the flag or variable that names these CAs.
+  package func lastToExpire(option: String) throws(TLSError) -> Expiring? {
+    let (certificates, _) = try read()
+    let last = certificates.map(\.facts).max { $0.notAfter < $1.notAfter }
+    return last.map { .serverAuthority(option: option, path: path, $0) }
+  }
+
   /// Makes `context`, an `SSL_CTX` for clients, trust these CAs and no others.
   ///
   /// They go into a store of their own. libcurl fills the context's default store, before or after
@@ -67,12 +77,14 @@ package enum ServerAuthorities: Hashable, Sendable {
     }
   }
 
-  private var name: String {
+  private var path: String? {
     switch self {
     case .file(let path), .tree(let path): path
-    case .pem: "the value"
+    case .pem: nil
     }
   }
+
+  private var name: String { path ?? "the value" }
 
   /// Empty if they cannot be read.
   var roots: [Certificate] { (try? read().0.filter(\.isSelfSigned)) ?? [] }

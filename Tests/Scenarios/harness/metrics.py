@@ -36,10 +36,11 @@ class Metrics:
     def closed(self, reason: str) -> float:
         return self("connections_closed_total", reason=reason)
 
-    def nonzero(self, name: str, label: str) -> dict[str, float]:
-        """The counts of a family that are not 0, by one of its labels."""
+    def nonzero(self, name: str, label: str, **labels: str) -> dict[str, float]:
+        """The counts of a family that have those labels and are not 0, by one of its labels."""
         return {
-            found[label]: value for key, found, value in self.samples if key == name and value}
+            found[label]: value for key, found, value in self.samples
+            if key == name and value and labels.items() <= found.items()}
 
 
 def check_format(text: str):

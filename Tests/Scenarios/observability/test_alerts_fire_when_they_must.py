@@ -219,6 +219,8 @@ CASES = {
         certificate("leaf", 6.9, 90), {4: "", 5: "CertificateExpires critical"}),
     "a certificate of the chain that has expired": (
         certificate("chain", -1, 90), {5: "CertificateExpires critical"}),
+    "the nodes' CA in its last 60 days": (
+        certificate("server_ca", 59, 3650), {5: "CertificateExpires critical"}),
     "a CA with a quarter of ten years left": (certificate("client_ca", 900, 3650), {1440: ""}),
     "a CA with half a year left": (
         certificate("client_ca", 179, 3650), {1440: "CertificateExpires warning"}),

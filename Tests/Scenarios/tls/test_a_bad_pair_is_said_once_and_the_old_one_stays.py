@@ -112,7 +112,7 @@ def test_one_that_is_refused_does_not_stop_the_other(
     install(authority.issue(kind=kind), *second)
     run.signal(signal.SIGHUP)
     metrics = wait_for_count(run, "tls_reloads_total", 1, result="failure")
-    served = metrics.nonzero("tls_certificate_not_after_timestamp_seconds", "serial")
+    served = metrics.nonzero("tls_certificate_not_after_timestamp_seconds", "serial", role="leaf")
     assert set(served) == {new.serial, old.serial}
     [line] = wait_for_failures(run, 1)
     assert reason.format(key=key, second=second) in line

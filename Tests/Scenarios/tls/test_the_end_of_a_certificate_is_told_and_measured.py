@@ -83,7 +83,7 @@ def test_after_a_reload_once_for_each_certificate(serving, authority, tmp_path):
         install(pair)
         run.signal(signal.SIGHUP)
         metrics = wait_for_count(run, "tls_reloads_total", count, result="success")
-        ends = metrics.nonzero("tls_certificate_not_after_timestamp_seconds", "serial")
+        ends = metrics.nonzero("tls_certificate_not_after_timestamp_seconds", "serial", role="leaf")
         assert ends == {pair.serial: seconds_of(pair, "enddate")}
     run.wait_for_line(lambda line: "event=certificate_expiring" in line and pairs[2].serial in line)
     assert [len(warnings(run, pair)) for pair in pairs] == [0, 1, 1]
@@ -181,6 +181,6 @@ def test_both_pairs_are_measured(serving, authority):
     pairs = [authority.issue(), authority.issue(kind=RSA)]
     words = [word for pair in pairs for word in ("-c", pair.certificate, "-k", pair.key)]
     metrics = scrape(serving(*words, tls=False))
-    ends = metrics.nonzero("tls_certificate_not_after_timestamp_seconds", "key")
+    ends = metrics.nonzero("tls_certificate_not_after_timestamp_seconds", "key", role="leaf")
     assert set(ends) == {"ECDSA P-256", "RSA 2048"}
     assert metrics("tls_last_reload_timestamp_seconds") > 0

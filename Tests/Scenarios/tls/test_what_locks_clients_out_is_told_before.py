@@ -78,7 +78,7 @@ def test_what_is_sent_with_the_leaf(serving, tmp_path, root):
     chain = join(tmp_path / "chain.pem", pair.certificate, again.certificate)
     run = serving("-c", chain, "-k", pair.key, tls=False)
     assert scrape(run).nonzero("tls_certificate_lifetime_seconds", "role") == {
-        "leaf": 365 * 86400 + 3600, "chain": 60 * 86400}
+        "leaf": 365 * 86400 + 3600, "chain": 60 * 86400, "server_ca": 3650 * 86400}
     [line] = told(run, "event=certificate_expiring")
     assert f"serial={again.serial}" in line and "role=chain" in line
 
