@@ -4,11 +4,14 @@ import os
 import pathlib
 import re
 import shlex
+import shutil
 import subprocess
 
 import pytest
 
 from harness import handbook
+from harness.consul import entry
+from harness.tls import client_context, fetch
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 README = (ROOT / "README.md").read_text()
@@ -91,6 +94,28 @@ def test_only_one_page_has_a_whole_unit():
     pages = [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
     found = [page.name for page in pages if re.search(r"(?m)^ExecStart=/", page.read_text())]
     assert found == ["own-unit.md"]
+
+
+def test_the_first_commands_work_without_certificates(
+    redirector, consul, help_text, tmp_path, monkeypatch
+):
+    shutil.copytree(ROOT / "scripts/lib", tmp_path / "scripts/lib")
+    shutil.copy(ROOT / "scripts/make-certs", tmp_path / "scripts")
+    monkeypatch.chdir(tmp_path)
+    prepare, serve = commands()[:2]
+    subprocess.run(prepare, shell=True, check=True)
+    program, *words = shlex.split(serve.replace("127.0.0.1:8500", consul.address))
+    assert program == "vault-redirector"
+    run = redirector(*words)
+    tls = client_context(tmp_path / "certs/ca.pem")
+    assert fetch(run, tls)[0].status == 503
+
+    consul.set([entry("vault-a")])
+    run.wait_for_event("active_node_changed")
+    response, _, _ = fetch(run, tls)
+    assert response.status == 307 and response["Location"].startswith("https://vault-a:")
+    port = re.search(r"on port (\d+)", README)[1]
+    assert re.search(rf"--port <[^(]*\(default:\s+{port}\)", help_text)
 
 
 def test_the_check_shows_a_redirect(serving, certificates, tmp_path):

@@ -1,0 +1,61 @@
+"""The checks around a rotation in operations.md give the right result for any order of the file."""
+
+import os
+import shlex
+import subprocess
+
+import pytest
+
+from harness import handbook
+from harness.authority import AUTHORITY, Authority, join
+
+
+@pytest.fixture
+def shell(binary, tmp_path):
+    """Runs commands in the test's directory, and returns the exit code and the output."""
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/vault-redirector").symlink_to(binary)
+    environment = os.environ | {"PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}"}
+
+    def run(commands):
+        done = subprocess.run(
+            ["bash", "-c", commands], cwd=tmp_path, env=environment, stdout=subprocess.PIPE,
+            text=True, timeout=60, check=False)
+        return done.returncode, done.stdout
+
+    return run
+
+
+@pytest.mark.parametrize("is_leaf_first", [True, False])
+def test_confirm_matches_only_the_served_leaf(serving, shell, tmp_path, is_leaf_first):
+    _, confirm, _ = handbook.blocks("operations", "Rotate a certificate")
+    issuer = Authority(tmp_path / "issuer", "Issuer", Authority(tmp_path / "root"))
+    served, renewed = issuer.issue(), issuer.issue()
+    live = join(tmp_path / "live.pem", served.certificate, issuer.certificate)
+    run = serving("-c", live, "-k", served.key, tls=False)
+
+    def confirm_pair(leaf):
+        order = [leaf, issuer] if is_leaf_first else [issuer, leaf]
+        join(tmp_path / "chain.pem", *(each.certificate for each in order))
+        join(tmp_path / "key.pem", leaf.key)
+        return shell(confirm.replace(":9090", f":{run.admin_port}"))
+
+    assert confirm_pair(renewed) == (1, "")
+    code, printed = confirm_pair(served)
+    (line,) = printed.splitlines()
+    assert code == 0 and served.serial in line and 'role="leaf"' in line
+
+
+def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path, monkeypatch):
+    serve, connect = handbook.commands("operations", "Try a chain with your clients")
+    old, new, other = (Authority(tmp_path / name, name) for name in ("old", "new", "other"))
+    cross = old.issue("new", extensions=AUTHORITY, key=new.pair.key)
+    leaf = new.issue(extensions="subjectAltName=DNS:vault.example.com")
+    join(tmp_path / "chain.pem", *(each.certificate for each in (leaf, new, cross, old)))
+    join(tmp_path / "key.pem", leaf.key)
+    monkeypatch.chdir(tmp_path)
+    run = redirector(*shlex.split(serve.replace("9443", "0"))[1:])
+
+    for root, result in [(old, (0, "accepted\n")), (new, (0, "accepted\n")), (other, (60, ""))]:
+        join(tmp_path / "ca.pem", root.certificate)
+        assert shell(connect.replace("9443", str(run.port))) == result
