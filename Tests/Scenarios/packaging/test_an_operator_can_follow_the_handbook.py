@@ -53,11 +53,11 @@ printf '%s %s.example.com\\n' 198.51.100.1 vault 192.0.2.10 vault-nodes \
 
 certificate() {
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=$1 \
-    -addext $2 -addext basicConstraints=CA:FALSE -out $3 -keyout $4
+    -addext $2 -addext basicConstraints=CA:FALSE -out $3 -keyout $4 -days ${5:-30}
 }
 certificate vault.example.com subjectAltName=DNS:vault.example.com chain.pem key.pem
 certificate vault-a.example.com \
-  subjectAltName=DNS:vault-a.example.com,DNS:vault-nodes.example.com node.crt node.key
+  subjectAltName=DNS:vault-a.example.com,DNS:vault-nodes.example.com node.crt node.key 60
 certificate app extendedKeyUsage=clientAuth app.crt app.key
 cat chain.pem node.crt >ca.pem
 cp chain.pem /usr/local/share/ca-certificates/redirector.crt
