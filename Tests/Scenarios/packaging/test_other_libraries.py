@@ -32,7 +32,7 @@ let package = Package(
     .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
     .target(
       name: "TestSupport", dependencies: ["Sys"], path: "Tests/TestSupport",
-      swiftSettings: safety),
+      exclude: ["LogCapture.swift"], swiftSettings: safety),
     .testTarget(
       name: "TLSTests", dependencies: ["TLS", "Sys", "TestSupport"], swiftSettings: safety),
   ])
