@@ -270,7 +270,7 @@ final class DiscoveryMachine {
     if case .reportedActive(let endpoint) = cause, endpoint == decision.target?.knownEndpoint {
       health.confirm(at: now)
     }
-    publisher.publish(decision, health)
+    publisher.publish(decision, health, now: now)
   }
 
   /// The last process's target, once, if the first query or probes have failed.

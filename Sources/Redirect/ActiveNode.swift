@@ -185,17 +185,23 @@ package struct NodeReport: Equatable, Sendable {
   package let reason: String?
   /// The reason as a value, for commands; nil for most reasons.
   package let fault: DiscoveryFault?
+  /// Its leaf, and its CA that expires first; empty unless they are known and watched.
+  package let certificates: [NodeCertificate]
 
   package init(
     name: String, address: String, state: NodeState, reason: String? = nil,
-    fault: DiscoveryFault? = nil
+    fault: DiscoveryFault? = nil, certificates: [NodeCertificate] = []
   ) {
     self.fault = fault
     self.name = name
     self.address = address
     self.state = state
     self.reason = reason
+    self.certificates = certificates
   }
+
+  /// The Unix time after which its chain no longer verifies.
+  package var certificateNotAfter: Int64? { certificates.map(\.notAfter).min() }
 }
 
 /// A node's probe result, or else its state in Consul. The raw value appears in JSON, metrics and

@@ -50,6 +50,7 @@ extension StatusReport {
       json.member("state", node.state.rawValue)
       json.member("active", isActive(node))
       json.member("reason", node.reason)
+      json.member("certificate_not_after", node.certificateNotAfter.map { WallClock.text($0) })
     }
     json.member("nodes_left_out", nodes.leftOut)
     json.list("changes", snapshot.changes.reversed()) { json, change in

@@ -105,8 +105,11 @@ extension StatusReport {
       let name = label(node.name)
       let isNamed = node.address == name || node.address.hasPrefix(name + ":")
       let address: HTML = isNamed ? "" : "<code>\(node.address)</code>"
+      let expiry: HTML =
+        node.certificateNotAfter.map { "<small>certificate chain valid until \(date($0))</small>" }
+        ?? ""
       return """
-        <li class="\(role)"><span class="name"><bdi>\(name)</bdi>\(address)\(reason)</span>
+        <li class="\(role)"><span class="name"><bdi>\(name)</bdi>\(address)\(reason)\(expiry)</span>
         <span class="role">\(node.state.rawValue)</span></li>
 
         """

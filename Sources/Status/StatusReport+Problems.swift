@@ -29,7 +29,7 @@ extension StatusReport {
   var problems: [Problem] {
     let found = [
       processProblems, discoveryProblems, nodeProblems, clientProblems, unsafeRedirectProblems,
-      certificateProblems, expiryProblems,
+      certificateProblems, expiryProblems, nodeCertificateProblems,
     ].flatMap { $0 }
     return found.filter { $0.severity == .alarm } + found.filter { $0.severity == .warning }
   }
@@ -196,6 +196,34 @@ extension StatusReport {
         case .revocationList: "The CRL of \(one.name) \(end)"
         }
       return Problem(severity: severity, text: text)
+    }
+  }
+
+  /// One for each certificate, however many nodes share it.
+  private var nodeCertificateProblems: [Problem] {
+    var nodeNames: [NodeCertificate: [String]] = [:]
+    for node in snapshot.status.nodes {
+      for certificate in node.certificates {
+        nodeNames[certificate, default: []].append(label(node.name))
+      }
+    }
+    let sorted = nodeNames.sorted {
+      ($0.key.notAfter, $0.key.subject, $0.key.serial) < (
+        $1.key.notAfter, $1.key.subject, $1.key.serial
+      )
+    }
+    return sorted.compactMap { certificate, names in
+      let stage = certificate.stage(at: now.epochSeconds)
+      if stage == .farOff { return nil }
+      let kind = certificate.role == .leaf ? "node certificate" : "CA certificate"
+      let left = Duration.seconds(certificate.notAfter - now.epochSeconds)
+      let end = left < .zero ? "expired" : "expires in \(left.humanReadable),"
+      return Problem(
+        severity: stage == .critical ? .alarm : .warning,
+        text:
+          "The \(kind) \(certificate.subject) \(end) at \(WallClock.text(certificate.notAfter)): "
+          + "renew it, or this redirector will reject "
+          + names.joined(separator: ", ").clipped(to: 400))
     }
   }
 }

@@ -62,6 +62,7 @@ package enum Event: String, CaseIterable, Sendable {
   case clusterChanged = "cluster_changed"
   case nodeStateChanged = "node_state_changed"
   case nodeUnusable = "node_unusable"
+  case nodeCertificateExpiring = "node_certificate_expiring"
   case targetRefused = "target_refused"
   case discoveryFailed = "discovery_failed"
   case discoveryRecovered = "discovery_recovered"

@@ -16,6 +16,8 @@ final class FakeCluster {
     var leader = ""
     /// Replaces the responses to paths with this ending.
     var override: (path: String, result: OutboundResult)?
+    /// Requests for paths with this ending open a connection, which shows these certificates.
+    var handshake: (path: String, certificates: [NodeCertificate])?
 
     static func active(_ host: String, cluster: String = "ours") -> Node {
       Node(status: 200, cluster: cluster, leader: "https://\(host):8200")
@@ -38,6 +40,15 @@ final class FakeCluster {
     }
 
     func respond(to path: String) -> OutboundResult {
+      result(for: path).map { response in
+        guard let handshake, path.hasSuffix(handshake.path) else { return response }
+        var response = response
+        response.certificates = handshake.certificates
+        return response
+      }
+    }
+
+    private func result(for path: String) -> OutboundResult {
       if let override, path.hasSuffix(override.path) { return override.result }
       guard path == "/v1/sys/leader", status != 503 else {
         return .success(vaultResponse(status, cluster: cluster))

@@ -84,6 +84,51 @@ struct StatusReportTests {
     #expect(text(report.json(bytesMax: 1 << 17)).contains(#""severity":"fine","problems":[]"#))
   }
 
+  /// Two nodes with leaves of their own, and a CA of 100 days that ends five days after the start.
+  private var nodesWithCertificates: [NodeReport] {
+    func certificate(_ role: NodeCertificate.Role, _ name: String, days: Int64) -> NodeCertificate {
+      let end = start.epochSeconds + days * 86_400
+      return NodeCertificate(
+        role: role, subject: "CN=\(name)", commonName: name, serial: "01",
+        notBefore: end - 100 * 86_400, notAfter: end)
+    }
+    return ["a", "b"].map { name in
+      NodeReport(
+        name: name, address: "\(name):8200", state: .standby,
+        certificates: [
+          certificate(.leaf, name, days: 50), certificate(.authority, "<ca>", days: 5),
+        ])
+    }
+  }
+
+  @Test(
+    "A certificate that nodes share is one problem",
+    arguments: [
+      (1, "warning", "expires in 4 days,"), (4, "alarm", "expires in 1 day,"),
+      (6, "alarm", "expired"),
+    ])
+  func nodeCertificate(days: Int64, severity: String, end: String) throws {
+    let report = try report(after: days * 86_400, nodes: nodesWithCertificates)
+    let expected =
+      "The CA certificate CN=<ca> \(end) at 2026-11-26T22:49:37Z: renew it, or this redirector "
+      + "will reject a, b"
+    #expect(report.problems.map(\.text) == [expected])
+    #expect(report.severity.rawValue == severity)
+    #expect(report.readiness.isReady)
+    #expect(!text(report.page(bytesMax: 1 << 17)).contains("<ca>"))
+  }
+
+  @Test("A node's entry has the earlier of its two dates")
+  func nodeCertificateDate() throws {
+    let unprobed = NodeReport(name: "c", address: "c:8200", state: .standby)
+    let report = try report(nodes: nodesWithCertificates + [unprobed])
+    let json = text(report.json(bytesMax: 1 << 17))
+    #expect(report.problems.isEmpty)
+    #expect(json.ranges(of: #""certificate_not_after":"2026-11-26T22:49:37Z""#).count == 2)
+    #expect(json.ranges(of: #""certificate_not_after":null"#).count == 1)
+    #expect(text(report.page(bytesMax: 1 << 17)).ranges(of: ">2026-11-26</time>").count == 2)
+  }
+
   @Test("A second cluster is a warning that names it")
   func secondCluster() throws {
     let report = try report(otherClusters: ["stray-id"])

@@ -1,3 +1,5 @@
+import Redirect
+
 /// One GET request, with everything that a transfer needs.
 struct OutboundRequest: Sendable {
   enum Service { case consul, vault }
@@ -83,6 +85,8 @@ struct OutboundResponse: Sendable {
   /// Names are in lower case; the last value of a name counts.
   var fields: [String: String] = [:]
   var body: [UInt8] = []
+  /// Nil unless the request has opened a connection to a node, and verified its chain.
+  var certificates: [NodeCertificate]?
 }
 
 /// Why there is no complete response.

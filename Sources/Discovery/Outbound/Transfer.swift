@@ -135,8 +135,9 @@ final class Transfer {
     // libcurl uses the same OpenSSL as this program (`CurlLibrary`), and keeps the context valid
     // during the call.
     unsafe limitServerMessages(of: tls)
-    handshake = unsafe OutboundHandshake(observing: tls)
     let security = request.security
+    let verifiesNode = request.service == .vault && security.verifies
+    handshake = unsafe OutboundHandshake(observing: tls, recordsExpiry: verifiesNode)
     do {
       if security.verifies { try unsafe security.authorities?.install(in: tls) }
       if let certificate = security.certificateFile, let key = security.keyFile {
@@ -231,6 +232,7 @@ final class Transfer {
     var status = 0
     unsafe check(ccurl_get_long(handle, CURLINFO_RESPONSE_CODE, &status))
     response.status = status
+    response.certificates = handshake?.expiry?.nodeCertificates
     return .success(response)
   }
 

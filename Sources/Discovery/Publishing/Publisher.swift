@@ -10,6 +10,7 @@ final class Publisher {
   private let cell: ActiveNodeCell
   private let log: DiscoveryLog
   private let metrics: DiscoveryMetrics
+  private var certificateLog: NodeCertificateLog
   // What was published last. It is kept only for comparison: no decision depends on it.
   private var decision = Decision()
   private var health: SourceHealth
@@ -31,6 +32,7 @@ final class Publisher {
     self.cell = cell
     log = context.log
     metrics = context.metrics
+    certificateLog = NodeCertificateLog(context.log)
   }
 
   private var published: ActiveNode? { decision.target?.node }
@@ -40,7 +42,7 @@ final class Publisher {
   }
 
   /// Compares a decision with the last one, and publishes, logs and counts the difference.
-  func publish(_ new: Decision, _ newHealth: SourceHealth) {
+  func publish(_ new: Decision, _ newHealth: SourceHealth, now: Moment) {
     let old = decision
     let oldHealth = health
     let oldError = status.lastError
@@ -59,6 +61,7 @@ final class Publisher {
     logSource(after: oldHealth, kept: old.target)
     reportClusters(after: old)
     if haveNodesChanged { reportNodes(after: old) }
+    certificateLog.review(status.nodes, at: now.epochSeconds)
     if let error = new.routing?.error, error != old.routing?.error {
       log.error(
         .passthroughUnroutable, "the passthrough port has no address for the active node",
@@ -188,6 +191,9 @@ final class Publisher {
       values.candidates = selection.candidates.count + decision.disowned.count
       values.probeStatus = selection.nodes.filter { $0.health != .probesOff }
         .flatMap { node in node.allTargets.map { ($0.origin, node.state?.status ?? 0) } }
+      values.certificates = selection.nodes.flatMap { node in
+        node.watchedCertificates.map { (node.target.origin, $0) }
+      }
     }
     let forbidden = selection.forbidden
     if !forbidden.isEmpty, forbidden != old.selection.forbidden {

@@ -26,7 +26,11 @@ final class DiscoveryMetrics: Sendable {
     var lastContact: Duration?
     /// The last status of each probed node; 0 for no response.
     var probeStatus: [(node: String, status: Int)] = []
+    var certificates: [(node: String, certificate: NodeCertificate)] = []
   }
+
+  /// The size of a scrape is limited. Of each role, the certificates that expire first are exported.
+  private static let certificatesMax = 32
 
   private let values = Mutex(Values())
 
@@ -60,7 +64,8 @@ final class DiscoveryMetrics: Sendable {
 
   func families(_ snapshot: ActiveNodeSnapshot, at now: Moment) -> [MetricFamily] {
     let values = values.withLock { $0 }
-    return nodeFamilies(snapshot, values) + sourceFamilies(snapshot.status, values, now)
+    return nodeFamilies(snapshot, values) + certificateFamilies(values)
+      + sourceFamilies(snapshot.status, values, now)
   }
 
   private func nodeFamilies(_ snapshot: ActiveNodeSnapshot, _ values: Values) -> [MetricFamily] {
@@ -115,6 +120,31 @@ final class DiscoveryMetrics: Sendable {
         Rejection.Reason.allCases.map {
           MetricSample(Double(values.rejections[$0] ?? 0), [("reason", $0.rawValue)])
         }),
+    ]
+  }
+
+  /// They are not among `tls_certificate_*`, whose alert would page long before a node's renewal is due.
+  private func certificateFamilies(_ values: Values) -> [MetricFamily] {
+    let sorted = values.certificates.sorted { $0.certificate.notAfter < $1.certificate.notAfter }
+    let selected = NodeCertificate.Role.allCases.flatMap { role in
+      sorted.filter { $0.certificate.role == role }.prefix(Self.certificatesMax)
+    }
+    func samples(_ value: (NodeCertificate) -> Int64) -> [MetricSample] {
+      selected.map { node, certificate in
+        MetricSample(
+          Double(value(certificate)),
+          [("node", node), ("role", certificate.role.rawValue), ("cn", certificate.commonName)])
+      }
+    }
+    return [
+      MetricFamily(
+        "node_certificate_not_after_timestamp_seconds", .gauge,
+        help: "Expiry time of a node's leaf, and of its CA that expires first.", samples(\.notAfter)
+      ),
+      MetricFamily(
+        "node_certificate_lifetime_seconds", .gauge,
+        help: "Validity period of a node's leaf, and of its CA that expires first.",
+        samples(\.lifetimeSeconds)),
     ]
   }
 

@@ -17,7 +17,7 @@ struct NodeView {
   var report: NodeReport {
     NodeReport(
       name: name, address: address ?? "", state: state, reason: rejection?.text,
-      fault: rejection?.fault)
+      fault: rejection?.fault, certificates: node?.watchedCertificates ?? [])
   }
 
   /// The nodes in the registry's order, and then those that it does not list.

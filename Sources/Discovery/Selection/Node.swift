@@ -33,6 +33,7 @@ struct Node: Equatable {
   var isOutvoted = false
   /// Nil if it is not probed.
   var probes: ProbeHistory?
+  private var certificates: [NodeCertificate] = []
 
   init(_ member: Member, health: Selection.Health) {
     self.member = member
@@ -50,6 +51,7 @@ struct Node: Equatable {
     health = prober.health(of: probed)
     state = probed.result.state
     probes = prober.history(of: probed)
+    certificates = probed.certificates
     isClaiming = isClaimedActive || health == .active
     activeSince = probed.leader?.activeSince
     awaitsLeader = probed.awaitsLeader && health != .overdue
@@ -66,6 +68,13 @@ struct Node: Equatable {
     var copy = self
     copy.probes = nil
     return copy
+  }
+
+  /// The certificates whose end is reported. A dead node may stay listed long after its certificate
+  /// has ended, and a seed may be a load balancer.
+  var watchedCertificates: [NodeCertificate] {
+    guard state?.hasResponse == true, role != .seed, !isForeign else { return [] }
+    return certificates
   }
 
   var node: ActiveNode { member.node }

@@ -25,6 +25,9 @@ package final class OutboundHandshake {
   package private(set) var stage = Stage.notStarted
   /// The subject alternative names of the server's certificate, as `DNS:name`; nil until it came.
   package private(set) var serverNames: [String]?
+  /// Nil until the server's chain is verified, and without `recordsExpiry`.
+  package private(set) var expiry: ChainExpiry?
+  private let recordsExpiry: Bool
 
   /// The ex_data slot in which an `SSL_CTX` retains its instance: a pooled connection outlives the
   /// transfer that opened it.
@@ -38,7 +41,8 @@ package final class OutboundHandshake {
 
   /// Observes `context`, a valid `SSL_CTX` of a single connection, through the message callback of
   /// `limitServerMessages`.
-  package init(observing context: UnsafeMutableRawPointer) {
+  package init(observing context: UnsafeMutableRawPointer, recordsExpiry: Bool) {
+    self.recordsExpiry = recordsExpiry
     // The context owns this reference, unless it is out of memory; the stage then never changes.
     let retained = unsafe Unmanaged.passRetained(self)
     if unsafe SSL_CTX_set_ex_data(OpaquePointer(context), Self.index, retained.toOpaque()) != 1 {
@@ -62,14 +66,17 @@ package final class OutboundHandshake {
   }
 
   /// Handles the `X509_STORE_CTX` of a verify callback, which has the session and its certificate.
-  static func record(verification: OpaquePointer?) {
+  static func record(verification: OpaquePointer?, hasSucceeded: Bool) {
     guard
       let ssl = unsafe X509_STORE_CTX_get_ex_data(
         verification, SSL_get_ex_data_X509_STORE_CTX_idx()),
-      let leaf = unsafe X509_STORE_CTX_get0_cert(verification)
+      let leaf = unsafe X509_STORE_CTX_get0_cert(verification),
+      let handshake = unsafe instance(of: OpaquePointer(ssl))
     else { return }
-    unsafe instance(of: OpaquePointer(ssl))?.serverNames = CertificateFacts.alternativeNames(
-      of: leaf)
+    handshake.serverNames = unsafe CertificateFacts.alternativeNames(of: leaf)
+    if hasSucceeded, handshake.recordsExpiry {
+      handshake.expiry = unsafe ChainExpiry(of: verification)
+    }
   }
 
   private static func instance(of ssl: OpaquePointer) -> OutboundHandshake? {

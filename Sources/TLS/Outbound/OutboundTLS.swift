@@ -27,8 +27,9 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
     OpaquePointer(context),
     { verification, _ in
       guard unsafe CertificateMessage.admit(verification) != nil else { return 0 }
-      unsafe OutboundHandshake.record(verification: verification)
-      return unsafe X509_verify_cert(verification)
+      let result = unsafe X509_verify_cert(verification)
+      unsafe OutboundHandshake.record(verification: verification, hasSucceeded: result == 1)
+      return result
     }, nil)
   // The callback is a C function that captures nothing, and exists as long as the program.
   unsafe SSL_CTX_set_msg_callback(OpaquePointer(context)) {

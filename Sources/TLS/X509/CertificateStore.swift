@@ -56,7 +56,7 @@ struct VerificationError: Error, CustomStringConvertible {
 @safe
 final class StoreContext {
   /// Valid as long as this object, which makes every use of it below safe.
-  private let pointer: OpaquePointer
+  let pointer: OpaquePointer
   private var borrowed: [AnyObject]
 
   init(

@@ -55,6 +55,16 @@ def certificate(role: str, left: float, lifetime: float) -> dict[str, list[Part]
         f'tls_certificate_lifetime_seconds{{role="{role}"}}': always(lifetime * DAY)}
 
 
+def node_certificate(role: str, left: float, lifetime: float) -> dict[str, list[Part]]:
+    return {name.replace("tls_", "node_"): parts
+            for name, parts in certificate(role, left, lifetime).items()}
+
+
+def standbys_become(state: str) -> dict[str, list[Part]]:
+    """After five minutes."""
+    return {STANDBYS: GONE, f'vault_nodes{{state="{state}"}}': after(5, 2, before=None)}
+
+
 def revocation_list(hours: float) -> dict[str, list[Part]]:
     """A list as Vault makes it, for 72 hours."""
     return {
@@ -86,8 +96,16 @@ def failing(listener: str, parts: list[Part], per_minute: int = 60) -> dict[str,
         f'listener_failures_total{{listener="{listener}"}}': always(0, per_minute)}
 
 
-# It exists only while a node is in that state.
-UNTRUSTED = (f"{PREFIX}vault_nodes", {"state": "untrusted"}, None)
+STANDBYS = 'vault_nodes{state="standby"}'
+MAY_TAKE_OVER = ("performance-standby", "rate-limited", "unknown")
+CANNOT_TAKE_OVER = ("sealed", "unreachable", "critical")
+# The scrape lacks these: it is of one node in Consul, and a state without a node has no series.
+MORE_SERIES = [
+    (f"{PREFIX}vault_nodes", {"state": "standby"}, 2),
+    *((f"{PREFIX}vault_nodes", {"state": state}, None)
+      for state in ("untrusted", *MAY_TAKE_OVER, *CANNOT_TAKE_OVER)),
+    (f"{PREFIX}discovery_requests_total", {"source": "seed", "result": "ok"}, None)]
+BOTH_NODE_STEPS = "NodeCertificateExpires critical, NodeCertificateExpires warning"
 GONE = [Part(5, 1), Part(60, None)]
 
 # What differs from two healthy redirectors, and which alerts fire after how many minutes. "*" is
@@ -175,6 +193,40 @@ CASES = {
     "a standby has a certificate from another CA": (
         {'vault_nodes{state="untrusted"}': [Part(5, None), Part(3, 1), Part(60, None)]},
         {5.75: "", 6: "NodeUntrusted warning", 8: ""}),
+    "a node's leaf that Vault Agent is about to renew": (
+        node_certificate("leaf", 4.1, 100), {10: ""}),
+    "a node's leaf in its last 4 %": (
+        node_certificate("leaf", 3.9, 100), {4.75: "", 5: "NodeCertificateExpires warning"}),
+    "a node's leaf just before its last 1 %": (
+        node_certificate("leaf", 1.1, 100), {5: "NodeCertificateExpires warning"}),
+    "a node's leaf in its last 1 %": (
+        node_certificate("leaf", 0.9, 100), {4.75: "", 5: BOTH_NODE_STEPS}),
+    "a node's leaf that has expired": (node_certificate("leaf", 0, 100), {5: BOTH_NODE_STEPS}),
+    "a node's root with 61 days left": (node_certificate("ca", 61, 3650), {5: ""}),
+    "a node's root with 59 days left": (
+        node_certificate("ca", 59, 3650), {5: "NodeCertificateExpires warning"}),
+    "a node's root with 8 days left": (
+        node_certificate("ca", 8, 3650), {5: "NodeCertificateExpires warning"}),
+    "a node's root with 6 days left": (node_certificate("ca", 6, 3650), {5: BOTH_NODE_STEPS}),
+    "a node near its leaf's end misses a probe, and later dies": (
+        {name: [Part(2, part.value), Part(0.5, None), Part(3.5, part.value), *always(None)]
+         for name, [part] in node_certificate("leaf", 3, 100).items()},
+        {5: "NodeCertificateExpires warning", 11: ""}),
+    "the standbys leave Consul, and return": (
+        {STANDBYS: [Part(5, 2), Part(35, None), *always(2)]},
+        {34: "", 35: "NoStandby warning", 40: ""}),
+    "no standby at one redirector, and a failed scrape": (
+        {'vault_nodes{state="standby",instance="a"}': GONE,
+         "active_node_known": [Part(20, 1), Part(2, None), *always(1)]},
+        {34: "", 35: "NoStandby warning"}),
+    **{f"the standbys are {state}": (standbys_become(state), {35: "NoStandby warning"})
+       for state in CANNOT_TAKE_OVER},
+    **{f"the standbys are {state}": (standbys_become(state), {36: ""}) for state in MAY_TAKE_OVER},
+    "seeds that know no standby": (
+        {STANDBYS: GONE, 'discovery_requests_total{source="seed"}': always(1, 6)}, {36: ""}),
+    "all nodes are sealed": (
+        {**standbys_become("sealed"), "active_node_known": after(5, 0, before=1)},
+        {36: "NoActiveNode critical"}),
     "the leader is the only known node": (
         {"discovery_last_known_node": after(5, 1)}, {14.75: "", 15: "LastKnownNode warning"}),
     "the only other seed reboots": (
@@ -295,7 +347,7 @@ def group(metrics: Metrics, case: str, **tests: list[dict]) -> dict:
     seconds, _ = intervals(case)
     rules, found, used = ALERTS.read_text(), [], set()
     for instance in "ab":
-        for name, labels, value in [*series(metrics), UNTRUSTED]:
+        for name, labels, value in [*series(metrics), *MORE_SERIES]:
             if name not in rules:
                 continue
             labels = {**labels, **TARGET_LABELS, "instance": instance}
@@ -339,6 +391,7 @@ BRANCHES = {
     "Absent": ("both have left service discovery", "neither was ever scraped"),
     "CertificateExpires": (
         "a leaf with a week left", "a certificate of the chain that has expired"),
+    "NodeCertificateExpires": ("a node's leaf in its last 4 %", "a node's leaf that has expired"),
     "RevocationListExpires": (
         "a revocation list with less than an eighth left", "a revocation list that has expired"),
 }

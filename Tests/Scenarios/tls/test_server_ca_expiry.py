@@ -46,7 +46,8 @@ def test_alarm_lasts_until_the_reissue_is_added(binary, redirector, clock, site)
     line = run.wait_for_line(lambda line: "event=certificate_expiring" in line)
     for part in ("role=server_ca", "option=--vault-cacert", f"file={site.ca}", old.serial):
         assert part in line
-    (problem,) = status(run)["problems"]
+    problem, of_node = status(run)["problems"]
+    assert of_node["severity"] == "warning" and "CN=Root" in of_node["text"]
     assert problem["severity"] == "alarm" and f"--vault-cacert ({site.ca})" in problem["text"]
     assert "server CA in --vault-cacert, valid until" in Page(run).text
     metrics = scrape(run)

@@ -71,6 +71,47 @@ groups:
             {{ $labels.instance }} rejects the certificate of {{ $value }} of the Vault nodes
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornodeuntrusted
 
+      # Other tools renew the nodes' certificates, Vault Agent as late as at 95 % of the lifetime.
+      # The status page and the log have the same two steps.
+      - alert: VaultRedirectorNodeCertificateExpires
+        expr: >-
+          last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
+          <= clamp_max(last_over_time(vault_redirector_node_certificate_lifetime_seconds[5m]) * 0.04,
+          60 * 86400)
+        for: 5m
+        labels: {severity: warning}
+        annotations: &node
+          summary: >-
+            A certificate by which {{ $labels.instance }} verifies {{ $labels.node }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has
+            expired{{ end }}: {{ $labels.cn }}
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornodecertificateexpires
+
+      - alert: VaultRedirectorNodeCertificateExpires
+        expr: >-
+          last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
+          <= clamp_max(last_over_time(vault_redirector_node_certificate_lifetime_seconds[5m]) * 0.01,
+          7 * 86400)
+        for: 5m
+        labels: {severity: critical}
+        annotations: *node
+
+      # Remove this rule if your redirectors never see a standby; the runbook lists such sites.
+      # A redirector with seeds need not know a standby, and has VaultRedirectorLastKnownNode.
+      - alert: VaultRedirectorNoStandby
+        expr: >-
+          last_over_time(vault_redirector_active_node_known[5m]) == 1
+          unless ignoring (state)
+          vault_redirector_vault_nodes{state=~"standby|performance-standby|rate-limited|unknown"} > 0
+          unless ignoring (source, result)
+          last_over_time(vault_redirector_discovery_requests_total{source="seed"}[5m])
+        for: 30m # Outlasts a standby's reboot and unseal.
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} sees no Vault standby that could take over
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornostandby
+
       # Names are resolved every ten seconds. The threshold catches a missing record,
       # but not an occasional resolver failure.
       - alert: VaultRedirectorNameNotFound

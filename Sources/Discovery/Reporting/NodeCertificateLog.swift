@@ -1,0 +1,46 @@
+import Redirect
+import Sys
+import Telemetry
+
+/// Warns before a node's certificate expires: once for each certificate and stage, however many nodes
+/// share the certificate, and however often they leave and return.
+struct NodeCertificateLog {
+  private let log: DiscoveryLog
+  /// The certificates that are past `.farOff`. Each stays here until it has expired and no node has it.
+  private var stages: [NodeCertificate: NodeCertificate.Stage] = [:]
+
+  init(_ log: DiscoveryLog) {
+    self.log = log
+  }
+
+  /// If the clock was ahead and is set back, the warnings come again at their time.
+  ///
+  /// - Parameter now: Unix time.
+  mutating func review(_ nodes: [NodeReport], at now: Int64) {
+    for node in nodes {
+      for certificate in node.certificates {
+        let stage = certificate.stage(at: now)
+        if stage > stages[certificate, default: .farOff] { warn(of: certificate, stage, at: node) }
+        stages[certificate] = stage == .farOff ? nil : stage
+      }
+    }
+    for certificate in stages.keys where certificate.notAfter < now {
+      let isInUse = nodes.contains { $0.certificates.contains(certificate) }
+      if !isInUse { stages[certificate] = nil }
+    }
+  }
+
+  private func warn(
+    of certificate: NodeCertificate, _ stage: NodeCertificate.Stage, at node: NodeReport
+  ) {
+    let end = stage == .critical ? "is about to expire" : "expires soon"
+    log.warning(
+      .nodeCertificateExpiring,
+      "a certificate of a vault node \(end); the status names all nodes that need it",
+      metadata: [
+        "node": "\(node.name)", "role": "\(certificate.role.rawValue)",
+        "subject": "\(certificate.subject)", "serial": "\(certificate.serial)",
+        "expires": "\(WallClock.text(certificate.notAfter))",
+      ])
+  }
+}

@@ -1,0 +1,65 @@
+import COpenSSL
+
+/// The two certificates of a verified chain at whose end the server is rejected. With only the
+/// earlier one, a leaf that is renewed every day would hide the end of its CA.
+package struct ChainExpiry: Equatable, Sendable {
+  /// Each one costs a verification, during a handshake.
+  private static let successorsMax = 4
+
+  package let leaf: CertificateFacts
+  /// The first CA to expire without a successor; nil if the leaf is its own trust anchor.
+  package let authority: CertificateFacts?
+
+  /// OpenSSL decides whether a CA has a successor, by verifying the server again just after that
+  /// CA's end. So reissues, retired roots and cross-certificates need no rules here.
+  ///
+  /// - Parameter verification: a valid `X509_STORE_CTX` that has succeeded. It stays as it is, and so
+  ///   does OpenSSL's error queue.
+  init?(of verification: OpaquePointer?) {
+    ERR_set_mark()
+    defer { ERR_pop_to_mark() }
+    // The caller's context is valid throughout, and owns its chain.
+    let chain = unsafe Certificate.all(in: X509_STORE_CTX_get0_chain(verification))
+    guard let leaf = chain.first else { return nil }
+    var authority = Self.firstAuthorityToExpire(in: chain)
+    for _ in 0..<Self.successorsMax {
+      guard let end = authority?.notAfter,
+        let laterChain = unsafe Self.verifyAgain(verification, at: end + 1)
+      else { break }
+      authority = Self.firstAuthorityToExpire(in: laterChain)
+    }
+    self.leaf = leaf.facts
+    self.authority = authority
+  }
+
+  private static func firstAuthorityToExpire(in chain: [Certificate]) -> CertificateFacts? {
+    chain.dropFirst().map(\.facts).min { $0.notAfter < $1.notAfter }
+  }
+
+  /// The chain at a Unix time, from the same store, certificates and parameters; nil if there is none.
+  private static func verifyAgain(_ original: OpaquePointer?, at time: Int64) -> [Certificate]? {
+    // This function owns the new context. It only borrows from the original, which outlives it.
+    guard let context = unsafe X509_STORE_CTX_new() else { return nil }
+    defer { unsafe X509_STORE_CTX_free(context) }
+    let store = unsafe X509_STORE_CTX_get0_store(original)
+    let leaf = unsafe X509_STORE_CTX_get0_cert(original)
+    let sent = unsafe X509_STORE_CTX_get0_untrusted(original)
+    guard unsafe X509_STORE_CTX_init(context, store, leaf, sent) == 1 else { return nil }
+
+    let parameters = unsafe X509_STORE_CTX_get0_param(context)
+    guard unsafe X509_VERIFY_PARAM_set1(parameters, X509_STORE_CTX_get0_param(original)) == 1 else {
+      return nil
+    }
+    unsafe X509_VERIFY_PARAM_set_time(parameters, Int(time))
+    unsafe X509_STORE_CTX_set_verify_cb(context, ignoreLeafExpiry)
+    guard unsafe X509_verify_cert(context) == 1 else { return nil }
+    return unsafe Certificate.all(in: X509_STORE_CTX_get0_chain(context))
+  }
+
+  private static let ignoreLeafExpiry: X509_STORE_CTX_verify_cb = { isValid, context in
+    // OpenSSL passes the verification in progress.
+    let hasExpired = unsafe X509_STORE_CTX_get_error(context) == X509_V_ERR_CERT_HAS_EXPIRED
+    let isLeaf = unsafe X509_STORE_CTX_get_error_depth(context) == 0
+    return hasExpired && isLeaf ? 1 : isValid
+  }
+}
