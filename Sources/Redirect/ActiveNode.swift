@@ -157,7 +157,7 @@ package enum DiscoveryWarning: Equatable, Sendable {
       "more than one node is active, and these get no clients: \(names.prefix(5).joined(separator: ", "))"
     case .lastKnownNode: "the leader is the only known node, so nothing could name its successor"
     case .activeNodeDeregistered:
-      "the active node is no longer registered in consul, and a successor may not be either"
+      "consul no longer lists the active node, and may not list a successor either"
     case .unresolvedTarget(let host): "the target's name \(host) does not resolve on this host"
     }
   }
@@ -168,8 +168,11 @@ package enum DiscoveryWarning: Equatable, Sendable {
     case .otherActiveNodes: "look for a clone, a restored copy, or one node under two names"
     case .lastKnownNode: "use a DNS name for all nodes, or a load balancer, as the seed"
     case .activeNodeDeregistered:
-      "start the Consul agent on that node's host; only if that agent runs, give Vault a "
-        + "service_registration block, and restart the standbys first and the active node last"
+      "start the Consul agent on that node's host; if that agent runs, Consul's ACLs may hide the "
+        + "node: this redirector then needs a token with service:read and node:read, in "
+        + "CONSUL_HTTP_TOKEN_FILE; only if Consul has no ACLs, or a management token does not see the "
+        + "node either, give Vault a service_registration block, and restart the standbys first and "
+        + "the active node last"
     case .unresolvedTarget: "check that clients can resolve it"
     }
   }

@@ -124,6 +124,16 @@ struct LostRegistrationTests {
     #expect(remedy.hasPrefix("start the Consul agent"))
   }
 
+  @Test func theRemedyNamesACLsAndTheTokenBeforeAnyRestart() throws {
+    let deployment = try Deployment()
+    deployment.list([])
+    deployment.run(for: .seconds(10))
+    let remedy = try #require(deployment.fixture.status.warnings.first).remedy
+    let beforeRestart = remedy.split(separator: "restart")[0]
+    #expect(beforeRestart.contains("ACLs"))
+    #expect(beforeRestart.contains("CONSUL_HTTP_TOKEN_FILE"))
+  }
+
   @Test func aProbeFromWithinTheGraceRaisesNothing() throws {
     let deployment = try Deployment()
     deployment.list([Self.standby])
