@@ -19,4 +19,6 @@ package enum DiscoveryFault: Sendable {
   case noCABundle
   /// A node's certificate lacks the name that its probe has verified.
   case nameNotInCertificate
+  /// A certificate in the chain of a node or of Consul has expired.
+  case expiredCertificate
 }

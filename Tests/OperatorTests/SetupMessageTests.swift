@@ -22,6 +22,17 @@ import Testing
     #expect(!host.hasPrinted(claim))
   }
 
+  @Test func anExpiredNodeCertificateIsNotBlamedOnItsNames() throws {
+    let node = NodeReport(
+      name: "a", address: "a:8200", state: .untrusted, fault: .expiredCertificate)
+    let error = try #require(throws: CommandError.self) {
+      try ClusterFinding(reason: "reworded", nodes: [node]).cluster(pinned: nil)
+    }
+    #expect(error.exitCode == .unavailable)
+    #expect(error.message.contains("renew"))
+    #expect(!error.message.contains("names"))
+  }
+
   @Test func anUnreachableVaultIsNotCalledSealed() {
     host.finding = ClusterFinding(reason: "no route", nodes: [FakeHost.node(.unreachable)])
     #expect(host.setUp(simplest) == .success)

@@ -144,6 +144,7 @@ struct ConsulWatch {
       isRefused = failure.kind == .refused
       if failure.isSocketDenied { faults.insert(.consulSocketDenied) }
       if failure.lacksCABundle { faults.insert(.noCABundle) }
+      if failure.tlsFault == .expired { faults.insert(.expiredCertificate) }
     case .success(let response) where response.status != 200:
       reason = self.reason(of: response)
       retryAfter = response.retryAfter

@@ -16,6 +16,7 @@ package struct LocationProbe {
     /// The certificate has the host only as its common name, which Go ignores.
     case commonNameOnly
     case unknownIssuer(String)
+    case expiredCertificate(String)
     case invalidCertificate(String)
     case clientCertificateRequired(String)
   }
@@ -108,6 +109,7 @@ package struct LocationProbe {
       case .notTLS: .wrongScheme
       case .wrongName: .wrongName(failure.reason)
       case .unknownIssuer: .unknownIssuer(failure.reason)
+      case .expired: .expiredCertificate(failure.reason)
       case .invalidCertificate: .invalidCertificate(failure.reason)
       case nil where failure.kind == .clientCertificate: .clientCertificateRequired(failure.reason)
       case nil where failure.lacksCABundle: .noCABundle(failure.reason)

@@ -113,7 +113,7 @@ struct OutboundFailure: Error, Equatable, Sendable {
     case tooLarge = "too_large"
   }
 
-  enum TLSFault: Sendable { case notTLS, wrongName, unknownIssuer, invalidCertificate }
+  enum TLSFault: Sendable { case notTLS, wrongName, unknownIssuer, expired, invalidCertificate }
 
   let kind: Kind
   /// libcurl's text, the resolver's or ours: printable, without query strings.

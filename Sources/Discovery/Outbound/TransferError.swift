@@ -13,7 +13,8 @@ struct TransferError {
   let handshake: OutboundHandshake.Stage
   var serverNames: [String]?
   /// `X509_V_OK` (0), `X509_V_ERR_UNSPECIFIED` (1) until libcurl has asked, or why the chain failed:
-  /// 2 and 18 to 21 are missing issuers and self-signed certificates (X509_STORE_CTX_get_error(3)).
+  /// 10 is an expired certificate, and 2 and 18 to 21 are missing issuers and self-signed certificates
+  /// (X509_STORE_CTX_get_error(3)).
   var verifyResult = 0
 
   // TLS alerts (RFC 8446 §6).
@@ -107,6 +108,7 @@ struct TransferError {
     return switch verifyResult {
     case 0, 1: .wrongName
     case 2, 18...21: .unknownIssuer
+    case 10: .expired
     default: .invalidCertificate
     }
   }

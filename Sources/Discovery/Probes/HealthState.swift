@@ -26,7 +26,7 @@ enum HealthState: Equatable, Sendable {
   /// The connection was refused or reset: Vault does not run there.
   case refusing(String)
   /// The handshake failed, or the certificate is not trusted.
-  case untrusted(String, isWrongName: Bool)
+  case untrusted(String, OutboundFailure.TLSFault?)
   case unreachable(String)
   /// The fault is on our side: DNS, memory, or an unusable certificate file.
   case notSent(String, DiscoveryFault?)
@@ -102,7 +102,8 @@ enum HealthState: Equatable, Sendable {
   var fault: DiscoveryFault? {
     switch self {
     case .expectsTLS: .expectsTLS
-    case .untrusted(_, isWrongName: true): .nameNotInCertificate
+    case .untrusted(_, .wrongName): .nameNotInCertificate
+    case .untrusted(_, .expired): .expiredCertificate
     case .notSent(_, let fault): fault
     default: nil
     }
@@ -160,7 +161,7 @@ struct HealthReport: Equatable, Sendable {
       state =
         switch failure.kind {
         case .refused, .reset: .refusing(failure.reason)
-        case .tls: .untrusted(failure.reason, isWrongName: failure.tlsFault == .wrongName)
+        case .tls: .untrusted(failure.reason, failure.tlsFault)
         case .clientCertificate: .unauthorized(failure.reason)
         case .unresolved: .notSent(failure.reason, .unresolvedName)
         case .local: .notSent(failure.reason, failure.lacksCABundle ? .noCABundle : nil)

@@ -6,6 +6,9 @@ struct ClusterCheck: DiagnosticCheck {
   static let activeNodeCheck = "active_node"
   static let caBundleRemedy =
     "give the nodes' root CA with --vault-cacert, or install ca-certificates if that CA is public"
+  static let expiryRemedy =
+    "renew what has expired: the node's certificate, its intermediate, or the CA in --vault-cacert; "
+    + "Vault reads a renewed file at a SIGHUP"
 
   let table: NodeTable
   let nodeNameRemedy: NodeNameRemedy?
@@ -35,7 +38,11 @@ struct ClusterCheck: DiagnosticCheck {
     if table.faults.contains(.noCABundle) {
       return "give Consul's CA with CONSUL_CACERT, or install ca-certificates if that CA is public"
     }
-    return "check Consul's address and --service; the token in CONSUL_HTTP_TOKEN or "
+    if table.faults.contains(.expiredCertificate) {
+      return "renew what has expired: Consul's certificate, its intermediate, or the CA in "
+        + "CONSUL_CACERT"
+    }
+    return "check Consul's address and --service; with ACLs, the token in CONSUL_HTTP_TOKEN or "
       + "CONSUL_HTTP_TOKEN_FILE needs service:read and node:read; start the Consul agents on Vault's "
       + "hosts; a Vault that has left Consul at a SIGHUP needs a restart"
   }
@@ -95,6 +102,7 @@ struct ClusterCheck: DiagnosticCheck {
     case .unknown where node.fault == .notAllowed: allowRemedy
     case .unreachable where node.fault == .unresolvedName: "check the name, and this host's DNS"
     case .unreachable where node.fault == .noCABundle: caBundleRemedy
+    case .untrusted where node.fault == .expiredCertificate: expiryRemedy
     case .active, .standby, .performanceStandby: nil
     case .sealed: "unseal it"
     case .uninitialized: "join it to the cluster"

@@ -144,6 +144,8 @@ struct LocationCheck: DiagnosticCheck {
     case .unknownIssuer(let reason):
       let remedy = "check --vault-cacert or VAULT_CACERT, and that the node sends its whole chain"
       return [connected, .fail(certificate, reason, remedy: remedy)]
+    case .expiredCertificate(let reason):
+      return [connected, .fail(certificate, reason, remedy: ClusterCheck.expiryRemedy)]
     case .invalidCertificate(let reason):
       return [
         connected, .fail(certificate, reason, remedy: "issue a new certificate for the node"),

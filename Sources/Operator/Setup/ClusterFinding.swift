@@ -41,6 +41,9 @@ struct ClusterFinding {
       return "the leader's api_addr is \(leader.address), which is loopback; in Vault's "
         + "configuration, set api_addr to the node's own name"
     }
+    if nodes.contains(where: { $0.fault == .expiredCertificate }) {
+      return "\(reason); \(ClusterCheck.expiryRemedy)"
+    }
     if states.contains(.untrusted) {
       var remedy =
         "Give the nodes' CA with --vault-cacert, and check that their certificates have these names"

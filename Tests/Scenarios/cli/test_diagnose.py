@@ -8,7 +8,7 @@ import types
 
 import pytest
 
-from harness.authority import Authority
+from harness.authority import AUTHORITY, Authority, join
 from harness.consul import entry
 from harness.hosts import OWN_MOUNTS
 from harness.vault import StandInVault
@@ -137,6 +137,30 @@ def test_expired_certificates(problems, consul, tmp_path):
             consul.address)
     for check in ("certificate", "location_certificate"):
         assert found[check].startswith("fail") and "expired" in found[check]
+
+
+@pytest.mark.parametrize("expired", ["leaf", "intermediate", "root"])
+def test_the_remedy_for_an_expired_chain_is_a_renewal(problems, consul, tmp_path, expired):
+    root = Authority(tmp_path / "root")
+    issuer = Authority(tmp_path / "issuer", "Issuer", root)
+    dates = {"leaf": {}, "intermediate": {}, "root": {}, expired: EXPIRED}
+    ca = root.issue("Root", extensions=AUTHORITY, key=root.pair.key, **dates["root"]).certificate
+    middle = root.issue(
+        "Issuer", extensions=AUTHORITY, key=issuer.pair.key, **dates["intermediate"])
+    leaf = issuer.issue(**dates["leaf"])
+    join(leaf.certificate, leaf.certificate, middle.certificate)
+    with node_with(leaf) as server:
+        consul.set([entry("localhost", port=server.port)])
+        for check, owner, words in [
+            ("member", "the node", ["--vault-addr", server.origin]),
+            ("member", "the node", ["--vault-seed", server.origin]),
+            ("member", "the node", ["-S", "--verify-target", consul.address]),
+            ("location_certificate", "the node", ["-S", consul.address]),
+            ("consul", "Consul", [server.origin]),
+        ]:
+            text = problems(*words, VAULT_CACERT=str(ca), CONSUL_CACERT=str(ca))[check]
+            assert f"renew what has expired: {owner}'s certificate, its intermediate" in text
+            assert "token" not in text and "scheme" not in text
 
 
 def test_loopback_for_remote_clients(problems, vault, certificates):
