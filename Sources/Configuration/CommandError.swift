@@ -1,9 +1,17 @@
 import Discovery
+import Sys
 package import TLS
 
 /// Why the daemon does not start, or another command fails: one line for the operator, and an
 /// exit code.
 package struct CommandError: Error, Equatable, CustomStringConvertible {
+  /// What can be said about an error without quoting a value.
+  enum Cause: Equatable {
+    case unreadableFile(errno: Int32)
+    case rejectedByOpenSSL
+    case unknownOption(String)
+  }
+
   package let exitCode: ExitCode
   /// Never contains a token, a password or a key.
   package var message: String
@@ -12,6 +20,8 @@ package struct CommandError: Error, Equatable, CustomStringConvertible {
   /// Which value of a list it is about. For finding the origin only: it may be a secret.
   let value: String?
   var origin: Origin?
+  /// Nil for most errors.
+  var cause: Cause?
   /// The short help, for someone who has evidently not configured anything yet.
   package internal(set) var usage: String?
 
@@ -29,6 +39,12 @@ package struct CommandError: Error, Equatable, CustomStringConvertible {
 
   package static func usage(_ key: OptionKey, _ reason: String) -> CommandError {
     usage(key.name, reason)
+  }
+
+  static func unknownOption(_ name: String, advice: String) -> CommandError {
+    var error = usage(name, "unknown option; \(advice)")
+    error.cause = .unknownOption(name)
+    return error
   }
 
   func at(_ origin: Origin) -> CommandError {
@@ -66,6 +82,12 @@ extension CommandError {
     self.init(
       exitCode: error.isFileUnreadable ? .noInput : .configuration, message: "\(prefix)\(error)",
       flags: flags, value: path)
+    cause = Cause(error)
+  }
+
+  init(optionsFile path: String, _ failure: FileContents.Failure) {
+    self.init(exitCode: .noInput, message: "\(redacted(path)): \(failure)")
+    cause = Cause(failure)
   }
 
   init(discovery error: DiscoveryError, value: String? = nil) {
@@ -78,6 +100,7 @@ extension CommandError {
         (error.isFileUnreadable ? .noInput : .configuration, flag)
       }
     self.init(exitCode: exitCode, message: error.message, flags: [flag], value: value)
+    if case .credentials(_, let error) = error { cause = Cause(error) }
   }
 
   /// Runs `body`, and converts its error. `value` is the item of a list that it reads.
@@ -85,6 +108,21 @@ extension CommandError {
     value: String? = nil, _ body: () throws(DiscoveryError) -> Result
   ) throws(CommandError) -> Result {
     do { return try body() } catch { throw CommandError(discovery: error, value: value) }
+  }
+}
+
+extension CommandError.Cause {
+  fileprivate init?(_ error: TLSError) {
+    switch error {
+    case .file(_, let failure): self.init(failure)
+    case .policy: self = .rejectedByOpenSSL
+    default: return nil
+    }
+  }
+
+  fileprivate init?(_ failure: FileContents.Failure) {
+    guard case .unreadable(let code, _) = failure else { return nil }
+    self = .unreadableFile(errno: code)
   }
 }
 

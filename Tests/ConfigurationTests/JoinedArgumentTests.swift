@@ -41,6 +41,38 @@ struct JoinedArgumentTests {
     }
   }
 
+  @Test(arguments: [
+    ("-c certs␣-old/hunter2.pem", ExitCode.noInput, "No such file or directory"),
+    (
+      "--verify-target --vault-cacert certs␣-old/hunter2.pem", .noInput, "No such file or directory"
+    ),
+    ("@certs␣-old/hunter2", .noInput, "No such file or directory"),
+    (
+      "-c {chain} -k {key} --tls-ciphers NOPE␣-SHA1␣hunter2", .configuration,
+      "OpenSSL does not accept the value"
+    ),
+    ("--prot␣hunter2", .usage, " --prot is an unknown option"),
+    ("--prot=hunter2␣-v", .usage, " --prot is an unknown option"),
+    ("--prot␣hunter2=1", .usage, " --prot is an unknown option"),
+    ("-xhunter2␣-v", .usage, " -x is an unknown option"),
+  ])
+  func aFixedReasonFollowsTheGuess(words: String, code: ExitCode, reason: String) throws {
+    let line = "-S \(consul) \(words)"
+    let error = try #require(try startupFailure(line))
+    #expect(error.exitCode == code)
+    for text in [error.description, try checkConfig(line).lines.joined()] {
+      #expect(text.contains(Self.remedy))
+      #expect(text.contains(reason))
+      #expect(!text.contains("hunter2"))
+    }
+  }
+
+  @Test(arguments: ["-Sv␣-P␣8443", "--poll␣7", "--port␣8443", "-- a:1␣-v"])
+  func aKnownOptionIsNotCalledUnknown(line: String) throws {
+    let error = try #require(try startupFailure(line))
+    #expect(error.description.hasSuffix(Self.remedy))
+  }
+
   @Test func anotherErrorIsStillShown() throws {
     let error = try #require(failure("--tls-ciphers HIGH␣-SHA1"))
     #expect(error.description.contains("CONSUL_HOST_PORT: missing"), "\(error)")

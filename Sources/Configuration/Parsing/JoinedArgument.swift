@@ -1,15 +1,18 @@
+import Sys
+
 /// An argument that seems to hold several, as when `ExecStart=` has `${OPTS}`, which systemd does not
 /// split. That is only a guess, so it explains an error, and never causes one.
 struct JoinedArgument {
   /// The flag that the argument begins with or follows; nil if there is no known one.
   private let flag: String?
+  private let firstWord: String
 
   /// - Parameter arguments: one option with its value, or Consul's address.
   /// - Returns: nil unless a later word in one of them looks like an option.
   init?(withLaterOption arguments: ArraySlice<String>) {
     let laterWords = arguments.flatMap { Self.words(of: $0).dropFirst() }
     guard laterWords.contains(where: Self.isOption) else { return nil }
-    self.init(flag: Self.flag(leading: arguments))
+    self.init(arguments)
   }
 
   /// For arguments that cannot be parsed. There, `-S 127.0.0.1:8500` counts too.
@@ -19,11 +22,12 @@ struct JoinedArgument {
       self.init(withLaterOption: arguments)
       return
     }
-    self.init(flag: Self.flag(leading: arguments))
+    self.init(arguments)
   }
 
-  private init(flag: String?) {
-    self.flag = flag
+  private init(_ arguments: ArraySlice<String>) {
+    firstWord = Self.words(of: arguments.first ?? "").first ?? ""
+    flag = Self.flag(in: firstWord)
   }
 
   /// It quotes nothing but the flag, since the rest may hold a secret.
@@ -35,11 +39,34 @@ struct JoinedArgument {
       + "instead of ${OPTS}"
   }
 
-  /// The same error, with the explanation in place of its message.
+  /// The same error, with the explanation in place of its message, which may quote a secret. The
+  /// guess may be wrong, so the error's own cause follows, where that has a fixed text.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     explained.message = explanation
+    if let reason = reason(for: error) { explained.message += ". As given, \(reason)" }
     return explained
+  }
+
+  private func reason(for error: CommandError) -> String? {
+    switch error.cause {
+    case .unreadableFile(let code): "the file cannot be read: \(SystemError.text(of: code))"
+    case .rejectedByOpenSSL: "OpenSSL does not accept the value"
+    case .unknownOption: unknownOption.map { "\($0) is an unknown option" }
+    case nil: nil
+    }
+  }
+
+  /// Only if the first word alone is unknown too. With its later words, the parser knows neither
+  /// `-S -v` nor the abbreviation `--poll 7`.
+  private var unknownOption: String? {
+    var words: ArraySlice = [firstWord]
+    do {
+      _ = try Token.removeFirst(from: &words)
+    } catch {
+      if case .unknownOption(let name) = error.cause { return name }
+    }
+    return nil
   }
 
   private static func words(of argument: String) -> [String] {
@@ -50,8 +77,8 @@ struct JoinedArgument {
     word.hasPrefix("-") && Token.isOption(word)
   }
 
-  private static func flag(leading arguments: ArraySlice<String>) -> String? {
-    guard let word = words(of: arguments.first ?? "").first, isOption(word) else { return nil }
+  private static func flag(in word: String) -> String? {
+    guard isOption(word) else { return nil }
     let longName = String(word.prefix { $0 != "=" })
     if FlagSpec.all[longName] != nil { return longName }
     guard let letter = word.dropFirst().first, FlagSpec.letters[letter] != nil else { return nil }

@@ -9,7 +9,7 @@ enum OptionsFile {
     do {
       return try FileContents(path: path, bytesMax: bytesMax).text
     } catch {
-      throw CommandError(exitCode: .noInput, message: "\(redacted(path)): \(error)")
+      throw CommandError(optionsFile: path, error)
     }
   }
 

@@ -75,7 +75,7 @@ struct Token {
     let isAbbreviation = matches.count == 1 && !OptionKey.checkConfig.name.hasPrefix(name)
     guard let flag = FlagSpec.all[name] ?? (isAbbreviation ? FlagSpec.all[matches[0]] : nil) else {
       let shown = String(name.prefix { !$0.isWhitespace })
-      throw .usage(shown, "unknown option; \(suggestion(for: name, among: FlagSpec.all.keys))")
+      throw .unknownOption(shown, advice: suggestion(for: name, among: FlagSpec.all.keys))
     }
     return Token(flag: flag, value: name == word ? nil : String(word.dropFirst(name.count + 1)))
   }
@@ -89,14 +89,14 @@ struct Token {
     if name != word, name.dropFirst().contains("-"),
       name.allSatisfy({ $0.isLowercase || $0 == "-" })
     {
-      throw .usage(name, "unknown option; a long option needs two dashes")
+      throw .unknownOption(name, advice: "a long option needs two dashes")
     }
     var tokens: [Token] = []
     var rest = word.dropFirst()
     repeat {
       let letter = rest.popFirst() ?? "-"
       guard let flag = FlagSpec.letters[letter]?.flag else {
-        throw .usage("-\(letter)", "unknown option; a long option needs two dashes")
+        throw .unknownOption("-\(letter)", advice: "a long option needs two dashes")
       }
       if rest.first == "=" || (flag.valueType != nil && !rest.isEmpty) {
         return tokens + [
