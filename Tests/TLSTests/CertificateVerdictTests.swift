@@ -303,6 +303,20 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try renewal(live + [hierarchy.root], of: live) == .install)
   }
 
+  @Test func `asks for a lost cross-certificate, and not for the root that the file has`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let new = hierarchy.files + [hierarchy.root]
+    let live = try new + [crossCertificate(of: hierarchy)]
+    guard case .refuse(let rejection) = try renewal(new, of: live) else {
+      Issue.record("it was not refused")
+      return
+    }
+    #expect("\(rejection.warning)".contains("cross-certificate of `CN=Root 2`"))
+    #expect(rejection.remedy.contains("keep the cross-certificate"))
+    #expect(rejection.remedy.contains("--vault-cacert"))
+    #expect(try renewal(new, of: live, knowing: hierarchy.root) == .install)
+  }
+
   @Test func `does not take a known intermediate for one that clients have`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let bundle = try Scratch.join(hierarchy.files[1], hierarchy.root)

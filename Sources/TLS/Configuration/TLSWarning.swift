@@ -14,6 +14,7 @@ package enum TLSWarning: Hashable, Sendable {
   /// The certificates are not one path, or they would have been sorted.
   case chainOutOfOrder(path: String, subject: String)
   case missingIssuer(path: String, subject: String, issuer: String)
+  case lostCrossCertificate(path: String, root: String)
   /// The file lacks the issuer of an intermediate, which is followed by `next`. Whether clients need
   /// that issuer is unknown: it may be their root.
   case gapOrSpare(path: String, subject: String, issuer: String, next: String)
@@ -97,6 +98,9 @@ extension TLSWarning: CustomStringConvertible {
         + "certificate if it is repeated or spare, or else add the certificate of `\(issuer)`"
     case .missingIssuer(let path, let subject, let issuer):
       "\(path): the issuer of `\(subject)` is missing: add the certificate of `\(issuer)`"
+    case .lostCrossCertificate(let path, let root):
+      "\(path): lacks the previous file's cross-certificate of `\(root)`: clients that have only the "
+        + "old root reject the chain"
     case .expired(let path, let subject, let notAfter):
       "\(path): `\(subject)` expired at \(WallClock.text(notAfter))"
     case .notYetValid(let path, let subject, let notBefore):

@@ -14,6 +14,8 @@ package struct CertificateVerdict: Sendable {
       case weakLeafSignature, weakIntermediateSignature
       /// Only as a replacement: the system's CAs verify the previous chain, but not this one.
       case lostSystemTrust
+      /// Only as a replacement: the file has its root, but no longer that root's cross-certificate.
+      case lostCrossCertificate
       /// With OpenSSL's `X509_V_ERR_…`.
       case verification(Int32)
       /// Only as a replacement: it has none of the names that clients use.
@@ -28,6 +30,9 @@ package struct CertificateVerdict: Sendable {
       case .leafValidity: "issue a new certificate, or correct this host's clock"
       case .intermediateValidity: "put the CA's current intermediate into the chain's file"
       case .missingIntermediate: "use the full chain, with every intermediate up to the root"
+      case .lostCrossCertificate:
+        "keep the cross-certificate in the file, or add the new root to --vault-cacert once all "
+          + "clients have that root"
       case .explicitCurve: "issue a certificate for a key with a named curve, such as P-256"
       case .unsupportedKey: "issue a certificate for an RSA or a P-256 key"
       case .weakLeafSignature: "have the CA sign the certificate with SHA-256"
@@ -150,8 +155,13 @@ package struct CertificateVerdict: Sendable {
       !reachesKnownRoot
     {
       let top = path.top.facts
-      reject(
-        .missingIntermediate, .missingIssuer(path: file, subject: top.subject, issuer: top.issuer))
+      if path.top.isSelfSigned, hasLostLink(since: previous) {
+        reject(.lostCrossCertificate, .lostCrossCertificate(path: file, root: top.subject))
+      } else {
+        reject(
+          .missingIntermediate, .missingIssuer(path: file, subject: top.subject, issuer: top.issuer)
+        )
+      }
     } else if severalLeaves == nil, let warning = chain.brokenLink(path: file) {
       // A second leaf always breaks the order, so that says nothing about the rest.
       warnings.append(warning)
