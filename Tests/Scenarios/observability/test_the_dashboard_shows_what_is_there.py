@@ -45,15 +45,16 @@ def test_each_query_finds_something(every_metric, tmp_path):
 
 
 @pytest.mark.parametrize(("days_left", "shown"), [(730, 0.5), (146, 0.04)])
-def test_the_tile_counts_a_server_ca_only_in_its_last_180_days(tmp_path, days_left, shown):
-    [tile] = [panel for panel in SCREEN if panel["title"] == "Certificates"]
+@pytest.mark.parametrize("title", ["Certificates", "Remaining certificate lifetime"])
+def test_a_server_ca_counts_only_in_its_last_180_days(tmp_path, title, days_left, shown):
+    [query] = [panel["targets"][0]["expr"] for panel in SCREEN if panel["title"] == title]
     days = {"leaf": (45, 90), "server_ca": (days_left, 3650)}
     played = [
         {"series": written(f"vault_redirector_tls_certificate_{name}_seconds",
                            {"role": role, **TARGET_LABELS}), "values": str(count * 86400)}
         for role, counts in days.items()
         for name, count in zip(("not_after_timestamp", "lifetime"), counts)]
-    check = {"expr": tile["targets"][0]["expr"].replace("$instance", ".+"), "eval_time": "0s",
+    check = {"expr": f"min({query})".replace("$instance", ".+"), "eval_time": "0s",
              "exp_samples": [{"labels": "{}", "value": shown}]}
     group = {"interval": "15s", "input_series": played, "promql_expr_test": [check]}
     assert play(tmp_path, 600, group) == ""
