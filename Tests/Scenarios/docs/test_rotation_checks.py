@@ -1,13 +1,15 @@
-"""The checks around a rotation in operations.md give the right result for any order of the file."""
+"""The checks around a rotation in operations.md give the right result."""
 
 import os
 import shlex
 import subprocess
+import types
 
 import pytest
 
 from harness import handbook
 from harness.authority import AUTHORITY, Authority, join
+from harness.vault import StandInVault
 
 
 @pytest.fixture
@@ -59,3 +61,27 @@ def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path
     for root, result in [(old, (0, "accepted\n")), (new, (0, "accepted\n")), (other, (60, ""))]:
         join(tmp_path / "ca.pem", root.certificate)
         assert shell(connect.replace("9443", str(run.port))) == result
+
+
+@pytest.mark.parametrize("step", [2, 3])
+@pytest.mark.parametrize(("content", "shown"), [
+    ("both CAs", None), ("junk", "FAIL"), ("the active node's CA", "is untrusted"),
+    ("the standby's CA", "is untrusted")])
+def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, content, shown):
+    check = handbook.blocks("operations", "Change the nodes' CA")[step - 1].splitlines()[-1]
+    other = Authority(tmp_path / "other")
+    leaf = other.issue()
+    first, second = certificates.ca.read_text(), other.certificate.read_text()
+    (tmp_path / "ca.pem").write_text({
+        "both CAs": first + second, "junk": "junk\n", "the active node's CA": first,
+        "the standby's CA": second}[content])
+    with StandInVault(types.SimpleNamespace(chain=leaf.certificate, key=leaf.key)) as standby:
+        standby.status = 429
+        code, printed = shell(check.replace(
+            "vault-redirector-diagnose",
+            "vault-redirector --diagnose --bind 127.0.0.1 --vault-cacert ca.pem --probe-timeout 10"
+            f" --vault-addr {vault.origin} --vault-addr {standby.origin}"))
+    if shown:
+        assert code == 1 and shown in printed
+    else:
+        assert (code, printed) == (0, "")
