@@ -2,39 +2,71 @@ import Glibc
 
 private let serviceDirectory = "/etc/vault-redirector"
 
-/// Why opening `path` for reading gave EACCES, and the command that fixes it.
+/// Why opening `path` for reading gave EACCES, and the remedy.
 func permissionAdvice(for path: String) -> String {
   let identity = ProcessIdentity()
+  guard let status = status(of: path) else { return closedDirectoryAdvice(for: path, identity) }
+  return "it has \(ownership(status)); " + remedy(for: path, status, .read, identity)
+}
+
+/// As chmod(1) writes it, and as the owner's, the group's and the others' bits of a mode.
+private struct Permission {
+  static let read = Permission(letters: "r", bits: 0o444)
+  static let search = Permission(letters: "rx", bits: 0o111)
+
+  let letters: String
+  let bits: mode_t
+}
+
+/// The commands that would change something. Where there is none, the cause is not in the mode.
+private func remedy(
+  for path: String, _ status: stat, _ permission: Permission, _ identity: ProcessIdentity
+) -> String {
+  let file = word(path)
   let group = identity.readerGroup
-  let note = identity.hasHiddenGroups ? " (with the unit's SupplementaryGroups=)" : ""
-  let file = shellWord(redacted(path))
-  guard let status = status(of: path) else {
-    return closedDirectoryAdvice(for: path, group: group) + note
+  let missing = permission.bits & ~status.st_mode
+  let otherCauses =
+    "check its ACL with `getfacl \(file)`, the service's groups (SupplementaryGroups=), and SELinux "
+    + "or AppArmor"
+  if missing == 0 { return otherCauses }
+  if status.st_uid == geteuid() {
+    return missing & S_IRWXU == 0 ? otherCauses : "run `chmod u+\(permission.letters) \(file)`"
   }
-  let cause = "it has \(ownership(status))"
-  if status.st_mode & 0o444 == 0o444 {
-    return "\(cause), which allows it: check its ACL, and SELinux or AppArmor"
+
+  let chmod = missing & S_IRWXG == 0 ? [] : ["chmod g+\(permission.letters) \(file)"]
+  func run(_ commands: [String]) -> String {
+    commands.isEmpty ? otherCauses : "run `\(commands.joined(separator: " && "))`"
   }
-  if status.st_uid == geteuid() { return "\(cause); run `chmod u+r \(file)`" }
-  return "\(cause); run `chgrp \(group) \(file) && chmod g+r \(file)`\(note)"
+  let withChgrp = run(["chgrp \(group) \(file)"] + chmod) + groupNote(identity)
+  let groups = Accounts.groups
+  guard groups.isMapped(status.st_gid) else {
+    return
+      "this process cannot see its group. If that is \(group), \(run(chmod)); if not, \(withChgrp)"
+  }
+  let currentGroup = groups.name(of: status.st_gid) ?? "\(status.st_gid)"
+  return currentGroup == group ? run(chmod) : withChgrp
 }
 
 /// The remedy is a copy in the service's directory. Opening another directory would expose its other
 /// files, and ProtectHome= would still hide it.
-private func closedDirectoryAdvice(for path: String, group: String) -> String {
-  func word(_ path: String) -> String { shellWord(redacted(path)) }
+private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity) -> String {
   let target = linkTarget(of: path)
   let closed = closedDirectory(above: target ?? path)
   let cause = closed?.cause ?? "it leads into a directory that this user cannot enter"
-  if closed?.path == serviceDirectory {
-    let directory = word(serviceDirectory)
-    return "\(cause); run `chgrp \(group) \(directory) && chmod g+rx \(directory)`"
+  if closed?.path == serviceDirectory, let status = status(of: serviceDirectory) {
+    return "\(cause); " + remedy(for: serviceDirectory, status, .search, identity)
   }
   let copy = "\(serviceDirectory)/\(path.split(separator: "/").last ?? "")"
   // The target is the source: install(1) removes its destination first, which may be this very link.
-  return "\(cause); use a copy: "
-    + "`install -g \(group) -m 640 \(word(target ?? path)) \(word(copy))`"
+  let command = "install -g \(identity.readerGroup) -m 640 \(word(target ?? path)) \(word(copy))"
+  return "\(cause); use a copy: `\(command)`" + groupNote(identity)
 }
+
+private func groupNote(_ identity: ProcessIdentity) -> String {
+  identity.hasHiddenGroups ? " (with the unit's SupplementaryGroups=)" : ""
+}
+
+private func word(_ path: String) -> String { shellWord(redacted(path)) }
 
 /// Nil unless the path is a symbolic link.
 private func linkTarget(of path: String) -> String? {
@@ -53,7 +85,7 @@ private func closedDirectory(above path: String) -> (path: String, cause: String
     let cause =
       status.st_mode & 0o777 == 0
       ? "is closed to everybody, as by a unit's ProtectHome=" : "has \(ownership(status))"
-    return (directory, "\(shellWord(redacted(directory))) \(cause)")
+    return (directory, "\(word(directory)) \(cause)")
   }
   return nil
 }

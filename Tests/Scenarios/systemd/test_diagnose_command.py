@@ -1,11 +1,16 @@
 """vault-redirector-diagnose runs the checks as the service, and leaves the service alone."""
 
 import json
+import os
+import subprocess
 
 import pytest
 
+from harness.boot import FIRST_ID
 from harness.consul import StandInConsul, entry
-from harness.systemd import FILES, Systemd, obstacle
+from harness.polling import wait_until
+from harness.systemd import FILES, KEY_GROUP, Systemd, obstacle
+from harness.terminal import steps
 from harness.tls import fetch
 from harness.vault import StandInVault
 
@@ -90,6 +95,30 @@ def test_groups_that_the_sandbox_hides_are_not_misnamed(systemd):
     text, _ = diagnose(systemd)
     assert "Permission denied" in text and "65534" not in text, text
     assert "mode 600" in text and "chgrp " in text and "SupplementaryGroups=" in text, text
+
+
+@pytest.mark.parametrize("name", ["vault-redirector/chain.pem", "vault-redirector"])
+@pytest.mark.parametrize("private_users", ["yes", "no"])
+def test_an_acl_is_named_where_group_and_mode_are_right(systemd, name, private_users):
+    systemd.add(f"[Service]\nPrivateUsers={private_users}\n")
+    path = systemd.files.parent / name
+    os.chown(path, FIRST_ID, FIRST_ID + KEY_GROUP)
+    subprocess.run(["setfacl", "-m", f"u:{FIRST_ID + 1001}:rX,g::-,o::-", path], check=True)
+    text, code = diagnose(systemd)
+    assert code == 69 and f"its ACL with `getfacl /etc/{name}`" in text, text
+    assert "the service's groups" in text and "chmod" not in text, text
+    # PrivateUsers= hides the file's group, so the advice covers both cases.
+    assert ("chgrp" in text) == ("if not, run `chgrp" in text) == (private_users == "yes"), text
+
+
+def test_runbook_shows_a_failure_before_the_program_runs(host_with_vault):
+    systemd, configure = host_with_vault
+    configure()
+    systemd.add("[Service]\nReadWritePaths=/missing\n")
+    systemd.systemctl("start", check=False)
+    command = steps("runbook")["It does not start"][0].typed
+    wait_until(
+        "systemd's line", lambda: "Failed at step NAMESPACE" in systemd.run("sh", "-c", command))
 
 
 def test_stopped_or_failed_service_is_diagnosed_and_not_started(systemd):
