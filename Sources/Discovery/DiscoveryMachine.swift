@@ -200,6 +200,11 @@ final class DiscoveryMachine {
     case .probe(.leader(let endpoint)):
       inventory.record(leader: result, at: endpoint, now: now.monotonic)
     }
+    if case .probe(let probe) = query, case .success(let response) = result,
+      let certificates = response.certificates
+    {
+      inventory.record(certificates, at: probe.endpoint)
+    }
     let label = query.metricLabel(in: configuration.initialStatus.source)
     context.metrics.count(result, of: label, took: now.monotonic - sent)
     update(after: cause, now: now)

@@ -91,8 +91,9 @@ final class FakeCluster {
   }
 
   /// In Consul's catalog, each host keeps the tag that it had at the first query.
-  init(_ hosts: [String], mode: Mode, pinned: String? = nil) throws {
-    let probes = ProbeSettings(security: OutboundSecurity(), clusterID: pinned)
+  init(_ hosts: [String], mode: Mode, pinned: String? = nil, serverName: String? = nil) throws {
+    var probes = ProbeSettings(security: OutboundSecurity(), clusterID: pinned)
+    probes.security.serverName = serverName
     let urls = try NodeURLs(hosts.map { try VaultAddress("https://\($0):8200") }, probes: probes)
     let consul = try ConsulSettings(
       access: ConsulAccess(address: "127.0.0.1:8500", environment: Environment([:])),

@@ -151,6 +151,24 @@ struct NodeCertificateTests {
     #expect(cluster.gauge("lifetime_seconds") == ["https://a:8200 leaf leaf": 100 * day])
   }
 
+  /// Without a common server name, the two have connections of their own, and a proxy may route by name.
+  @Test(arguments: ["vault", nil])
+  func aSeedMayOpenTheConnectionThatItsLeaderUses(serverName: String?) throws {
+    let cluster = try FakeCluster(["seed", "b"], mode: .seed, serverName: serverName)
+    cluster.fixture.names = ["a": ["192.0.2.11"], "seed": ["192.0.2.11"]]
+    cluster.nodes = ["seed": .active("a"), "a": .active("a"), "b": .standby(of: "a")]
+    cluster.nodes["a"]?.handshake = ("", [ending])
+    cluster.run()
+    cluster.nodes["a"]?.handshake = nil
+    cluster.nodes["b"]?.handshake = ("", [leaf])
+    cluster.run()
+    #expect(cluster.dates == ["a:8200": ending.notAfter])
+
+    cluster.nodes["seed"]?.handshake = ("leader", [leaf])
+    cluster.run()
+    #expect(cluster.dates == ["a:8200": serverName == nil ? ending.notAfter : leaf.notAfter])
+  }
+
   @Test func theMetricsHaveThoseOfEachRoleThatExpireFirst() throws {
     let hosts = (1...33).map { "node\($0)" }
     let cluster = try FakeCluster(hosts, mode: .direct)

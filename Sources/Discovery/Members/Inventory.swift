@@ -155,6 +155,13 @@ struct Inventory {
     if hasNewMembers { isOutdated = true }
   }
 
+  /// A connection shows its certificates only to the request that opens it, which may be an alias's
+  /// each time. So every member that uses the connection gets them.
+  mutating func record(_ certificates: [NodeCertificate], at endpoint: NodeEndpoint) {
+    guard let settings = configuration.probeSettings else { return }
+    prober?.record(certificates) { settings.sharesConnections($0, with: endpoint) }
+  }
+
   /// - Returns: what the source has made of the result.
   mutating func record(source result: OutboundResult, hasTarget: Bool, now: MonotonicTime)
     -> SourceUpdate?

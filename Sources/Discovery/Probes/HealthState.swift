@@ -131,8 +131,6 @@ struct HealthReport: Equatable, Sendable {
   private(set) var clusterID: String?
   /// How long a rate-limited node wants to be left alone.
   private(set) var retryAfter: Duration?
-  /// Nil unless the response came over a new, verified connection.
-  private(set) var certificates: [NodeCertificate]?
 
   /// The fields that all versions of Vault and OpenBao have.
   private struct Body: Decodable {
@@ -168,7 +166,6 @@ struct HealthReport: Equatable, Sendable {
         default: .unreachable(failure.reason)
         }
     case .success(let response):
-      certificates = response.certificates
       if let known = HealthState.statuses.first(where: { $0.status == response.status })?.state,
         let body: Body = try? decodeJSON(response.body), body.agrees(with: known)
       {

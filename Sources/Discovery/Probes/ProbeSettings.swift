@@ -40,6 +40,16 @@ package struct ProbeSettings: Sendable {
       followedStatuses: isHealth && connectionAgeMax == .zero ? HealthState.servingStatuses : [],
       watchesConnection: isHealth)
   }
+
+  /// Whether libcurl probes both over the same connections. With `VAULT_TLS_SERVER_NAME`, it does so
+  /// for all URLs that lead to one address.
+  func sharesConnections(_ first: NodeEndpoint, with second: NodeEndpoint) -> Bool {
+    func pool(of endpoint: NodeEndpoint) -> (url: String, server: String) {
+      let request = request(.health(endpoint), userAgent: "", connectionAgeMax: .zero)
+      return (request.urlByServerName.lowercased(), request.server)
+    }
+    return pool(of: first) == pool(of: second)
+  }
 }
 
 /// A request to one node.

@@ -18,7 +18,7 @@ struct ProbedNode {
   /// The first such response is still to come.
   var awaitsLeader: Bool { !hasLeaderResult && leaderQuery != .idle && result.state.isServing }
   /// From the newest connection on which it has responded.
-  private(set) var certificates: [NodeCertificate] = []
+  var certificates: [NodeCertificate] = []
   /// When the last probes ended, the newest last.
   private var probeTimes: [MonotonicTime] = []
   var samplesLeft = 0
@@ -130,7 +130,6 @@ struct ProbedNode {
     probeTimes = probeTimes.suffix(Self.samples - 1) + [now]
     samplesLeft = state.isReported ? max(0, samplesLeft - 1) : 0
     timer.stop(hasResponse: state.hasResponse, now: now)
-    if let new = report.certificates { certificates = new }
     if state.isReported {
       respondedAt = sent
       wasStandby = state.isServing && state != .active
@@ -161,9 +160,7 @@ struct ProbedNode {
     leader = LeaderReport(result)
     hasLeaderResult = true
     leaderQuery = .idle
-    guard case .success(let response) = result else { return }
-    if let new = response.certificates { certificates = new }
-    if response.status == 429 {
+    if case .success(let response) = result, response.status == 429 {
       earliest.leader = now + Probe.backoff(retryAfter: response.retryAfter)
     }
   }

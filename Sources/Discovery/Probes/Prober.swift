@@ -218,6 +218,18 @@ struct Prober {
     if let index = index(of: endpoint) { nodes[index].record(leader: result, now: now) }
   }
 
+  /// - Parameter usesConnection: whether probes of an endpoint use the connection that showed them.
+  mutating func record(
+    _ certificates: [NodeCertificate], where usesConnection: (NodeEndpoint) -> Bool
+  ) {
+    for index in nodes.indices {
+      guard let endpoint = nodes[index].member.knownEndpoint, usesConnection(endpoint) else {
+        continue
+      }
+      nodes[index].certificates = certificates
+    }
+  }
+
   /// If several nodes of one cluster report themselves active, the older reports may be out of
   /// date. So those nodes are probed again, and the whole cluster is queried for its leader.
   private mutating func queryLeaders(after index: Int, isNew: Bool, now: MonotonicTime) {
