@@ -89,11 +89,21 @@ struct ClusterCheck: DiagnosticCheck {
     }
     let details = "--print-target shows why each node is not selected"
     if members.contains(where: { $0.status != .ok }) { return "fix the members above; \(details)" }
+    if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(details)" }
     // The reason for a downgrade has its own remedy, which a general one would contradict.
     guard table.status.source == .seed, !table.faults.contains(.downgrade) else { return details }
     return "check that the seed serves /v1/sys/leader, and that api_addr is each node's own URL"
   }
 
+  private var consulListsOnlyStandbys: Bool {
+    guard table.status.source == .consul else { return false }
+    return table.status.nodes.allSatisfy { $0.state == .standby || $0.state == .performanceStandby }
+  }
+
+  private static let unlistedLeaderRemedy =
+    "Consul's list may lack the leader, which `vault status` at a standby names; if the list lacks "
+    + "that node, check the Consul agent on its host and the ACLs of the redirector's token, or step "
+    + "the node down at its own address; otherwise read Vault's log"
   private static let allowRemedy = "if this node is yours, add its host to --allow-target"
 
   /// Nil for a healthy state.

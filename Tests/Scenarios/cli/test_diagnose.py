@@ -182,6 +182,33 @@ def test_a_sealed_cluster(problems, certificates):
     assert "unseal" in found["member"] and found["active_node"].startswith("fail")
 
 
+@pytest.mark.parametrize("probes", [[], ["--verify-target"]])
+def test_a_list_of_only_standbys_may_lack_the_leader(
+        problems, consul, fake_node, certificates, probes):
+    words = ["-S", "--target", "service", "--vault-cacert", certificates.ca, *probes, consul.address]
+    standbys = [entry("a", port=fake_node(429).port, tags=("standby",)),
+                entry("b", port=fake_node(473).port, tags=("performance-standby",))]
+    consul.set(standbys)
+    found = problems(*words)
+    for text in ("may lack the leader", "`vault status`", "Consul agent", "ACLs",
+                 "at its own address", "Vault's log"):
+        only(found, "active_node", "fail", text)
+
+    sealed = entry("c", port=fake_node(503).port, checks=(("sealed", "critical"),))
+    consul.set([*standbys, sealed])
+    text = problems(*words)["active_node"]
+    assert "fix the members above" in text and "may lack" not in text
+
+    consul.set([*standbys, entry("c", port=fake_node().port)])
+    assert "may lack" not in problems(*words, "--require-tag", "standby")["active_node"]
+
+
+@pytest.mark.parametrize("flag", ["--vault-addr", "--vault-seed"])
+def test_standbys_without_consul_get_no_advice_on_consul(problems, fake_node, certificates, flag):
+    found = problems(flag, fake_node(429).origin, "--vault-cacert", certificates.ca)
+    assert "Consul" not in found["active_node"]
+
+
 @pytest.mark.parametrize(("names", "routed_host"), [
     ("DNS:vault.example.com", "localhost"),
     ("DNS:*.example.com", "localhost"),
