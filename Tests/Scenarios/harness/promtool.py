@@ -29,7 +29,7 @@ def written(name: str, labels: Labels) -> str:
     return f"{name}{{{pairs}}}"
 
 
-def play(directory: pathlib.Path, seconds: int, *groups: dict) -> str:
+def play(directory: pathlib.Path, seconds: int, *groups: dict, rules: pathlib.Path = ALERTS) -> str:
     """Lets promtool evaluate the rules each `seconds`, and test them.
 
     Returns its complaints, or nothing.
@@ -38,7 +38,7 @@ def play(directory: pathlib.Path, seconds: int, *groups: dict) -> str:
     """
     path = directory / "rules.json"
     path.write_text(json.dumps({
-        "rule_files": [str(ALERTS)], "evaluation_interval": f"{seconds}s", "tests": groups}))
+        "rule_files": [str(rules)], "evaluation_interval": f"{seconds}s", "tests": groups}))
     done = subprocess.run(
         ["promtool", "test", "rules", path], capture_output=True, text=True, timeout=1200,
         env=os.environ | {"GOGC": "800", "GOMAXPROCS": "1"})  # A fifth less CPU time.

@@ -97,14 +97,10 @@ def failing(listener: str, parts: list[Part], per_minute: int = 60) -> dict[str,
 
 
 STANDBYS = 'vault_nodes{state="standby"}'
-MAY_TAKE_OVER = ("performance-standby", "rate-limited", "unknown")
-CANNOT_TAKE_OVER = ("sealed", "unreachable", "critical")
 # The scrape lacks these: it is of one node in Consul, and a state without a node has no series.
 MORE_SERIES = [
     (f"{PREFIX}vault_nodes", {"state": "standby"}, 2),
-    *((f"{PREFIX}vault_nodes", {"state": state}, None)
-      for state in ("untrusted", *MAY_TAKE_OVER, *CANNOT_TAKE_OVER)),
-    (f"{PREFIX}discovery_requests_total", {"source": "seed", "result": "ok"}, None)]
+    *((f"{PREFIX}vault_nodes", {"state": state}, None) for state in ("untrusted", "sealed"))]
 BOTH_NODE_STEPS = "NodeCertificateExpires critical, NodeCertificateExpires warning"
 GONE = [Part(5, 1), Part(60, None)]
 
@@ -212,6 +208,9 @@ CASES = {
         {name: [Part(2, part.value), Part(0.5, None), Part(3.5, part.value), *always(None)]
          for name, [part] in node_certificate("leaf", 3, 100).items()},
         {5: "NodeCertificateExpires warning", 11: ""}),
+    # test_missing_node_alerts.py has more histories of these two alerts.
+    "one standby leaves Consul": (
+        {STANDBYS: after(5, 1, before=2)}, {34: "", 35: "NodeMissing warning"}),
     "the standbys leave Consul, and return": (
         {STANDBYS: [Part(5, 2), Part(35, None), *always(2)]},
         {34: "", 35: "NoStandby warning", 40: ""}),
@@ -219,11 +218,6 @@ CASES = {
         {'vault_nodes{state="standby",instance="a"}': GONE,
          "active_node_known": [Part(20, 1), Part(2, None), *always(1)]},
         {34: "", 35: "NoStandby warning"}),
-    **{f"the standbys are {state}": (standbys_become(state), {35: "NoStandby warning"})
-       for state in CANNOT_TAKE_OVER},
-    **{f"the standbys are {state}": (standbys_become(state), {36: ""}) for state in MAY_TAKE_OVER},
-    "seeds that know no standby": (
-        {STANDBYS: GONE, 'discovery_requests_total{source="seed"}': always(1, 6)}, {36: ""}),
     "all nodes are sealed": (
         {**standbys_become("sealed"), "active_node_known": after(5, 0, before=1)},
         {36: "NoActiveNode critical"}),

@@ -1,5 +1,7 @@
 # Prometheus alerting rules: list this file in `rule_files`.
 #
+# SET YOUR NUMBER OF VAULT NODES in the first rule, VaultRedirectorNodeMissing. It assumes three.
+#
 # Each alert has a one-sentence summary and a runbook_url. Effects and remedies are only in the
 # runbook. The links point to the copy that the Debian package installs: replace their prefix if you
 # publish the manual elsewhere.
@@ -12,6 +14,49 @@
 groups:
   - name: vault-redirector
     rules:
+      # The number of nodes is not learned from history: a new redirector has none, and a lasting
+      # fault would become the norm. A single usable node is left to VaultRedirectorNoStandby.
+      #
+      # A state's series ends with its last node. So the sum is carried over failed scrapes, and not
+      # each series, which would count a node twice after a change of its state.
+      #
+      # A redirector with seeds need not know every node, so it is exempt until it lists a faulty node
+      # or seed. If your seed lists every node, you can delete the exemption, here and in the next rule.
+      - alert: VaultRedirectorNodeMissing
+        expr: |-
+          last_over_time(sum without (state) (vault_redirector_vault_nodes{
+            state=~"active|standby|performance-standby|rate-limited|unknown"})[5m:1m])
+          > 1
+          < 3 # SET THIS to your number of Vault nodes.
+          and last_over_time(vault_redirector_active_node_known[5m]) == 1
+          unless ignoring (source, result) ( # The exemption for seeds.
+            last_over_time(vault_redirector_discovery_requests_total{source="seed"}[5m])
+            unless ignoring (source, result, state) last_over_time(vault_redirector_vault_nodes{
+              state!~"active|standby|performance-standby|rate-limited|unknown"}[5m]))
+        for: 30m # Outlasts a standby's reboot and unseal.
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} sees only {{ $value }} usable Vault nodes
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornodemissing
+
+      # Remove this rule if your redirectors never see a standby; the runbook lists such sites.
+      - alert: VaultRedirectorNoStandby
+        expr: |-
+          last_over_time(vault_redirector_active_node_known[5m]) == 1
+          unless ignoring (state)
+          vault_redirector_vault_nodes{state=~"standby|performance-standby|rate-limited|unknown"} > 0
+          unless ignoring (source, result) ( # The exemption for seeds.
+            last_over_time(vault_redirector_discovery_requests_total{source="seed"}[5m])
+            unless ignoring (source, result, state) last_over_time(vault_redirector_vault_nodes{
+              state!~"active|standby|performance-standby|rate-limited|unknown"}[5m]))
+        for: 30m # Outlasts a standby's reboot and unseal.
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} sees no Vault standby that could take over
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornostandby
+
       # The value is 1 if discovery gets no response, and 0 if it finds no active node. With
       # separate alerts, a cluster that alternates between the two would fire neither.
       - alert: VaultRedirectorNoActiveNode
@@ -95,22 +140,6 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: *node
-
-      # Remove this rule if your redirectors never see a standby; the runbook lists such sites.
-      # A redirector with seeds need not know a standby, and has VaultRedirectorLastKnownNode.
-      - alert: VaultRedirectorNoStandby
-        expr: >-
-          last_over_time(vault_redirector_active_node_known[5m]) == 1
-          unless ignoring (state)
-          vault_redirector_vault_nodes{state=~"standby|performance-standby|rate-limited|unknown"} > 0
-          unless ignoring (source, result)
-          last_over_time(vault_redirector_discovery_requests_total{source="seed"}[5m])
-        for: 30m # Outlasts a standby's reboot and unseal.
-        labels: {severity: warning}
-        annotations:
-          summary: >-
-            {{ $labels.instance }} sees no Vault standby that could take over
-          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornostandby
 
       # Names are resolved every ten seconds. The threshold catches a missing record,
       # but not an occasional resolver failure.
