@@ -15,7 +15,8 @@ from harness.promtool import ALERTS, TARGET_LABELS, play, series, written
 FIRING = ('count by (alertname, instance) '
           '(ALERTS{alertstate="firing",alertname=~".*(NodeMissing|NoStandby)"})')
 USED = {PREFIX + name for name in ("vault_nodes", "active_node_known", "discovery_requests_total")}
-STATES = re.findall(r"`([\w-]+)`", re.search(r"\| `vault_nodes` .*", handbook.text("metrics"))[0])[2:]
+STATES = re.findall(
+    r"`([\w-]+)`", re.search(r"\| `vault_nodes` .*: (.*)", handbook.text("metrics"))[1])
 USABLE = ("active", "standby", "performance-standby", "rate-limited", "unknown")
 FAILED = Metrics("")
 
@@ -55,9 +56,10 @@ def group(name, history, **firing):
     A second redirector has seeds and no fault, and must neither fire nor exempt the first.
     """
     length = sum(minutes for minutes, _ in history)
+    healthy = [(length, seeded("active standby standby"))]
     return {
         "name": name, "interval": "1m",
-        "input_series": input_series("a", history) + input_series("b", [(length, seeded("active"))]),
+        "input_series": input_series("a", history) + input_series("b", healthy),
         "promql_expr_test": [
             {"expr": FIRING, "eval_time": f"{minute}m", "exp_samples": [
                 {"value": 1, "labels": f'{{alertname="VaultRedirector{alert}",instance="a"}}'}
@@ -138,8 +140,6 @@ def test_the_exemption_can_be_deleted(tmp_path):
     rules.write_text(re.sub(r".*# The exemption for seeds.\n(.*\n){3}", "", ALERTS.read_text()))
     alone = group("both have left DNS", [(31, seeded("active"))], NoStandby=[30])
     two = group("one has left DNS", [(31, seeded("active standby"))], NodeMissing=[30])
-    for each in (alone, two):
-        each["input_series"] = [one for one in each["input_series"] if '"a"' in one["series"]]
     assert play(tmp_path, 60, alone, two, rules=rules) == ""
 
 
