@@ -15,6 +15,8 @@ package enum DiscoveryFault: Sendable {
   case notAllowed
   /// A node's name has no address.
   case unresolvedName
+  /// A node has not responded within `--probe-timeout`.
+  case probeTimedOut
   /// No CAs are configured, and this host lacks the system's.
   case noCABundle
   /// A node's certificate lacks the name that its probe has verified.

@@ -27,7 +27,7 @@ enum HealthState: Equatable, Sendable {
   case refusing(String)
   /// The handshake failed, or the certificate is not trusted.
   case untrusted(String, OutboundFailure.TLSFault?)
-  case unreachable(String)
+  case unreachable(String, DiscoveryFault?)
   /// The fault is on our side: DNS, memory, or an unusable certificate file.
   case notSent(String, DiscoveryFault?)
   /// Not probed yet.
@@ -104,7 +104,7 @@ enum HealthState: Equatable, Sendable {
     case .expectsTLS: .expectsTLS
     case .untrusted(_, .wrongName): .nameNotInCertificate
     case .untrusted(_, .expired): .expiredCertificate
-    case .notSent(_, let fault): fault
+    case .unreachable(_, let fault), .notSent(_, let fault): fault
     default: nil
     }
   }
@@ -117,7 +117,7 @@ enum HealthState: Equatable, Sendable {
     case .internalError(""): "status 500: it has probably lost its storage"
     case .internalError(let text): "status 500: it has probably lost its storage (\(text))"
     case .rateLimited(let reason), .unauthorized(let reason), .refusing(let reason),
-      .untrusted(let reason, _), .unreachable(let reason), .notSent(let reason, _):
+      .untrusted(let reason, _), .unreachable(let reason, _), .notSent(let reason, _):
       "\(reported.rawValue): \(reason)"
     default: reported.rawValue
     }
@@ -163,7 +163,8 @@ struct HealthReport: Equatable, Sendable {
         case .clientCertificate: .unauthorized(failure.reason)
         case .unresolved: .notSent(failure.reason, .unresolvedName)
         case .local: .notSent(failure.reason, failure.lacksCABundle ? .noCABundle : nil)
-        default: .unreachable(failure.reason)
+        case .timedOut: .unreachable(failure.reason, .probeTimedOut)
+        default: .unreachable(failure.reason, nil)
         }
     case .success(let response):
       if let known = HealthState.statuses.first(where: { $0.status == response.status })?.state,

@@ -105,6 +105,8 @@ struct ClusterCheck: DiagnosticCheck {
     + "that node, check the Consul agent on its host and the ACLs of the redirector's token, or step "
     + "the node down at its own address; otherwise read Vault's log"
   private static let allowRemedy = "if this node is yours, add its host to --allow-target"
+  private static let reachRemedy =
+    "check that Vault runs at this address, and that this host can reach it"
 
   /// Nil for a healthy state.
   private static func remedy(for node: NodeReport) -> String? {
@@ -112,6 +114,8 @@ struct ClusterCheck: DiagnosticCheck {
     case .unknown where node.fault == .notAllowed: allowRemedy
     case .unreachable where node.fault == .unresolvedName: "check the name, and this host's DNS"
     case .unreachable where node.fault == .noCABundle: caBundleRemedy
+    case .unreachable where node.fault == .probeTimedOut:
+      "\(reachRemedy); for a slow node, raise --probe-timeout"
     case .untrusted where node.fault == .expiredCertificate: expiryRemedy
     case .active, .standby, .performanceStandby: nil
     case .sealed: "unseal it"
@@ -123,7 +127,7 @@ struct ClusterCheck: DiagnosticCheck {
     case .unauthorized:
       "set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY to a certificate that it accepts"
     case .rateLimited: "add sys/health and sys/leader to the quota's rate_limit_exempt_paths"
-    default: "check that Vault runs at this address, and that this host can reach it"
+    default: reachRemedy
     }
   }
 }

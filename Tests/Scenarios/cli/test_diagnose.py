@@ -176,6 +176,20 @@ def test_a_rejected_token(problems, consul):
     assert "hunter2" not in found["consul"]
 
 
+@pytest.mark.parametrize("mode", ["verified", "direct", "seed"])
+def test_probe_timeout_is_named_only_after_a_timeout(problems, consul, certificates, mode):
+    with StandInVault(certificates) as vault:
+        vault.leader = vault.origin
+        consul.set([entry("localhost", port=vault.port)])
+        words = ["--vault-cacert", certificates.ca] + {
+            "verified": ["-S", "--verify-target", consul.address],
+            "direct": ["--vault-addr", vault.origin], "seed": ["--vault-seed", vault.origin]}[mode]
+        vault.is_silent = True
+        text = problems(*words, "--probe-timeout", "0.1")["member"]
+        assert "check that Vault runs" in text and "raise --probe-timeout" in text, text
+    assert "--probe-timeout" not in problems(*words, "--probe-timeout", "60")["member"]
+
+
 def test_a_sealed_cluster(problems, certificates):
     with StandInVault(certificates, status=503) as vault:
         found = problems("--vault-addr", vault.origin, "--vault-cacert", certificates.ca)
@@ -185,7 +199,8 @@ def test_a_sealed_cluster(problems, certificates):
 @pytest.mark.parametrize("probes", [[], ["--verify-target"]])
 def test_a_list_of_only_standbys_may_lack_the_leader(
         problems, consul, fake_node, certificates, probes):
-    words = ["-S", "--target", "service", "--vault-cacert", certificates.ca, *probes, consul.address]
+    words = ["-S", "--target", "service", "--vault-cacert", certificates.ca, *probes,
+             consul.address]
     standbys = [entry("a", port=fake_node(429).port, tags=("standby",)),
                 entry("b", port=fake_node(473).port, tags=("performance-standby",))]
     consul.set(standbys)
