@@ -132,7 +132,7 @@ let package = Package(
       swiftSettings: safety),
     .testTarget(
       name: "DiscoveryTests",
-      dependencies: ["Discovery", "Redirect", "Sys", "Telemetry", "TestSupport"],
+      dependencies: ["CCurl", "Discovery", "Redirect", "Sys", "Telemetry", "TestSupport"],
       exclude: ["Fixtures"], swiftSettings: safety),
     .testTarget(
       name: "StatusTests",

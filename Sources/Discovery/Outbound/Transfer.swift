@@ -253,8 +253,7 @@ final class Transfer {
     unsafe check(ccurl_get_long(handle, CURLINFO_OS_ERRNO, &error))
     unsafe check(ccurl_get_long(handle, CURLINFO_SSL_VERIFYRESULT, &verifyResult))
     // libcurl ends its text with NUL, within the buffer that it was given.
-    let detail = unsafe String(cString: errorText)
-    var text = detail.isEmpty ? unsafe String(cString: curl_easy_strerror(code)) : detail
+    var text = unsafe String(cString: errorText)
     if let pinned = request.pinned, pinned.hasSuffix(".invalid") {
       text = text.replacing(pinned, with: request.host)
     }

@@ -7,7 +7,7 @@ import TLS
 struct TransferError {
   let code: CURLcode
   let systemError: Int32
-  /// libcurl's message.
+  /// libcurl's first message during the transfer; may be empty.
   let message: String
   /// `.notStarted` without TLS, and on a reused connection.
   let handshake: OutboundHandshake.Stage
@@ -25,7 +25,7 @@ struct TransferError {
   /// The hint comes before libcurl's message, because the reason may be clipped.
   func failure(of request: OutboundRequest) -> OutboundFailure {
     func failure(_ kind: OutboundFailure.Kind, _ hint: String? = nil) -> OutboundFailure {
-      let reason = sanitized(hint.map { "\($0) (\(message))" } ?? message)
+      let reason = sanitized(hint.map { "\($0) (\(cause))" } ?? cause)
       return OutboundFailure(kind: kind, reason: reason, tlsFault: kind == .tls ? tlsFault : nil)
     }
     if let path = request.unixSocket, code == CURLE_COULDNT_CONNECT {
@@ -72,6 +72,26 @@ struct TransferError {
       .reset,
       "closed by the peer during the TLS handshake: it is stopping, or accepts only the PROXY "
         + "protocol or other source addresses")
+  }
+
+  /// libcurl's message if it fits the code; otherwise OpenSSL's verify result, or the code's own text.
+  var cause: String {
+    if messageFitsCode { return message }
+    if code == CURLE_PEER_FAILED_VERIFICATION, tlsFault != .wrongName {
+      return "SSL certificate problem: \(verificationText(of: verifyResult))"
+    }
+    // libcurl returns a constant, null-terminated string for every code.
+    return unsafe String(cString: curl_easy_strerror(code))
+  }
+
+  /// A transfer first closes dead connections, such as one that `TransferLoop` has shut down. That can
+  /// fail, and libcurl then keeps the old socket's message in place of any later one.
+  private var messageFitsCode: Bool {
+    if message.hasPrefix("Send failure") { return code == CURLE_SEND_ERROR }
+    if message.hasPrefix("Recv failure") {
+      return code == CURLE_RECV_ERROR || code == CURLE_SSL_CONNECT_ERROR
+    }
+    return !message.isEmpty
   }
 
   /// libcurl's message would name the URL's host and port, and no cause.

@@ -48,8 +48,13 @@ struct VerificationError: Error, CustomStringConvertible {
   /// Of the certificate at fault, if that is known.
   var subject: String?
 
+  var description: String { verificationText(of: Int(code)) }
+}
+
+/// OpenSSL's text for an `X509_V_ERR_…`.
+package func verificationText(of code: Int) -> String {
   // OpenSSL returns a constant, null-terminated string for every code.
-  var description: String { unsafe String(cString: X509_verify_cert_error_string(Int(code))) }
+  unsafe String(cString: X509_verify_cert_error_string(code))
 }
 
 /// Owns an `X509_STORE_CTX`, for one verification, and retains everything that it borrows.

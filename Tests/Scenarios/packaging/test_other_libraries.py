@@ -1,5 +1,6 @@
 """The program with conda-forge's glibc, libcurl and OpenSSL in place of Debian's."""
 
+import datetime
 import pathlib
 import re
 import shutil
@@ -105,6 +106,17 @@ def test_a_node_with_an_unknown_ca_is_rejected(loader, redirector, fake_node, tm
         "--probe-timeout", 60, prefix=loader)
     assert "certificate" in run.wait_for_event("discovery_failed")
     assert node.requests == 0
+
+
+def test_expiry_is_the_reason_when_an_old_connection_is_replaced(
+    loader, redirector, fake_node, certificates, clock
+):
+    run = redirector(
+        "--bind", "127.0.0.1", "--vault-addr", fake_node().origin, "--probe-timeout", 120,
+        "--vault-cacert", certificates.ca, prefix=loader, environment=clock.environment)
+    run.wait_for_event("active_node_changed")
+    clock.move(datetime.timedelta(days=10_000), passed=datetime.timedelta(seconds=61))
+    assert "certificate has expired" in run.wait_for_line(lambda line: "untrusted: " in line)
 
 
 def test_the_tls_module_passes_its_unit_tests_with_openssl_4(tmp_path):

@@ -105,3 +105,20 @@ def test_only_a_verified_chain_has_dates(redirector, consul, tmp_path, mode, var
         assert names == ({"localhost", "Root"} if is_watched else set())
         assert (status(run)["severity"] == "alarm") == is_watched
         assert ask(run, "/readyz").status == 200
+
+
+@pytest.mark.parametrize("mode", ["verified", "direct", "seed"])
+def test_expiry_is_the_reason_when_an_old_connection_is_replaced(
+        redirector, consul, fake_node, certificates, clock, mode):
+    node = fake_node()
+    node.leader = node.origin
+    consul.set([entry("localhost", port=node.port)])
+    words = {"verified": ["-S", "--verify-target", consul.address],
+             "direct": ["--vault-addr", node.origin], "seed": ["--vault-seed", node.origin]}[mode]
+    run = redirector(
+        *LISTENERS, *words, "--vault-cacert", certificates.ca, "--probe-timeout", "120",
+        listeners=2, environment=clock.environment)
+    run.wait_for_event("active_node_changed")
+    clock.move(10_000 * DAY, passed=datetime.timedelta(seconds=61))
+    line = run.wait_for_line(lambda line: "untrusted: " in line)
+    assert "certificate has expired" in line

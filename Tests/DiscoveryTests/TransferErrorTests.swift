@@ -1,0 +1,36 @@
+import CCurl
+@testable import Discovery
+import Glibc
+import Testing
+
+@Suite struct TransferErrorTests {
+  let brokenPipe = "Send failure: Broken pipe"
+  let reset = "Recv failure: Connection reset by peer"
+
+  private func cause(_ code: CURLcode, _ message: String, verifyResult: Int = 0) -> String {
+    TransferError(
+      code: code, systemError: EPIPE, message: message, handshake: .notStarted,
+      verifyResult: verifyResult
+    ).cause
+  }
+
+  @Test func anotherConnectionsMessageIsReplaced() {
+    for message in [brokenPipe, reset, ""] {
+      #expect(cause(CURLE_OPERATION_TIMEDOUT, message) == "Timeout was reached")
+      #expect(cause(CURLE_COULDNT_CONNECT, message).hasSuffix("connect to server"))
+      #expect(
+        cause(CURLE_PEER_FAILED_VERIFICATION, message, verifyResult: 10)
+          == "SSL certificate problem: certificate has expired")
+      // A wrong name leaves OpenSSL's result at "ok".
+      #expect(cause(CURLE_PEER_FAILED_VERIFICATION, message).hasSuffix("was not OK"))
+    }
+    #expect(cause(CURLE_SSL_CONNECT_ERROR, brokenPipe) == "SSL connect error")
+  }
+
+  @Test func aMessageThatFitsItsCodeIsKept() {
+    #expect(cause(CURLE_SEND_ERROR, brokenPipe) == brokenPipe)
+    #expect(cause(CURLE_RECV_ERROR, reset) == reset)
+    #expect(cause(CURLE_SSL_CONNECT_ERROR, reset) == reset)
+    #expect(cause(CURLE_OPERATION_TIMEDOUT, "timed out after 2 s") == "timed out after 2 s")
+  }
+}
