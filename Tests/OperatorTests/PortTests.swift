@@ -43,6 +43,17 @@ import Testing
     #expect(host.systemd.process?.ports == [8080, 8082])
   }
 
+  @Test func setUpRestoresAPortThatOnlyTheProcessStillHas() throws {
+    let line = "\(simplest) --port 8443"
+    host.setUp(line)
+    host.listeners = [8443: [0]]
+    try host.perform(.remove(host.layout.portDropIn))
+    try host.systemctl(["daemon-reload"])
+    #expect(host.setUp(line) == .success)
+    try host.systemctl(["restart", SystemdUnit.service])
+    #expect(host.systemd.process?.ports == [8443])
+  }
+
   @Test func onlyTCPPortsAreCompared() {
     let lines = [
       "[::]:443 (Stream)", "192.0.2.1:8443 (Stream)", "[fe80::1]:80%eth0 (Stream)",

@@ -97,6 +97,12 @@ extension Host {
 
   func unit(_ name: String) throws(CommandError) -> SystemdUnit? { try units([name]).first }
 
+  /// The TCP ports of a service's main process; nil without one, or if the kernel does not show them.
+  func listeningPorts(of service: SystemdUnit) -> Set<UInt16>? {
+    guard let pid = Int32(service["MainPID"]), pid > 0 else { return nil }
+    return listeningPorts(ofProcess: pid)
+  }
+
   /// What the service's next start would get, or else an estimate of it.
   func serviceInvocation() throws(CommandError) -> Invocation {
     try expandedInvocation() ?? (try? Invocation(estimatedOn: self)) ?? Invocation()

@@ -176,8 +176,11 @@ struct SetupPlan {
   /// the ports.
   private func checkPorts() throws(CommandError) {
     let socketAddresses = units.filter(\.isActive).flatMap(\.listenAddresses)
+    // A socket from systemd belongs to root, and stays with the process when its unit drops the port.
+    let processPorts = runningService.flatMap { host.listeningPorts(of: $0) } ?? []
     for endpoint in request.configuration.endpoints where endpoint.unixAddress == nil {
       let port = endpoint.address.port
+      if processPorts.contains(port) { continue }
       guard let users = host.listeners(on: endpoint.address) else { continue }
       let isOwn = runningService?.user.map(users.contains) ?? false
       if isOwn || socketAddresses.contains(where: { $0.hasSuffix(":\(port)") }) { continue }

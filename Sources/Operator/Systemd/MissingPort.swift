@@ -16,9 +16,7 @@ struct MissingPort: Equatable, CustomStringConvertible {
   /// Empty without a process, or if its sockets cannot be read.
   static func all(of service: SystemdUnit, on host: any Host) throws(CommandError) -> [MissingPort]
   {
-    guard let pid = Int32(service["MainPID"]), pid > 0,
-      let open = host.listeningPorts(ofProcess: pid)
-    else { return [] }
+    guard let open = host.listeningPorts(of: service) else { return [] }
     return try host.units(service.socketNames).filter(service.uses).flatMap { socket in
       Set(socket.tcpPorts).subtracting(open).sorted().map {
         MissingPort(socket: socket.name, port: $0)
