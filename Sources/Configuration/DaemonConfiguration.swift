@@ -135,6 +135,7 @@ package struct DaemonConfiguration {
     throw CommandError(
       exitCode: .osError,
       message: "systemd has passed no socket for clients, and \(Self.socketOnlyVariable) is set; "
+        + "check that `systemctl show -p Listen vault-redirector.socket` has the clients' port, and "
         + "run: systemctl restart vault-redirector.socket vault-redirector.service")
   }
 

@@ -14,6 +14,7 @@ struct ServiceDiagnosis {
     var exitCode = result.exitCode
     let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
     var hostChecks = try interruptedTransaction() + socketChecks(of: service)
+    hostChecks += orderingCycle(through: service)
     // Invalid options give no report.
     let json = Data(result.output.utf8)
     let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json)
@@ -62,9 +63,34 @@ struct ServiceDiagnosis {
       if problems.isEmpty { return nil }
       return .fail(
         "socket", problems.joined(separator: "; "),
-        remedy: "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"
-      )
+        remedy: restartRemedy(for: socket, of: service))
     }
+  }
+
+  /// The socket's settings may be what is wrong, and the restart would then close the clients' port.
+  /// Restored settings need the restart too: systemd has closed its own descriptor at the reload.
+  private func restartRemedy(for socket: SystemdUnit, of service: SystemdUnit) -> String {
+    let restart =
+      "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"
+    let ports = Set(socket.tcpPorts).sorted().map { "port \($0)" }
+    if ports.isEmpty { return restart }
+    return "after a restart, the socket will listen on \(ports.joined(separator: " and ")); if "
+      + "clients use another port, run vault-redirector-setup again in place of the restart, or first "
+      + "restore the socket's settings and run `systemctl daemon-reload`; to restart: \(restart)"
+  }
+
+  /// Says nothing if a query fails, since no cycle was observed.
+  private func orderingCycle(through service: SystemdUnit) -> [CheckResult] {
+    guard let cycle = try? OrderingCycle.shortest(through: service, show: host.units) else {
+      return []
+    }
+    // Ordering our service after multi-user.target is no remedy: that can hang the boot.
+    return [
+      .warn(
+        "ordering_cycle", "a boot can lose one of the units in this ordering cycle: \(cycle)",
+        remedy: "remove the After= that makes Consul, or another of these units, start late, and "
+          + "run `systemctl daemon-reload`; `systemctl cat UNIT` shows the file that has the line")
+    ]
   }
 
   /// A journal that no running command owns.

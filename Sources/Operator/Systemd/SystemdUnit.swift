@@ -108,6 +108,11 @@ struct SystemdUnit: Equatable {
     words("DropInPaths").filter { fileName(of: parentDirectory(of: $0)) != name + ".d" }
   }
 
+  /// The units in `After=`. systemd quotes a name that has a backslash, as in `"a\\x2db.mount"`.
+  var startsAfter: [String] {
+    words("After").map { $0.replacing("\"", with: "").replacing(#"\\"#, with: #"\"#) }
+  }
+
   /// The socket units that start a service.
   var socketNames: [String] { words("TriggeredBy").filter { $0.hasSuffix(".socket") } }
 

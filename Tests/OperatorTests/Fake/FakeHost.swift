@@ -33,6 +33,7 @@ final class FakeHost: Host {
   let layout: Layout
   var systemd = FakeSystemd()
   var vaultUnits: [SystemdUnit] = []
+  var unitWhoseQueryFails: String?
   /// What another drop-in of the socket makes of its addresses.
   var overridingAddresses: [String]?
   var finding = FakeHost.up
@@ -296,8 +297,11 @@ final class FakeHost: Host {
     return [primaryGroup ?? entry.groups[0]] + entry.groups.dropFirst()
   }
 
-  func units(_ names: [String]) -> [SystemdUnit] {
-    names == SystemdUnit.vaultServices
+  func units(_ names: [String]) throws(CommandError) -> [SystemdUnit] {
+    if let unitWhoseQueryFails, names.contains(unitWhoseQueryFails) {
+      throw Self.failure("systemctl has failed")
+    }
+    return names == SystemdUnit.vaultServices
       ? vaultUnits : names.compactMap(systemd.show).filter(\.exists)
   }
 

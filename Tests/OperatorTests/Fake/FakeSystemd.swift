@@ -33,6 +33,8 @@ struct FakeSystemd: Equatable {
   var hasTarget = true
   /// Further properties of the service, as `systemctl show` has them.
   var serviceProperties: [String: [String]] = [:]
+  /// Units that are only shown.
+  var otherUnits: [SystemdUnit] = []
   private var starts = 0
   /// The units that have a start or restart job.
   private var queued: Set<String> = []
@@ -40,7 +42,7 @@ struct FakeSystemd: Equatable {
   private var isBooting = false
 
   func show(_ name: String) -> SystemdUnit? {
-    guard let unit = units[name] else { return nil }
+    guard let unit = units[name] else { return otherUnits.first { $0.name == name } }
     let hasFile = name == SystemdUnit.service || !unit.addresses.isEmpty
     var properties = [
       "Id": [name], "LoadState": [hasFile ? "loaded" : "not-found"],

@@ -301,14 +301,37 @@ def test_port_that_changed_at_a_reload_is_never_healthy(host, vault, certificate
         systemctl daemon-reload""")
     text, code = shell(host, "SYSTEMD_COLORS=1 SYSTEMD_OFFLINE=1 vault-redirector-diagnose")
     assert code == 69 and "does not listen on port 8444" in text, text
-    remedy = re.search(r"remedy: (systemctl .*)", text)[1]
+    remedy = re.search(r"to restart: (systemctl .*)", text)[1]
 
     assert shell(host, f"systemctl restart {UNIT}")[1] != 0
     assert host.show("ExecMainStatus") == ["71"]
     host.wait_for_line("this restart is a plain stop and start")
     host.wait_for_line("systemd has passed no socket")
+    check = re.search("check that `(.*)` has the clients' port", host.journal())[1]
+    assert ":8444 " in shell(host, check)[0]
     assert shell(host, remedy)[1] == 0
     assert serves(host, certificates, 8444)
+
+
+@pytest.mark.parametrize("repair", ["set-up", "restore"])
+def test_remedy_for_a_removed_port_names_the_next_port(host, vault, certificates, repair):
+    drop_in = "/etc/systemd/system/vault-redirector.socket.d/port.conf"
+    assert set_up(host, vault, "--port 8443")[1] == 0
+    shell(host, f"mv {drop_in} . && systemctl daemon-reload")
+    text, code = shell(host, "vault-redirector-diagnose")
+    assert code == 69 and "will listen on port 8080; if clients use another" in text, text
+    assert serves(host, certificates, 8443)
+
+    if repair == "set-up":
+        assert "run vault-redirector-setup again" in text
+        text, code = set_up(host, vault, "--port 8443")
+    else:
+        reload, restart = re.search("settings and run `(.*)`; to restart: (.*)", text).groups()
+        text, code = shell(host, f"mv port.conf {drop_in} && {reload} && {restart}")
+    assert code == 0, text
+    assert shell(host, "vault-redirector-diagnose")[1] == 0
+    host.systemctl("restart")
+    assert serves(host, certificates, 8443)
 
 
 def test_rollback_reopens_the_passthrough_port_that_was_to_be_removed(host, vault, certificates):
@@ -424,3 +447,33 @@ def test_a_restart_that_waits_for_consul_s_unit_is_announced(host, vault, agent)
     assert "will wait for consul.service" in text and "takes a few seconds" not in text, text
     assert "its start waits for consul.service" in diagnosis, diagnosis
     assert result.result()[1] == 0
+
+
+@pytest.mark.parametrize("late", ["multi-user.target", "cloud-final.service", r"a\x2db.service"])
+def test_an_ordering_cycle_is_named_until_it_is_removed(host, vault, agent, late):
+    line = consul_command(vault, agent.address)
+    text, code = shell(host, line)
+    assert code == 0 and "ordering_cycle" not in text, text
+    host.run("sh", "-ec", rf"""
+        cd /etc/systemd/system
+        printf '%s\n' [Unit] After=multi-user.target [Service] Type=oneshot ExecStart=true |
+          tee cloud-final.service 'a\x2db.service'
+        printf '%s\n' [Unit] After=network-online.target 'After={late}' 'Wants={late}' \
+          [Service] 'ExecStart=sleep infinity' [Install] WantedBy=multi-user.target >consul.service
+        systemctl enable consul""")
+
+    def systemd_finds_a_cycle():
+        return "ordering cycle" in shell(host, "systemd-analyze verify multi-user.target")[0]
+
+    assert systemd_finds_a_cycle()
+    units = [UNIT, "consul.service", *{late} - {"multi-user.target"}, "multi-user.target", UNIT]
+    for each in (line, "vault-redirector-diagnose"):
+        text, code = shell(host, each)
+        assert code == 0 and "WARN  ordering_cycle: a boot can lose" in text, text
+        assert f": {' after '.join(units)}\n" in text and "After=multi-user" not in text, text
+
+    reload = re.search("remedy: remove the After= that makes Consul.*? run `(.*?)`", text)[1]
+    shell(host, f"sed -i 3d /etc/systemd/system/consul.service && {reload}")
+    assert not systemd_finds_a_cycle()
+    text, code = shell(host, line)
+    assert code == 0 and "ordering_cycle" not in text, text
