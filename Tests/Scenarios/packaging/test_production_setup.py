@@ -581,7 +581,7 @@ def test_active_host_s_own_redirector_serves_under_its_loopback_name(site):
     tls = site.cluster.certificates.client_context()
     with Connection(site.variant.port, host.address, tls) as client:
         assert client.request("GET", "/v1/kv/x")["Location"].startswith(f"https://{host.name}:")
-    host.shell("vault-redirector-diagnose")
+    assert "ordering_cycle" not in host.shell("vault-redirector-diagnose")
     if not site.variant.relays:
         return
 
