@@ -32,7 +32,8 @@ struct ConsulEdgeCaseTests {
   @Test("Of two nodes at one agent, the standby is shown as such, with the remedy")
   func duplicateTarget() throws {
     let fixture = try MachineFixture.consul()
-    try fixture.consul(consulResponse(entry("a", tags: Self.standby) + "," + entry("a")))
+    let standby = entry("a", tags: Self.standby, address: "10.0.0.2")
+    try fixture.consul(consulResponse(standby + "," + entry("a", address: "10.0.0.3")))
     let rows = NodeTable(fixture.machine, status: fixture.status).rows
     #expect(rows.map(\.role) == ["standby", "active"])
     #expect(rows.map(\.isChosen) == [false, true])

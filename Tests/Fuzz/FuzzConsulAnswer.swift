@@ -41,7 +41,11 @@ private let everyRule: [SelectionRules] = everyMode.flatMap { mode in
 
 private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) {
   let list = MemberList(entries, rules: rules)
-  check(list.entries.count == entries.count, "each instance is read")
+  let kept = Duplicates.removed(from: entries, rules: rules.resolvingAuto(for: entries))
+  check(list.entries.count == kept.count, "each kept instance is read")
+  check(Set(kept.map(\.nodeName)) == Set(entries.map(\.nodeName)), "no node is lost")
+  let targets = entries.compactMap { rules.target.resolve($0, scheme: rules.scheme).target }
+  check(Set(list.members.map(\.target)) == Set(targets), "no target is lost")
   let selected = selection(list)
   let reversed = selection(MemberList(entries.reversed(), rules: rules))
   check(
@@ -59,7 +63,7 @@ private func checkSelection(_ entries: [ServiceEntry], _ rules: SelectionRules) 
     check(false, "the chosen node is registered as active")
     return
   }
-  let entry = entries[index]
+  let entry = kept[index]
   check(!entry.checks.contains { $0.status == "critical" }, "no critical node is chosen")
   if rules.mode == .tag {
     check(entry.tags.contains(rules.activeTag), "the chosen node has the active tag")

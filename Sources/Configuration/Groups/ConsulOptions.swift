@@ -34,7 +34,8 @@ struct ConsulOptions: ParsableArguments {
   var select: Word<Selector>?
 
   @Option(
-    "ID of the Consul check that passes only on the active node. (default: the tag decides)",
+    "ID of the Consul check that passes only on the active node. (default: none; --select says "
+      + "whether the tag or all of the service's checks decide)",
     short: "C", valueName: "id")
   var checkid: Tag?
 

@@ -4,8 +4,9 @@ import Sys
 extension MemberList {
   /// The members in one response of Consul's: those registered as active first, then by the newest
   /// registration, and then by name, so that all redirectors agree.
-  init(_ instances: [ServiceEntry], rules: SelectionRules) {
-    let rules = rules.resolvingAuto(for: instances)
+  init(_ response: [ServiceEntry], rules: SelectionRules) {
+    let rules = rules.resolvingAuto(for: response)
+    let instances = Duplicates.removed(from: response, rules: rules)
     let targets = instances.map { rules.target.resolve($0, scheme: rules.scheme) }
     let claims = instances.map(rules.claim)
     let names = instances.map { sanitized($0.nodeName) }
@@ -45,6 +46,12 @@ extension MemberList {
 }
 
 extension ServiceEntry {
+  func hasCheck(_ id: String) -> Bool { checks.contains { $0.id == id } }
+
+  var hasVaultsOwnCheck: Bool {
+    checks.contains { $0.id.hasSuffix(SelectionRules.vaultCheckSuffix) }
+  }
+
   /// The service's address if it is numeric, else the node's.
   fileprivate var ipAddress: SocketAddress? {
     guard let port = UInt16(exactly: port) else { return nil }
@@ -64,13 +71,11 @@ extension ServiceEntry {
 // How the rules classify one instance.
 extension SelectionRules {
   /// Resolves `auto` to the tag or the check, once for all instances of a response.
-  fileprivate func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
+  func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
     var rules = self
     // Version 0.2.0 had this default for --checkid, but went by the tag.
     let oldDefault = "service:vault"
-    if mode == .check(id: oldDefault),
-      !entries.contains(where: { $0.checks.contains { $0.id == oldDefault } })
-    {
+    if mode == .check(id: oldDefault), !entries.contains(where: { $0.hasCheck(oldDefault) }) {
       rules.mode = .tag
     }
     guard case .auto(let id) = mode else { return rules }
@@ -78,14 +83,13 @@ extension SelectionRules {
     // Vault's own check passes on standbys, too. If only its tags are missing, deciding by check
     // could choose a standby.
     let isByTag = entries.contains { entry in
-      !vaultTags.isDisjoint(with: entry.tags)
-        || entry.checks.contains { $0.id.hasSuffix(Self.vaultCheckSuffix) }
+      !vaultTags.isDisjoint(with: entry.tags) || entry.hasVaultsOwnCheck
     }
     rules.mode = isByTag ? .tag : .check(id: id)
     return rules
   }
 
-  fileprivate func claim(of entry: ServiceEntry) -> Claim {
+  func claim(of entry: ServiceEntry) -> Claim {
     if let missing = requiredTags.first(where: { !entry.tags.contains($0) }) {
       return .excluded(Rejection(.requiredTag, "it has no tag \(missing)"))
     }

@@ -32,13 +32,23 @@ def program(name: str) -> str:
 
 
 class ConsulAgent:
-    """An agent that is its own server, called localhost. What it stores is on disk in `scratch`.
+    """An agent that is its own server, unless it `joins` one. What it stores is in `scratch`.
 
-    It refuses every request without the token `master`.
+    It refuses every request without the token `master`. `services` are its service definitions.
     """
 
-    def __init__(self, scratch: pathlib.Path):
-        self.master = str(uuid.uuid4())
+    def __init__(
+        self, scratch: pathlib.Path, name: str = "localhost", joins: "ConsulAgent | None" = None,
+        services: list[dict] | None = None,
+    ):
+        self.master = joins.master if joins else str(uuid.uuid4())
+        self._settings = {
+            "node_name": name,
+            "services": [{**service, "token": self.master} for service in services or []]}
+        if joins:
+            self._settings["retry_join"] = [f"127.0.0.1:{joins._ports['serf_lan'].number}"]
+        else:
+            self._settings.update(server=True, bootstrap=True)
         self._directory = scratch
         # Reserved until the end, so that the agent gets the same ports when it restarts.
         self._ports = {name: Port() for name in ("http", "server", "serf_lan")}
@@ -62,7 +72,7 @@ class ConsulAgent:
         """Returns when the agent has a leader and answers."""
         ports = {name: port.number for name, port in self._ports.items()}
         settings = {
-            "server": True, "bootstrap": True, "node_name": "localhost",
+            **self._settings,
             "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1",
             "ports": {**ports, "serf_wan": -1, "dns": -1, "grpc": -1},
             "data_dir": str(self._directory / "data"), "disable_update_check": True,
@@ -86,6 +96,11 @@ class ConsulAgent:
     def stop(self):
         """Ends the agent. Its nodes and their services stay in what it stores."""
         self._process.kill()
+        self._process.wait()
+
+    def leave(self):
+        """Stops a client agent as systemd does. Its node leaves the catalog."""
+        self._process.terminate()
         self._process.wait()
 
     def forget(self):
