@@ -27,6 +27,18 @@ import Testing
     #expect(cause(CURLE_SSL_CONNECT_ERROR, brokenPipe) == "SSL connect error")
   }
 
+  @Test func aResetBeforeTheClientHelloIsKeptOnlyForAFailedHandshake() {
+    let message = "Send failure: Connection reset by peer"
+    #expect(cause(CURLE_SSL_CONNECT_ERROR, message) == message)
+    #expect(cause(CURLE_SEND_ERROR, message) == message)
+    for code in [
+      CURLE_OPERATION_TIMEDOUT, CURLE_COULDNT_CONNECT, CURLE_PEER_FAILED_VERIFICATION,
+      CURLE_RECV_ERROR,
+    ] {
+      #expect(cause(code, message) == cause(code, ""))
+    }
+  }
+
   @Test func aMessageThatFitsItsCodeIsKept() {
     #expect(cause(CURLE_SEND_ERROR, brokenPipe) == brokenPipe)
     #expect(cause(CURLE_RECV_ERROR, reset) == reset)

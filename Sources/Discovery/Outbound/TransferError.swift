@@ -87,7 +87,11 @@ struct TransferError {
   /// A transfer first closes dead connections, such as one that `TransferLoop` has shut down. That can
   /// fail, and libcurl then keeps the old socket's message in place of any later one.
   private var messageFitsCode: Bool {
-    if message.hasPrefix("Send failure") { return code == CURLE_SEND_ERROR }
+    if message.hasPrefix("Send failure") {
+      // A peer can reset before the ClientHello is sent. A socket that was shut down gives EPIPE.
+      let isReset = message.hasSuffix(SystemError.text(of: ECONNRESET))
+      return code == CURLE_SEND_ERROR || (code == CURLE_SSL_CONNECT_ERROR && isReset)
+    }
     if message.hasPrefix("Recv failure") {
       return code == CURLE_RECV_ERROR || code == CURLE_SSL_CONNECT_ERROR
     }
