@@ -22,6 +22,7 @@ extension MemberList {
     var links = targets.map { Link.unusable($0.rejection ?? "") }
     var taken: Set<RedirectTarget> = []
     self.init(members: [])
+    missingCheck = rules.missingCheck(in: response)
     for index in instances.indices.sorted(by: precedes) {
       guard let target = targets[index].target else { continue }
       if taken.contains(target) {
@@ -73,8 +74,7 @@ extension SelectionRules {
   /// Resolves `auto` to the tag or the check, once for all instances of a response.
   func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
     var rules = self
-    // Version 0.2.0 had this default for --checkid, but went by the tag.
-    let oldDefault = "service:vault"
+    let oldDefault = Self.oldDefaultCheck
     if mode == .check(id: oldDefault), !entries.contains(where: { $0.hasCheck(oldDefault) }) {
       rules.mode = .tag
     }
@@ -87,6 +87,11 @@ extension SelectionRules {
     }
     rules.mode = isByTag ? .tag : .check(id: id)
     return rules
+  }
+
+  fileprivate func missingCheck(in entries: [ServiceEntry]) -> String? {
+    guard case .check(let id?) = mode, id != Self.oldDefaultCheck else { return nil }
+    return entries.contains { $0.hasCheck(id) } ? nil : sanitized(id)
   }
 
   func claim(of entry: ServiceEntry) -> Claim {

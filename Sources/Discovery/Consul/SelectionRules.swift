@@ -31,6 +31,8 @@ package struct SelectionRules: Hashable, Sendable {
   static let vaultTags: Set<String> = ["active", "standby", "performance-standby", "initialized"]
   /// The end of the ID of Vault's own check.
   static let vaultCheckSuffix = ":vault-sealed-check"
+  /// Version 0.2.0 had this default for `--checkid`, but went by the tag.
+  static let oldDefaultCheck = "service:vault"
 }
 
 /// What marks the active node in Consul.

@@ -106,6 +106,8 @@ struct MemberList: Equatable, Sendable {
   var warning: String?
   /// Why the list may lack the active node. It is shown only while there is no target.
   var hint: String?
+  /// The ID of the check that marks the active node, if no instance has that check.
+  var missingCheck: String?
   /// The registry's version of the list.
   var index: UInt64?
 

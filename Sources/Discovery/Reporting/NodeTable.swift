@@ -28,6 +28,8 @@ package struct NodeTable: Equatable, Sendable {
   package let reason: String?
   /// The faults of the source and of the nodes; empty if there is a target.
   package let faults: Set<DiscoveryFault>
+  /// The check that `--checkid` names, if it marks the active node and no instance has it.
+  package let missingCheck: String?
   package let status: DiscoveryStatus
   package let route: Route?
   /// The target's `cluster_id`; nil without probes.
@@ -62,6 +64,7 @@ extension NodeTable {
     reason = node == nil ? explanation.reasonForNoTarget : nil
     let nodeFaults = views.compactMap(\.rejection?.fault)
     faults = node == nil ? machine.inventory.source.faults.union(nodeFaults) : []
+    missingCheck = decision.list?.missingCheck
     registeredAddress = decision.target?.registeredAddress
     route = decision.routing?.route(to: node?.target)
     var loopbackHosts: [String: String] = [:]

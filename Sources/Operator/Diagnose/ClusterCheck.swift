@@ -88,6 +88,12 @@ struct ClusterCheck: DiagnosticCheck {
       return Self.allowRemedy
     }
     let details = "--print-target shows why each node is not selected"
+    // Probes find the active node without that check.
+    if let check = table.missingCheck, !table.status.isVerified {
+      return
+        "no listed instance has the check \(check) that -C (--checkid) names, so even the leader "
+        + "counts as a standby; remove -C, or give it the ID of a check that passes only on the leader"
+    }
     if members.contains(where: { $0.status != .ok }) { return "fix the members above; \(details)" }
     if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(details)" }
     // The reason for a downgrade has its own remedy, which a general one would contradict.

@@ -218,6 +218,35 @@ def test_a_list_of_only_standbys_may_lack_the_leader(
     assert "may lack" not in problems(*words, "--require-tag", "standby")["active_node"]
 
 
+def test_a_check_that_no_instance_has_is_named(problems, consul, fake_node, certificates):
+    words = ["-S", "--target", "service", "--vault-cacert", certificates.ca, consul.address]
+    leader = entry("a", port=fake_node().port, checks=(("api", "passing"),))
+    standby = entry("b", port=fake_node(429).port, tags=("standby",), checks=(("api", "warning"),))
+    consul.set([leader, standby])
+    found = problems(*words, "-C", "apl")
+    only(found, "active_node", "fail", "has the check apl that -C")
+    assert "step" not in found["active_node"]
+    for remedy in (["-C", "api"], [], ["-C", "apl", "--verify-target"]):
+        assert problems(*words, *remedy) == {}
+
+    # Unsealing that node would not give a target.
+    consul.set([leader, standby, entry("c", checks=(("sealed", "critical"),))])
+    assert "has the check apl that -C" in problems(*words, "-C", "apl")["active_node"]
+
+
+@pytest.mark.parametrize(("tag", "flags"), [
+    ("standby", "-C api"), ("standby", "-C apl --verify-target"),
+    ("standby", "-C apl --select auto"), ("standby", "-C service:vault"),
+    ("secrets", "-C service:vault --select auto")])
+def test_the_check_is_not_blamed_for_a_missing_leader(
+        problems, consul, fake_node, certificates, tag, flags):
+    consul.set([entry("a", port=fake_node(429).port, tags=(tag,), checks=(("api", "warning"),)),
+                entry("b", port=fake_node(429).port, tags=(tag,))])
+    words = ["-S", "--target", "service", "--vault-cacert", certificates.ca, consul.address]
+    found = problems(*words, *flags.split())
+    only(found, "active_node", "fail", "may lack the leader")
+
+
 @pytest.mark.parametrize("flag", ["--vault-addr", "--vault-seed"])
 def test_standbys_without_consul_get_no_advice_on_consul(problems, fake_node, certificates, flag):
     found = problems(flag, fake_node(429).origin, "--vault-cacert", certificates.ca)
