@@ -54,6 +54,29 @@ import Testing
     #expect(host.systemd.process?.ports == [8443])
   }
 
+  @Test func aRollbackThatClosesAPortSaysSo() throws {
+    let failing = "\(simplest) --port 8443 --health-listen :80"
+    host.setUp("\(simplest) --port 8443")
+    #expect(host.setUp(failing) == .osError)
+    #expect(!host.hasPrinted("no longer listens"))
+
+    try host.perform(.remove(host.layout.portDropIn))
+    try host.systemctl(["daemon-reload"])
+    #expect(host.setUp(failing) == .osError)
+    #expect(host.hasPrinted("no longer listens on port 8443"))
+    #expect(host.output.last == "unchanged: rolled back to the previous settings")
+  }
+
+  @Test func portsAreNotComparedIfTheSocketUnitWasInactive() throws {
+    host.setUp("\(simplest) --port 8443")
+    try host.perform(.remove(host.layout.portDropIn))
+    try host.systemctl(["daemon-reload"])
+    try host.systemctl(["stop", SystemdUnit.socket])
+    #expect(host.setUp("\(simplest) --port 8443 --health-listen :80") == .osError)
+    #expect(host.systemd.process?.ports == [8080])
+    #expect(!host.hasPrinted("no longer listens"))
+  }
+
   @Test func onlyTCPPortsAreCompared() {
     let lines = [
       "[::]:443 (Stream)", "192.0.2.1:8443 (Stream)", "[fe80::1]:80%eth0 (Stream)",

@@ -9,6 +9,8 @@ final class Setup {
   private var transaction: Transaction?
   /// The result of a dry run that has reached its end.
   private var wouldChange: Bool?
+  /// The service's TCP ports before the transaction; nil if they cannot be compared afterwards.
+  private var portsBefore: Set<UInt16>?
 
   init(arguments: [String], environment: [String: String], host: any Host) {
     self.arguments = arguments
@@ -25,6 +27,7 @@ final class Setup {
       host.complain("\(error)")
       exitCode = error.exitCode
     }
+    if transaction?.outcome == .rolledBack { warnOfClosedPorts() }
     host.say(summary)
     return exitCode
   }
@@ -58,8 +61,28 @@ final class Setup {
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
         stopSeconds: plan.stopSeconds)
     }
+    // Without the socket unit, a process that a rollback has just started may not have bound yet.
+    let hasSocket = plan.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
+    if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.filesInPlace)
     try report(plan)
+  }
+
+  /// Nil without a process, or if its ports cannot be read.
+  private func servicePorts() -> Set<UInt16>? {
+    guard let service = try? host.unit(SystemdUnit.service) else { return nil }
+    return host.listeningPorts(of: service)
+  }
+
+  /// A rollback restores the files, so it loses a port that only the old process still had. The health
+  /// check does not show that.
+  private func warnOfClosedPorts() {
+    guard let portsBefore, let portsAfter = servicePorts() else { return }
+    for port in portsBefore.subtracting(portsAfter).sorted() {
+      host.say(
+        "warning: after the rollback, the service no longer listens on port \(port); correct the "
+          + "cause of the failure, and repeat set-up at once")
+    }
   }
 
   /// - Returns: warnings.

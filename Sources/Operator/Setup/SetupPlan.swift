@@ -177,7 +177,12 @@ struct SetupPlan {
   private func checkPorts() throws(CommandError) {
     let socketAddresses = units.filter(\.isActive).flatMap(\.listenAddresses)
     // A socket from systemd belongs to root, and stays with the process when its unit drops the port.
-    let processPorts = runningService.flatMap { host.listeningPorts(of: $0) } ?? []
+    var processPorts = runningService.flatMap { host.listeningPorts(of: $0) } ?? []
+    // Set-up does not stop these units, so their ports stay taken when the process ends.
+    let unmanagedSockets = try host.units(runningService?.socketNames ?? []).filter {
+      $0.isActive && !SystemdUnit.managed.contains($0.name)
+    }
+    processPorts.subtract(unmanagedSockets.flatMap(\.tcpPorts))
     for endpoint in request.configuration.endpoints where endpoint.unixAddress == nil {
       let port = endpoint.address.port
       if processPorts.contains(port) { continue }
@@ -185,10 +190,14 @@ struct SetupPlan {
       let isOwn = runningService?.user.map(users.contains) ?? false
       if isOwn || socketAddresses.contains(where: { $0.hasSuffix(":\(port)") }) { continue }
       let flag = endpoint.flags.last ?? "--port"
+      let conflict =
+        if let socket = unmanagedSockets.first(where: { $0.tcpPorts.contains(port) }) {
+          "\(socket.name) listens on port \(port); stop and disable it"
+        } else {
+          "another program listens on port \(port); stop it"
+        }
       throw CommandError(
-        exitCode: .osError,
-        message: "\(flag): another program listens on port \(port); stop it, or choose another "
-          + "port with \(flag)")
+        exitCode: .osError, message: "\(flag): \(conflict), or choose another port with \(flag)")
     }
   }
 

@@ -334,6 +334,46 @@ def test_remedy_for_a_removed_port_names_the_next_port(host, vault, certificates
     assert serves(host, certificates, 8443)
 
 
+def test_rollback_after_a_lost_drop_in_names_the_closed_port(host, vault, certificates):
+    failing = "--port 8443 --health-listen :80"
+    assert set_up(host, vault, "--port 8443")[1] == 0
+    text, code = set_up(host, vault, failing)
+    assert code == 71 and "rolled back" in text and "no longer listens" not in text, text
+
+    shell(host, """rm /etc/systemd/system/vault-redirector.socket.d/port.conf
+        systemctl daemon-reload""")
+    text, code = set_up(host, vault, failing)
+    assert code == 71 and text.endswith("unchanged: rolled back to the previous settings"), text
+    assert re.findall(r"no longer listens on port (\d+).* at once", text) == ["8443"], text
+    with pytest.raises(ConnectionRefusedError):
+        serves(host, certificates, 8443)
+
+    assert set_up(host, vault, "--port 8443")[1] == 0
+    assert serves(host, certificates, 8443)
+
+
+def test_port_of_a_hand_written_socket_is_refused(host, vault, certificates):
+    flags = "--port 8443"
+    assert set_up(host, vault)[1] == 0
+    host.run("sh", "-ec", rf"""
+        printf '%s\n' [Socket] ListenStream=127.0.0.1:8443 FileDescriptorName=https \
+          Service={UNIT} [Install] WantedBy=sockets.target >/etc/systemd/system/own.socket
+        systemctl stop {UNIT}
+        systemctl enable --now own.socket
+        systemctl start {UNIT}""")
+    before = snapshot(host)
+    text, code = set_up(host, vault, flags)
+    assert code == 71 and text.endswith("unchanged: nothing was changed"), text
+    assert "own.socket listens on port 8443; stop and disable it" in text
+    assert snapshot(host) == before
+    assert set_up(host, vault)[1] == 0
+
+    host.run("systemctl", "disable", "--now", "own.socket")
+    text, code = set_up(host, vault, flags)
+    assert code == 0, text
+    assert serves(host, certificates, 8443)
+
+
 def test_rollback_reopens_the_passthrough_port_that_was_to_be_removed(host, vault, certificates):
     assert set_up(host, vault, "--passthrough-listen 127.0.0.1:8082")[1] == 0
     text, code = set_up(host, vault, "--health-listen :80")
