@@ -1,4 +1,4 @@
-# For the configuration of an agent of Vault or OpenBao that runs as root: it gets a certificate from
+# For the configuration of a Vault agent that runs as root: it gets a certificate from
 # the secrets engine `pki`, and a new one in time. Adapt the role and the name. A running
 # vault-redirector loads new files without a restart.
 
