@@ -188,18 +188,22 @@ package struct NodeReport: Equatable, Sendable {
   package let reason: String?
   /// The reason as a value, for commands; nil for most reasons.
   package let fault: DiscoveryFault?
+  /// Nil unless it is known that the node would get no client as the leader.
+  package let exclusion: NodeExclusion?
   /// Its leaf, and its CA that expires first; empty unless they are known and watched.
   package let certificates: [NodeCertificate]
 
   package init(
     name: String, address: String, state: NodeState, reason: String? = nil,
-    fault: DiscoveryFault? = nil, certificates: [NodeCertificate] = []
+    fault: DiscoveryFault? = nil, exclusion: NodeExclusion? = nil,
+    certificates: [NodeCertificate] = []
   ) {
     self.fault = fault
     self.name = name
     self.address = address
     self.state = state
     self.reason = reason
+    self.exclusion = exclusion
     self.certificates = certificates
   }
 

@@ -213,7 +213,8 @@ def every_metric(binary, certificates, vault, tmp_path_factory) -> Metrics:
     words += ["-IS", "--verify-target", "--vault-cacert", certificates.ca, "--probe-timeout", "60"]
     words += ["--passthrough-listen", "127.0.0.1:0"]
     with StandInConsul() as consul:
-        consul.set([entry("vault-a", port=vault.port)])
+        excluded = entry("vault-b", port=-1, tags=())
+        consul.set([entry("vault-a", port=vault.port), excluded])
         client = {"VAULT_CLIENT_CERT": str(certificates.chain),
                   "VAULT_CLIENT_KEY": str(certificates.key)}
         run = Redirector(

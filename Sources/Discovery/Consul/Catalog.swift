@@ -37,11 +37,14 @@ extension MemberList {
       member.registeredAddress = instances[index].ipAddress
       members.append(member)
     }
-    entries = instances.indices.map { index in
+    let vaultRegistersItself = instances.contains(where: \.hasVaultsOwnCheck)
+    entries = instances.enumerated().map { index, instance in
       Entry(
-        name: names[index], address: targets[index].target?.authority,
-        role: rules.role(of: instances[index]), checks: instances[index].checksSummary,
-        link: links[index])
+        name: names[index], target: targets[index].target, role: rules.role(of: instance),
+        checks: instance.checksSummary, link: links[index],
+        missingTag: rules.tagMissingAsLeader(of: instance),
+        missingCheck: rules.missingCheck(of: instance),
+        lacksVaultsOwnCheck: vaultRegistersItself && !instance.hasVaultsOwnCheck)
     }
   }
 }
@@ -92,6 +95,16 @@ extension SelectionRules {
   fileprivate func missingCheck(in entries: [ServiceEntry]) -> String? {
     guard case .check(let id?) = mode, id != Self.oldDefaultCheck else { return nil }
     return entries.contains { $0.hasCheck(id) } ? nil : sanitized(id)
+  }
+
+  fileprivate func missingCheck(of entry: ServiceEntry) -> String? {
+    guard case .check(let id?) = mode, !entry.hasCheck(id) else { return nil }
+    return id
+  }
+
+  fileprivate func tagMissingAsLeader(of entry: ServiceEntry) -> String? {
+    let tagsAsLeader = entry.tags + ["active", activeTag]
+    return requiredTags.first { !tagsAsLeader.contains($0) }
   }
 
   func claim(of entry: ServiceEntry) -> Claim {

@@ -121,12 +121,18 @@ struct MemberList: Equatable, Sendable {
 
   struct Entry: Equatable, Sendable {
     let name: String
-    /// `host:port`; nil if there is no usable address.
-    let address: String?
+    /// Nil if there is no usable address. Several entries may share one.
+    let target: RedirectTarget?
     let role: NodeState
     /// A summary of its health checks.
     let checks: String
     let link: Link
+    /// A tag of `--require-tag` that it lacks, and would not gain as the leader.
+    let missingTag: String?
+    /// The ID of the check that marks the active node, if it lacks that check.
+    let missingCheck: String?
+    /// It lacks Vault's own check, although another entry has that check.
+    let lacksVaultsOwnCheck: Bool
   }
 
   enum Link: Equatable, Sendable {

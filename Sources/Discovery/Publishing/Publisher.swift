@@ -52,7 +52,7 @@ final class Publisher {
     let haveNodesChanged = new.selection != old.selection || new.list != old.list
     if haveNodesChanged {
       views = NodeView.all(new.selection, new.list)
-      status.nodes = views.map(\.report)
+      status.nodes = views.map { $0.report(areProbesOn: status.isVerified) }
     }
     publishStatus()
     if health.expiryCount != oldHealth.expiryCount, old.target != nil {

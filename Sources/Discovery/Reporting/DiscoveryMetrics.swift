@@ -72,10 +72,7 @@ final class DiscoveryMetrics: Sendable {
     let info = snapshot.node.map { node in
       MetricSample(1, [("target", node.target.origin), ("node", node.name)])
     }
-    var states: [String: Int] = [:]
-    for node in snapshot.status.nodes {
-      states[node.state.rawValue, default: 0] += 1
-    }
+    let nodes = snapshot.status.nodes
     return [
       MetricFamily(
         "active_node_info", .gauge, help: "The current redirect target; always 1.",
@@ -102,11 +99,11 @@ final class DiscoveryMetrics: Sendable {
         "clusters", .gauge, help: "Clusters among the probed nodes; more than 1 is a mistake.",
         [MetricSample(Double(values.clusters))]),
       MetricFamily(
-        "vault_nodes", .gauge, help: "Nodes by their last known state.",
-        states.sorted { $0.key < $1.key }.map {
-          MetricSample(Double($0.value), [("state", $0.key)])
-        }
-      ),
+        "vault_nodes", .gauge, help: "Nodes by their last known state.", countsByState(nodes)),
+      MetricFamily(
+        "excluded_nodes", .gauge,
+        help: "Those of vault_nodes that would get no client as the leader.",
+        countsByState(nodes.filter { $0.exclusion != nil })),
       MetricFamily(
         "probe_status_code", .gauge, help: "Last sys/health status; 0 for no response.",
         values.probeStatus.map { MetricSample(Double($0.status), [("node", $0.node)]) }),
@@ -121,6 +118,13 @@ final class DiscoveryMetrics: Sendable {
           MetricSample(Double(values.rejections[$0] ?? 0), [("reason", $0.rawValue)])
         }),
     ]
+  }
+
+  private func countsByState(_ nodes: [NodeReport]) -> [MetricSample] {
+    let groups = Dictionary(grouping: nodes, by: \.state.rawValue)
+    return groups.sorted { $0.key < $1.key }.map { state, nodes in
+      MetricSample(Double(nodes.count), [("state", state)])
+    }
   }
 
   /// They are not among `tls_certificate_*`, whose alert would page long before a node's renewal is due.

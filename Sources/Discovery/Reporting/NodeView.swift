@@ -10,31 +10,59 @@ struct NodeView {
   /// Nil for an entry that is no member.
   let node: Node?
   let rejection: Rejection?
+  /// What keeps clients from its target, whichever node responds there.
+  private let targetRejection: Rejection?
 
   /// What the node reports if it is probed, else what the registry says.
   var state: NodeState { node?.state?.reported ?? entry?.role ?? .unknown }
 
-  var report: NodeReport {
+  func report(areProbesOn: Bool) -> NodeReport {
     NodeReport(
       name: name, address: address ?? "", state: state, reason: rejection?.text,
-      fault: rejection?.fault, certificates: node?.watchedCertificates ?? [])
+      fault: rejection?.fault, exclusion: exclusion(areProbesOn: areProbesOn),
+      certificates: node?.watchedCertificates ?? [])
+  }
+
+  /// The first cause for which it would get no client as the leader. docs/design-discovery.md has
+  /// the rule and its reasons.
+  private func exclusion(areProbesOn: Bool) -> NodeExclusion? {
+    if let tag = entry?.missingTag { return .missingTag(tag) }
+    if let targetRejection {
+      switch targetRejection.reason {
+      case .forbidden, .address: return .address(reason: targetRejection.text)
+      case .cluster: return .otherCluster(reason: targetRejection.text)
+      default: break
+      }
+    }
+    // Probes find a leader that Consul does not mark.
+    guard !areProbesOn, let entry else { return nil }
+    if let id = entry.missingCheck { return .missingCheck(id) }
+    // A role is unknown only where the tag decides.
+    if entry.role == .unknown, entry.lacksVaultsOwnCheck { return .missingRegistration }
+    return nil
   }
 
   /// The nodes in the registry's order, and then those that it does not list.
   static func all(_ selection: Selection, _ list: MemberList?) -> [NodeView] {
-    var rest = Dictionary(selection.nodes.map { ($0.target, $0) }) { first, _ in first }
+    let nodes = Dictionary(selection.nodes.map { ($0.target, $0) }) { first, _ in first }
+    var rest = nodes
     func view(_ name: String, _ entry: MemberList.Entry?, _ node: Node) -> NodeView {
       NodeView(
         name: name, address: node.target.authority, entry: entry, node: node,
-        rejection: selection.rejection(of: node))
+        rejection: selection.rejection(of: node), targetRejection: node.claim.exclusion)
+    }
+    func view(ofUnusable entry: MemberList.Entry, _ rejection: Rejection) -> NodeView {
+      // Sharing a target is no fault by itself: the target may be a load balancer.
+      let targetRejection: Rejection? =
+        if let shared = entry.target { nodes[shared]?.claim.exclusion } else { rejection }
+      return NodeView(
+        name: entry.name, address: entry.target?.authority, entry: entry, node: nil,
+        rejection: rejection, targetRejection: targetRejection)
     }
     let listed = (list?.entries ?? []).compactMap { entry in
       switch entry.link {
       case .member(let target): rest.removeValue(forKey: target).map { view(entry.name, entry, $0) }
-      case .unusable(let reason):
-        NodeView(
-          name: entry.name, address: entry.address, entry: entry, node: nil,
-          rejection: Rejection(.address, reason))
+      case .unusable(let reason): view(ofUnusable: entry, Rejection(.address, reason))
       }
     }
     return listed

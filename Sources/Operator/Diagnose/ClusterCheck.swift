@@ -47,23 +47,11 @@ struct ClusterCheck: DiagnosticCheck {
       + "hosts; a Vault that has left Consul at a SIGHUP needs a restart"
   }
 
-  private var members: [CheckResult] {
-    table.status.nodes.map { node in
-      let message = "\(node.name) is \(node.state.rawValue)"
-      guard var remedy = Self.remedy(for: node) else { return .ok("member", message) }
-      if node.state == .refusing, let host = table.loopbackHosts[node.name] {
-        remedy = "\(host) resolves to loopback on this host; if Vault runs, " + hostsRemedy
-      }
-      if let nodeNameRemedy, nodeNameRemedy.applies(to: node) {
-        remedy += "; or, \(nodeNameRemedy.text)"
-      }
-      let reason = node.reason.map {
-        $0.hasPrefix(node.state.rawValue)
-          ? String($0.dropFirst(node.state.rawValue.count)) : " (\($0))"
-      }
-      return .warn("member", message + (reason ?? ""), remedy: remedy)
-    }
+  private var memberChecks: [MemberCheck] {
+    table.status.nodes.map { MemberCheck(node: $0, table: table, nodeNameRemedy: nodeNameRemedy) }
   }
+
+  private var members: [CheckResult] { memberChecks.map(\.result) }
 
   private var clusters: [CheckResult] {
     table.status.warnings.compactMap { warning in
@@ -85,7 +73,7 @@ struct ClusterCheck: DiagnosticCheck {
 
   private var noTargetRemedy: String {
     if table.status.nodes.contains(where: { $0.state == .active && $0.fault == .notAllowed }) {
-      return Self.allowRemedy
+      return MemberCheck.allowRemedy
     }
     let details = "--print-target shows why each node is not selected"
     // Probes find the active node without that check.
@@ -94,7 +82,7 @@ struct ClusterCheck: DiagnosticCheck {
         "no listed instance has the check \(check) that -C (--checkid) names, so even the leader "
         + "counts as a standby; remove -C, or give it the ID of a check that passes only on the leader"
     }
-    if members.contains(where: { $0.status != .ok }) { return "fix the members above; \(details)" }
+    if memberChecks.contains(where: \.isUnhealthy) { return "fix the members above; \(details)" }
     if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(details)" }
     // The reason for a downgrade has its own remedy, which a general one would contradict.
     guard table.status.source == .seed, !table.faults.contains(.downgrade) else { return details }
@@ -110,30 +98,4 @@ struct ClusterCheck: DiagnosticCheck {
     "Consul's list may lack the leader, which `vault status` at a standby names; if the list lacks "
     + "that node, check the Consul agent on its host and the ACLs of the redirector's token, or step "
     + "the node down at its own address; otherwise read Vault's log"
-  private static let allowRemedy = "if this node is yours, add its host to --allow-target"
-  private static let reachRemedy =
-    "check that Vault runs at this address, and that this host can reach it"
-
-  /// Nil for a healthy state.
-  private static func remedy(for node: NodeReport) -> String? {
-    switch node.state {
-    case .unknown where node.fault == .notAllowed: allowRemedy
-    case .unreachable where node.fault == .unresolvedName: "check the name, and this host's DNS"
-    case .unreachable where node.fault == .noCABundle: caBundleRemedy
-    case .unreachable where node.fault == .probeTimedOut:
-      "\(reachRemedy); for a slow node, raise --probe-timeout"
-    case .untrusted where node.fault == .expiredCertificate: expiryRemedy
-    case .active, .standby, .performanceStandby: nil
-    case .sealed: "unseal it"
-    case .uninitialized: "join it to the cluster"
-    case .removed, .disasterRecoverySecondary: "remove it from the list of nodes"
-    case .standbyWithoutActive: "check its connection to the other nodes' cluster port"
-    case .critical: "see its failing check in Consul; a sealed node has one"
-    case .untrusted: "check its scheme and port, its certificate's names, and --vault-cacert"
-    case .unauthorized:
-      "set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY to a certificate that it accepts"
-    case .rateLimited: "add sys/health and sys/leader to the quota's rate_limit_exempt_paths"
-    default: reachRemedy
-    }
-  }
 }

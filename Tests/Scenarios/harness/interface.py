@@ -132,7 +132,8 @@ def interface(binary):
         directory = pathlib.Path(name)
         certificates = Certificates.make(directory / "certs")
         with StandInVault(certificates) as vault:
-            consul.set([entry("vault-a", port=vault.port)])
+            excluded = entry("vault-b", port=-1, tags=("standby",))
+            consul.set([entry("vault-a", port=vault.port), excluded])
             found = options(binary) | setup_flags(binary)
             found |= serving(binary, directory, certificates, consul)
     return {kind: sorted(names) for kind, names in found.items()}

@@ -97,7 +97,7 @@ def failing(listener: str, parts: list[Part], per_minute: int = 60) -> dict[str,
 
 
 STANDBYS = 'vault_nodes{state="standby"}'
-# The scrape lacks these: it is of one node in Consul, and a state without a node has no series.
+# The scrape lacks these: it is of one usable node, and a state without a node has no series.
 MORE_SERIES = [
     (f"{PREFIX}vault_nodes", {"state": "standby"}, 2),
     *((f"{PREFIX}vault_nodes", {"state": state}, None) for state in ("untrusted", "sealed"))]

@@ -14,26 +14,29 @@ from harness.promtool import ALERTS, TARGET_LABELS, play, series, written
 
 FIRING = ('count by (alertname, instance) '
           '(ALERTS{alertstate="firing",alertname=~".*(NodeMissing|NoStandby)"})')
-USED = {PREFIX + name for name in ("vault_nodes", "active_node_known", "discovery_requests_total")}
+USED = {PREFIX + name for name in (
+    "vault_nodes", "excluded_nodes", "active_node_known", "discovery_requests_total")}
 STATES = re.findall(
     r"`([\w-]+)`", re.search(r"\| `vault_nodes` .*: (.*)", handbook.text("metrics"))[1])
 USABLE = ("active", "standby", "performance-standby", "rate-limited", "unknown")
 FAILED = Metrics("")
 
 
-def scrape_of(source, states):
+def scrape_of(source, states, excluded=""):
     """As in the daemon's scrapes, a state without a node has no series."""
     states = states.split()
+    excluded = excluded.split()
     assert set(states) <= set(STATES)
     return Metrics("\n".join([
         f"active_node_known {int('active' in states)}",
         f'discovery_requests_total{{source="{source}",result="ok"}} 1',
         f'discovery_requests_total{{source="{source}",result="refused"}} 1',
+        *(f'excluded_nodes{{state="{state}"}} {excluded.count(state)}' for state in set(excluded)),
         *(f'vault_nodes{{state="{state}"}} {states.count(state)}' for state in set(states))]))
 
 
-def listed(states):
-    return scrape_of("consul", states)
+def listed(states, excluded=""):
+    return scrape_of("consul", states, excluded)
 
 
 def seeded(states):
@@ -92,6 +95,23 @@ def test_faults_fire(tmp_path):
                 **{alert: range(30, 37)})
           for alert, fault in [("NodeMissing", TWO), ("NodeMissing", sealed),
                                ("NoStandby", ALONE), ("NoStandby", both_sealed)]),
+    ) == ""
+
+
+def test_excluded_nodes_do_not_count(tmp_path):
+    one = listed("active standby standby", excluded="standby")
+    both = listed("active standby unknown", excluded="standby unknown")
+    secondary = "active standby sealed"
+    assert play(
+        tmp_path, 60,
+        *(group(f"{alert} outlasts failed scrapes, and ends with the repair",
+                [(15, fault), (3, FAILED), (14, fault), (3, FAILED), (2, fault), (2, WHOLE)],
+                **{alert: range(30, 37)})
+          for alert, fault in [("NodeMissing", one), ("NoStandby", both)]),
+        group("a secondary beside a whole cluster",
+              [(31, listed(f"active standby standby {secondary}", excluded=secondary))]),
+        group("a secondary hides no missing node",
+              [(31, listed(f"active standby {secondary}", excluded=secondary))], NodeMissing=[30]),
     ) == ""
 
 

@@ -17,6 +17,9 @@ groups:
       # The number of nodes is not learned from history: a new redirector has none, and a lasting
       # fault would become the norm. A single usable node is left to VaultRedirectorNoStandby.
       #
+      # An excluded node would get no client as the leader, so it is not usable. A state without such a
+      # node has no series in excluded_nodes, hence the `or`.
+      #
       # A state's series ends with its last node. So the sum is carried over failed scrapes, and not
       # each series, which would count a node twice after a change of its state.
       #
@@ -24,8 +27,11 @@ groups:
       # or seed. If your seed lists every node, you can delete the exemption, here and in the next rule.
       - alert: VaultRedirectorNodeMissing
         expr: |-
-          last_over_time(sum without (state) (vault_redirector_vault_nodes{
-            state=~"active|standby|performance-standby|rate-limited|unknown"})[5m:1m])
+          last_over_time(sum without (state) (
+            (vault_redirector_vault_nodes - vault_redirector_excluded_nodes
+              or vault_redirector_vault_nodes)
+            and vault_redirector_vault_nodes{
+              state=~"active|standby|performance-standby|rate-limited|unknown"})[5m:1m])
           > 1
           < 3 # SET THIS to your number of Vault nodes.
           and last_over_time(vault_redirector_active_node_known[5m]) == 1
@@ -44,8 +50,9 @@ groups:
       - alert: VaultRedirectorNoStandby
         expr: |-
           last_over_time(vault_redirector_active_node_known[5m]) == 1
-          unless ignoring (state)
-          vault_redirector_vault_nodes{state=~"standby|performance-standby|rate-limited|unknown"} > 0
+          unless ignoring (state) (
+            vault_redirector_vault_nodes{state=~"standby|performance-standby|rate-limited|unknown"} > 0
+            unless vault_redirector_vault_nodes == vault_redirector_excluded_nodes)
           unless ignoring (source, result) ( # The exemption for seeds.
             last_over_time(vault_redirector_discovery_requests_total{source="seed"}[5m])
             unless ignoring (source, result, state) last_over_time(vault_redirector_vault_nodes{

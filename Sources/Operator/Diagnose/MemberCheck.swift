@@ -1,0 +1,102 @@
+import Discovery
+import Redirect
+
+/// One node's line in the diagnosis.
+struct MemberCheck {
+  static let allowRemedy = "if this node is yours, add its host to --allow-target"
+  private static let reachRemedy =
+    "check that Vault runs at this address, and that this host can reach it"
+
+  let node: NodeReport
+  let table: NodeTable
+  let nodeNameRemedy: NodeNameRemedy?
+
+  var result: CheckResult {
+    guard let remedy else { return .ok("member", message) }
+    return .warn("member", message, remedy: remedy)
+  }
+
+  /// Whether its state is a fault. An excluded node can be healthy.
+  var isUnhealthy: Bool { stateRemedy != nil }
+
+  private var message: String {
+    var state = node.state.rawValue
+    var reasons: [String] = []
+    if isUnhealthy, let reason = node.reason {
+      if reason.hasPrefix(state) { state = reason } else { reasons.append(reason) }
+    }
+    if let exclusion = node.exclusion?.text, !reasons.contains(exclusion) {
+      reasons.append(exclusion)
+    }
+    let details = reasons.isEmpty ? "" : " (\(reasons.joined(separator: "; ")))"
+    return "\(node.name) is \(state)\(details)"
+  }
+
+  private var remedy: String? {
+    guard let stateRemedy else { return standbyRemedy }
+    if node.state == .refusing, let host = table.loopbackHosts[node.name] {
+      return "\(host) resolves to loopback on this host; if Vault runs, " + hostsRemedy
+    }
+    if let nodeNameRemedy, nodeNameRemedy.applies(to: node) {
+      return "\(stateRemedy); or, \(nodeNameRemedy.text)"
+    }
+    return stateRemedy
+  }
+
+  /// Only an address is warned of. Healthy sites have instances without a required tag or without
+  /// the check of `-C`, and another cluster has its own warning.
+  private var standbyRemedy: String? {
+    guard node.state != .active, case .address = node.exclusion else { return nil }
+    return "it would get no client as the leader; \(addressRemedy)"
+  }
+
+  private var addressRemedy: String {
+    if node.fault == .notAllowed { return Self.allowRemedy }
+    return switch table.status.source {
+    case .consul: "correct its address and port in Consul, --target or --target-template"
+    case .probe: "correct its DNS records, --vault-addr or --target-template"
+    case .seed: "correct its DNS records, its api_addr or --target-template"
+    }
+  }
+
+  /// An excluded node is not probed, so nothing suggests that it is unreachable.
+  private var unknownRemedy: String {
+    switch node.exclusion {
+    case .address:
+      addressRemedy
+    case .missingTag(let tag):
+      "Consul lacks the tag \(tag) for this node; if it is yours, add that tag or correct --require-tag"
+    case .missingRegistration:
+      "Consul lacks Vault's own registration at this target, and so would not show it as active; see "
+        + "\"A node that leaves Consul\" and \"A node that is registered twice\" in discovery.md"
+    case _ where table.status.isVerified:
+      Self.reachRemedy
+    default:
+      "Consul lacks a tag for this node's role; check that the node gets the tag of --active-tag as "
+        + "the leader, or add --verify-target"
+    }
+  }
+
+  /// Nil for a healthy state.
+  private var stateRemedy: String? {
+    switch node.state {
+    case .unknown: unknownRemedy
+    case .unreachable where node.fault == .unresolvedName: "check the name, and this host's DNS"
+    case .unreachable where node.fault == .noCABundle: ClusterCheck.caBundleRemedy
+    case .unreachable where node.fault == .probeTimedOut:
+      "\(Self.reachRemedy); for a slow node, raise --probe-timeout"
+    case .untrusted where node.fault == .expiredCertificate: ClusterCheck.expiryRemedy
+    case .active, .standby, .performanceStandby: nil
+    case .sealed: "unseal it"
+    case .uninitialized: "join it to the cluster"
+    case .removed, .disasterRecoverySecondary: "remove it from the list of nodes"
+    case .standbyWithoutActive: "check its connection to the other nodes' cluster port"
+    case .critical: "see its failing check in Consul; a sealed node has one"
+    case .untrusted: "check its scheme and port, its certificate's names, and --vault-cacert"
+    case .unauthorized:
+      "set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY to a certificate that it accepts"
+    case .rateLimited: "add sys/health and sys/leader to the quota's rate_limit_exempt_paths"
+    default: Self.reachRemedy
+    }
+  }
+}
