@@ -39,6 +39,8 @@ struct ClusterRecords {
   private var doubtful: Set<String> = []
   /// When a response last confirmed what is published.
   private var lastKnown: Int64?
+  /// `lastKnown` as it was at the last restart.
+  private var restoredLastKnown: Int64?
   /// Since when each node could have been found.
   private var readySince: [String: Int64] = [:]
   /// Since when clients have not been sent to an active node.
@@ -94,6 +96,7 @@ struct ClusterRecords {
     seeds = old.seeds
     haveBeenActive = old.haveBeenActive
     lastKnown = old.lastKnown
+    restoredLastKnown = old.lastKnown
     affinity = old.affinity.restarted
     savedTarget = target
   }
@@ -512,7 +515,9 @@ struct ClusterRecords {
   private func checkExpiry(_ name: String?, _ world: ClusterWorld) throws {
     let limit = world.settings.staleSeconds * 1000
     guard limit > 0, name != nil, let lastKnown else { return }
-    if world.now - lastKnown > limit + 20 {
+    // The state file has whole seconds, so a restored confirmation can seem up to a second newer.
+    let rounding: Int64 = lastKnown == restoredLastKnown ? 1000 : 0
+    if world.now - lastKnown > limit + rounding + 20 {
       throw Violation(
         "a node that no response confirms expires", "\(world.now - lastKnown) ms without a response"
       )
