@@ -214,12 +214,4 @@ extension [DuplicatesTests.Host] {
 
 extension MachineFixture {
   fileprivate var states: [NodeState] { status.nodes.map(\.state) }
-
-  /// Responds to the probes, and to the lookups and leader queries that go with them.
-  fileprivate func settle(_ statuses: [String: Int]) {
-    for _ in 0..<3 {
-      clock.advance(by: .milliseconds(100))
-      probes(statuses)
-    }
-  }
 }

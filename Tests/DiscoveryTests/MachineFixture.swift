@@ -151,6 +151,14 @@ final class MachineFixture {
     }
   }
 
+  /// Responds to the probes, and to the lookups and leader queries that go with them.
+  func settle(_ statuses: [String: Int]) {
+    for _ in 0..<3 {
+      clock.advance(by: .milliseconds(100))
+      probes(statuses)
+    }
+  }
+
   /// The health request to the node with this index, at its current address.
   func health(of index: Int) -> Query { .probe(.health(endpoint(of: index))) }
 

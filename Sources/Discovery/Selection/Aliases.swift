@@ -36,6 +36,8 @@ enum Aliases {
 
   /// Which URL stands for the node. The first criterion that differs decides.
   private static func isPreferred(_ first: Node, to second: Node, target: RedirectTarget?) -> Bool {
+    if supersedes(first, second) { return true }
+    if supersedes(second, first) { return false }
     let criteria: [(Node) -> Bool] = [
       { $0.mayBeTarget },
       { $0.isListed && $0.health == .active },
@@ -44,6 +46,16 @@ enum Aliases {
     ]
     for isMet in criteria where isMet(first) != isMet(second) { return isMet(first) }
     return first.node.name < second.node.name
+  }
+
+  /// After a change of `api_addr`, the old registration can stay in Consul, critical. Its name still
+  /// passes probes at its last address when clients can no longer resolve it.
+  ///
+  /// This is no general rank for `.active`: between two healthy names, that would move the target
+  /// back after each overdue probe.
+  private static func supersedes(_ node: Node, _ alias: Node) -> Bool {
+    guard case .unhealthy = alias.claim else { return false }
+    return node.claim == .active
   }
 
   private static func combine(_ node: Node, alias: Node) -> Node {
