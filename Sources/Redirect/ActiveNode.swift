@@ -171,8 +171,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
       "start the Consul agent on that node's host; if that agent runs, Consul's ACLs may hide the "
         + "node: this redirector then needs a token with service:read and node:read, in "
         + "CONSUL_HTTP_TOKEN_FILE; only if Consul has no ACLs, or a management token does not see the "
-        + "node either, give Vault a service_registration block, and restart the standbys first and "
-        + "the active node last"
+        + "node either, Vault needs a complete service_registration block: follow \"Add a registration "
+        + "block\" in discovery.md"
     case .unresolvedTarget: "check that clients can resolve it"
     }
   }

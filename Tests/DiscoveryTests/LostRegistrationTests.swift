@@ -124,14 +124,15 @@ struct LostRegistrationTests {
     #expect(remedy.hasPrefix("start the Consul agent"))
   }
 
-  @Test func theRemedyNamesACLsAndTheTokenBeforeAnyRestart() throws {
+  @Test func theRemedyNamesACLsAndTheTokenBeforeAnyChangeToVault() throws {
     let deployment = try Deployment()
     deployment.list([])
     deployment.run(for: .seconds(10))
     let remedy = try #require(deployment.fixture.status.warnings.first).remedy
-    let beforeRestart = remedy.split(separator: "restart")[0]
-    #expect(beforeRestart.contains("ACLs"))
-    #expect(beforeRestart.contains("CONSUL_HTTP_TOKEN_FILE"))
+    let beforeChange = remedy.split(separator: "service_registration")[0]
+    #expect(beforeChange.contains("ACLs"))
+    #expect(beforeChange.contains("CONSUL_HTTP_TOKEN_FILE"))
+    #expect(!remedy.contains("restart"))
   }
 
   @Test func aProbeFromWithinTheGraceRaisesNothing() throws {

@@ -422,6 +422,7 @@ need_tiers() {
     case $tier in
       vault)
         install_hashicorp
+        need_program jq
         [ -d "$root/.tools/myhostname" ] || unpack_myhostname
         ;;
       systemd)

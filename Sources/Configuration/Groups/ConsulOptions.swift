@@ -34,8 +34,8 @@ struct ConsulOptions: ParsableArguments {
   var select: Word<Selector>?
 
   @Option(
-    "ID of the Consul check that passes only on the active node. (default: none; --select says "
-      + "whether the tag or all of the service's checks decide)",
+    "ID of the Consul check that passes only on the active node. Without this flag, selection by "
+      + "check needs all of the service's checks to pass. (default: none)",
     short: "C", valueName: "id")
   var checkid: Tag?
 

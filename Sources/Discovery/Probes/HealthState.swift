@@ -200,7 +200,8 @@ extension OutboundResponse {
   /// The error of a rate-limit quota, with the remedy; nil for any other response.
   var rateLimitText: String? {
     guard status == 429, let errorText else { return nil }
-    return errorText + "; add sys/health and sys/leader to rate_limit_exempt_paths"
+    return errorText
+      + "; extend rate_limit_exempt_paths with the command of \"Rate-limit quotas\" in discovery.md"
   }
 
   /// Vault's own explanation of an error; nil if the body is not Vault's.

@@ -8,7 +8,8 @@ struct ClusterCheck: DiagnosticCheck {
     "give the nodes' root CA with --vault-cacert, or install ca-certificates if that CA is public"
   static let expiryRemedy =
     "renew what has expired: the node's certificate, its intermediate, or the CA in --vault-cacert; "
-    + "Vault reads a renewed file at a SIGHUP"
+    + "Vault reads a renewed file at a SIGHUP, but with Consul, first make sure that the node stays "
+    + "registered: see \"A node that leaves Consul\" in discovery.md"
 
   let table: NodeTable
   let nodeNameRemedy: NodeNameRemedy?
@@ -32,8 +33,9 @@ struct ClusterCheck: DiagnosticCheck {
       return "give Consul's address, or --vault-seed in its place"
     }
     if table.faults.contains(.consulSocketDenied) {
-      return "create a group just for the socket, let it open the socket and enter its directory, "
-        + "add it to the service with SupplementaryGroups=, and restart the service; see security.md"
+      return "the service needs a group just for the socket, in SupplementaryGroups=; follow "
+        + "\"Consul's Unix socket\" in security.md, so that you do not lock out the socket's other "
+        + "users, such as Vault"
     }
     if table.faults.contains(.noCABundle) {
       return "give Consul's CA with CONSUL_CACERT, or install ca-certificates if that CA is public"
@@ -44,7 +46,8 @@ struct ClusterCheck: DiagnosticCheck {
     }
     return "check Consul's address and --service; with ACLs, the token in CONSUL_HTTP_TOKEN or "
       + "CONSUL_HTTP_TOKEN_FILE needs service:read and node:read; start the Consul agents on Vault's "
-      + "hosts; a Vault that has left Consul at a SIGHUP needs a restart"
+      + "hosts; if Vault has left Consul at a SIGHUP, follow \"Add a registration block\" in "
+      + "discovery.md"
   }
 
   private var memberChecks: [MemberCheck] {

@@ -3,7 +3,8 @@ import Redirect
 
 /// One node's line in the diagnosis.
 struct MemberCheck {
-  static let allowRemedy = "if this node is yours, add its host to --allow-target"
+  static let allowRemedy =
+    "if this node is yours, add its host to --allow-target, with a pattern that covers future nodes"
   private static let reachRemedy =
     "check that Vault runs at this address, and that this host can reach it"
 
@@ -68,7 +69,7 @@ struct MemberCheck {
       "Consul lacks the tag \(tag) for this node; if it is yours, add that tag or correct --require-tag"
     case .missingRegistration:
       "Consul lacks Vault's own registration at this target, and so would not show it as active; see "
-        + "\"A node that leaves Consul\" and \"A node that is registered twice\" in discovery.md"
+        + "\"Add a registration block\" and \"A node that is registered twice\" in discovery.md"
     case _ where table.status.isVerified:
       Self.reachRemedy
     default:
@@ -95,7 +96,9 @@ struct MemberCheck {
     case .untrusted: "check its scheme and port, its certificate's names, and --vault-cacert"
     case .unauthorized:
       "set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY to a certificate that it accepts"
-    case .rateLimited: "add sys/health and sys/leader to the quota's rate_limit_exempt_paths"
+    case .rateLimited:
+      "exempt sys/health and sys/leader with the command of \"Rate-limit quotas\" in discovery.md; a "
+        + "plain write of rate_limit_exempt_paths resets the other settings"
     default: Self.reachRemedy
     }
   }
