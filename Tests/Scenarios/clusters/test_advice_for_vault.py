@@ -94,10 +94,10 @@ def test_the_registration_block_keeps_a_node_and_brings_one_back(agent, example,
         environment={"CONSUL_HTTP_TOKEN": agent.master})
     wait_for_target(run, leader.api)
 
-    # Only a working registration changes its tags.
+    # Only a working registration changes its tags, which can take a minute.
     cluster.step_down()
     successor = cluster.wait_for_active(other_than=leader)
-    wait_for_target(run, successor.api)
+    wait_until("the new leader's tag", lambda: run.origin() == successor.api, 150, interval=0.2)
     wait_until("two standbys", lambda: run.metrics()("vault_nodes", state="standby") == 2, 150)
     wait_for_check(leader, listed, left)
 
