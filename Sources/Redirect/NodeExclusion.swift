@@ -4,7 +4,7 @@ package enum NodeExclusion: Equatable, Sendable {
   /// It lacks this tag of `--require-tag`, which a leader does not gain.
   case missingTag(String)
   /// It is outside `--allow-target`, is our own listener, or has no usable address.
-  case address(reason: String)
+  case address(reason: String, fault: DiscoveryFault?)
   case otherCluster(reason: String)
   /// Without probes: it lacks the check with this ID, which marks the leader.
   case missingCheck(String)
@@ -14,7 +14,7 @@ package enum NodeExclusion: Equatable, Sendable {
   package var text: String {
     switch self {
     case .missingTag(let tag): "it has no tag \(tag)"
-    case .address(let reason), .otherCluster(let reason): reason
+    case .address(let reason, _), .otherCluster(let reason): reason
     case .missingCheck(let id): "it has no check \(id)"
     case .missingRegistration: "it is not registered by Vault itself"
     }

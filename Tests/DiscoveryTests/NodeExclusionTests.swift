@@ -6,7 +6,8 @@ import Testing
 @Suite("Why a node would get no client as the leader")
 struct NodeExclusionTests {
   private static let sealCheck = "vault:8200:vault-sealed-check"
-  private let outside = NodeExclusion.address(reason: "other:8200 is outside --allow-target")
+  private let outside = NodeExclusion.address(
+    reason: "other:8200 is outside --allow-target", fault: .notAllowed)
 
   private func instance(
     _ name: String, _ tags: [String], check: String = sealCheck, status: String = "passing",
@@ -82,7 +83,7 @@ struct NodeExclusionTests {
       rules: SelectionRules(target: .ip), targets: TargetGuard(listeners: [listener]))
     try fixture.consul(consulResponse(instance("a", ["standby"])))
     let reason = "10.0.0.1:8200 is this redirector's own listener"
-    #expect(fixture.status.nodes.map(\.exclusion) == [.address(reason: reason)])
+    #expect(fixture.status.nodes.map(\.exclusion) == [.address(reason: reason, fault: nil)])
   }
 
   @Test(arguments: FakeCluster.Mode.allCases)

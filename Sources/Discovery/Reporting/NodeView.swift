@@ -29,7 +29,8 @@ struct NodeView {
     if let tag = entry?.missingTag { return .missingTag(tag) }
     if let targetRejection {
       switch targetRejection.reason {
-      case .forbidden, .address: return .address(reason: targetRejection.text)
+      case .forbidden, .address:
+        return .address(reason: targetRejection.text, fault: targetRejection.fault)
       case .cluster: return .otherCluster(reason: targetRejection.text)
       default: break
       }

@@ -52,7 +52,7 @@ struct MemberCheck {
   }
 
   private var addressRemedy: String {
-    if node.fault == .notAllowed { return Self.allowRemedy }
+    if case .address(_, fault: .notAllowed) = node.exclusion { return Self.allowRemedy }
     return switch table.status.source {
     case .consul: "correct its address and port in Consul, --target or --target-template"
     case .probe: "correct its DNS records, --vault-addr or --target-template"

@@ -16,7 +16,7 @@ from harness.certs import Certificates
 from harness.consul import entry
 from harness.discovery import assert_target_stays, wait_for_target
 from harness.polling import wait_until
-from harness.promtool import TARGET_LABELS, play, series, written
+from harness.promtool import ALERTS, TARGET_LABELS, play, series, written
 from harness.vault import StandInVault
 
 HOSTS = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
@@ -72,7 +72,9 @@ class Site:
 
 
 ANNOUNCED = {"alerts": "NodeMissing", "is_served": False}
-OUTSIDE = {"status": "warn", "text": "is outside --allow-target); it would get no client"}
+OUTSIDE = {
+    "status": "warn",
+    "text": "outside --allow-target); it would get no client as the leader; if this node is yours"}
 FOREIGN = {"cluster_of_n3": "theirs", "text": "(it belongs to another cluster", "is_served": False}
 SITES = [
     Site("healthy", "consul verified direct seed"),
@@ -141,9 +143,10 @@ def assert_alerts(directory, metrics, alerts):
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "30m",
         "exp_samples": [
             {"value": 1, "labels": f'{{alertname="VaultRedirector{alert}"}}'} for alert in alerts]}
+    rules = ALERTS.read_text()
     scrapes = [
         {"series": written(name, labels | TARGET_LABELS), "values": f"{value}+0x30"}
-        for name, labels, value in series(metrics)]
+        for name, labels, value in series(metrics) if name in rules]
     group = {"interval": "1m", "input_series": scrapes, "promql_expr_test": [check]}
     assert play(directory, 300, group) == ""
 
