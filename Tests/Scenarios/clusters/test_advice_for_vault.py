@@ -44,8 +44,7 @@ def cluster(tmp_path, certificates, example):
         tmp_path, certificates, program=program("vault"), settings="disable_mlock = true\n"
     ) as cluster:
         for node in cluster.nodes:
-            raft = re.search(r'storage "raft" {[^}]*}', (node.directory / "node.hcl").read_text())
-            node.configure(raft[0], storage)
+            node.use_storage(storage)
         cluster.start()
         cluster.initialize()
         for node in cluster.nodes:
@@ -102,6 +101,30 @@ def test_the_registration_block_keeps_a_node_and_brings_one_back(agent, example,
     wait_for_check(leader, listed, left)
 
 
+def test_a_vault_that_never_registered_needs_a_restart(tmp_path, certificates, agent, example):
+    _, block = example
+    with openbao.Cluster(
+        tmp_path, certificates, 1, program=program("vault"), settings="disable_mlock = true\n"
+    ) as cluster:
+        node = cluster.serve()
+        with (node.directory / "node.hcl").open("a") as file:
+            file.write(block)
+
+        # Vault handles one signal at a time, so the second reload follows the end of the first.
+        for level in ("debug", "trace"):
+            node.configure('log_level     = "', f'log_level     = "{level}" # "')
+            node.process.send_signal(signal.SIGHUP)
+            wait_until(f"the log level {level}", lambda level=level: level == cluster.call(
+                node, "GET", "sys/loggers/core").body["data"]["core"])
+        assert agent.instances("vault") == []
+        assert "service_registration.consul" not in node.log.read_text()
+
+        cluster.kill(node)
+        cluster.restart(node)
+        wait_until("the node to register", lambda: agent.instances("vault"))
+        assert "service_registration.consul" in node.log.read_text()
+
+
 @pytest.mark.parametrize("name", ["vault", "bao"])
 def test_exempting_the_probes_keeps_the_other_settings(tmp_path, certificates, name):
     path = program("vault") if name == "vault" else openbao.binary()
@@ -113,6 +136,11 @@ def test_exempting_the_probes_keeps_the_other_settings(tmp_path, certificates, n
         def read():
             return cluster.call(node, "GET", "sys/quotas/config").body["data"]
 
+        def exempt(command):
+            shell(
+                command.replace("vault ", '"$PROGRAM" '), PROGRAM=str(path), VAULT_ADDR=node.api,
+                VAULT_TOKEN=cluster.root_token, VAULT_CACERT=str(certificates.ca))
+
         defaults = read()["rate_limit_exempt_paths"]
         assert len(defaults) == 7
         assert all(f"`{each}`" in handbook.text("discovery") for each in defaults), defaults
@@ -123,13 +151,18 @@ def test_exempting_the_probes_keeps_the_other_settings(tmp_path, certificates, n
         before = read()
         assert own.items() <= before.items()
 
-        shell(
-            command.replace("vault ", '"$PROGRAM" '), PROGRAM=str(path), VAULT_ADDR=node.api,
-            VAULT_TOKEN=cluster.root_token, VAULT_CACERT=str(certificates.ca))
+        exempt(command)
         after = read()
         paths = {*before.pop("rate_limit_exempt_paths"), "sys/leader"}
         assert set(after.pop("rate_limit_exempt_paths")) == paths
         assert after == before
+
+        emptied = {"rate_limit_exempt_paths": []}
+        assert cluster.call(node, "POST", "sys/quotas/config", emptied).status == 204
+        exempt(command)
+        assert set(read()["rate_limit_exempt_paths"]) == {"sys/health", "sys/leader"}
+        exempt(command.replace('"sys/health"', ", ".join(f'"{each}"' for each in defaults)))
+        assert set(read()["rate_limit_exempt_paths"]) == {*defaults, "sys/leader"}
 
         quota = {"rate": 1, "interval": "1h"}
         assert cluster.call(node, "POST", "sys/quotas/rate-limit/global", quota).status == 204

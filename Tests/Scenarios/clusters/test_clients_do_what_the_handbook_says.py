@@ -15,7 +15,8 @@ from harness.polling import wait_until
 from harness.ports import Port
 
 CLIENTS = list(PROGRAMS)
-# Clients that are not listed follow the redirect.
+# Clients that are not listed follow the redirect. OpenTofu fails at its login: for a resource, see
+# test_terraform_redirected_twice.py.
 AT_A_SECOND_REDIRECT = {"bao": "reports success", "vault": "reports success", "OpenTofu": "fails"}
 REFUSE_A_DOWNGRADE = {"bao", "vault", "Java", "OpenTofu"}
 RETRIES = {

@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import contextlib
-import re
 import time
 import urllib.parse
 
@@ -44,8 +43,7 @@ def cluster(database, tmp_path, certificates):
         tmp_path, certificates, 2, program=real.program("vault"), settings="disable_mlock = true\n"
     ) as cluster:
         for node in cluster.nodes:
-            raft = re.search(r'storage "raft" {[^}]*}', (node.directory / "node.hcl").read_text())
-            node.configure(raft[0], storage)
+            node.use_storage(storage)
         cluster.start()
         cluster.initialize()
         for node in cluster.nodes:

@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import pathlib
+import re
 import subprocess
 import urllib.error
 import urllib.request
@@ -86,6 +87,11 @@ class Node:
         path = self.directory / "node.hcl"
         assert old in path.read_text()
         path.write_text(path.read_text().replace(old, new))
+
+    def use_storage(self, block: str):
+        """Puts this block in place of the Raft storage, for the node's first start."""
+        raft = re.search(r'storage "raft" {[^}]*}', (self.directory / "node.hcl").read_text())
+        self.configure(raft[0], block)
 
 
 class Cluster:
@@ -178,11 +184,21 @@ class Cluster:
         # Vault rounds AUTOPILOT's time down to 0 s, which means its default of 10 s.
         path, setting = "sys/storage/raft/autopilot/configuration", "server_stabilization_time"
         self._expect(self.call(self.wait_for_active(), "POST", path, {setting: "1s"}), 204)
+        node = self.join()
+        wait_until(
+            f"{node.name} to vote", lambda: self._voters(self.wait_for_active()) == len(self.nodes))
+        return node
+
+    def join(self, at_address_of: Node | None = None) -> Node:
+        """Starts, joins and unseals a node with a new ID. It has no vote yet."""
         ports = Port(), Port()
         self._ports += ports
         name = f"bao-{len(self._ports) // 2}"
-        node = Node(name, ports[0].number, self.nodes[0].directory.with_name(name))
-        self._write_configuration(node, ports[1].number)
+        port, cluster_port = ports[0].number, ports[1].number
+        if at_address_of:
+            port, cluster_port = at_address_of.port, at_address_of.cluster_port
+        node = Node(name, port, self.nodes[0].directory.with_name(name))
+        self._write_configuration(node, cluster_port)
         self.nodes.append(node)
         self.restart(node, unseal=False)
         leader = {
@@ -190,8 +206,6 @@ class Cluster:
             "leader_ca_cert": self.certificates.ca.read_text()}
         self._expect(self.call(node, "POST", "sys/storage/raft/join", leader), 200)
         self.unseal(node)
-        wait_until(
-            f"{name} to vote", lambda: self._voters(self.wait_for_active()) == len(self.nodes))
         return node
 
     def remove(self, node: Node):
@@ -201,14 +215,16 @@ class Cluster:
         path, peer = "sys/storage/raft/remove-peer", {"server_id": node.name}
         self._expect(self.call(self.wait_for_active(), "POST", path, peer), 200, 204)
 
-    def unseal(self, node: Node):
+    def unseal(self, node: Node, statuses: tuple[int, ...] = (200, 429)):
+        """Returns when the node's health has one of these statuses."""
+
         def accepted() -> bool:
             answer = self.call(node, "PUT", "sys/unseal", {"key": self._unseal_key})
             return answer is not None and answer.status == 200
 
         # Only once: a joining node would unseal twice, and then ignore every step-down.
         wait_until(f"{node.name} to accept the key", accepted, interval=0.1)
-        wait_until(f"{node.name} to unseal", lambda: self.health(node) in (200, 429), interval=0.1)
+        wait_until(f"{node.name} to unseal", lambda: self.health(node) in statuses, interval=0.1)
 
     def seal(self, node: Node):
         """Seals one node. Only the active node accepts this call; a standby restarts instead."""

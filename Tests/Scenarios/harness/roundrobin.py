@@ -25,14 +25,15 @@ class RoundRobin:
     """Takes connections on `port` at once, and until the end of its `with` block.
 
     With an `http_request` rule, such as `deny`, it proxies plain HTTP instead of TCP.
+    `settings` are further lines for its `listen` section, such as a health check.
     """
 
-    def __init__(self, scratch, ports: list[int], http_request: str = ""):
+    def __init__(self, scratch, ports: list[int], http_request: str = "", settings: str = ""):
         with socket.create_server(("127.0.0.1", 0)) as listener:
             self.port = listener.getsockname()[1]
             path = scratch / f"haproxy-{self.port}.cfg"
             path.write_text(
-                CONFIGURATION.format(listener=listener.fileno())
+                CONFIGURATION.format(listener=listener.fileno()) + settings
                 + (f"  mode http\n  http-request {http_request}\n" if http_request else "")
                 + "".join(f"  server n{port} 127.0.0.1:{port}\n" for port in ports))
             self._process = subprocess.Popen(

@@ -645,14 +645,15 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
 def test_step_down_fails_no_call(site):
     with Load(site, "step-down") as load:
         active = site.active()
+        [command] = handbook.blocks("operations", "Step down the active node")
+        command = command.replace("vault-nodes.example.com", ALL_NODES)
+        command = command.replace("https://vault-a.example.com:8200", active.api)
+        command = command.replace("vault operator", f"{site.variant.program} operator")
 
         # Vault can accept a step-down and stay active.
         def has_stepped_down():
-            print(active.shell(f"""
-                export VAULT_CACERT=ca.pem VAULT_TOKEN={site.cluster.root_token}
-                vault-redirector-pause {ALL_NODES} &&
-                  VAULT_ADDR={active.api} {site.variant.program} operator step-down
-                """))
+            print(active.shell(
+                f"export VAULT_CACERT=ca.pem VAULT_TOKEN={site.cluster.root_token}\n{command}"))
             with contextlib.suppress(TimeoutError):
                 return site.cluster.wait_for_active(other_than=active, seconds=30)
 
