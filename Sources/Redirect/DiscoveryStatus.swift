@@ -1,0 +1,54 @@
+package import Sys
+
+/// The state of discovery, for health, metrics and the log. Requests do not depend on it.
+package struct DiscoveryStatus: Equatable, Sendable {
+  package enum Source: String, Sendable {
+    case consul, probe, seed
+  }
+
+  package enum State: String, Sendable {
+    /// No response yet.
+    case starting
+    /// The last attempt succeeded.
+    case current
+    /// The last attempt failed, or its response was incomplete or old, or discovery itself hangs.
+    /// What was known before stays in use.
+    case silent
+    /// No response for longer than the stale limit. What was known before is not used any more.
+    case expired
+  }
+
+  package var source: Source
+  package var state: State
+  /// When the source last responded.
+  package var lastSuccess: Moment?
+  /// When the source, or the published node itself, last confirmed the published state.
+  package var lastKnown: Moment?
+  /// When that confirmation is older than `--stale-limit`; nil if never.
+  package var staleAt: MonotonicTime?
+  /// Why the last attempt failed, or what was unusual about the last response: one line of at
+  /// most `errorBytesMax` bytes, without tokens and query strings.
+  package var lastError: String?
+  /// Consul's index in the last response, if it had one.
+  package var index: UInt64?
+  /// In a fixed order.
+  package var nodes: [NodeReport] = []
+  package var warnings: [DiscoveryWarning] = []
+  /// The IP addresses of the target, as far as they are known.
+  package var targetAddresses: [String] = []
+  /// Why there is no `Route` to the target.
+  package var routeError: String?
+  /// Whether a node is probed before it becomes the target.
+  package let isVerified: Bool
+
+  package static let errorBytesMax = 256
+
+  package init(
+    source: Source, state: State = .starting, lastError: String? = nil, isVerified: Bool = true
+  ) {
+    self.isVerified = isVerified
+    self.source = source
+    self.state = state
+    self.lastError = lastError
+  }
+}

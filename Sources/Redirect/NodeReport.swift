@@ -1,0 +1,32 @@
+package struct NodeReport: Equatable, Sendable {
+  /// Consul's node name, or the probed URL.
+  package let name: String
+  /// `host:port`, or empty if the node has no usable address.
+  package let address: String
+  package let state: NodeState
+  /// The rejection reason; nil for the target, and for any other eligible node.
+  package let reason: String?
+  /// The reason as a value, for commands; nil for most reasons.
+  package let fault: DiscoveryFault?
+  /// Nil unless it is known that the node would get no client as the leader.
+  package let exclusion: NodeExclusion?
+  /// Its leaf, and its CA that expires first; empty unless they are known and watched.
+  package let certificates: [NodeCertificate]
+
+  package init(
+    name: String, address: String, state: NodeState, reason: String? = nil,
+    fault: DiscoveryFault? = nil, exclusion: NodeExclusion? = nil,
+    certificates: [NodeCertificate] = []
+  ) {
+    self.fault = fault
+    self.name = name
+    self.address = address
+    self.state = state
+    self.reason = reason
+    self.exclusion = exclusion
+    self.certificates = certificates
+  }
+
+  /// The Unix time after which its chain no longer verifies.
+  package var certificateNotAfter: Int64? { certificates.map(\.notAfter).min() }
+}
