@@ -45,6 +45,8 @@ struct ClusterRecords {
   private var readySince: [String: Int64] = [:]
   /// Since when clients have not been sent to an active node.
   private var unservedSince: Int64?
+  /// The node that is published, or else the one that was published last.
+  private var lastTarget: String?
   /// Since when Consul's complete responses have not listed the published node.
   private var unlistedSince: Int64?
   private var sentAt: [String: [Int64]] = [:]
@@ -408,13 +410,17 @@ struct ClusterRecords {
     try checkSplit(name, world)
     let isServed = world.nodes.contains { world.key(of: $0) == name && $0.reportsActive }
     unservedSince = isServed ? nil : unservedSince ?? world.now
+    lastTarget = name ?? lastTarget
     guard let unservedSince else { return }
+    let noticeTime = lastTarget.map(suspicion.noticeTime) ?? 0
     for (times, limit, invariant) in [
       (readySince, Self.findTime, "an active node is found in time"),
       (nameableSince, Self.findTime + Self.namingTime, "a leader that a member knows is found"),
     ] {
-      for (key, since) in times where elapsed(since: max(since, unservedSince), key, world) > limit
-      {
+      for (key, since) in times {
+        let sinceFindable = elapsed(since: max(since, unservedSince), key, world)
+        let sinceNoticeable = elapsed(since: unservedSince, key, world) - noticeTime
+        guard sinceFindable > limit, sinceNoticeable > limit else { continue }
         throw Violation(invariant, "\(key), but published is \(name ?? "none")")
       }
     }
@@ -458,13 +464,19 @@ struct ClusterRecords {
     isListed(key, world) || world.seedHosts.contains { lastFound[$0]?.contains(key) == true }
   }
 
+  /// The node has moved, and DNS has shown that. Its last response from here need not count any more.
+  private func isFormerAddress(_ key: String, _ world: ClusterWorld) -> Bool {
+    guard let node = world.node(withKey: key), world.key(of: node) != key else { return false }
+    return !lastFound.values.contains { $0.contains(key) }
+  }
+
   private mutating func checkAffinity(_ name: String?, _ world: ClusterWorld) throws {
     guard world.settings.mode != .consul else { return }
     let old = affinity.current
     let serving = world.nodes.filter { isPrompt($0, world) && isMember(world.key(of: $0), world) }
     let voters = affinity.reported.keys.filter { key in
       (health[key] == .active || health[key] == .inactive) && isMember(key, world)
-        && !isExcluded(key, world)
+        && !isExcluded(key, world) && !isFormerAddress(key, world)
     }
     try affinity.check(name, serving: serving, voters: voters, world)
     if old != nil, old != affinity.current { restartDeadlines() }

@@ -37,6 +37,13 @@ struct SuspicionRecords {
     nodes[key] = probes
   }
 
+  /// How many milliseconds a node's own response times can hide that it is no longer active: an older
+  /// response may still be on its way, and the next probe's timeout has adapted to such responses.
+  func noticeTime(of key: String) -> Int64 {
+    guard let probes = nodes[key], let slowest = probes.slowest else { return 0 }
+    return slowest + probes.timeoutMax
+  }
+
   func check(_ world: ClusterWorld) throws {
     let destination = world.cell.destination.load()
     if destination.node != world.published {
