@@ -58,6 +58,12 @@ import Testing
     #expect(host[file: dropIn()] == nil)
   }
 
+  @Test func theFirewallRuleHasANoteForIPv6() {
+    host.setUp("\(simplest) --pause a")
+    #expect(host.hasPrinted("ip saddr { VAULT_NODES, PROMETHEUS } accept; tcp dport 9090 drop"))
+    #expect(host.hasPrinted("write `ip6 saddr`"))
+  }
+
   @Test func itNeedsCurl() {
     host.hasCurl = false
     #expect(stopLines([:]) == [])

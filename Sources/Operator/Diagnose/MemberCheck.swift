@@ -74,7 +74,7 @@ struct MemberCheck {
       Self.reachRemedy
     default:
       "Consul lacks a tag for this node's role; check that the node gets the tag of --active-tag as "
-        + "the leader, or add --verify-target"
+        + "the leader, or add --verify-target, which needs https targets"
     }
   }
 

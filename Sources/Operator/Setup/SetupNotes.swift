@@ -61,6 +61,8 @@ struct SetupNotes {
       "Port \(port) has no authentication. Allow only this host, the Vault nodes and Prometheus:",
       "  nft 'table inet vault_redirector { chain admin { type filter hook input priority 0;",
       "    iif lo accept; ip saddr { VAULT_NODES, PROMETHEUS } accept; tcp dport \(port) drop; }; }'",
+      "For IPv6 addresses, write `ip6 saddr` in place of `ip saddr`. If you have both kinds, give",
+      "each its own `accept` rule.",
     ]
     if !pause.pausesHere {
       lines += [

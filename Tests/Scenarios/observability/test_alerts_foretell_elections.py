@@ -82,7 +82,9 @@ SITES = [
     Site("the tag active is required", "consul verified", "--require-tag active"),
     Site("all have the tag", "consul verified", "--require-tag prod", tagged_prod, tagged_prod),
     Site("untagged standbys", "consul", "", tagged_by_script, tagged_by_script,
-         unknown_nodes=2, status="warn", text="Consul lacks a tag for this node's role"),
+         unknown_nodes=2, status="warn", text="Consul lacks a tag for this node's role; check that "
+         "the node gets the tag of --active-tag as the leader, or add --verify-target, which needs "
+         "https targets"),
     Site("untagged standbys", "verified", "", tagged_by_script, tagged_by_script),
     Site("definitions alone", "consul verified", "", by_definition, by_definition),
     Site("all have the check", "consul verified", "-C api", by_definition, by_definition),
