@@ -11,7 +11,6 @@ import pytest
 
 from harness import handbook
 from harness.consul import entry
-from harness.tls import client_context, fetch
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 README = (ROOT / "README.md").read_text()
@@ -102,24 +101,29 @@ def test_the_first_commands_work_without_certificates(
     shutil.copytree(ROOT / "scripts/lib", tmp_path / "scripts/lib")
     shutil.copy(ROOT / "scripts/make-certs", tmp_path / "scripts")
     monkeypatch.chdir(tmp_path)
-    prepare, serve = commands()[:2]
+    _, start, curl = handbook.blocks("../README", "vault-redirector")
+    [expected] = handbook.blocks("../README", "vault-redirector", language="text")
+    *_, prepare, serve = start.splitlines()
     subprocess.run(prepare, shell=True, check=True)
     program, *words = shlex.split(serve.replace("127.0.0.1:8500", consul.address))
     assert program == "vault-redirector"
     run = redirector(*words)
-    tls = client_context(tmp_path / "certs/ca.pem")
-    assert fetch(run, tls)[0].status == 503
+    port = re.search(r"on port (\d+)", README)[1]
+
+    def response() -> list[str]:
+        command = curl.replace(f":{port}/", f":{run.port}/")
+        return subprocess.check_output(command, shell=True, text=True).splitlines()
+
+    assert response()[0].startswith("HTTP/1.1 503 ")
 
     consul.set([entry("vault-a")])
     run.wait_for_event("active_node_changed")
-    response, _, _ = fetch(run, tls)
-    assert response.status == 307 and response["Location"].startswith("https://vault-a:")
-    port = re.search(r"on port (\d+)", README)[1]
+    assert set(expected.splitlines()) <= set(response())
     assert re.search(rf"--port <[^(]*\(default:\s+{port}\)", help_text)
 
 
 def test_the_check_shows_a_redirect(serving, certificates, tmp_path):
-    (curl,) = [command for command in commands() if command.startswith("curl -i --cacert ")]
+    (curl,) = [each for each in handbook.commands("trial") if each.startswith("curl -i --cacert ")]
     (tmp_path / "certs").symlink_to(certificates.directory)
     curl = curl.replace(":8080", f":{serving().port}")
     assert subprocess.check_output(curl, shell=True, cwd=tmp_path).startswith(b"HTTP/1.1 307 ")
