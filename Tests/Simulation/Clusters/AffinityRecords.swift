@@ -46,7 +46,7 @@ struct AffinityRecords {
   mutating func check(
     _ target: String?, serving: [ClusterNode], voters: [String], _ world: ClusterWorld
   ) throws {
-    hasStalled = hasStalled || world.openRequests.contains { $0.key.map(world.isWaiting) ?? false }
+    hasStalled = hasStalled || world.isWaitingForAnyNode
     servingSince = Dictionary(
       uniqueKeysWithValues: serving.map(world.key(of:)).map { ($0, servingSince[$0] ?? world.now) })
     guard let target, let id = reported[target], id != current else { return }

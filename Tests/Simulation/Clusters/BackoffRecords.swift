@@ -8,6 +8,8 @@ struct BackoffRecords {
     var throttledUntil: Int64 = 0
     /// The health probes of the last second while it is throttled.
     var probes: [Int64] = []
+    /// Its last health probe was rejected, so its state stays hidden until the next one has ended.
+    var isHidden = false
   }
 
   private var nodes: [String: Node] = [:]
@@ -15,8 +17,13 @@ struct BackoffRecords {
   private var slowUntil: Int64 = -1
 
   mutating func received(_ result: OutboundResult, from key: String, isHealth: Bool, now: Int64) {
+    if isHealth, nodes[key]?.isHidden == true {
+      nodes[key]?.isHidden = false
+      slowUntil = max(slowUntil, now)
+    }
     guard result.isProbeRejected else { return }
     var node = nodes[key] ?? Node()
+    if isHealth { node.isHidden = true }
     let response = try? result.get()
     let seconds = response?.fields["retry-after"].flatMap { Int64($0) } ?? 0
     let retryAt = now + max(500, seconds * 1000)
@@ -50,5 +57,8 @@ struct BackoffRecords {
 
   /// How many milliseconds longer a failover may take. While the old active node hides its state,
   /// the new one is found by the regular probe of a standby, once a second plus jitter.
-  func allowance(since: Int64) -> Int64 { since <= slowUntil ? 1250 : 0 }
+  func allowance(since: Int64) -> Int64 {
+    let wasHidden = since <= slowUntil || nodes.values.contains(where: \.isHidden)
+    return wasHidden ? 1250 : 0
+  }
 }

@@ -45,11 +45,15 @@ struct ClusterRecords {
   private var readySince: [String: Int64] = [:]
   /// Since when clients have not been sent to an active node.
   private var unservedSince: Int64?
+  /// When a request to any node was last late.
+  private var stalledAt = Int64.min
   /// The node that is published, or else the one that was published last.
   private var lastTarget: String?
   /// Since when Consul's complete responses have not listed the published node.
   private var unlistedSince: Int64?
   private var sentAt: [String: [Int64]] = [:]
+  /// The recent lookups of each name, since the last reload.
+  private var lookedUpAt: [String: [Int64]] = [:]
   /// When a lookup last found each address, when a lookup last found several, and what the last
   /// lookup of each name found.
   private var foundAt: [String: Int64] = [:]
@@ -67,6 +71,7 @@ struct ClusterRecords {
   private static let queriesMax = 25
   /// How many milliseconds may pass until a node that can be found is published.
   private static let findTime: Int64 = 500
+  private static let probeTimeout: Int64 = 2000
 
   /// The additional time for a node that has yet to be named: the probe interval of a standby, and
   /// the pause between two lookups.
@@ -74,10 +79,12 @@ struct ClusterRecords {
 
   mutating func sent(_ pending: ClusterWorld.OpenRequest, now: Int64) throws {
     guard let key = pending.key else { return try count("consul", now: now) }
+    // A node that is both behind a seed's name and a past leader is probed under each name.
+    let server = "\(pending.request.host) at \(key)"
     switch pending.query {
-    case .source, .probe(.leader): try count(key + " leader", now: now)
+    case .source, .probe(.leader): try count(server + " leader", now: now)
     case .probe(.health):
-      try count(key, now: now)
+      try count(server, now: now)
       try backoff.probed(key, now: now)
       suspicion.sent(to: key, now: now)
       respondedBefore[key] = respondedAt
@@ -103,8 +110,10 @@ struct ClusterRecords {
     savedTarget = target
   }
 
-  /// A reload cancels the probes whose results or timeouts the choice of a cluster waits for.
+  /// A reload looks up every name. It also cancels the probes whose results or timeouts the choice of
+  /// a cluster waits for.
   mutating func reloaded(in world: ClusterWorld) {
+    lookedUpAt = [:]
     for node in world.nodes where affinity.allowance(for: node, world) > 0 {
       readySince[world.key(of: node)] = nil
       nameableSince[world.key(of: node)] = nil
@@ -113,9 +122,9 @@ struct ClusterRecords {
 
   mutating func lookedUp(_ query: DNSQuery, now: Int64) throws {
     let key = "\(query)"
-    let recent = (sentAt[key] ?? []).filter { now - $0 < 1000 } + [now]
-    sentAt[key] = recent
-    // One lookup a second, and some out of turn after a reload.
+    let recent = (lookedUpAt[key] ?? []).filter { now - $0 < 1000 } + [now]
+    lookedUpAt[key] = recent
+    // One lookup a second, and some out of turn.
     if recent.count > 4 {
       throw Violation(
         "no name is looked up too often", "\(query.host) \(recent.count) times in a second")
@@ -289,10 +298,7 @@ struct ClusterRecords {
     let isSaved = savedTarget != nil && savedTarget == world.published?.target.origin
     if !isSaved { try checkPublished(name, world) }
     try checkChange(to: name, world)
-    // What the redirector knew of a node ends when it stops probing it.
-    let probed = world.probedKeys
-    backoff.keep(probed)
-    affinity.keep(probed)
+    forgetUnprobedNodes(in: world)
     try checkAffinity(name, world)
     try checkFound(name, world)
     try checkUnlisted(name, world)
@@ -300,6 +306,13 @@ struct ClusterRecords {
     try suspicion.check(world)
     published = name
     publishedHost = world.published?.target.host
+  }
+
+  /// What the redirector knew of a node ends when it stops probing it.
+  mutating func forgetUnprobedNodes(in world: ClusterWorld) {
+    let probed = world.probedKeys
+    backoff.keep(probed)
+    affinity.keep(probed)
   }
 
   private func isListed(_ name: String, _ world: ClusterWorld) -> Bool {
@@ -484,11 +497,14 @@ struct ClusterRecords {
 
   /// If two nodes have reported themselves as active for a while, the one that became active last
   /// must be published, unless a standby names the other.
-  private func checkSplit(_ name: String?, _ world: ClusterWorld) throws {
+  private mutating func checkSplit(_ name: String?, _ world: ClusterWorld) throws {
+    if world.isWaitingForAnyNode { stalledAt = world.now }
     let active = world.nodes.filter { node in
       let key = world.key(of: node)
       guard health[key] == .active, let since = readySince[key] else { return false }
-      return elapsed(since: since, key, world) > 4 * Self.findTime
+      // The target stays until every node has named its leader, or has missed a probe.
+      let voteTime = stalledAt >= since ? Self.probeTimeout : 0
+      return elapsed(since: since, key, world) > 4 * Self.findTime + voteTime
     }
     guard let served = active.first(where: { world.key(of: $0) == name }),
       !world.nodes.contains(where: { $0.leader == served.name && $0.state != .active }),

@@ -251,7 +251,11 @@ final class ClusterWorld {
   }
 
   private func check() throws {
-    if checksRecords { try records.check(self) }
+    if checksRecords {
+      try records.check(self)
+    } else {
+      records.forgetUnprobedNodes(in: self)
+    }
     guard let wrongNodes else { return }
     // The balancer's address belongs to no node.
     if let key = publishedKey,
@@ -303,6 +307,8 @@ final class ClusterWorld {
   func isWaiting(for key: String) -> Bool {
     openRequests.contains { $0.key == key && now - $0.sentAt > 100 }
   }
+
+  var isWaitingForAnyNode: Bool { openRequests.compactMap(\.key).contains(where: isWaiting) }
 
   /// When the open health probe of the published node was sent.
   func openProbe(of key: String) -> Int64? {
