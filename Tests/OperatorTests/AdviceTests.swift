@@ -1,13 +1,16 @@
 import Configuration
+import Discovery
 import Testing
 
 @testable import Operator
 
 @Suite struct AdviceTests {
-  private func advice(_ line: String) throws -> [Advice] {
+  private func advice(
+    _ line: String, storage: Storage? = nil, environment: [String: String] = [:]
+  ) throws -> [Advice] {
     let settings = Settings(
-      arguments: line.split(separator: " ").map(String.init), environment: [:])
-    return Advice.all(for: try DaemonConfiguration(settings), cluster: "blue")
+      arguments: line.split(separator: " ").map(String.init), environment: environment)
+    return Advice.all(for: try DaemonConfiguration(settings), cluster: "blue", storage: storage)
   }
 
   @Test(arguments: [
@@ -18,6 +21,31 @@ import Testing
   ])
   func eachMissingSettingIsNamed(_ line: String, checks: [String]) throws {
     #expect(try advice(line).map(\.check) == checks)
+  }
+
+  @Test(arguments: [
+    (Storage.dynamodb, "--vault-addr http://a:8200", ["dynamodb"]),
+    (.dynamodb, "--vault-seed http://a:8200", ["dynamodb"]),
+    (.dynamodb, "--vault-seed http://a:8200 --probe-interval 10 --hold 50", ["dynamodb"]),
+    (.dynamodb, "-S --verify-target 127.0.0.1:8500", ["dynamodb"]),
+    (.dynamodb, "127.0.0.1:8500", []),
+    (.consul, "--vault-addr http://a:8200", ["hold"]),
+    (.consul, "--vault-seed http://a:8200", ["hold"]),
+    (.consul, "-S --verify-target 127.0.0.1:8500", ["hold"]),
+    (.consul, "127.0.0.1:8500", ["hold"]),
+    (.consul, "--hold 50 127.0.0.1:8500", []),
+    (.consul, "--hold 28 127.0.0.1:8500", []),
+    (.consul, "--hold 0 127.0.0.1:8500", []),
+  ])
+  func aStorageAddsItsAdvice(_ storage: Storage, _ line: String, added: [String]) throws {
+    let usual = try advice(line).map(\.check)
+    #expect(try advice(line, storage: storage).map(\.check) == usual + added)
+  }
+
+  @Test func aHoldInAVariableCounts() throws {
+    let advice = try advice(
+      "127.0.0.1:8500", storage: .consul, environment: ["VAULT_REDIRECTOR_HOLD": "50"])
+    #expect(!advice.map(\.check).contains("hold"))
   }
 
   @Test(arguments: [

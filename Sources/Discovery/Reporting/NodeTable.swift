@@ -24,6 +24,8 @@ package struct NodeTable: Equatable, Sendable {
   package let rows: [Row]
   /// Where clients would be sent; nil if nowhere.
   package let node: ActiveNode?
+  /// Where the target is probed, or would be; nil without a target.
+  let endpoint: NodeEndpoint?
   /// Why there is no target; nil if there is one.
   package let reason: String?
   /// The faults of the source and of the nodes; empty if there is a target.
@@ -61,6 +63,7 @@ extension NodeTable {
       decision: decision, views: views, health: machine.health, source: status.source)
     self.status = status
     node = decision.target?.node
+    endpoint = decision.target?.knownEndpoint
     reason = node == nil ? explanation.reasonForNoTarget : nil
     let nodeFaults = views.compactMap(\.rejection?.fault)
     faults = node == nil ? machine.inventory.source.faults.union(nodeFaults) : []

@@ -1,16 +1,21 @@
 import Configuration
 import Discovery
 
-/// A setting that `vault-redirector-setup` would have made, and what is lost without it. Nothing is
-/// broken, so advice changes neither the status nor the exit code. Its properties are the JSON keys.
+/// A risk and its remedy: a setting of `vault-redirector-setup` that is missing, or a need of Vault's
+/// storage. Nothing is broken yet, so advice changes neither the status nor the exit code. Its
+/// properties are the JSON keys.
 struct Advice: Codable, Equatable {
   /// A stable name for scripts.
   let check: String
   let message: String
   let remedy: String
 
-  /// - Parameter cluster: the ID of the target's cluster, if that is known.
-  static func all(for configuration: DaemonConfiguration, cluster: String?) -> [Advice] {
+  /// - Parameters:
+  ///   - cluster: the ID of the target's cluster, if that is known.
+  ///   - storage: the target's storage, if that is known.
+  static func all(
+    for configuration: DaemonConfiguration, cluster: String?, storage: Storage?
+  ) -> [Advice] {
     var advice: [Advice] = []
     if !configuration.probesNodes {
       advice.append(
@@ -37,6 +42,23 @@ struct Advice: Codable, Equatable {
           message: "no cluster is pinned, so clients and their tokens can follow the addresses to "
             + "another one",
           remedy: "set --cluster-id \(cluster ?? "to the ID that `vault status` shows")\(needs)"))
+    }
+    if storage == .dynamodb, configuration.probesNodes {
+      advice.append(
+        Advice(
+          check: "dynamodb",
+          message: "Vault stores its data in DynamoDB, where the probes can use up a provisioned "
+            + "table's reads, and an election then fails",
+          remedy: "give the table on-demand capacity (PAY_PER_REQUEST); see \"DynamoDB storage\" "
+            + "in discovery.md. The diagnosis cannot see the table's mode, so this line stays"))
+    }
+    if storage == .consul, configuration.hold == .standard {
+      advice.append(
+        Advice(
+          check: "hold",
+          message: "Vault stores its data in Consul, where an election after a crash can outlast "
+            + "the default hold",
+          remedy: "add --hold 50, and give clients a timeout of 60 s"))
     }
     return advice
   }

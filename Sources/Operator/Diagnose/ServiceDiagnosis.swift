@@ -46,7 +46,8 @@ struct ServiceDiagnosis {
       throw CommandError(exitCode: .usage, message: "the options run a command, and do not serve")
     }
     let (report, table) = runChecks(configuration, vaultSecurity: security)
-    let advice = Advice.all(for: configuration, cluster: table.cluster)
+    let storage = StorageQuery(table, security: security, version: Version.number)?.perform()
+    let advice = Advice.all(for: configuration, cluster: table.cluster, storage: storage)
     try Console.print(jsonLine(DiagnosticReport(checks: report.checks, advice: advice)))
     return report.exitCode
   }

@@ -106,7 +106,7 @@ final class Setup {
 
   private func report(_ plan: SetupPlan) throws(CommandError) {
     let warnings = try checkSockets(plan) + overriddenVariables(plan)
-    host.say("running the diagnosis: up to 45 s\n")
+    host.say("running the diagnosis: up to 47 s\n")
     let diagnosis = try ServiceDiagnosis(host: host).run(asJSON: false)
     let mayHaveTarget = try host.unit(SystemdUnit.service)?.mayHaveTarget ?? false
     host.say(plan.notes.text(namesTarget: diagnosis == .success && mayHaveTarget))

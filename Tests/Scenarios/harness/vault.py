@@ -55,7 +55,7 @@ class StandInVault:
     and ends when that node has left the pool.
 
     `hosts` and `names` are the Host fields and the SNI names received, `fields` the names of all
-    fields in lower case. `connections`, `resumed` sessions and `requests`
+    fields in lower case. `connections`, `resumed` sessions, `requests` and `seal_status_requests`
     are counts. `answers` are the times (time.monotonic()) and statuses of the answers to
     /v1/sys/health, recorded just before each is sent.
     """
@@ -74,6 +74,8 @@ class StandInVault:
         self.cluster_id: str | None = None
         self.leader: str | None = None
         self.has_ha = True
+        self.storage_type = "raft"
+        self.seal_status_requests = 0
         self.routed_host: str | None = None
         self.pool: list[StandInVault] = []
         self._turns = itertools.count()
@@ -178,6 +180,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             status = vault.status
             body = vault.body or health(status, vault.cluster_id)
             vault.answers.append((time.monotonic(), status))
+        elif self.path == "/v1/sys/seal-status":
+            vault.seal_status_requests += 1
+            status, body = 200, {"type": "shamir", "storage_type": vault.storage_type}
         elif self.path == "/v1/sys/leader" and vault.leader is not None:
             status, body = _leader(vault)
         elif self.path == "/v1/sys/leader" and vault.active_time:

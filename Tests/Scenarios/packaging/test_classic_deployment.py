@@ -135,6 +135,7 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
         install_package(host)
         output = host.shell(README_SETUP)
         assert f"Only the cluster {cluster_id} gets clients" in output
+        assert "ADVICE  hold: " in output  # This site's storage is Consul.
 
     clients = Clients(new_site)
     renewed = issuer.issue("second")

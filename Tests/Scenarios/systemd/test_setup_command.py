@@ -132,6 +132,24 @@ def test_vault_pauses_before_its_own_failing_stop_command(host, vault):
     assert host.run("cat", "/run/own-stop") == "stopping\n"
 
 
+def test_only_the_diagnosis_asks_for_the_storage(host, vault):
+    vault.storage_type = "dynamodb"
+    text, code = set_up(host, vault, "--dry-run")
+    assert (code, vault.seal_status_requests) == (0, 0) and "ADVICE" not in text, text
+    text, code = set_up(host, vault)
+    assert (code, vault.seal_status_requests) == (0, 1) and "ADVICE  dynamodb: " in text, text
+
+    text, code = shell(host, f"""
+        vault-redirector-install-certificate chain.pem key.pem && systemctl restart {UNIT} &&
+        vault-redirector --diagnose --bind 127.0.0.1 --vault-cacert ca.pem \
+          --vault-seed {vault.origin}""")
+    assert (code, vault.seal_status_requests) == (0, 1) and "ADVICE" not in text, text
+
+    report = json.loads(host.run("vault-redirector-diagnose", "--json"))
+    assert vault.seal_status_requests == 2
+    assert "dynamodb" in [each["check"] for each in report["advice"]]
+
+
 def test_port_of_another_program_changes_nothing(host, vault):
     before = snapshot(host)
     with socket.create_server(("127.0.0.1", 9090)):

@@ -1,0 +1,41 @@
+import Sys
+
+/// A kind of Vault's storage for which there is advice. The raw value is its `storage_type`.
+package enum Storage: String, Decodable, Sendable {
+  case consul, dynamodb
+}
+
+/// Asks the target for its storage, at the address and with the TLS settings of a probe. It sends no
+/// token, and blocks.
+package struct StorageQuery {
+  private struct SealStatus: Decodable {
+    let storage: Storage
+
+    enum CodingKeys: String, CodingKey {
+      case storage = "storage_type"
+    }
+  }
+
+  let request: OutboundRequest
+
+  /// Nil without a target.
+  ///
+  /// - Parameter version: this program's version, for `User-Agent`.
+  package init?(_ table: NodeTable, security: OutboundSecurity, version: String) {
+    guard let endpoint = table.endpoint else { return nil }
+    let settings = ProbeSettings(security: security, timeout: .seconds(2))
+    var request = settings.request(
+      .health(endpoint), userAgent: "vault-redirector/\(version)", connectionAgeMax: .zero)
+    request.path = "/v1/sys/seal-status"
+    self.request = request
+  }
+
+  /// Nil for any other storage, any other response, or none.
+  package func perform() -> Storage? {
+    guard let response = try? Transfer(request).perform().get(), response.status == 200 else {
+      return nil
+    }
+    let status: SealStatus? = try? decodeJSON(response.body)
+    return status?.storage
+  }
+}
