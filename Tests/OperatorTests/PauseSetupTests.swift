@@ -64,6 +64,12 @@ import Testing
     #expect(host.hasPrinted("write `ip6 saddr`"))
   }
 
+  @Test func theFirewallRuleReplacesItsTableAndMustBeSaved() {
+    host.setUp("\(simplest) --pause a")
+    #expect(host.hasPrinted("nft 'table inet vault_redirector; flush table inet vault_redirector;"))
+    #expect(host.hasPrinted("ends at a reboot unless you save it"))
+  }
+
   @Test func itNeedsCurl() {
     host.hasCurl = false
     #expect(stopLines([:]) == [])
