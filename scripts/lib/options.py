@@ -112,9 +112,11 @@ def manual(command: dict) -> str:
         ".SH CERTIFICATE ROTATION", f".B {text(name)}\\-install\\-certificate",
         "[\\fB\\-\\-force\\fR] \\fICHAIN KEY\\fR",
         text("installs a pair in /etc/vault-redirector if it passes --check-replacement."),
-        ".SH PLANNED FAILOVERS", f".B {text(name)}\\-pause", "\\fINAME\\fR[:\\fIPORT\\fR]...",
+        ".SH PLANNED FAILOVERS", f".B {text(name)}\\-pause",
+        "[\\fB\\-\\-strict\\fR] \\fINAME\\fR[:\\fIPORT\\fR]...",
         text("has the redirectors with these admin ports (default 9090) hold new clients."),
         text("Run it on the active Vault node's host, before that node stops or steps down."),
+        text("With --strict, it exits with 1 unless every redirector has paused."),
         ".SH SEE ALSO", "Variables, signals and exit codes are described in",
         f"/usr/share/doc/{text(name)}/docs/configuration.md."]
     return "\n".join(lines) + "\n"

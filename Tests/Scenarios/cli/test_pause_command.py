@@ -1,11 +1,14 @@
 """vault-redirector-pause reaches every redirector, and never keeps Vault from stopping."""
 
 import json
+import os
+import pty
 import socket
 import subprocess
 
 import pytest
 
+from harness import handbook
 from harness.consul import StandInConsul, entry
 from harness.hosts import NAME
 from harness.network import private_network
@@ -14,6 +17,13 @@ from harness.systemd import FILES
 OWN, SECOND, OTHER_HOST = "192.0.2.1", "192.0.2.2", "192.0.2.9"
 OWN_V6, OTHER_HOST_V6 = "2001:db8::1", "2001:db8::9"
 COMMAND = FILES / "vault-redirector-pause"
+[STEP_DOWN] = handbook.blocks("operations", "Step down the active node")
+# Operators have copied this from the manual of release 1.8.1.
+FORMER_STEP_DOWN = """\
+report=$(vault-redirector-pause vault-nodes.example.com) && echo "$report" &&
+  ! grep -qv ': paused$' <<<"$report" &&
+  vault operator step-down -address https://vault-a.example.com:8200
+"""
 
 
 @pytest.fixture
@@ -101,6 +111,56 @@ def test_dead_hanging_and_unresolvable_ones_do_not_stop_the_rest(
     run.wait_for_event("pause_started")
 
 
-@pytest.mark.parametrize("names", [[], ["--json"], ["http://a.test"], ["a.test:port"], ["::1"]])
+@pytest.mark.parametrize(("names", "settings", "code"), [
+    ([OWN], {}, 0), ([OWN, f"{OWN}:1"], {}, 1), ([f"{OWN}:1", OWN], {}, 1),
+    ([OWN], {"active": OTHER_HOST}, 1), ([OWN], {"active": None}, 1), ([OWN], {"hold": 0}, 1)])
+def test_strict_fails_unless_every_redirector_has_paused(start, names, settings, code):
+    start(f"{OWN}:9090", **settings)
+    done = subprocess.run([COMMAND, "--strict", *names], capture_output=True, text=True)
+    assert (done.returncode, len(done.stdout.splitlines())) == (code, len(names)), done
+
+
+@pytest.mark.parametrize(("options", "code"), [([], 0), (["--strict"], 1)])
+def test_a_missing_curl_fails_only_with_strict(tmp_path, options, code):
+    done = subprocess.run(
+        [COMMAND, *options, "127.0.0.1:1"], capture_output=True, text=True, env={"PATH": tmp_path})
+    assert done.returncode == code and "curl is missing" in done.stderr
+
+
+def paste(shell, text, path):
+    """Pastes the text at once into an interactive shell on a terminal, and waits for its end."""
+    terminal, device = pty.openpty()
+    try:
+        os.write(terminal, f"{text}exit\n".encode())
+        subprocess.run(
+            ["setsid", "--ctty", "--wait", *shell.split(), "-i"], stdin=device, stdout=device,
+            stderr=device, env={"PATH": path}, timeout=60)
+    finally:
+        os.close(device)
+        os.close(terminal)
+
+
+@pytest.mark.parametrize(
+    ("shell", "block"),
+    [("dash", STEP_DOWN), ("bash --norc", STEP_DOWN), ("bash --norc", FORMER_STEP_DOWN)],
+    ids=["dash", "bash", "former block"])
+@pytest.mark.parametrize("are_all_up", [True, False])
+def test_the_manual_s_block_steps_down_only_after_a_pause(
+    start, tmp_path, shell, block, are_all_up
+):
+    run = start(f"{OWN}:9090")
+    calls = tmp_path / "calls"
+    (tmp_path / "vault").write_text(f'#!/bin/sh\necho "$1 $2" >>{calls}\n')
+    (tmp_path / "vault").chmod(0o755)
+    calls.touch()
+    names = OWN if are_all_up else f"{OWN} {SECOND}"
+    paste(shell, block.replace("vault-nodes.example.com", names),
+          f"{tmp_path}:{FILES}:{os.environ['PATH']}")
+    assert calls.read_text() == ("operator step-down\n" if are_all_up else "")
+    run.wait_for_event("pause_started")
+
+
+@pytest.mark.parametrize(
+    "names", [[], ["--strict"], ["--json"], ["http://a.test"], ["a.test:port"], ["::1"]])
 def test_a_usage_error_exits_with_64(names):
     assert subprocess.run([COMMAND, *names], capture_output=True).returncode == 64
