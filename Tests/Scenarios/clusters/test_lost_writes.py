@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 import time
 
@@ -9,6 +10,7 @@ import pytest
 
 from harness import handbook, real
 from harness.consul import entry
+from harness.http import Connection
 from harness.openbao import Cluster
 from harness.polling import wait_until
 from harness.ports import Port
@@ -24,6 +26,7 @@ WRITES_PER_SECOND = 25
 # response, and the likelier the node knows its successor by then.
 OTHER_WRITES_PER_SECOND = 125
 [STEP_DOWN] = handbook.blocks("operations", "Step down the active node")
+[INVALID_LOCATION] = handbook.blocks("clients", "Make a second redirect fail", language="hcl")
 HEALTH_CHECK = """\
   option httpchk GET /v1/sys/health
   http-check expect status 200
@@ -102,6 +105,19 @@ def pause_and_step_down(cluster, admin_ports):
     command = STEP_DOWN.replace("vault-nodes.example.com", names)
     return shell(cluster, command.replace(
         "https://vault-a.example.com:8200", cluster.wait_for_active().api))
+
+
+def make_redirects_fail(cluster, standby):
+    """Adds the manual's block to every node's listener, and waits until this standby uses it."""
+
+    def location():
+        with Connection(standby.port, tls=cluster.certificates.client_context()) as connection:
+            return connection.request("GET", "/v1/cubbyhole/x")["Location"]
+
+    for node in cluster.nodes:
+        node.configure('listener "tcp" {\n', f'listener "tcp" {{\n{INVALID_LOCATION}')
+        node.process.send_signal(signal.SIGHUP)
+    wait_until("the new Location", lambda: f'"{location()}"' in INVALID_LOCATION)
 
 
 def measure(cluster, runs, ports, step_down, is_busy):
@@ -202,6 +218,18 @@ def test_without_probes_and_forwarding_a_stale_target_loses_every_write(serve, s
         assert stored() == {"a": "kept"}
         assert vault("write cubbyhole/x a=relayed", plain.passthrough_port) == (0, "Success!")
         assert stored() == {"a": "relayed"}
+
+        make_redirects_fail(cluster, standby)
+        for words, port in [
+            ("write cubbyhole/x a=lost", plain.port), ("delete cubbyhole/x", plain.port),
+            (f"token revoke {cluster.root_token}", plain.port), ("read cubbyhole/x", plain.port),
+            ("write cubbyhole/x a=lost", plain.passthrough_port),
+        ]:
+            done = shell(cluster, f"vault {words}", port)
+            assert done.returncode == 2 and "this node is not active" in done.stderr, done
+        assert stored() == {"a": "relayed"}
+        assert vault("write cubbyhole/x a=probed", probing.port) == (0, "Success!")
+        assert stored() == {"a": "probed"}
 
         # The runbook says that such a standby can still take over.
         cluster.step_down()
