@@ -1,4 +1,4 @@
-"""The manual's "Replace a host", for every host of a real Raft cluster with default timing."""
+"""The manual's two ways to replace a host, on a real Raft cluster with default timing."""
 
 import os
 import re
@@ -12,6 +12,7 @@ from harness.polling import wait_until
 pytestmark = pytest.mark.slow
 
 STATE, LIST_PEERS, REMOVE_PEER = handbook.commands("operations", "Replace a host")
+OLD_NODE_FIRST = handbook.sections("operations")["Replace a dead host, or reuse an address"]
 
 
 class Operator:
@@ -51,21 +52,25 @@ class Operator:
         wait_until(f"a failure tolerance of {tolerance}", is_reached, 120, interval=1)
 
     def add(self, at_address_of=None):
-        """Steps 3 to 5."""
+        """Returns when the new node has its vote."""
         node = self._cluster.join(at_address_of)
         self.set_up()
         wait_until(f"{node.name} to vote", lambda: re.search(
             rf"(?m)^{node.name} .* true$", self.type(LIST_PEERS)), 120, interval=1)
 
     def stop(self, node):
-        """Step 6."""
+        assert int(re.search(r"Failure Tolerance: +(\d+)", self.type(STATE))[1]) >= 1
         node.process.terminate()
         node.process.wait()
         self._cluster.nodes.remove(node)
 
     def remove_peer(self, node):
-        """Step 7."""
         self.type(REMOVE_PEER.replace("OLD_NODE_ID", node.name))
+
+
+def test_the_list_for_a_dead_host_has_the_commands_in_the_order_that_is_run_here():
+    assert re.findall(r"`(vault operator [^`]+)`", OLD_NODE_FIRST) == [
+        REMOVE_PEER, LIST_PEERS, STATE]
 
 
 @pytest.mark.parametrize("name", ["vault", "bao"])
@@ -89,6 +94,7 @@ def test_replacing_every_host_keeps_the_failure_tolerance(tmp_path, certificates
         operator.wait_for_state(1, cluster.nodes)
 
         operator.add()
+        operator.wait_for_state(1, cluster.nodes)
         operator.stop(stopped)
         operator.wait_for_state(0, [*cluster.nodes, stopped])  # This is why step 7 is needed.
         operator.remove_peer(stopped)
