@@ -74,7 +74,8 @@ def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     "page", ["../README", "trial", "install", "own-unit", "clients", "load-balancers"])
 def test_flags_and_variables_exist(help_text, page):
     text = re.sub(r"(?ms)^```.*?^```", "", handbook.text(page))
-    named = flags(" ".join(re.findall(r"`(-[^`]*)`", text))) - {"--connect-to", "--fail", "--retry"}
+    named = flags(" ".join(re.findall(r"`(-[^`]*)`", text)))
+    named -= {"--connect-to", "--data-binary", "--fail", "--retry"}  # curl's
     for name in re.findall(r"VAULT_REDIRECTOR_(\w+)", handbook.text(page)):
         named.add("--" + name.lower().replace("_", "-"))
     assert named - {"--balancer", "--pause", "--force-confold", "--follow"} <= flags(help_text)
