@@ -19,6 +19,8 @@ struct ClusterRecords {
   private var suspicion = SuspicionRecords()
   private var health: [String: Health] = [:]
   private var haveBeenActive: Set<String> = []
+  /// When each node's last result stopped saying that it is active.
+  private var claimEndedAt: [String: Int64] = [:]
   /// When the probe was sent to which each node last responded.
   private var respondedAt: [String: Int64] = [:]
   /// `respondedAt` as it was when each node's last probe was sent.
@@ -65,8 +67,8 @@ struct ClusterRecords {
   /// The host that clients are sent to.
   private var publishedHost: String?
 
-  /// The most requests to one server in a second: one every 50 ms less a quarter, and some out of
-  /// turn.
+  /// The most requests to one server under one name in a second: one every 50 ms less a quarter, and
+  /// some out of turn. A node is probed under each of its names, so its own total can be higher.
   private static let probesMax = 45
   private static let queriesMax = 25
   /// How many milliseconds may pass until a node that can be found is published.
@@ -164,7 +166,9 @@ struct ClusterRecords {
     case .probe(.health):
       backoff.received(result, from: key, isHealth: true, now: world.now)
       suspicion.received(result, from: key, sentAt: pending.sentAt, now: world.now)
+      let wasActive = health[key] == .active
       receivedHealth(result, from: key, sentAt: pending.sentAt, in: world)
+      if wasActive, health[key] != .active { claimEndedAt[key] = world.now }
       if health[key] == .active { haveBeenActive.insert(key) }
       if !world.settings.usesConsul, world.published == nil, case .success = result {
         lastKnown = world.now
@@ -425,7 +429,7 @@ struct ClusterRecords {
     unservedSince = isServed ? nil : unservedSince ?? world.now
     lastTarget = name ?? lastTarget
     guard let unservedSince else { return }
-    let noticeTime = lastTarget.map(suspicion.noticeTime) ?? 0
+    let noticeTime = noticeTime(since: unservedSince)
     for (times, limit, invariant) in [
       (readySince, Self.findTime, "an active node is found in time"),
       (nameableSince, Self.findTime + Self.namingTime, "a leader that a member knows is found"),
@@ -437,6 +441,16 @@ struct ClusterRecords {
         throw Violation(invariant, "\(key), but published is \(name ?? "none")")
       }
     }
+  }
+
+  /// How long the old target's slow responses may have hidden its loss. That ends with its first result
+  /// other than "active", and lasts two probes at most: one that was on its way, and the next.
+  private func noticeTime(since loss: Int64) -> Int64 {
+    guard let lastTarget else { return 0 }
+    let longest = min(suspicion.noticeTime(of: lastTarget), 2 * Self.probeTimeout)
+    if health[lastTarget] == .active { return longest }
+    let claimTime = claimEndedAt[lastTarget, default: loss] - loss
+    return min(longest, max(0, claimTime))
   }
 
   /// The time that the redirector has had to find a node, less what it must wait for.

@@ -42,21 +42,25 @@ struct Liveness {
     return world.settings.pinsCluster ? shown.contains(ClusterNode.firstCluster) : shown.count == 1
   }
 
-  /// The configured addresses lead to a known stray, an excluded leader, or a node that may be a clone.
+  /// The configured addresses lead to a known stray, to another cluster whose leader is excluded, or to
+  /// a node that may be a clone.
   private var isLeaderDistrusted: Bool {
     let shown = world.configuredNodes.filter(\.isServing)
     let leaders = world.nodes.filter { node in
       node.reportsActive && shown.contains { $0.namedLeader == node.name }
     }
     if leaders.contains(where: world.isDisowned) { return true }
-    if leaders.contains(where: isExcluded) { return true }
+    if leaders.contains(where: isExcludedLeaderOfAnotherCluster) { return true }
     guard !world.settings.pinsCluster, shown.count == 1, shown[0].state == .active else {
       return false
     }
     return world.machine.savedState.cluster?.beside.contains(shown[0].clusterID) == true
   }
 
-  private func isExcluded(_ node: ClusterNode) -> Bool {
-    !node.isAllowed || world.isOurs(node, key: world.key(of: node))
+  private func isExcludedLeaderOfAnotherCluster(_ node: ClusterNode) -> Bool {
+    guard let inUse = world.machine.savedState.cluster?.id, node.clusterID != inUse else {
+      return false
+    }
+    return !node.isAllowed || world.isOurs(node, key: world.key(of: node))
   }
 }
