@@ -32,6 +32,23 @@ struct ClusterScript: Equatable {
   }
 
   var bytes: [UInt8] { settings.encoded + events.flatMap { [$0.code, $0.a, $0.b] } }
+
+  /// A failover after responses of over a second, in each mode with probes. A thousand random scripts
+  /// need not have these events in this order.
+  static var failoversAfterSlowResponses: [ClusterScript] {
+    let threeSeconds = ClusterEvent(0, 4, 150)
+    let events = [
+      ClusterEvent(.slow, node: 0, 90), threeSeconds, ClusterEvent(.revive, node: 0, 0),
+      threeSeconds, ClusterEvent(.elect, node: 1, 0), threeSeconds,
+    ]
+    var random = SplitMix(seed: 1)
+    return [ClusterSettings.Mode.verified, .direct, .seed].map { mode in
+      let settings = ClusterSettings(mode: mode, nodeCount: 3, seeds: .all, &random)
+      var script = ClusterScript(bytes: settings.encoded)
+      script.events = events
+      return script
+    }
+  }
 }
 
 /// The nodes, and the redirector's options, encoded in seven bytes.
@@ -151,6 +168,12 @@ struct ClusterEvent: Equatable {
     self.code = code
     self.a = a
     self.b = b
+  }
+
+  /// For any kind but `advance`.
+  init(_ kind: Kind, node: UInt8, _ b: UInt8) {
+    let index = UInt8(Kind.allCases.firstIndex(of: kind) ?? 0)
+    self.init(index << 1 | 1, node, b)
   }
 
   /// Half of the codes only let time pass.
