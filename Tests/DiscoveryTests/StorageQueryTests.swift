@@ -37,7 +37,9 @@ struct StorageQueryTests {
     return try #require(query(fixture))
   }
 
-  @Test(arguments: [("dynamodb", Storage.dynamodb), ("consul", .consul)])
+  @Test(arguments: [
+    ("dynamodb", Storage.dynamodb), ("consul", .consul), ("postgresql", .postgresql),
+  ])
   func oneRequestWithoutATokenFindsTheStorage(_ type: String, storage: Storage) throws {
     let server = try FakeServer([Self.sealStatus(type)])
     #expect(try query(server).perform() == storage)

@@ -36,6 +36,10 @@ import Testing
     (.consul, "--hold 50 127.0.0.1:8500", []),
     (.consul, "--hold 28 127.0.0.1:8500", []),
     (.consul, "--hold 0 127.0.0.1:8500", []),
+    (.postgresql, "--vault-addr http://a:8200", ["postgresql"]),
+    (.postgresql, "--vault-seed http://a:8200 --hold 0", ["postgresql"]),
+    (.postgresql, "-S --verify-target 127.0.0.1:8500", ["postgresql"]),
+    (.postgresql, "127.0.0.1:8500", ["postgresql"]),
   ])
   func aStorageAddsItsAdvice(_ storage: Storage, _ line: String, added: [String]) throws {
     let usual = try advice(line).map(\.check)

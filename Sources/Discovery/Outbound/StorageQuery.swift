@@ -2,7 +2,7 @@ import Sys
 
 /// A kind of Vault's storage for which there is advice. The raw value is its `storage_type`.
 package enum Storage: String, Decodable, Sendable {
-  case consul, dynamodb
+  case consul, dynamodb, postgresql
 }
 
 /// Asks the target for its storage, at the address and with the TLS settings of a probe. It sends no

@@ -60,6 +60,17 @@ struct Advice: Codable, Equatable {
             + "the default hold",
           remedy: "add --hold 50, and give clients a timeout of 60 s"))
     }
+    if storage == .postgresql {
+      advice.append(
+        Advice(
+          check: "postgresql",
+          message: "Vault stores its data in PostgreSQL, where held requests can use up the "
+            + "database's connections, and a new leader then seals itself",
+          remedy: "keep the number of nodes times max_parallel below the connections that the "
+            + "database has free, and give OpenBao transaction_max_parallel too; see "
+            + "\"PostgreSQL storage\" in discovery.md. The diagnosis cannot see the nodes' "
+            + "settings, so this line stays"))
+    }
     return advice
   }
 

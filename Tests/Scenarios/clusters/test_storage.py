@@ -9,6 +9,7 @@ import pytest
 from harness import real
 from harness.dynamodb import FakeDynamoDB
 from harness.polling import wait_until
+from harness.postgresql import running_database
 from harness.status import status
 from harness.systemd import Systemd, obstacle
 
@@ -26,19 +27,17 @@ def site(directory, certificates, storage):
     """Yields three nodes, the Consul in which they register, and a table that they may use."""
     with contextlib.ExitStack() as stack:
         table = stack.enter_context(FakeDynamoDB())
+        database = stack.enter_context(running_database()) if storage == "postgresql" else None
         agent = stack.enter_context(real.ConsulAgent(directory / "consul"))
         cluster = stack.enter_context(real.vault(directory, certificates, agent))
         access = f'address = "{agent.address}"\ntoken = "{agent.master}"'
         blocks = {"dynamodb": table.storage_block, "consul": f'storage "consul" {{\n{access}\n}}'}
         if storage == "raft":
             cluster.serve()
+        elif storage == "postgresql":
+            cluster.serve_from(database.storage_block())
         else:
-            for node in cluster.nodes:
-                node.use_storage(blocks[storage])
-            cluster.start()
-            cluster.initialize()
-            for node in cluster.nodes:
-                cluster.unseal(node)
+            cluster.serve_from(blocks[storage])
         wait_until("the active tag", lambda: any(
             "active" in each["Service"]["Tags"] for each in agent.instances("vault")))
         yield cluster, agent, table
@@ -62,7 +61,8 @@ def no_metadata_service(monkeypatch):
 
 @pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))
 @pytest.mark.parametrize(("storage", "with_probes", "without_probes"), [
-    ("dynamodb", {"dynamodb"}, set()), ("consul", {"hold"}, {"hold"}), ("raft", set(), set())])
+    ("dynamodb", {"dynamodb"}, set()), ("consul", {"hold"}, {"hold"}), ("raft", set(), set()),
+    ("postgresql", {"postgresql"}, {"postgresql"})])
 def test_the_diagnosis_gives_the_storage_s_advice(
     binary, certificates, tmp_path, storage, with_probes, without_probes
 ):
@@ -79,7 +79,7 @@ def test_the_diagnosis_gives_the_storage_s_advice(
             (tmp_path / "etc/default/vault-redirector").write_text(
                 f"OPTIONS={words}\nCONSUL_HTTP_TOKEN={agent.master}\nVAULT_CACERT={ca}\n")
             report = json.loads(systemd.run("vault-redirector-diagnose", "--json"))
-            return {each["check"] for each in report["advice"]} & {"dynamodb", "hold"}
+            return {each["check"] for each in report["advice"]} & {"dynamodb", "hold", "postgresql"}
 
         assert advice("Consul without probes") == without_probes
         for mode in MODES[2:]:

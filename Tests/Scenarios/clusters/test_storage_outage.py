@@ -1,7 +1,6 @@
 """A real Vault loses its PostgreSQL storage. `-rP` shows the figures."""
 
 import concurrent.futures
-import contextlib
 import time
 import urllib.parse
 
@@ -12,42 +11,26 @@ from harness.discovery import discovery, wait_for_target
 from harness.http import Connection
 from harness.openbao import Cluster
 from harness.polling import wait_until
-from harness.postgresql import PostgreSQL
+from harness.postgresql import running_database
 from harness.watching import Watching
 
 pytestmark = pytest.mark.slow
 
 WRITES = 22
-# Vault does not create its tables.
-TABLES = """
-create table vault_kv_store (
-  parent_path text, path text, key text, value bytea, unique (path, key));
-create table vault_ha_locks (
-  ha_key text unique, ha_identity text, ha_value text, valid_until timestamptz);
-"""
 
 
 @pytest.fixture
 def database():
-    with contextlib.closing(PostgreSQL()) as database:
-        database.initialize()
-        database.start()
-        database.execute(TABLES)
+    with running_database() as database:
         yield database
 
 
 @pytest.fixture
 def cluster(database, tmp_path, certificates):
-    storage = f'storage "postgresql" {{\nconnection_url = "{database.url}"\nha_enabled = "true"\n}}'
     with Cluster(
         tmp_path, certificates, 2, program=real.program("vault"), settings="disable_mlock = true\n"
     ) as cluster:
-        for node in cluster.nodes:
-            node.use_storage(storage)
-        cluster.start()
-        cluster.initialize()
-        for node in cluster.nodes:
-            cluster.unseal(node)
+        cluster.serve_from(database.storage_block())
         yield cluster
 
 

@@ -146,6 +146,16 @@ class Cluster:
         self.unseal_all()
         return self.wait_for_active()
 
+    def serve_from(self, storage: str) -> Node:
+        """Like `serve`, with this block in place of the Raft storage."""
+        for node in self.nodes:
+            node.use_storage(storage)
+        self.start()
+        self.initialize()
+        for node in self.nodes:
+            self.unseal(node)
+        return self.wait_for_active()
+
     def start(self):
         for node in self.nodes:
             self._launch(node)

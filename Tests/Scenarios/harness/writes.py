@@ -22,17 +22,22 @@ class Count(NamedTuple):
 class Writer:
     """Writes a new key for each call through one port, to a store of its own. It never retries."""
 
-    def __init__(self, cluster: Cluster, port: int, per_second: int):
+    def __init__(self, cluster: Cluster, port: int, per_second: int, kv_version: int = 1):
         self._cluster = cluster
         self._port = port
         self._interval = 1 / per_second
         self._tls = cluster.certificates.client_context()
         self._tls.set_ecdh_curve("prime256v1")
-        self._store = str(uuid.uuid4())
         self._calls: list[concurrent.futures.Future[bool]] = []
-        mount = cluster.call(
-            cluster.wait_for_active(), "POST", f"sys/mounts/{self._store}", {"type": "kv"})
-        assert mount and mount.status == 204
+        store = str(uuid.uuid4())
+        if kv_version == 2:
+            cluster.mount_kv(store)
+            self._write_path, self._list_path = f"{store}/data", f"{store}/metadata"
+        else:
+            mount = cluster.call(
+                cluster.wait_for_active(), "POST", f"sys/mounts/{store}", {"type": "kv"})
+            assert mount and mount.status == 204
+            self._write_path = self._list_path = store
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[None]:
@@ -50,7 +55,7 @@ class Writer:
 
     def count(self) -> Count:
         """Looks for each acknowledged key on the active node."""
-        listing = self._cluster.call(self._cluster.wait_for_active(), "LIST", self._store)
+        listing = self._cluster.call(self._cluster.wait_for_active(), "LIST", self._list_path)
         assert listing and listing.status == 200
         stored = {int(key) for key in listing.body["data"]["keys"]}
         acknowledged = {key for key, call in enumerate(self._calls) if call.result()}
@@ -65,7 +70,7 @@ class Writer:
             try:
                 with Connection(port, tls=self._tls) as connection:
                     response = connection.request(
-                        "PUT", f"/v1/{self._store}/{key}", b'{"a": "b"}',
+                        "PUT", f"/v1/{self._write_path}/{key}", b'{"data": {"a": "b"}}',
                         X_Vault_Token=self._cluster.root_token)
             except (OSError, ProtocolError):
                 return False
