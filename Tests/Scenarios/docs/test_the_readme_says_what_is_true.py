@@ -92,7 +92,8 @@ def test_the_guide_and_the_example_show_one_setup_command():
 
 def test_only_one_page_has_a_whole_unit():
     pages = [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
-    found = [page.name for page in pages if re.search(r"(?m)^ExecStart=/", page.read_text())]
+    start = r"(?m)^ExecStart=\S*/vault-redirector "
+    found = [page.name for page in pages if re.search(start, page.read_text())]
     assert found == ["own-unit.md"]
 
 
