@@ -63,6 +63,47 @@ struct ClusterAffinityTests {
     #expect(cluster.targets == ["a"])
   }
 
+  @Test("A tie stays one while a cluster's old and new leader both seem active", arguments: modes)
+  func tieInElection(mode: FakeCluster.Mode) throws {
+    let cluster = try FakeCluster(["x", "y", "z", "a", "b", "c"], mode: mode)
+    cluster.nodes = try self.cluster().nodes
+    for host in ["y", "z"] { cluster.nodes[host] = .standby(of: "x", cluster: "stray") }
+    cluster.run()
+    cluster.nodes["b"] = .active("b")
+    cluster.run()
+    #expect(cluster.targets.isEmpty)
+  }
+
+  @Test("Three nodes beat a lone stray that has two addresses", arguments: modes)
+  func strayWithTwoAddresses(mode: FakeCluster.Mode) throws {
+    let cluster = try FakeCluster(["x", "x2", "a", "b", "c"], mode: mode)
+    cluster.nodes = try self.cluster().nodes
+    cluster.nodes["x2"] = cluster.nodes["x"]
+    cluster.run()
+    #expect(cluster.targets == ["a"])
+  }
+
+  @Test(
+    "A blue/green move without a pin ends, although both leaders have two addresses",
+    arguments: [false, true], [false, true])
+  func blueGreenWithTwoAddresses(areSeeds: Bool, stopsBlue: Bool) throws {
+    let cluster = try FakeCluster(["nodes"], areSeeds: areSeeds)
+    let blue = (1...4).map { "10.0.1.\($0)" }
+    let green = (1...4).map { "10.0.2.\($0)" }
+    for (id, hosts) in ["blue": blue, "green": green] {
+      for host in hosts.prefix(2) { cluster.nodes[host] = .active(hosts[0], cluster: id) }
+      for host in hosts.suffix(2) { cluster.nodes[host] = .standby(of: hosts[0], cluster: id) }
+    }
+    cluster.fixture.names["nodes"] = blue
+    cluster.run()
+    #expect(cluster.target == blue[0])
+    cluster.fixture.names["nodes"] = green
+    for host in blue where stopsBlue { cluster.nodes[host] = nil }
+    cluster.slowDown()
+    cluster.run(for: .seconds(90))
+    #expect(cluster.target == green[0])
+  }
+
   @Test("--cluster-id wins against a majority, and also when its cluster is gone", arguments: modes)
   func pinned(mode: FakeCluster.Mode) throws {
     let cluster = try cluster(mode, pinned: "STRAY")

@@ -16,6 +16,13 @@ struct Cluster {
     return nodes.contains(where: \.member.hasStandby) ? max(seen, 2) : seen
   }
 
+  /// Its size if the active nodes are different ones, as the old and the new leader of an election
+  /// are. An active seed adds nothing, because the leader that it names is counted.
+  var sizeMax: Int {
+    let activeSeeds = nodes.count { $0.state == .active && $0.role == .seed }
+    return max(size, nodes.count - activeSeeds)
+  }
+
   var hasActiveNode: Bool { nodes.contains { $0.health == .active && $0.mayBeTarget } }
 
   /// Only a seed leads to it. That may be a load balancer, which can hide the standbys.

@@ -148,11 +148,11 @@ struct ClusterAffinity {
 
   private func wasBeside(_ id: String) -> Bool { current?.beside.contains(id) ?? false }
 
-  /// Nil unless it leads by more than `margin` nodes.
+  /// Nil unless it leads by more than `margin` nodes, even if each other cluster has its `sizeMax`.
   private static func largest(of clusters: [Cluster], margin: Int) -> Cluster? {
     let ranked = clusters.sorted { $0.size > $1.size }
     guard let first = ranked.first else { return nil }
-    let runnerUpSize = ranked.dropFirst().first?.size ?? 0
+    let runnerUpSize = ranked.dropFirst().map(\.sizeMax).max() ?? 0
     return first.size - runnerUpSize > margin ? first : nil
   }
 
