@@ -187,9 +187,10 @@ struct Inventory {
   /// Has the last process's target probed until the source lists the members.
   ///
   /// - Returns: that node as it is described now.
-  mutating func add(saved member: Member) -> Member {
+  mutating func add(saved: Member) -> Member {
     isOutdated = true
-    if let known = prober?.node(at: member.target) { return known.member }
+    if let known = prober?.node(at: saved.target) { return known.member }
+    let member = source.restored(saved)
     membership.addProbeable(member)
     return member
   }

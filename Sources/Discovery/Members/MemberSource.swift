@@ -30,6 +30,8 @@ protocol MemberSource {
   func list(_ dns: DNSCache) -> MemberList?
   /// Describes the current target anew when the list no longer has it.
   func unlisted(_ member: Member, _ dns: DNSCache) -> Member
+  /// Adds what the state file does not say about the last process's target.
+  func restored(_ saved: Member) -> Member
 
   /// The request that is due. It has one open request at most.
   mutating func request(now: MonotonicTime) -> OutboundRequest?
@@ -56,6 +58,7 @@ extension MemberSource {
   func configuredHosts(_ dns: DNSCache) -> [String] { hosts(dns) }
   func list(_ dns: DNSCache) -> MemberList? { nil }
   func unlisted(_ member: Member, _ dns: DNSCache) -> Member { member }
+  func restored(_ saved: Member) -> Member { saved }
   func request(now: MonotonicTime) -> OutboundRequest? { nil }
   func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate? { nil }
   func reload(now: MonotonicTime) {}

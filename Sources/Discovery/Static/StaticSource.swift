@@ -18,6 +18,21 @@ struct StaticSource: MemberSource {
     return member
   }
 
+  /// A node whose own address is not among the URLs was found through a shared name. It must be
+  /// probed under that name again, or it looks like another host once the name resolves. The state
+  /// file lacks the name, so this works only if a single one has the node's scheme and port.
+  func restored(_ saved: Member) -> Member {
+    let urls = settings.addresses.map(\.target)
+    guard let own = URLParts(saved.node.name).origin, own.isNumeric, !urls.contains(own) else {
+      return saved
+    }
+    let names = urls.filter { !$0.isNumeric && $0.scheme == own.scheme && $0.port == own.port }
+    guard names.count == 1 else { return saved }
+    var member = saved
+    member.endpoint = .known(NodeEndpoint(names[0], addresses: [own.host]))
+    return member
+  }
+
   func list(_ dns: DNSCache) -> MemberList? {
     var members = names(dns).members
     for index in members.indices { members[index].role = .configured }
