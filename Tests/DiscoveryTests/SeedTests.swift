@@ -198,6 +198,28 @@ struct SeedTests {
     #expect(cluster.target == nil)
   }
 
+  @Test("A seed that becomes the target beside the old leader is probed at the target's pace")
+  func paceOfANewTarget() throws {
+    let cluster = try FakeCluster(["a", "b"], areSeeds: true)
+    cluster.nodes = ["a": .active("a"), "b": .standby(of: "a")]
+    cluster.run(for: .seconds(25))
+    // The old leader has not heard of the election.
+    cluster.nodes["b"] = .active("b")
+    for (host, hour) in ["a": 10, "b": 11] {
+      let body = """
+        {"ha_enabled":true,"is_self":true,"leader_address":"https://\(host):8200",
+         "active_time":"2026-11-21T\(hour):00:00Z"}
+        """
+      let response = OutboundResponse(status: 200, body: Array(body.utf8))
+      cluster.nodes[host]?.override = ("leader", .success(response))
+    }
+    for _ in 0..<1500 where cluster.target != "b" { cluster.run(for: .milliseconds(10)) }
+    try #require(cluster.target == "b")
+    cluster.nodes["b"] = nil
+    cluster.run(for: .milliseconds(150))
+    #expect(cluster.target != "b")
+  }
+
   @Test("--target-template applies to the leader, which is probed at its own address")
   func template() throws {
     let cluster = try FakeCluster(["seed"], areSeeds: true, template: "https://{node}.example.com")

@@ -220,7 +220,10 @@ struct Inventory {
     prober?.hints = hints.probes
     if hints.isTargetNew {
       membership.track(nil, now: now)
-      if let host = hints.targetHost { dns.resolveSoon(host, now: now) }
+      if let target = hints.target {
+        dns.resolveSoon(target.host, now: now)
+        prober?.probeSoon(target, now: now)
+      }
       isOutdated = true
     }
   }

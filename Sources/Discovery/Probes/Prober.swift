@@ -12,6 +12,9 @@ struct Prober {
   static let longSearchInterval = Duration.milliseconds(250)
   /// All nodes together get at most one probe in this time.
   static let shortestInterval = Duration.milliseconds(5)
+  /// A pause is longer or shorter by up to this share, so that neither several redirectors nor all
+  /// probes of one coincide.
+  private static let jitter = 0.25
   /// A node is down after this many misses.
   private static let missesMax = 2
 
@@ -128,6 +131,14 @@ struct Prober {
     for index in nodes.indices { nodes[index].scheduleNow(now) }
   }
 
+  /// Brings a new target's next probe forward to the active node's pace. That probe may have been
+  /// scheduled at a standby's pace, while the node was a seed or excluded.
+  mutating func probeSoon(_ target: RedirectTarget, now: MonotonicTime) {
+    guard let index = indices[target] else { return }
+    let latest = now + pace.pause * (1 + Self.jitter)
+    nodes[index].scheduleNow(latest)
+  }
+
   /// Starts another series of samples of each seed whose last one reached no serving node.
   mutating func resampleSeeds() {
     for (index, node) in nodes.enumerated() where node.mayBeBalancer {
@@ -207,8 +218,7 @@ struct Prober {
     } else if hasActive {
       searchingSince = nil
     }
-    // A quarter more or less, so that neither several redirectors nor all probes of one coincide.
-    let pause = pause(for: nodes[index], now: now) * (0.75 + 0.5 * random)
+    let pause = pause(for: nodes[index], now: now) * (1 - Self.jitter + 2 * Self.jitter * random)
     nodes[index].scheduleProbe(at: now + pause)
     queryLeaders(after: index, isNew: old != .active, now: now)
   }

@@ -48,7 +48,7 @@ struct DecisionMemory {
 struct DecisionHints {
   var probes = Prober.Hints()
   var isTargetNew = false
-  var targetHost: String?
+  var target: RedirectTarget?
 }
 
 /// Chooses the cluster, then its leader, and then the target. It has no side effects, and nothing else
@@ -94,6 +94,6 @@ extension DecisionHints {
       isClusterChallenged: memory.affinity.isChallenged,
       foreign: Set(nodes.filter(\.isForeign).flatMap(\.allTargets)),
       disowned: Set(nodes.filter(memory.vote.isDisowned).flatMap(\.allTargets)))
-    targetHost = decision.target?.target.host
+    target = decision.target?.target
   }
 }
