@@ -307,6 +307,7 @@ struct ClusterRecords {
     try checkFound(name, world)
     try checkUnlisted(name, world)
     try checkExpiry(name, world)
+    if isSaved, name != published { suspicion.restoredTarget(in: world) }
     try suspicion.check(world)
     published = name
     publishedHost = world.published?.target.host

@@ -37,6 +37,15 @@ struct SuspicionRecords {
     nodes[key] = probes
   }
 
+  /// The redirector forgets an address that has left DNS when its probe times out. If the address
+  /// then returns as the saved target, its next probe is a first one, and holds clients while late.
+  mutating func restoredTarget(in world: ClusterWorld) {
+    guard let target = world.published?.target, let key = world.publishedKey,
+      world.machine.inventory.prober?.node(at: target)?.result == .pending
+    else { return }
+    nodes[key]?.timedOut = nil
+  }
+
   /// How many milliseconds a node's own response times can hide that it is no longer active: an older
   /// response may still be on its way, and the next probe's timeout has adapted to such responses.
   func noticeTime(of key: String) -> Int64 {
