@@ -57,6 +57,10 @@ static inline CURLcode ccurl_get_long(CURL *handle, CURLINFO info, long *value) 
   return curl_easy_getinfo(handle, info, value);
 }
 
+static inline CURLcode ccurl_get_offset(CURL *handle, CURLINFO info, curl_off_t *value) {
+  return curl_easy_getinfo(handle, info, value);
+}
+
 /// The socket of the connection that stays open after a finished transfer; -1 for none.
 static inline int ccurl_kept_socket(CURL *handle) {
   curl_socket_t descriptor = CURL_SOCKET_BAD;

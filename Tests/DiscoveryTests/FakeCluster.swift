@@ -29,9 +29,11 @@ final class FakeCluster {
 
     static let sealed = Node(status: 503)
 
-    static var unreachable: Node {
-      Node(
-        status: 0, override: ("", .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))))
+    static var unreachable: Node { .timingOut(handshake: .missing) }
+
+    static func timingOut(handshake: OutboundFailure.Handshake) -> Node {
+      let failure = OutboundFailure(kind: .timedOut, reason: "timed out", handshake: handshake)
+      return Node(status: 0, override: ("", .failure(failure)))
     }
 
     static var withoutStorage: Node {

@@ -86,6 +86,12 @@ struct NodeEndpoint: Hashable, Sendable {
       ?? target
   }
 
+  /// Each as `address:port`.
+  var socketAddresses: [String] {
+    let hosts = addresses.isEmpty ? [target.host] : addresses
+    return hosts.map { "\(bracketed($0)):\(target.port)" }
+  }
+
   /// Whether both are one node: a shared address is enough, since a name server may omit some.
   func isSame(as other: NodeEndpoint) -> Bool {
     target == other.target

@@ -115,6 +115,16 @@ struct OutboundFailure: Error, Equatable, Sendable {
 
   enum TLSFault: Sendable { case notTLS, wrongName, unknownIssuer, expired, invalidCertificate }
 
+  /// Whether the server took part in a TLS handshake for this request.
+  enum Handshake: Sendable {
+    /// It did not end, or there is no TLS. A TCP connection shows nothing: the kernel accepts one
+    /// for a frozen process.
+    case missing
+    case completed
+    /// The request reused a TLS connection.
+    case notNeeded
+  }
+
   let kind: Kind
   /// libcurl's text, the resolver's or ours: printable, without query strings.
   let reason: String
@@ -124,6 +134,8 @@ struct OutboundFailure: Error, Equatable, Sendable {
   var isSocketDenied = false
   /// Whether the system's CAs were to be used, and cannot be loaded.
   var lacksCABundle = false
+  /// Known only for `.timedOut`.
+  var handshake = Handshake.missing
 }
 
 /// Whether `text` is visible ASCII and spaces (RFC 9110 §5.5), and so cannot end a field and start

@@ -24,6 +24,8 @@ final class Transfer {
 
   /// The sockets that libcurl has opened since the loop last looked.
   var newSockets: [Int32] = []
+  /// False on a reused connection.
+  private var hasOpenedSocket = false
   private var response = OutboundResponse(status: 0)
   private var fieldBytes = 0
   private var overflowed: String?
@@ -164,8 +166,9 @@ final class Transfer {
       ccurl_set_socket_callback(handle) { context, socket, _ in
         ccurl_set_user_timeout(socket, 15_000)
         guard let context = unsafe context else { return CURL_SOCKOPT_ERROR }
-        unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue().newSockets.append(
-          socket)
+        let transfer = unsafe Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue()
+        transfer.newSockets.append(socket)
+        transfer.hasOpenedSocket = true
         return CURL_SOCKOPT_OK
       })
     unsafe check(
@@ -257,11 +260,22 @@ final class Transfer {
     if let pinned = request.pinned, pinned.hasSuffix(".invalid") {
       text = text.replacing(pinned, with: request.host)
     }
-    return TransferError(
+    var failure = TransferError(
       code: code, systemError: Int32(truncatingIfNeeded: error), message: text,
       handshake: handshake?.stage ?? .notStarted, serverNames: serverNames,
       verifyResult: verifyResult
     ).failure(of: request)
+    if failure.kind == .timedOut { failure.handshake = handshakeResult }
+    return failure
+  }
+
+  private var handshakeResult: OutboundFailure.Handshake {
+    guard request.usesTLS else { return .missing }
+    guard hasOpenedSocket else { return .notNeeded }
+    var microseconds: curl_off_t = 0
+    // The handle is valid, and libcurl writes one `curl_off_t` during the call.
+    unsafe check(ccurl_get_offset(handle, CURLINFO_APPCONNECT_TIME_T, &microseconds))
+    return microseconds > 0 ? .completed : .missing
   }
 
   private func set(_ option: CURLoption, _ value: Int) {

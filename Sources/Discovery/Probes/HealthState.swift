@@ -131,6 +131,8 @@ struct HealthReport: Equatable, Sendable {
   private(set) var clusterID: String?
   /// How long a rate-limited node wants to be left alone.
   private(set) var retryAfter: Duration?
+  /// Of a probe that has timed out.
+  private(set) var handshake = OutboundFailure.Handshake.missing
 
   /// The fields that all versions of Vault and OpenBao have.
   private struct Body: Decodable {
@@ -156,6 +158,7 @@ struct HealthReport: Equatable, Sendable {
   init(_ result: OutboundResult) {
     switch result {
     case .failure(let failure):
+      handshake = failure.handshake
       state =
         switch failure.kind {
         case .refused, .reset: .refusing(failure.reason)

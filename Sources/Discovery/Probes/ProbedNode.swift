@@ -36,6 +36,9 @@ struct ProbedNode {
   private var isMissWitnessed = false
   /// It was a standby when it last responded.
   private(set) var wasStandby = false
+  /// Of its last probe, if that timed out. Only a first miss has `.notNeeded`: the pool may have more
+  /// dead connections, and each would defer the verdict on our path again.
+  private(set) var handshake = OutboundFailure.Handshake.missing
   /// It was active, and has at most rejected probes since.
   private(set) var isPresumedActive = false
   private(set) var throttledUntil = MonotonicTime.zero
@@ -140,6 +143,8 @@ struct ProbedNode {
       failingSince = now
       firstMissSentAt = sent
     }
+    handshake = report.handshake
+    if handshake == .notNeeded, !isFirstMiss { handshake = .missing }
     result = ProbeResult(state, after: result, counts: isFirstMiss || isMissWitnessed)
     if !result.isFailure { clusterID = report.clusterID }
     if state != oldState || clusterID != oldClusterID {

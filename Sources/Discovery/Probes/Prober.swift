@@ -282,7 +282,7 @@ struct Prober {
 
   private func suspicion(of node: ProbedNode) -> Suspicion {
     if case .unreachable = node.result.state {
-      return silenceEnd == nil || isCutOff ? .none : .lasting
+      return silenceEnd == nil || isCutOff(from: node) ? .none : .lasting
     }
     return switch node.timer.stage {
     case .onTime: .none
@@ -293,10 +293,23 @@ struct Prober {
 
   /// Whether this host has lost its path to the cluster, so that no successor will turn up. A lone
   /// seed is no evidence: it may be a load balancer that has just chosen the dead leader.
-  private var isCutOff: Bool {
+  private func isCutOff(from target: ProbedNode) -> Bool {
     guard nodes.allSatisfy({ $0.result.state.reported == .unreachable }) else { return false }
+    if target.handshake != .completed, mayReachTwoStandbys { return false }
     let standbys = nodes.filter(\.wasStandby)
     return standbys.count > 1 || standbys.contains { $0.member.role != .seed }
+  }
+
+  /// Standbys that wait for their storage miss probes, but complete TLS handshakes. One is too few,
+  /// because it may be on this host. A miss on a reused connection shows nothing either way, so such
+  /// a standby counts until its next probe has ended.
+  private var mayReachTwoStandbys: Bool {
+    let standbys = nodes.filter {
+      $0.wasStandby && $0.member.role != .seed && $0.handshake != .missing
+    }
+    // One node may be listed under several names.
+    let addresses = standbys.compactMap(\.member.knownEndpoint).map { Set($0.socketAddresses) }
+    return addresses.contains { first in addresses.contains { $0.isDisjoint(with: first) } }
   }
 
   private func isLastKnownNode(_ last: ProbedNode) -> Bool {

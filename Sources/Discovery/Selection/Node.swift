@@ -59,9 +59,7 @@ struct Node: Equatable {
     if let address = probed.leader?.leader_address, !address.isEmpty {
       leader = address.clipped(to: 300)
     }
-    guard let endpoint = probed.member.knownEndpoint else { return }
-    let hosts = endpoint.addresses.isEmpty ? [endpoint.target.host] : endpoint.addresses
-    addresses = hosts.map { "\(bracketed($0)):\(endpoint.target.port)" }
+    addresses = probed.member.knownEndpoint?.socketAddresses ?? []
   }
 
   var withoutProbeHistory: Node {

@@ -5,7 +5,8 @@ variant, a Consul server. HAProxy is in front of them. The tests of a variant sh
 its hosts, and each leaves them healthy.
 
 The tier runs every event in the first variant, and in another variant only the events in which
-that variant differs. Naming this file runs every event in every variant.
+that variant differs. Naming this file runs every event in every variant. A further site, with
+Consul storage, has only the power loss.
 """
 
 import concurrent.futures
@@ -28,6 +29,7 @@ import pytest
 
 from harness import handbook, openbao, real
 from harness.certs import Certificates
+from harness.classic import DEPLOYMENT
 from harness.http import Connection
 from harness.lan import Lan
 from harness.network import private_network
@@ -106,6 +108,7 @@ class Variant:
     unit: str = "vault"
     exec_stop: str = ""
     has_consul: bool = False
+    has_raft: bool = True  # Otherwise the storage is Consul.
     setup: str = SETUP_WITH_SEED
     port: int = 8080
     # Vault then listens only on its interface, and reads the PROXY header there.
@@ -118,6 +121,10 @@ VARIANTS = {
     "openbao-seed": Variant(program="bao", unit="openbao"),
     "vault-relay": Variant(relays=True, setup=SETUP_WITH_SEED + RELAY)}
 WHOLE_VARIANT = "vault-seed"
+README_SETUP, _ = handbook.commands("../README", DEPLOYMENT)
+CONSUL_STORAGE = Variant(
+    has_consul=True, has_raft=False, setup=f"{README_SETUP} --hold 50", port=8443)
+SITES = VARIANTS | {"consul-storage": CONSUL_STORAGE}
 
 
 def differs_in(*variants):
@@ -132,6 +139,8 @@ def differs_in(*variants):
 
 
 def pytest_generate_tests(metafunc):
+    if metafunc.definition.get_closest_marker("parametrize"):
+        return
     variants = list(VARIANTS)
     if metafunc.definition.path.resolve() not in named_paths(metafunc.config):
         variants = [WHOLE_VARIANT, *getattr(metafunc.function, "differing_variants", ())]
@@ -193,6 +202,8 @@ class Host(openbao.Node):
                 "address": f"{self.address}:8200", "proxy_protocol_behavior": "allow_authorized",
                 "proxy_protocol_authorized_addrs": list(ADDRESSES.values())}
             settings["cluster_addr"] = f"https://{self.address}:8201"
+        if not variant.has_raft:
+            settings["storage"] = {"consul": {"address": "127.0.0.1:8500"}}
         if variant.has_consul:
             settings["service_registration"] = {"consul": {"address": "127.0.0.1:8500"}}
         self.shell("""
@@ -298,6 +309,8 @@ class Site:
         self.wait_until_healthy()
 
     def is_vault_healthy(self):
+        if not self.variant.has_raft:
+            return sorted(self.cluster.health(host) or 0 for host in self.hosts) == [200, 429, 429]
         active = self.cluster.active()
         state = active and self.cluster.call(active, "GET", "sys/storage/raft/autopilot/state")
         return state and state.status == 200 and state.body["data"]["failure_tolerance"] == 1
@@ -361,7 +374,11 @@ def start_servers(site, certificates):
     for host in site.hosts:
         host.install_vault(site.variant)
     site.cluster.initialize()
-    site.cluster.unseal_all()
+    if site.variant.has_raft:
+        site.cluster.unseal_all()
+    else:
+        for host in site.hosts:
+            site.cluster.unseal(host)
     assert site.cluster.call(site.active(), "POST", "sys/mounts/kv", {"type": "kv"}).status == 204
     assert site.cluster.call(site.active(), "PUT", "kv/x", {"value": "x"}).status == 204
 
@@ -370,7 +387,7 @@ def start_servers(site, certificates):
 def site(request, certificates, tmp_path_factory):
     """The test itself runs on the balancer's host."""
     assert obstacle() is None
-    variant = VARIANTS[request.param]
+    variant = SITES[request.param]
     directory = tmp_path_factory.mktemp(request.param)
     with contextlib.ExitStack() as stack:
         layer = stack.enter_context(server_programs(variant, directory / "layer"))
@@ -400,7 +417,8 @@ def save_journals(site, directory):
 class Load:
     """Starts calls at a fixed rate, however many wait. None of them is retried."""
 
-    def __init__(self, site, event):
+    def __init__(self, site, event, per_second=CLIENTS_PER_SECOND):
+        self._per_second = per_second
         self._site = site
         self._event = event
         self._tls = site.cluster.certificates.client_context()
@@ -428,7 +446,7 @@ class Load:
             print(failure)
 
     def wait_for_more(self):
-        last = len(self._calls) + 2 * CLIENTS_PER_SECOND
+        last = len(self._calls) + 2 * self._per_second
         wait("more calls", lambda: len(self._calls) > last and self._calls[last].done())
 
     def wait_for_pending(self):
@@ -441,7 +459,7 @@ class Load:
     def _arrive(self):
         began = time.monotonic()
         calls = self._calls
-        while not self._stopped.wait(began + len(calls) / CLIENTS_PER_SECOND - time.monotonic()):
+        while not self._stopped.wait(began + len(calls) / self._per_second - time.monotonic()):
             calls.append(self._pool.submit(self._call, is_write=len(calls) % 5 == 0))
 
     def _call(self, is_write):
@@ -662,11 +680,10 @@ def test_step_down_fails_no_call(site):
     assert load.failures == []
 
 
-# Consul loses its leader at the same time.
-@differs_in("vault-consul")
-def test_power_loss_of_the_active_host_fails_at_most_three_calls(site):
+def lose_power_of_the_active_host(site, per_second):
+    """Returns the failed calls."""
     site.make_active_host_lead_consul()
-    with Load(site, "power loss") as load:
+    with Load(site, "power loss", per_second) as load:
         host = site.active()
         site.lan.disconnect(host.address)
         site.active()
@@ -679,4 +696,20 @@ def test_power_loss_of_the_active_host_fails_at_most_three_calls(site):
         site.boot(host)
         site.cluster.unseal(host)
         load.wait_for_recovery()
-    assert len(load.failures) <= 3
+    return load.failures
+
+
+# Consul loses its leader at the same time.
+@differs_in("vault-consul")
+def test_power_loss_of_the_active_host_fails_at_most_three_calls(site):
+    assert len(lose_power_of_the_active_host(site, CLIENTS_PER_SECOND)) <= 3
+
+
+@pytest.mark.parametrize("site", ["consul-storage"], indirect=True, scope="module")
+def test_power_loss_that_stalls_the_storage_sends_at_most_five_calls_to_the_dead_node(site):
+    site.make_active_host_lead_consul()
+    dead = site.active()
+    failures = lose_power_of_the_active_host(site, per_second=5)
+    at_dead_node = sum(f" at {dead.name}: " in failure for failure in failures)
+    print(f"{at_dead_node} of them went to the dead node.")
+    assert at_dead_node <= 5

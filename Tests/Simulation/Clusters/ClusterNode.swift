@@ -17,6 +17,8 @@ struct ClusterNode {
   /// How the node responds.
   enum Reach {
     case healthy, refusing, hung, untrusted
+    /// The node completes TLS handshakes, and then hangs, as while it waits for its storage.
+    case stalled
     /// Another program runs there. It responds 200 with this body.
     case impostor(String)
     /// The node responds with another state each time, but never as active, as if several nodes
@@ -95,7 +97,7 @@ struct ClusterNode {
     return switch reach {
     case .refusing: .failure(OutboundFailure(kind: .refused, reason: "refused"))
     case .untrusted: .failure(OutboundFailure(kind: .tls, reason: "self-signed"))
-    case .hung: nil
+    case .hung, .stalled: nil
     case .rejectingCertificate:
       .failure(OutboundFailure(kind: .clientCertificate, reason: "certificate required"))
     case .rateLimited(let seconds):

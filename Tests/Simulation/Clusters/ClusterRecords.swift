@@ -15,6 +15,7 @@ struct ClusterRecords {
 
   private var affinity = AffinityRecords()
   private var backoff = BackoffRecords()
+  private var path = PathRecords()
   private var seeds = SeedRecords()
   private var suspicion = SuspicionRecords()
   private var health: [String: Health] = [:]
@@ -163,7 +164,8 @@ struct ClusterRecords {
     case .source, .probe(.leader):
       seeds.received(result, now: world.now)
       backoff.received(result, from: key, isHealth: false, now: world.now)
-    case .probe(.health):
+    case .probe(.health(let endpoint)):
+      path.received(result, from: endpoint, in: world)
       backoff.received(result, from: key, isHealth: true, now: world.now)
       suspicion.received(result, from: key, sentAt: pending.sentAt, now: world.now)
       let wasActive = health[key] == .active
@@ -309,6 +311,7 @@ struct ClusterRecords {
     try checkExpiry(name, world)
     if isSaved, name != published { suspicion.restoredTarget(in: world) }
     try suspicion.check(world)
+    try path.check(world)
     published = name
     publishedHost = world.published?.target.host
   }

@@ -11,6 +11,7 @@ extension ClusterWorld {
 
   private func reload() {
     openRequests = []
+    idleConnections = [:]
     machine.reload(now: moment)
     records.reloaded(in: self)
   }
@@ -112,12 +113,20 @@ extension ClusterWorld {
     case .rateLimit: nodes[index].reach = .rateLimited(retryAfter: [0, 0, 1, 3][Int(event.b) % 4])
     case .rejectCertificate: nodes[index].reach = .rejectingCertificate
     case .die: nodes[index].reach = .refusing
-    case .hang: nodes[index].reach = .hung
+    case .hang: nodes[index].reach = event.b & 1 == 0 ? .hung : .stalled
     case .revive:
       nodes[index].reach = .healthy
       nodes[index].latency = 2
       nodes[index].jitter = 0
-    case .isolate: for other in nodes.indices { nodes[other].reach = .hung }
+    case .isolate:
+      // The path is lost, or the storage stalls, or the storage stalls and the leader dies.
+      let causes: [(leader: ClusterNode.Reach, others: ClusterNode.Reach)] = [
+        (.hung, .hung), (.stalled, .stalled), (.hung, .stalled),
+      ]
+      let cause = causes[Int(event.b) % causes.count]
+      for other in nodes.indices {
+        nodes[other].reach = nodes[other].state == .active ? cause.leader : cause.others
+      }
     case .jitter: nodes[index].jitter = 500
     case .breakTLS: nodes[index].reach = .untrusted
     case .impersonate where event.b % 4 == 3: nodes[index].reach = .flapping

@@ -27,6 +27,8 @@ final class ClusterWorld {
   private var lookups: [(query: DNSQuery, response: DNSResult, at: Int64)] = []
   /// Open requests.
   var openRequests: [OpenRequest] = []
+  /// How many connections the redirector keeps to each key.
+  var idleConnections: [String: Int] = [:]
   var records = ClusterRecords()
   var electionCount = 0
   private var delays = SplitMix(seed: 1)
@@ -48,6 +50,7 @@ final class ClusterWorld {
     var result: Result<OutboundResponse, OutboundFailure>?
     var deliversAt: Int64
     var hasArrived = false
+    var handshake = OutboundFailure.Handshake.missing
     /// What Consul's response contains; nil for the responses of nodes.
     var listing: ClusterConsul.Listing?
 
@@ -108,6 +111,7 @@ final class ClusterWorld {
     configuration.saved = try SavedState(json: saved.json, options: saved.options)
     (cell, machine) = Self.start(configuration, clock, seed: settings.randomSeed)
     openRequests = []
+    idleConnections = [:]
     lookups = []
     machine.setLocalHosts(hosts, now: moment)
     records.restarted(with: saved.target?.url)
@@ -296,9 +300,13 @@ final class ClusterWorld {
     }
     let latency = index(ofKey: key).map { nodes[$0].latency } ?? consul.latency
     let timeout = Int64(request.timeout.wholeMilliseconds)
-    let pending = OpenRequest(
+    var pending = OpenRequest(
       query: query, request: request, key: key, arrivesAt: now + latency / 2,
       expiresAt: now + timeout, result: nil, deliversAt: now + timeout)
+    if let key, let idle = idleConnections[key], idle > 0 {
+      idleConnections[key] = idle - 1
+      pending.handshake = .notNeeded
+    }
     try records.sent(pending, now: now)
     openRequests.append(pending)
   }
@@ -367,8 +375,10 @@ final class ClusterWorld {
       return false
     }
     let pending = openRequests.remove(at: index)
-    let result =
-      pending.result ?? .failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
+    let timeout = OutboundFailure(
+      kind: .timedOut, reason: "timed out", handshake: pending.handshake)
+    let result = pending.result ?? .failure(timeout)
+    if case .success = result, let key = pending.key { idleConnections[key, default: 0] += 1 }
     let wasExpired = machine.health.state == .expired
     machine.handle(result, of: pending.query, now: moment)
     if isTracing { trace(pending, result) }
@@ -397,6 +407,9 @@ final class ClusterWorld {
     if let node = isBalanced ? balancer.pick(nodes) : self.index(ofKey: pending.key) {
       openRequests[index].hasArrived = true
       openRequests[index].result = nodes[node].respond(to: pending.request.path)
+      if case .stalled = nodes[node].reach, pending.handshake == .missing {
+        openRequests[index].handshake = .completed
+      }
       let latency = nodes[node].latency
       let jitter = nodes[node].jitter
       let rest = latency - latency / 2 + Int64(delays.below(Int(jitter) + 1))

@@ -1,0 +1,78 @@
+"""The leader is lost while its standbys wait for their storage, and respond to no probe."""
+
+import contextlib
+import socket
+
+import pytest
+
+from harness.consul import entry
+from harness.http import Connection
+from harness.metrics import scrape, wait_for_count
+from harness.polling import wait_until
+from harness.tcp import is_silent
+
+REQUEST = b"GET /v1/x HTTP/1.1\r\nHost: localhost\r\n\r\n"
+
+
+@pytest.fixture
+def nodes(fake_node):
+    nodes = fake_node(), fake_node(429), fake_node(429)
+    yield nodes
+    for node in nodes:
+        node.probe_gate.set()
+
+
+@pytest.fixture(params=["direct", "consul"])
+def run(request, redirector, nodes, consul, certificates):
+    consul.set([
+        entry(f"vault-{index}", "127.0.0.1", node.port, ("standby" if index else "active",))
+        for index, node in enumerate(nodes)])
+    discovery = {
+        "direct": ["--vault-addr", ",".join(node.origin for node in nodes)],
+        "consul": ["-IS", "--verify-target", consul.address]}[request.param]
+    run = redirector(
+        "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-cacert", certificates.ca,
+        "--hold", 600, "--probe-timeout", 4, *discovery, listeners=2)
+    run.wait_for_event("active_node_changed")
+    wait_until("the standbys", lambda: scrape(run)("vault_nodes", state="standby") == 2)
+    return run
+
+
+def stall(nodes):
+    for node in nodes:
+        node.probe_gate.clear()
+    wait_until("a blocked probe of each", lambda: all(node.blocked_probes for node in nodes))
+
+
+@contextlib.contextmanager
+def frozen(node):
+    """Its kernel still accepts connections, but nothing responds to a ClientHello."""
+    node.__exit__()
+    with socket.create_server(("127.0.0.1", node.port)):
+        yield
+
+
+def test_clients_wait_while_two_standbys_complete_handshakes(run, nodes):
+    leader, *standbys = nodes
+    stall(nodes)
+    with frozen(leader), Connection(run.port) as client:
+        wait_until("a miss of each", lambda: scrape(run)("vault_nodes", state="unreachable") == 3)
+        client.send(REQUEST)
+        wait_until("a second miss", lambda: all(node.blocked_probes > 2 for node in standbys))
+        assert is_silent(client.socket)
+        wait_for_count(run, "http_requests_held", 1)
+        standbys[0].status = 200
+        standbys[0].probe_gate.set()
+        assert client.response()["Location"] == f"{standbys[0].origin}/v1/x"
+
+
+@pytest.mark.parametrize("frozen_count", [0, 2], ids=["all connect", "one standby connects"])
+def test_nobody_is_held_after_the_second_miss_otherwise(run, nodes, frozen_count):
+    stall(nodes)
+    with contextlib.ExitStack() as stack:
+        for node in nodes[:frozen_count]:
+            stack.enter_context(frozen(node))
+        wait_until("three misses", lambda: nodes[2].blocked_probes > 3)
+        with Connection(run.port) as client:
+            assert client.request("GET", "/v1/x")["Location"] == f"{nodes[0].origin}/v1/x"
+        assert scrape(run)("http_requests_held_total") == 0
