@@ -13,8 +13,6 @@ from harness import libraries, openbao, real
 from harness.certs import REPOSITORY
 from harness.polling import wait_until
 
-pytestmark = pytest.mark.vault
-
 TEMPLATE = REPOSITORY / "scripts/packaging/debian/agent-template.hcl"
 NAME = "vault.example.com"
 AGENT = """
@@ -78,6 +76,7 @@ def assert_no_warning(binary, chain, key):
     assert "warning" not in report
 
 
+@pytest.mark.vault
 @pytest.mark.parametrize("server", ["vault", "openbao"])
 def test_a_client_that_trusts_only_the_root_connects(
     server, binary, serving, certificates, tmp_path
@@ -107,6 +106,7 @@ def real_vault(certificates, tmp_path):
         yield call, lambda: running_agent(program, cluster, node, certificates, tmp_path)
 
 
+@pytest.mark.vault
 def test_vault_s_agent_renews_before_the_first_expiry_warning(real_vault, tmp_path):
     call, agent = real_vault
     call("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="9000h",
@@ -120,10 +120,10 @@ def test_vault_s_agent_renews_before_the_first_expiry_warning(real_vault, tmp_pa
         wait_until("a new key", lambda: aged["private_key"] not in key.read_text())
 
 
-@pytest.mark.parametrize("new_name", ["Root", "New root"])
-def test_clients_with_either_root_connect_after_a_root_rotation(
-    real_vault, binary, serving, tmp_path, new_name
-):
+@pytest.fixture(params=["Root", "New root"])
+def rotated(request, real_vault, binary, serving, tmp_path):
+    """The port that serves the agent's chain after a root rotation, and both roots' files."""
+    new_name = request.param
     call, agent = real_vault
     root = {"key_type": "ec", "ttl": "9000h"}
     old = call("pki/root/generate/internal", common_name="Root", **root)
@@ -139,10 +139,23 @@ def test_clients_with_either_root_connect_after_a_root_rotation(
     assert chain.read_text().count("BEGIN CERTIFICATE") == 4
 
     assert_no_warning(binary, chain, key)
-    run = serving("-c", chain, "-k", key, tls=False)
-    for trusted in (old, new):
-        (tmp_path / "root.pem").write_text(trusted["certificate"])
-        libraries.connect_with_curl(run.port, tmp_path / "root.pem", NAME)
-        libraries.connect_with_gnutls(run.port, tmp_path / "root.pem", NAME)
-        if libraries.HAS_JAVA:
-            libraries.compile_java(tmp_path)(run.port, tmp_path / "root.pem")
+    roots = tmp_path / "old-root.pem", tmp_path / "new-root.pem"
+    for file, issued in zip(roots, (old, new), strict=True):
+        file.write_text(issued["certificate"])
+    return serving("-c", chain, "-k", key, tls=False).port, roots
+
+
+@pytest.mark.vault
+def test_clients_with_either_root_connect_after_a_root_rotation(rotated):
+    port, roots = rotated
+    for root in roots:
+        libraries.connect_with_curl(port, root, NAME)
+        libraries.connect_with_gnutls(port, root, NAME)
+
+
+@pytest.mark.clients
+def test_java_with_either_root_connects_after_a_root_rotation(rotated, tmp_path):
+    port, roots = rotated
+    connect_with_java = libraries.compile_java(tmp_path)
+    for root in roots:
+        connect_with_java(port, root)

@@ -1,7 +1,6 @@
 """One client for each TLS library, because each builds a certification path in its own way."""
 
 import pathlib
-import shutil
 import subprocess
 
 JAVA = """\
@@ -29,7 +28,6 @@ public class Connect {
   }
 }
 """
-HAS_JAVA = shutil.which("javac") is not None
 
 
 def _connect(*words):

@@ -49,7 +49,7 @@ def connect_with_java(tmp_path_factory):
     return libraries.compile_java(tmp_path_factory.mktemp("java"))
 
 
-@pytest.mark.skipif(not libraries.HAS_JAVA, reason="platform lacks Java")
+@pytest.mark.clients
 def test_java_accepts_it(rotation, connect_with_java):
     for root in rotation.roots:
         connect_with_java(rotation.server.port, root)
