@@ -156,7 +156,7 @@ def test_a_rollback_keeps_what_setup_wrote(system, certificates):
     install(system, PACKAGE)
     set_up(system, certificates)
     settings = system.run("cat", DEFAULT)
-    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.8.1-1.deb")
+    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.9.0-1.deb")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
     assert system.run("cat", DEFAULT) == settings
