@@ -11,7 +11,7 @@ struct ClusterRunner {
   func run() -> Int32 {
     if let bytes = options.scriptBytes { return explain(ClusterScript(bytes: bytes)) ? 0 : 1 }
     let start = processorSeconds()
-    for script in ClusterScript.failoversAfterSlowResponses where failure(of: script) != nil {
+    for script in ClusterScript.fixed where failure(of: script) != nil {
       Main.say("FOUND after \(processorSeconds() - start) s, in a fixed script\n")
       _ = explain(script)
       return 1

@@ -33,14 +33,29 @@ struct ClusterScript: Equatable {
 
   var bytes: [UInt8] { settings.encoded + events.flatMap { [$0.code, $0.a, $0.b] } }
 
-  /// A failover after responses of over a second, in each mode with probes. A thousand random scripts
-  /// need not have these events in this order.
-  static var failoversAfterSlowResponses: [ClusterScript] {
+  /// Every run begins with these. A thousand random scripts need not have their order of events.
+  static var fixed: [ClusterScript] { failoversAfterSlowResponses + silences }
+
+  /// A failover after responses of over a second.
+  private static var failoversAfterSlowResponses: [ClusterScript] {
     let threeSeconds = ClusterEvent(0, 4, 150)
     let events = [
       ClusterEvent(.slow, node: 0, 90), threeSeconds, ClusterEvent(.revive, node: 0, 0),
       threeSeconds, ClusterEvent(.elect, node: 1, 0), threeSeconds,
     ]
+    return inEachModeWithProbes(events)
+  }
+
+  /// No node responds for two probes, for each of the three causes of `isolate`.
+  private static var silences: [ClusterScript] {
+    let start = ClusterEvent(0, 0, 50)
+    let fiveSeconds = ClusterEvent(0, 4, 250)
+    return (0..<3).flatMap { (cause: UInt8) in
+      inEachModeWithProbes([start, ClusterEvent(.isolate, node: 0, cause), fiveSeconds])
+    }
+  }
+
+  private static func inEachModeWithProbes(_ events: [ClusterEvent]) -> [ClusterScript] {
     var random = SplitMix(seed: 1)
     return [ClusterSettings.Mode.verified, .direct, .seed].map { mode in
       let settings = ClusterSettings(mode: mode, nodeCount: 3, seeds: .all, &random)
