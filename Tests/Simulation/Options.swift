@@ -6,6 +6,7 @@ struct Options {
   var lives = Int.max
   var seconds = Int.max
   var scripts = Int.max
+  var repeatsOneSeed: Bool { scripts == 1 }
   /// The script to run, for connections or for clusters.
   var scriptBytes: [UInt8]?
   var script: Script? { scriptBytes.map { Script(bytes: $0) } }

@@ -11,7 +11,8 @@ struct ClusterRunner {
   func run() -> Int32 {
     if let bytes = options.scriptBytes { return explain(ClusterScript(bytes: bytes)) ? 0 : 1 }
     let start = processorSeconds()
-    for script in ClusterScript.fixed where failure(of: script) != nil {
+    let fixed = options.repeatsOneSeed ? [] : ClusterScript.fixed
+    for script in fixed where failure(of: script) != nil {
       Main.say("FOUND after \(processorSeconds() - start) s, in a fixed script\n")
       _ = explain(script)
       return 1

@@ -33,7 +33,7 @@ struct ClusterScript: Equatable {
 
   var bytes: [UInt8] { settings.encoded + events.flatMap { [$0.code, $0.a, $0.b] } }
 
-  /// Every run begins with these. A thousand random scripts need not have their order of events.
+  /// Every search begins with these. A thousand random scripts need not have their order of events.
   static var fixed: [ClusterScript] { failoversAfterSlowResponses + silences }
 
   /// A failover after responses of over a second.
