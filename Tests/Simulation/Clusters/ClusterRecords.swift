@@ -64,6 +64,9 @@ struct ClusterRecords {
   private var lastFound: [String: Set<String>] = [:]
   /// The URL in the state file, until a response has confirmed it.
   private var savedTarget: String?
+  /// The node that was published at that URL, while it stays published. It gets another URL when its
+  /// name becomes a shared one.
+  private var savedNode: String?
   private var published: String?
   /// The host that clients are sent to.
   private var publishedHost: String?
@@ -302,6 +305,7 @@ struct ClusterRecords {
     let name = world.publishedKey
     if let name, health[name] == .active { savedTarget = nil }
     let isSaved = savedTarget != nil && savedTarget == world.published?.target.origin
+    if name != savedNode { savedNode = isSaved ? name : nil }
     if !isSaved { try checkPublished(name, world) }
     try checkChange(to: name, world)
     forgetUnprobedNodes(in: world)
@@ -367,7 +371,7 @@ struct ClusterRecords {
         "the status report matches the published node", "\(name): \(report?.reason ?? "no report")")
     }
     guard world.settings.mode != .consul else { return }
-    if !haveBeenActive.contains(name) {
+    if !haveBeenActive.contains(name), name != savedNode {
       throw Violation("a node is published only after its own response", name)
     }
     if world.settings.mode == .seed, !seeds.wasNamed(world.hostNames[name] ?? name) {
