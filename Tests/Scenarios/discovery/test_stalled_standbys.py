@@ -15,23 +15,29 @@ REQUEST = b"GET /v1/x HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
 @pytest.fixture
-def nodes(fake_node):
-    nodes = fake_node(), fake_node(429), fake_node(429)
+def tls():
+    return True
+
+
+@pytest.fixture
+def nodes(fake_node, tls):
+    nodes = [fake_node(status, tls) for status in (200, 429, 429)]
     yield nodes
     for node in nodes:
         node.probe_gate.set()
 
 
 @pytest.fixture(params=["direct", "consul"])
-def run(request, redirector, nodes, consul, certificates):
+def run(request, redirector, nodes, consul, certificates, tls):
     consul.set([
         entry(f"vault-{index}", "127.0.0.1", node.port, ("standby" if index else "active",))
         for index, node in enumerate(nodes)])
     discovery = {
         "direct": ["--vault-addr", ",".join(node.origin for node in nodes)],
         "consul": ["-IS", "--verify-target", consul.address]}[request.param]
+    trust = ["--vault-cacert", certificates.ca] if tls else []
     run = redirector(
-        "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--vault-cacert", certificates.ca,
+        "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", *trust,
         "--hold", 600, "--probe-timeout", 4, *discovery, listeners=2)
     run.wait_for_event("active_node_changed")
     wait_until("the standbys", lambda: scrape(run)("vault_nodes", state="standby") == 2)
@@ -66,8 +72,7 @@ def test_clients_wait_while_two_standbys_complete_handshakes(run, nodes):
         assert client.response()["Location"] == f"{standbys[0].origin}/v1/x"
 
 
-@pytest.mark.parametrize("frozen_count", [0, 2], ids=["all connect", "one standby connects"])
-def test_nobody_is_held_after_the_second_miss_otherwise(run, nodes, frozen_count):
+def assert_that_nobody_is_held(run, nodes, frozen_count):
     stall(nodes)
     with contextlib.ExitStack() as stack:
         for node in nodes[:frozen_count]:
@@ -76,3 +81,14 @@ def test_nobody_is_held_after_the_second_miss_otherwise(run, nodes, frozen_count
         with Connection(run.port) as client:
             assert client.request("GET", "/v1/x")["Location"] == f"{nodes[0].origin}/v1/x"
         assert scrape(run)("http_requests_held_total") == 0
+
+
+@pytest.mark.parametrize("frozen_count", [0, 2], ids=["all connect", "one standby connects"])
+def test_nobody_is_held_after_the_second_miss_otherwise(run, nodes, frozen_count):
+    assert_that_nobody_is_held(run, nodes, frozen_count)
+
+
+# With Consul, only nodes with TLS are probed.
+@pytest.mark.parametrize(("run", "tls"), [("direct", False)], indirect=["run"])
+def test_two_standbys_without_tls_do_not_keep_the_hold(run, nodes):
+    assert_that_nobody_is_held(run, nodes, frozen_count=1)
