@@ -60,9 +60,19 @@ final class FakeCluster {
     }
   }
 
+  private struct OpenRequest {
+    let query: Query
+    let request: OutboundRequest
+    var end: MonotonicTime
+    var isOnDeadConnection = false
+  }
+
   let fixture: MachineFixture
   /// By host name, or by IP address.
   var nodes: [String: Node] = [:]
+  /// How many pooled connections to each host get no response. Unless a request needs a new
+  /// connection, it uses one of these up, and times out.
+  var deadConnections: [String: Int] = [:]
   /// The requests of the last `run`.
   private(set) var requests: [OutboundRequest] = []
   /// Every host that has been the target.
@@ -72,7 +82,7 @@ final class FakeCluster {
   var delay: (OutboundRequest) -> Duration = { _ in .zero }
   var clientsPerSecond = 0
   private var clients = 0.0
-  private var open: [(query: Query, request: OutboundRequest, end: MonotonicTime)] = []
+  private var open: [OpenRequest] = []
 
   /// - Parameter hosts: of `--vault-seed` if `areSeeds`, else of `--vault-addr`.
   init(
@@ -150,13 +160,12 @@ final class FakeCluster {
       let due = fixture.due().map { (rank: hosts.firstIndex(of: $0.request.host) ?? 0, sent: $0) }
       for (query, request) in due.sorted(by: { $0.rank < $1.rank }).map(\.sent) {
         requests.append(request)
-        let isBlocking = request.path.contains("index=")
-        open.append((query, request, now + (isBlocking ? .seconds(10) : delay(request))))
+        open.append(send(request, for: query, now: now))
       }
       let finished = open.filter { $0.end <= now }
       open.removeAll { $0.end <= now }
-      for (query, request, _) in finished {
-        fixture.machine.handle(respond(to: request), of: query, now: fixture.clock.now)
+      for sent in finished {
+        fixture.machine.handle(result(of: sent), of: sent.query, now: fixture.clock.now)
         if let target { targets.insert(target) }
       }
       let next = open.map(\.end).reduce(min(fixture.machine.nextAt ?? end, end), min)
@@ -166,7 +175,23 @@ final class FakeCluster {
     }
   }
 
-  private func respond(to request: OutboundRequest) -> OutboundResult {
+  private func send(_ request: OutboundRequest, for query: Query, now: MonotonicTime) -> OpenRequest
+  {
+    if !request.needsNewConnection, let count = deadConnections[request.host], count > 0 {
+      deadConnections[request.host] = count - 1
+      return OpenRequest(
+        query: query, request: request, end: now + request.timeout, isOnDeadConnection: true)
+    }
+    let isBlocking = request.path.contains("index=")
+    let end = now + (isBlocking ? .seconds(10) : delay(request))
+    return OpenRequest(query: query, request: request, end: end)
+  }
+
+  private func result(of sent: OpenRequest) -> OutboundResult {
+    if sent.isOnDeadConnection {
+      return .failure(OutboundFailure(kind: .timedOut, reason: "timed out", handshake: .notNeeded))
+    }
+    let request = sent.request
     if request.service == .consul { return .success(catalog) }
     let node = request.addresses.compactMap { nodes[$0] }.first ?? nodes[request.host]
     return node?.respond(to: request.path)

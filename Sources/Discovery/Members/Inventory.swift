@@ -79,7 +79,9 @@ struct Inventory {
     guard let prober, let settings = configuration.probeSettings else { return [] }
     return probes.map { probe in
       let age = prober.connectionAgeMax(at: probe.endpoint)
-      return (probe, settings.request(probe, userAgent: context.userAgent, connectionAgeMax: age))
+      var request = settings.request(probe, userAgent: context.userAgent, connectionAgeMax: age)
+      request.needsNewConnection = prober.needsNewConnection(probe)
+      return (probe, request)
     }
   }
 

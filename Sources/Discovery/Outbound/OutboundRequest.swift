@@ -30,6 +30,8 @@ struct OutboundRequest: Sendable {
   var followedStatuses: [Int] = []
   /// Whether to report when the connection that stays open after the response ends.
   var watchesConnection = false
+  /// Whether to connect even if the pool has a connection to the server. That one stays in the pool.
+  var needsNewConnection = false
 
   /// `host:port`, with an IPv6 address in brackets.
   var authority: String { bracketed(host) + ":\(port)" }

@@ -62,6 +62,7 @@ final class Transfer {
     unsafe check(ccurl_allow_http_only(handle))
     unsafe ccurl_reread_authorities(handle)
     set(CURLOPT_NOSIGNAL, 1)
+    set(CURLOPT_FRESH_CONNECT, request.needsNewConnection ? 1 : 0)
     set(CURLOPT_FOLLOWLOCATION, 0)
     set(CURLOPT_HTTP_VERSION, Int(CURL_HTTP_VERSION_1_1))
     // Cluster members are reached directly. A proxy from the environment would see tokens, and could

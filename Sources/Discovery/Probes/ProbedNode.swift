@@ -36,8 +36,7 @@ struct ProbedNode {
   private var isMissWitnessed = false
   /// It was a standby when it last responded.
   private(set) var wasStandby = false
-  /// Of its last probe, if that timed out. Only a first miss has `.notNeeded`: the pool may have more
-  /// dead connections, and each would defer the verdict on our path again.
+  /// Of its last probe, if that timed out.
   private(set) var handshake = OutboundFailure.Handshake.missing
   /// It was active, and has at most rejected probes since.
   private(set) var isPresumedActive = false
@@ -93,6 +92,8 @@ struct ProbedNode {
   /// A seed may be a load balancer, and one response then says little about the nodes behind it.
   var mayBeBalancer: Bool { member.role == .seed && result.state.isReported }
 
+  var isUnreachable: Bool { result.state.reported == .unreachable }
+
   func history(suspicion: Suspicion, isLastKnownNode: Bool) -> ProbeHistory {
     ProbeHistory(
       endTimes: probeTimes, respondedAt: respondedAt, activeAt: activeAt,
@@ -144,7 +145,6 @@ struct ProbedNode {
       firstMissSentAt = sent
     }
     handshake = report.handshake
-    if handshake == .notNeeded, !isFirstMiss { handshake = .missing }
     result = ProbeResult(state, after: result, counts: isFirstMiss || isMissWitnessed)
     if !result.isFailure { clusterID = report.clusterID }
     if state != oldState || clusterID != oldClusterID {

@@ -116,6 +116,13 @@ struct Prober {
     return node.mayBeBalancer ? Probe.seedConnectionAgeMax : Probe.connectionAgeMax
   }
 
+  /// After a miss, only a new handshake shows whether the node can be reached. The pool may have
+  /// another connection, on which a second miss would show nothing.
+  func needsNewConnection(_ probe: Probe) -> Bool {
+    guard case .health(let endpoint) = probe, let node = node(at: endpoint) else { return false }
+    return node.isUnreachable
+  }
+
   /// The requests that are due. The caller passes each result to `record`.
   mutating func due(now: MonotonicTime) -> [Probe] {
     // The active node may also have left the list.
@@ -282,34 +289,14 @@ struct Prober {
 
   private func suspicion(of node: ProbedNode) -> Suspicion {
     if case .unreachable = node.result.state {
-      return silenceEnd == nil || isCutOff(from: node) ? .none : .lasting
+      let path = ClusterPath(target: node, nodes: nodes)
+      return silenceEnd == nil || path.isLost ? .none : .lasting
     }
     return switch node.timer.stage {
     case .onTime: .none
     case .timedOut: .brief
     case .late, .overdue: .lasting
     }
-  }
-
-  /// Whether this host has lost its path to the cluster, so that no successor will turn up. A lone
-  /// seed is no evidence: it may be a load balancer that has just chosen the dead leader.
-  private func isCutOff(from target: ProbedNode) -> Bool {
-    guard nodes.allSatisfy({ $0.result.state.reported == .unreachable }) else { return false }
-    if target.handshake != .completed, mayReachTwoStandbys { return false }
-    let standbys = nodes.filter(\.wasStandby)
-    return standbys.count > 1 || standbys.contains { $0.member.role != .seed }
-  }
-
-  /// Standbys that wait for their storage miss probes, but complete TLS handshakes. One is too few,
-  /// because it may be on this host. A miss on a reused connection shows nothing either way, so such
-  /// a standby counts until its next probe has ended.
-  private var mayReachTwoStandbys: Bool {
-    let standbys = nodes.filter {
-      $0.wasStandby && $0.member.role != .seed && $0.handshake != .missing
-    }
-    // One node may be listed under several names.
-    let addresses = standbys.compactMap(\.member.knownEndpoint).map { Set($0.socketAddresses) }
-    return addresses.contains { first in addresses.contains { $0.isDisjoint(with: first) } }
   }
 
   private func isLastKnownNode(_ last: ProbedNode) -> Bool {

@@ -84,6 +84,7 @@ class StandInVault:
         self.probe_gate = threading.Event()
         self.probe_gate.set()
         self.blocked_probes = 0
+        self.last_path: str | None = None  # Of the requests that have passed `probe_gate`.
         self.hosts: list[str] = []
         self.fields: set[str] = set()
         self.answers: list[tuple[float, int]] = []
@@ -169,6 +170,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         if self.path.startswith("/v1/sys/") and not vault.probe_gate.is_set():
             vault.blocked_probes += 1
             vault.probe_gate.wait()
+        vault.last_path = self.path
         vault.hosts.append(self.headers["Host"])
         vault.fields |= {name.lower() for name in self.headers}
         status, body = 404, {}

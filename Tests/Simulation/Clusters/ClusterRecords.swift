@@ -168,7 +168,7 @@ struct ClusterRecords {
       seeds.received(result, now: world.now)
       backoff.received(result, from: key, isHealth: false, now: world.now)
     case .probe(.health(let endpoint)):
-      path.received(result, from: endpoint, in: world)
+      path.received(result, from: endpoint, sentAt: pending.sentAt, in: world)
       backoff.received(result, from: key, isHealth: true, now: world.now)
       suspicion.received(result, from: key, sentAt: pending.sentAt, now: world.now)
       let wasActive = health[key] == .active

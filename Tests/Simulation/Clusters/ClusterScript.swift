@@ -34,7 +34,12 @@ struct ClusterScript: Equatable {
   var bytes: [UInt8] { settings.encoded + events.flatMap { [$0.code, $0.a, $0.b] } }
 
   /// Every search begins with these. A thousand random scripts need not have their order of events.
-  static var fixed: [ClusterScript] { failoversAfterSlowResponses + silences }
+  static var fixed: [ClusterScript] {
+    failoversAfterSlowResponses + silences + silencesOfFive + silencesAfterADispute
+  }
+
+  private static let start = ClusterEvent(0, 0, 50)
+  private static let fiveSeconds = ClusterEvent(0, 4, 250)
 
   /// A failover after responses of over a second.
   private static var failoversAfterSlowResponses: [ClusterScript] {
@@ -48,17 +53,35 @@ struct ClusterScript: Equatable {
 
   /// No node responds for two probes, for each of the three causes of `isolate`.
   private static var silences: [ClusterScript] {
-    let start = ClusterEvent(0, 0, 50)
-    let fiveSeconds = ClusterEvent(0, 4, 250)
-    return (0..<3).flatMap { (cause: UInt8) in
+    (0..<3).flatMap { (cause: UInt8) in
       inEachModeWithProbes([start, ClusterEvent(.isolate, node: 0, cause), fiveSeconds])
     }
   }
 
-  private static func inEachModeWithProbes(_ events: [ClusterEvent]) -> [ClusterScript] {
+  /// The leader is lost, and two standbys stall. The other two are lost with the leader, or earlier.
+  private static var silencesOfFive: [ClusterScript] {
+    let twoLost = [ClusterEvent(.hang, node: 3, 0), ClusterEvent(.hang, node: 4, 0)]
+    let silence = [ClusterEvent(.isolate, node: 0, 2)] + twoLost + [fiveSeconds]
+    let together = [start] + silence
+    let earlier = [start] + twoLost + [fiveSeconds] + silence
+    return [together, earlier].flatMap { inEachModeWithProbes($0, nodeCount: 5) }
+  }
+
+  /// The leader queries of a dispute open a second connection to each node. Then the path is lost.
+  private static var silencesAfterADispute: [ClusterScript] {
+    let twoSeconds = ClusterEvent(0, 4, 100)
+    return inEachModeWithProbes([
+      start, ClusterEvent(.split, node: 1, 0), twoSeconds, ClusterEvent(.elect, node: 1, 0),
+      twoSeconds, ClusterEvent(.isolate, node: 0, 0), fiveSeconds,
+    ])
+  }
+
+  private static func inEachModeWithProbes(
+    _ events: [ClusterEvent], nodeCount: UInt8 = 3
+  ) -> [ClusterScript] {
     var random = SplitMix(seed: 1)
     return [ClusterSettings.Mode.verified, .direct, .seed].map { mode in
-      let settings = ClusterSettings(mode: mode, nodeCount: 3, seeds: .all, &random)
+      let settings = ClusterSettings(mode: mode, nodeCount: nodeCount, seeds: .all, &random)
       var script = ClusterScript(bytes: settings.encoded)
       script.events = events
       return script

@@ -303,7 +303,7 @@ final class ClusterWorld {
     var pending = OpenRequest(
       query: query, request: request, key: key, arrivesAt: now + latency / 2,
       expiresAt: now + timeout, result: nil, deliversAt: now + timeout)
-    if let key, let idle = idleConnections[key], idle > 0 {
+    if !request.needsNewConnection, let key, let idle = idleConnections[key], idle > 0 {
       idleConnections[key] = idle - 1
       pending.handshake = .notNeeded
     }

@@ -1,11 +1,15 @@
 @testable import Discovery
 import Redirect
 
-/// Checks the hold for a target that has timed out: it lasts while two standbys complete handshakes
+/// Checks the hold for a target that has timed out: it lasts while most standbys complete handshakes
 /// and the target does not, and otherwise ends once every node has timed out twice.
 struct PathRecords {
   private struct Probes {
     var wasStandby = false
+    /// When the last probe was sent to which it reported its state.
+    var reportedAt: Int64 = 0
+    /// When the first of its present misses ended; nil if its last probe was no miss.
+    var missingSince: Int64?
     /// How many of the last probes have timed out.
     var timeouts = 0
     /// The last one did so after a handshake.
@@ -17,14 +21,18 @@ struct PathRecords {
   private var lastReport: Int64 = 0
 
   mutating func received(
-    _ result: OutboundResult, from endpoint: NodeEndpoint, in world: ClusterWorld
+    _ result: OutboundResult, from endpoint: NodeEndpoint, sentAt: Int64, in world: ClusterWorld
   ) {
     guard world.machine.inventory.prober?.node(at: endpoint) != nil else { return }
     let old = nodes[endpoint] ?? Probes()
-    var probes = Probes(wasStandby: old.wasStandby)
+    var probes = Probes(wasStandby: old.wasStandby, reportedAt: old.reportedAt)
     let state = HealthReport(result).state
+    if state.reported == .unreachable || state.reported == .untrusted {
+      probes.missingSince = old.missingSince ?? world.now
+    }
     if state.isReported {
       lastReport = world.now
+      probes.reportedAt = sentAt
       probes.wasStandby = state.isServing && state != .active
     } else if case .failure(let failure) = result, failure.kind == .timedOut {
       probes.timeouts = old.timeouts + 1
@@ -44,16 +52,27 @@ struct PathRecords {
     else { return }
 
     let standbys = prober.nodes.filter { probes(of: $0).wasStandby && $0.member.role != .seed }
-    let stalled = standbys.filter { probes(of: $0).isStalled }.compactMap(\.member.knownEndpoint)
-    let isOnlyTargetLost = Set(stalled.map(world.key)).count >= 2 && !probes(of: target).isStalled
+    let stalled = keys(of: standbys, in: world, where: \.isStalled)
+    let lastResponse = probes(of: target).reportedAt
+    let aliveUntilThen = keys(of: standbys, in: world) { ($0.missingSince ?? .max) >= lastResponse }
+    let others = aliveUntilThen.subtracting(stalled)
+    let areMostStalled = stalled.count >= 2 && stalled.count > others.count
+    let isOnlyTargetLost = areMostStalled && !probes(of: target).isStalled
     let isHeld = world.cell.destination.load().isSuspect
     if isOnlyTargetLost {
       guard !isHeld, world.now < lastReport + 28_000 else { return }
-      throw Violation("clients are held while two standbys complete handshakes", url.origin)
+      throw Violation("clients are held while most standbys complete handshakes", url.origin)
     }
     if isHeld, !standbys.isEmpty, prober.nodes.allSatisfy({ probes(of: $0).timeouts >= 2 }) {
       throw Violation("a redirector that is cut off holds nobody after two misses", url.origin)
     }
+  }
+
+  private func keys(
+    of nodes: [ProbedNode], in world: ClusterWorld, where isIncluded: (Probes) -> Bool
+  ) -> Set<String> {
+    let included = nodes.filter { isIncluded(probes(of: $0)) }
+    return Set(included.compactMap(\.member.knownEndpoint).map(world.key))
   }
 
   private func probes(of node: ProbedNode) -> Probes {
