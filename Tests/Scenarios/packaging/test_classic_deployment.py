@@ -85,7 +85,7 @@ def version(host, certificates):
 
 
 def install_package(host):
-    host.system.put(PACKAGE, "/root/vault-redirector_1.deb")
+    host.system.put(PACKAGE, f"/root/{os.path.basename(PACKAGE)}")
     host.shell(f"yes | {handbook.blocks('install', 'Debian package')[0]}")
 
 

@@ -98,10 +98,15 @@ def print_sizes(system: FreshSystem):
 
 
 def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
-    system.put(PACKAGE, "/srv/vault-redirector_1.deb")
+    name = os.path.basename(PACKAGE)
+    system.put(PACKAGE, f"/srv/{name}")
+    # A package that was kept for a rollback. As text, this name sorts last.
+    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.9.0-1.deb")
     # The container has no network, so apt cannot fetch what the package only recommends.
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Debian package")))
+    version = system.run("vault-redirector", "--version").split()[1]
+    assert name.startswith(f"vault-redirector_{version}-")
     assert states(system) == 2 * ["disabled", "inactive"]
 
 
@@ -131,7 +136,6 @@ def test_the_upgrade_from_the_last_release_and_the_rollback_keep_state_and_ticke
     system.put(old_package, f"/srv/{old_package.name}")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     rollback = "cd /srv\n" + "".join(handbook.blocks("install", "Roll back"))
-    rollback = re.sub(r"_[\d.]+-", f"_{old_version}-", rollback)
     assert_upgrade_is_unnoticed(system, certificates, lambda: system.run("sh", "-ec", rollback))
     system.run("systemctl", "start", *UNITS)
     assert running_version(system) == old_version
@@ -156,7 +160,8 @@ def test_a_rollback_keeps_what_setup_wrote(system, certificates):
     install(system, PACKAGE)
     set_up(system, certificates)
     settings = system.run("cat", DEFAULT)
-    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.9.0-1.deb")
+    old_package = pathlib.Path(os.environ["REDIRECTOR_OLD_PACKAGE"])
+    system.put(old_package, f"/srv/{old_package.name}")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
     assert system.run("cat", DEFAULT) == settings
