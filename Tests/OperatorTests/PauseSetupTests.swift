@@ -58,16 +58,11 @@ import Testing
     #expect(host[file: dropIn()] == nil)
   }
 
-  @Test func theFirewallRuleHasANoteForIPv6() {
+  @Test func itSaysWhoNeedsTheAdminPort() {
     host.setUp("\(simplest) --pause a")
-    #expect(host.hasPrinted("ip saddr { VAULT_NODES, PROMETHEUS } accept; tcp dport 9090 drop"))
-    #expect(host.hasPrinted("write `ip6 saddr`"))
-  }
-
-  @Test func theFirewallRuleReplacesItsTableAndMustBeSaved() {
-    host.setUp("\(simplest) --pause a")
-    #expect(host.hasPrinted("nft 'table inet vault_redirector; flush table inet vault_redirector;"))
-    #expect(host.hasPrinted("ends at a reboot unless you save it"))
+    #expect(host.hasPrinted("Port 9090 has no authentication"))
+    #expect(host.hasPrinted("this host, the Vault nodes and Prometheus"))
+    #expect(!host.hasPrinted("nft "))
   }
 
   @Test func itNeedsCurl() {

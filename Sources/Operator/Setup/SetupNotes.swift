@@ -58,14 +58,8 @@ struct SetupNotes {
       return ["Without --pause, a planned stop of Vault fails the calls that are just reaching it."]
     }
     var lines = [
-      "Port \(port) has no authentication. Allow only this host, the Vault nodes and Prometheus:",
-      // Without the flush, a second run would append its `accept` after the first run's `drop`.
-      "  nft 'table inet vault_redirector; flush table inet vault_redirector;",
-      "    table inet vault_redirector { chain admin { type filter hook input priority 0;",
-      "    iif lo accept; ip saddr { VAULT_NODES, PROMETHEUS } accept; tcp dport \(port) drop; }; }'",
-      "For IPv6 addresses, write `ip6 saddr` in place of `ip saddr`. If you have both kinds, give",
-      "each its own `accept` rule. To change the addresses, repeat the command with all of them.",
-      "The rule ends at a reboot unless you save it: see \"Protect the admin port\" in operations.md.",
+      "Port \(port) has no authentication. Allow only this host, the Vault nodes and Prometheus,",
+      "in your security group or firewall: see \"Protect the admin port\" in operations.md.",
     ]
     if !pause.pausesHere {
       lines += [
