@@ -1,6 +1,7 @@
 """No rotation by the manual, a hook or the AWS module takes clients down."""
 
 import datetime
+import shlex
 import shutil
 
 import pytest
@@ -122,7 +123,8 @@ def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
             clients.wait()
 
         # The previous pair survives a repeated command.
-        assert run(systemd, GOOD[-1], f"{INSTALL} chain.pem key.pem && {undo}")[0] == 0
+        in_dash = f"dash -c {shlex.quote(undo)}"
+        assert run(systemd, GOOD[-1], f"{INSTALL} chain.pem key.pem && {in_dash}")[0] == 0
         assert leaf(systemd, tls) == leaf_of(candidates / GOOD[-2] / "chain.pem")
         clients.wait()
         clients.stop(systemd, SOCKET)
