@@ -190,7 +190,7 @@ def every_replica_is_replaced(nomad: Nomad):
     for allocation in before:
         events = nomad.get(f"allocation/{allocation}")["TaskStates"]["redirector"]["Events"]
         last = [event for event in events if event["Type"] == "Terminated"][-1]
-        assert (last["ExitCode"], last["Signal"]) == (0, 0), "not a graceful shutdown"
+        assert (last["ExitCode"], last["Signal"]) == (0, 0), last["DisplayMessage"]
 
 
 def test_replicas_are_registered_and_pass_their_checks(nomad):
