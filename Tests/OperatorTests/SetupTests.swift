@@ -46,7 +46,7 @@ private let unprobed = ClusterFinding(
       host.systemctlCalls == [
         "daemon-reload", "enable \(socket) \(service)", "start \(socket) \(service)",
       ])
-    #expect(host.hasPrinted("iif lo accept"))
+    #expect(host.hasPrinted("Port 9090 has no authentication"))
     #expect(host.output.last?.hasPrefix("changed:") == true)
   }
 
