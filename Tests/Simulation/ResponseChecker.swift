@@ -142,11 +142,20 @@ struct ResponseChecker {
     let limit = world.settings.requestsPerConnectionMax
     let isAtRequestLimit = limit > 0 && served >= limit
     let mustClose = !expected.keepsAlive || isAtRequestLimit
-    let mayClose = world.isDraining || world.mayBeSaturated
+    let mayClose =
+      world.isDraining || world.mayBeSaturated || mayEndAHold(response, expected, world.settings)
     guard response.hasConnectionClose == mustClose || (response.hasConnectionClose && mayClose)
     else {
       throw mismatch(mustClose ? "the connection must close" : "the connection must not close")
     }
+  }
+
+  /// Whether this can be the response at the end of a hold, which closes its connection.
+  private func mayEndAHold(
+    _ response: ReceivedResponse, _ expected: Expectation, _ settings: Settings
+  ) -> Bool {
+    if case .health = expected.outcome { return false }
+    return response.status == 503 && settings.holdSeconds > 0 && settings.heldMax > 0
   }
 
   /// With a small receive buffer, a long head arrives in pieces, and the kernel's timers decide

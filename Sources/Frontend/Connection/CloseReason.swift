@@ -7,13 +7,13 @@ package enum CloseReason: String, Sendable, CaseIterable {
   case noData = "no_data"
   /// The client closed the connection after its responses, or in the middle of a request.
   case endOfStream = "eof"
-  /// Closed after a response: the client asked for that, sent `Expect: 100-continue`, or reached
-  /// the limit of requests.
+  /// Closed after a response: the client asked for that, sent `Expect: 100-continue`, reached the
+  /// limit of requests, or was held until its hold expired.
   case responded = "answered"
   case keepAliveTimeout = "keepalive"
   /// It was idle or stalled, and a new connection needed its slot.
   case evicted = "reclaimed"
-  /// Closed in an orderly way during a drain or a stop.
+  /// Closed in an orderly way during a drain, a quick restart or a stop.
   case drained = "shutdown"
   /// Force-closed with a request in flight.
   case shutdownTimeout = "shutdown_timeout"

@@ -113,8 +113,9 @@ struct HTTPExchange {
     let holds = context.capacity.holds
     let canHold =
       context.now < context.drain.holdsEnd && (heldSince != nil || holds.inUse < holds.limit)
+    let keepsAlive = mayKeepAlive(head, hasHoldExpired: heldSince != nil && !mayHold)
     let settings = ResponseContext(
-      keepsAlive: mayKeepAlive(head), version: head.version, isHead: head.method == .head,
+      keepsAlive: keepsAlive, version: head.version, isHead: head.method == .head,
       date: context.date, mayHold: mayHold && canHold, isDraining: context.drain.isDraining)
     let responder = service.responder
     service.peerAwareResponder?.peer = peer.address
@@ -183,19 +184,21 @@ struct HTTPExchange {
     }
   }
 
-  private func mayKeepAlive(_ head: RequestHead) -> Bool {
+  private func mayKeepAlive(_ head: RequestHead, hasHoldExpired: Bool) -> Bool {
     // After a final response to `Expect: 100-continue`, the server cannot tell whether a body or
     // the next request follows (RFC 9110 §10.1.1).
     guard head.keepsAlive, !head.expectsContinue, !isBodyTooLarge(head) else { return false }
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
+    // Another redirector may know the active node, and only a new connection can reach that one.
+    if hasHoldExpired { return hasMore(after: head) }
     guard context.drain.closesConnections, !hasMore(after: head) else { return true }
     return !context.drain.closesAfterResponse(
       peer.token, isCongested: context.isCongested, now: context.now)
   }
 
-  /// Whether the client has pipelined something after this whole request, which a drain still
-  /// serves. A request after an unfinished body is not served, and its client knows that it may
+  /// Whether the client has pipelined something after this whole request, which is served before
+  /// a close. A request after an unfinished body is not served, and its client knows that it may
   /// send it again (RFC 9112 §9.3.2).
   private func hasMore(after head: RequestHead) -> Bool {
     var body = BodyDiscard(head.framing, limits: context.limits)

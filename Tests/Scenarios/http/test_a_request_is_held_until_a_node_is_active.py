@@ -85,8 +85,8 @@ def test_a_body_that_is_here_already_does_not_disturb(holding, dial, standby):
 
 def test_at_the_end_it_is_a_503(holding, dial):
     run = holding(hold="0.3")
-    with dial(run, seconds=60) as connection:
-        for _ in range(2):
+    for _ in range(2):
+        with dial(run, seconds=60) as connection:
             began = time.monotonic()
             response = connection.request("GET", "/v1/x")
             assert response.status == 503
@@ -94,6 +94,8 @@ def test_at_the_end_it_is_a_503(holding, dial):
             assert json.loads(response.body)["errors"]
             # Not earlier than --hold; how much later depends on the machine.
             assert time.monotonic() - began >= 0.29
+            assert response["Connection"] == "close"
+            assert connection.read_to_end() == b""
     assert scrape(run)("http_requests_held_total") == 2
 
 
