@@ -1,10 +1,26 @@
+import Handover
+import Redirect
 import Serving
 import Sys
 
-/// Which stage of a shutdown follows which, and when.
+/// With which stage a shutdown begins, which stage follows which, and when.
+///
+/// ```
+/// signal ─► preparingRestart ─► restarting ──────────┐
+///   │              ▼                                 ▼
+///   └─────────► draining ─► finishingRelays ─► stopping ─► forceClosing
+/// ```
+///
+/// `preparingRestart` and `finishingRelays` are skipped if they have nothing to do.
 struct ShutdownSequence {
+  /// How long responses close their connections before a quick restart. The stop then closes only
+  /// connections that have been idle for this long, and clients check those before they use them:
+  /// Apache HttpClient does so after two seconds.
+  static let preparationTime = Duration.seconds(3)
+
   let drainDelay: Duration
   let timeout: Duration
+  let quickRestart: QuickRestart
 
   /// Which ports still have clients, or accept them.
   struct OpenPorts {
@@ -12,11 +28,45 @@ struct ShutdownSequence {
     var relays: Bool
   }
 
+  struct Step: Equatable {
+    var stage: Lifecycle.Stage
+    /// Set if this stage is a drain in place of a quick restart.
+    var drainReason: DrainReason?
+  }
+
+  /// What the first SIGTERM or SIGINT begins.
+  ///
+  /// - Parameter hasConnections: whether a client port has an open connection.
+  func first(
+    after stage: Lifecycle.Stage, permit: RestartPermit?, hasConnections: Bool,
+    destination: Destination, now: MonotonicTime
+  ) -> Step {
+    guard let permit else { return drain(after: stage, reason: nil, now: now) }
+    if let reason = quickRestart.drainReason(despite: permit) {
+      return drain(after: stage, reason: reason, now: now)
+    }
+    if destination.suspicion == .lasting { return drain(after: stage, reason: .failover, now: now) }
+    if stage.drainStart != nil { return drain(after: stage, reason: .drainHasBegun, now: now) }
+    let hasTarget = destination.node != nil
+    if hasTarget, hasConnections {
+      return Step(stage: .preparingRestart(until: now + Self.preparationTime, drainStart: nil))
+    }
+    // The next process has a target. If this process has none, its held requests wait in vain.
+    return Step(stage: .restarting(schedule(from: now), keepsHolds: hasTarget))
+  }
+
+  /// The longest time from the first stage to `forceClosing`.
+  func timeMax(from first: Lifecycle.Stage) -> Duration {
+    guard case .preparingRestart = first else { return drainDelay + timeout }
+    return Self.preparationTime + drainDelay + timeout
+  }
+
   /// Nil if time alone does not end this stage.
   func end(of stage: Lifecycle.Stage, open: OpenPorts) -> MonotonicTime? {
     switch stage {
     case .draining(let since, isFinal: true): since + drainDelay
     case .finishingRelays(let schedule): open.relays ? schedule.lastSecond : .zero
+    case .preparingRestart(let end, _): end
     case .restarting(let schedule, _): open.redirects ? schedule.deadline : .zero
     case .stopping(let schedule): schedule.deadline
     case .running, .draining, .forceClosing: nil
@@ -24,18 +74,36 @@ struct ShutdownSequence {
   }
 
   /// Nil while the stage lasts.
-  func next(after stage: Lifecycle.Stage, open: OpenPorts, now: MonotonicTime) -> Lifecycle.Stage? {
+  func next(
+    after stage: Lifecycle.Stage, open: OpenPorts, destination: Destination, now: MonotonicTime
+  ) -> Step? {
     guard let end = end(of: stage, open: open), now >= end else { return nil }
     switch stage {
+    case .preparingRestart:
+      // There was a target at the signal, so a missing one means an election.
+      let isFailover = destination.node == nil || destination.suspicion == .lasting
+      if isFailover { return drain(after: stage, reason: .failover, now: now) }
+      if stage.drainStart != nil { return drain(after: stage, reason: .drainHasBegun, now: now) }
+      return Step(stage: .restarting(schedule(from: now), keepsHolds: true))
     case .draining:
-      let schedule = StopSchedule(start: now, timeout: timeout)
-      return open.relays ? .finishingRelays(schedule) : .stopping(schedule)
+      let schedule = schedule(from: now)
+      return Step(stage: open.relays ? .finishingRelays(schedule) : .stopping(schedule))
     case .finishingRelays(let schedule), .restarting(let schedule, _):
-      return .stopping(schedule)
+      return Step(stage: .stopping(schedule))
     case .stopping:
-      return .forceClosing
+      return Step(stage: .forceClosing)
     case .running, .forceClosing:
       return nil
     }
+  }
+
+  /// The last drain. One that has already begun counts towards its time.
+  private func drain(after stage: Lifecycle.Stage, reason: DrainReason?, now: MonotonicTime) -> Step
+  {
+    Step(stage: .draining(since: stage.drainStart ?? now, isFinal: true), drainReason: reason)
+  }
+
+  private func schedule(from start: MonotonicTime) -> StopSchedule {
+    StopSchedule(start: start, timeout: timeout)
   }
 }

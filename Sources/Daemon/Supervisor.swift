@@ -54,7 +54,8 @@ final class Supervisor {
     parts = try Components(configuration)
     shutdown = ShutdownSequence(
       drainDelay: configuration.drainDelay,
-      timeout: .nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds))
+      timeout: .nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds),
+      quickRestart: QuickRestart(configuration))
     failoverLog = FailoverLog(parts.log)
   }
 
@@ -134,7 +135,10 @@ final class Supervisor {
         case Self.finishedToken:
           parts.loopEnded.clear()
           // The process does not run with only some of its loops.
-          if parts.groups.contains(where: { $0.error != nil }) { enter(.forceClosing) }
+          if parts.groups.contains(where: { $0.error != nil }) {
+            lifecycle.enter(.forceClosing)
+            wakeLoops()
+          }
         case Self.reloadedToken: endReload()
         default: handle(try parts.signals.next())
         }
@@ -207,35 +211,24 @@ final class Supervisor {
           that signals this process in addition to systemd
           """, code: 128 + signal)
       }
-      // Health checks fail before systemd is notified.
-      if beginQuickRestart() {
-        log.info(.stopping, "restarting without a drain: finishing in-flight requests")
-      } else {
-        lifecycle.shutDown(now: .now())
-        log.info(.stopping, "stopping: finishing in-flight requests")
-      }
-      parts.systemd?.stopping(within: shutdown.drainDelay + shutdown.timeout + Self.endTimeMax)
+      beginShutdown()
       advanceShutdown()
     }
   }
 
   // MARK: Shutdown
 
-  /// - Returns: false if the process has to drain.
-  private func beginQuickRestart() -> Bool {
-    guard let permit = RestartHandover(environment: configuration.environment)?.takePermit() else {
-      return false
+  private func beginShutdown() {
+    let permit = RestartHandover(environment: configuration.environment)?.takePermit()
+    let hasConnections = parts.redirects.clientLoops.slots.inUse > 0
+    let destination = parts.cell.destination.load()
+    // Health checks fail before systemd is notified.
+    advance { stage in
+      shutdown.first(
+        after: stage, permit: permit, hasConnections: hasConnections, destination: destination,
+        now: .now())
     }
-    let reason = QuickRestart(configuration).begin(
-      permit, destination: parts.cell.destination.load(), lifecycle,
-      StopSchedule(start: .now(), timeout: shutdown.timeout))
-    if let reason {
-      parts.lifecycleLog.info(
-        .stopping, "\(DrainReason.heading)", metadata: ["reason": "\(reason)"])
-      return false
-    }
-    for group in parts.groups { group.wake() }
-    return true
+    parts.systemd?.stopping(within: shutdown.timeMax(from: lifecycle.stage) + Self.endTimeMax)
   }
 
   private var openPorts: ShutdownSequence.OpenPorts {
@@ -254,20 +247,41 @@ final class Supervisor {
   }
 
   private func advanceShutdown() {
-    let now = MonotonicTime.now()
-    guard let next = shutdown.next(after: lifecycle.stage, open: openPorts, now: now) else {
-      return
-    }
-    if next == .forceClosing {
-      log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
-      // Workers that do not hang have until then to respond to their held requests.
-      nextCheck = now + .seconds(1)
-    }
-    enter(next)
+    let open = openPorts
+    let destination = parts.cell.destination.load()
+    advance { shutdown.next(after: $0, open: open, destination: destination, now: .now()) }
   }
 
-  private func enter(_ stage: Lifecycle.Stage) {
-    lifecycle.enter(stage)
+  /// Applies the step that follows the current stage, if there is one, and logs it.
+  private func advance(by nextStep: (Lifecycle.Stage) -> ShutdownSequence.Step?) {
+    var step: ShutdownSequence.Step?
+    lifecycle.advance { stage in
+      step = nextStep(stage)
+      return step?.stage
+    }
+    guard let step else { return }
+    wakeLoops()
+    if let reason = step.drainReason {
+      parts.lifecycleLog.info(
+        .stopping, "\(DrainReason.heading)", metadata: ["reason": "\(reason)"])
+    }
+    switch step.stage {
+    case .preparingRestart:
+      log.info(.stopping, "preparing to restart: responses close their connections")
+    case .restarting:
+      log.info(.stopping, "restarting without a drain: finishing in-flight requests")
+    case .draining:
+      log.info(.stopping, "stopping: finishing in-flight requests")
+    case .forceClosing:
+      log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
+      // Workers that do not hang have until then to respond to their held requests.
+      nextCheck = .now() + .seconds(1)
+    case .running, .finishingRelays, .stopping:
+      break
+    }
+  }
+
+  private func wakeLoops() {
     for group in parts.groups { group.wake() }
   }
 

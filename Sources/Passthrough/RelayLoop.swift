@@ -85,7 +85,7 @@ package final class RelayLoop: ConnectionSink {
     }
     acceptor.relieveSaturation(into: self)
     switch group.lifecycle.stage {
-    case .running, .draining: break
+    case .running, .draining, .preparingRestart: break
     case .finishingRelays(let schedule), .restarting(let schedule, _), .stopping(let schedule):
       beginStop(schedule)
     case .forceClosing:

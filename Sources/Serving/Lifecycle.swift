@@ -11,6 +11,9 @@ package final class Lifecycle: Sendable {
     case draining(since: MonotonicTime, isFinal: Bool)
     /// The passthrough port stops. That can take long, so the HTTP ports serve as in a drain.
     case finishingRelays(StopSchedule)
+    /// Before a quick restart is decided. Responses close their connections, and health checks pass
+    /// unless an operator starts a drain, which is then final.
+    case preparingRestart(until: MonotonicTime, drainStart: MonotonicTime?)
     /// In place of a drain, when a new process follows at once. The client ports stop, and health
     /// checks pass meanwhile. Without `keepsHolds`, no request is held any longer.
     case restarting(StopSchedule, keepsHolds: Bool)
@@ -20,8 +23,9 @@ package final class Lifecycle: Sendable {
   }
 
   private let state = Mutex((stage: Stage.running, isStalled: false))
-  /// Follows from `state`, so that a request takes no lock.
+  // These two follow from `state`, so that a request takes no lock.
   private let failsHealth = Atomic(false)
+  private let isInQuickRestart = Atomic(false)
   private let log: Log
 
   package init(log: Log) {
@@ -33,42 +37,36 @@ package final class Lifecycle: Sendable {
   /// Whether load balancers should send new clients elsewhere.
   package var isDraining: Bool { failsHealth.load(ordering: .acquiring) }
 
+  /// Whether a quick restart is being prepared or under way, so that a new process follows at once.
+  package var isRestarting: Bool { isInQuickRestart.load(ordering: .acquiring) }
+
   /// - Returns: false if the process is shutting down, which cannot be cancelled.
   @discardableResult
   package func setDraining(_ isOn: Bool, now: MonotonicTime) -> Bool {
-    let old = update { state in
+    let (old, new) = update { state in
       switch (state.stage, isOn) {
-      case (.running, true): state.stage = .draining(since: now, isFinal: false)
-      case (.draining(_, isFinal: false), false): state.stage = .running
-      default: break
+      case (.running, true):
+        state.stage = .draining(since: now, isFinal: false)
+      case (.preparingRestart(let end, drainStart: nil), true):
+        state.stage = .preparingRestart(until: end, drainStart: now)
+      case (.draining(_, isFinal: false), false):
+        state.stage = .running
+      default:
+        break
       }
     }
-    if isOn, old == .running {
+    if new != old, isOn {
       log.warning(.drainStarted, "draining: health checks fail, so that new clients go elsewhere")
-    } else if !isOn, case .draining(_, isFinal: false) = old {
+    } else if new != old {
       log.warning(.drainEnded, "drain cancelled: health checks pass again")
     }
     return isOn || !old.isFinal
   }
 
-  /// Begins the last drain. An earlier one counts towards its time.
-  package func shutDown(now: MonotonicTime) {
-    update { state in
-      if state.stage == .running { state.stage = .draining(since: now, isFinal: true) }
-      if case .draining(let since, _) = state.stage {
-        state.stage = .draining(since: since, isFinal: true)
-      }
-    }
-  }
-
-  /// Begins a stop without a drain. The caller wakes the loops.
-  ///
-  /// - Returns: false if a drain has begun. A load balancer may have noticed it, so it is finished.
-  package func restart(_ schedule: StopSchedule, keepsHolds: Bool) -> Bool {
-    let old = update { state in
-      if state.stage == .running { state.stage = .restarting(schedule, keepsHolds: keepsHolds) }
-    }
-    return old == .running
+  /// Enters the stage that `next` chooses, if any. It runs under the lock, so a drain that another
+  /// thread starts meanwhile is not lost. The caller wakes the loops.
+  package func advance(to next: (_ current: Stage) -> Stage?) {
+    update { $0.stage = next($0.stage) ?? $0.stage }
   }
 
   /// The caller wakes the loops.
@@ -78,14 +76,16 @@ package final class Lifecycle: Sendable {
   /// another port would not notice otherwise.
   package func setStalled(_ isStalled: Bool) { update { $0.isStalled = isStalled } }
 
-  /// - Returns: the stage before the change.
   @discardableResult
-  private func update(_ change: (inout (stage: Stage, isStalled: Bool)) -> Void) -> Stage {
+  private func update(
+    _ change: (inout (stage: Stage, isStalled: Bool)) -> Void
+  ) -> (old: Stage, new: Stage) {
     state.withLock { state in
       let old = state.stage
       change(&state)
       failsHealth.store(!state.stage.passesHealth || state.isStalled, ordering: .releasing)
-      return old
+      isInQuickRestart.store(state.stage.isQuickRestart, ordering: .releasing)
+      return (old, state.stage)
     }
   }
 }
@@ -94,7 +94,24 @@ extension Lifecycle.Stage {
   package var passesHealth: Bool {
     switch self {
     case .running, .restarting: true
+    case .preparingRestart(_, let drainStart): drainStart == nil
     case .draining, .finishingRelays, .stopping, .forceClosing: false
+    }
+  }
+
+  /// When the drain of this stage began; nil if it has none.
+  package var drainStart: MonotonicTime? {
+    switch self {
+    case .draining(let since, _): since
+    case .preparingRestart(_, let drainStart): drainStart
+    case .running, .finishingRelays, .restarting, .stopping, .forceClosing: nil
+    }
+  }
+
+  fileprivate var isQuickRestart: Bool {
+    switch self {
+    case .preparingRestart, .restarting: true
+    case .running, .draining, .finishingRelays, .stopping, .forceClosing: false
     }
   }
 

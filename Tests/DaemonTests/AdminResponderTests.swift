@@ -80,7 +80,7 @@ struct AdminResponderTests {
     #expect(lifecycle.isDraining)
     #expect(try status("POST /undrain") == 200)
     #expect(!lifecycle.isDraining)
-    lifecycle.shutDown(now: .now())
+    lifecycle.enter(.draining(since: .now(), isFinal: true))
     #expect(try status("POST /undrain") == 409)
     #expect(lifecycle.isDraining)
   }

@@ -1,15 +1,11 @@
 import Configuration
 import Handover
-import Redirect
-import Serving
-import Sys
 import TestSupport
 import Testing
 
 @testable import Daemon
 
 @Suite struct RestartPermitTests {
-  private let lifecycle = Lifecycle(log: .silent)
   private let ready = QuickRestart(
     settingsDigest: "running", hasPassthroughPort: false, hasActivatedClientPorts: true)
 
@@ -18,16 +14,6 @@ import Testing
   {
     let words = line.split(separator: " ").map(String.init)
     return try DaemonConfiguration(Settings(arguments: words, environment: environment))
-  }
-
-  private func begin(
-    _ restart: QuickRestart, _ permit: RestartPermit = .verifiedBySetup,
-    destination: Destination = .missing(lastActive: nil)
-  ) -> DrainReason? {
-    let schedule = StopSchedule(start: .zero, timeout: .seconds(20))
-    let reason = restart.begin(permit, destination: destination, lifecycle, schedule)
-    #expect(lifecycle.stage.isFinal == (reason == nil))
-    return reason
   }
 
   /// The next release must write the same text, or an upgrade would drain.
@@ -40,28 +26,18 @@ import Testing
     #expect(RestartPermit(text: "2 verified") == nil)
   }
 
-  @Test(arguments: [true, false])
-  func changedSettingsDrainUnlessSetupHasVerifiedThem(isVerified: Bool) {
-    #expect(begin(ready, .settings(digest: "next")) == .changedSettings)
-    #expect(begin(ready, isVerified ? .verifiedBySetup : .settings(digest: "running")) == nil)
+  @Test func changedSettingsDrainUnlessSetupHasVerifiedThem() {
+    #expect(ready.drainReason(despite: .settings(digest: "next")) == .changedSettings)
+    #expect(ready.drainReason(despite: .settings(digest: "running")) == nil)
+    #expect(ready.drainReason(despite: .verifiedBySetup) == nil)
   }
 
-  @Test func aPortThatWouldCloseDrains() throws {
-    let seed = "--vault-seed http://a:8200"
-    #expect(begin(QuickRestart(try configure(seed))) == .ownSocket)
-    #expect(
-      begin(QuickRestart(try configure("\(seed) --passthrough-listen :8082"))) == .passthrough)
-  }
-
-  @Test func aFailoverDrains() throws {
-    let target = try #require(RedirectTarget(scheme: .https, host: "a", port: 8200))
-    let node = ActiveNode(target: target, name: "a")
-    #expect(begin(ready, destination: .suspect(node)) == .failover)
-  }
-
-  @Test func aDrainThatHasBegunIsFinished() {
-    lifecycle.setDraining(true, now: .zero)
-    #expect(begin(ready) == .drainHasBegun)
+  @Test(arguments: [
+    ("", DrainReason.ownSocket), ("--passthrough-listen :8082", .passthrough),
+  ])
+  func aPortThatWouldCloseDrains(flags: String, reason: DrainReason) throws {
+    let restart = QuickRestart(try configure("--vault-seed http://a:8200 \(flags)"))
+    #expect(restart.drainReason(despite: .verifiedBySetup) == reason)
   }
 
   @Test func aPermitIsForOneProcessAndOneStop() throws {

@@ -4,8 +4,17 @@ import Sys
 import Testing
 
 struct ShutdownSequenceTests {
-  private let sequence = ShutdownSequence(drainDelay: .seconds(10), timeout: .seconds(20))
+  private let sequence = ShutdownSequence(
+    drainDelay: .seconds(10), timeout: .seconds(20),
+    quickRestart: QuickRestart(
+      settingsDigest: "running", hasPassthroughPort: false, hasActivatedClientPorts: true))
   private let schedule = StopSchedule(start: .zero + .seconds(10), timeout: .seconds(20))
+
+  private func next(
+    after stage: Lifecycle.Stage, open: ShutdownSequence.OpenPorts, now: MonotonicTime
+  ) -> Lifecycle.Stage? {
+    sequence.next(after: stage, open: open, destination: .missing(lastActive: nil), now: now)?.stage
+  }
 
   /// The stages that follow a drain, by the second in which each begins.
   private func stages(relaysEndAt relaysEnd: Int, isFinal: Bool = true) -> [Int: Lifecycle.Stage] {
@@ -14,7 +23,7 @@ struct ShutdownSequenceTests {
     for second in 0...60 {
       let now = MonotonicTime.zero + .seconds(second)
       let open = ShutdownSequence.OpenPorts(redirects: true, relays: second < relaysEnd)
-      guard let next = sequence.next(after: stage, open: open, now: now) else { continue }
+      guard let next = next(after: stage, open: open, now: now) else { continue }
       stages[second] = next
       stage = next
     }
@@ -36,7 +45,7 @@ struct ShutdownSequenceTests {
   @Test func aRestartKeepsTheHealthPortUntilTheClientsHaveLeft() {
     func next(hasClients: Bool, at now: MonotonicTime) -> Lifecycle.Stage? {
       let open = ShutdownSequence.OpenPorts(redirects: hasClients, relays: false)
-      return sequence.next(after: .restarting(schedule, keepsHolds: true), open: open, now: now)
+      return self.next(after: .restarting(schedule, keepsHolds: true), open: open, now: now)
     }
     #expect(next(hasClients: true, at: schedule.lastSecond) == nil)
     #expect(next(hasClients: false, at: schedule.lastSecond) == .stopping(schedule))

@@ -138,6 +138,56 @@ struct DrainTests {
     #expect(client.connection.phase.isLingering)
   }
 
+  private func prepareRestart(_ fixture: WorkerFixture) throws {
+    let end = fixture.worker.now + .seconds(3)
+    fixture.lifecycle.enter(.preparingRestart(until: end, drainStart: nil))
+    fixture.control.wakeup.signal()
+    try fixture.worker.iterate(waiting: 60_000)
+  }
+
+  @Test func beforeARestartOnlyAResponseClosesAConnection() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let worker = fixture.worker
+    let clients = try (0..<2).map { _ in try Client(fixture) }
+    for client in clients { _ = try client.send() }
+    try prepareRestart(fixture)
+    #expect(try clients[0].send().hasPrefix("HTTP/1.1 200"))
+    clock.advance(by: .milliseconds(2900))
+    #expect(try Client(fixture).send().hasPrefix("HTTP/1.1 200"))
+    #expect(worker.connections.count(.idle) == 1)
+    #expect(!worker.context.drain.isDraining)
+    #expect(!worker.context.drain.isStopping)
+    withExtendedLifetime(clients) {}
+  }
+
+  /// A reconnect costs 100 ms, so a close is due every 200 ms. A drain's burst would be one close.
+  @Test func beforeARestartClosesRunASecondAheadOfTheirPace() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let worker = fixture.worker
+    let clients = try (0..<10).map { _ in try Client(fixture) }
+    worker.context.drain.noteFullHandshake(cost: .microseconds(99_750))
+    try prepareRestart(fixture)
+    for client in clients { _ = try client.send() }
+    #expect(worker.connections.count(.idle) == 4)
+    clock.advance(by: .milliseconds(400))
+    for client in clients[6...] { _ = try client.send() }
+    #expect(worker.connections.count(.idle) == 2)
+  }
+
+  /// A stop after a drain keeps both connections until later in its schedule.
+  @Test func inARestartsStopResponsesGoOnClosing() throws {
+    let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
+    let worker = fixture.worker
+    let clients = try (0..<10).map { _ in try Client(fixture) }
+    for client in clients { _ = try client.send() }
+    worker.context.drain.noteFullHandshake(cost: .milliseconds(100))
+    try restart(fixture, keepsHolds: true)
+    #expect(worker.connections.count(.idle) == 9)
+    let new = try Client(fixture)
+    for client in [new, clients[9]] { #expect(try client.send().hasPrefix("HTTP/1.1 200")) }
+    #expect(worker.connections.count(.idle) == 8)
+  }
+
   @Test(arguments: [true, false]) func aRestartMayEndTheHolds(keepsHolds: Bool) throws {
     let fixture = try WorkerFixture(time: clock.source) { MisbehavingResponder() }
     try restart(fixture, keepsHolds: keepsHolds)
@@ -192,7 +242,7 @@ struct DrainTests {
 
   private func restart(_ fixture: WorkerFixture, keepsHolds: Bool) throws {
     let schedule = StopSchedule(start: fixture.worker.now, timeout: .seconds(20))
-    #expect(fixture.lifecycle.restart(schedule, keepsHolds: keepsHolds))
+    fixture.lifecycle.enter(.restarting(schedule, keepsHolds: keepsHolds))
     fixture.control.wakeup.signal()
     try fixture.worker.iterate(waiting: 60_000)
   }

@@ -7,21 +7,24 @@ import Testing
 struct LifecycleTests {
   private let lifecycle = Lifecycle(log: .silent)
 
-  @Test func aShutdownKeepsTheTimeOfAnEarlierDrainAndCannotBeCancelled() {
-    lifecycle.setDraining(true, now: .zero)
-    lifecycle.shutDown(now: .zero + .seconds(5))
+  @Test func theLastDrainCannotBeCancelled() {
+    lifecycle.enter(.draining(since: .zero, isFinal: true))
     #expect(!lifecycle.setDraining(false, now: .zero))
-    #expect(lifecycle.setDraining(true, now: .zero))
+    #expect(lifecycle.setDraining(true, now: .zero + .seconds(5)))
     #expect(lifecycle.stage == .draining(since: .zero, isFinal: true))
     #expect(lifecycle.isDraining)
   }
 
-  @Test(arguments: [false, true]) func aRestartBeginsNoDrainButFinishesOne(isDraining: Bool) {
-    lifecycle.setDraining(isDraining, now: .zero)
-    let schedule = StopSchedule(start: .zero, timeout: .seconds(20))
-    #expect(lifecycle.restart(schedule, keepsHolds: true) == !isDraining)
-    #expect(lifecycle.isDraining == isDraining)
-    #expect(lifecycle.stage.isFinal == !isDraining)
+  @Test func aDrainInARestartsPreparationFailsHealthAtOnceAndCannotBeCancelled() {
+    let end = MonotonicTime.zero + .seconds(3)
+    let start = MonotonicTime.zero + .seconds(1)
+    lifecycle.enter(.preparingRestart(until: end, drainStart: nil))
+    #expect(!lifecycle.isDraining)
+    #expect(lifecycle.setDraining(true, now: start))
+    #expect(lifecycle.isDraining)
+    #expect(!lifecycle.setDraining(false, now: start))
+    #expect(lifecycle.setDraining(true, now: end))
+    #expect(lifecycle.stage == .preparingRestart(until: end, drainStart: start))
   }
 
   @Test func theEndOfAStallDoesNotEndADrain() {

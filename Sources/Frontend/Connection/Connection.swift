@@ -80,7 +80,7 @@ final class Connection {
     let drain = context.drain
     guard drain.isStopping else { return usual }
     if phase.isHolding { return min(usual, drain.holdsEnd) }
-    if phase == .handshaking, drain.isRestart, isInFlight {
+    if phase == .handshaking, drain.isRestarting, isInFlight {
       return min(usual, drain.handshakeEnd(waitingSince: since))
     }
     if phase == .readingHead(.idle) {

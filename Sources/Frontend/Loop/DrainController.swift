@@ -1,7 +1,7 @@
 import Serving
 import Sys
 
-/// Decides when a worker closes each connection during a drain and a stop.
+/// Decides when a worker closes each connection during a drain, a quick restart and a stop.
 ///
 /// Clients reconnect at once, and come back here until their load balancer has noticed. If every
 /// response closed its connection, every request would cost a TLS handshake. So connections are
@@ -9,6 +9,8 @@ import Sys
 final class DrainController {
   /// How far closes may run ahead of their pace, so that a few connections close at once.
   private static let burst: Duration = .milliseconds(100)
+  /// The same in a quick restart, where a connection that stays open is soon closed while idle.
+  private static let restartBurst: Duration = .seconds(1)
   /// What a new connection costs besides the response to its ClientHello.
   private static let connectionCost: Duration = .microseconds(250)
   /// How long connections stay after the workers have stopped accepting, so that a response can
@@ -25,7 +27,7 @@ final class DrainController {
   private let hasTLS: Bool
   /// A moving average.
   private var handshakeCost: Duration?
-  /// During a drain: the time up to which closes have used up their pace.
+  /// During a drain or a restart: the time up to which closes have used up their pace.
   private var pacedUntil = MonotonicTime.zero
   /// During a stop: when each connection that was open at its start is closed, by token.
   private var schedule: [UInt64: MonotonicTime] = [:]
@@ -38,8 +40,6 @@ final class DrainController {
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
   /// Whether this worker has begun to stop.
   private(set) var isStopping = false
-  /// The stop is a quick restart, so no load balancer has sent new clients elsewhere.
-  var isRestart = false
   private var isForceClosing = false
 
   init(state: FrontendState, timeouts: FrontendLimits.Timeouts, hasTLS: Bool) {
@@ -51,8 +51,11 @@ final class DrainController {
   /// Health checks fail. This holds for all workers from the same moment.
   var isDraining: Bool { state.lifecycle.isDraining }
 
+  /// A quick restart is being prepared or under way, so no load balancer sends new clients elsewhere.
+  var isRestarting: Bool { state.lifecycle.isRestarting }
+
   /// Responses may close their connections. In a restart they do so while health checks pass.
-  var closesConnections: Bool { isStopping || isDraining }
+  var closesConnections: Bool { isStopping || isDraining || isRestarting }
 
   func noteFullHandshake(cost: Duration) {
     handshakeCost = handshakeCost.map { $0 + (cost - $0) / 8 } ?? cost
@@ -109,11 +112,18 @@ final class DrainController {
   func closesAfterResponse(_ token: UInt64, isCongested: Bool, now: MonotonicTime) -> Bool {
     if isForceClosing { return true }
     if isStopping {
-      guard let closeTime = schedule[token] else { return now >= state.schedulesEnd }
-      return closeTime - now <= lead
+      if isCloseDue(token, now: now) { return true }
+      // After a drain, the busy clients have left. In a restart they are still here.
+      guard isRestarting else { return false }
     }
-    guard !isCongested, pacedUntil - now <= Self.burst else { return false }
+    let burst = isRestarting ? Self.restartBurst : Self.burst
+    guard !isCongested, pacedUntil - now <= burst else { return false }
     pacedUntil = max(pacedUntil, now) + pace
     return true
+  }
+
+  private func isCloseDue(_ token: UInt64, now: MonotonicTime) -> Bool {
+    guard let closeTime = schedule[token] else { return now >= state.schedulesEnd }
+    return closeTime - now <= lead
   }
 }

@@ -106,10 +106,9 @@ final class Worker: ConnectionSink {
     }
     acceptor.relieveSaturation(into: self)
     switch state.lifecycle.stage {
-    case .running, .draining, .finishingRelays: break
+    case .running, .draining, .finishingRelays, .preparingRestart: break
     case .restarting(let schedule, let keepsHolds):
       guard servesClients else { break }
-      context.drain.isRestart = true
       beginStop(deadline: schedule.deadline, keepsHolds: keepsHolds)
     case .stopping(let schedule): beginStop(deadline: schedule.deadline, keepsHolds: true)
     case .forceClosing: forceClose()

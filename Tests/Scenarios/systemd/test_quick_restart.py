@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import functools
 import ipaddress
 import pathlib
 import re
@@ -11,8 +12,10 @@ import time
 import pytest
 
 from harness.authority import Authority
+from harness.background import repeating
 from harness.http import Connection
 from harness.polling import wait_until
+from harness.pooling import KeptConnection
 from harness.systemd import UNIT, Systemd, obstacle
 from harness.tls import fetch
 from harness.vault import StandInVault
@@ -176,20 +179,10 @@ def sockets_in_time_wait():
     return int(re.search(r" tw (\d+)", statistics)[1])
 
 
-@pytest.mark.parametrize(("idle", "time_wait"), [
-    (200, 0), pytest.param(5000, 0, marks=pytest.mark.slow),
-    pytest.param(200, 130_000, marks=[pytest.mark.slow, pytest.mark.alone])])
-def test_new_clients_are_served_while_idle_connections_close(
-    service, many_descriptors, idle, time_wait
-):
-    """Prints how long they waited. The pool's clients never read again, as in Python."""
-    service.start(SOCKET)
+def restart_beside_new_clients(service, label):
+    """Prints how long the restart took, and how long new clients waited."""
     waits, checks = [], []
-    with contextlib.ExitStack() as pool, concurrent.futures.ThreadPoolExecutor() as threads:
-        for _ in range(idle):
-            connection = pool.enter_context(Connection(8080, tls=service.tls))
-            assert connection.request("GET", "/v1/a").status == 307
-        leave_in_time_wait(time_wait)
+    with concurrent.futures.ThreadPoolExecutor() as threads:
         began = time.monotonic()
         restart = threads.submit(service.systemd.systemctl, "restart")
         while not restart.done():
@@ -199,8 +192,63 @@ def test_new_clients_are_served_while_idle_connections_close(
             checks.append(service.health())
             concurrent.futures.wait([restart], timeout=0.02)
         restart.result()
-        print(f"{idle} idle: restart {time.monotonic() - began:.2f} s,"
-              f" longest wait {max(waits):.2f} s, {len(waits)} calls;"
-              f" {sockets_in_time_wait()} sockets in TIME_WAIT at its end")
+    print(f"{label}: restart {time.monotonic() - began:.2f} s,"
+          f" longest wait {max(waits):.2f} s, {len(waits)} calls;"
+          f" {sockets_in_time_wait()} sockets in TIME_WAIT at its end")
     # A call between two checks returns only once a process serves.
     assert all(200 in pair for pair in zip(checks, checks[1:], strict=False)), checks
+
+
+@contextlib.contextmanager
+def idle_connections(service, count):
+    """Their clients never read again, as in Python."""
+    with contextlib.ExitStack() as pool:
+        for _ in range(count):
+            connection = pool.enter_context(Connection(8080, tls=service.tls))
+            assert connection.request("GET", "/v1/a").status == 307
+        yield
+
+
+@pytest.mark.parametrize(("idle", "time_wait"), [
+    (200, 0), pytest.param(5000, 0, marks=pytest.mark.slow),
+    pytest.param(200, 130_000, marks=[pytest.mark.slow, pytest.mark.alone])])
+def test_new_clients_are_served_while_idle_connections_close(
+    service, many_descriptors, idle, time_wait
+):
+    service.start(SOCKET)
+    with idle_connections(service, idle):
+        leave_in_time_wait(time_wait)
+        restart_beside_new_clients(service, f"{idle} idle")
+
+
+@pytest.mark.parametrize(("pooled", "idle"), [
+    (8, 0), pytest.param(60, 500, marks=[pytest.mark.slow, pytest.mark.alone])])
+def test_pooled_clients_lose_no_call(service, many_descriptors, pooled, idle):
+    """Each makes a call a second, so none checks its connection first."""
+    service.start(SOCKET)
+    calls = [0] * pooled
+    failures = []
+
+    def call(number, client):
+        try:
+            assert client.request("POST", "/v1/a", b"{}").status == 307
+        except Exception as error:
+            failures.append(repr(error))
+        calls[number] += 1
+
+    def wait_for_a_whole_call_of_each():
+        enough = max(calls) + 2
+        wait_until("more calls", lambda: min(calls) >= enough)
+
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(idle_connections(service, idle))
+        steps = []
+        for number in range(pooled):
+            client = stack.enter_context(KeptConnection(lambda: Connection(8080, tls=service.tls)))
+            steps.append(functools.partial(call, number, client))
+        with repeating(*steps, pause=1):
+            wait_for_a_whole_call_of_each()
+            restart_beside_new_clients(service, f"{pooled} pooled, {idle} idle")
+            wait_for_a_whole_call_of_each()
+    print(f"{len(failures)} of {sum(calls)} pooled calls failed")
+    assert failures == []
