@@ -34,6 +34,7 @@ from harness.http import Connection
 from harness.lan import Lan
 from harness.network import private_network
 from harness.polling import wait_until
+from harness.pooling import KeptConnection
 from harness.selection import named_paths
 from harness.systemd import FreshSystem, obstacle
 
@@ -49,6 +50,7 @@ ALL_NODES = "vault-nodes.example.com"
 BALANCER_NAME = "vault.example.com"
 BALANCER = "192.0.2.21"
 CLIENTS_PER_SECOND = 10
+POOLED_CLIENTS = 6
 
 SETUP_WITH_SEED = (
     "vault-redirector-setup --balancer haproxy --cert-path chain.pem --key-path key.pem"
@@ -414,8 +416,28 @@ def save_journals(site, directory):
     print(f"The hosts' journals and HAProxy's log are in {directory}.")
 
 
+class Tally:
+    """The calls of one kind of client."""
+
+    def __init__(self):
+        self.durations = []
+        self.failures = []
+
+    def report(self, title):
+        durations = self.durations or [0]
+        calls = len(self.durations) + len(self.failures)
+        print(f"{title}: {len(self.failures)} of {calls} calls failed;"
+              f" median {statistics.median(durations):.3f} s, slowest {max(durations):.1f} s")
+        for failure in self.failures:
+            print(failure)
+
+
 class Load:
-    """Starts calls at a fixed rate, however many wait. None of them is retried."""
+    """Two kinds of client, neither of which retries.
+
+    `new` clients start at a fixed rate, however many wait, and each makes one call. `pooled`
+    clients keep their connections to the balancer and to the nodes, and write once a second.
+    """
 
     def __init__(self, site, event, per_second=CLIENTS_PER_SECOND):
         self._per_second = per_second
@@ -424,26 +446,32 @@ class Load:
         self._tls = site.cluster.certificates.client_context()
         self._tls.set_ecdh_curve("prime256v1")
         self._calls = []
-        self._durations = []
         self._stopped = threading.Event()
-        self.failures = []
+        self.new = Tally()
+        self.pooled = Tally()
 
     def __enter__(self):
         self._site.wait_until_healthy()
-        self._pool = concurrent.futures.ThreadPoolExecutor(1000)
-        self._arrivals = self._pool.submit(self._arrive)
+        self._threads = concurrent.futures.ThreadPoolExecutor(1000)
+        self._loops = [self._threads.submit(self._arrive)]
+        for number in range(POOLED_CLIENTS):
+            self._loops.append(self._threads.submit(self._keep_calling, number / POOLED_CLIENTS))
         self.wait_for_more()
         return self
 
     def __exit__(self, *_):
         self._stopped.set()
-        self._arrivals.result()
-        self._pool.shutdown()
-        durations = self._durations or [0]
-        print(f"{self._event}: {len(self.failures)} of {len(self._calls)} calls failed;"
-              f" median {statistics.median(durations):.3f} s, slowest {max(durations):.1f} s")
-        for failure in self.failures:
-            print(failure)
+        for loop in self._loops:
+            loop.result()
+        self._threads.shutdown()
+        self.new.report(self._event)
+        self.pooled.report(f"{self._event}, pooled")
+
+    @property
+    def failures(self):
+        """Without those of kept connections to a node, which only that node closes."""
+        at_redirector = [each for each in self.pooled.failures if f" at {BALANCER_NAME}: " in each]
+        return self.new.failures + at_redirector
 
     def wait_for_more(self):
         last = len(self._calls) + 2 * self._per_second
@@ -460,29 +488,48 @@ class Load:
         began = time.monotonic()
         calls = self._calls
         while not self._stopped.wait(began + len(calls) / self._per_second - time.monotonic()):
-            calls.append(self._pool.submit(self._call, is_write=len(calls) % 5 == 0))
+            is_write = len(calls) % 5 == 0
+            calls.append(self._threads.submit(self._call, self._connect, is_write, self.new))
 
-    def _call(self, is_write):
+    def _keep_calling(self, delay):
+        pool = {}
+
+        def lease(name, port):
+            if name not in pool:
+                pool[name] = stack.enter_context(KeptConnection(lambda: self._connect(name, port)))
+            return contextlib.nullcontext(pool[name])
+
+        with contextlib.ExitStack() as stack:
+            while not self._stopped.wait(delay):
+                self._call(lease, True, self.pooled)
+                delay = 1
+
+    def _connect(self, name, port):
+        address = BALANCER if name == BALANCER_NAME else ADDRESSES.get(name, name)
+        return Connection(port, address, self._tls, server_hostname=name)
+
+    def _call(self, connect, is_write, tally):
+        def send(name, port):
+            with connect(name, port) as connection:
+                return connection.request(
+                    "PUT" if is_write else "GET", "/v1/kv/x",
+                    b'{"value": "x"}' if is_write else b"",
+                    X_Vault_Token=self._site.cluster.root_token)
+
         began = time.time()
         name = BALANCER_NAME
         try:
-            redirect = self._send(name, BALANCER, 443, is_write)
+            redirect = send(name, 443)
             assert redirect.status == 307, redirect.body
             node = urllib.parse.urlsplit(redirect["Location"])
             name = node.hostname
-            response = self._send(name, ADDRESSES.get(name, name), node.port, is_write)
+            response = send(name, node.port)
             assert response.status == (204 if is_write else 200), response.body
-            self._durations.append(time.time() - began)
+            tally.durations.append(time.time() - began)
         except Exception as error:
             # In the journals' format, to find its cause there.
             clock = f"{time.strftime('%T', time.localtime(began))}.{int(began % 1 * 1000):03}"
-            self.failures.append(f"{clock} +{time.time() - began:.1f} s at {name}: {error!r}")
-
-    def _send(self, name, address, port, is_write):
-        with Connection(port, address, self._tls, server_hostname=name) as connection:
-            return connection.request(
-                "PUT" if is_write else "GET", "/v1/kv/x", b'{"value": "x"}' if is_write else b"",
-                X_Vault_Token=self._site.cluster.root_token)
+            tally.failures.append(f"{clock} +{time.time() - began:.1f} s at {name}: {error!r}")
 
 
 # Consul's leader stops with the host; a redirector with a passthrough port drains as it stops.
@@ -588,7 +635,8 @@ def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
         for package in ("old.deb", "package.deb"):
             host.shell(f"dpkg --force-confold --install {package}")
             load.wait_for_recovery()
-    assert load.failures == []
+    # The upgrade restarts the old release, which cuts kept connections.
+    assert load.new.failures == []
 
 
 # Each variant learns the node's name in its own way, or relays to the node.
@@ -681,7 +729,7 @@ def test_step_down_fails_no_call(site):
 
 
 def lose_power_of_the_active_host(site, per_second):
-    """Returns the failed calls."""
+    """Returns the failed calls of new clients. A connection that is kept dies with its host."""
     site.make_active_host_lead_consul()
     with Load(site, "power loss", per_second) as load:
         host = site.active()
@@ -696,7 +744,7 @@ def lose_power_of_the_active_host(site, per_second):
         site.boot(host)
         site.cluster.unseal(host)
         load.wait_for_recovery()
-    return load.failures
+    return load.new.failures
 
 
 # Consul loses its leader at the same time.
