@@ -87,10 +87,13 @@ extension World {
     case "tls_flood": isFault = client.controlMessages <= 12
     case "overflow", "tls_error": isFault = !client.hasSentUnusualRecords
     case "shutdown":
-      // A drain must wait for a partly sent request, unless the client has half-closed.
+      // A drain must wait for a partly sent request, unless the client has half-closed, or the
+      // connection has had its last response. The client may not have read that response yet.
+      let limit = settings.requestsPerConnectionMax
+      let isAtRequestLimit = limit > 0 && close.requests >= limit
       isFault =
         client.isWellBehaved && client.hasSentPartialRequest && client.checker.isKnownToStayOpen
-        && !client.hasFinishedWriting
+        && !client.hasFinishedWriting && !isAtRequestLimit
     default: isFault = false
     }
     if isFault { throw Violation("a correct client is served", "\(client)") }
