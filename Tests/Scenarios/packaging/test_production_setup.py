@@ -423,10 +423,13 @@ class Tally:
         self.durations = []
         self.failures = []
 
+    @property
+    def calls(self):
+        return len(self.durations) + len(self.failures)
+
     def report(self, title):
         durations = self.durations or [0]
-        calls = len(self.durations) + len(self.failures)
-        print(f"{title}: {len(self.failures)} of {calls} calls failed;"
+        print(f"{title}: {len(self.failures)} of {self.calls} calls failed;"
               f" median {statistics.median(durations):.3f} s, slowest {max(durations):.1f} s")
         for failure in self.failures:
             print(failure)
@@ -453,9 +456,12 @@ class Load:
     def __enter__(self):
         self._site.wait_until_healthy()
         self._threads = concurrent.futures.ThreadPoolExecutor(1000)
-        self._loops = [self._threads.submit(self._arrive)]
-        for number in range(POOLED_CLIENTS):
-            self._loops.append(self._threads.submit(self._keep_calling, number / POOLED_CLIENTS))
+        self._loops = [
+            self._threads.submit(self._keep_calling, delay=number / POOLED_CLIENTS)
+            for number in range(POOLED_CLIENTS)]
+        # With no new client between them, the round robin gives each host its share of these.
+        wait("the pooled clients", lambda: self.pooled.calls >= POOLED_CLIENTS)
+        self._loops.append(self._threads.submit(self._arrive))
         self.wait_for_more()
         return self
 
