@@ -20,7 +20,8 @@ def test_nobody_is_reset(serving, workers):
     def is_kept_out() -> bool:
         try:
             late = stack.enter_context(Connection(run.port, seconds=0.5, source="127.0.2.1"))
-        except (TimeoutError, ConnectionRefusedError):
+        except (TimeoutError, ConnectionRefusedError, ConnectionResetError):
+            # One that came after the signal is reset if it is in the backlog when the port closes.
             return True
         late.socket.close()
         return False
