@@ -21,7 +21,7 @@ def test_nobody_is_reset(serving, workers):
         try:
             late = stack.enter_context(Connection(run.port, seconds=0.5, source="127.0.2.1"))
         except (TimeoutError, ConnectionRefusedError, ConnectionResetError):
-            # One that came after the signal is reset if it is in the backlog when the port closes.
+            # Closing the port resets a late connection that is still in the backlog.
             return True
         late.socket.close()
         return False

@@ -459,7 +459,7 @@ class Load:
         self._loops = [
             self._threads.submit(self._keep_calling, delay=number / POOLED_CLIENTS)
             for number in range(POOLED_CLIENTS)]
-        # With no new client between them, the round robin gives each host its share of these.
+        # The pooled clients connect first, so that the round robin spreads them over all hosts.
         wait("the pooled clients", lambda: self.pooled.calls >= POOLED_CLIENTS)
         self._loops.append(self._threads.submit(self._arrive))
         self.wait_for_more()
