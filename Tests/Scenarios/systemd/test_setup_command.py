@@ -116,6 +116,18 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
     assert fetch(host, certificates.client_context())[0].status == 307
 
 
+def test_nlb_s_drain_outlasts_a_daemon_reload(host, vault):
+    """The reload discards the time that the process has asked for, so the unit's must suffice."""
+    with_default_drain = command(vault).replace("--drain-delay 0", "")
+    text, code = shell(host, with_default_drain.replace("--balancer haproxy", "--balancer nlb"))
+    assert code == 0, text
+    host.systemctl("stop", "--no-block")
+    wait_until("the drain", lambda: host.show("StatusText")[0].startswith("draining: "))
+    host.run("systemctl", "daemon-reload")
+    host.systemctl("stop")
+    assert host.show("ActiveState", "Result", "ExecMainStatus") == ["inactive", "success", "0"]
+
+
 def test_vault_pauses_before_its_own_failing_stop_command(host, vault):
     def advice():
         report = json.loads(host.run("vault-redirector-diagnose", "--json"))
