@@ -229,13 +229,13 @@ fresh_system() {
   echo "$system"
 }
 
-# Makes the package of release 1.10.1 with that commit's own scripts, and prints its path. If
+# Makes the package of release 1.10.2 with that commit's own scripts, and prints its path. If
 # REDIRECTOR_OLD_BINARY names a program, that one is packed, and none is built.
 old_package() {
   local clone=$root/.build/old-release
   [ -d "$clone" ] || quietly git clone --no-checkout "$root" "$clone"
   quietly git -C "$clone" fetch "$root" # The clone may be older than the release.
-  quietly git -C "$clone" checkout --detach f0849784
+  quietly git -C "$clone" checkout --detach 32117923
   REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
     quietly "$clone/scripts/package"
   ls "$clone"/.build/package/vault-redirector_*.deb

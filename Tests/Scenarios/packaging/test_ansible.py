@@ -87,4 +87,4 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         shutil.copy(os.environ["REDIRECTOR_OLD_PACKAGE"], tmp_path / "files/vault-redirector.deb")
         # The file and the package change. Both releases have the same settings.
         assert changes() == 2
-        assert host.run("vault-redirector", "--version").split()[1] == "1.10.1"
+        assert host.run("vault-redirector", "--version").split()[1] == "1.10.2"
