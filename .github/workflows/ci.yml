@@ -26,6 +26,10 @@ jobs:
       # The tests make namespaces and boot systemd. --init reaps their orphans.
       options: --privileged --init
     steps:
+      - name: Allow user namespaces, which Ubuntu restricts
+        run: |
+          setting=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+          [ ! -e "$setting" ] || echo 0 >"$setting"
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -64,6 +68,10 @@ jobs:
       image: swift:6.3-bookworm
       options: --privileged --init
     steps:
+      - name: Allow user namespaces, which Ubuntu restricts
+        run: |
+          setting=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+          [ ! -e "$setting" ] || echo 0 >"$setting"
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -87,6 +95,10 @@ jobs:
       image: swift:6.3-bookworm
       options: --privileged --init
     steps:
+      - name: Allow user namespaces, which Ubuntu restricts
+        run: |
+          setting=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+          [ ! -e "$setting" ] || echo 0 >"$setting"
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -119,6 +131,10 @@ jobs:
       image: swift:6.3-bookworm
       options: --privileged --init
     steps:
+      - name: Allow user namespaces, which Ubuntu restricts
+        run: |
+          setting=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+          [ ! -e "$setting" ] || echo 0 >"$setting"
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
