@@ -4,6 +4,7 @@
 # common commands are system packages, for which a user at a terminal is asked first. After
 # sourcing, `root` is the path of the repository, and `python3` finds the packages in .tools/python.
 
+unset CDPATH # With it, `cd` prints its destination, and may choose another one.
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 swift=$root/scripts/lib/swift
 python_tools=$root/.tools/python

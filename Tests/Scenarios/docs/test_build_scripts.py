@@ -22,12 +22,12 @@ def run(tmp_path):
         (fakes / name).write_text(f'#!/bin/sh\necho "$PWD {name} $*" >>"{calls}"\n{body}\n')
         (fakes / name).chmod(0o755)
 
-    def run(script, version="echo 'Swift version 6.3.1'"):
+    def run(script, version="echo 'Swift version 6.3.1'", **variables):
         fake("swift", f'[ "$1" = --version ] || {{ echo {STOPPED} >&2; exit 1; }}\n{version}')
         for name in ("sudo", "apt-get", "gcc", "pkg-config"):
             fake(name, "")
         done = subprocess.run(
-            [script], cwd=tmp_path, env={"PATH": f"{fakes}:{os.environ['PATH']}"},
+            [script], cwd=tmp_path, env={"PATH": f"{fakes}:{os.environ['PATH']}", **variables},
             stdin=subprocess.DEVNULL, capture_output=True, text=True)
         assert done.returncode == 1, done.stderr
         return done.stderr, calls.read_text().splitlines()
@@ -48,6 +48,14 @@ def test_swift_builds_in_the_checkout_with_the_native_engine(run, tmp_path, vers
     assert STOPPED in errors
     assert calls[0] == f"{checkout} swift --version"
     assert calls[-1].startswith(f"{checkout} swift build --build-system native ")
+
+
+def test_an_exported_cdpath_does_not_move_the_checkout(run, tmp_path):
+    copy_scripts(tmp_path / "checkout")
+    (tmp_path / "elsewhere/checkout/scripts/lib").mkdir(parents=True)
+    errors, calls = run("checkout/scripts/build", CDPATH=f"{tmp_path}/elsewhere:.")
+    assert STOPPED in errors
+    assert calls[0] == f"{tmp_path}/checkout swift --version"
 
 
 @pytest.mark.parametrize("version, cause", [
