@@ -12,22 +12,13 @@ final class Redirector {
     let address: String?
   }
 
-  /// What the toolchain needs. Others, such as a developer's `VAULT_CACERT`, must have no effect.
-  private static let inheritedVariables: Set = [
-    "ASAN_OPTIONS", "LSAN_OPTIONS", "TSAN_OPTIONS", "LD_LIBRARY_PATH", "LLVM_PROFILE_FILE", "PATH",
-  ]
-
   let process: Subprocess
 
   init(options: [String]) throws {
     // SwiftPM puts the executable beside the test runner, whatever the scratch path.
     let runner = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
     let directory = URL(filePath: runner).deletingLastPathComponent().path
-    var command = ["env", "-i"]
-    command += ProcessInfo.processInfo.environment
-      .filter { Self.inheritedVariables.contains($0.key) }
-      .map { "\($0.key)=\($0.value)" }
-    command += ["\(directory)/vault-redirector", "-v", "--log-format", "json"]
+    var command = ["\(directory)/vault-redirector", "-v", "--log-format", "json"]
     command += ["--bind", "127.0.0.1", "--port", "0", "--admin", "127.0.0.1:0"]
     command += ["--passthrough-listen", "127.0.0.1:0"]
     process = try Subprocess(command + options)

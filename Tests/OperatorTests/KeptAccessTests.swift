@@ -177,13 +177,14 @@ import Testing
     #expect(try access(key) == kept(mode))
   }
 
-  @Test(.enabled(if: geteuid() == 0)) func noFirstKeyPassesForAJournal() throws {
+  @Test(.enabled(if: Rights.mayChown, "platform lacks the right to give a file to another user"))
+  func noFirstKeyPassesForAJournal() throws {
     try site.place(nil, at: key, owner: 0, mode: 0o604)
     #expect(try host.renew(second) == .success)
     #expect(try access(key) == Self.released)
   }
 
-  @Test(arguments: [OwnUnitSite.owner] + (geteuid() == 0 ? [0] : []))
+  @Test(arguments: [OwnUnitSite.owner] + (Rights.mayChown ? [0] : []))
   func aKeyFromAnotherDirectoryIsOnlyForItsOwnerInTheChainsFile(owner: UInt32) throws {
     let closedKey = "\(host.layout.directory)/private/key.pem"
     try site.place(first.key, at: closedKey, owner: owner, mode: 0o644)
@@ -200,7 +201,8 @@ import Testing
     #expect(try [chain, key].map(access) == [kept("400"), kept("400")])
   }
 
-  @Test(.enabled(if: geteuid() == 0)) func noBackupPassesForAJournal() throws {
+  @Test(.enabled(if: Rights.mayChown, "platform lacks the right to give a file to another user"))
+  func noBackupPassesForAJournal() throws {
     try site.place(first.key, at: key, owner: 0, mode: 0o600)
     #expect(try host.renew(second) == .success)
     #expect(

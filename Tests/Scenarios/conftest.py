@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import functools
 import os
 import pathlib
 import resource
@@ -9,12 +10,14 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from harness import rights
 from harness.authority import Authority
 from harness.certs import NO_SYSTEM_CAS, Certificates
 from harness.clock import Clock
 from harness.consul import StandInConsul, entry
 from harness.hosts import Hosts
 from harness.http import Connection
+from harness.memory import Growth
 from harness.metrics import Metrics, scrape
 from harness.openbao import Cluster
 from harness.redirector import Redirector
@@ -42,17 +45,14 @@ def binary() -> str:
 
 
 @pytest.fixture(scope="session")
-def assert_growth(pytestconfig: pytest.Config) -> Callable[..., None]:
-    """Bounds the growth of memory in a test that also checks behaviour.
+def memory_growth(pytestconfig: pytest.Config) -> Callable[..., Growth]:
+    """Bounds the growth of memory in a test that also checks behaviour: `memory_growth(run)`.
 
-    A sanitizer keeps freed memory and adds its own, so under one only the behaviour is checked.
+    Only the behaviour is checked without the right to inspect the process, or under a sanitizer,
+    which keeps freed memory and adds its own.
     """
-
-    def check(growth: int, *, below: int) -> None:
-        if not pytestconfig.option.sanitized:
-            assert growth < below
-
-    return check
+    is_measured = rights.INSPECT.is_available and not pytestconfig.option.sanitized
+    return functools.partial(Growth, is_measured=is_measured)
 
 
 @pytest.fixture(scope="session")
@@ -247,14 +247,6 @@ def cluster(
 
 
 @pytest.fixture(autouse=True)
-def clean_environment(monkeypatch: pytest.MonkeyPatch):
-    """Hides the caller's VAULT_, BAO_, CONSUL_ and proxy variables from every test."""
-    for name in list(os.environ):
-        if name.startswith(("VAULT_", "BAO_", "CONSUL_")) or name.lower().endswith("_proxy"):
-            monkeypatch.delenv(name)
-
-
-@pytest.fixture(autouse=True)
 def no_system_cas(request, monkeypatch: pytest.MonkeyPatch):
     """No default scenario needs them. Those of the tiers may download something."""
     if not tiers_of(request.node):
@@ -270,7 +262,4 @@ def clock(tmp_path: pathlib.Path) -> Clock:
 @pytest.fixture
 def hosts(tmp_path: pathlib.Path) -> Hosts:
     """Host names for a binary that is started with `prefix=hosts.prefix`."""
-    hosts = Hosts(tmp_path / "hosts")
-    if not hosts.may_be_had():
-        pytest.skip("platform lacks mount namespaces")
-    return hosts
+    return Hosts(tmp_path / "hosts")

@@ -6,7 +6,9 @@ import Testing
 
 /// A directory `shared` that a group may write, and files beside it. Each `unsafe` passes strings
 /// that the call only reads.
-@Suite(.enabled(if: geteuid() == 0, "platform lacks root, to open a file with other rights"))
+@Suite(
+  .enabled(
+    if: Rights.mayChown && Rights.maySwitchUser, "platform lacks the right to act as another user"))
 final class LinkGuardTests {
   private static let group: gid_t = 4711
 

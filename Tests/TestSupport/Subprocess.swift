@@ -11,6 +11,17 @@ package final class Subprocess {
     }
   }
 
+  /// What the toolchain needs, and what `CTestEnvironment` sets. No other variable reaches the
+  /// program, such as a developer's `VAULT_TOKEN`.
+  private static let environment: [String] = [
+    "ASAN_OPTIONS", "LSAN_OPTIONS", "TSAN_OPTIONS", "LD_LIBRARY_PATH", "LLVM_PROFILE_FILE", "PATH",
+    "SSL_CERT_FILE", "TMPDIR",
+  ].compactMap { name in
+    // The value is copied at once, and no test changes the environment.
+    guard let value = unsafe getenv(name) else { return nil }
+    return unsafe name + "=" + String(cString: value)
+  }
+
   private let process: pid_t
   private let outputPath: String
   /// Set once the process is reaped, after which its ID may belong to another.
@@ -34,8 +45,10 @@ package final class Subprocess {
     // The copies of the strings are freed after posix_spawnp(3) has returned.
     var vector = unsafe arguments.map { unsafe strdup($0) } + [nil]
     defer { unsafe vector.forEach { unsafe free($0) } }
+    var variables = unsafe Self.environment.map { unsafe strdup($0) } + [nil]
+    defer { unsafe variables.forEach { unsafe free($0) } }
     var process: pid_t = 0
-    let result = unsafe posix_spawnp(&process, arguments[0], &actions, nil, &vector, environ)
+    let result = unsafe posix_spawnp(&process, arguments[0], &actions, nil, &vector, &variables)
     if result != 0 { throw Failed(description: "cannot run \(arguments[0]): \(result)") }
     self.process = process
   }

@@ -3,13 +3,20 @@
     count.py NAME=REPORT ...
 
 A report that cannot be read counts as one failure. The exit code is 1 if a test failed, or if no
-test ran. Without root, the line before the last says how many tests were skipped for that.
+test ran. The lines before the last say how many tests were skipped for lack of rights or IPv6.
 """
 
-import os
-import re
 import sys
 import xml.etree.ElementTree
+
+# By the reasons that Tests/Scenarios/harness/rights.py gives.
+REMEDIES = {
+    "platform lacks the right": (
+        "rights; to include them, run as root, and start a container with --privileged"),
+    "platform lacks IPv6": (
+        "IPv6; to include them, enable ::1, in Docker with"
+        " --sysctl net.ipv6.conf.all.disable_ipv6=0"),
+}
 
 
 def count(report: str) -> tuple[int, int, int]:
@@ -26,11 +33,10 @@ def count(report: str) -> tuple[int, int, int]:
     return passed, failed, skipped
 
 
-def skipped_for_root(report: str) -> int:
-    """Includes tests that need namespaces, which many systems allow only to root."""
+def skip_reasons(report: str) -> list[str]:
+    """pytest gives a reason as an attribute, and Swift Testing as text."""
     skips = xml.etree.ElementTree.parse(report).iter("skipped")
-    reason = re.compile(r"platform lacks (root|(\w+ )?namespaces)")
-    return sum(bool(reason.search(skip.get("message", ""))) for skip in skips)
+    return [skip.get("message") or skip.text or "" for skip in skips]
 
 
 def closing_line(passed: int, failed: int, skipped: int) -> str:
@@ -38,19 +44,21 @@ def closing_line(passed: int, failed: int, skipped: int) -> str:
 
 
 def main() -> int:
-    total, need_root = (0, 0, 0), 0
+    total = (0, 0, 0)
+    reasons: list[str] = []
     for argument in sys.argv[1:]:
         name, report = argument.split("=", 1)
         try:
             counts = count(report)
-            need_root += skipped_for_root(report)
+            reasons += skip_reasons(report)
         except (OSError, xml.etree.ElementTree.ParseError):
             print(f"{name}: no report: the build or the run failed")
             counts = (0, 1, 0)
         print(f"{name}: {closing_line(*counts)}")
         total = tuple(map(sum, zip(total, counts)))
-    if need_root and os.geteuid() != 0:
-        print(f"{need_root} skipped for lack of root; run as root to include them")
+    for cause, remedy in REMEDIES.items():
+        if skipped := sum(cause in reason for reason in reasons):
+            print(f"{skipped} skipped for lack of {remedy}")
     print(closing_line(*total))
     return 1 if total[1] or not total[0] else 0
 

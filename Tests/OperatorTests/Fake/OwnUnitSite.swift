@@ -17,9 +17,9 @@ struct OwnUnitSite {
     }
   }
 
-  /// Without root, a test can give files only to itself, so that only their modes tell them apart.
-  static let owner = geteuid() == 0 ? 4242 : geteuid()
-  static let group = geteuid() == 0 ? 4243 : getegid()
+  /// Where a test can give files only to itself, only their modes tell them apart.
+  static let owner = Rights.mayChown ? 4242 : geteuid()
+  static let group = Rights.mayChown ? 4243 : getegid()
 
   let host = FakeHost()
   let first: Authority.Pair

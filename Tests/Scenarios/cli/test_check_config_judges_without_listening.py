@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+from harness import rights
 from harness.authority import AUTHORITY, Authority
 from harness.consul import StandInConsul, entry
 
@@ -136,7 +137,7 @@ def test_the_file_of_ticket_keys_is_judged(check, certificates, tmp_path):
         ), lines
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="platform lacks root, for chown")
+@rights.CHOWN.mark
 def test_another_user_s_file_of_ticket_keys_may_be_the_service_s(check, certificates, tmp_path):
     state = tmp_path / "state"
     words = [*tls(certificates), "--ticket-key-state"]

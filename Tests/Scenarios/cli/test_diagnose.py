@@ -8,9 +8,9 @@ import types
 
 import pytest
 
+from harness import rights
 from harness.authority import AUTHORITY, Authority, join
 from harness.consul import entry
-from harness.hosts import OWN_MOUNTS
 from harness.vault import StandInVault
 
 NAME_ONLY = "basicConstraints = CA:FALSE\nsubjectAltName = DNS:localhost\n"
@@ -55,9 +55,8 @@ def node_with(pair) -> StandInVault:
 
 @pytest.mark.parametrize("mode", ["consul", "verified", "direct", "seed", "consul's TLS"])
 def test_a_missing_ca_bundle_is_named(binary, consul, certificates, mode):
-    hide = [*OWN_MOUNTS, "sh", "-c", 'mount -t tmpfs tmpfs /etc/ssl/certs && exec "$@"', "sh"]
-    if subprocess.run([*hide, "true"], check=False).returncode != 0:
-        pytest.skip("platform lacks mount namespaces")
+    script = 'mount -t tmpfs tmpfs /etc/ssl/certs && exec "$@"'
+    hide = [*rights.own_mounts(), "sh", "-c", script, "sh"]
     with StandInVault(certificates) as vault:
         consul.set([entry("localhost", port=vault.port)])
         url = f"https://127.0.0.1:{vault.port}"

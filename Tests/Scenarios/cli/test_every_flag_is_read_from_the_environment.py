@@ -4,6 +4,8 @@ import subprocess
 
 import pytest
 
+from harness import rights
+
 CONSUL = "127.0.0.1:1"
 
 
@@ -12,14 +14,15 @@ def variables(**values):
 
 
 def test_a_server_starts_from_variables_alone(redirector, certificates):
+    second = rights.second_loopback()
     environment = variables(
-        PORT="0\r", BIND="localhost, ::1,", HTTPS="ON", CERT_PATH=f"{certificates.chain}\n",
+        PORT="0\r", BIND=f"localhost, {second},", HTTPS="ON", CERT_PATH=f"{certificates.chain}\n",
         KEY_PATH=certificates.key, HEALTH_LISTEN=":0", TLS_MIN="tls13")
     run = redirector(
         environment={**environment, "CONSUL_HTTP_ADDR": CONSUL}, port_from_environment=True,
         listeners=3)
     assert [(one.address, one.transport) for one in run.listeners] == [
-        ("127.0.0.1", "tls"), ("::1", "tls"), ("::", "plain")]
+        ("127.0.0.1", "tls"), (second, "tls"), (rights.wildcard(), "plain")]
 
 
 def test_the_command_line_wins(redirector):

@@ -10,7 +10,8 @@ import threading
 
 import pytest
 
-NOBODY = 65534
+from harness import rights
+
 
 
 def output(binary, *words, env=None, **options) -> str:
@@ -19,11 +20,13 @@ def output(binary, *words, env=None, **options) -> str:
         stderr=subprocess.STDOUT, text=True, timeout=60, check=False, **options).stdout
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="platform lacks root")
+@rights.SWITCH_USER.mark
+@rights.CHOWN.mark
 def test_an_unreadable_key_names_the_command_that_fixes_it(binary, certificates):
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         os.chmod(name, 0o755)
         program = shutil.copy(binary, name)
+        os.chmod(program, 0o755)
         chain = shutil.copy(certificates.chain, name)
         os.chmod(chain, 0o644)
         key = pathlib.Path(name, "private/Vault's key.pem")
@@ -34,7 +37,7 @@ def test_an_unreadable_key_names_the_command_that_fixes_it(binary, certificates)
         def check() -> str:
             return output(
                 program, "--check-config", "-S", "-c", chain, "-k", key, "127.0.0.1:1",
-                user=NOBODY, group=NOBODY, extra_groups=[])
+                user=rights.NOBODY, group=rights.NOBODY, extra_groups=[])
 
         text = check()
         assert "mode 700" in text and "`install -g" in text, text

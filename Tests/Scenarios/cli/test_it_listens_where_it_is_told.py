@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from harness import rights
 from harness.http import Connection
 from harness.ports import Port
 
@@ -17,13 +18,13 @@ def status(port, host):
 
 def test_the_default_takes_both_families(redirector):
     run = redirector(CONSUL)
-    assert [listener.address for listener in run.listeners] == ["::"]
-    assert status(run.port, "127.0.0.1") == status(run.port, "::1") == 503
+    assert [listener.address for listener in run.listeners] == [rights.wildcard()]
+    assert status(run.port, "127.0.0.1") == status(run.port, rights.second_loopback()) == 503
 
 
-@pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
+@pytest.mark.parametrize("address", ["127.0.0.1", pytest.param("::1", marks=rights.IPV6.mark)])
 def test_one_address_takes_no_other(redirector, address):
-    other = {"127.0.0.1": "::1", "::1": "127.0.0.1"}[address]
+    other = {"127.0.0.1": rights.second_loopback(), "::1": "127.0.0.1"}[address]
     # Reserved on both addresses: no other program listens there.
     with contextlib.closing(Port(address, other)) as kept:
         run = redirector("--bind", address, "-P", kept.number, CONSUL)
@@ -34,7 +35,7 @@ def test_one_address_takes_no_other(redirector, address):
 
 
 def test_several_addresses_on_one_port(redirector):
-    addresses = ["127.0.0.1", "127.0.0.2", "::1"]
+    addresses = ["127.0.0.1", "127.0.0.2", rights.second_loopback()]
     with contextlib.closing(Port(*addresses)) as kept:
         port = kept.number
         run = redirector(
@@ -44,6 +45,7 @@ def test_several_addresses_on_one_port(redirector):
         assert [status(port, address) for address in addresses] == [503, 503, 503]
 
 
+@rights.IPV6.mark
 def test_ipv6_any_alone_takes_no_ipv4(redirector):
     with contextlib.closing(Port("::1", "127.0.0.1")) as kept:
         run = redirector("--bind", "::", "-P", kept.number, CONSUL)

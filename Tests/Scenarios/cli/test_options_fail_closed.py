@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness.hosts import OWN_MOUNTS
+from harness import rights
 from harness.polling import wait_until
 from harness.preload import preload
 
@@ -95,9 +95,11 @@ void *malloc(unsigned long size) {
 
 @pytest.mark.no_sanitizer("replaces a function that the sanitizer intercepts")
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-@pytest.mark.parametrize("prefix", [(), (*OWN_MOUNTS, "--pid", "--fork")], ids=["", "first"])
-def test_a_stop_during_the_start_ends_it(binary, tmp_path, number, prefix):
+@pytest.mark.parametrize(
+    "is_first", [False, pytest.param(True, marks=rights.PID_NAMESPACE.mark)], ids=["", "first"])
+def test_a_stop_during_the_start_ends_it(binary, tmp_path, number, is_first):
     """Also as the first process of a container, for which the kernel has no default actions."""
+    prefix = (*rights.own_mounts(), "--pid", "--fork") if is_first else ()
     raises = RAISE.replace("SIGNALS", f"is_forbidden = 1; raise({number:d});")
     environment = preload(tmp_path, NO_MALLOC + raises)
     done = subprocess.run(

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness import handbook
+from harness import handbook, rights
 from harness.consul import StandInConsul, entry
 from harness.hosts import NAME
 from harness.network import private_network
@@ -29,7 +29,9 @@ report=$(vault-redirector-pause vault-nodes.example.com) && echo "$report" &&
 @pytest.fixture
 def start(redirector):
     """Starts a redirector in a private network, where all ports are free."""
-    addresses = [f"{OWN}/24", f"{SECOND}/24", f"{OWN_V6}/64"]
+    addresses = [f"{OWN}/24", f"{SECOND}/24"]
+    if rights.IPV6.is_available:
+        addresses.append(f"{OWN_V6}/64")
     with private_network(lan=addresses), StandInConsul() as consul:
         def start(admin, active=OWN, hold=30):
             consul.set([entry("vault-a", active)] if active else [])
@@ -60,7 +62,8 @@ def test_every_address_of_every_name_is_paused(start, hosts, monkeypatch):
 
 
 @pytest.mark.parametrize(("admin", "name", "active"), [
-    ("[::1]:9090", "[::1]", OWN_V6), (":9090", "127.0.0.1", OWN),
+    pytest.param("[::1]:9090", "[::1]", OWN_V6, marks=rights.IPV6.mark),
+    (":9090", "127.0.0.1", OWN),
     ("127.0.0.1:9090", "127.0.0.1", "127.0.0.1")])
 def test_the_active_node_pauses_a_redirector_on_its_host(start, admin, name, active):
     run = start(admin, active)
@@ -78,8 +81,10 @@ def test_without_a_hold_it_says_that_nobody_is_held(start):
 
 
 @pytest.mark.parametrize(("host", "active"), [
-    ("127.0.0.1", OTHER_HOST), ("127.0.0.1", OTHER_HOST_V6), ("[::1]", OTHER_HOST),
-    ("[::1]", OTHER_HOST_V6), (OWN, OTHER_HOST), ("127.0.0.1", None)])
+    ("127.0.0.1", OTHER_HOST), ("127.0.0.1", OTHER_HOST_V6),
+    pytest.param("[::1]", OTHER_HOST, marks=rights.IPV6.mark),
+    pytest.param("[::1]", OTHER_HOST_V6, marks=rights.IPV6.mark),
+    (OWN, OTHER_HOST), ("127.0.0.1", None)])
 def test_a_standby_holds_nobody(start, host, active):
     start(f"{host}:9090", active)
     assert pause(host) == {f"{host}:9090": "skipped"}
@@ -87,6 +92,7 @@ def test_a_standby_holds_nobody(start, host, active):
     assert "vault_redirector_pauses_total 0" in metrics
 
 
+@rights.NETWORK_SYSCTL.mark
 def test_a_standby_that_may_bind_any_address_holds_nobody(start):
     """Hosts with keepalived often have this setting. It applies to the private network only."""
     start("127.0.0.1:9090", OTHER_HOST)

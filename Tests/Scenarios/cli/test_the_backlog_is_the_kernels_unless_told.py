@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from harness import rights
 from harness.metrics import scrape
 
 SOMAXCONN = pathlib.Path("/proc/sys/net/core/somaxconn")  # Each network namespace has its own.
@@ -34,8 +35,8 @@ def backlogs(run) -> list[int]:
 ])
 def test_of_every_address(redirector, arguments, backlog):
     run = redirector(
-        "--bind", "127.0.0.1", "--bind", "::1", "--vault-addr", "https://127.0.0.1:1", *arguments,
-        listeners=2)
+        "--bind", "127.0.0.1", "--bind", rights.second_loopback(),
+        "--vault-addr", "https://127.0.0.1:1", *arguments, listeners=2)
     assert backlogs(run) == [min(backlog, int(SOMAXCONN.read_text()))] * 2
 
 

@@ -4,9 +4,12 @@ import subprocess
 
 import pytest
 
+from harness import rights
+
 pytestmark = pytest.mark.no_sanitizer("the sanitizer needs /proc")
 
 
+@rights.BUBBLEWRAP.mark
 def test_an_option_counts(binary):
     done = subprocess.run(
         ["bwrap", "--ro-bind", "/", "/", "--dev", "/dev", "--tmpfs", "/proc", binary,

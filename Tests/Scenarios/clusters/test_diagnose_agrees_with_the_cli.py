@@ -13,7 +13,7 @@ import types
 
 import pytest
 
-from harness import real
+from harness import real, rights
 from harness.authority import NAMELESS, Authority, join
 from harness.openbao import Cluster
 from harness.polling import wait_until
@@ -47,8 +47,7 @@ PROXY_PROTOCOL = """
 """
 OTHER_NAMES = "basicConstraints=CA:FALSE\nsubjectAltName=DNS:a.example.com,DNS:b.example.com\n"
 # Root then obeys the mode of a file, like any other user.
-UNPRIVILEGED = (
-    ("setpriv", "--bounding-set", "-dac_override,-dac_read_search") if os.geteuid() == 0 else ())
+UNPRIVILEGED = rights.WITHOUT_FILE_OVERRIDE if rights.FILE_OVERRIDE.is_available else ()
 
 
 @dataclasses.dataclass(frozen=True)

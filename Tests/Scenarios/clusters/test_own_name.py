@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 
-from harness import real
+from harness import real, rights
 from harness.certs import REPOSITORY, Certificates
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
@@ -38,11 +38,12 @@ def named(tmp_path_factory):
 @pytest.fixture(scope="module")
 def own_name(tmp_path_factory):
     """The prefix for a command on that host."""
+    rights.UTS_NAMESPACE.require()
     switch = tmp_path_factory.mktemp("nss") / "nsswitch.conf"
     switch.write_text("hosts: myhostname\n")
     script = f'hostname {NAME} && mount --bind "$0" /etc/nsswitch.conf && exec "$@"'
     return ("env", f"LD_LIBRARY_PATH={REPOSITORY}/.tools/myhostname",
-            "unshare", "--mount", "--uts", "sh", "-c", script, str(switch))
+            *rights.own_mounts(), "--uts", "sh", "-c", script, str(switch))
 
 
 def call(named, method, path, body=None, port=8200, host=OWN, source=None, **fields):

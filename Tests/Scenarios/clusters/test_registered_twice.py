@@ -28,8 +28,6 @@ def definition(node):
 @pytest.fixture
 def hosts(tmp_path):
     hosts = Hosts(tmp_path / "hosts")
-    if not hosts.may_be_had():
-        pytest.skip("platform lacks mount namespaces")
     (tmp_path / "hosts").write_text(f"127.0.0.1 localhost {' '.join(NAMES)}\n")
     return hosts
 

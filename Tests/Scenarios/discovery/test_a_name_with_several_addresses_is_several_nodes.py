@@ -14,6 +14,7 @@ import subprocess
 
 import pytest
 
+from harness import rights
 from harness.certs import Certificates
 from harness.hosts import NAME, Hosts
 from harness.metrics import scrape
@@ -180,15 +181,7 @@ def test_one_address_is_a_node_of_that_name(start, hosts, nodes):
     goes_to(run, b.origin)
 
 
-def has_ipv6() -> bool:
-    try:
-        with socket.create_server(("::1", 0), family=socket.AF_INET6):
-            return True
-    except OSError:
-        return False
-
-
-@pytest.mark.skipif(not has_ipv6(), reason="platform lacks IPv6 on loopback")
+@rights.IPV6.mark
 def test_an_address_of_each_family_is_one_node(start, hosts, nodes):
     a = nodes[0]
     a.status = 200
@@ -263,7 +256,7 @@ def test_a_name_that_cannot_be_looked_up_is_looked_up_again(start, hosts, nodes)
     wait_until("its end", lambda: not warns())
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="platform lacks root, for a name server on port 53")
+@rights.LOW_PORT.mark
 def test_a_name_server_that_says_nothing_delays_nobody(redirector, named, nodes, hosts):
     """Meanwhile another name is found, a signal works, and the end does not wait for the lookup."""
     hosts.say(A)

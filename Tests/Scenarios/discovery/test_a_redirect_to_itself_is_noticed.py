@@ -5,14 +5,12 @@ If the kernel does not report these addresses, a log line says so.
 
 import os
 import pathlib
-import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 
-import pytest
-
+from harness import rights
 from harness.consul import entry
 from harness.hosts import NAME
 from harness.preload import preload
@@ -50,12 +48,7 @@ def test_a_name_that_is_ours_by_its_address(watch, consul, hosts):
     watching.follow(NAME)
 
 
-def may_have_a_network_of_its_own() -> bool:
-    return shutil.which("unshare") is not None and subprocess.run(
-        ["unshare", "-n", "true"], capture_output=True).returncode == 0
-
-
-@pytest.mark.skipif(not may_have_a_network_of_its_own(), reason="platform lacks network namespaces")
+@rights.NETWORK_NAMESPACE.mark
 def test_an_address_that_comes_later_is_ours_too(binary):
     done = subprocess.run(
         ["unshare", "-n", sys.executable, "-B", __file__, binary], capture_output=True, text=True,

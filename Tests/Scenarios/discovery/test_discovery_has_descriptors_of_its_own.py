@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from harness import rights
 from harness.http import Connection
 from harness.log import event
 from harness.metrics import scrape
@@ -67,7 +68,8 @@ def test_a_new_active_node_is_found_with_every_place_taken(binary, redirector, c
     # No health check, no accepted client and no scrape was without a descriptor.
     assert not any("unreachable" in line for line in run.lines)
     assert scrape(run)("accept_errors_total") == 0
-    assert run.descriptors() <= limit
+    if rights.COUNT_DESCRIPTORS.is_available:
+        assert run.descriptors() <= limit
     for connection in busy:
         connection.socket.close()
 
@@ -87,4 +89,5 @@ def test_the_least_limit_grows_with_the_nodes(binary, certificates):
     assert least_limit(binary, asking("10.0.0.1", names[0])) == one + 16 * 2 + 3
     assert least_limit(binary, consul) == one + 2 * 3
     assert least_limit(binary, [*consul, "--verify-target"]) == one + 16 * 2 + 16 * 3
-    assert least_limit(binary, [*asking("10.0.0.1"), "--bind", "::1"]) == one + 1
+    second = ["--bind", rights.second_loopback()]
+    assert least_limit(binary, [*asking("10.0.0.1"), *second]) == one + 1

@@ -8,6 +8,7 @@ import threading
 
 import pytest
 
+from harness import rights
 from harness.certs import Certificates
 from harness.consul import entry
 from harness.hosts import NAME
@@ -42,7 +43,7 @@ def name_server():
         yield address
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="platform lacks root, for a name server on port 53")
+@rights.LOW_PORT.mark
 @pytest.mark.parametrize("looked_up_by", ["this program", "libcurl"])
 def test_the_node_is_found(redirector, consul, hosts, name_server, tmp_path, looked_up_by):
     certificates = Certificates.make(tmp_path / "named", NAME)

@@ -12,6 +12,7 @@ import sys
 import pytest
 
 from .certs import REPOSITORY, Certificates
+from .environment import FOR_DOWNLOADS
 from .polling import wait_until
 from .ports import Port
 
@@ -39,7 +40,7 @@ json.dump(getattr(boto3.client(service), action)(**arguments), sys.stdout, defau
 
 @pytest.fixture(scope="module")
 def aws_tools():
-    subprocess.run([REPOSITORY / "scripts/lib/aws.sh"], check=True)
+    subprocess.run([REPOSITORY / "scripts/lib/aws.sh"], env=FOR_DOWNLOADS, check=True)
 
 
 class Moto:

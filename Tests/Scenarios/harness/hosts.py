@@ -1,11 +1,10 @@
 """An /etc/hosts that a test can change at any time; the machine's own resolver reads it."""
 
-import os
 import pathlib
-import subprocess
+
+from . import rights
 
 NAME = "vault.test"
-OWN_MOUNTS = ("unshare", "--mount", *([] if os.geteuid() == 0 else ["--map-root-user"]))
 
 
 class Hosts:
@@ -17,7 +16,8 @@ class Hosts:
     def __init__(self, file: pathlib.Path):
         self._file = file
         self.prefix = (
-            *OWN_MOUNTS, "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(file))
+            *rights.own_mounts(), "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"',
+            str(file))
         self.say()
 
     def say(self, *addresses: str, **names: str):
@@ -35,10 +35,7 @@ class Hosts:
         servers = self._file.with_name("resolv.conf")
         servers.write_text(f"nameserver {server}\n")
         self.prefix = (
-            *OWN_MOUNTS, "sh", "-c",
+            *rights.own_mounts(), "sh", "-c",
             'mount --bind "$0" /etc/hosts && mount --bind "$1" /etc/resolv.conf '
             '&& shift && exec "$@"',
             str(self._file), str(servers))
-
-    def may_be_had(self) -> bool:
-        return subprocess.run([*self.prefix, "true"], capture_output=True).returncode == 0

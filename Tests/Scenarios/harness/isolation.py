@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from . import rights
 from .network import private_network
 
 
@@ -16,7 +17,6 @@ from .network import private_network
 def network_of_the_worker(pytestconfig: pytest.Config) -> Iterator[None]:
     """Without the right to create a namespace, the workers share the machine's network."""
     with contextlib.ExitStack() as stack:
-        if hasattr(pytestconfig, "workerinput"):
-            with contextlib.suppress(pytest.skip.Exception):
-                stack.enter_context(private_network())
+        if hasattr(pytestconfig, "workerinput") and rights.NETWORK_NAMESPACE.is_available:
+            stack.enter_context(private_network())
         yield

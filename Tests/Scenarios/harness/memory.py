@@ -1,4 +1,4 @@
-"""The contents of a run's memory, to search for secrets."""
+"""The memory of a run: its growth, and its contents, to search for secrets."""
 
 import array
 import itertools
@@ -8,8 +8,23 @@ from collections.abc import Iterator
 from mmap import PAGESIZE
 from typing import BinaryIO
 
+from . import rights
 from .late import standing_still
-from .redirector import Redirector, for_root
+from .redirector import Redirector
+
+
+class Growth:
+    """The growth of one figure of `Redirector.memory` from now on, if `is_measured`."""
+
+    def __init__(self, run: Redirector, figure: str = "Anonymous", *, is_measured: bool) -> None:
+        self._run = run
+        self._figure = figure
+        self._before = run.memory()[figure] if is_measured else None
+
+    def assert_below(self, limit: int) -> None:
+        if self._before is not None:
+            growth = self._run.memory()[self._figure] - self._before
+            assert growth < limit, f"{self._figure} has grown by {growth} bytes, limit {limit}"
 
 
 def writable_memory(run: Redirector) -> bytes:
@@ -17,10 +32,11 @@ def writable_memory(run: Redirector) -> bytes:
 
     The process is stopped meanwhile, so that it unmaps nothing.
     """
+    rights.INSPECT.require()
     parts = []
     process = pathlib.Path(f"/proc/{run.pid}")
     with (
-        for_root(), standing_still(run), open(process / "mem", "rb", buffering=0) as memory,
+        standing_still(run), open(process / "mem", "rb", buffering=0) as memory,
         open(process / "pagemap", "rb", buffering=0) as pagemap,
     ):
         for start, end in re.findall(r"(?m)^(\w+)-(\w+) rw", (process / "maps").read_text()):

@@ -2,10 +2,9 @@
 
 import contextlib
 import ctypes
-import os
 import subprocess
 
-import pytest
+from . import rights
 
 CLONE_NEWNET = 0x40000000
 
@@ -16,10 +15,11 @@ def private_network(**interfaces: list[str]):
 
     Besides loopback, it has these interfaces with these addresses, in CIDR notation.
     """
+    rights.NETWORK_NAMESPACE.require()
     libc = ctypes.CDLL(None, use_errno=True)  # Python has os.unshare from 3.12 on.
     with open("/proc/thread-self/ns/net") as original:
         if libc.unshare(CLONE_NEWNET) != 0:
-            pytest.skip(f"platform lacks network namespaces: {os.strerror(ctypes.get_errno())}")
+            raise OSError(ctypes.get_errno(), "unshare")
         try:
             commands = ["link set lo up"]
             for name, addresses in interfaces.items():

@@ -11,6 +11,7 @@ import tempfile
 from collections.abc import Iterator
 from typing import Any
 
+from . import rights
 from .polling import wait_until
 from .ports import Port
 
@@ -37,6 +38,8 @@ class PostgreSQL:
         self._directory = tempfile.mkdtemp(prefix="postgresql-")
         self._options: dict[str, Any] = {"cwd": self._directory, "stdin": subprocess.DEVNULL}
         if os.geteuid() == 0:
+            rights.CHOWN.require()
+            rights.SWITCH_USER.require()
             user = pwd.getpwnam("nobody")
             os.chown(self._directory, user.pw_uid, user.pw_gid)
             self._options.update(user=user.pw_uid, group=user.pw_gid, extra_groups=[])

@@ -18,7 +18,6 @@ from .polling import wait_until
 from .ports import Port
 
 TOOLS = pathlib.Path(__file__).parents[3] / ".tools/hashicorp/bin"
-# Read here, because each test runs without such variables.
 PROGRAMS = {
     name: os.environ.get(f"{name.upper()}_BIN") or shutil.which(name) or shutil.which(TOOLS / name)
     for name in ("consul", "vault")}

@@ -1,6 +1,5 @@
 """The real binary as a subprocess: its ports, its log lines, its memory, its exit code."""
 
-import contextlib
 import dataclasses
 import functools
 import os
@@ -11,6 +10,7 @@ import signal
 import subprocess
 from collections.abc import Callable
 
+from . import rights
 from .polling import wait_until
 
 # As logfmt and as JSON.
@@ -36,19 +36,6 @@ def event_of(line: str) -> str | None:
     return match and match[1]
 
 
-@contextlib.contextmanager
-def for_root():
-    """Skips the test if the code in this block needs root, and the tests run as another user."""
-    try:
-        yield
-    except PermissionError as error:
-        if os.geteuid() == 0:
-            raise
-        import pytest  # Only here: scripts/demo uses this module without pytest.
-
-        pytest.skip(f"platform lacks root, to inspect a process that is not dumpable: {error}")
-
-
 class Redirector:
     """One run of the binary, with `-v`, a free port and no hold, unless the test asks for others.
 
@@ -58,8 +45,8 @@ class Redirector:
     Its standard error goes to the file `log`. The constructor returns when the run has `listeners`
     listeners; 0 is for a run that is to fail. The run inherits `descriptors`.
 
-    The program is not dumpable: only root (CAP_SYS_PTRACE) can read fd, maps, mem and smaps_rollup
-    under its /proc/PID. Tests that read them are skipped for other users. Its own user can still
+    The program is not dumpable: fd, maps, mem and smaps_rollup under its /proc/PID need
+    capabilities, and tests that read them are skipped without those. Its own user can still
     read stat, status, task and net.
     """
 
@@ -186,14 +173,14 @@ class Redirector:
 
     def memory(self) -> dict[str, int]:
         """Bytes by the kernel's names, such as `Rss`, `Anonymous` and `Private_Dirty`."""
-        with for_root():
-            rollup = pathlib.Path(f"/proc/{self.pid}/smaps_rollup").read_text()
+        rights.INSPECT.require()
+        rollup = pathlib.Path(f"/proc/{self.pid}/smaps_rollup").read_text()
         return {name: int(kib) * 1024 for name, kib in re.findall(r"(\w+): +(\d+) kB", rollup)}
 
     def descriptors(self) -> int:
         """The number of its open file descriptors."""
-        with for_root():
-            return len(os.listdir(f"/proc/{self.pid}/fd"))
+        rights.COUNT_DESCRIPTORS.require()
+        return len(os.listdir(f"/proc/{self.pid}/fd"))
 
     def connections(self) -> int:
         """The number of its clients' IPv4 connections in the kernel, half-closed ones included."""

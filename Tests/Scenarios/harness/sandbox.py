@@ -20,8 +20,8 @@ import re
 import resource
 import shlex
 import shutil
-import subprocess
 
+from . import rights
 from .certs import REPOSITORY
 from .polling import wait_until
 from .redirector import Redirector
@@ -278,12 +278,9 @@ class Sandboxed(Redirector):
 @functools.cache
 def obstacle() -> str | None:
     """Why this machine cannot make such a sandbox; None if it can."""
-    if os.geteuid() != 0:
-        return "platform lacks root, to mount a procfs and to become another user"
+    if not rights.SANDBOX.is_available:
+        return rights.SANDBOX.obstacle
     for program in ("bwrap", "systemd-analyze", "setpriv", "unshare"):
         if not shutil.which(program):
             return f"needs {program}"
-    tried = subprocess.run(
-        ["unshare", "--mount", "--net", "setpriv", "--reuid", str(USER), "--clear-groups", "bwrap",
-         "--unshare-user", "--ro-bind", "/", "/", "true"], capture_output=True, text=True)
-    return None if tried.returncode == 0 else f"platform lacks namespaces: {tried.stderr.strip()}"
+    return None

@@ -29,6 +29,7 @@ _lib.seccomp_syscall_resolve_name.argtypes = [ctypes.c_char_p]
 _lib.seccomp_rule_add_array.argtypes = [
     ctypes.c_void_p, ctypes.c_uint32, ctypes.c_int, ctypes.c_uint, ctypes.POINTER(_Comparison)]
 _lib.seccomp_export_bpf.argtypes = [ctypes.c_void_p, ctypes.c_int]
+_lib.seccomp_load.argtypes = [ctypes.c_void_p]
 
 _ALLOW, _KILL, _ERROR = 0x7FFF0000, 0x80000000, 0x00050000
 _UNEQUAL, _LESS, _EQUAL, _GREATER, _MASKED = 1, 2, 4, 6, 7
@@ -77,6 +78,9 @@ class _Program:
         result = _lib.seccomp_rule_add_array(self._context, action, number, len(rows), array)
         assert result == 0, f"{name}: {errno.errorcode[-result]}"
 
+    def load(self) -> None:
+        assert _lib.seccomp_load(self._context) == 0
+
     def write(self, path: pathlib.Path):
         with path.open("wb") as file:
             assert _lib.seccomp_export_bpf(self._context, file.fileno()) == 0
@@ -100,6 +104,10 @@ class Filters:
         allowing.write(paths[0])
         self._forbidding.write(paths[1])
         return paths
+
+    def apply_restrictions(self) -> None:
+        """Applies the forbidding program to this process and its children."""
+        self._forbidding.load()
 
     def _answer(self, code: int) -> int:
         return _KILL if self._kills else _ERROR | code

@@ -9,8 +9,10 @@ import shutil
 import subprocess
 import sys
 
+from . import rights
 from .boot import FIRST_ID
 from .certs import REPOSITORY, Certificates
+from .environment import FOR_DOWNLOADS
 from .polling import wait_until
 
 FILES = REPOSITORY / "scripts/deploy/systemd"
@@ -176,7 +178,7 @@ def fill_apt_cache(directory: str, packages: str):
     download = f"apt-get install --yes --download-only {packages}"
     subprocess.run(
         ["chroot", directory, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        check=True, stdout=subprocess.DEVNULL)
+        env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
 
 
 def _own_version() -> int:
@@ -204,17 +206,9 @@ def _network_of(process: int):
 @functools.cache
 def obstacle() -> str | None:
     """Why this machine cannot run such a container; None if it can."""
-    if os.geteuid() != 0:
-        return "platform lacks root, to make a control group"
+    if not rights.CONTAINER.is_available:
+        return rights.CONTAINER.obstacle
     for program in ("bwrap", "setpriv", "unshare", "nsenter", "/usr/lib/systemd/systemd"):
         if not shutil.which(program):
             return f"needs {program}"
-    tried = subprocess.run(
-        ["unshare", "--mount", "--propagation", "private", "sh", "-ec", f"""
-            mount -t overlay -o lowerdir=/etc:/usr overlay /mnt
-            mount -t cgroup2 cgroup2 /mnt
-            mount -t sysfs sysfs /mnt
-            setpriv --reuid {FIRST_ID} --clear-groups true
-            unshare --user --map-root-user --cgroup --net --pid --fork --mount-proc true"""],
-        capture_output=True, text=True)
-    return None if tried.returncode == 0 else f"platform lacks namespaces: {tried.stderr.strip()}"
+    return None

@@ -26,22 +26,22 @@ def send_until_nobody_takes(run, client):
             return
 
 
-def test_it_is_closed(serving, dial, transport, assert_growth):
+def test_it_is_closed(serving, dial, transport, memory_growth):
     run = serving("--write-timeout", "3", tls=transport == "tls")
     with dial(run) as warm:
         warm.request("GET", "/", Connection="close")
-    before = run.memory()["Rss"]
+    growth = memory_growth(run, "Rss")
     greedy = [dial(run) for _ in range(4)]
     for connection in greedy:
         send_until_nobody_takes(run, connection.socket)
     # Other clients are served meanwhile.
     with dial(run) as other:
         assert other.request("GET", "/").status == 307
-    assert_growth(run.memory()["Rss"] - before, below=6 << 20)
+    growth.assert_below(6 << 20)
     wait_for_count(run, "connections_closed_total", len(greedy), reason="write_timeout")
     for connection in greedy:
         connection.socket.close()
-    assert_growth(run.memory()["Rss"] - before, below=6 << 20)
+    growth.assert_below(6 << 20)
 
 
 def test_one_that_reads_slowly_is_served_whole(serving, certificates, transport):

@@ -13,20 +13,20 @@ import tempfile
 
 import pytest
 
+from harness import rights
 from harness.http import Connection
 from harness.metrics import wait_for_count
 from harness.polling import wait_until
 from harness.redirector import Redirector
 
-NOBODY = 65534
 SECRET = "hvs.not-for-other-processes"
 READ = (
     'for name in "$@"; do head -c 1 "$name" >/dev/null 2>&1 && echo "$name"; done; '
     'ls "$0" 2>/dev/null')
 
-AS_NOBODY = (
-    ("setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups")
-    if os.geteuid() == 0 else ())
+# A user who may list such a process's descriptors is privileged, and has to become another.
+AS_NOBODY = rights.AS_NOBODY if rights.COUNT_DESCRIPTORS.is_available else ()
+pytestmark = [rights.SWITCH_USER.mark, rights.CHOWN.mark] if AS_NOBODY else []
 
 
 @pytest.fixture
@@ -49,10 +49,11 @@ def readable(pid: int) -> list[str]:
 
 def test_nothing_is_to_be_seen(binary, certificates, vault, open_to_all):
     program = shutil.copy(binary, open_to_all)
+    os.chmod(program, 0o755)
     for path in (certificates.chain, certificates.key, certificates.ca):
         copy = pathlib.Path(shutil.copy(path, open_to_all))
         if AS_NOBODY:
-            os.chown(copy, NOBODY, NOBODY)
+            os.chown(copy, rights.NOBODY, rights.NOBODY)
     run = Redirector(
         "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "-c", open_to_all / "chain.pem", "-k",
         open_to_all / "key.pem", "--vault-addr", vault.origin,

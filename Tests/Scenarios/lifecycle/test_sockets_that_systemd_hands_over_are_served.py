@@ -9,10 +9,10 @@ import subprocess
 
 import pytest
 
+from harness import rights
 from harness.handing import FIRST, Handed, listening, listening_at
 from harness.http import Connection
 from harness.metrics import scrape
-from harness.redirector import for_root
 
 CONSUL = "127.0.0.1:1"
 HEALTH = "/vault-redirector-health"
@@ -31,13 +31,14 @@ def port_of(socket_: socket.socket) -> int:
 def test_clients(redirector, certificates, name):
     words = ["-S", "-c", certificates.chain, "-k", certificates.key] if name == "https" else []
     tls = certificates.client_context() if words else None
-    with Handed((name, listening()), (name, listening("::1"))) as handed:
+    second = rights.second_loopback()
+    with Handed((name, listening()), (name, listening(second))) as handed:
         run = redirector(*words, CONSUL, listeners=2, **handed.options)
         ports = [port_of(each) for each in handed.sockets]
         assert [one.port for one in run.listeners] == ports
         assert {one.transport for one in run.listeners} == {"tls" if words else "plain"}
         assert status(ports[0], "/v1/x", tls) == 503
-        with Connection(ports[1], host="::1", tls=tls) as connection:
+        with Connection(ports[1], host=second, tls=tls) as connection:
             assert connection.request("GET", "/v1/x").status == 503
 
 
@@ -52,12 +53,12 @@ def test_operators_and_health_checks(redirector):
         assert (status(health, HEALTH), status(health, "/metrics")) == (503, 404)
 
 
+@rights.INSPECT.mark
 def test_no_other_program_would_get_them(redirector):
     with Handed(("http", listening())) as handed:
         run = redirector(CONSUL, **handed.options)
-        with for_root():
-            with open(f"/proc/{run.pid}/fdinfo/{FIRST}") as file:
-                flags = int(re.search(r"flags:\s+0(\d+)", file.read())[1], 8)
+        with open(f"/proc/{run.pid}/fdinfo/{FIRST}") as file:
+            flags = int(re.search(r"flags:\s+0(\d+)", file.read())[1], 8)
         close_on_exec = 0o2000000
         assert flags & close_on_exec
 

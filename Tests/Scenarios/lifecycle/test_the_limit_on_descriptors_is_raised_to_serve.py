@@ -6,7 +6,6 @@ import subprocess
 import pytest
 
 from harness.preload import preload
-from harness.redirector import for_root
 
 CONSUL = "127.0.0.1:8500"
 PREFIX = ("prlimit", "--nofile=1000:2000")
@@ -36,8 +35,7 @@ def run(binary, *arguments, environment, prefix=PREFIX):
 
 def test_it_is_raised_to_serve(redirector):
     serving = redirector(CONSUL, prefix=PREFIX)
-    with for_root():
-        assert resource.prlimit(serving.pid, resource.RLIMIT_NOFILE) == (2000, 2000)
+    assert resource.prlimit(serving.pid, resource.RLIMIT_NOFILE) == (2000, 2000)
 
 
 @pytest.mark.no_sanitizer("replaces setrlimit")

@@ -14,10 +14,11 @@ import subprocess
 
 import pytest
 
+from harness import rights
 from harness.http import Connection
 from harness.metrics import scrape
 from harness.polling import wait_until
-from harness.redirector import LISTENING, for_root
+from harness.redirector import LISTENING
 from harness.status import status
 
 
@@ -100,6 +101,7 @@ def test_last_words_wait_for_nobody(binary, unread):
         assert done.returncode == 71
 
 
+@rights.INSPECT.mark
 def test_closed_streams_stay_out_of_use(binary):
     """Otherwise another descriptor gets the number of standard error, and the log's lines."""
     process = subprocess.Popen([
@@ -109,8 +111,7 @@ def test_closed_streams_stay_out_of_use(binary):
         tasks = pathlib.Path(f"/proc/{process.pid}/task")
         names = lambda: [path.read_text().strip() for path in tasks.glob("*/comm")]
         wait_until("a worker", lambda: "worker-0" in names())
-        with for_root():
-            streams = {os.readlink(f"/proc/{process.pid}/fd/{number}") for number in range(3)}
+        streams = {os.readlink(f"/proc/{process.pid}/fd/{number}") for number in range(3)}
         assert streams == {"/dev/null"}
     finally:
         process.kill()

@@ -31,19 +31,19 @@ int malloc_trim(size_t pad) {
 
 @pytest.mark.parametrize(("tls", "count", "bytes_each"), [
     (False, 5000, 2 << 10), (True, 1000, TLS_BYTES)])
-def test_idle(serving, dial, many_descriptors, assert_growth, tls, count, bytes_each):
+def test_idle(serving, dial, many_descriptors, memory_growth, tls, count, bytes_each):
     # Each worker keeps the buffers of its last sessions, and the kernel chooses who accepts.
     run = serving("--workers", "1", "--keep-alive-timeout", "600", tls=tls)
     with dial(run) as warm:
         warm.request("GET", "/", Connection="close")
-    before = run.memory()["Anonymous"]
+    growth = memory_growth(run)
     idle = []
     for _ in range(count):
         idle.append(dial(run, seconds=60))
         assert idle[-1].request("GET", "/").status == 307
     metrics = wait_for_count(run, "connections_active", count + 1)
     assert metrics("connections_rejected_total") == 0
-    assert_growth(run.memory()["Anonymous"] - before, below=count * bytes_each + (2 << 20))
+    growth.assert_below(count * bytes_each + (2 << 20))
     for number, connection in enumerate(idle):
         response = connection.request("GET", f"/{number}")
         assert response["Location"].endswith(f"/{number}")

@@ -11,6 +11,7 @@ import subprocess
 
 import pytest
 
+from harness import rights
 from harness.http import Connection
 from harness.metrics import scrape
 from harness.polling import wait_until
@@ -112,10 +113,9 @@ def test_what_each_may_take_counts(redirector, more):
 def in_a_group(tmp_path):
     """Begins a command line that finds `text` in the memory.max of its own control group."""
     line = re.search("^0::(.*)$", pathlib.Path("/proc/self/cgroup").read_text(), re.MULTILINE)
-    tried = subprocess.run(
-        ["bwrap", "--bind", "/", "/", "true"], capture_output=True).returncode == 0
-    if not line or not tried:
-        pytest.skip("platform lacks mount namespaces, or control groups of version 2")
+    rights.BUBBLEWRAP.require()
+    if not line:
+        pytest.skip("platform lacks control groups of version 2")
     group = tmp_path / "cgroup" / line[1].strip("/")
     group.mkdir(parents=True)
 
@@ -139,6 +139,7 @@ def test_a_control_group(redirector, in_a_group, text, connections):
     assert number == connections
 
 
+@rights.INSPECT_IN_BUBBLEWRAP.mark
 def test_many_workers_in_a_small_group_share_their_arenas(redirector, in_a_group):
     """malloc aligns each but the first to 64 MiB, and leaves its unused part inaccessible."""
 

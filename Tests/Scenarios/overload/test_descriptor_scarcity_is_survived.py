@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from harness import rights
 from harness.http import Connection
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
@@ -39,7 +40,8 @@ def test_ulimit_64(serving, dial, transport):
         for connection in busy:
             connection.send(HALF)
     wait_until("accepting to pause", lambda: scarce(run), seconds=60)
-    assert run.descriptors() <= 64
+    if rights.COUNT_DESCRIPTORS.is_available:
+        assert run.descriptors() <= 64
     before, began = processor_seconds(run), time.monotonic()
     time.sleep(1)  # Waits for no event: the process must do nothing meanwhile.
     share = (processor_seconds(run) - before) / (time.monotonic() - began)
@@ -52,7 +54,8 @@ def test_ulimit_64(serving, dial, transport):
     # Its worker may not have needed to evict it. The one that is left is the scrape's own.
     first.socket.close()
     wait_for_count(run, "connections_active", 1)
-    assert run.descriptors() < 40
+    if rights.COUNT_DESCRIPTORS.is_available:
+        assert run.descriptors() < 40
     with dial(run, seconds=60) as new:
         assert new.request("GET", "/").status == 307
     assert run.stop(60) == 0

@@ -11,6 +11,7 @@ import pytest
 from harness import handbook
 from harness.authority import Authority
 from harness.certs import Certificates
+from harness.environment import FOR_DOWNLOADS
 from harness.systemd import FreshSystem, obstacle
 from harness.vault import StandInVault
 
@@ -30,7 +31,7 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
     download += " && apt-get install -y --download-only --reinstall ssl-cert"
     subprocess.run(
         ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        check=True, stdout=subprocess.DEVNULL)
+        env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
     certificates = Certificates.make(tmp_path / "files", "vault-nodes.example.com")
     shutil.copy(PACKAGE, tmp_path / "files/vault-redirector.deb")
     (playbook,) = handbook.blocks("setup", "Ansible", "yaml")

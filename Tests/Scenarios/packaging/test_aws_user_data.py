@@ -23,6 +23,7 @@ from harness import handbook, proxy
 from harness.authority import Authority
 from harness.aws import CREDENTIALS, NODE, REGION, S3, SECRETS_MANAGER, Moto, Tofu, aws_tools
 from harness.consul import StandInConsul, entry
+from harness.environment import FOR_DOWNLOADS
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.systemd import FreshSystem, obstacle
@@ -64,7 +65,7 @@ class Instance:
             " awscli ca-certificates curl rpm")
         subprocess.run(
             ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-            check=True, stdout=subprocess.DEVNULL)
+            env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
         self.directory = directory
         self.system = stack.enter_context(FreshSystem(SYSTEM))
         self.type = Terminal(self.system).type

@@ -15,6 +15,7 @@ import pytest
 from harness import handbook
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
+from harness.environment import FOR_DOWNLOADS
 from harness.polling import wait_until
 from harness.systemd import FreshSystem, obstacle
 from harness.tls import fetch
@@ -308,7 +309,7 @@ def rpm_in_apt_s_cache():
     download = "apt-get install -y --download-only --no-install-recommends rpm"
     subprocess.run(
         ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        check=True, stdout=subprocess.DEVNULL)
+        env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
 
 
 def test_the_rpm_is_installed_upgraded_and_erased(

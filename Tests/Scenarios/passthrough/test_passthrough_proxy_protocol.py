@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from harness import proxy
+from harness import proxy, rights
 from harness.metrics import wait_for_count, wait_for_passthrough_closes
 from harness.tcp import REQUEST, exchange, is_dropped, receive
 
@@ -35,9 +35,9 @@ def read_header(server, version):
 @each_version
 @pytest.mark.parametrize("listen, host, source, node_host", [
     ("127.0.0.1:0", "127.0.0.1", "127.0.0.7", "127.0.0.1"),
-    ("127.0.0.1:0", "127.0.0.1", "127.0.0.7", "::1"),
+    pytest.param("127.0.0.1:0", "127.0.0.1", "127.0.0.7", "::1", marks=rights.IPV6.mark),
     (":0", "127.0.0.1", "127.0.0.7", "127.0.0.1"),
-    ("[::1]:0", "::1", "::1", "127.0.0.1"),
+    pytest.param("[::1]:0", "::1", "::1", "127.0.0.1", marks=rights.IPV6.mark),
 ])
 def test_the_header_has_both_addresses(
     relaying, tcp_node, connect, version, listen, host, source, node_host

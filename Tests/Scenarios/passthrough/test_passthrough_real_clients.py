@@ -19,7 +19,7 @@ import uuid
 
 import pytest
 
-from harness import agent, openbao, real
+from harness import agent, openbao, real, rights
 from harness.authority import CLIENT, Authority
 from harness.handing import Handed, listening
 from harness.polling import wait_until
@@ -117,6 +117,7 @@ def discovery(cluster, certificates):
 @pytest.fixture
 def address(passthrough, discovery):
     """The URL of a passthrough port."""
+    rights.IPV6.require()
     run = passthrough(
         *discovery, "--passthrough-proxy-protocol", "v2", listen="[::1]:0", holds=True)
     return f"https://[::1]:{run.passthrough_port}"
@@ -229,8 +230,7 @@ channel.recv(1)
 @pytest.fixture
 def namespace(stack):
     """A network namespace without routes: the prefix of a command in it, and a listener in it."""
-    if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode:
-        pytest.skip("platform lacks network namespaces")
+    rights.NETWORK_NAMESPACE.require()
     ours, theirs = socket.socketpair()
     with theirs:
         holder = stack.enter_context(

@@ -16,6 +16,7 @@ import struct
 
 import pytest
 
+from harness import rights
 from harness.metrics import Scraper, wait_for_count
 from harness.polling import wait_until
 from harness.redirector import event_of
@@ -357,11 +358,14 @@ def rig(redirector):
         yield Rig(redirector, stack)
 
 
-def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, assert_growth):
+def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, memory_growth):
     rng, numbers = random.Random(SEED), iter(range(1 << 16))
 
     def exchanges(count: int, size_max: int, stall: float) -> list[Exchange]:
         return [Exchange.generate(rng, next(numbers), size_max, stall) for _ in range(count)]
+
+    def count_descriptors() -> int:
+        return rig.run.descriptors() if rights.COUNT_DESCRIPTORS.is_available else 0
 
     def mixture() -> list[Exchange]:
         mixed = exchanges(6, 6 * MIB, 0.1) + exchanges(100, 100 * KIB, 0.3)
@@ -383,13 +387,13 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, assert_growt
         await rig.elect(0)
 
     # The leader stays, so that no loss has an excuse. This also warms up the allocator.
-    descriptors = rig.run.descriptors()
+    descriptors = count_descriptors()
     rig.call(rig.play(mixture() + exchanges(300, 200, 0)))
     rig.check()
     assert rig.scrape()("passthrough_connections_closed_total", reason="node_changed") == 0
     # The first count may have missed a probe's connection.
-    descriptors = max(descriptors, rig.run.descriptors())
-    memory = rig.run.memory()["Anonymous"]
+    descriptors = max(descriptors, count_descriptors())
+    growth = memory_growth(rig.run)
 
     staying = [Exchange.keep_alive(rng, next(numbers)) for _ in range(8)]
     rig.call(play_through_elections(mixture(), staying))
@@ -398,8 +402,8 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, assert_growt
     rig.check()
 
     assert rig.scrape().nonzero("passthrough_connections_active", "state") == {}
-    rig.wait_until("the descriptors to be closed", lambda: rig.run.descriptors() <= descriptors)
-    assert_growth(rig.run.memory()["Anonymous"] - memory, below=384 * KIB)
+    rig.wait_until("the descriptors to be closed", lambda: count_descriptors() <= descriptors)
+    growth.assert_below(384 * KIB)
 
 
 def ends_of(rig: Rig, direction: str) -> tuple[socket.socket, socket.socket]:

@@ -121,18 +121,18 @@ def test_what_a_client_may_send_is_answered(serving, what):
 
 
 @pytest.mark.parametrize("shares", [SHARES, b""], ids=["answered", "asked for another hello"])
-def test_names_of_cas_are_not_kept(serving, assert_growth, shares):
+def test_names_of_cas_are_not_kept(serving, memory_growth, shares):
     """Parsed, this name of 16 KiB takes 450 KiB."""
     attributes = b"\x31\x82" + counted(b"\x30\x05\x06\x01\x7f\x0c\x00" * 2300)
     names = extension(47, counted(counted(b"\x30\x82" + counted(attributes))))
     run = serving("--workers", "1")
-    before = run.memory()["Anonymous"]
+    growth = memory_growth(run)
     with contextlib.ExitStack() as clients:
         for _ in range(100):
             client = clients.enter_context(socket.create_connection(("127.0.0.1", run.port), 60))
             client.sendall(hello(shares=shares, more=names))
             assert client.recv(100)[:3] == b"\x16\x03\x03"
-        assert_growth(run.memory()["Anonymous"] - before, below=100 * (176 << 10))
+        growth.assert_below(100 * (176 << 10))
 
 
 def test_a_client_that_names_its_cas_is_served(serving, certificates):

@@ -33,7 +33,7 @@ def stranger(tmp_path_factory):
 
 
 @pytest.mark.parametrize("version", ["1.2", "1.3"])
-def test_memory(serving, certificates, stranger, tmp_path, assert_growth, version):
+def test_memory(serving, certificates, stranger, tmp_path, memory_growth, version):
     known = Authority(tmp_path / "known", "Known")
     run = serving("--client-ca", known.certificate, "--workers", "1")
     context = versioned(client_context(certificates.ca, *stranger), version)
@@ -50,25 +50,24 @@ def test_memory(serving, certificates, stranger, tmp_path, assert_growth, versio
                 run, "tls_handshake_failures_total", count, reason="client_certificate_untrusted")
             if count == 1:
                 # What only the first client costs does not count.
-                before = run.memory()["Anonymous"]
-        growth = run.memory()["Anonymous"] - before
-        assert_growth(growth, below=GROWTH)
+                growth = memory_growth(run)
+        growth.assert_below(GROWTH)
 
 
 @pytest.mark.parametrize("version", ["1.2", "1.3"])
 def test_one_that_the_chain_does_not_need(
-    serving, certificates, stranger, tmp_path, assert_growth, version
+    serving, certificates, stranger, tmp_path, memory_growth, version
 ):
     known = Authority(tmp_path / "known", "Known")
     pair = known.issue("alice", extensions=CLIENT)
     chain = join(tmp_path / "chain.pem", pair.certificate, stranger[0])
     run = serving("--client-ca", known.certificate, "--workers", "1")
     context = versioned(client_context(certificates.ca, chain, pair.key), version)
-    before = run.memory()["Anonymous"]
+    growth = memory_growth(run)
     with contextlib.ExitStack() as clients:
         for _ in range(CLIENTS):
             client = socket.create_connection(("127.0.0.1", run.port), timeout=60)
             client = clients.enter_context(context.wrap_socket(client, server_hostname="localhost"))
             client.sendall(b"GET /v1/x HTTP/1.1\r\nHost: x\r\n\r\n")
             assert client.recv(12) == b"HTTP/1.1 307"
-        assert_growth(run.memory()["Anonymous"] - before, below=GROWTH)
+        growth.assert_below(GROWTH)

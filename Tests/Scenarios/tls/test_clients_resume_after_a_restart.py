@@ -12,9 +12,9 @@ import pathlib
 
 import pytest
 
+from harness import rights
 from harness.authority import CLIENT, Authority
 from harness.clock import Clock
-from harness.hosts import OWN_MOUNTS
 from harness.http import ConnectionEnded
 from harness.metrics import scrape, wait_for_count
 from harness.polling import wait_until
@@ -138,8 +138,7 @@ def test_a_file_that_others_can_read_is_replaced(serving, context, kept):
 
 
 def other_users(path: pathlib.Path):
-    if os.geteuid() != 0:
-        pytest.skip("platform lacks root, for chown")
+    rights.CHOWN.require()
     path.touch(mode=0o600)
     os.chown(path, 1, 1)
 
@@ -186,7 +185,7 @@ def test_what_is_in_the_way_stays_and_stops_nothing(serving, context, kept, cloc
 
 def test_a_full_disk_stops_nothing(serving, context, kept):
     fill = 'mount -t tmpfs -o size=4k tmpfs "$0"; head -c 4096 /dev/zero >"$0/full"; exec "$@"'
-    run = serving(FLAG, kept, prefix=(*OWN_MOUNTS, "sh", "-c", fill, str(kept.parent)))
+    run = serving(FLAG, kept, prefix=(*rights.own_mounts(), "sh", "-c", fill, str(kept.parent)))
     line = run.wait_for_event("ticket_state_failed")
     assert f"{FLAG}: {kept}: cannot be written: No space left" in line
     _, session, _ = fetch(run, context)
