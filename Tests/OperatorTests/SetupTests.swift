@@ -130,6 +130,22 @@ private let unprobed = ClusterFinding(
     #expect(host[file: host.layout.passthroughUnit] == nil)
   }
 
+  @Test(arguments: [
+    (false, "--passthrough-listen :8082", []),
+    (true, "--passthrough-listen :8082", ["BindIPv6Only=both"]),
+    (true, "--bind 127.0.0.1 --passthrough-listen 127.0.0.1:8082", []),
+    (true, "--bind :: --passthrough-listen [::]:8082", ["BindIPv6Only=ipv6-only"]),
+  ])
+  func socketsAskForBothFamiliesOnlyWhereTheHostNeedsThat(
+    isIPv6OnlyByDefault: Bool, flags: String, expected: [String]
+  ) {
+    host.isIPv6OnlyByDefault = isIPv6OnlyByDefault
+    #expect(host.setUp("\(simplest) \(flags)") == .success)
+    for file in [host.layout.portDropIn, host.layout.passthroughUnit] {
+      #expect(host.lines(in: file).filter { $0.hasPrefix("BindIPv6Only=") } == expected)
+    }
+  }
+
   @Test func aTokenIsForRootAloneAndNeverShown() throws {
     let environment = ["CONSUL_HTTP_TOKEN": "s3cr$t", "VAULT_TOKEN": "root", "HOME": "/root"]
     host.setUp("--balancer nlb \(consul) --dry-run", environment: environment)

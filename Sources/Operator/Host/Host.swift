@@ -63,6 +63,8 @@ protocol Host: AnyObject {
   func listeners(on address: SocketAddress) -> Set<UInt32>?
   /// The TCP ports on which a process listens; nil if the kernel does not show them.
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>?
+  /// Whether a socket on `::` refuses IPv4 unless it asks for both: `net.ipv6.bindv6only`.
+  var isIPv6OnlyByDefault: Bool { get }
   func hasProgram(_ name: String) -> Bool
 
   var isRoot: Bool { get }

@@ -190,6 +190,9 @@ final class LinuxHost: Host {
 
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>? { TCPListeners.ports(ofProcess: pid) }
 
+  /// A kernel without IPv6 lacks the file.
+  var isIPv6OnlyByDefault: Bool { kernelNumbers(in: "/proc/sys/net/ipv6/bindv6only") == [1] }
+
   func hasProgram(_ name: String) -> Bool {
     Self.programDirectories.contains { resolvedPath("\($0)/\(name)") != nil }
   }

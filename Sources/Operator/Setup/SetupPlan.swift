@@ -98,7 +98,7 @@ struct SetupPlan {
   private var wantedTexts: [ManagedFile] {
     let layout = host.layout
     var texts = [environmentFile.file(at: layout.environmentFile)]
-    texts += SocketUnits.files(for: request.configuration, in: layout)
+    texts += SocketUnits.files(for: request.configuration, on: host)
     if request.configuration.consulHostPort != nil {
       let lines = [
         "# Written by vault-redirector-setup. At a reboot, the agent runs until the drain has ended.",

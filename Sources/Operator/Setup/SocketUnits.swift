@@ -6,19 +6,27 @@ enum SocketUnits {
   /// The flags that these files take the place of.
   static let flags: [OptionKey] = [.port, .bind, .passthroughListen]
 
-  static func files(for configuration: DaemonConfiguration, in layout: Layout) -> [ManagedFile] {
+  static func files(for configuration: DaemonConfiguration, on host: any Host) -> [ManagedFile] {
+    let layout = host.layout
     func listenLines(_ name: Endpoint.Name) -> [String] {
       var lines: [String] = []
       var hasIPv6Wildcard = false
-      for endpoint in configuration.endpoints where endpoint.name == name {
+      let endpoints = configuration.endpoints.filter { $0.name == name }
+      for endpoint in endpoints {
         let address = endpoint.address
         lines.append("ListenStream=\(endpoint.isDualStack ? "\(address.port)" : "\(address)")")
         if !endpoint.isDualStack, address.isUnspecified, address.family == .ipv6 {
           hasIPv6Wildcard = true
         }
       }
-      // For the daemon, `::` has no IPv4 clients. For systemd, it has them by default.
-      return lines + (hasIPv6Wildcard ? ["BindIPv6Only=ipv6-only"] : [])
+      if hasIPv6Wildcard {
+        // For the daemon, `::` has no IPv4 clients. For systemd, it has them by default.
+        lines.append("BindIPv6Only=ipv6-only")
+      } else if host.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
+        // Not on other hosts: a changed file reopens the sockets, so a repeated set-up would drain.
+        lines.append("BindIPv6Only=both")
+      }
+      return lines
     }
     // At boot, sockets are bound before the network has its addresses.
     let freeBind = "FreeBind=yes"

@@ -56,6 +56,6 @@ func kernelText(in path: String) -> String? {
 }
 
 /// The words of such a file that are unsigned numbers.
-func kernelNumbers(in path: String) -> [UInt64] {
+package func kernelNumbers(in path: String) -> [UInt64] {
   (kernelText(in: path) ?? "").split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
 }

@@ -41,6 +41,7 @@ final class FakeHost: Host {
   /// Files outside `root` that the service may read where they are.
   var readable: Set<String> = []
   var hasCurl = true
+  var isIPv6OnlyByDefault = false
   /// What the checks report in a copy of the service.
   var diagnosis: [CheckResult] = []
   /// After so many seconds of sleep, the service finds its target.

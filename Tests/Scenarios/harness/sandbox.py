@@ -47,7 +47,7 @@ NOT_HAD = {
 _OF_THE_SUPERVISOR = {
     "Type", "Environment", "EnvironmentFile", "ExecStartPre", "ExecStart", "ExecReload", "Restart",
     "RestartSec", "RestartPreventExitStatus", "SuccessExitStatus", "TimeoutStopSec",
-    "RuntimeDirectoryPreserve", "WatchdogSec", "ExecStop"}
+    "RuntimeDirectoryPreserve", "WatchdogSec", "TimeoutAbortSec", "ExecStop"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -77,8 +77,7 @@ _DIRECTIVES = {
     "ProtectClock": Means(calls=("@clock",)),
     "ProtectKernelLogs": Means(calls=("syslog",)),
     "ProtectKernelModules": Means((("--tmpfs", "/usr/lib/modules"),), calls=("@module",)),
-    "ProtectKernelTunables": Means(
-        otherwise="/sys is read-only with /, and /proc/sys is not there"),
+    "ProtectKernelTunables": Means((("--ro-bind", "/proc/sys", "/proc/sys"),)),
     "ProtectControlGroups": Means(otherwise="mounted read-only"),
     "RestrictNamespaces": Means(rule="restrict_namespaces"),
     "RestrictRealtime": Means(rule="restrict_realtime"),
@@ -87,7 +86,7 @@ _DIRECTIVES = {
     "MemoryDenyWriteExecute": Means(rule="memory_deny_write_execute"),
 }
 _VALUES = {  # The only values that the sandbox supports.
-    "ProtectSystem": "strict", "ProtectProc": "invisible", "ProcSubset": "pid",
+    "ProtectSystem": "strict", "ProtectProc": "invisible",
     "SystemCallArchitectures": "native", "RuntimeDirectory": "vault-redirector",
     "StateDirectory": "vault-redirector"}
 _WRITTEN = {
@@ -205,8 +204,6 @@ class Sandbox:
         unit, options = self.unit, []
         if "ProtectProc" in unit:
             options.append("hidepid=invisible")
-        if "ProcSubset" in unit:
-            options.append("subset=pid")
         return ",".join([*options, "nosuid"])
 
     def _bubblewrap(self) -> str:

@@ -193,6 +193,24 @@ def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
     assert set_up(system, certificates).count("unchanged: nothing") == 1
 
 
+@pytest.mark.parametrize(
+    "options", [(), ("--passthrough-listen", ":8082")], ids=["redirect", "passthrough"])
+def test_set_up_changes_nothing_after_an_upgrade_or_a_rollback(system, certificates, options):
+    """A changed socket would drain the host, and automation may run set-up on all hosts at once."""
+    old_package = os.environ["REDIRECTOR_OLD_PACKAGE"]
+    install(system, old_package)
+    set_up(system, certificates, *options)
+    load = UnitClients(system, certificates.client_context(), keep_alive=0)
+    for package in (PACKAGE, old_package):
+        install(system, package)
+        assert f"_{running_version(system)}-" in package
+        process = system.show("MainPID")
+        assert "unchanged: nothing" in set_up(system, certificates, *options)
+        assert system.show("MainPID") == process
+        load.wait()
+    load.stop(system, "vault-redirector*.socket")
+
+
 def test_a_purge_removes_what_setup_wrote(system, certificates):
     system.run("apt-get", "install", "-y", "--no-install-recommends", "curl")
     system.run("sh", "-c", "printf '[Service]\\nExecStart=sleep infinity\\n' "

@@ -7,9 +7,12 @@ machine's own limit.
 """
 
 import json
+import pathlib
+import socket
 
 import pytest
 
+from harness import rights
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
@@ -53,6 +56,29 @@ def test_the_service_sees_a_new_host_name_and_cannot_set_one(systemd):
     systemd.run("hostname", "vault-a")
     (process,) = systemd.show("MainPID")
     assert systemd.run("nsenter", "--uts", "--target", process, "hostname") == "vault-a\n"
+
+
+def test_the_service_reads_the_kernel_s_settings_and_cannot_write_them(systemd):
+    """Red Hat's OpenSSL stays out of FIPS mode if it cannot read /proc/sys/crypto/fips_enabled."""
+    systemd.add(
+        "[Service]\nExecStartPre=/bin/sh -ec 'cd $RUNTIME_DIRECTORY;"
+        " cat /proc/sys/net/ipv4/tcp_rmem >sizes; findmnt -no OPTIONS -T /proc/sys >options'\n")
+    systemd.systemctl("start")
+    sizes = systemd.run("cat", "/proc/sys/net/ipv4/tcp_rmem")
+    assert systemd.run("cat", "/run/vault-redirector/sizes") == sizes
+    assert systemd.run("tail", "-n", "1", "/run/vault-redirector/options").startswith("ro,")
+
+
+@rights.IPV6.mark
+@pytest.mark.parametrize(("unit", "port"), [
+    ("vault-redirector.socket", 8080), ("vault-redirector-passthrough.socket", 8082)])
+def test_a_socket_takes_both_families_despite_bindv6only(systemd, unit, port):
+    pathlib.Path("/proc/sys/net/ipv6/bindv6only").write_text("1")  # In the container's network.
+    systemd.install(unit)
+    systemd.run("systemctl", "start", unit)
+    for host in ("127.0.0.1", "::1"):
+        with socket.create_connection((host, port)) as connection:
+            assert connection.getpeername()[0] == host
 
 
 def test_a_port_below_1024(systemd, tls):
@@ -176,6 +202,20 @@ def test_a_process_that_hangs_is_replaced(systemd, tls):
     wait_until("the next process", lambda: (
         systemd.show("ActiveState") == ["active"] and systemd.show("MainPID") != hanging))
     assert fetch(systemd, tls, session)[2]
+
+
+def test_a_frozen_process_does_not_get_the_time_of_a_drain(systemd, tls):
+    """A frozen process cannot act on the watchdog's SIGABRT. Here, a drain may take an hour."""
+    systemd.add("[Service]\nWatchdogSec=5s\nRestartSec=0\nTimeoutStopSec=1h\n")
+    systemd.systemctl("start")
+    frozen, group = systemd.show("MainPID", "ControlGroup")
+    systemd.run("sh", "-ec", f"""
+        cd /sys/fs/cgroup{group}; mkdir frozen
+        echo {frozen} >frozen/cgroup.procs; echo 1 >frozen/cgroup.freeze""")
+    systemd.wait_for_line("Watchdog timeout")
+    wait_until("the next process", lambda: (
+        systemd.show("ActiveState") == ["active"] and systemd.show("MainPID") != [frozen]))
+    assert fetch(systemd, tls)[0].status == 307
 
 
 def test_wrong_options_are_not_tried_again(systemd):

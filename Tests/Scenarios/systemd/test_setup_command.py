@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import pathlib
 import re
 import shutil
 import socket
@@ -9,7 +10,7 @@ import types
 
 import pytest
 
-from harness import handbook
+from harness import handbook, rights
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
@@ -267,12 +268,28 @@ def test_later_socket_drop_in_is_named(host, vault):
     assert code == 78 and "a later drop-in" in text, text
 
 
+@rights.IPV6.mark
 @pytest.mark.parametrize("addresses", ["::", "0.0.0.0,::"])
 def test_bind_means_what_it_means_to_the_daemon(host, vault, addresses):
     text, _ = shell(host, command(vault).replace("--bind 127.0.0.1", f"--bind {addresses}"))
     assert text.splitlines()[-1].startswith("changed"), text
     with Connection(8080, "::1"), socket.socket() as ipv4:
         assert (ipv4.connect_ex(("127.0.0.1", 8080)) == 0) == ("0.0.0.0" in addresses)
+
+
+@rights.IPV6.mark
+def test_both_ports_take_both_families_despite_bindv6only(host, vault, certificates):
+    pathlib.Path("/proc/sys/net/ipv6/bindv6only").write_text("1")  # In the container's network.
+    on_all_addresses = command(vault).replace("--bind 127.0.0.1", "--passthrough-listen :8082")
+    text, _ = shell(host, on_all_addresses)  # The diagnosis objects to a node on loopback.
+    assert text.splitlines()[-1].startswith("changed"), text
+    for address in ("127.0.0.1", "::1"):
+        for port, status in ((8080, 307), (8082, 200)):
+            with Connection(port, address, tls=certificates.client_context()) as connection:
+                assert connection.request("GET", "/v1/sys/health").status == status
+    before = snapshot(host)
+    assert "unchanged: nothing" in shell(host, on_all_addresses)[0]
+    assert snapshot(host) == before
 
 
 def test_stop_command_that_awaits_a_reload_follows_the_pause(host, vault):

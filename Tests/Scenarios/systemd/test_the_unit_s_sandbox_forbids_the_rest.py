@@ -49,8 +49,8 @@ int main(void) {
   TRY("SystemCallFilter", ptrace(PTRACE_TRACEME, 0, 0, 0));
   TRY("ProtectSystem", open("/usr/x", O_WRONLY | O_CREAT, 0600));
   TRY("ProtectControlGroups", open("/sys/fs/cgroup/x", O_WRONLY | O_CREAT, 0600));
-  TRY("ProtectKernelTunables", open("/proc/sys/kernel/hostname", O_WRONLY));
-  TRY("ProcSubset", open("/proc/meminfo", O_RDONLY));
+  TRY("ProtectKernelTunables", open("/proc/sys/kernel/hostname", O_WRONLY | O_TRUNC));
+  TRY("sysctl", open("/proc/sys/kernel/hostname", O_RDONLY));
   TRY("ProtectProc", open("/proc/1/status", O_RDONLY));
   TRY("PrivateDevices", open("/dev/mem", O_RDONLY));
   TRY("PrivateTmp", access("/tmp/seen-from-outside", F_OK));
@@ -65,7 +65,7 @@ FORBIDDEN = {
     "RestrictSUIDSGID": "EPERM", "LockPersonality": "EPERM", "MemoryDenyWriteExecute": "EPERM",
     "ProtectClock": "EPERM", "sethostname": "EPERM", "ProtectKernelLogs": "EPERM",
     "ProtectKernelModules": "EPERM", "SystemCallFilter": "EPERM", "ProtectSystem": "EROFS",
-    "ProtectControlGroups": "EROFS", "ProtectKernelTunables": "ENOENT", "ProcSubset": "ENOENT",
+    "ProtectControlGroups": "EROFS", "ProtectKernelTunables": "EROFS", "sysctl": "0",
     "ProtectProc": "ENOENT", "PrivateDevices": "ENOENT", "PrivateTmp": "ENOENT", "nothing": "0"}
 
 
