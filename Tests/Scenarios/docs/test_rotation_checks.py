@@ -1,4 +1,4 @@
-"""The checks around a rotation in operations.md give the right result."""
+"""The manual's checks around a rotation give the right result."""
 
 import os
 import shlex
@@ -68,7 +68,7 @@ def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path
     ("both CAs", None), ("junk", "FAIL"), ("the active node's CA", "is untrusted"),
     ("the standby's CA", "is untrusted")])
 def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, content, shown):
-    check = handbook.blocks("operations", "Change the nodes' CA")[step - 1].splitlines()[-1]
+    check = handbook.blocks("cluster-changes", "Change the nodes' CA")[step - 1].splitlines()[-1]
     other = Authority(tmp_path / "other")
     leaf = other.issue()
     first, second = certificates.ca.read_text(), other.certificate.read_text()

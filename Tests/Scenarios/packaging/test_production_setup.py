@@ -669,7 +669,7 @@ def test_active_host_s_own_redirector_serves_under_its_loopback_name(site):
 
 
 def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
-    trust_both, check, trust_new = handbook.blocks("operations", "Change the nodes' CA", "sh")
+    trust_both, check, trust_new = handbook.blocks("cluster-changes", "Change the nodes' CA", "sh")
     new = Certificates.make(tmp_path / "new", ALL_NODES, *ADDRESSES, *ADDRESSES.values())
     both = certificates.ca.read_text() + new.ca.read_text()
 
