@@ -82,7 +82,9 @@ extension [LoopGroup] {
           }
         }),
       MetricFamily(
-        "draining", .gauge, help: "1 during a drain or a stop.",
+        "draining", .gauge,
+        help: "1 while a drain, a shutdown or stuck workers fail the health checks; "
+          + "0 in a quick restart.",
         [MetricSample(contains(where: \.lifecycle.isDraining) ? 1 : 0)]),
       MetricFamily(
         "event_loop_busy_ratio", .gauge,

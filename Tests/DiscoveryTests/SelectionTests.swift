@@ -5,8 +5,8 @@ import Testing
 
 @Suite("The choice of the active node")
 struct SelectionTests {
-  /// The selection table in docs/architecture.md. The first letter is for the published node, the
-  /// second for any other. C: may be chosen, K: stays, R: refused, U: unknown yet.
+  /// The selection table in docs/design-discovery.md. The first letter is for the published node,
+  /// the second for any other. C: may be chosen, K: stays, R: refused, U: unknown yet.
   private static let table = """
                  probesOff notProbed active overdue notActive unreachable down unexpected
     none         RR        KU        CC     KR      RR        KR          RR   KR
