@@ -3,12 +3,14 @@
 import contextlib
 import json
 import os
+import re
 import subprocess
 
 import pytest
 
 from harness import handbook
 from harness.certs import Certificates
+from harness.environment import FOR_DOWNLOADS
 from harness.polling import wait_until
 from harness.ports import Port
 from support import one, said
@@ -42,8 +44,10 @@ def test_the_registry_has_what_was_built(registry, checkout, release, tmp_path):
     (tmp_path / "apt.conf").write_text(
         f'Dir::State::Lists "{tmp_path}/lists"; Dir::Cache "{tmp_path}";\n')
     said("dpkg", "-x", one(release, "vault-redirector_*.deb"), tmp_path)
-    subprocess.run(["sh", "-ec", script], cwd=checkout, check=True, env=os.environ | {
+    subprocess.run(["sh", "-ec", script], cwd=checkout, check=True, env=FOR_DOWNLOADS | os.environ | {
         "APT_CONFIG": f"{tmp_path}/apt.conf",
         "REDIRECTOR_BINARY": f"{tmp_path}/usr/bin/vault-redirector"})
-    pushed = said("skopeo", "inspect", "--raw", script.split()[-1])
+    example = (checkout / "scripts/deploy/kubernetes/vault-redirector.yaml").read_text()
+    pulled = re.search(r"image: registry.example.com/(\S+)", example)[1]
+    pushed = said("skopeo", "inspect", "--raw", f"docker://{registry}/{pulled}")
     assert pushed == said("skopeo", "inspect", "--raw", f"oci:{checkout}/.build/image")

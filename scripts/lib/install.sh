@@ -230,16 +230,18 @@ fresh_system() {
   echo "$system"
 }
 
-# Makes the package of release 1.10.2 with that commit's own scripts, and prints its path. If
+# Makes the package of the previous release with its own scripts, and prints its path. If
 # REDIRECTOR_OLD_BINARY names a program, that one is packed, and none is built.
 old_package() {
-  local clone=$root/.build/old-release
+  local clone=$root/.build/old-release version commit
+  read -r version commit <"$root/scripts/lib/previous-release"
   [ -d "$clone" ] || quietly git clone --no-checkout "$root" "$clone"
   quietly git -C "$clone" fetch "$root" # The clone may be older than the release.
-  quietly git -C "$clone" checkout --detach 32117923
+  quietly git -C "$clone" checkout --detach "$commit"
   REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
     quietly "$clone/scripts/package"
-  ls "$clone"/.build/package/vault-redirector_*.deb
+  ls "$clone/.build/package/vault-redirector_$version"-*.deb ||
+    die "commit $commit, or REDIRECTOR_OLD_BINARY, is not $version: see scripts/lib/previous-release"
 }
 
 need_swift() {

@@ -4,7 +4,6 @@ import base64
 import hashlib
 import json
 import os
-import pathlib
 import re
 import string
 import time
@@ -13,10 +12,10 @@ import pytest
 
 from harness import logkeys
 from harness.discovery import wait_for_node, wait_for_target
-from harness.interface import interface, run
+from harness.interface import RECORD, add_to_record, interface, run
 from harness.tls import fetch, versioned
 
-RELEASED = json.loads(pathlib.Path(__file__).with_name("released-interface.json").read_text())
+RELEASED = json.loads(RECORD.read_text())
 STATE_1 = string.Template("""{
   "version": 1, "options": "$options",
   "target": {"url": "https://$target", "name": "vault-a", "confirmed": $confirmed},
@@ -35,6 +34,16 @@ def current(binary):
 def test_nothing_released_is_gone(current, kind):
     assert RELEASED[kind]
     assert set(RELEASED[kind]) - set(current[kind]) == set()
+
+
+def test_the_recorder_adds_and_never_removes(tmp_path):
+    record = tmp_path / "record.json"
+    record.write_text(json.dumps({"flags": ["--both", "--old"], "rare log keys": ["by_hand"]}))
+    found = {"flags": ["--both", "--new"], "routes": ["GET /"]}
+    assert add_to_record(found, record) == ["flags: --new", "routes: GET /"]
+    assert add_to_record(found, record) == []
+    assert json.loads(record.read_text()) == {
+        "flags": ["--both", "--new", "--old"], "rare log keys": ["by_hand"], "routes": ["GET /"]}
 
 
 @pytest.mark.parametrize("name", RELEASED["client variables"])

@@ -1,8 +1,9 @@
 """Reads the interface of a binary, as sets of names that a release must keep.
 
-    python3 -m harness.interface BINARY > cli/released-interface.json
+    python3 -m harness.interface BINARY
 
-Run this with each release, from Tests/Scenarios, and keep what earlier releases had.
+Run from Tests/Scenarios, this adds the binary's names to cli/released-interface.json, and removes
+none. See "Release" in docs/contributing.md.
 """
 
 import base64
@@ -24,6 +25,7 @@ from .sanitizers import SANITIZER_OPTIONS
 from .tls import client_context
 from .vault import StandInVault
 
+RECORD = pathlib.Path(__file__).parents[1] / "cli/released-interface.json"
 ROUTES = [
     "GET /", "GET /status", "GET /metrics", "GET /livez", "GET /readyz", "GET /v1/sys/health",
     "GET /vault-redirector-health", "HEAD /vault-redirector-health", "POST /undrain", "GET /drain",
@@ -139,5 +141,17 @@ def interface(binary):
     return {kind: sorted(names) for kind, names in found.items()}
 
 
+def add_to_record(found: dict[str, list[str]], path: pathlib.Path) -> list[str]:
+    """Returns the names that are new, each with its kind."""
+    record = json.loads(path.read_text())
+    added = []
+    for kind, names in found.items():
+        known = set(record.get(kind, []))
+        added += [f"{kind}: {name}" for name in names if name not in known]
+        record[kind] = sorted(known.union(names))
+    path.write_text(json.dumps(record, indent=1) + "\n")
+    return added
+
+
 if __name__ == "__main__":
-    print(json.dumps(interface(sys.argv[1]), indent=1))
+    print("\n".join(add_to_record(interface(sys.argv[1]), RECORD)) or "no new name")

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from harness import handbook
+from harness import handbook, releases
 from harness.authority import Authority
 from harness.certs import Certificates
 from harness.environment import FOR_DOWNLOADS
@@ -88,4 +88,4 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         shutil.copy(os.environ["REDIRECTOR_OLD_PACKAGE"], tmp_path / "files/vault-redirector.deb")
         # The file and the package change. Both releases have the same settings.
         assert changes() == 2
-        assert host.run("vault-redirector", "--version").split()[1] == "1.10.2"
+        assert host.run("vault-redirector", "--version").split()[1] == releases.PREVIOUS
