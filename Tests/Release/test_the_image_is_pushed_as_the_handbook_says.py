@@ -44,7 +44,8 @@ def test_the_registry_has_what_was_built(registry, checkout, release, tmp_path):
     (tmp_path / "apt.conf").write_text(
         f'Dir::State::Lists "{tmp_path}/lists"; Dir::Cache "{tmp_path}";\n')
     said("dpkg", "-x", one(release, "vault-redirector_*.deb"), tmp_path)
-    subprocess.run(["sh", "-ec", script], cwd=checkout, check=True, env=FOR_DOWNLOADS | os.environ | {
+    environment = FOR_DOWNLOADS | os.environ
+    subprocess.run(["sh", "-ec", script], cwd=checkout, check=True, env=environment | {
         "APT_CONFIG": f"{tmp_path}/apt.conf",
         "REDIRECTOR_BINARY": f"{tmp_path}/usr/bin/vault-redirector"})
     example = (checkout / "scripts/deploy/kubernetes/vault-redirector.yaml").read_text()

@@ -241,7 +241,7 @@ old_package() {
   REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
     quietly "$clone/scripts/package"
   ls "$clone/.build/package/vault-redirector_$version"-*.deb ||
-    die "commit $commit, or REDIRECTOR_OLD_BINARY, is not $version: see scripts/lib/previous-release"
+    die "commit $commit or REDIRECTOR_OLD_BINARY is not $version: see scripts/lib/previous-release"
 }
 
 need_swift() {
