@@ -5,6 +5,7 @@ import pathlib
 import re
 import subprocess
 import sys
+import tempfile
 from xml.etree import ElementTree
 
 import pytest
@@ -54,10 +55,12 @@ def test_it(inherited):
 def run_pytest(directory, *arguments, prefix=()):
     """Runs it in an operator's shell, requires success, and returns the report."""
     report = directory / "report.xml"
-    subprocess.run(
-        [*prefix, sys.executable, "-m", "pytest", "-q", "-c", SUITE / "pytest.ini",
-         "--basetemp", directory / "tmp", "--junitxml", report, *arguments],
-        cwd=SUITE, env=os.environ | OPERATOR_S_SHELL, umask=0o077, check=True)
+    # Below `directory`, the path of a Unix socket could exceed its limit of 107 bytes.
+    with tempfile.TemporaryDirectory() as scratch:
+        subprocess.run(
+            [*prefix, sys.executable, "-m", "pytest", "-q", "-c", SUITE / "pytest.ini",
+             "--basetemp", scratch, "--junitxml", report, *arguments],
+            cwd=SUITE, env=os.environ | OPERATOR_S_SHELL, umask=0o077, check=True)
     return report
 
 
