@@ -6,6 +6,7 @@ import functools
 import os
 import pathlib
 import resource
+import subprocess
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -42,6 +43,12 @@ def binary() -> str:
     assert os.access(path, os.X_OK), (
         "REDIRECTOR_BINARY names no program: run scripts/test --scenarios")
     return path
+
+
+@pytest.fixture(scope="session")
+def program_version(binary: str) -> str:
+    """The number that the binary reports."""
+    return subprocess.check_output([binary, "--version"], text=True).split()[1]
 
 
 @pytest.fixture(scope="session")

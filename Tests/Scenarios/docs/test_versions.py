@@ -1,7 +1,6 @@
 """The manual's commands and the files in scripts/deploy name this release."""
 
 import re
-import subprocess
 
 import pytest
 
@@ -33,24 +32,19 @@ def texts():
             yield name, path.read_text(errors="replace")
 
 
-@pytest.fixture(scope="module")
-def current(binary):
-    return subprocess.check_output([binary, "--version"], text=True).split()[1]
-
-
-def test_commands_name_this_release_and_the_rollback_the_previous_one(current):
+def test_commands_name_this_release_and_the_rollback_the_previous_one(program_version):
     found = [(place, version) for place, text in texts() for version in our_versions(text)]
     wrong = []
     for place, version in found:
-        expected = releases.PREVIOUS if place == ROLLBACK else current
+        expected = releases.PREVIOUS if place == ROLLBACK else program_version
         if version != expected:
             wrong.append(f"{place}: {version} must be {expected}")
     assert not wrong, "\n".join(wrong)
-    assert {version for _, version in found} == {current, releases.PREVIOUS}
+    assert {version for _, version in found} == {program_version, releases.PREVIOUS}
 
 
-def test_the_changelog_begins_with_this_release_and_the_previous_one(current):
-    assert releases.IN_CHANGELOG[:2] == [current, releases.PREVIOUS]
+def test_the_changelog_begins_with_this_release_and_the_previous_one(program_version):
+    assert releases.IN_CHANGELOG[:2] == [program_version, releases.PREVIOUS]
 
 
 @pytest.mark.parametrize(("text", "versions"), [
