@@ -641,8 +641,7 @@ def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
         for package in ("old.deb", "package.deb"):
             host.shell(f"dpkg --force-confold --install {package}")
             load.wait_for_recovery()
-    # The upgrade restarts the old release, which cuts kept connections.
-    assert load.new.failures == []
+    assert load.failures == []
 
 
 # Each variant learns the node's name in its own way, or relays to the node.
