@@ -3,7 +3,7 @@
     count.py NAME=REPORT ...
 
 A report that cannot be read counts as one failure. The exit code is 1 if a test failed, or if no
-test ran. The lines before the last say how many tests were skipped for lack of rights or IPv6.
+test ran. The lines before the last say how many tests ran in no report, for lack of rights or IPv6.
 """
 
 import sys
@@ -33,10 +33,20 @@ def count(report: str) -> tuple[int, int, int]:
     return passed, failed, skipped
 
 
-def skip_reasons(report: str) -> list[str]:
-    """pytest gives a reason as an attribute, and Swift Testing as text."""
-    skips = xml.etree.ElementTree.parse(report).iter("skipped")
-    return [skip.get("message") or skip.text or "" for skip in skips]
+def skip_reasons(reports: list[str]) -> list[str]:
+    """A reason for each test that ran in no report. CI repeats some tests with fewer rights."""
+    ran: set[str] = set()
+    reasons: dict[str, str] = {}
+    for report in reports:
+        for case in xml.etree.ElementTree.parse(report).iter("testcase"):
+            test = f"{case.get('classname')}.{case.get('name')}"
+            skip = case.find("skipped")
+            if skip is None:
+                ran.add(test)
+            else:
+                # pytest gives a reason as an attribute, and Swift Testing as text.
+                reasons[test] = skip.get("message") or skip.text or ""
+    return [reason for test, reason in reasons.items() if test not in ran]
 
 
 def closing_line(passed: int, failed: int, skipped: int) -> str:
@@ -45,17 +55,18 @@ def closing_line(passed: int, failed: int, skipped: int) -> str:
 
 def main() -> int:
     total = (0, 0, 0)
-    reasons: list[str] = []
+    readable: list[str] = []
     for argument in sys.argv[1:]:
         name, report = argument.split("=", 1)
         try:
             counts = count(report)
-            reasons += skip_reasons(report)
+            readable.append(report)
         except (OSError, xml.etree.ElementTree.ParseError):
             print(f"{name}: no report: the build or the run failed")
             counts = (0, 1, 0)
         print(f"{name}: {closing_line(*counts)}")
         total = tuple(map(sum, zip(total, counts)))
+    reasons = skip_reasons(readable)
     for cause, remedy in REMEDIES.items():
         if skipped := sum(cause in reason for reason in reasons):
             print(f"{skipped} skipped for lack of {remedy}")

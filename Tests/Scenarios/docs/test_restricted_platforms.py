@@ -64,6 +64,12 @@ def run_pytest(directory, *arguments, prefix=()):
     return report
 
 
+def closing_lines(*reports):
+    arguments = [f"{report.stem}={report}" for report in reports]
+    return subprocess.check_output(
+        [sys.executable, REPOSITORY / "scripts/lib/count.py", *arguments], text=True)
+
+
 @pytest.mark.slow
 @pytest.mark.ci
 @rights.NETWORK_SYSCTL.mark
@@ -79,11 +85,25 @@ def test_root_in_a_container_skips_only_what_it_cannot_do(tmp_path):
         "test_a_server_starts_from_variables_alone", "test_names_of_cas_are_not_kept[answered]",
         "test_an_unreadable_key_names_the_command_that_fixes_it", "test_nothing_is_to_be_seen"}
 
-    closing = subprocess.check_output(
-        [sys.executable, REPOSITORY / "scripts/lib/count.py", f"scenarios={report}"], text=True)
+    closing = closing_lines(report)
     counts = re.findall(r"(?m)^(\d+) skipped for lack of ", closing)
     assert len(counts) == 2 and sum(map(int, counts)) == len(skipped), closing
     assert "--privileged" in closing
+
+
+def test_no_remedy_is_offered_for_a_test_that_another_step_ran(tmp_path):
+    def report(step, **tests):
+        path = tmp_path / f"{step}.xml"
+        cases = [f"<testcase name='{name}'>{body}</testcase>" for name, body in tests.items()]
+        path.write_text(f"<testsuite>{''.join(cases)}</testsuite>")
+        return path
+
+    skip = "<skipped message='platform lacks the right to make a container'/>"
+    closing = closing_lines(
+        report("as-root", runs_once="", never_runs=skip),
+        report("without-root", runs_once=skip, never_runs=skip))
+    assert re.findall(r"(?m)^(\d+) skipped for lack of rights", closing) == ["1"]
+    assert closing.endswith("1 passed, 0 failed, 3 skipped\n")
 
 
 @pytest.mark.parametrize("workers", ["0", "1"])
