@@ -292,11 +292,30 @@ need_build() {
   install_packages $packages
 }
 
+# gcc_library NAME: prints the path at which gcc finds this library. Fails if it finds none.
+gcc_library() {
+  local path
+  path=$(gcc -print-file-name="$1" 2>/dev/null) && [ -f "$path" ] && echo "$path"
+}
+
+# A release binary links the C++ library from the directory of the host's GCC. The libstdc++-12-dev
+# that Debian 12's Swift asks for is not in that directory on Debian 13; g++ brings the right one.
+need_release_build() {
+  need_build
+  gcc_library libstdc++.a >/dev/null && return
+  if command -v apt-get >/dev/null; then
+    install_packages g++
+  elif ! gcc_library libstdc++.so >/dev/null; then
+    die "the link needs the C++ library's development files: please install them" \
+      "(Fedora: libstdc++-devel libstdc++-static)"
+  fi
+}
+
 # Builds the release binary, unless REDIRECTOR_BINARY names one, and exports that variable.
 need_binary() {
   local build
   if [ -z "${REDIRECTOR_BINARY:-}" ]; then
-    need_build
+    need_release_build
     echo "Building the release binary; the first time takes a few minutes."
     build=$(mktemp)
     "$root/scripts/build" >"$build" 2>&1 || { cat "$build" >&2; die "the build failed"; }
@@ -520,10 +539,7 @@ need_checkout() {
 need_package() {
   need_toolchains
   command -v dh >/dev/null || install_packages debhelper
-  [ -z "${REDIRECTOR_BINARY:-}" ] || return 0
-  need_build
-  # Without this archive, scripts/build makes a binary for this distribution only.
-  [ -f "$(gcc -print-file-name=libstdc++.a 2>/dev/null)" ] || install_packages g++
+  [ -n "${REDIRECTOR_BINARY:-}" ] || need_release_build
 }
 
 need_bench() {
@@ -535,5 +551,5 @@ need_bench() {
   need_program haproxy
   need_program wrk
   # The benchmark builds with its output captured, where no question could be answered.
-  [ -n "${REDIRECTOR_BINARY:-}" ] || need_build
+  [ -n "${REDIRECTOR_BINARY:-}" ] || need_release_build
 }
