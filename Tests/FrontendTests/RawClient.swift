@@ -1,6 +1,7 @@
 import Glibc
 import Sys
 import TLS
+import TestSupport
 import Testing
 
 @testable import Frontend
@@ -79,21 +80,12 @@ extension Listener.Security {
   static let tls = Result { Listener.Security.tls(Published(try makeContext())) }
 
   private static func makeContext() throws -> TLSContext {
-    var template = Array("/tmp/frontend-tests-XXXXXX".utf8CString)
-    // mkdtemp(3) replaces the last six characters of the array.
-    try #require(unsafe mkdtemp(&template) != nil)
-    let folder = String(
-      decoding: template.dropLast().map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
-    // system(3) reads the text during the call.
-    defer { _ = unsafe system("rm -r \(folder)") }
-    let certificate = "\(folder)/certificate"
-    let key = "\(folder)/key"
-    let command = """
-      openssl req -x509 -nodes -days 2 -config /dev/null -subj /CN=localhost -newkey ec \
-      -pkeyopt ec_paramgen_curve:P-256 -keyout \(key) -out \(certificate) 2>/dev/null
-      """
-    let status = unsafe system(command)
-    try #require(status == 0)
+    let certificate = Scratch.file("certificate.pem")
+    let key = Scratch.file("key.pem")
+    try Subprocess.run(
+      "openssl", "req", "-x509", "-nodes", "-days", "2", "-config", "/dev/null", "-subj",
+      "/CN=localhost", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-keyout", key,
+      "-out", certificate)
     return try TLSConfiguration(credentials: [.init(certificate: certificate, key: key)])
       .load(tickets: TicketKeyRing())
   }

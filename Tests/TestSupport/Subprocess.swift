@@ -22,6 +22,11 @@ package final class Subprocess {
     return unsafe name + "=" + String(cString: value)
   }
 
+  /// glibc has this function since 2.34, with this type, but declares it only under `_GNU_SOURCE`.
+  private static let addCloseFrom = unsafe unsafeBitCast(
+    dlsym(nil, "posix_spawn_file_actions_addclosefrom_np"),
+    to: (@convention(c) (UnsafeMutablePointer<posix_spawn_file_actions_t>, Int32) -> Int32).self)
+
   private let process: pid_t
   private let outputPath: String
   /// Set once the process is reaped, after which its ID may belong to another.
@@ -39,9 +44,7 @@ package final class Subprocess {
     unsafe posix_spawn_file_actions_addopen(&actions, 1, outputPath, O_WRONLY | O_CREAT, 0o600)
     unsafe posix_spawn_file_actions_adddup2(&actions, 1, 2)
     // The program must not keep the pipes and sockets of concurrent tests open.
-    for descriptor in 3..<FD_SETSIZE {
-      unsafe posix_spawn_file_actions_addclose(&actions, descriptor)
-    }
+    _ = unsafe Self.addCloseFrom(&actions, 3)
     // The copies of the strings are freed after posix_spawnp(3) has returned.
     var vector = unsafe arguments.map { unsafe strdup($0) } + [nil]
     defer { unsafe vector.forEach { unsafe free($0) } }
