@@ -179,6 +179,11 @@ struct RelayTimeoutTests {
 }
 
 struct RelaySimulationTests {
+  @Test func noWorldCanGetThePortOfAnothersClosedNode() throws {
+    let nodes = try RelayWorld().nodes + RelayWorld().nodes
+    #expect(Set(nodes.map(\.identity.target.host)).count == nodes.count)
+  }
+
   /// `scripts/simulate --relays` runs many more.
   @Test(arguments: 1...3 as ClosedRange<UInt64>)
   func invariantsHold(seed: UInt64) throws { try RelayHistory.run(seed: seed) }

@@ -114,7 +114,7 @@ package final class RelayNode {
   }
 
   let listener: ListeningSocket
-  let identity: ActiveNode
+  package let identity: ActiveNode
   var connections: [Connection] = []
   /// What discovery reports about it.
   package var state = NodeState.standby
@@ -124,9 +124,7 @@ package final class RelayNode {
   private(set) var isAlive = true
 
   init() throws {
-    // 127.0.0.4: other tests connect again and again to ports of 127.0.0.1 that were closed.
-    listener = try ListeningSocket(
-      binding: SocketAddress(ipv4: 0x7F00_0004, port: 0), dualStack: false, backlog: 64)
+    listener = try ListeningSocket(binding: .unusedLoopback(), dualStack: false, backlog: 64)
     let address = listener.address
     guard let target = RedirectTarget(scheme: .https, host: address.host, port: address.port) else {
       throw RelayViolation("set-up", "\(address) is no target")

@@ -51,8 +51,7 @@ package final class RelayWorld {
     self.settings = settings
     let time = clock.source
     cell = ActiveNodeCell(status: DiscoveryStatus(source: .probe), time: time)
-    listener = try ListeningSocket(
-      binding: SocketAddress(ipv4: 0x7F00_0004, port: 0), dualStack: false, backlog: 128)
+    listener = try ListeningSocket(binding: .unusedLoopback(), dualStack: false, backlog: 128)
     let redirects = try LoopGroup(
       "public", sockets: [], loops: 1, slots: 2 * slots, lifecycle: Lifecycle(log: .silent),
       log: .silent)
