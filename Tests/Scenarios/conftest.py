@@ -53,13 +53,11 @@ def program_version(binary: str) -> str:
 
 @pytest.fixture(scope="session")
 def memory_growth(pytestconfig: pytest.Config) -> Callable[..., Growth]:
-    """Bounds the growth of memory in a test that also checks behaviour: `memory_growth(run)`.
-
-    Only the behaviour is checked without the right to inspect the process, or under a sanitizer,
-    which keeps freed memory and adds its own.
-    """
-    is_measured = rights.INSPECT.is_available and not pytestconfig.option.sanitized
-    return functools.partial(Growth, is_measured=is_measured)
+    """Begins to measure the growth of memory, where that can be done: `memory_growth(run)`."""
+    obstacle = rights.INSPECT.obstacle
+    if pytestconfig.option.sanitized:
+        obstacle = "platform lacks true figures of memory: a sanitizer keeps what is freed"
+    return functools.partial(Growth, obstacle=obstacle)
 
 
 @pytest.fixture(scope="session")

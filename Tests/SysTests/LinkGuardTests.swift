@@ -8,7 +8,8 @@ import Testing
 /// that the call only reads.
 @Suite(
   .enabled(
-    if: Rights.mayChown && Rights.maySwitchUser, "platform lacks the right to act as another user"))
+    if: try Rights.maySwitchUser && Rights.mayChown,
+    "platform lacks the right to act as another user"))
 final class LinkGuardTests {
   private static let group: gid_t = 4711
 

@@ -31,6 +31,7 @@ SELECTION = [
     "discovery/test_no_lookup_waits_for_tcp.py",
     "docs/test_metrics_are_described_in_one_place.py",
     "docs/test_restricted_platforms.py::test_the_probes_agree_with_the_daemon",
+    "http/test_a_client_that_never_reads_is_bounded.py::test_it_is_closed[plain]",
     "http/test_nothing_of_a_client_is_left_in_memory.py",
     "lifecycle/test_its_own_user_cannot_look_into_it.py",
     "lifecycle/test_sockets_that_systemd_hands_over_are_served.py",
@@ -80,9 +81,10 @@ def test_root_in_a_container_skips_only_what_it_cannot_do(tmp_path):
     passed = {case.get("name") for case in cases} - set(skipped)
     assert set(skipped) >= {
         "test_an_option_counts", "test_a_full_disk_stops_nothing",
-        "test_no_other_program_would_get_them", "test_ipv6_any_alone_takes_no_ipv4"}
+        "test_no_other_program_would_get_them", "test_ipv6_any_alone_takes_no_ipv4",
+        "test_names_of_cas_are_not_kept[answered]"}
     assert passed >= {
-        "test_a_server_starts_from_variables_alone", "test_names_of_cas_are_not_kept[answered]",
+        "test_a_server_starts_from_variables_alone", "test_it_is_closed[plain]",
         "test_an_unreadable_key_names_the_command_that_fixes_it", "test_nothing_is_to_be_seen"}
 
     closing = closing_lines(report)
@@ -128,5 +130,7 @@ def test_the_probes_agree_with_the_daemon(redirector):
 
 
 def test_a_missing_tool_is_no_reason_to_skip():
+    """Not with `require`, whose skip would hide the fault."""
+    right = rights.Right("a right", lambda: subprocess.run(["/no/such/tool"]))
     with pytest.raises(FileNotFoundError):
-        rights.Right("a right", lambda: subprocess.run(["/no/such/tool"])).require()
+        _ = right.obstacle

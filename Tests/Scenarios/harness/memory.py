@@ -8,23 +8,36 @@ from collections.abc import Iterator
 from mmap import PAGESIZE
 from typing import BinaryIO
 
+import pytest
+
 from . import rights
 from .late import standing_still
 from .redirector import Redirector
 
 
 class Growth:
-    """The growth of one figure of `Redirector.memory` from now on, if `is_measured`."""
+    """The growth of one figure of `Redirector.memory` from now on.
 
-    def __init__(self, run: Redirector, figure: str = "Anonymous", *, is_measured: bool) -> None:
+    `obstacle` says why it cannot be measured, as the reason for a skip; None if it can.
+    """
+
+    def __init__(self, run: Redirector, figure: str = "Anonymous", *, obstacle: str | None) -> None:
         self._run = run
         self._figure = figure
-        self._before = run.memory()[figure] if is_measured else None
+        self._obstacle = obstacle
+        self._before = None if obstacle else run.memory()[figure]
 
-    def assert_below(self, limit: int) -> None:
-        if self._before is not None:
-            growth = self._run.memory()[self._figure] - self._before
-            assert growth < limit, f"{self._figure} has grown by {growth} bytes, limit {limit}"
+    def assert_below_or_skip(self, limit: int) -> None:
+        """For a test whose subject is the memory."""
+        if self._obstacle:
+            pytest.skip(self._obstacle)
+        growth = self._run.memory()[self._figure] - self._before
+        assert growth < limit, f"{self._figure} has grown by {growth} bytes, limit {limit}"
+
+    def assert_below_if_measured(self, limit: int) -> None:
+        """For a test whose subject is a behaviour, which it checks in any case."""
+        if not self._obstacle:
+            self.assert_below_or_skip(limit)
 
 
 def writable_memory(run: Redirector) -> bytes:

@@ -37,11 +37,11 @@ def test_it_is_closed(serving, dial, transport, memory_growth):
     # Other clients are served meanwhile.
     with dial(run) as other:
         assert other.request("GET", "/").status == 307
-    growth.assert_below(6 << 20)
+    growth.assert_below_if_measured(6 << 20)
     wait_for_count(run, "connections_closed_total", len(greedy), reason="write_timeout")
     for connection in greedy:
         connection.socket.close()
-    growth.assert_below(6 << 20)
+    growth.assert_below_if_measured(6 << 20)
 
 
 def test_one_that_reads_slowly_is_served_whole(serving, certificates, transport):

@@ -43,7 +43,7 @@ def test_idle(serving, dial, many_descriptors, memory_growth, tls, count, bytes_
         assert idle[-1].request("GET", "/").status == 307
     metrics = wait_for_count(run, "connections_active", count + 1)
     assert metrics("connections_rejected_total") == 0
-    growth.assert_below(count * bytes_each + (2 << 20))
+    growth.assert_below_if_measured(count * bytes_each + (2 << 20))
     for number, connection in enumerate(idle):
         response = connection.request("GET", f"/{number}")
         assert response["Location"].endswith(f"/{number}")

@@ -364,9 +364,6 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, memory_growt
     def exchanges(count: int, size_max: int, stall: float) -> list[Exchange]:
         return [Exchange.generate(rng, next(numbers), size_max, stall) for _ in range(count)]
 
-    def count_descriptors() -> int:
-        return rig.run.descriptors() if rights.COUNT_DESCRIPTORS.is_available else 0
-
     def mixture() -> list[Exchange]:
         mixed = exchanges(6, 6 * MIB, 0.1) + exchanges(100, 100 * KIB, 0.3)
         return rng.sample(mixed, len(mixed))
@@ -387,12 +384,15 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, memory_growt
         await rig.elect(0)
 
     # The leader stays, so that no loss has an excuse. This also warms up the allocator.
-    descriptors = count_descriptors()
+    may_count = rights.COUNT_DESCRIPTORS.is_available
+    if may_count:
+        descriptors = rig.run.descriptors()
     rig.call(rig.play(mixture() + exchanges(300, 200, 0)))
     rig.check()
     assert rig.scrape()("passthrough_connections_closed_total", reason="node_changed") == 0
-    # The first count may have missed a probe's connection.
-    descriptors = max(descriptors, count_descriptors())
+    if may_count:
+        # The first count may have missed a probe's connection.
+        descriptors = max(descriptors, rig.run.descriptors())
     growth = memory_growth(rig.run)
 
     staying = [Exchange.keep_alive(rng, next(numbers)) for _ in range(8)]
@@ -402,8 +402,9 @@ def test_random_streams_arrive_intact_and_leave_nothing_behind(rig, memory_growt
     rig.check()
 
     assert rig.scrape().nonzero("passthrough_connections_active", "state") == {}
-    rig.wait_until("the descriptors to be closed", lambda: count_descriptors() <= descriptors)
-    growth.assert_below(384 * KIB)
+    if may_count:
+        rig.wait_until("the descriptors to be closed", lambda: rig.run.descriptors() <= descriptors)
+    growth.assert_below_if_measured(384 * KIB)
 
 
 def ends_of(rig: Rig, direction: str) -> tuple[socket.socket, socket.socket]:
