@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import shutil
 import subprocess
 import types
 
@@ -63,7 +64,7 @@ def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path
         assert shell(connect.replace("9443", str(run.port))) == result
 
 
-@pytest.mark.parametrize("step", [2, 3])
+@pytest.mark.parametrize("step", [1, 2, 3])
 @pytest.mark.parametrize(("content", "shown"), [
     ("both CAs", None), ("junk", "FAIL"), ("the active node's CA", "is untrusted"),
     ("the standby's CA", "is untrusted")])
@@ -85,3 +86,35 @@ def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, conte
         assert code == 1 and shown in printed
     else:
         assert (code, printed) == (0, "")
+
+
+@pytest.fixture
+def ca_steps(shell, tmp_path):
+    """Runs a step of the change of the nodes' CA. `live.pem` is the file that the service reads."""
+    (tmp_path / "bin/vault-redirector-diagnose").symlink_to(shutil.which("true"))
+    (tmp_path / "live.pem").write_text("old\n")
+    blocks = handbook.blocks("cluster-changes", "Change the nodes' CA")
+
+    def run(step):
+        block = blocks[step - 1].replace("/etc/vault-redirector/ca.pem", "live.pem")
+        code, _ = shell(block.replace("-g ssl-cert ", ""))
+        return code, (tmp_path / "live.pem").read_text().split()
+
+    return run
+
+
+def test_step_1_undoes_step_3_until_the_source_is_replaced(ca_steps, tmp_path):
+    (tmp_path / "ca.pem").write_text("old\n")
+    (tmp_path / "new-ca.pem").write_text("new\n")
+    for _ in range(2):
+        assert ca_steps(1) == (0, ["old", "new"])
+        assert ca_steps(3) == (0, ["new"])
+    assert ca_steps(4) == (0, ["new"])
+    assert (tmp_path / "ca.pem").read_text() == "new\n"
+
+
+@pytest.mark.parametrize(("step", "present"), [(1, "ca.pem"), (1, "new-ca.pem"), (3, "ca.pem")])
+def test_with_a_missing_ca_a_step_fails_and_changes_nothing(ca_steps, tmp_path, step, present):
+    (tmp_path / present).write_text("kept\n")
+    assert ca_steps(step) == (1, ["old"])
+    assert (tmp_path / present).read_text() == "kept\n"

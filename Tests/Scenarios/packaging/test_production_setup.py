@@ -668,7 +668,8 @@ def test_active_host_s_own_redirector_serves_under_its_loopback_name(site):
 
 
 def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
-    trust_both, check, trust_new = handbook.blocks("cluster-changes", "Change the nodes' CA", "sh")
+    trust_both, check, trust_new, replace_source = handbook.blocks(
+        "cluster-changes", "Change the nodes' CA")
     new = Certificates.make(tmp_path / "new", ALL_NODES, *ADDRESSES, *ADDRESSES.values())
     both = certificates.ca.read_text() + new.ca.read_text()
 
@@ -680,22 +681,30 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
                 cat node-chain.pem >/etc/vault.d/chain.pem; cat node-key.pem >/etc/vault.d/key.pem
                 systemctl kill -s HUP {site.variant.unit}""")
 
+        # The page asks for no other file than this one, beside the ca.pem of the set-up.
         for host in site.hosts:
-            host.write("/root/old-ca.pem", old.ca.read_text())
             host.write("/root/new-ca.pem", new.ca.read_text())
         first, second = site.standbys()
         # Too early, which the check reveals.
         give_certificate(first)
         wait("the check to fail", lambda: "untrusted" in second.shell(f"{check.strip()} || true"))
         for host in site.hosts:
-            host.shell(trust_both)
+            assert host.shell(trust_both).strip() == ""
         for node in (second, site.active()):
             give_certificate(node)
             for host in site.hosts:
                 assert host.shell(check).strip() == ""
         for host in site.hosts:
+            assert host.shell(trust_new).strip() == ""
             # The reload saves the minute for which probes keep their connections.
-            assert host.shell(f"{trust_new}\nsystemctl reload vault-redirector").strip() == ""
+            host.shell("systemctl reload vault-redirector")
+        for host in site.hosts:
+            host.shell(replace_source)
+        site.on_all_hosts_at_once(site.variant.setup)
+        for host in site.hosts:
+            trusted = host.shell("cat /etc/vault-redirector/ca.pem")
+            assert new.ca.read_text().strip() in trusted
+            assert old.ca.read_text().strip() not in trusted
         load.wait_for_recovery()
 
     # The test's own clients trust both from now on.
