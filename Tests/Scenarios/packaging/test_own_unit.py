@@ -184,7 +184,7 @@ def test_socket_that_was_enabled_by_hand_outlasts_a_full_preset(host):
         mkdir /etc/systemd/system/{SOCKET}.d
         printf '[Socket]\\nListenStream=\\nListenStream=8443\\n' \
           >/etc/systemd/system/{SOCKET}.d/port.conf""")
-    host.type(BY_HAND.replace("vault-redirector-diagnose\n", ""))
+    host.type(BY_HAND.replace("vault-redirector-diagnose &&", ""))
     host.type("systemctl preset-all")
     host.boot()
     assert host.serving_ports() == ["8443"]

@@ -1,0 +1,47 @@
+"""A reader's shell has no `set -e`. So where a line does harm after a failure, it is chained."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from harness import handbook
+
+SHELL = shutil.which("bash")
+FAKES = (
+    "aws", "cat", "install", "mkdir", "nomad", "scripts/image", "sed", "skopeo", "sudo",
+    "systemctl", "vault-redirector-diagnose", "vault-redirector-install-certificate")
+
+
+@pytest.fixture
+def calls_of(tmp_path):
+    """Runs a block with fakes alone, of which the call that begins with `failing` fails."""
+    (tmp_path / "scripts").mkdir()
+    for name in FAKES:
+        (tmp_path / name).write_text(
+            f'#!/bin/sh\ncall="{name} $*"\necho "$call" >>calls\n'
+            'case $call in "$FAILING"*) exit 1 ;; esac\n')
+        (tmp_path / name).chmod(0o755)
+
+    def run(block, failing):
+        (tmp_path / "calls").write_text("")
+        subprocess.run(
+            [SHELL, "-c", block.replace("/etc/", f"{tmp_path}/etc/")], cwd=tmp_path, check=False,
+            env={"PATH": str(tmp_path), "FAILING": failing}, stdin=subprocess.DEVNULL, timeout=60)
+        return (tmp_path / "calls").read_text()
+
+    return run
+
+
+@pytest.mark.parametrize(("page", "section", "failing", "harmful"), [
+    ("aws", "The secret", "cat", "aws secretsmanager"),
+    ("fleet", "Container image", "scripts/image", "skopeo copy"),
+    ("fleet", "Nomad", "nomad var put", "nomad job run"),
+    ("fleet", "Rotate the certificate", "nomad var put", "nomad job run"),
+    ("operations", "The drop-in by hand", "install", "systemctl daemon-reload"),
+    ("own-unit", "Install the unit", "vault-redirector-install-certificate", "systemctl enable"),
+    ("setup", "By hand", "vault-redirector-diagnose", "systemctl start")])
+def test_the_harmful_command_runs_only_after_a_success(calls_of, page, section, failing, harmful):
+    (block,) = handbook.blocks(page, section)
+    assert harmful in calls_of(block, failing="nothing")
+    assert harmful not in calls_of(block, failing)
