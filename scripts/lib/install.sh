@@ -471,7 +471,7 @@ need_tiers() {
         install_conda kubernetes kubernetes-server kubernetes-client etcd
         install_conda glibc-2.34 "sysroot_linux-$(uname -m | sed s/x86_64/64/)=2.34"
         install_conda libcurl-7 libcurl=7.79.1 openssl=3.0
-        install_conda libcurl-8 libcurl=8 openssl=3
+        install_conda libcurl-8 'libcurl>=8.17,<9' openssl=3
         install_conda openssl-4 openssl=4
         ;;
       rivals) [ -d "$root/.tools/rivals" ] || unpack_rivals ;;

@@ -33,9 +33,11 @@ final class Transfer {
   private var handshake: OutboundHandshake?
   /// Why the CAs or the client certificate could not be used for the connection.
   private var fileError: TLSError?
+  private var verifiesChain: Bool
 
   init(_ request: OutboundRequest) {
     self.request = request
+    verifiesChain = request.security.verifies
     guard let handle = unsafe curl_easy_init() else { fatalError("libcurl is out of memory") }
     unsafe self.handle = handle
     unsafe errorText = .allocate(capacity: Int(CURL_ERROR_SIZE))
@@ -138,6 +140,7 @@ final class Transfer {
     // libcurl uses the same OpenSSL as this program (`CurlLibrary`), and keeps the context valid
     // during the call.
     unsafe limitServerMessages(of: tls)
+    if verifiesChain { unsafe requireTrustedChain(in: tls) }
     let security = request.security
     let verifiesNode = request.service == .vault && security.verifies
     handshake = unsafe OutboundHandshake(observing: tls, recordsExpiry: verifiesNode)
@@ -221,6 +224,7 @@ final class Transfer {
 
   /// Checks the name in the server's certificate, but not its chain. For diagnosis only.
   func verifyNameOnly() {
+    verifiesChain = false
     set(CURLOPT_SSL_VERIFYPEER, 0)
     set(CURLOPT_SSL_VERIFYHOST, 2)
   }

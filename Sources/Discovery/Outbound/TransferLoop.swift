@@ -142,7 +142,7 @@ final class TransferLoop {
         let opened = openedAt[socket] ?? .zero
         let isNeededNext = request.followedStatuses.contains(response.status)
         if let limit = request.connectionAgeMax, .now() - opened >= limit, !isNeededNext {
-          // libcurl finds it dead before its next use, and closes it.
+          // libcurl finds it dead, and reconnects. From 8.22 on, it may first try one send on it.
           shutdown(socket, Int32(SHUT_RDWR))
           idle = idle.filter { $0.value.socket != socket }
         } else if request.watchesConnection {

@@ -60,6 +60,14 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   }
 }
 
+/// Ends each handshake of `context`, a valid `SSL_CTX` for clients, at a chain that is not trusted.
+///
+/// From 8.17 on, libcurl would finish the handshake, and judge the chain afterwards. Such a server
+/// would get our client certificate, and its rejection of that would hide that it is not trusted.
+package func requireTrustedChain(in context: UnsafeMutableRawPointer) {
+  unsafe SSL_CTX_set_verify(OpaquePointer(context), SSL_VERIFY_PEER, nil)
+}
+
 /// Removes the ciphers of TLS 1.2 for which the server chooses a Diffie-Hellman group: one of ten
 /// thousand bits takes a second. All others stay as they are configured.
 private func disableFiniteFieldDH(in context: OpaquePointer) {

@@ -101,6 +101,10 @@ class StandInVault:
         self.port = self._server.server_address[1]
         self.origin = f"{'https' if certificates else 'http'}://{host}:{self.port}"
 
+    def use_tls(self, context: ssl.SSLContext) -> None:
+        """New connections get this context from now on."""
+        self._server.context = context
+
     def __enter__(self) -> "StandInVault":
         self._server.start()
         return self

@@ -4,11 +4,13 @@ import datetime
 import pathlib
 import re
 import shutil
+import socket
+import ssl
 import subprocess
 
 import pytest
 
-from harness.authority import Authority
+from harness.authority import CLIENT, Authority
 from harness.consul import entry
 from harness.handbook import REPOSITORY
 from harness.http import Connection
@@ -106,6 +108,65 @@ def test_a_node_with_an_unknown_ca_is_rejected(loader, redirector, fake_node, tm
         "--probe-timeout", 60, prefix=loader)
     assert "certificate" in run.wait_for_event("discovery_failed")
     assert node.requests == 0
+
+
+def test_the_newer_libcurl_is_one_that_verifies_after_the_handshake():
+    """With an older one, the next two tests could not fail."""
+    [record] = tool("libcurl-8").glob("conda-meta/libcurl-8.*.json")
+    assert int(record.name.split(".")[1]) >= 17, "delete .tools/libcurl-8, to get a newer one"
+
+
+@pytest.fixture
+def client_certificate(tmp_path):
+    """The variables that give the redirector a certificate for the nodes."""
+    pair = Authority(tmp_path / "clients").issue("redirector", extensions=CLIENT)
+    return {"VAULT_CLIENT_CERT": str(pair.certificate), "VAULT_CLIENT_KEY": str(pair.key)}
+
+
+def foreign_server(directory, version, client_ca):
+    """The context of a server with a foreign CA, which requires a client certificate."""
+    pair = Authority(directory / "foreign").issue()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pair.certificate, pair.key)
+    context.load_verify_locations(client_ca)
+    context.maximum_version, context.verify_mode = version, ssl.CERT_REQUIRED
+    return context
+
+
+@pytest.mark.parametrize(
+    "version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=lambda each: each.name)
+def test_a_node_with_a_foreign_ca_gets_no_client_certificate(
+    loader, redirector, certificates, client_certificate, tmp_path, version
+):
+    context = foreign_server(tmp_path, version, client_ca=tmp_path / "clients/ca.pem")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        redirector(
+            "--bind", "127.0.0.1", "--vault-addr", f"https://127.0.0.1:{listener.getsockname()[1]}",
+            "--vault-cacert", certificates.ca, "--probe-timeout", 60, prefix=loader,
+            environment=client_certificate)
+        connection, _ = listener.accept()
+        # This alert comes in place of the certificate, which the server would have accepted.
+        with connection, pytest.raises(ssl.SSLError, match="ALERT_UNKNOWN_CA"):
+            context.wrap_socket(connection, server_side=True).close()
+
+
+def test_a_leader_with_a_foreign_ca_loses_its_clients_even_if_it_rejects_our_certificate(
+    loader, redirector, fake_node, certificates, client_certificate, dial, tmp_path
+):
+    # A leader counts as down only while another node responds.
+    node, standby = fake_node(keeps_alive=False), fake_node(429)
+    run = redirector(
+        "--bind", "127.0.0.1", "--vault-addr", f"{node.origin},{standby.origin}",
+        "--vault-cacert", certificates.ca, "--probe-timeout", 60, "--hold", 0, prefix=loader,
+        environment=client_certificate)
+    run.wait_for_line(event("active_node_changed", f"to={node.origin}"))
+    node.use_tls(foreign_server(tmp_path, ssl.TLSVersion.TLSv1_2, client_ca=certificates.ca))
+    line = run.wait_for_line(lambda line: "untrusted: " in line or "VAULT_CLIENT_CERT" in line)
+    assert "issuer" in line and "VAULT_CLIENT_CERT" not in line
+    run.wait_for_line(event("active_node_changed", "to=none"))
+    with dial(run) as client:
+        assert client.request("GET", "/v1/a").status == 503
 
 
 def test_expiry_is_the_reason_when_an_old_connection_is_replaced(
