@@ -45,13 +45,13 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       """
       vault-redirector refused this request: this client cannot save a snapshot through a \
       redirect. Set -address to the active node (active_vault in /vault-redirector-health), or \
-      use curl -L.
+      to the passthrough port.
       """
     case .snapshotRestore:
       """
       vault-redirector refused this request, and nothing was restored: this client cannot upload \
       a snapshot through a redirect. Set -address to the active node (active_vault in \
-      /vault-redirector-health), or use curl -L.
+      /vault-redirector-health), or to the passthrough port.
       """
     case .streamedBody:
       """

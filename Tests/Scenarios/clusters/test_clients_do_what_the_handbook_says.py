@@ -6,7 +6,6 @@ import time
 
 import pytest
 
-from harness import handbook
 from harness.consul import StandInConsul, entry
 from harness.examples import PROGRAMS, Examples, tier
 from harness.metrics import scrape
@@ -173,18 +172,3 @@ def test_snapshots_need_the_node_itself(examples, start, cluster, tmp_path, clie
     assert code("save good", node) == 0 and code("restore nonsense", node) != 0
     for verb, file in (("save", "other"), ("restore", "nonsense"), ("restore", "good")):
         assert code(f"{verb} {file}", ours) != 0
-
-
-@pytest.mark.vault
-def test_curl_saves_and_restores_a_snapshot(examples, start, cluster, tmp_path):
-    save, restore = handbook.blocks("clients", "Snapshots")
-    port = start().port
-    assert examples.shell(save, port, tmp_path) == (0, "")
-    cluster.mount_kv("later")
-    assert examples.shell(restore, port, tmp_path) == (0, "")
-
-    def is_restored():
-        mounts = cluster.call(cluster.nodes[0], "GET", "sys/mounts")
-        return mounts and mounts.status == 200 and "later/" not in mounts.body["data"]
-
-    wait_until("the later mount to be gone", is_restored)

@@ -174,6 +174,7 @@ def test_cli_snapshots_are_refused(run, cli, api, cluster, tmp_path, name):
     for words in ("save other", "restore good", "restore -force large"):
         done = cli(name, run.address, f"operator raft snapshot {words}")
         assert done.returncode and OURS in done.stderr, words
+        assert "passthrough port" in done.stderr and "curl" not in done.stderr
     assert api("GET", later).status == 200
     assert refusals(run) == {"snapshot_save": 1, "snapshot_restore": 2}
 
