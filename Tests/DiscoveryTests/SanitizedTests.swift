@@ -34,6 +34,16 @@ struct SanitizedTests {
     }
   }
 
+  @Test("Clipping leaves no part of a command")
+  func clippedCommand() {
+    let command = "`install /opt/key.pem /etc/vault-redirector/opt-key.pem`"
+    for padding in 150..<300 {
+      let text = sanitized(String(repeating: "x", count: padding) + command + " and more")
+      #expect(text.contains(command) == (padding + command.count <= 256))
+      #expect(text.contains(command) || !text.contains("`"))
+    }
+  }
+
   @Test("Words that share a part with a secret stay, and the longest secret wins")
   func wholeOnly() {
     #expect(masked("service vault", ["vault-token"]) == "service vault")

@@ -1,5 +1,6 @@
 import TestSupport
 import Glibc
+import Sys
 import TLS
 import Testing
 
@@ -137,7 +138,8 @@ import Testing
   func `finds a key file that every user can read or write`(mode: Int, isFound: Bool) throws {
     let key = try Scratch.write(try Scratch.read(fixtures.ecdsaKey), "mode.key")
     #expect(unsafe chmod(key, mode_t(mode)) == 0)
-    let expected = TLSWarning.worldAccessibleSecret(path: key, mode: UInt32(mode))
+    let expected = TLSWarning.worldAccessibleSecret(
+      path: key, mode: UInt32(mode), advice: restrictionAdvice(for: key))
     #expect(try warnings(fixtures.ecdsaChain, key) == (isFound ? [expected] : []))
     if mode == 0o644 { #expect(expected.description.contains("(mode 0644)")) }
   }

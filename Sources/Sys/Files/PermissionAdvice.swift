@@ -1,5 +1,8 @@
 import Glibc
 
+// A file that this process cannot read often belongs to Vault or Consul. So a printed command never
+// replaces another file, and never takes a group's access away.
+
 private let serviceDirectory = "/etc/vault-redirector"
 
 /// Why opening `path` for reading gave EACCES, and the remedy.
@@ -7,6 +10,21 @@ func permissionAdvice(for path: String) -> String {
   let identity = ProcessIdentity()
   guard let status = status(of: path) else { return closedDirectoryAdvice(for: path, identity) }
   return "it has \(ownership(status)); " + remedy(for: path, status, .read, identity)
+}
+
+/// How to close a secret to other users, without locking out a service that reads it as one of them.
+package func restrictionAdvice(for path: String) -> String {
+  let restriction = "chmod o= \(word(path))"
+  // Root only checks the file for the service, whose user it does not know.
+  guard geteuid() != 0, let status = status(of: path) else {
+    return "give the service and its other readers access through a group or an ACL, and only then "
+      + "run `\(restriction)`"
+  }
+  let identity = ProcessIdentity()
+  var grant = Grant()
+  if status.st_uid != geteuid() { grant = groupGrant(for: path, status, .read, identity) }
+  grant.commands.append(restriction)
+  return "check that no other program depends on that mode, and \(grant.text)"
 }
 
 /// As chmod(1) writes it, and as the owner's, the group's and the others' bits of a mode.
@@ -18,12 +36,19 @@ private struct Permission {
   let bits: mode_t
 }
 
+/// Commands that give access, and what their reader must know.
+private struct Grant {
+  var commands: [String] = []
+  var note = ""
+
+  var text: String { "run `\(commands.joined(separator: " && "))`\(note)" }
+}
+
 /// The commands that would change something. Where there is none, the cause is not in the mode.
 private func remedy(
   for path: String, _ status: stat, _ permission: Permission, _ identity: ProcessIdentity
 ) -> String {
   let file = word(path)
-  let group = identity.readerGroup
   let missing = permission.bits & ~status.st_mode
   let otherCauses =
     "check its ACL with `getfacl \(file)`, the service's groups (SupplementaryGroups=), and SELinux "
@@ -33,18 +58,35 @@ private func remedy(
     return missing & S_IRWXU == 0 ? otherCauses : "run `chmod u+\(permission.letters) \(file)`"
   }
 
-  let chmod = missing & S_IRWXG == 0 ? [] : ["chmod g+\(permission.letters) \(file)"]
-  func run(_ commands: [String]) -> String {
-    commands.isEmpty ? otherCauses : "run `\(commands.joined(separator: " && "))`"
-  }
-  let withChgrp = run(["chgrp \(group) \(file)"] + chmod) + groupNote(identity)
+  let grant = groupGrant(for: path, status, permission, identity)
+  if grant.commands.isEmpty { return otherCauses }
+  // A hidden group may already be the service's.
+  let mayBeGranted = missing & S_IRWXG == 0 && !Accounts.groups.isMapped(status.st_gid)
+  return mayBeGranted ? "\(grant.text); if that does not help, \(otherCauses)" : grant.text
+}
+
+/// Gives the permission to the service's group. It has no command if the mode already does that.
+private func groupGrant(
+  for path: String, _ status: stat, _ permission: Permission, _ identity: ProcessIdentity
+) -> Grant {
+  let file = word(path)
+  let group = identity.readerGroup
   let groups = Accounts.groups
-  guard groups.isMapped(status.st_gid) else {
-    return
-      "this process cannot see its group. If that is \(group), \(run(chmod)); if not, \(withChgrp)"
+  let isGroupVisible = groups.isMapped(status.st_gid)
+  let isMissing = permission.bits & ~status.st_mode & S_IRWXG != 0
+  let chmod = isMissing ? ["chmod g+\(permission.letters) \(file)"] : []
+  if isGroupVisible, (groups.name(of: status.st_gid) ?? "\(status.st_gid)") == group {
+    return Grant(commands: chmod)
   }
-  let currentGroup = groups.name(of: status.st_gid) ?? "\(status.st_gid)"
-  return currentGroup == group ? run(chmod) : withChgrp
+
+  let isRootsGroup = isGroupVisible && status.st_gid == 0
+  let groupHasAccess = status.st_mode & S_IRWXG != 0
+  if groupHasAccess, !isRootsGroup {
+    return Grant(
+      commands: ["setfacl -m g:\(group):\(permission.letters) \(file)"],
+      note: groupNote(identity) + "; setfacl is in the package acl, and a new file needs it again")
+  }
+  return Grant(commands: ["chgrp \(group) \(file)"] + chmod, note: groupNote(identity))
 }
 
 /// The remedy is a copy in the service's directory. Opening another directory would expose its other
@@ -56,10 +98,36 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
   if closed?.path == serviceDirectory, let status = status(of: serviceDirectory) {
     return "\(cause); " + remedy(for: serviceDirectory, status, .search, identity)
   }
-  let copy = "\(serviceDirectory)/\(path.split(separator: "/").last ?? "")"
-  // The target is the source: install(1) removes its destination first, which may be this very link.
-  let command = "install -g \(identity.readerGroup) -m 640 \(word(target ?? path)) \(word(copy))"
-  return "\(cause); use a copy: `\(command)`" + groupNote(identity)
+
+  func install(_ source: String, as destination: String) -> String {
+    "`install -g \(identity.readerGroup) -m 640 \(word(source)) \(word(destination))`"
+      + groupNote(identity)
+  }
+  let isInServiceDirectory = path == "\(serviceDirectory)/\(path.split(separator: "/").last ?? "")"
+  if let target, isInServiceDirectory {
+    // The target is the source: install(1) removes its destination first, which is this very link.
+    let command = install(target, as: path)
+    return "\(cause); replace the link by a copy, which is not renewed: \(command)"
+  }
+  let advice = "\(cause); change the setting to a copy, which is not renewed"
+  guard let copy = freeCopyPath(for: path) else { return advice }
+  return "\(advice): \(install(path, as: copy))"
+}
+
+/// Such as `/etc/vault-redirector/etc-consul.d-ca.pem`; nil if no path is known to be free.
+///
+/// The name has the whole path, because one report may advise copies of two files called `key.pem`,
+/// and because set-up may later write a `ca.pem` of its own.
+private func freeCopyPath(for path: String) -> String? {
+  guard redacted(path) == path else { return nil }
+  let name = path.split(separator: "/").filter { $0 != "." && $0 != ".." }.joined(separator: "-")
+  for number in 1...100 {
+    let candidate = "\(serviceDirectory)/\(name)" + (number == 1 ? "" : ".\(number)")
+    var status = stat()
+    // lstat(2) fills `status` if it returns 0.
+    if unsafe lstat(candidate, &status) != 0 { return errno == ENOENT ? candidate : nil }
+  }
+  return nil
 }
 
 private func groupNote(_ identity: ProcessIdentity) -> String {

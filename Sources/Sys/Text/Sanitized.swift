@@ -21,10 +21,18 @@ package func sanitized(_ text: some StringProtocol, hiding secrets: [String] = [
       case ..<0x20, 0x7f: " "
       case let value: value < 0x80 || isPlainLetter(value) ? scalar : "?"
       }
-    if result.utf8.count + UTF8.width(safe) > 256 { break }
+    if result.utf8.count + UTF8.width(safe) > 256 { return withoutOpenCommand(result) }
     result.unicodeScalars.append(safe)
   }
   return trimmed(result)
+}
+
+/// A clipped text, without a command in backticks that has lost its end: the rest of that command
+/// could name another file.
+private func withoutOpenCommand(_ text: String) -> String {
+  let backticks = text.indices.filter { text[$0] == "`" }
+  guard !backticks.count.isMultiple(of: 2), let last = backticks.last else { return trimmed(text) }
+  return trimmed(text[..<last])
 }
 
 /// The first 4 KiB. ASCII case is ignored, because Consul accepts a UUID in either.

@@ -52,7 +52,7 @@ package enum TLSWarning: Hashable, Sendable {
   case noCommonGroup(TLSVersion)
   case noCompatibleClient
   /// `mode` has the permission bits of stat(2).
-  case worldAccessibleSecret(path: String, mode: UInt32)
+  case worldAccessibleSecret(path: String, mode: UInt32, advice: String)
   case weakCiphers(names: [String])
   case revocationListExpired(path: String, issuer: String, nextUpdate: Int64)
   case revocationListsRemoved(path: String, issuer: String)
@@ -157,8 +157,8 @@ extension TLSWarning: CustomStringConvertible {
     case .noCompatibleClient:
       "--tls-ciphersuites, --cert-path: most clients with TLS 1.3 accept none of the suites, "
         + "or not the curve of the certificate"
-    case .worldAccessibleSecret(let path, let mode):
-      "\(path): every user can read or change this secret (mode \(octal(mode))): use chmod 0600"
+    case .worldAccessibleSecret(let path, let mode, let advice):
+      "\(path): every user can read or change this secret (mode \(octal(mode))): \(advice)"
     case .weakCiphers(let names):
       "--tls-ciphers: allows weak ciphers (CBC, or no ECDHE): \(names.joined(separator: ", "))"
     case .revocationListExpired(let path, let issuer, let nextUpdate):

@@ -201,7 +201,8 @@ extension PEMItem {
 extension FileContents {
   /// For a file with a secret: a warning if every user can read or change it.
   func permissionWarning(path: String) -> TLSWarning? {
-    mode & 0o006 == 0 ? nil : .worldAccessibleSecret(path: path, mode: mode)
+    if mode & 0o006 == 0 { return nil }
+    return .worldAccessibleSecret(path: path, mode: mode, advice: restrictionAdvice(for: path))
   }
 }
 

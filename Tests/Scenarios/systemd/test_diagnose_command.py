@@ -108,7 +108,7 @@ def test_an_acl_is_named_where_group_and_mode_are_right(systemd, name, private_u
     assert code == 69 and f"its ACL with `getfacl /etc/{name}`" in text, text
     assert "the service's groups" in text and "chmod" not in text, text
     # PrivateUsers= hides the file's group, so the advice covers both cases.
-    assert ("chgrp" in text) == ("if not, run `chgrp" in text) == (private_users == "yes"), text
+    assert "chgrp" not in text and ("`setfacl" in text) == (private_users == "yes"), text
 
 
 def test_runbook_shows_a_failure_before_the_program_runs(host_with_vault):

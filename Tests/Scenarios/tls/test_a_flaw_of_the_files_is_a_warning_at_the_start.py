@@ -29,7 +29,7 @@ FLAWS = {
         "`CN=localhost` is not valid before "),
     "key": (
         {}, ("between",), 0o644,
-        "every user can read or change this secret (mode 0644): use chmod 0600"),
+        "every user can read or change this secret (mode 0644): "),
 }
 
 
