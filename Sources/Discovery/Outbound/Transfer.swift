@@ -265,6 +265,13 @@ final class Transfer {
     if let pinned = request.pinned, pinned.hasSuffix(".invalid") {
       text = text.replacing(pinned, with: request.host)
     }
+    var code = code
+    // libcurl goes by OpenSSL's first error, which for a wrong signature is not about certificates.
+    if code == CURLE_SSL_CONNECT_ERROR, let chainError = handshake?.chainError {
+      code = CURLE_PEER_FAILED_VERIFICATION
+      verifyResult = chainError
+      text = ""
+    }
     var failure = TransferError(
       code: code, systemError: Int32(truncatingIfNeeded: error), message: text,
       handshake: handshake?.stage ?? .notStarted, serverNames: serverNames,

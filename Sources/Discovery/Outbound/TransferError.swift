@@ -13,8 +13,8 @@ struct TransferError {
   let handshake: OutboundHandshake.Stage
   var serverNames: [String]?
   /// `X509_V_OK` (0), `X509_V_ERR_UNSPECIFIED` (1) until libcurl has asked, or why the chain failed:
-  /// 10 is an expired certificate, and 2 and 18 to 21 are missing issuers and self-signed certificates
-  /// (X509_STORE_CTX_get_error(3)).
+  /// 10 is an expired certificate, 2 and 18 to 21 are missing issuers and self-signed certificates, and
+  /// 7 is a wrong signature, as with another CA of the same name (X509_STORE_CTX_get_error(3)).
   var verifyResult = 0
 
   // TLS alerts (RFC 8446 §6).
@@ -108,7 +108,9 @@ struct TransferError {
       : SystemError.text(of: systemError)
     var reason = "cannot connect to \(path): \(cause)"
     if isDenied {
-      reason += "; a service needs the socket's group in SupplementaryGroups=, and then a restart"
+      // Consul's own group can usually read the agent's tokens.
+      reason +=
+        "; the service needs a group just for the socket: see \"Consul's Unix socket\" in security.md"
     }
     return OutboundFailure(kind: kind, reason: sanitized(reason), isSocketDenied: isDenied)
   }
@@ -131,7 +133,7 @@ struct TransferError {
     // libcurl has one code for all of these, and checks the name after OpenSSL has checked the chain.
     return switch verifyResult {
     case 0, 1: .wrongName
-    case 2, 18...21: .unknownIssuer
+    case 2, 7, 18...21: .unknownIssuer
     case 10: .expired
     default: .invalidCertificate
     }

@@ -27,6 +27,8 @@ package final class OutboundHandshake {
   package private(set) var serverNames: [String]?
   /// Nil until the server's chain is verified, and without `recordsExpiry`.
   package private(set) var expiry: ChainExpiry?
+  /// Why the server's chain has ended the handshake (X509_STORE_CTX_get_error(3)); nil if it has not.
+  package private(set) var chainError: Int?
   private let recordsExpiry: Bool
 
   /// The ex_data slot in which an `SSL_CTX` retains its instance: a pooled connection outlives the
@@ -74,6 +76,9 @@ package final class OutboundHandshake {
       let handshake = unsafe instance(of: OpaquePointer(ssl))
     else { return }
     handshake.serverNames = unsafe CertificateFacts.alternativeNames(of: leaf)
+    if !hasSucceeded, unsafe SSL_get_verify_mode(OpaquePointer(ssl)) != SSL_VERIFY_NONE {
+      handshake.chainError = Int(unsafe X509_STORE_CTX_get_error(verification))
+    }
     if hasSucceeded, handshake.recordsExpiry {
       handshake.expiry = unsafe ChainExpiry(of: verification)
     }

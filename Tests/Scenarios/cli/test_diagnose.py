@@ -9,7 +9,7 @@ import types
 import pytest
 
 from harness import rights
-from harness.authority import AUTHORITY, Authority, join
+from harness.authority import AUTHORITY, LEAF, P256, RSA, Authority, join
 from harness.consul import entry
 from harness.vault import StandInVault
 
@@ -124,6 +124,16 @@ def test_an_unknown_ca_fails_only_if_one_is_configured(problems, consul, vault, 
     other = Authority(tmp_path / "ca").certificate
     found = problems("-S", "--vault-cacert", other, consul.address)
     only(found, "location_certificate", "fail", "--vault-cacert")
+
+
+@pytest.mark.parametrize("kind", [P256, RSA])
+def test_a_ca_that_was_made_anew_under_its_name(problems, consul, tmp_path, kind):
+    old, new = (Authority(tmp_path / name, kind=kind) for name in ("old", "new"))
+    with node_with(new.issue(extensions=f"{LEAF}authorityKeyIdentifier=none\n")) as vault:
+        consul.set([entry("localhost", port=vault.port)])
+        found = problems("-S", "--vault-cacert", old.certificate, consul.address)
+    only(found, "location_certificate", "fail", "--vault-cacert")
+    assert "signature failure" in found["location_certificate"]
 
 
 def test_expired_certificates(problems, consul, tmp_path):
