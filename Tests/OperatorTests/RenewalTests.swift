@@ -240,6 +240,7 @@ import Testing
     #expect(host.setUp(line) == .success)
     #expect(host.steps == 0)
     #expect(host.discoveredWith.first?.settings.vaultAuthorities == .file(copy))
+    #expect(host.hasPrinted("is kept") && !host.hasPrinted("To replace it"))
   }
 
   @Test func anExpiredCertificateIsRefused() throws {

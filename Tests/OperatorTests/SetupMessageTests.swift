@@ -33,6 +33,19 @@ import Testing
     #expect(!error.message.contains("names"))
   }
 
+  @Test(arguments: [
+    ("classic-elb --passthrough-listen :8082", true),
+    ("haproxy --passthrough-listen :8082 --passthrough-proxy-protocol v2", true),
+    ("haproxy --passthrough-listen :8082 --proxy-protocol v2 --proxy-protocol-from ::1", false),
+    ("nlb --passthrough-listen :8082", false),
+    ("classic-elb", false),
+  ])
+  func aBalancerThatHidesPassthroughClientsIsAWarning(flags: String, warns: Bool) {
+    #expect(host.setUp("\(seed) --balancer \(flags)") == .success)
+    #expect(host.hasPrinted("warning: without --proxy-protocol") == warns)
+    #expect(host.hasPrinted("changed: the new settings are in effect"))
+  }
+
   @Test func anUnreachableVaultIsNotCalledSealed() {
     host.finding = ClusterFinding(reason: "no route", nodes: [FakeHost.node(.unreachable)])
     #expect(host.setUp(simplest) == .success)

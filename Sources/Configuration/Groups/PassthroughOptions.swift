@@ -38,7 +38,8 @@ extension PassthroughSettings {
   func warnings(hasClientCA: Bool) -> [String] {
     let address =
       "--passthrough-proxy-protocol: is off, so Vault sees this host's address for all passthrough "
-      + "clients, in its audit log and in CIDR restrictions"
+      + "clients, in its audit log and in CIDR restrictions; and if Vault trusts this host's PROXY "
+      + "header, a client can send its own, and so choose its address"
     let certificates =
       "--client-ca: does not apply to the passthrough port, where TLS ends at Vault"
     var warnings: [String] = []

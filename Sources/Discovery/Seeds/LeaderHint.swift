@@ -68,9 +68,7 @@ struct LeaderHint: Equatable {
     return "https never leads to http: \(remedy)"
   }
 
-  static func balancerProblem(_ url: RedirectTarget) -> String {
-    "\(url.authority) is the leader's address, but a standby responds there: \(fix)"
-  }
-
-  static let fix = "api_addr must be each node's own address, not a load balancer's"
+  /// For a leader's address that looks like a load balancer's.
+  static let fix =
+    "api_addr must be each node's own address; first set Vault's OIDC issuer, which defaults to it"
 }

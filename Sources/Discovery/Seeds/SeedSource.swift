@@ -129,8 +129,9 @@ struct SeedSource: MemberSource {
     }
 
     var list = MemberList(members: members)
-    if let balancer = named.first(where: \.isBalancer) {
-      list.warning = LeaderHint.balancerProblem(balancer.url)
+    if let problem = named.compactMap({ balancerProblem(of: $0, dns) }).first {
+      // A member's reason is repeated in many places, so only the warning has the remedy.
+      list.warning = "\(problem): \(LeaderHint.fix)"
     } else {
       list.warning = hints.compactMap(\.problem).min()
     }
@@ -170,14 +171,20 @@ struct SeedSource: MemberSource {
     return members
   }
 
+  /// Nil unless the leader's address looks like a load balancer's.
+  private func balancerProblem(of leader: PastLeader, _ dns: DNSCache) -> String? {
+    let url = leader.url
+    if leader.isBalancer {
+      return "\(url.authority) is the leader's address, but a standby responds there, as at a load "
+        + "balancer"
+    }
+    guard dns[url.host].hasSeveralAddresses else { return nil }
+    return "the leader's name \(url.host) has several addresses, like a load balancer's"
+  }
+
   private func member(of leader: PastLeader, _ names: NameTable) -> Member {
     let url = leader.url
-    let reason: String
-    if leader.isBalancer {
-      reason = LeaderHint.balancerProblem(url)
-    } else if names.dns[url.host].hasSeveralAddresses {
-      reason = "\(url.host) has several addresses: \(LeaderHint.fix)"
-    } else {
+    guard let reason = balancerProblem(of: leader, names.dns) else {
       return names.singleMember(of: url)
     }
     let node = ActiveNode(target: url, name: url.origin)

@@ -90,6 +90,7 @@ struct ClusterCheck: DiagnosticCheck {
     // The reason for a downgrade has its own remedy, which a general one would contradict.
     guard table.status.source == .seed, !table.faults.contains(.downgrade) else { return details }
     return "check that the seed serves /v1/sys/leader, and that api_addr is each node's own URL"
+      + issuerCaution
   }
 
   private var consulListsOnlyStandbys: Bool {

@@ -51,5 +51,8 @@ protocol DiagnosticCheck {
   func run() -> [CheckResult]
 }
 
+/// Follows a remedy that may change `api_addr` from a load balancer's address.
+let issuerCaution = "; before you change api_addr, set Vault's OIDC issuer, which defaults to it"
+
 /// For a node's name that resolves to loopback, as Debian's installer and cloud-init leave it.
 let hostsRemedy = "give that name this host's real address in /etc/hosts, in place of 127.0.1.1"

@@ -176,7 +176,8 @@ struct LocationCheck: DiagnosticCheck {
   private func health(_ state: NodeState, _ text: String, cluster: String?) -> CheckResult {
     let name = "location_health"
     let message = "/v1/sys/health there: \(text)"
-    let remedy = "the target must be the active node itself: \(otherTarget)"
+    let caution = table.status.source == .seed ? issuerCaution : ""
+    let remedy = "the target must be the active node itself: \(otherTarget)\(caution)"
     if let cluster, let ours = discoveredCluster, cluster != ours {
       return .fail(
         name, "the target is in the cluster \(cluster), and not in \(ours)", remedy: remedy)

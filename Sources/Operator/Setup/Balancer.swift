@@ -39,6 +39,17 @@ enum Balancer: String, CaseIterable {
     }
   }
 
+  /// Nil unless the load balancer hides the addresses of the passthrough port's clients. An NLB can
+  /// preserve them without a PROXY header.
+  func addressProblem(in configuration: DaemonConfiguration) -> String? {
+    guard self != .nlb, configuration.port(of: .passthrough) != nil,
+      configuration.proxyProtocol.mode == .off
+    else { return nil }
+    return "without --proxy-protocol, passthrough clients have the load balancer's address, so a "
+      + "token that is bound to its subnet works for all of them; see \"Whose address Vault sees\" "
+      + "in passthrough.md"
+  }
+
   /// What is left to do at the load balancer.
   func instructions(for configuration: DaemonConfiguration) -> [String] {
     let port = configuration.port(of: .public) ?? 0

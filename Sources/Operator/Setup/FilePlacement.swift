@@ -44,8 +44,7 @@ struct FilePlacement {
   private(set) var edited: [String] = []
   /// The pairs that replace a live pair, or fill an empty slot.
   private(set) var newPairs: [NewPair] = []
-  /// A note for each copy that differs from its source: the copy stays, and this command replaces
-  /// it.
+  /// A note for each copy that differs from its source, and stays.
   private(set) var notes: [String] = []
   private let host: any Host
 
@@ -73,10 +72,7 @@ struct FilePlacement {
     let copy = try copy(of: value, namedBy: name, to: "\(host.layout.directory)/\(copyName)")
     if copy.live == copy.bytes || (copy.live != nil && copy.isSourceUnchanged) {
       keep(copy)
-      if copy.live != copy.bytes {
-        let command = "install -m 640 -g \(host.layout.group) \(shellWord(value)) \(copy.path)"
-        notes.append("\(copy.path) has been renewed, and is kept. To replace it: \(command)")
-      }
+      if copy.live != copy.bytes { notes.append("\(copy.path) has been renewed, and is kept.") }
       return copy.kept
     }
     if let live = copy.live {

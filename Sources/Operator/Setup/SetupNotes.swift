@@ -12,9 +12,12 @@ struct SetupNotes {
     _ pause: PauseSetup, clusterID: String?
   ) {
     let configuration = request.configuration
-    let proxyProblem = request.arguments.balancer.proxyProblem(
-      with: configuration.proxyProtocol.mode)
-    let instructions = request.arguments.balancer.instructions(for: request.configuration)
+    let balancer = request.arguments.balancer
+    let balancerProblems = [
+      balancer.proxyProblem(with: configuration.proxyProtocol.mode),
+      balancer.addressProblem(in: configuration),
+    ]
+    let instructions = balancer.instructions(for: configuration)
     paragraphs = [
       Self.files(settings),
       ["At the load balancer:"] + instructions.map { "  " + $0 },
@@ -22,7 +25,7 @@ struct SetupNotes {
     ]
     target = finding.target
     cluster = Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes)
-    warnings = (pause.warnings + [proxyProblem].compactMap(\.self)).map { "warning: \($0)" }
+    warnings = (pause.warnings + balancerProblems.compactMap(\.self)).map { "warning: \($0)" }
   }
 
   /// - Parameter namesTarget: false if the service does not work. Set-up has found the target as

@@ -66,6 +66,16 @@ def test_vault_in_consuls_place(binary, body, is_vault):
     assert ("CONSUL_HTTP_TOKEN" in text) != is_vault, text
 
 
+@pytest.mark.parametrize("command", ["--diagnose", "--print-target"])
+def test_a_balancer_as_api_addr_names_the_issuer_once(binary, fake_node, command):
+    nodes = [fake_node(status, tls=False, cluster_id="ours") for status in (429, 429)]
+    balancer = fake_node(tls=False, pool=[fake_node(tls=False, cluster_id="ours"), *nodes])
+    for node in balancer.pool:
+        node.leader = balancer.origin
+    text = output(binary, command, "--vault-seed", nodes[0].origin)
+    assert text.count("OIDC issuer") == 1, text
+
+
 def test_a_plain_seed_behind_tls_names_the_flags(binary, certificates, fake_node):
     node = fake_node(tls=False)
     node.leader = node.origin
