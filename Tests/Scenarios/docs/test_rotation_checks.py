@@ -90,31 +90,47 @@ def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, conte
 
 @pytest.fixture
 def ca_steps(shell, tmp_path):
-    """Runs a step of the change of the nodes' CA. `live.pem` is the file that the service reads."""
+    """Runs a step of the change of the nodes' CA, and returns the lines of the service's file.
+
+    The service reads `etc/ca.pem`, and set-up's source is in `source`. As from Vault's PKI, neither
+    has a final newline.
+    """
     (tmp_path / "bin/vault-redirector-diagnose").symlink_to(shutil.which("true"))
-    (tmp_path / "live.pem").write_text("old\n")
+    for directory in ("etc", "source", "new"):
+        (tmp_path / directory).mkdir()
+    for directory in ("etc", "source"):
+        (tmp_path / directory / "ca.pem").write_text("old")
     blocks = handbook.blocks("cluster-changes", "Change the nodes' CA")
 
-    def run(step):
-        block = blocks[step - 1].replace("/etc/vault-redirector/ca.pem", "live.pem")
-        code, _ = shell(block.replace("-g ssl-cert ", ""))
-        return code, (tmp_path / "live.pem").read_text().split()
+    def run(step, directory):
+        block = blocks[step - 1].replace("/etc/vault-redirector", f"{tmp_path}/etc")
+        block = block.replace("SETUP_DIRECTORY", f"{tmp_path}/source").replace("-g ssl-cert ", "")
+        code, _ = shell(f"cd {directory}\n{block}")
+        return code, set((tmp_path / "etc/ca.pem").read_text().split())
 
     return run
 
 
-def test_step_1_undoes_step_3_until_the_source_is_replaced(ca_steps, tmp_path):
-    (tmp_path / "ca.pem").write_text("old\n")
-    (tmp_path / "new-ca.pem").write_text("new\n")
+@pytest.mark.parametrize("directory", ["new", "source", "etc"])
+def test_step_1_undoes_step_3_in_any_directory(ca_steps, tmp_path, directory):
+    (tmp_path / directory / "new-ca.pem").write_text("new")
     for _ in range(2):
-        assert ca_steps(1) == (0, ["old", "new"])
-        assert ca_steps(3) == (0, ["new"])
-    assert ca_steps(4) == (0, ["new"])
-    assert (tmp_path / "ca.pem").read_text() == "new\n"
+        assert ca_steps(1, directory) == (0, {"old", "new"})
+        assert ca_steps(3, directory) == (0, {"new"})
+    assert ca_steps(4, directory) == (0, {"new"})
+    assert (tmp_path / "source/ca.pem").read_text() == "new"
 
 
-@pytest.mark.parametrize(("step", "present"), [(1, "ca.pem"), (1, "new-ca.pem"), (3, "ca.pem")])
-def test_with_a_missing_ca_a_step_fails_and_changes_nothing(ca_steps, tmp_path, step, present):
-    (tmp_path / present).write_text("kept\n")
-    assert ca_steps(step) == (1, ["old"])
-    assert (tmp_path / present).read_text() == "kept\n"
+def test_curl_reads_the_joined_cas(ca_steps, shell, vault, certificates, tmp_path):
+    for path in ("etc/ca.pem", "source/ca.pem"):
+        (tmp_path / path).write_text(certificates.ca.read_text().strip())
+    new = Authority(tmp_path / "authority").certificate
+    (tmp_path / "source/new-ca.pem").write_text(new.read_text().strip())
+    assert ca_steps(1, "source")[0] == 0
+    assert shell(f"curl -sS --cacert source/both-cas.pem {vault.origin}/v1/sys/health")[0] == 0
+
+
+@pytest.mark.parametrize("step", [1, 3])
+def test_without_the_new_ca_a_step_fails_and_changes_nothing(ca_steps, step):
+    code, trusted = ca_steps(step, "new")
+    assert code != 0 and trusted == {"old"}

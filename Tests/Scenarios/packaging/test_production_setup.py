@@ -681,27 +681,33 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
                 cat node-chain.pem >/etc/vault.d/chain.pem; cat node-key.pem >/etc/vault.d/key.pem
                 systemctl kill -s HUP {site.variant.unit}""")
 
-        # The page asks for no other file than this one, beside the ca.pem of the set-up.
+        def step(host, block):
+            return host.shell(f"cd ca-change\n{block.replace('SETUP_DIRECTORY', '/root')}").strip()
+
+        # The page asks for a new directory with this one file. Vault's PKI writes no final newline.
         for host in site.hosts:
-            host.write("/root/new-ca.pem", new.ca.read_text())
+            host.shell("rm -rf ca-change; mkdir ca-change")
+            host.write("/root/ca-change/new-ca.pem", new.ca.read_text().strip())
         first, second = site.standbys()
         # Too early, which the check reveals.
         give_certificate(first)
         wait("the check to fail", lambda: "untrusted" in second.shell(f"{check.strip()} || true"))
         for host in site.hosts:
-            assert host.shell(trust_both).strip() == ""
+            assert step(host, trust_both) == ""
+            # Step 4 of the previous change has recorded the source, so set-up keeps both CAs.
+            host.shell(site.variant.setup)
+            assert new.ca.read_text().strip() in host.shell("cat /etc/vault-redirector/ca.pem")
         for node in (second, site.active()):
             give_certificate(node)
             for host in site.hosts:
                 assert host.shell(check).strip() == ""
         for host in site.hosts:
-            assert host.shell(trust_new).strip() == ""
+            assert step(host, trust_new) == ""
             # The reload saves the minute for which probes keep their connections.
             host.shell("systemctl reload vault-redirector")
         for host in site.hosts:
-            host.shell(replace_source)
-        site.on_all_hosts_at_once(site.variant.setup)
-        for host in site.hosts:
+            step(host, replace_source)
+            assert host.shell(site.variant.setup).splitlines()[-1].startswith("unchanged")
             trusted = host.shell("cat /etc/vault-redirector/ca.pem")
             assert new.ca.read_text().strip() in trusted
             assert old.ca.read_text().strip() not in trusted
