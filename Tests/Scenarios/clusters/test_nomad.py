@@ -8,6 +8,7 @@ import csv
 import functools
 import http.client
 import pathlib
+import re
 import shutil
 import ssl
 import subprocess
@@ -149,6 +150,8 @@ def scratch(binary, certificates):
         (directory / "scripts").symlink_to(REPOSITORY / "scripts")
         for file in (certificates.ca, certificates.chain, certificates.key):
             shutil.copy(file, directory)
+        (directory / "bin").mkdir()
+        (directory / "bin/vault-redirector").symlink_to(binary)
         for version in ("old", "new"):
             shutil.copyfile(binary, directory / version).chmod(0o755)
         yield directory
@@ -158,12 +161,13 @@ def scratch(binary, certificates):
 def nomad(cluster, scratch):
     """A Nomad that runs the job, whose replicas are all in service at the balancer."""
     (settings,) = handbook.blocks("fleet", "Nomad", "hcl")
+    data_mode = int(re.search(r"mode (07\d\d)", handbook.sections("fleet")["Nomad"])[1], 8)
     standby = next(node for node in cluster.nodes if node is not cluster.active())
     (scratch / "haproxy.cfg").write_text(BALANCER)
     with contextlib.ExitStack() as stack:
         balancer = subprocess.Popen(["haproxy", "-db", "-f", scratch / "haproxy.cfg"])
         stack.callback(stack.enter_context(balancer).kill)
-        nomad = stack.enter_context(Nomad(scratch, list(HOSTS), settings))
+        nomad = stack.enter_context(Nomad(scratch, list(HOSTS), settings, data_mode))
         # The delays are shorter than the defaults, as this balancer is faster than an NLB.
         nomad.environment |= {
             "NOMAD_VAR_vault_seed": standby.api, "NOMAD_VAR_binary": str(scratch / "old"),
@@ -203,6 +207,43 @@ def test_replicas_are_registered_and_pass_their_checks(nomad):
             ("ready", "success"), ("live", "success")}
 
 
+def test_other_users_cannot_reach_a_tasks_secrets(nomad, scratch):
+    secrets = scratch / f"host2/data/alloc/{replicas(nomad)['host2']['ID']}/redirector/secrets"
+
+    def reaches(user):
+        return subprocess.run(
+            ["test", "-d", secrets], user=user, group=user, extra_groups=[], check=False
+        ).returncode == 0
+
+    assert reaches(65534) and not reaches(4242)
+
+
+def rotation(live: int, number: int) -> str:
+    (block,) = handbook.blocks("fleet", "Rotate the certificate")
+    return block.replace("live=1 next=2", f"live={live} next={number}")
+
+
+def assert_refused(nomad: Nomad, block: str):
+    def state():
+        return nomad.get("var/nomad/jobs/vault-redirector"), nomad.get("job/vault-redirector")
+
+    before = state()
+    with pytest.raises(subprocess.CalledProcessError):
+        nomad.shell(block)
+    assert state() == before
+
+
+@pytest.mark.parametrize("fault", ["a lone leaf", "a wrong key"])
+def test_rotation_refuses_a_bad_pair(nomad, scratch, certificates, tmp_path, fault):
+    shutil.copy(certificates.chain, scratch)
+    shutil.copy(certificates.key, scratch)
+    if fault == "a lone leaf":
+        (scratch / "chain.pem").write_text(ssl.DER_cert_to_PEM_cert(leaf(certificates)))
+    else:
+        shutil.copy(Certificates.make(tmp_path).key, scratch)
+    assert_refused(nomad, rotation(1, 9))
+
+
 def test_rolling_update_fails_no_request(nomad, load, scratch):
     nomad.environment["NOMAD_VAR_binary"] = str(scratch / "new")
     with load.running(), every_replica_is_replaced(nomad):
@@ -219,12 +260,17 @@ def test_certificate_rotation_fails_no_request(nomad, load, scratch, certificate
         shutil.copy(file, scratch)
 
     with load.running(), every_replica_is_replaced(nomad):
-        nomad.shell("".join(handbook.blocks("fleet", "Rotate the certificate")))
+        nomad.shell(rotation(1, 2))
     assert load.failures == []
     assert load.leaves[0] == leaf(certificates)
     for address in HOSTS.values():
         with Connection(8080, address, tls=certificates.client_context()) as connection:
             assert connection.socket.getpeercert(binary_form=True) == leaf(renewed)
+
+    # Typed again with another good pair, the block would replace the live pair without a rollout.
+    for file in (certificates.chain, certificates.key):
+        shutil.copy(file, scratch)
+    assert_refused(nomad, rotation(1, 2))
 
 
 def test_step_down_fails_no_request(load, cluster):

@@ -10,13 +10,15 @@ from harness import handbook
 SHELL = shutil.which("bash")
 FAKES = (
     "aws", "cat", "install", "mkdir", "nomad", "scripts/image", "sed", "skopeo", "sudo",
-    "systemctl", "vault-redirector-diagnose", "vault-redirector-install-certificate")
+    "systemctl", "vault-redirector", "vault-redirector-diagnose",
+    "vault-redirector-install-certificate")
 
 
 @pytest.fixture
 def calls_of(tmp_path):
     """Runs a block with fakes alone, of which the call that begins with `failing` fails."""
-    (tmp_path / "scripts").mkdir()
+    for directory in ("scripts", "etc/default", "etc/systemd/system/vault-redirector.service.d"):
+        (tmp_path / directory).mkdir(parents=True)
     for name in FAKES:
         (tmp_path / name).write_text(
             f'#!/bin/sh\ncall="{name} $*"\necho "$call" >>calls\n'
@@ -38,8 +40,11 @@ def calls_of(tmp_path):
     ("fleet", "Container image", "scripts/image", "skopeo copy"),
     ("fleet", "Nomad", "nomad var put", "nomad job run"),
     ("fleet", "Rotate the certificate", "nomad var put", "nomad job run"),
+    ("fleet", "Rotate the certificate", "vault-redirector --check", "nomad var put"),
     ("operations", "The drop-in by hand", "install", "systemctl daemon-reload"),
     ("own-unit", "Install the unit", "vault-redirector-install-certificate", "systemctl enable"),
+    ("setup", "By hand", "vault-redirector-install-certificate", "install -g"),
+    ("setup", "By hand", "install", "systemctl enable"),
     ("setup", "By hand", "vault-redirector-diagnose", "systemctl start")])
 def test_the_harmful_command_runs_only_after_a_success(calls_of, page, section, failing, harmful):
     (block,) = handbook.blocks(page, section)

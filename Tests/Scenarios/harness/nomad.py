@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import pathlib
+import pwd
 import subprocess
 import urllib.request
 
@@ -61,13 +62,15 @@ ISOLATED = (
 class Nomad:
     """One agent for each network interface in `hosts`. `settings` is a further configuration file.
 
-    Tasks that run as another user must be able to reach `scratch`.
+    Tasks that run as another user must be able to reach `scratch`. Each `data_dir` has
+    `data_mode`, and the group of `nobody`.
     """
 
-    def __init__(self, scratch: pathlib.Path, hosts: list[str], settings: str):
+    def __init__(self, scratch: pathlib.Path, hosts: list[str], settings: str, data_mode: int):
+        self._data_mode = data_mode
         self._scratch, self._hosts, self._settings = scratch, hosts, settings
         self._opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        self.environment = {"PATH": f"{PROGRAMS}:{os.defpath}", "HOME": str(scratch)}
+        self.environment = {"PATH": f"{PROGRAMS}:{scratch}/bin:{os.defpath}", "HOME": str(scratch)}
 
     def __enter__(self) -> "Nomad":
         assert (PROGRAMS / "nomad").exists(), "needs nomad: scripts/test --tier slow installs it"
@@ -97,8 +100,10 @@ class Nomad:
         directory = self._scratch / name
         (directory / "config").mkdir(parents=True)
         (directory / "data").mkdir()
-        for each in (directory, directory / "data"):
-            each.chmod(0o711)  # Nomad's own 0700 would lock out tasks that do not run as root.
+        directory.chmod(0o711)
+        # Nomad's own 0700 would lock out tasks that do not run as root.
+        os.chown(directory / "data", 0, pwd.getpwnam("nobody").pw_gid)
+        (directory / "data").chmod(self._data_mode)
         (directory / "config/settings.hcl").write_text(self._settings)
         (directory / "config/agent.hcl").write_text(
             CONFIGURATION.format(name=name, directory=directory, port=4646 + 10 * number))

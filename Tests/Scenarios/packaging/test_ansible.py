@@ -65,9 +65,10 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
                      "LANG": "C.UTF-8", "ANSIBLE_SSH_EXECUTABLE": tmp_path / "ssh",
                      "ANSIBLE_SSH_TRANSFER_METHOD": "piped", "ANSIBLE_REMOTE_USER": "root"})
             assert done.returncode == 0, done.stdout + done.stderr
+            assert "PRIVATE KEY" not in done.stdout
             return int(re.search(r"changed=(\d+)", done.stdout)[1])
 
-        assert changes("--check") == 2
+        assert changes("--check", "--diff") == 2
         assert changes() == 4
         process = host.show("MainPID")
         assert changes() == changes("--check") == 0
