@@ -26,7 +26,7 @@ struct TicketKeyFile {
     encrypting = keys[keys.count - 2]
     decrypting = keys.suffix(3).reversed()
     modified = file.modified
-    permissionWarning = file.permissionWarning(path: path)
+    permissionWarning = .worldAccess(to: path, mode: file.mode)
   }
 
   private static func keys(in text: Span<UInt8>, path: String) throws(TLSError) -> [TicketKey] {

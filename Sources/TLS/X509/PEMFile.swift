@@ -18,8 +18,10 @@ struct PEMFile {
 
   let path: String
   let items: [PEMItem]
+  private var mode: UInt32 = 0o600
+
   /// Applies only if the file has a secret.
-  private(set) var permissionWarning: TLSWarning?
+  var permissionWarning: TLSWarning? { .worldAccess(to: path, mode: mode) }
 
   /// - Throws: `.file`, `.unusable`, or `.empty` for a file of white space only.
   init(path: String, bytesMax: Int = Self.bytesMax) throws(TLSError) {
@@ -46,7 +48,7 @@ struct PEMFile {
       }
     }
     try self.init(path: path, scanner)
-    permissionWarning = contents.permissionWarning(path: path)
+    mode = contents.mode
   }
 
   /// - Parameter path: the name that messages show.
@@ -198,9 +200,10 @@ extension PEMItem {
   }
 }
 
-extension FileContents {
-  /// For a file with a secret: a warning if every user can read or change it.
-  func permissionWarning(path: String) -> TLSWarning? {
+extension TLSWarning {
+  /// For a file with a secret: a warning if every user can read or change it. The advice reads the
+  /// host's groups, so ask only for such a file.
+  static func worldAccess(to path: String, mode: UInt32) -> TLSWarning? {
     if mode & 0o006 == 0 { return nil }
     return .worldAccessibleSecret(path: path, mode: mode, advice: restrictionAdvice(for: path))
   }

@@ -505,6 +505,7 @@ def test_consul_s_socket_needs_a_group(host, vault, agent, certificates):
     text, code = shell(host, line)
     assert code == 69 and "/run/consul.sock: Permission denied" in text, text
     assert re.search("remedy: .*SupplementaryGroups=", text), text
+    assert "Permission denied; the service needs a group just for the socket" in text, text
     assert "Clients are redirected" not in text and "port 80 " not in text, text
 
     (drop_in,) = handbook.blocks("security", "Consul's Unix socket", language="ini")
