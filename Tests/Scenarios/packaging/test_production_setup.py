@@ -707,7 +707,9 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
             host.shell("systemctl reload vault-redirector")
         for host in site.hosts:
             step(host, replace_source)
-            assert host.shell(site.variant.setup).splitlines()[-1].startswith("unchanged")
+            process = host.system.show("MainPID")
+            host.shell(site.variant.setup)
+            assert host.system.show("MainPID") == process
             trusted = host.shell("cat /etc/vault-redirector/ca.pem")
             assert new.ca.read_text().strip() in trusted
             assert old.ca.read_text().strip() not in trusted
