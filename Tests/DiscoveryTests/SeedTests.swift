@@ -93,6 +93,58 @@ struct SeedTests {
     #expect(cluster.target == nil)
   }
 
+  @Test(
+    "A standby that lags does not bring a restored copy's source back",
+    arguments: [false, true])
+  func laggingStandby(restarts: Bool) throws {
+    let seeds = ["a", "b", "c"]
+    var cluster = try FakeCluster(seeds, areSeeds: true)
+    cluster.nodes["source"] = .active("source")
+    for host in seeds { cluster.nodes[host] = .standby(of: "source") }
+    cluster.run()
+    // "c" has not heard of the copy's first election.
+    cluster.nodes.merge(["a": .active("a"), "b": .standby(of: "a")]) { $1 }
+    cluster.run()
+    #expect(cluster.target == "a")
+    if restarts {
+      let before = cluster
+      cluster = try FakeCluster(seeds, areSeeds: true, saved: before.fixture.machine.savedState)
+      cluster.nodes = before.nodes
+    }
+
+    cluster.nodes["a"] = nil
+    cluster.run(for: .seconds(10))
+    #expect(cluster.target == nil)
+    cluster.nodes["b"] = .active("b")
+    cluster.run()
+    #expect(cluster.target == "b")
+  }
+
+  @Test(
+    "An outvoted leader gets its clients back when the seeds name it again",
+    arguments: [["seed"], ["seed", "second"]])
+  func readmission(seeds: [String]) throws {
+    let cluster = try FakeCluster(seeds, areSeeds: true)
+    cluster.nodes = ["a": .active("a"), "clone": .active("clone")]
+    for leader in ["a", "clone", "a"] {
+      for host in seeds { cluster.nodes[host] = .standby(of: leader) }
+      cluster.run()
+      #expect(cluster.target == leader)
+    }
+  }
+
+  @Test("Once no seed serves, the past leaders can readmit an outvoted one")
+  func readmissionWithoutSeeds() throws {
+    let cluster = try cluster()
+    cluster.run()
+    cluster.nodes.merge(["seed": .standby(of: "b"), "b": .active("b")]) { $1 }
+    cluster.run()
+    #expect(cluster.fixture.machine.savedState.disowned == ["https://a:8200"])
+    cluster.nodes = ["a": .active("a"), "b": .standby(of: "a")]
+    cluster.run()
+    #expect(cluster.target == "a")
+  }
+
   @Test("Past leaders are seeds, so the original one can be replaced")
   func replacement() throws {
     let cluster = try cluster()

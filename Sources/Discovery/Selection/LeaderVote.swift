@@ -20,6 +20,14 @@ struct LeaderVote {
       all = followers.count
     }
 
+    /// Learned nodes cannot tip it: a restored copy's source has its own vote, and that of each
+    /// standby that has missed the copy's first election.
+    func isMajority(of voters: [Node]) -> Bool {
+      let configuredVoters = voters.count { $0.role != .learned }
+      guard configuredVoters == 0 || 2 * configured > configuredVoters else { return false }
+      return all > 1 && 2 * all > voters.count
+    }
+
     static func < (left: Tally, right: Tally) -> Bool {
       if left.configured != right.configured { return left.configured < right.configured }
       return left.all < right.all
@@ -89,8 +97,6 @@ struct LeaderVote {
   /// A clone never becomes a standby, and no majority names it.
   private func hasRejoined(_ node: Node, voters: [Node]) -> Bool {
     if node.isServing, node.state != .active { return true }
-    let votes = Tally(for: node, among: voters).all
-    let hasMajority = votes > 1 && 2 * votes > voters.count
-    return hasMajority && !outvoted.contains(node.target)
+    return Tally(for: node, among: voters).isMajority(of: voters) && !outvoted.contains(node.target)
   }
 }

@@ -123,7 +123,10 @@ def test_a_listed_stray_gets_no_request_during_a_reboot(probing, cluster, new_cl
             assert not was_target(run, node.api)
 
 
-def test_a_restored_copy_keeps_its_clients_from_the_source(probing, cluster, new_cluster, tmp_path):
+@pytest.mark.parametrize("is_one_late", [False, True], ids=["all-unsealed", "one-unsealed-late"])
+def test_a_restored_copy_keeps_its_clients_from_the_source(
+    probing, cluster, new_cluster, tmp_path, is_one_late
+):
     cluster.wait_until_whole()
     with new_cluster(3) as copy:
         copy.serve()
@@ -140,14 +143,19 @@ def test_a_restored_copy_keeps_its_clients_from_the_source(probing, cluster, new
         runs = restarted, cold = probing(*saving), probing("--vault-seed", seeds)
         for run in runs:
             source = follow(run, cluster)
-        for node in copy.nodes[1:]:
-            copy.unseal(node)
+        copy.unseal(copy.nodes[1])
+        if not is_one_late:
+            copy.unseal(copy.nodes[2])
         for run in runs:
             old = follow(run, copy)
             run.run.wait_for_event("multiple_active_nodes")
+            wait_for_node(run, source.api, reason="may be a clone")
         assert logged(restarted, "cluster_changed") and not logged(cold, "cluster_changed")
         seen = [len(run.run.lines) for run in runs]
         copy.kill(old)
+        if is_one_late:
+            # It has missed the first election, and so still names the source's leader.
+            copy.unseal(copy.nodes[2])
         for run, count in zip(runs, seen, strict=True):
             follow(run, copy, other_than=old)
             assert not any(f"to={source.api}" in line for line in run.run.lines[count:])
