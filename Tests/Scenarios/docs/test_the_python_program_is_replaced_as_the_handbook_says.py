@@ -135,9 +135,13 @@ def test_there_and_back_again(launch, free_port, binary, consul, without_localho
     port = free_port()
     here = {
         "8443": str(port), "127.0.0.1:8500": consul.address, "/usr/bin/vault-redirector": binary}
-    options, *checks, new, old = [
-        re.sub("|".join(here), lambda match: here[match[0]], command)
-        for command in handbook.commands("migration") if "-setup " not in command]
+    commands = handbook.commands("migration", "Before you switch")
+    commands += handbook.commands("migration", "With your own unit")
+    # No node runs here. packaging/test_classic_deployment.py has real ones, and probes them.
+    here[" --verify-target --vault-cacert ca.pem"] = ""
+    options, *checks, new = [
+        re.sub("|".join(here), lambda match: here[match[0]], command) for command in commands]
+    old = "python3 -m vault_redirector.runner $OPTIONS"
     shell = lambda command: ["sh", "-ec", f"{options}; exec {command}"]
 
     run = launch(shell(old), port, certificates)
@@ -156,7 +160,8 @@ def test_every_old_flag_and_every_flag_of_the_page_exists(start):
     old, new = (start(which, "--help").log.read_text() for which in BOTH)
     assert flags(old) <= flags(new)
     named = flags(re.sub(r"(?s)```.*?```", "", handbook.text("migration")))
-    assert named - {"--pause", "--force"} <= flags(new)  # Those are vault-redirector-setup's.
+    # Those are vault-redirector-setup's, and Python's.
+    assert named - {"--pause", "--force", "-m"} <= flags(new)
 
 
 @pytest.mark.parametrize("options, origin", [

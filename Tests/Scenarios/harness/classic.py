@@ -140,6 +140,15 @@ class Host(openbao.Node):
         metrics = Metrics(self.shell("curl -sS http://127.0.0.1:9090/metrics"))
         return metrics("active_node_deregistered")
 
+    @contextlib.contextmanager
+    def cut_off_from(self, other):
+        """Rejects this host's connections to the other host's Vault port, as a firewall would."""
+        ip_rule = ["nsenter", "--target", str(self.system.pid), "--net", "ip", "rule"]
+        rule = ["to", other.address, "ipproto", "tcp", "dport", str(other.port), "prohibit"]
+        subprocess.run([*ip_rule, "add", *rule], check=True)
+        yield
+        subprocess.run([*ip_rule, "delete", *rule], check=True)
+
     def connect(self, certificates):
         tls = certificates.client_context()
         return Connection(int(README_ELB["port"]), self.address, tls, server_hostname=ELB_NAME)
@@ -164,8 +173,9 @@ class Elb:
         self._process.kill()
         self._process.wait()
 
-    def check_by_http(self):
-        self._check = "http"
+    def check_by(self, protocol):
+        """By `tcp`, as at the start, or by `http`."""
+        self._check = protocol
         self.wait_until_healthy()
         assert self._command(f"set map {self._map} check {self._check}").strip() == ""
 

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import ssl
+import subprocess
 
 import pytest
 
@@ -25,14 +26,19 @@ README_SETUP, README_ROTATION = handbook.blocks("../README", DEPLOYMENT)
 OWN_START, OWN_ROTATION = handbook.blocks("own-unit")
 OPTIONS, *CHECKS = handbook.commands("migration", "Before you switch")
 (SETUP,) = handbook.commands("migration", "With set-up")
-(OLD_COMMAND,) = handbook.commands("migration", "Roll back")
+CHECK_HOST, CHECK_HEALTH_PORT = handbook.commands("migration", "Switch")
+REMOVE_NEW, START_OLD = handbook.blocks("migration", "Roll back")
 GUIDE_ROTATION = handbook.blocks("operations", "Rotate a certificate")[0]
 
+# The old unit and its environment file have the names of ours, which is the harder case.
+ENVIRONMENT_FILE = "/etc/default/vault-redirector"
+OLD_DIRECTORY = "/srv/redirector"
 OLD_UNIT = f"""
 [Service]
-WorkingDirectory=/root
-Environment={OPTIONS} PYTHONPATH=/opt/seed
-ExecStart={OLD_COMMAND}
+WorkingDirectory={OLD_DIRECTORY}
+Environment=PYTHONPATH=/opt/seed
+EnvironmentFile={ENVIRONMENT_FILE}
+ExecStart=python3 -m vault_redirector.runner $OPTIONS
 
 [Install]
 WantedBy=multi-user.target
@@ -72,9 +78,12 @@ def old_site(layer, issuer, tmp_path):
     with running_cluster(tmp_path, certificates, SYSTEM, layer, short_names=False) as site:
         for host in site.nodes:
             host.write(UNIT_FILE, OLD_UNIT)
-            host.shell("systemctl enable --now vault-redirector")
+            host.write(ENVIRONMENT_FILE, f"{OPTIONS}\n")
+            host.shell(f"""
+                install -D -t {OLD_DIRECTORY} chain.pem key.pem
+                systemctl enable --now vault-redirector""")
         for host in site.nodes:
-            assert wait("0.2.0", lambda host=host: version(host, certificates)) == "0.2.0"
+            wait_for_old_program(host, certificates)
         yield site
 
 
@@ -82,6 +91,20 @@ def version(host, certificates):
     with contextlib.suppress(ConnectionError), host.connect(certificates) as connection:
         return json.loads(connection.request("GET", README_ELB["path"]).body)["version"]
     return None
+
+
+def wait_for_old_program(host, certificates):
+    assert wait("0.2.0", lambda: version(host, certificates)) == "0.2.0"
+
+
+def succeeds(host, command):
+    return host.shell(f"{command} >/dev/null 2>&1 && echo yes", check=False).strip() == "yes"
+
+
+def health_port_responds(host):
+    """The check of step 5, from the ELB's host."""
+    command = CHECK_HEALTH_PORT.replace("HOST", host.address)
+    return subprocess.run(command, shell=True, capture_output=True, check=False).returncode == 0
 
 
 def install_package(host):
@@ -93,10 +116,10 @@ def compare_versions(host, active):
     """The migration's first steps, while 0.2.0 still serves."""
     _, *targets = [host.shell(f"{OPTIONS}; {check}") for check in CHECKS]
     assert [f"{active.name}:8200" in target for target in targets] == [True, True], targets
+    assert "unreachable" not in targets[0]
 
 
 def start_with_setup(host):
-    # The old unit has the name of the package's.
     print(host.shell(f"{OPTIONS}; {SETUP} --force"))
 
 
@@ -105,15 +128,19 @@ def start_with_own_unit(host):
     host.shell(OWN_START)
 
 
+def assert_serves(host, certificates):
+    leaf = re.match(r"(?s).*?END.*?\n", certificates.chain.read_text())[0]
+    with host.connect(certificates) as connection:
+        assert connection.socket.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert(leaf)
+
+
 def rotate(host, commands, renewed):
     """Returns whether the old process has drained, by its log."""
     before = host.invocation()
     host.upload(renewed)
     host.shell(commands)
     assert host.invocation() != before
-    leaf = re.match(r"(?s).*?END.*?\n", renewed.chain.read_text())[0]
-    with host.connect(renewed) as connection:
-        assert connection.socket.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert(leaf)
+    assert_serves(host, renewed)
     wait("the old process's last line", lambda: "event=stopped" in host.log_of(before))
     return "restarting without a drain" not in host.log_of(before)
 
@@ -125,6 +152,20 @@ def wait_until_both_serve(elb, clients):
     wait("calls to both hosts", lambda: clients.failures or all(
         count > before[name] + 5 for name, count in elb.connections().items()))
     assert clients.failures == []
+
+
+def switch(site, elb, clients):
+    """Moves the first host to set-up, and the second to the unit of own-unit.md."""
+    for host, start in zip(site.nodes, (start_with_setup, start_with_own_unit), strict=True):
+        compare_versions(host, site.active())
+        with elb.out_of_rotation(host):
+            host.shell("systemctl disable --now vault-redirector")
+            start(host)
+            wait("the check of step 4", lambda host=host: succeeds(host, CHECK_HOST))
+        assert version(host, site.certificates) not in (None, "0.2.0")
+        wait_until_both_serve(elb, clients)
+    assert all(map(health_port_responds, site.nodes))
+    elb.check_by("http")
 
 
 def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, tmp_path):
@@ -140,7 +181,7 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
     clients = Clients(new_site)
     renewed = issuer.issue("second")
     with Elb(tmp_path) as elb:
-        elb.check_by_http()
+        elb.check_by("http")
         with repeating(clients.call, clients.call, pause=0.1):
             wait_until_both_serve(elb, clients)
             for host in hosts:
@@ -153,7 +194,7 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
 
 def test_migration_rotations_and_a_sighup_to_vault_fail_no_call(old_site, issuer, tmp_path):
     hosts = with_setup, with_own_unit = old_site.nodes
-    certificates, active = old_site.certificates, old_site.active()
+    active = old_site.active()
     clients = Clients(old_site)
 
     def rotate_one_at_a_time(renewed):
@@ -166,15 +207,9 @@ def test_migration_rotations_and_a_sighup_to_vault_fail_no_call(old_site, issuer
     with Elb(tmp_path) as elb:
         elb.wait_until_healthy()
         with repeating(clients.call, clients.call, pause=0.1):
-            for host, start in zip(hosts, (start_with_setup, start_with_own_unit), strict=True):
+            for host in hosts:
                 install_package(host)
-                compare_versions(host, active)
-                with elb.out_of_rotation(host):
-                    host.shell("systemctl disable --now vault-redirector")
-                    start(host)
-                assert version(host, certificates) not in (None, "0.2.0")
-                wait_until_both_serve(elb, clients)
-            elb.check_by_http()
+            switch(old_site, elb, clients)
 
             rotate_one_at_a_time(issuer.issue("second"))
             assert not any(host.has_warned() for host in hosts)
@@ -190,5 +225,75 @@ def test_migration_rotations_and_a_sighup_to_vault_fail_no_call(old_site, issuer
             rotate_one_at_a_time(issuer.issue("third"))
             assert active.listed("vault") == {}
             wait("the new processes' warning", lambda: all(host.has_warned() for host in hosts))
+    print(f"{len(clients.failures)} of {clients.calls} calls failed")
+    assert clients.failures == []
+
+
+def test_migration_s_checks_notice_a_closed_port(old_site):
+    active = old_site.active()
+    (standby,) = [host for host in old_site.nodes if host is not active]
+    _, print_target, ask_old_program = [f"{OPTIONS}; {check}" for check in CHECKS]
+    for host in old_site.nodes:
+        install_package(host)
+
+    with active.cut_off_from(standby):
+        assert re.search(rf"{standby.name}.* unreachable ", active.shell(print_target))
+
+    with standby.cut_off_from(active):
+        assert f"{active.name}:8200" in standby.shell(ask_old_program)
+        assert not succeeds(standby, print_target)
+        # An operator who has skipped that test learns of the port at step 4.
+        standby.shell("systemctl disable --now vault-redirector")
+        start_with_setup(standby)
+        assert not succeeds(standby, CHECK_HOST)
+    wait("the check of step 4", lambda: succeeds(standby, CHECK_HOST))
+
+    # Like an adapted unit without --health-listen, 0.2.0 does not open the port of step 5.
+    assert health_port_responds(standby)
+    assert not health_port_responds(active)
+
+
+def test_a_rollback_and_a_second_migration_fail_no_call(old_site, issuer, tmp_path):
+    hosts = with_setup, with_own_unit = old_site.nodes
+    renewed = issuer.issue("second")
+    clients = Clients(old_site)
+
+    def roll_back(host):
+        host.shell(REMOVE_NEW)
+        host.shell(f"""
+            cp saved/{UNIT} {UNIT_FILE}
+            cp saved/vault-redirector {ENVIRONMENT_FILE}
+            cp /etc/vault-redirector/chain.pem /etc/vault-redirector/key.pem {OLD_DIRECTORY}""")
+        host.shell(START_OLD.replace("UNIT", UNIT))
+
+    def install_again(host):
+        before = host.invocation()
+        install_package(host)
+        assert host.invocation() != before  # That is why the host is out of rotation.
+
+    with Elb(tmp_path) as elb:
+        elb.wait_until_healthy()
+        with repeating(clients.call, clients.call, pause=0.1):
+            for host in hosts:
+                host.shell(f"mkdir saved; cp {UNIT_FILE} {ENVIRONMENT_FILE} saved")
+                install_package(host)
+            switch(old_site, elb, clients)
+            for host, rotation in ((with_setup, GUIDE_ROTATION), (with_own_unit, OWN_ROTATION)):
+                rotate(host, rotation, renewed)
+                wait_until_both_serve(elb, clients)
+
+            elb.check_by("tcp")
+            for step in (roll_back, install_again):
+                for host in hosts:
+                    with elb.out_of_rotation(host):
+                        step(host)
+                        assert not succeeds(host, "systemctl is-active vault-redirector.socket")
+                        wait_for_old_program(host, renewed)
+                    assert_serves(host, renewed)
+                    wait_until_both_serve(elb, clients)
+
+            switch(old_site, elb, clients)
+            for host in hosts:
+                assert_serves(host, renewed)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
