@@ -46,6 +46,20 @@ import Testing
     #expect(host.hasPrinted("changed: the new settings are in effect"))
   }
 
+  @Test(arguments: [
+    ("nlb", "8081"), ("classic-elb", "8081"), ("haproxy --health-listen :9000", "9000"),
+  ])
+  func theHealthPortMustBeOpenToTheBalancer(flags: String, port: String) {
+    #expect(host.setUp("\(seed) --balancer \(flags)") == .success)
+    #expect(host.hasPrinted("Let the load balancer through to port \(port) "))
+  }
+
+  @Test func aCheckOnTheClientPortNeedsNoFurtherPort() {
+    let flags = "--balancer nlb --proxy-protocol v2 --proxy-protocol-from 192.0.2.0/24"
+    #expect(host.setUp("\(seed) \(flags)") == .success)
+    #expect(!host.hasPrinted("Let the load balancer through"))
+  }
+
   @Test func anUnreachableVaultIsNotCalledSealed() {
     host.finding = ClusterFinding(reason: "no route", nodes: [FakeHost.node(.unreachable)])
     #expect(host.setUp(simplest) == .success)

@@ -192,7 +192,7 @@ private let unprobed = ClusterFinding(
 
   @Test(arguments: [
     (seed, "--balancer: missing; give nlb"), ("--balancer alb \(seed)", "so use an NLB"),
-    ("--balancer nginx \(seed)", "haproxy for any other"),
+    ("--balancer nginx \(seed)", "any other TCP load balancer with an HTTP health check"),
     ("--balancer \(seed)", "--balancer: needs a value"),
     ("--balancer nlb", "CONSUL_HOST_PORT: missing"),
     ("\(simplest) --pause", "--pause: needs a value"),

@@ -11,7 +11,8 @@ enum Balancer: String, CaseIterable {
   /// Follows an error about `--balancer`.
   static let choices =
     "give nlb for an AWS Network Load Balancer, classic-elb for a Classic ELB, and haproxy for any "
-    + "other TCP load balancer, such as nginx, or for none. An ALB terminates TLS, so use an NLB"
+    + "other TCP load balancer with an HTTP health check, or for none. An ALB terminates TLS, so "
+    + "use an NLB"
 
   /// Longer than the load balancer takes to stop sending connections to a target whose health check
   /// fails, with the health check of `instructions`.
@@ -85,6 +86,11 @@ enum Balancer: String, CaseIterable {
       ]
       lines = ["Give HAProxy's backend these lines, with both `server` lines for each redirector:"]
       lines += backend.map { "  " + $0 }
+    }
+    if let healthPort {
+      lines.append(
+        "Let the load balancer through to port \(healthPort) too, in your security group or firewall."
+      )
     }
     if self != .haproxy {
       lines.append("Keep an Auto Scaling group's health check type at EC2, not ELB.")
