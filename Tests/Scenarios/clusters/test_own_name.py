@@ -59,7 +59,7 @@ def token(request, named, own_name, tmp_path_factory):
     directory = tmp_path_factory.mktemp("vault")
     (directory / "vault.json").write_text(json.dumps({
         "api_addr": ORIGIN, "cluster_addr": f"https://{OWN}:8201", "disable_mlock": True,
-        "storage": {"inmem_ha": {}},
+        "storage": {"inmem_ha": {}}, "ui": True,
         "listener": [{"tcp": {
             "address": f"{request.param}:8200", "tls_cert_file": str(named.chain),
             "tls_key_file": str(named.key), "proxy_protocol_behavior": "allow_authorized",

@@ -105,7 +105,7 @@ class Host(openbao.Node):
             "data_dir": "/opt/consul", "disable_update_check": True,
             "performance": {"raft_multiplier": 1}}))
         self.write("/etc/vault.json", json.dumps({
-            "api_addr": f"https://{self.name}:8200", "disable_mlock": True,
+            "api_addr": f"https://{self.name}:8200", "disable_mlock": True, "ui": True,
             "storage": {"consul": {"address": "127.0.0.1:8500"}},
             "listener": [{"tcp": {
                 "address": "0.0.0.0:8200", "tls_cert_file": "/etc/vault.d/chain.pem",

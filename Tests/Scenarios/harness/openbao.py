@@ -13,7 +13,7 @@ from .polling import wait_until
 from .ports import Port
 
 NODE_CONFIGURATION = """\
-ui            = false
+ui            = true
 api_addr      = "{api}"
 cluster_addr  = "https://127.0.0.1:{cluster_port}"
 log_level     = "info"

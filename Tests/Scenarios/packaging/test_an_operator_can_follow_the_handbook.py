@@ -65,6 +65,7 @@ cp node.crt /usr/local/share/ca-certificates
 update-ca-certificates
 
 cat >bao.hcl <<END
+ui = true
 api_addr = "https://vault-a.example.com:8200"
 listener "tcp" {
   address       = "192.0.2.10:8200"

@@ -194,7 +194,7 @@ class Host(openbao.Node):
     def install_vault(self, variant):
         settings = {
             "api_addr": f"https://{self.name}:8200", "cluster_addr": f"https://{self.name}:8201",
-            "disable_mlock": True,
+            "disable_mlock": True, "ui": True,
             "storage": {"raft": {"path": "/opt/vault", "node_id": self.name}},
             "listener": [{"tcp": {
                 "address": "0.0.0.0:8200", "tls_cert_file": "/etc/vault.d/chain.pem",

@@ -96,7 +96,7 @@ def install_vault(root, address, mode):
     raft = {"path": "/var/lib/vault", "node_id": address, "performance_multiplier": "2"}
     settings = {
         "api_addr": f"https://{address}:8200", "cluster_addr": f"https://{address}:8201",
-        "disable_mlock": True, "storage": {"raft": raft},
+        "disable_mlock": True, "ui": True, "storage": {"raft": raft},
         "listener": [
             {"tcp": {"address": f"{address}:8200", "tls_cert_file": CHAIN, "tls_key_file": KEY}}]}
     if uses_consul(mode):
