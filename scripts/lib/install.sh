@@ -419,7 +419,7 @@ need_tiers() {
     case $tier in
       default | vault | rivals) ;;
       systemd) packages+=($systemd acl:setfacl) ;;
-      slow) packages+=($systemd testssl.sh:testssl bsdextrautils:hexdump) ;;
+      slow) packages+=($systemd acl:setfacl testssl.sh:testssl bsdextrautils:hexdump) ;;
       clients) packages+=(golang-go:go nodejs:node default-jdk-headless:javac chromium:chromium) ;;
       packaging)
         packages+=($systemd debhelper debootstrap lintian rpm rpmlint skopeo umoci)

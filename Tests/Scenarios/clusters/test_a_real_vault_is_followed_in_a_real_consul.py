@@ -51,9 +51,9 @@ def follow(request, redirector, certificates, cluster, agent):
 
 
 def test_after_a_step_down(cluster, follow):
-    follow()
-    cluster.step_down()
-    follow()
+    first = follow()
+    cluster.replace_active()
+    follow(other_than=first)
 
 
 def test_after_a_crash(cluster, follow):
@@ -65,12 +65,12 @@ def test_after_a_crash(cluster, follow):
 
 
 def test_after_consul_has_forgotten_everything(cluster, agent, follow):
-    follow()
+    first = follow()
     agent.stop()
     agent.forget()
-    cluster.step_down()
+    cluster.replace_active()
     agent.start()
-    follow()
+    follow(other_than=first)
 
 
 def test_a_restart_during_an_outage_keeps_the_target(watch, cluster, agent, certificates, tmp_path):

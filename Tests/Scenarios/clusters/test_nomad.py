@@ -8,7 +8,6 @@ import csv
 import functools
 import http.client
 import pathlib
-import re
 import shutil
 import ssl
 import subprocess
@@ -76,6 +75,22 @@ def replicas(nomad: Nomad) -> dict[str, dict]:
     """The running allocations, by host."""
     return {each["NodeName"]: each for each in nomad.get("job/vault-redirector/allocations")
             if each["ClientStatus"] == "running"}
+
+
+def restarts(nomad: Nomad, host: str) -> int:
+    """Of the host's replica; -1 while that does not run."""
+    task = replicas(nomad).get(host, {}).get("TaskStates", {}).get("redirector", {})
+    return task["Restarts"] if task.get("State") == "running" else -1
+
+
+def location(host: str, certificates: Certificates) -> str | None:
+    """Where the host's replica redirects to; None if it does not."""
+    with contextlib.suppress(OSError), Connection(
+        8080, HOSTS[host], tls=certificates.client_context()
+    ) as connection:
+        response = connection.request("GET", PATH)
+        return response["Location"] if response.status == 307 else None
+    return None
 
 
 def leaf(certificates: Certificates) -> bytes:
@@ -161,18 +176,20 @@ def scratch(binary, certificates):
 def nomad(cluster, scratch):
     """A Nomad that runs the job, whose replicas are all in service at the balancer."""
     (settings,) = handbook.blocks("fleet", "Nomad", "hcl")
-    data_mode = int(re.search(r"mode (07\d\d)", handbook.sections("fleet")["Nomad"])[1], 8)
+    grant_access, run_job = handbook.blocks("fleet", "Nomad")
     standby = next(node for node in cluster.nodes if node is not cluster.active())
     (scratch / "haproxy.cfg").write_text(BALANCER)
     with contextlib.ExitStack() as stack:
         balancer = subprocess.Popen(["haproxy", "-db", "-f", scratch / "haproxy.cfg"])
         stack.callback(stack.enter_context(balancer).kill)
-        nomad = stack.enter_context(Nomad(scratch, list(HOSTS), settings, data_mode))
+        nomad = stack.enter_context(Nomad(scratch, list(HOSTS), settings))
+        for host in HOSTS:
+            nomad.shell(grant_access.replace("DATA_DIR", f"{host}/data"))
         # The delays are shorter than the defaults, as this balancer is faster than an NLB.
         nomad.environment |= {
             "NOMAD_VAR_vault_seed": standby.api, "NOMAD_VAR_binary": str(scratch / "old"),
             "NOMAD_VAR_drain_delay": "5", "NOMAD_VAR_min_healthy_time": "2s"}
-        nomad.shell("".join(handbook.blocks("fleet", "Nomad")))
+        nomad.shell(run_job)
         wait_for_all_targets()
         yield nomad
 
@@ -216,6 +233,16 @@ def test_other_users_cannot_reach_a_tasks_secrets(nomad, scratch):
         ).returncode == 0
 
     assert reaches(65534) and not reaches(4242)
+
+
+def test_a_replica_restarts_after_an_upgrade_of_nomad(nomad, cluster, certificates):
+    # HashiCorp's package gives the directory to its user and group, nomad.
+    nomad.shell("chown 4243:4243 host3/data")
+    before = restarts(nomad, "host3")
+    nomad.shell(f"nomad alloc restart {replicas(nomad)['host3']['ID']}")
+    wait_until("a new process", lambda: restarts(nomad, "host3") > before, 120, 0.2)
+    redirect = wait_until("its first redirect", lambda: location("host3", certificates))
+    assert redirect == cluster.wait_for_active().api + PATH
 
 
 def rotation(live: int, number: int) -> str:
@@ -275,36 +302,20 @@ def test_certificate_rotation_fails_no_request(nomad, load, scratch, certificate
 
 def test_step_down_fails_no_request(load, cluster):
     first = cluster.wait_for_active()
-
-    def successor():
-        cluster.wait_until_whole()
-        cluster.step_down()
-        with contextlib.suppress(TimeoutError):  # The same node can win the election.
-            return cluster.wait_for_active(other_than=first, seconds=20)
-
     with load.running():
-        expected = {wait_until("another active node", successor, 200).api + PATH}
+        expected = {cluster.replace_active().api + PATH}
         wait_until("every replica to follow", lambda: set(load.locations[-100:]) == expected)
     assert load.failures == []
     assert load.locations[0] == first.api + PATH
 
 
 def test_killed_replica_is_replaced(nomad, load, cluster, certificates):
-    def restarts() -> int:
-        task = replicas(nomad).get("host2", {}).get("TaskStates", {}).get("redirector", {})
-        return task["Restarts"] if task.get("State") == "running" else -1
-
-    def location() -> str | None:
-        with contextlib.suppress(OSError), Connection(
-            8080, HOSTS["host2"], tls=certificates.client_context()
-        ) as connection:
-            return connection.request("GET", PATH)["Location"]
-
-    before = restarts()
+    before = restarts(nomad, "host2")
     with load.running():
         nomad.shell(f"nomad alloc signal -s SIGKILL {replicas(nomad)['host2']['ID']}")
-        wait_until("a new process", lambda: restarts() > before, 120, 0.2)
-        assert wait_until("its first redirect", location) == cluster.wait_for_active().api + PATH
+        wait_until("a new process", lambda: restarts(nomad, "host2") > before, 120, 0.2)
+        redirect = wait_until("its first redirect", lambda: location("host2", certificates))
+        assert redirect == cluster.wait_for_active().api + PATH
         wait_for_all_targets()
         # Connections to the killed process fail until the balancer notices. No later one may.
         load.wait_for_more()

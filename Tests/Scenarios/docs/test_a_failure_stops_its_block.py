@@ -47,6 +47,6 @@ def calls_of(tmp_path):
     ("setup", "By hand", "install", "systemctl enable"),
     ("setup", "By hand", "vault-redirector-diagnose", "systemctl start")])
 def test_the_harmful_command_runs_only_after_a_success(calls_of, page, section, failing, harmful):
-    (block,) = handbook.blocks(page, section)
+    block = handbook.blocks(page, section)[-1]
     assert harmful in calls_of(block, failing="nothing")
     assert harmful not in calls_of(block, failing)

@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import pathlib
-import pwd
 import subprocess
 import urllib.request
 
@@ -62,12 +61,11 @@ ISOLATED = (
 class Nomad:
     """One agent for each network interface in `hosts`. `settings` is a further configuration file.
 
-    Tasks that run as another user must be able to reach `scratch`. Each `data_dir` has
-    `data_mode`, and the group of `nobody`.
+    Tasks that run as another user must be able to reach `scratch`. Each `data_dir` is
+    `HOST/data` there, and has Nomad's own mode, 0700.
     """
 
-    def __init__(self, scratch: pathlib.Path, hosts: list[str], settings: str, data_mode: int):
-        self._data_mode = data_mode
+    def __init__(self, scratch: pathlib.Path, hosts: list[str], settings: str):
         self._scratch, self._hosts, self._settings = scratch, hosts, settings
         self._opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         self.environment = {"PATH": f"{PROGRAMS}:{scratch}/bin:{os.defpath}", "HOME": str(scratch)}
@@ -99,11 +97,8 @@ class Nomad:
     def _launch(self, number: int, name: str) -> subprocess.Popen:
         directory = self._scratch / name
         (directory / "config").mkdir(parents=True)
-        (directory / "data").mkdir()
+        (directory / "data").mkdir(mode=0o700)
         directory.chmod(0o711)
-        # Nomad's own 0700 would lock out tasks that do not run as root.
-        os.chown(directory / "data", 0, pwd.getpwnam("nobody").pw_gid)
-        (directory / "data").chmod(self._data_mode)
         (directory / "config/settings.hcl").write_text(self._settings)
         (directory / "config/agent.hcl").write_text(
             CONFIGURATION.format(name=name, directory=directory, port=4646 + 10 * number))

@@ -1,5 +1,6 @@
 """A real OpenBao cluster on loopback: three nodes with raft storage and TLS."""
 
+import contextlib
 import dataclasses
 import json
 import pathlib
@@ -250,6 +251,20 @@ class Cluster:
         active = self.wait_for_active()
         self._expect(self.call(active, "PUT", "sys/step-down"), 204)
         return active
+
+    def replace_active(self) -> Node:
+        """Repeats a step-down until another node wins the election; returns that node."""
+        first = self.wait_for_active()
+
+        def successor() -> Node | None:
+            self.wait_until_whole()
+            if self.wait_for_active() is first:
+                self.step_down()
+            with contextlib.suppress(TimeoutError):
+                return self.wait_for_active(other_than=first, seconds=20)
+            return None
+
+        return wait_until("another active node", successor, 200)
 
     def restore_from(self, source: "Cluster"):
         """Restores a snapshot of `source` by force. Returns when all nodes have sealed themselves.
