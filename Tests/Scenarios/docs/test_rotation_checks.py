@@ -89,45 +89,64 @@ def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, conte
 
 
 @pytest.fixture
-def ca_steps(shell, tmp_path):
-    """Runs a step of the change of the nodes' CA, and returns the lines of the service's file.
+def cas(certificates, tmp_path):
+    """The PEM text of each CA. As from Vault's PKI, neither has a final newline."""
+    new = Authority(tmp_path / "authority", "New").certificate
+    return {"old": certificates.ca.read_text().strip(), "new": new.read_text().strip()}
 
-    The service reads `etc/ca.pem`, and set-up's source is in `source`. As from Vault's PKI, neither
-    has a final newline.
+
+@pytest.fixture
+def ca_steps(shell, cas, tmp_path):
+    """Runs a step of the change of the nodes' CA, and returns the CAs of the service's file.
+
+    The service reads `etc/ca.pem`, and set-up's source is in `source`.
     """
     (tmp_path / "bin/vault-redirector-diagnose").symlink_to(shutil.which("true"))
     for directory in ("etc", "source", "new"):
         (tmp_path / directory).mkdir()
     for directory in ("etc", "source"):
-        (tmp_path / directory / "ca.pem").write_text("old")
+        (tmp_path / directory / "ca.pem").write_text(cas["old"])
     blocks = handbook.blocks("cluster-changes", "Change the nodes' CA")
 
     def run(step, directory):
         block = blocks[step - 1].replace("/etc/vault-redirector", f"{tmp_path}/etc")
         block = block.replace("SETUP_DIRECTORY", f"{tmp_path}/source").replace("-g ssl-cert ", "")
         code, _ = shell(f"cd {directory}\n{block}")
-        return code, set((tmp_path / "etc/ca.pem").read_text().split())
+        text = (tmp_path / "etc/ca.pem").read_text()
+        for name, pem in cas.items():
+            text = text.replace(pem, name)
+        return code, set(text.split())
 
     return run
 
 
 @pytest.mark.parametrize("directory", ["new", "source", "etc"])
-def test_step_1_undoes_step_3_in_any_directory(ca_steps, tmp_path, directory):
-    (tmp_path / directory / "new-ca.pem").write_text("new")
+def test_step_1_undoes_step_3_in_any_directory(ca_steps, cas, tmp_path, directory):
+    (tmp_path / directory / "new-ca.pem").write_text(cas["new"])
     for _ in range(2):
         assert ca_steps(1, directory) == (0, {"old", "new"})
         assert ca_steps(3, directory) == (0, {"new"})
     assert ca_steps(4, directory) == (0, {"new"})
-    assert (tmp_path / "source/ca.pem").read_text() == "new"
+    assert (tmp_path / "source/ca.pem").read_text() == cas["new"]
 
 
-def test_curl_reads_the_joined_cas(ca_steps, shell, vault, certificates, tmp_path):
-    for path in ("etc/ca.pem", "source/ca.pem"):
-        (tmp_path / path).write_text(certificates.ca.read_text().strip())
-    new = Authority(tmp_path / "authority").certificate
-    (tmp_path / "source/new-ca.pem").write_text(new.read_text().strip())
+def test_curl_reads_the_joined_cas(ca_steps, cas, shell, vault, tmp_path):
+    (tmp_path / "source/new-ca.pem").write_text(cas["new"])
     assert ca_steps(1, "source")[0] == 0
     assert shell(f"curl -sS --cacert source/both-cas.pem {vault.origin}/v1/sys/health")[0] == 0
+
+
+@pytest.mark.parametrize("damage", ["truncated", "a lost line", "a truncated second CA", "empty"])
+def test_a_damaged_new_ca_changes_nothing_and_can_be_corrected(ca_steps, cas, tmp_path, damage):
+    lines = cas["new"].splitlines(keepends=True)
+    (tmp_path / "new/new-ca.pem").write_text({
+        "truncated": "".join(lines[:-3]), "a lost line": "".join(lines[:2] + lines[3:]),
+        "a truncated second CA": cas["new"] + "\n" + "".join(lines[:-3]), "empty": ""}[damage])
+    code, trusted = ca_steps(1, "new")
+    assert code != 0 and trusted == {"old"}
+
+    (tmp_path / "new/new-ca.pem").write_text(cas["new"])
+    assert ca_steps(1, "new") == (0, {"old", "new"})
 
 
 @pytest.mark.parametrize("step", [1, 3])
