@@ -25,7 +25,8 @@ struct SetupNotes {
     ]
     target = finding.target
     cluster = Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes)
-    warnings = (pause.warnings + balancerProblems.compactMap(\.self)).map { "warning: \($0)" }
+    let problems = settings.splitPairWarnings + pause.warnings + balancerProblems.compactMap(\.self)
+    warnings = problems.map { "warning: \($0)" }
   }
 
   /// - Parameter namesTarget: false if the service does not work. Set-up has found the target as

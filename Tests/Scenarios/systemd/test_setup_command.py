@@ -117,6 +117,30 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
     assert fetch(host, certificates.client_context())[0].status == 307
 
 
+def test_a_second_run_repairs_a_client_pair_that_a_renewal_has_split(host, certificates, tmp_path):
+    authority = Authority(tmp_path / "clients")
+
+    def renew():
+        pair = authority.issue()
+        host.run("sh", "-ec", f"""
+            echo '{pair.certificate.read_text()}' | install -m 644 /dev/stdin /etc/client.pem
+            echo '{pair.key.read_text()}' | install -m 600 /dev/stdin /etc/client-key.pem""")
+
+    with StandInVault(certificates, client_ca=authority.certificate) as vault:
+        vault.leader = vault.origin
+        line = "VAULT_CLIENT_CERT=/etc/client.pem VAULT_CLIENT_KEY=/etc/client-key.pem "
+        line += command(vault)
+        for _ in range(2):
+            renew()
+            assert shell(host, "vault-redirector-diagnose")[1] != 0
+            text, code = shell(host, line)
+            assert code == 0, text
+            assert "warning: the service reads a copy of VAULT_CLIENT_KEY" in text
+            assert text.splitlines()[-1].startswith("changed")
+            assert shell(host, "vault-redirector-diagnose")[1] == 0
+            assert serves(host, certificates)
+
+
 def test_nlb_s_drain_outlasts_a_daemon_reload(host, vault):
     """The reload discards the time that the process has asked for, so the unit's must suffice."""
     with_default_drain = command(vault).replace("--drain-delay 0", "")
