@@ -16,7 +16,7 @@ final class TLSCredentials: Sendable {
   private let previousChain: CertificateChain?
   let roots: KnownRoots
   private let key: PrivateKey
-  private let permissionWarning: TLSWarning?
+  private let keyMode: UInt32
   let skipped: [TLSWarning]
 
   /// Reads a chain, in any order, and a key. Both may be in one file.
@@ -52,7 +52,7 @@ final class TLSCredentials: Sendable {
     let isUnchanged = old?.chain.isSame(as: chain) ?? false
     previousChain = isUnchanged ? old?.previousChain : old?.chain
     facts = chain.leaf.facts
-    permissionWarning = keyFile.permissionWarning
+    keyMode = keyFile.mode
     if isOneFile {
       skipped = file.skipped(reading: [.certificate, .privateKey])
       return
@@ -98,7 +98,7 @@ final class TLSCredentials: Sendable {
 
   func warnings(at now: Int64) -> [TLSWarning] {
     var warnings = skipped + verdict(at: now).warnings
-    if let permissionWarning { warnings.append(permissionWarning) }
+    if let warning = TLSWarning.worldAccess(to: keyPath, mode: keyMode) { warnings.append(warning) }
     return warnings
   }
 

@@ -18,10 +18,8 @@ struct PEMFile {
 
   let path: String
   let items: [PEMItem]
-  private var mode: UInt32 = 0o600
-
-  /// Applies only if the file has a secret.
-  var permissionWarning: TLSWarning? { .worldAccess(to: path, mode: mode) }
+  /// As stat(2) has it. Text that comes from no file counts as private.
+  private(set) var mode: UInt32 = 0o600
 
   /// - Throws: `.file`, `.unusable`, or `.empty` for a file of white space only.
   init(path: String, bytesMax: Int = Self.bytesMax) throws(TLSError) {
@@ -202,7 +200,7 @@ extension PEMItem {
 
 extension TLSWarning {
   /// For a file with a secret: a warning if every user can read or change it. The advice reads the
-  /// host's groups, so ask only for such a file.
+  /// host's groups, so ask only where the warning is shown.
   static func worldAccess(to path: String, mode: UInt32) -> TLSWarning? {
     if mode & 0o006 == 0 { return nil }
     return .worldAccessibleSecret(path: path, mode: mode, advice: restrictionAdvice(for: path))

@@ -12,6 +12,7 @@ import pytest
 
 from harness.authority import Authority
 from harness.metrics import scrape
+from harness.preload import preload
 from harness.vault import StandInVault
 
 SERVERS = {"CONSUL": ["https://127.0.0.1:1"], "VAULT": ["--vault-addr", "https://127.0.0.1:1"]}
@@ -134,3 +135,40 @@ def test_a_certificate_that_no_connection_needs_has_no_alert(watch, root):
         "CONSUL_CLIENT_CERT": str(pair.certificate), "CONSUL_CLIENT_KEY": str(pair.key)})
     watching.consul.wait_until_heard()
     assert watching.metrics()("tls_certificate_lifetime_seconds", role="shown") == 0
+
+
+# Makes the file $GROUPS_READ when /etc/group is opened. Root would get advice without the groups.
+NOTICE_GROUPS = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+uid_t geteuid(void) { return 65534; }
+
+int open(const char *path, int flags, mode_t mode) {
+    if (strcmp(path, "/etc/group") == 0) mknod(getenv("GROUPS_READ"), S_IFREG | 0600, 0);
+    int (*next)(const char *, int, mode_t) = dlsym(RTLD_NEXT, "open");
+    return next(path, flags, mode);
+}
+"""
+
+
+@pytest.mark.no_sanitizer("a preloaded library would come before the sanitizer's")
+@pytest.mark.parametrize("is_served", [False, True])
+def test_the_advice_on_a_key_s_mode_is_worked_out_only_where_it_is_shown(
+    redirector, certificates, root, tmp_path, is_served
+):
+    """The advice reads the host's groups, and each new connection reads the client's key."""
+    pair, groups_read = root.issue(), tmp_path / "groups-read"
+    pair.key.chmod(0o644)
+    served = ["-c", pair.certificate, "-k", pair.key] if is_served else []
+    with StandInVault(certificates, client_ca=root.certificate) as vault:
+        run = redirector(
+            "--bind", "127.0.0.1", "--vault-addr", vault.origin, "--vault-cacert", certificates.ca,
+            *served, environment={
+                "VAULT_CLIENT_CERT": str(pair.certificate), "VAULT_CLIENT_KEY": str(pair.key),
+                "GROUPS_READ": str(groups_read), **preload(tmp_path, NOTICE_GROUPS)})
+        run.wait_for_event("active_node_changed")
+    assert groups_read.exists() == is_served
