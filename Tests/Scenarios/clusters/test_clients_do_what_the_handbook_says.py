@@ -20,7 +20,7 @@ AT_A_SECOND_REDIRECT = {"bao": "reports success", "vault": "reports success", "O
 REFUSE_A_DOWNGRADE = {"bao", "vault", "Java", "OpenTofu"}
 RETRIES = {
     "bao": {"bao": "VAULT_MAX_RETRIES=2 bao"}, "vault": {"vault": "VAULT_MAX_RETRIES=2 vault"},
-    "curl": {"curl": "curl --retry 2"}}
+    "curl": {"curl": "curl --fail --retry 2"}}
 BEARER = {
     "curl": {"X-Vault-Token:": "Authorization: Bearer"},
     "Go": {'"X-Vault-Token",': '"Authorization", "Bearer " +'},
