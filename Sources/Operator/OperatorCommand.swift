@@ -31,6 +31,9 @@ package struct OperatorCommand {
         if try Transaction(withoutWaitingOn: host) == nil {
           host.say("a set-up or renewal is running, so there is nothing to recover")
         }
+      case FollowSource.command:
+        try FollowSource(Invocation(arguments: arguments, environment: environment), on: host).run()
+      case "signal-reload": try signalReload(environment: environment)
       case "check-restart": StopCommands(environment: environment, host: host).checkRestart()
       case RestartTrial.command:
         StopCommands(environment: environment, host: host).tryRestart(arguments: arguments)

@@ -15,7 +15,7 @@ import Testing
     let units = host.layout.unitDirectory
     host[file: "\(units)/\(name)"] = "text"
     let line = "\(Array("text".utf8).checksum)  \(units)/\(recorded ?? name)\n"
-    host[file: Checksums.path(in: host.layout)]? += line
+    host[file: Checksums.Record.setup.path(in: host.layout)]? += line
     return "\(units)/\(name)"
   }
 

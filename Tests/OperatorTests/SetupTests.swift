@@ -28,6 +28,8 @@ private let unprobed = ClusterFinding(
     #expect(
       host.variables == [
         "OPTIONS": "",
+        "REDIRECTOR_CERT_SOURCE": pair.certificate,
+        "REDIRECTOR_KEY_SOURCE": pair.key,
         "VAULT_REDIRECTOR_ADMIN": ":9090",
         "VAULT_REDIRECTOR_ADMIN_ALLOW_REMOTE": "true",
         "VAULT_REDIRECTOR_CERT_PATH": "\(directory)/chain.pem",
@@ -383,11 +385,16 @@ private let unprobed = ClusterFinding(
     #expect(host.setUp(simplest) == .success)
   }
 
-  @Test func checksumsOfVersion1AreRead() {
-    let record = Checksums("# vault-redirector-setup checksums, version 1\nab12  /etc/a\n")
-    #expect(record.byPath == ["/etc/a": "ab12"])
-    #expect(
-      Checksums("# vault-redirector-setup checksums, version 2\nab12  /etc/a\n").byPath == [:])
+  @Test(arguments: [
+    (Checksums.Record.setup, "setup.sha256", "vault-redirector-setup checksums"),
+    (.superseded, "superseded.sha256", "vault-redirector superseded sources"),
+  ])
+  func checksumsOfVersion1AreRead(record: Checksums.Record, name: String, title: String) throws {
+    let path = "\(host.layout.directory)/\(name)"
+    host[file: path] = "# \(title), version 1\nab12  /etc/a\n"
+    #expect(try Checksums(record, on: host).byPath == ["/etc/a": "ab12"])
+    host[file: path] = "# \(title), version 2\nab12  /etc/a\n"
+    #expect(try Checksums(record, on: host).byPath == [:])
   }
 
   @Test func aJournalOfVersion1IsRolledBack() {

@@ -23,7 +23,10 @@ import Testing
     host.listedJobs = Self.restart + "8 ssh.service stop waiting"
     host.systemd.serviceProperties = [
       "After": ["vault-redirector.socket consul.service"],
-      "ExecStartPre": [Self.command("\(Self.program) --check-config $OPTIONS")],
+      "ExecStartPre": [
+        Self.command("\(Self.program) --operator follow-source $OPTIONS"),
+        Self.command("\(Self.program) --check-config $OPTIONS"),
+      ],
       "ExecStart": [Self.command("\(Self.program) $OPTIONS")],
       "ExecStop": [Self.command("\(Self.program) --operator try-restart $OPTIONS")],
     ]

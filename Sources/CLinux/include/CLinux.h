@@ -3,6 +3,7 @@
 #define CLINUX_H
 
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
@@ -14,6 +15,9 @@
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/types.h>
+
+/// O_PATH, which glibc defines only under _GNU_SOURCE.
+static const int clinux_path_flags = __O_PATH;
 
 /// accept4(2) with SOCK_NONBLOCK | SOCK_CLOEXEC. glibc declares it only under _GNU_SOURCE.
 int clinux_accept4(int listener, struct sockaddr *_Nullable address, socklen_t *_Nullable length);

@@ -94,6 +94,13 @@ package struct Settings {
     }
   }
 
+  /// TLS towards clients; nil without a certificate. Unlike `DaemonConfiguration`, this reads no file.
+  package func tlsConfiguration() throws(CommandError) -> TLSConfiguration? {
+    if let firstError { throw firstError }
+    var settings = self
+    return try Options(&settings).tlsConfiguration(settings)
+  }
+
   /// Whether a word of a command line is a flag, and so not the value of the one before it.
   package static func isFlag(_ word: String) -> Bool { Token.isOption(word) }
 

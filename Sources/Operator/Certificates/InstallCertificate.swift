@@ -75,7 +75,9 @@ struct InstallCertificate {
           + "are assumed: \(slot.files). If the service reads other files, \(Self.wrapperRemedy)")
     }
     try write(
-      chain: chain.bytes, key: key.bytes, to: slot, of: service, in: transaction,
+      chain: chain.bytes, key: key.bytes, to: slot, of: service,
+      superseding: invocation.flatMap { PairSource(of: slot, in: $0.environment, host.layout) },
+      in: transaction,
       refusesUnreadable: protectsService && !isSlotAssumed)
     switch check.action {
     case .install where slot.isChainCredential || slot.isKeyCredential:
@@ -94,13 +96,15 @@ struct InstallCertificate {
   ///   - refusesUnreadable: false if a pair that the service cannot read only gets a warning.
   private func write(
     chain: [UInt8], key: [UInt8], to slot: CertificateSlot, of service: SystemdUnit?,
-    in transaction: Transaction, refusesUnreadable: Bool
+    superseding source: PairSource?, in transaction: Transaction, refusesUnreadable: Bool
   ) throws(CommandError) {
     let lacksKeyGroup = service.map(host.lacksKeyGroup) ?? false
     let installation = try PairInstallation(
       chain: chain, key: key, in: slot, keepsAccess: lacksKeyGroup, on: host)
     var warnings: [String] = []
-    try transaction.run(installation.changes) { () throws(CommandError) in
+    var changes = installation.changes
+    if let source { changes += try supersede(source, warnings: &warnings) }
+    try transaction.run(changes) { () throws(CommandError) in
       guard let service, lacksKeyGroup else { return }
       if service.needsDaemonReload {
         host.complain(
@@ -111,7 +115,7 @@ struct InstallCertificate {
       let isBinding = refusesUnreadable && !installation.createsFile
       let trial = ReadTrial(
         service: service, installation: installation, isBinding: isBinding, host: host)
-      warnings = try trial.run()
+      warnings += try trial.run()
     }
     for warning in warnings { host.complain("warning: \(warning)") }
     for link in installation.replacedLinks {
@@ -120,6 +124,26 @@ struct InstallCertificate {
           + "the service")
     }
     host.say("\(installation.changes.isEmpty ? "already installed:" : "installed") \(slot.files)")
+  }
+
+  /// Keeps a start from installing what set-up's source has now: this command is the later action.
+  private func supersede(_ source: PairSource, warnings: inout [String]) throws(CommandError)
+    -> [FileChange]
+  {
+    switch host.read([source])[0] {
+    case .success(let pair):
+      let recorded = try Checksums(.superseded, on: host)
+      var superseded = recorded
+      superseded[source.slot] = pair.checksums
+      return superseded.changes(since: recorded, in: host.layout)
+    case .failure(let failure):
+      if failure.mayBeReadableAtStart {
+        warnings.append(
+          "the next start may install set-up's source in place of this pair, because this command "
+            + "cannot read that source: \(failure)")
+      }
+      return []
+    }
   }
 
   /// A unit that cannot start must not let the certificate of its running process expire.

@@ -26,14 +26,15 @@ struct ReplacementCheck {
   private var problems: [(isError: Bool, text: String)] = []
   private(set) var exitCode = ExitCode.success
   private var actions: Set<Action> = []
-  private var hasPredecessor = false
+  /// Nil without a live certificate, or if the new pair cannot be loaded.
+  private(set) var succession: Succession?
 
   fileprivate init(in tls: TLSConfiguration, _ compare: () throws(TLSError) -> [Replacement]) {
     do {
       for replacement in try compare() {
         report(replacement.verdict)
         report(replacement.renewal)
-        hasPredecessor = replacement.hasPredecessor
+        succession = replacement.succession
       }
     } catch {
       report(error, in: tls)
@@ -44,14 +45,14 @@ struct ReplacementCheck {
   /// - Parameter live: nil if there is no such file.
   init(
     chain: NamedBytes, key: NamedBytes, replacing live: [UInt8]?, policy: TLSPolicy,
-    knownRoots: ServerAuthorities?
+    knownRoots: ServerAuthorities?, at now: Int64 = WallClock.now()
   ) {
     let tls = TLSConfiguration(credentials: [.init(certificate: chain.name, key: key.name)])
     self.init(in: tls) { () throws(TLSError) in
       [
         try Replacement(
           chain: chain, key: key, replacing: live, policy: policy, knownRoots: knownRoots,
-          at: WallClock.now())
+          at: now)
       ]
     }
   }
@@ -61,12 +62,14 @@ struct ReplacementCheck {
     problems.map { "\($0.isError && !isOverridden ? "error" : "warning"): \($0.text)" }
   }
 
+  var errors: [String] { problems.filter(\.isError).map(\.text) }
+
   /// One line if the pair has no error, and otherwise none.
   ///
   /// - Parameter liveFiles: where the live pair was looked for.
   func approval(for liveFiles: String) -> [String] {
     guard exitCode == .success else { return [] }
-    if hasPredecessor { return ["the certificate can replace the live one"] }
+    if succession != nil { return ["the certificate can replace the live one"] }
     return ["the certificate is usable; \(redacted(liveFiles)) had no pair to compare it with"]
   }
 

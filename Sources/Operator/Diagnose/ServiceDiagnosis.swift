@@ -15,6 +15,7 @@ struct ServiceDiagnosis {
     let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
     var hostChecks = try interruptedTransaction() + socketChecks(of: service)
     hostChecks += orderingCycle(through: service)
+    hostChecks += SourceCheck(service: service, host: host).run()
     // Invalid options give no report.
     let json = Data(result.output.utf8)
     let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json)
@@ -96,14 +97,10 @@ struct ServiceDiagnosis {
 
   /// A journal that no running command owns.
   private func interruptedTransaction() -> [CheckResult] {
-    let applying = Journal.Phase.applying.path(in: host.layout)
-    let staged = Journal.Phase.staged.path(in: host.layout)
-    guard let journal = [applying, staged].first(where: host.exists), !host.isLocked else {
-      return []
-    }
-    let message = "a set-up or renewal was interrupted, and has left \(journal)"
+    guard let phase = Journal.Phase.present(on: host), !host.isLocked else { return [] }
+    let message = "a set-up or renewal was interrupted, and has left \(phase.path(in: host.layout))"
     let command = "systemctl start \(Recovery.unit)"
-    guard journal == applying else {
+    guard phase == .applying else {
       return [.warn("transaction", message, remedy: "to remove its staged files: \(command)")]
     }
     return [.fail("transaction", message, remedy: "repeat that run, or roll it back: \(command)")]

@@ -245,7 +245,7 @@ extension CommandError {
 }
 
 extension FileContents {
-  fileprivate var copiedBytes: [UInt8] {
+  var copiedBytes: [UInt8] {
     // The array is a copy, so no pointer outlives the call.
     withBytes { bytes in unsafe bytes.withUnsafeBytes { unsafe Array($0) } }
   }

@@ -15,6 +15,9 @@ protocol Host: AnyObject {
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   /// Unlike `read`, this also takes a pipe, such as bash's `<(…)`.
   func readStream(_ path: String) throws(CommandError) -> [UInt8]
+  /// Reads the pairs that set-up has copied, for which it waits 2 s at most. It follows a path only
+  /// if `PathWriters` allows that.
+  func read(_ sources: [PairSource]) -> [Result<PairBytes, SourceFailure>]
   /// Without symbolic links; nil if there is no such file.
   func resolvedPath(_ path: String) -> String?
   /// The paths of all files in the directory; empty if there is no such directory.
@@ -23,6 +26,8 @@ protocol Host: AnyObject {
   func isDirectory(_ path: String) -> Bool
   func isLink(_ path: String) -> Bool
   func isReadableByService(_ path: String) -> Bool
+  /// The directory above this absolute path, or its target, that the unit's sandbox hides; else nil.
+  func hiddenDirectory(above path: String) -> String?
   /// Returns when the change is on the disk.
   func perform(_ operation: FileOperation) throws(CommandError)
   /// Returns when what others have written is on the disk.

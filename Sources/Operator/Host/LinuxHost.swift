@@ -9,7 +9,7 @@ import Sys
 final class LinuxHost: Host {
   static let signals = [SIGHUP, SIGINT, SIGQUIT, SIGTERM]
   /// The unit's `ProtectHome=` and `PrivateTmp=` hide these.
-  private static let hiddenDirectories = ["/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/"]
+  private static let hiddenDirectories = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"]
   /// Where systemd looks for a command without a path.
   private static let programDirectories = ["/usr/local/sbin", "/usr/local/bin", "/usr/bin", "/bin"]
 
@@ -73,6 +73,12 @@ final class LinuxHost: Host {
 
   func readStream(_ path: String) throws(CommandError) -> [UInt8] { try Disk.readStream(path) }
 
+  func read(_ sources: [PairSource]) -> [Result<PairBytes, SourceFailure>] {
+    SourceReader.read(sources) { path throws(PathWalk.Failure) in
+      try PathWalk.read(path, bytesMax: SourceReader.bytesMax).copiedBytes
+    }
+  }
+
   func resolvedPath(_ path: String) -> String? { Sys.resolvedPath(path) }
 
   func files(in directory: String) -> [String] {
@@ -85,10 +91,13 @@ final class LinuxHost: Host {
 
   func isReadableByService(_ path: String) -> Bool {
     guard path.hasPrefix("/"), let resolved = resolvedPath(path) else { return false }
-    return [path, resolved].allSatisfy { path in
-      !Self.hiddenDirectories.contains(where: path.hasPrefix)
-        && isReadable(path, byGroup: layout.group)
-    }
+    return hiddenDirectory(above: path) == nil
+      && [path, resolved].allSatisfy { isReadable($0, byGroup: layout.group) }
+  }
+
+  func hiddenDirectory(above path: String) -> String? {
+    let paths = [path, resolvedPath(path) ?? path]
+    return Self.hiddenDirectories.first { hidden in paths.contains { $0.hasPrefix(hidden + "/") } }
   }
 
   func perform(_ operation: FileOperation) throws(CommandError) {

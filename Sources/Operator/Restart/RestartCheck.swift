@@ -20,8 +20,12 @@ struct RestartCheck {
     guard service.commands("ExecStart") == [[program, "$OPTIONS"]] else {
       return .startChanged
     }
+    let packaged = [
+      [program, "--operator", FollowSource.command, "$OPTIONS"],
+      [program, "--check-config", "$OPTIONS"],
+    ]
     for key in ["ExecStopPost", "ExecCondition", "ExecStartPre"] {
-      let others = service.commands(key).filter { $0 != [program, "--check-config", "$OPTIONS"] }
+      let others = service.commands(key).filter { !packaged.contains($0) }
       if !others.isEmpty { return .addedCommand(key) }
     }
     return nil

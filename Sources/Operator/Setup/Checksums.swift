@@ -1,30 +1,69 @@
 import Configuration
 
-/// What set-up last put at each path. For a text, another checksum means an edit. For a copy, this
-/// is also its source's checksum, so another checksum of the source means that the source has
-/// changed.
+/// A file with a checksum for each of some paths.
 ///
 /// This is a stored format: a line with the version, and then the lines of sha256sum(1).
 struct Checksums: Equatable {
-  private static let versionLine = "# vault-redirector-setup checksums, version 1"
+  /// The raw value is the file's name.
+  enum Record: String {
+    /// What set-up, or a start, last put at each path. For a text, another checksum means an edit. For
+    /// a copy, this is also its source's checksum, so another checksum of the source means that the
+    /// source has changed.
+    case setup = "setup.sha256"
+    /// What the source of each copy had when `vault-redirector-install-certificate` last ran.
+    case superseded = "superseded.sha256"
 
+    func path(in layout: Layout) -> String { "\(layout.directory)/\(rawValue)" }
+
+    fileprivate var versionLine: String {
+      switch self {
+      case .setup: "# vault-redirector-setup checksums, version 1"
+      case .superseded: "# vault-redirector superseded sources, version 1"
+      }
+    }
+  }
+
+  let record: Record
   var byPath: [String: String] = [:]
 
-  static func path(in layout: Layout) -> String { "\(layout.directory)/setup.sha256" }
-
-  /// Empty unless `text` is of this version, so that every file counts as edited.
-  init(_ text: String?) {
-    let lines = (text ?? "").split(whereSeparator: \.isNewline)
-    guard lines.first == Self.versionLine[...] else { return }
+  /// Empty unless the file is of this version, so that every file counts as edited.
+  init(_ record: Record, on host: any Host) throws(CommandError) {
+    self.record = record
+    let lines = (try host.text(record.path(in: host.layout)) ?? "").split(
+      whereSeparator: \.isNewline)
+    guard lines.first == record.versionLine[...] else { return }
     for line in lines.dropFirst() {
       let fields = line.split(separator: " ")
       if fields.count == 2 { byPath[String(fields[1])] = String(fields[0]) }
     }
   }
 
-  func change(in layout: Layout) -> FileChange {
-    let lines = byPath.sorted(by: <).map { path, checksum in "\(checksum)  \(path)" }
-    return ManagedFile(Self.path(in: layout), lines: [Self.versionLine] + lines, affects: .nothing)
-      .change
+  /// Nil unless both files are listed.
+  subscript(slot: CertificateSlot) -> PairChecksums? {
+    get {
+      guard let chain = byPath[slot.chain], let key = byPath[slot.key] else { return nil }
+      return PairChecksums(chain: chain, key: key)
+    }
+    set {
+      byPath[slot.chain] = newValue?.chain
+      byPath[slot.key] = newValue?.key
+    }
   }
+
+  /// What turns the file into this; empty if it has that content.
+  func changes(since old: Checksums, in layout: Layout) -> [FileChange] {
+    if self == old { return [] }
+    let path = record.path(in: layout)
+    if byPath.isEmpty { return [.remove(path)] }
+    let lines = byPath.sorted(by: <).map { path, checksum in "\(checksum)  \(path)" }
+    let file = ManagedFile(path, lines: [record.versionLine] + lines, affects: .nothing)
+    if record == .setup { return [file.change] }
+    // A renewal's user can replace only a file of a group that it has.
+    return [.copy(Array(file.text.utf8), to: path, "write \(path)")]
+  }
+}
+
+struct PairChecksums: Equatable {
+  let chain: String
+  let key: String
 }

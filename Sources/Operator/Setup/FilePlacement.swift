@@ -3,10 +3,11 @@ import Sys
 import TLS
 
 /// Where the service finds the files that the settings name. A file stays where it is if the
-/// service can read it there, so that whatever renews it keeps working. Any other is copied.
+/// service can read it there, so that whatever renews it keeps working. Any other is copied, unless
+/// a copy would soon be outdated, or would spread a key.
 ///
-/// The first certificate always goes to the service's directory, where the rotation command and the
-/// renewal hooks replace it.
+/// The first certificate always goes to the service's directory, where the rotation command, the
+/// renewal hooks and `FollowSource` replace it.
 ///
 /// Automation repeats its first command for years, with its first files, while the copies are
 /// renewed. So a file is copied again only when its source has changed.
@@ -24,20 +25,19 @@ struct FilePlacement {
 
   /// The name of the copy, by flag and by variable.
   private static let copyNames = [
-    "--vault-cacert": "ca.pem", "--client-ca": "client-ca.pem", "--client-crl": "client-crl.pem",
-    "--ticket-key-file": "ticket-keys",
-    "VAULT_CACERT": "ca.pem", "BAO_CACERT": "ca.pem",
-    "VAULT_CLIENT_CERT": "vault-client.pem", "BAO_CLIENT_CERT": "vault-client.pem",
-    "VAULT_CLIENT_KEY": "vault-client-key.pem", "BAO_CLIENT_KEY": "vault-client-key.pem",
-    "CONSUL_CACERT": "consul-ca.pem", "CONSUL_CLIENT_CERT": "consul-client.pem",
-    "CONSUL_CLIENT_KEY": "consul-client-key.pem", "CONSUL_HTTP_TOKEN_FILE": "consul-token",
+    "--vault-cacert": "ca.pem", "VAULT_CACERT": "ca.pem", "BAO_CACERT": "ca.pem",
+    "--client-ca": "client-ca.pem", "CONSUL_CACERT": "consul-ca.pem",
+    "CONSUL_HTTP_TOKEN_FILE": "consul-token",
   ]
 
   private(set) var changes: [FileChange] = []
   /// With the sources of the copies.
-  private(set) var checksums: Checksums
-  /// The paths of all copies.
+  private(set) var records: SourceRecords
+  /// The paths of the copies that only set-up renews.
   private(set) var copies: [String] = []
+  /// Of the pairs that are copies.
+  private(set) var sources: [PairSource] = []
+  private(set) var clientFiles: [ClientFile] = []
   /// The files that the service will read as someone else has written them.
   private(set) var filesInPlace: [String] = []
   /// Files in the way of a copy that set-up has never written.
@@ -46,10 +46,19 @@ struct FilePlacement {
   private(set) var newPairs: [NewPair] = []
   /// A note for each copy that differs from its source, and stays.
   private(set) var notes: [String] = []
+  private var filledSlots: [CertificateSlot] = []
+  /// Those of the service's present settings.
+  private let presentSources: [PairSource]
+  private let workingDirectory: WorkingDirectory
   private let host: any Host
 
-  init(recorded: Checksums, host: any Host) {
-    checksums = recorded
+  init(
+    recorded: SourceRecords, sources: [PairSource], workingDirectory: WorkingDirectory,
+    host: any Host
+  ) {
+    records = recorded
+    presentSources = sources
+    self.workingDirectory = workingDirectory
     self.host = host
   }
 
@@ -65,25 +74,46 @@ struct FilePlacement {
       filesInPlace += host.files(in: value)
       return useInPlace(value)
     }
+    if let path = try uncopiedPath(value, of: name) { return useInPlace(path) }
     guard let copyName = Self.copyNames[name] else {
       return Placed(installed: value, candidate: value)
     }
     if host.isReadableByService(value) { return useInPlace(value) }
     let copy = try copy(of: value, namedBy: name, to: "\(host.layout.directory)/\(copyName)")
-    if copy.live == copy.bytes || (copy.live != nil && copy.isSourceUnchanged) {
+    copies.append(copy.path)
+    let recorded = records.copied.byPath.updateValue(copy.bytes.checksum, forKey: copy.path)
+    if copy.live == copy.bytes || (copy.live != nil && copy.bytes.checksum == recorded) {
       keep(copy)
       if copy.live != copy.bytes { notes.append("\(copy.path) has been renewed, and is kept.") }
       return copy.kept
     }
     if let live = copy.live {
-      if copy.recorded == nil { edited.append(copy.path) }
+      if recorded == nil { edited.append(copy.path) }
       // Somebody's renewal is no edit, but it is not lost either.
-      if let recorded = copy.recorded, live.checksum != recorded {
+      if let recorded, live.checksum != recorded {
         changes += try FileChange.backups(of: copy.path, on: host)
       }
     }
     changes.append(copy.change)
     return copy.replaced
+  }
+
+  /// The absolute path of a file that is never copied; nil for any other value. Whether the service
+  /// can read that file is left to the trial, which also honours an ACL.
+  private mutating func uncopiedPath(_ value: String, of name: String) throws(CommandError)
+    -> String?
+  {
+    let isTicketKeys = name == OptionKey.ticketKeyFile.name
+    let isClientFile = name.hasSuffix("_CLIENT_CERT") || name.hasSuffix("_CLIENT_KEY")
+    guard isTicketKeys || isClientFile || name == OptionKey.clientCrl.name else { return nil }
+    let path = try workingDirectory.absolute(value)
+    let clientFile = isClientFile ? ClientFile(variable: name, path: path) : nil
+    if let clientFile { clientFiles.append(clientFile) }
+    guard let hidden = host.hiddenDirectory(above: path) else { return path }
+    let remedy = isTicketKeys ? "/run" : host.layout.directory
+    let reason = "the service cannot see \(hidden); keep the file, and renew it, in \(remedy)"
+    throw CommandError(
+      exitCode: .configuration, message: clientFile?.refusal(reason) ?? "\(name): \(reason)")
   }
 
   private mutating func useInPlace(_ path: String) -> Placed {
@@ -98,14 +128,34 @@ struct FilePlacement {
     func stays(_ path: String) -> Bool {
       host.isReadableByService(path) && (number > 0 || path.hasPrefix(host.layout.directory + "/"))
     }
-    if stays(chain), stays(key) { return (useInPlace(chain), useInPlace(key)) }
+    let given = CertificateSlot(
+      chain: try workingDirectory.absolute(chain), key: try workingDirectory.absolute(key))
+    // The command in the environment file names the copies, and they keep their source.
+    let keptSources = presentSources.filter { $0.slot == given }
+    if stays(chain), stays(key) {
+      sources += keptSources
+      return (useInPlace(chain), useInPlace(key))
+    }
+
     let slot = host.layout.slots[min(number, 1)]
+    if filledSlots.contains(slot) {
+      throw .usage(
+        .certPath, "set-up copies two certificates at most; put the others in place yourself")
+    }
+    filledSlots.append(slot)
     let chainCopy = try copy(of: chain, namedBy: "--cert-path", to: slot.chain)
     let keyCopy = try copy(of: key, namedBy: "--key-path", to: slot.key)
     let both = [keyCopy, chainCopy]
     let isLive = both.allSatisfy { $0.live == $0.bytes }
+    let isKept = isLive || keepsLivePair(in: slot, chainCopy, keyCopy)
+    if given == slot {
+      sources += keptSources
+    } else {
+      records.record(PairBytes(chain: chainCopy.bytes, key: keyCopy.bytes), in: slot)
+      sources.append(PairSource(chain: given.chain, key: given.key, of: slot, host.layout))
+    }
 
-    if isLive || keepsLivePair(chainCopy, keyCopy) {
+    if isKept {
       for copy in both { keep(copy) }
       if !isLive {
         let command = ["vault-redirector-install-certificate", chain, key].map(shellWord)
@@ -123,12 +173,14 @@ struct FilePlacement {
     return (chainCopy.replaced, keyCopy.replaced)
   }
 
-  private func keepsLivePair(_ chain: Copy, _ key: Copy) -> Bool {
+  private func keepsLivePair(in slot: CertificateSlot, _ chain: Copy, _ key: Copy) -> Bool {
     guard key.live != nil, let live = chain.live.flatMap(CertificateFacts.ofLeaf) else {
       return false
     }
-    if chain.recorded != nil { return chain.isSourceUnchanged && key.isSourceUnchanged }
-    // Release 1.4.0 has not recorded the pair, nor does an installation by hand.
+    if records.copied[slot] != nil {
+      return records.lists(PairBytes(chain: chain.bytes, key: key.bytes), for: slot)
+    }
+    // An installation by hand has not recorded the pair.
     guard let source = CertificateFacts.ofLeaf(in: chain.bytes) else { return false }
     return source.notBefore < live.notBefore
   }
@@ -142,23 +194,17 @@ struct FilePlacement {
     let bytes: [UInt8]
     /// Nil if there is no copy yet.
     let live: [UInt8]?
-    let recorded: String?
 
-    var isSourceUnchanged: Bool { bytes.checksum == recorded }
     var change: FileChange { .copy(bytes, to: path, "copy \(source) to \(path)") }
     var content: NamedBytes { NamedBytes(name: source, bytes: bytes) }
     var kept: Placed { Placed(installed: path, candidate: path) }
     var replaced: Placed { Placed(installed: path, candidate: source) }
   }
 
-  /// Reads both files, and records the source.
-  private mutating func copy(
+  /// Reads both files.
+  private func copy(
     of source: String, namedBy name: String, to path: String
   ) throws(CommandError) -> Copy {
-    if copies.contains(path) {
-      throw .usage(name, "set-up copies two certificates at most; put the others in place yourself")
-    }
-    copies.append(path)
     let bytes: [UInt8]?
     do { bytes = try host.read(source) } catch {
       throw CommandError(exitCode: error.exitCode, message: "\(name): \(error)")
@@ -168,9 +214,7 @@ struct FilePlacement {
         exitCode: .noInput,
         message: "\(name): \(redacted(source)): cannot be read: No such file or directory")
     }
-    let recorded = checksums.byPath.updateValue(bytes.checksum, forKey: path)
-    return Copy(
-      source: source, path: path, bytes: bytes, live: try host.read(path), recorded: recorded)
+    return Copy(source: source, path: path, bytes: bytes, live: try host.read(path))
   }
 
   /// The content stays, but the service must be able to read it.

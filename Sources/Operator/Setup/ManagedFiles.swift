@@ -55,12 +55,18 @@ struct TextChanges {
 
     let lines = EnvironmentFile.assignments(in: try host.text(file.path) ?? "")
     // A comment needs no restart. A file that is not the recorded one may never have been loaded.
-    if present != recorded || lines != EnvironmentFile.assignments(in: file.text) {
+    let wanted = EnvironmentFile.assignments(in: file.text)
+    if present != recorded || Self.forDaemon(lines) != Self.forDaemon(wanted) {
       scopes.insert(file.affects)
     }
     // The packages' environment file has only comments.
     let isExample = file.path == host.layout.environmentFile && lines.isEmpty
     if ![nil, new, recorded].contains(present), !isExample { edited.append(file.path) }
+  }
+
+  /// Only the command before a start or a reload reads the sources' paths.
+  private static func forDaemon(_ assignments: [String]) -> [String] {
+    assignments.filter { line in !PairSource.variableNames.contains { line.hasPrefix($0 + "=") } }
   }
 
   private mutating func remove(_ path: String, _ host: any Host) throws(CommandError) {

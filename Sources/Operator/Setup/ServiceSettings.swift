@@ -14,9 +14,9 @@ struct ServiceSettings {
   private var values: [(key: OptionKey, items: [Placed])] = []
   private let request: SetupRequest
 
-  init(_ request: SetupRequest, recorded: Checksums, host: any Host) throws(CommandError) {
+  init(_ request: SetupRequest, placement unplaced: FilePlacement) throws(CommandError) {
     self.request = request
-    placement = FilePlacement(recorded: recorded, host: host)
+    placement = unplaced
     let settings = request.configuration.settings
     let pairs = try placePairs(settings)
     for key in OptionKey.allCases.sorted(by: { $0.name < $1.name }) {
@@ -59,23 +59,6 @@ struct ServiceSettings {
 
   var inheritedNames: [String] { inherited.map(\.name) }
 
-  /// A warning for each client certificate of which the service reads one file in place, and the
-  /// other as a copy. A renewal reaches only the first, and the two then no longer match.
-  var splitPairWarnings: [String] {
-    let pairs = [["VAULT", "BAO"], ["CONSUL"]].map { prefixes in
-      let names = prefixes.flatMap { ["\($0)_CLIENT_CERT", "\($0)_CLIENT_KEY"] }
-      return inherited.filter { names.contains($0.name) }
-    }
-    return pairs.compactMap { files in
-      let copied = files.first { placement.copies.contains($0.value.installed) }
-      let inPlace = files.first { !placement.copies.contains($0.value.installed) }
-      guard let copied, let inPlace else { return nil }
-      return "the service reads a copy of \(copied.name), but \(inPlace.name) in place, so a "
-        + "renewal splits the pair, and every new connection fails. After each renewal, run this "
-        + "command again, with its variables; the command in the environment file does not help"
-    }
-  }
-
   /// The configuration that the service will have, with each file where its content is now: a
   /// renewed copy counts, and not its outdated source.
   func candidate() throws(CommandError) -> DaemonConfiguration {
@@ -113,7 +96,7 @@ struct ServiceSettings {
         name: name, value: items.map(\.installed).joined(separator: ","), comment: reason)
       if reason == nil { variables.append(variable) } else { commented.append(variable) }
     }
-    variables += inheritedVariables + commented
+    variables += inheritedVariables + commented + placement.sources.flatMap(\.variables)
     if let clusterID, let name = OptionKey.clusterId.variable {
       variables.append(.init(name: name, value: clusterID, comment: SetupRequest.clusterComment))
     }

@@ -99,9 +99,9 @@ final class Setup {
     host.say("trying the new settings as the service: up to 5 s")
     let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
     guard result.exitCode != .success else { return }
-    throw CommandError(
-      exitCode: result.exitCode,
-      message: "the service would not work: \(result.errorLines.joined(separator: "; "))")
+    var message = "the service would not work: \(result.errorLines.joined(separator: "; "))"
+    if let file = plan.clientFiles.firstUnreadable(on: host) { message = file.refusal(message) }
+    throw CommandError(exitCode: result.exitCode, message: message)
   }
 
   private func report(_ plan: SetupPlan) throws(CommandError) {

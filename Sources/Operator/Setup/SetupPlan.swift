@@ -10,6 +10,7 @@ struct SetupPlan {
   private(set) var files: [FileChange] = []
   /// The files that the settings name, and that set-up does not write.
   let filesInPlace: [String]
+  let clientFiles: [ClientFile]
   /// Nil if systemd has nothing to do.
   private(set) var service: ServiceTransition?
   let environmentFile: EnvironmentFile
@@ -27,11 +28,16 @@ struct SetupPlan {
     _ arguments: SetupArguments, _ environment: [String: String], host: any Host
   ) throws(CommandError) {
     self.host = host
-    let present = try host.serviceInvocation().settings
+    let invocation = try host.serviceInvocation()
+    let present = invocation.settings
     request = try SetupRequest(
       arguments, environment: environment, pinned: present[.clusterId]?.value)
-    let recorded = Checksums(try host.text(Checksums.path(in: host.layout)))
-    let settings = try ServiceSettings(request, recorded: recorded, host: host)
+    let recorded = try SourceRecords(on: host)
+    let unplaced = FilePlacement(
+      recorded: recorded, sources: PairSource.all(in: invocation.environment, host.layout),
+      workingDirectory: WorkingDirectory(environment: environment, on: host), host: host)
+    let settings = try ServiceSettings(request, placement: unplaced)
+    clientFiles = settings.placement.clientFiles
     let candidate = try settings.candidate()
     let presentConfiguration = try? DaemonConfiguration(present)
     stopSeconds = Self.stopSeconds(of: presentConfiguration ?? candidate)
@@ -46,13 +52,13 @@ struct SetupPlan {
     }
     let pause = try PauseSetup(request, finding, host: host)
     environmentFile = settings.environmentFile(clusterID: clusterID)
-    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID)
+    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID, host: host)
 
     let placement = settings.placement
     filesInPlace = placement.filesInPlace
     for pair in placement.newPairs { try Self.check(pair, in: candidate) }
     let texts = try TextChanges(
-      wanted: wantedTexts + pause.dropIns, recorded: placement.checksums, host: host)
+      wanted: wantedTexts + pause.dropIns, recorded: placement.records.copied, host: host)
     // An older unit here, such as the Python program's, would override the packaged unit.
     let localUnit = "\(host.layout.unitDirectory)/\(SystemdUnit.service)"
     let replacesUnit = try host.read(localUnit) != nil
@@ -60,7 +66,9 @@ struct SetupPlan {
     let edited = placement.edited + texts.edited + (replacesUnit ? [localUnit] : [])
     for path in edited { files += try FileChange.backups(of: path, on: host) }
     files += placement.changes + texts.changes + (replacesUnit ? [.remove(localUnit)] : [])
-    if texts.checksums != recorded { files.append(texts.checksums.change(in: host.layout)) }
+    var records = placement.records
+    records.copied = texts.checksums
+    files += records.changes(since: recorded, in: host.layout)
 
     let restarts = !placement.changes.isEmpty || texts.scopes.contains(.service)
     let reopensSockets = try !hasOpenPorts() || texts.scopes.contains(.sockets)

@@ -12,6 +12,11 @@ struct Journal: Codable, Equatable {
     case applying
 
     func path(in layout: Layout) -> String { "\(layout.directory)/transaction.\(rawValue)" }
+
+    /// Nil if the host has no journal.
+    static func present(on host: any Host) -> Phase? {
+      [.applying, .staged].first { host.exists($0.path(in: host.layout)) }
+    }
   }
 
   struct File: Codable, Equatable {

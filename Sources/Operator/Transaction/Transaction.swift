@@ -48,6 +48,13 @@ final class Transaction {
     hasRepaired = try Recovery(host: host, waitsForUnits: false).run()
   }
 
+  /// For a command that must queue no job, and so cannot repair. Nil if another command has the lock,
+  /// or has left a journal.
+  init?(ifIdle host: any Host) throws(CommandError) {
+    guard try host.lock(waits: false), Journal.Phase.present(on: host) == nil else { return nil }
+    self.host = host
+  }
+
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
 
   /// - Parameters:

@@ -19,10 +19,19 @@ package func isDirectory(_ path: String) -> Bool {
 package func isLink(_ path: String) -> Bool { symbolicLinkText(at: path) != nil }
 
 /// The path that a symbolic link holds; nil for any other file.
-func symbolicLinkText(at path: String) -> String? {
+///
+/// - Parameter directory: where a relative path begins.
+func symbolicLinkText(at path: String, in directory: Int32 = AT_FDCWD) -> String? {
   var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
-  // readlink(2) leaves the array's last byte, so the text ends with a NUL.
-  return unsafe readlink(path, &buffer, buffer.count - 1) > 0 ? String(untilNUL: buffer) : nil
+  // readlinkat(2) leaves the array's last byte, so the text ends with a NUL.
+  let count = unsafe readlinkat(directory, path, &buffer, buffer.count - 1)
+  return count > 0 ? String(untilNUL: buffer) : nil
+}
+
+/// The names in a path, without `.`.
+package func pathNames(in path: String) -> [String] {
+  let names = path.utf8.split(separator: UInt8(ascii: "/"))
+  return names.map { String(decoding: $0, as: UTF8.self) }.filter { $0 != "." }
 }
 
 /// Whether a user who owns nothing, and is only in this group, may read the file or directory at an

@@ -135,7 +135,7 @@ package final class FileContents {
   }
 
   /// The name for a file that is not regular, by its mode in stat(2); nil for a regular file.
-  private static func kind(ofSpecial mode: mode_t) -> String? {
+  static func kind(ofSpecial mode: mode_t) -> String? {
     switch mode & S_IFMT {
     case S_IFREG: nil
     case S_IFDIR: "a directory"

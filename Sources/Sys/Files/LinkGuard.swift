@@ -12,8 +12,6 @@ package struct LinkGuard: Sendable {
 
   /// Owns no file, unlike `nobody`: Debian and systemd both leave this ID unused.
   private static let nobodyElse: UInt32 = 65533
-  /// As in path_resolution(7).
-  private static let linksMax = 40
   private static let installed = Mutex<LinkGuard?>(nil)
 
   /// Links elsewhere, and those that only root can have made, are followed as usual.
@@ -107,10 +105,10 @@ package struct LinkGuard: Sendable {
     -> (path: String, rest: [String])?
   {
     guard let guarded = resolvedPath(directory).flatMap(Self.status) else { return nil }
-    var rest = Self.names(in: path)
+    var rest = pathNames(in: path)
     if path.utf8.first != UInt8(ascii: "/") {
       guard let workingDirectory = resolvedPath(".") else { throw .unreadable(ENOENT) }
-      rest = Self.names(in: workingDirectory) + rest
+      rest = pathNames(in: workingDirectory) + rest
     }
     // The directories from the root to here, without links.
     var way: [(path: String, isGuarded: Bool)] = []
@@ -126,9 +124,11 @@ package struct LinkGuard: Sendable {
       if status.isLink {
         if rest.isEmpty, !followsLastLink { return nil }
         links += 1
-        guard links <= Self.linksMax, let target = symbolicLinkText(at: next) else { return nil }
+        guard links <= PathWalk.linksMax, let target = symbolicLinkText(at: next) else {
+          return nil
+        }
         if target.utf8.first == UInt8(ascii: "/") { way = [] }
-        rest = Self.names(in: target) + rest
+        rest = pathNames(in: target) + rest
         continue
       }
       let isGuarded = way.last?.isGuarded == true || status.isSameFile(as: guarded)
@@ -136,11 +136,6 @@ package struct LinkGuard: Sendable {
       way.append((next, isGuarded))
     }
     return nil
-  }
-
-  private static func names(in path: String) -> [String] {
-    let names = path.utf8.split(separator: UInt8(ascii: "/"))
-    return names.map { String(decoding: $0, as: UTF8.self) }.filter { $0 != "." }
   }
 
   private static func status(of path: String) -> stat? {

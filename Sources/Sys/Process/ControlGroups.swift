@@ -49,7 +49,7 @@ package func usableProcessors(groups: ControlGroups = .init()) -> Int {
 }
 
 /// A file in /proc or /sys; nil if it is missing, hidden by a sandbox, or longer than 64 KiB.
-func kernelText(in path: String) -> String? {
+package func kernelText(in path: String) -> String? {
   try? FileContents(path: path, bytesMax: 64 << 10).withBytes { bytes in
     String(decoding: bytes.indices.map { bytes[$0] }, as: UTF8.self)
   }

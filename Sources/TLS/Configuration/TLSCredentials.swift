@@ -93,7 +93,8 @@ final class TLSCredentials: Sendable {
     let verdict = CertificateVerdict(
       chain, file: certificatePath, replacing: live, roots: roots, now: now)
     return Replacement(
-      verdict: verdict, renewal: renewal(of: live, at: now), hasPredecessor: live != nil)
+      verdict: verdict, renewal: renewal(of: live, at: now),
+      succession: live.map { Succession(of: chain, after: $0, roots: roots, now: now) })
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {

@@ -50,7 +50,7 @@ package enum Renewal: Equatable, Sendable {
 }
 
 extension Certificate {
-  fileprivate func isUnrelated(to live: Certificate) -> Bool {
+  func isUnrelated(to live: Certificate) -> Bool {
     let names = hostNames
     let liveNames = live.hostNames
     if names.isEmpty || liveNames.isEmpty { return false }

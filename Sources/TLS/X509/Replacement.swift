@@ -20,8 +20,8 @@ package struct Replacement {
   package let verdict: CertificateVerdict
   /// What a reload would do.
   package let renewal: Renewal
-  /// False if the live file is missing, or has no usable certificate.
-  package let hasPredecessor: Bool
+  /// Nil if the live file is missing, or has no usable certificate.
+  package let succession: Succession?
 }
 
 extension Replacement {

@@ -40,6 +40,10 @@ final class FakeHost: Host {
   var listeners: [UInt16: Set<UInt32>] = [:]
   /// Files outside `root` that the service may read where they are.
   var readable: Set<String> = []
+  /// What the unit's sandbox hides.
+  var hiddenDirectories: [String] = []
+  /// What every source gives in place of its content.
+  var sourceFailure: SourceFailure?
   var hasCurl = true
   var isIPv6OnlyByDefault = false
   /// What the checks report in a copy of the service.
@@ -149,6 +153,17 @@ final class FakeHost: Host {
     return InstallCertificate(request: request, host: self).run()
   }
 
+  /// The unit's command before a start or a reload.
+  @discardableResult
+  func followSource() -> ExitCode {
+    begin()
+    do { try FollowSource(expandedInvocation() ?? Invocation(), on: self).run() } catch {
+      complain("\(error)")
+      return error.exitCode
+    }
+    return .success
+  }
+
   func begin() {
     steps = 0
     systemctlCalls = []
@@ -241,6 +256,23 @@ final class FakeHost: Host {
   func readStream(_ path: String) throws(CommandError) -> [UInt8] {
     guard let bytes = streams[path] else { throw Self.failure("no such stream: \(path)") }
     return bytes
+  }
+
+  func read(_ sources: [PairSource]) -> [Result<PairBytes, SourceFailure>] {
+    sources.map { source in
+      if let sourceFailure { return .failure(sourceFailure) }
+      return SourceReader.read(source) { path throws(PathWalk.Failure) in
+        do throws(FileContents.Failure) {
+          return try FileContents(path: path, bytesMax: SourceReader.bytesMax).copiedBytes
+        } catch {
+          throw .file(error)
+        }
+      }
+    }
+  }
+
+  func hiddenDirectory(above path: String) -> String? {
+    hiddenDirectories.first { path.hasPrefix($0 + "/") }
   }
 
   func resolvedPath(_ path: String) -> String? {
@@ -341,6 +373,9 @@ final class FakeHost: Host {
     }
     let fault = step()
     if fault == .error || fault == .kill { throw Self.failure("systemd has failed") }
+    if variables.values.contains(where: { openErrors?[$0] != nil }) {
+      return CommandResult(status: 66, errors: "cannot be read")
+    }
     let isForbidden = lines(in: layout.environmentFile).contains(Self.forbiddenSetting)
     return isForbidden ? CommandResult(status: 71, errors: "Permission denied") : CommandResult()
   }

@@ -54,6 +54,9 @@ struct FakeSystemd: Equatable {
     guard name == SystemdUnit.service else { return SystemdUnit(properties: properties) }
     properties["TriggeredBy"] = [Self.sockets.filter { units[$0] != nil }.joined(separator: " ")]
     properties["Wants"] = [unit.wants.joined(separator: " ")]
+    for key in ["ExecStartPre", "ExecReload"] {
+      properties[key] = ["{ argv[]=/usr/bin/vault-redirector --operator follow-source $OPTIONS ; }"]
+    }
     if let process {
       properties["InvocationID"] = ["\(process.invocation)"]
       properties["MainPID"] = ["\(100 + process.invocation)"]

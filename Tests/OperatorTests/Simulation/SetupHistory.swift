@@ -4,8 +4,8 @@ import Testing
 
 @testable import Operator
 
-/// A random sequence of set-ups, renewals and hand edits on one host. Each command runs once for each
-/// of its steps and each kind of fault there, from the same state, and at last without a fault.
+/// A random sequence of set-ups, renewals, starts and hand edits on one host. Each command runs once for
+/// each of its steps and each kind of fault there, from the same state, and at last without a fault.
 final class SetupHistory {
   struct Violation: Error, CustomStringConvertible {
     let description: String
@@ -39,6 +39,9 @@ final class SetupHistory {
 
   private let host = FakeHost()
   private let material: Material
+  /// The files that set-up's command names.
+  private let source = Authority.Pair(
+    certificate: Scratch.file("source.pem"), key: Scratch.file("source.key"))
   private var random: SplitMix
   private var story: [String]
   /// A line of each hand edit, which some file must keep.
@@ -55,10 +58,11 @@ final class SetupHistory {
 
   func run(length: Int) throws {
     for number in 0..<length {
-      switch number == 0 ? 0 : random.below(6) {
+      switch number == 0 ? 0 : random.below(8) {
       case 0...2: try setUp()
       case 3: try renewCertificate()
       case 4: renewAuthority()
+      case 5...6: try overwriteAndStart()
       default:
         edit()
         repeatable = nil
@@ -70,9 +74,9 @@ final class SetupHistory {
   // MARK: Events
 
   private func setUp() throws {
-    let pair = random.pick(material.pairs)
+    try overwriteSource()
     var words = ["--balancer haproxy --vault-seed https://vault-nodes:8200"]
-    words += ["-c", pair.certificate, "-k", pair.key]
+    words += ["-c", source.certificate, "-k", source.key]
     words += ["--vault-cacert", random.pick(material.authorities)]
     words += Self.variations.filter { _ in random.once(in: 3) }
     if random.once(in: 4) { words.append(random.pick(Self.mistakes)) }
@@ -82,13 +86,58 @@ final class SetupHistory {
     let arguments = try SetupArguments(line.split(separator: " ").map(String.init))
     let plan = try? SetupPlan(arguments, [:], host: host)
     let exitCode = try runWithEveryFault { self.host.setUp(line, plan: $0 ? nil : plan) }
-    if exitCode == .success { repeatable = line }
+    guard exitCode == .success else { return }
+    repeatable = line
+    try requireIdleStart("a start keeps what set-up has chosen")
   }
 
   private func renewCertificate() throws {
     let pair = random.pick(material.pairs)
     story.append("install-certificate \(pair.certificate)")
-    _ = try runWithEveryFault { _ in try self.host.renew(pair) }
+    guard try runWithEveryFault({ _ in try self.host.renew(pair) }) == .success else { return }
+    try requireIdleStart("a start keeps the command's pair")
+  }
+
+  /// - Returns: the pair's place in `material.pairs`.
+  @discardableResult
+  private func overwriteSource() throws -> Int {
+    let number = random.below(material.pairs.count)
+    let pair = material.pairs[number]
+    story.append("overwrite the source with \(pair.certificate)")
+    let chain = try Scratch.read(pair.certificate)
+    if host[file: source.certificate] != chain { repeatable = nil }
+    host[file: source.certificate] = chain
+    host[file: source.key] = try Scratch.read(pair.key)
+    return number
+  }
+
+  private func overwriteAndStart() throws {
+    let slot = host.layout.slots[0]
+    let command = repeatable
+    let live = try material.pairs.firstIndex {
+      try Scratch.read($0.certificate) == host[file: slot.chain]
+    }
+    let number = try overwriteSource()
+    let checksum = try #require(try host.checksum(source.certificate))
+    let isNew = !host.files.values.contains { $0.contains(checksum) }
+    story.append("start")
+    _ = try runWithEveryFault { isRepetition in
+      // A start leaves an interrupted run alone.
+      if isRepetition { _ = try Transaction(on: self.host) }
+      return self.host.followSource()
+    }
+    let isInstalled = host[file: slot.chain] == host[file: source.certificate]
+    if let live, number > live, isNew, host.variables["REDIRECTOR_CERT_SOURCE"] != nil {
+      try require(isInstalled, "a start installs a later pair that no command has seen")
+      repeatable = command
+    }
+    try require(
+      isInstalled == (host[file: slot.key] == host[file: source.key]), "the key fits the chain")
+    try requireIdleStart("nothing is installed twice")
+  }
+
+  private func requireIdleStart(_ invariant: String) throws {
+    try require(host.followSource() == .success && host.steps == 0, invariant)
   }
 
   private func renewAuthority() {

@@ -84,6 +84,11 @@ class Systemd:
     def __exit__(self, *_):
         self._end()
 
+    @property
+    def pid(self) -> int:
+        """Of its systemd, on the machine."""
+        return self._process
+
     def _wait_for_start(self):
         wait_until("systemd's start", lambda: self.run(
             "systemctl", "is-system-running", check=False).strip() in ("running", "degraded"))
@@ -144,11 +149,6 @@ class FreshSystem(Systemd):
 
     def __init__(self, directory: str, *layers: pathlib.Path):
         self._directories = [*layers, directory]
-
-    @property
-    def pid(self) -> int:
-        """Of its systemd, on the machine."""
-        return self._process
 
     def _contents(self) -> list[object]:
         return ["--system", *self._directories]

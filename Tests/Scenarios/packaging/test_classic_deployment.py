@@ -28,6 +28,7 @@ OPTIONS, *CHECKS = handbook.commands("migration", "Before you switch")
 (SETUP,) = handbook.commands("migration", "With set-up")
 CHECK_HOST, CHECK_HEALTH_PORT = handbook.commands("migration", "Switch")
 REMOVE_NEW, START_OLD = handbook.blocks("migration", "Roll back")
+RESTART = "systemctl restart vault-redirector"
 GUIDE_ROTATION = handbook.blocks("operations", "Rotate a certificate")[0]
 
 # The old unit and its environment file have the names of ours, which is the harder case.
@@ -179,13 +180,39 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
         assert "ADVICE  hold: " in output  # This site's storage is Consul.
 
     clients = Clients(new_site)
-    renewed = issuer.issue("second")
+    rotations = [("second", RESTART), ("third", README_ROTATION), ("fourth", RESTART)]
     with Elb(tmp_path) as elb:
         elb.check_by("http")
         with repeating(clients.call, clients.call, pause=0.1):
             wait_until_both_serve(elb, clients)
-            for host in hosts:
-                has_drained = rotate(host, README_ROTATION, renewed)
+            for name, commands in rotations:
+                renewed = issuer.issue(name)
+                for host in hosts:
+                    has_drained = rotate(host, commands, renewed)
+                    assert not has_drained, host.system.journal()
+                    wait_until_both_serve(elb, clients)
+    print(f"{len(clients.failures)} of {clients.calls} calls failed")
+    assert clients.failures == []
+
+
+def test_the_old_renewal_job_works_after_the_migration(old_site, issuer, tmp_path):
+    """It overwrites the files of 0.2.0, whose key only that program's user can read."""
+    job = f"install -o daemon -m 600 -t {OLD_DIRECTORY} chain.pem key.pem"
+    clients = Clients(old_site)
+    renewed = issuer.issue("second")
+    with Elb(tmp_path) as elb:
+        elb.wait_until_healthy()
+        with repeating(clients.call, clients.call, pause=0.1):
+            for host in old_site.nodes:
+                host.shell(f"{job}; cp ca.pem {OLD_DIRECTORY}; chown daemon {OLD_DIRECTORY}")
+                install_package(host)
+                with elb.out_of_rotation(host):
+                    host.shell("systemctl disable --now vault-redirector")
+                    host.shell(f"cd {OLD_DIRECTORY}; {OPTIONS}; {SETUP} --force")
+                wait_until_both_serve(elb, clients)
+            elb.check_by("http")
+            for host in old_site.nodes:
+                has_drained = rotate(host, f"{job}; {RESTART}", renewed)
                 assert not has_drained, host.system.journal()
                 wait_until_both_serve(elb, clients)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")

@@ -195,7 +195,7 @@ def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
 
 @pytest.mark.parametrize(
     "options", [(), ("--passthrough-listen", ":8082")], ids=["redirect", "passthrough"])
-def test_set_up_changes_nothing_after_an_upgrade_or_a_rollback(system, certificates, options):
+def test_set_up_keeps_the_sockets_after_an_upgrade_or_a_rollback(system, certificates, options):
     """A changed socket would drain the host, and automation may run set-up on all hosts at once."""
     old_package = os.environ["REDIRECTOR_OLD_PACKAGE"]
     install(system, old_package)
@@ -205,10 +205,72 @@ def test_set_up_changes_nothing_after_an_upgrade_or_a_rollback(system, certifica
         install(system, package)
         assert f"_{running_version(system)}-" in package
         process = system.show("MainPID")
+        assert "systemctl stop" not in set_up(system, certificates, *options)
+        # The older set-up restarts, because it removes variables that it does not know.
+        assert package == old_package or system.show("MainPID") == process
         assert "unchanged: nothing" in set_up(system, certificates, *options)
-        assert system.show("MainPID") == process
         load.wait()
     load.stop(system, "vault-redirector*.socket")
+
+
+def overwrite(system: FreshSystem, authority: Authority) -> str:
+    """Returns the serial number of the new pair in /srv."""
+    pair = authority.issue()
+    system.put(pair.certificate, "/srv/chain.pem")
+    system.put(pair.key, "/srv/key.pem")
+    return pair.serial
+
+
+def served_serial(system: FreshSystem) -> str:
+    return system.run("sh", "-c", """
+        openssl s_client -connect 127.0.0.1:8080 </dev/null 2>&1 | openssl x509 -noout -serial
+        """).strip().removeprefix("serial=")
+
+
+def follow_srv(system: FreshSystem, *options: str):
+    system.run(
+        "vault-redirector-setup", "--balancer", "haproxy", "-S", "--verify-target=false",
+        "-c", "/srv/chain.pem", "-k", "/srv/key.pem", *options, "127.0.0.1:8500")
+
+
+def test_an_overwritten_pair_is_served_after_a_boot(system, tmp_path):
+    authority = Authority(tmp_path / "authority")
+    install(system, PACKAGE)
+    overwrite(system, authority)
+    follow_srv(system)
+    serial = overwrite(system, authority)
+    system.reset()
+    system.run("systemctl", "start", "multi-user.target")
+    assert served_serial(system) == serial
+
+
+def test_the_last_release_restarts_quickly_with_the_source_s_variables(system, tmp_path):
+    authority = Authority(tmp_path / "authority")
+    install(system, PACKAGE)
+    overwrite(system, authority)
+    follow_srv(system, "--drain-delay", "1h")
+    serial = overwrite(system, authority)
+    system.systemctl("restart")
+    install(system, os.environ["REDIRECTOR_OLD_PACKAGE"])
+    system.systemctl("restart")  # A drain would take an hour.
+    assert served_serial(system) == serial
+
+
+def test_notify_reload_returns_with_the_new_serial(system, tmp_path):
+    """`scripts/test-in debian:13` runs this with systemd 257, which sends its signal first."""
+    if int(system.run("systemctl", "--version").split()[1]) < 253:
+        pytest.skip("platform lacks systemd 253")
+    authority = Authority(tmp_path / "authority")
+    install(system, PACKAGE)
+    system.run(
+        "install", "-D", "-t", f"/etc/systemd/system/{UNITS[1]}.d",
+        "/usr/share/doc/vault-redirector/examples/notify-reload.conf")
+    overwrite(system, authority)
+    follow_srv(system, "--cert-watch", "off")
+    for _ in range(10):
+        serial = overwrite(system, authority)
+        system.systemctl("reload")
+        assert served_serial(system) == serial
 
 
 def test_a_purge_removes_what_setup_wrote(system, certificates):

@@ -30,9 +30,9 @@ ExecStop=/bin/sh -c 'echo stopping >/run/own-stop; exit 1'
 
 
 @pytest.fixture
-def host(binary, certificates, tmp_path):
+def host(binary, certificates, tmp_path, request):
     """The tarball's files, a unit of Vault, and the operator's files in /root."""
-    host = Systemd(tmp_path, binary, certificates)
+    host = Systemd(tmp_path, binary, certificates, newest=hasattr(request, "param"))
     units = tmp_path / "usr/local/lib/systemd/system"
     units.mkdir(parents=True)
     shutil.move(tmp_path / "etc/systemd/system" / UNIT, units)
@@ -117,28 +117,34 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
     assert fetch(host, certificates.client_context())[0].status == 307
 
 
-def test_a_second_run_repairs_a_client_pair_that_a_renewal_has_split(host, certificates, tmp_path):
+def test_a_client_pair_is_used_in_place_and_its_renewal_too(host, certificates, tmp_path):
     authority = Authority(tmp_path / "clients")
 
-    def renew():
+    def renew(key_access):
         pair = authority.issue()
         host.run("sh", "-ec", f"""
             echo '{pair.certificate.read_text()}' | install -m 644 /dev/stdin /etc/client.pem
-            echo '{pair.key.read_text()}' | install -m 600 /dev/stdin /etc/client-key.pem""")
+            echo '{pair.key.read_text()}' | install {key_access} /dev/stdin /etc/client-key.pem""")
 
     with StandInVault(certificates, client_ca=authority.certificate) as vault:
         vault.leader = vault.origin
+        vault.cluster_id = "blue"
         line = "VAULT_CLIENT_CERT=/etc/client.pem VAULT_CLIENT_KEY=/etc/client-key.pem "
         line += command(vault)
-        for _ in range(2):
-            renew()
-            assert shell(host, "vault-redirector-diagnose")[1] != 0
-            text, code = shell(host, line)
-            assert code == 0, text
-            assert "warning: the service reads a copy of VAULT_CLIENT_KEY" in text
-            assert text.splitlines()[-1].startswith("changed")
-            assert shell(host, "vault-redirector-diagnose")[1] == 0
-            assert serves(host, certificates)
+        renew("-m 600")
+        before = contents(host)
+        text, code = shell(host, line)
+        assert code == 66 and "setup: VAULT_CLIENT_KEY comes from your environment" in text, text
+        assert contents(host) == before
+
+        renew("-g ssl-cert -m 640")
+        text, code = shell(host, line)
+        assert code == 0, text
+        assert "client" not in host.run("ls", "/etc/vault-redirector")
+        renew("-g ssl-cert -m 640")
+        host.systemctl("restart")
+        assert shell(host, "vault-redirector-diagnose")[1] == 0
+        assert serves(host, certificates)
 
 
 def test_nlb_s_drain_outlasts_a_daemon_reload(host, vault):

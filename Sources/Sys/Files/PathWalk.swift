@@ -1,0 +1,83 @@
+import CLinux
+import Glibc
+
+/// Opens an absolute path one name at a time, so that `PathWriters` sees the very directories and
+/// links that lead to the file, whatever is renamed meanwhile.
+///
+/// Each `unsafe` here passes C strings and local values, which the kernel uses only during the call.
+package struct PathWalk: ~Copyable {
+  package enum Failure: Error, Equatable, Sendable {
+    case file(FileContents.Failure)
+    case refused(PathWriters.Refusal)
+  }
+
+  /// As in path_resolution(7).
+  static let linksMax = 40
+
+  private var directory: FileDescriptor
+  /// The path of `directory`, for messages. Empty for the root.
+  private var reached = ""
+  private var writers = PathWriters()
+
+  /// Blocks for as long as a file system on the way does.
+  package static func read(_ path: String, bytesMax: Int) throws(Failure) -> FileContents {
+    var walk = PathWalk(directory: try open("/", in: AT_FDCWD, flags: clinux_path_flags))
+    let file = try walk.openFile(at: path)
+    if let refusal = walk.writers.refusal(ofFileOwnedBy: try status(of: file).st_uid) {
+      throw .refused(refusal)
+    }
+    do { return try FileContents(reading: file, bytesMax: bytesMax) } catch { throw .file(error) }
+  }
+
+  private mutating func openFile(at path: String) throws(Failure) -> FileDescriptor {
+    var rest = pathNames(in: path)
+    var links = 0
+    try enter("/")
+    while !rest.isEmpty {
+      let name = rest.removeFirst()
+      if let target = symbolicLinkText(at: name, in: directory.rawValue) {
+        links += 1
+        if links > Self.linksMax { throw .file(.unreadable(ELOOP)) }
+        writers.follow(link: "\(reached)/\(name)")
+        if target.utf8.first == UInt8(ascii: "/") { try enter("/") }
+        rest = pathNames(in: target) + rest
+      } else if rest.isEmpty {
+        return try openRegularFile(name)
+      } else {
+        try enter(name)
+      }
+    }
+    throw .file(.notRegular(kind: "a directory"))
+  }
+
+  private mutating func enter(_ name: String) throws(Failure) {
+    directory = try Self.open(name, in: directory.rawValue, flags: clinux_path_flags | O_DIRECTORY)
+    reached = name == "/" ? "" : "\(reached)/\(name)"
+    let status = try Self.status(of: directory)
+    writers.enter(
+      directory: reached.isEmpty ? "/" : reached, owner: status.st_uid, mode: status.st_mode)
+  }
+
+  /// Opening a device can have effects of its own, as with a watchdog.
+  private func openRegularFile(_ name: String) throws(Failure) -> FileDescriptor {
+    let entry = try Self.open(name, in: directory.rawValue, flags: clinux_path_flags)
+    if let kind = FileContents.kind(ofSpecial: try Self.status(of: entry).st_mode) {
+      throw .file(.notRegular(kind: kind))
+    }
+    return try Self.open(name, in: directory.rawValue, flags: O_RDONLY | O_NONBLOCK | O_NOCTTY)
+  }
+
+  private static func open(_ name: String, in directory: Int32, flags: Int32) throws(Failure)
+    -> FileDescriptor
+  {
+    let file = unsafe openat(directory, name, flags | O_NOFOLLOW | O_CLOEXEC)
+    if file < 0 { throw .file(.unreadable(errno)) }
+    return FileDescriptor(owning: file)
+  }
+
+  private static func status(of file: borrowing FileDescriptor) throws(Failure) -> stat {
+    var status = stat()
+    if unsafe fstat(file.rawValue, &status) != 0 { throw .file(.unreadable(errno)) }
+    return status
+  }
+}

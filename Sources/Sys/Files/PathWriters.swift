@@ -1,0 +1,52 @@
+import Glibc
+
+/// Who, beside root, can change where a path leads. This decides whether root may copy the file at
+/// that path while nobody watches.
+package struct PathWriters {
+  package enum Refusal: Equatable, Sendable, CustomStringConvertible {
+    case everyoneMayWrite(directory: String)
+    case linkOfSeveralUsers(link: String)
+    /// The one user who can have made the link does not own the file that it leads to.
+    case linkToForeignFile(link: String, user: UInt32)
+
+    package var description: String {
+      switch self {
+      case .everyoneMayWrite(let directory): "every user may write \(redacted(directory))"
+      case .linkOfSeveralUsers(let link):
+        "\(redacted(link)) is a symbolic link, and a group or several users may write on its path"
+      case .linkToForeignFile(let link, let user):
+        "\(redacted(link)) is a symbolic link that the user \(user) may replace, and it leads to a "
+          + "file of another user"
+      }
+    }
+  }
+
+  private var owners: Set<UInt32> = []
+  private var hasGroup = false
+  private var publicDirectory: String?
+  /// The first link that another user than root can have made.
+  private var untrustedLink: String?
+
+  init() {}
+
+  /// With an ACL, the group's bits are the most that any named user or group may do (acl(5)).
+  mutating func enter(directory: String, owner: UInt32, mode: UInt32) {
+    if owner != 0 { owners.insert(owner) }
+    if mode & S_IWGRP != 0 { hasGroup = true }
+    if mode & S_IWOTH != 0 { publicDirectory = publicDirectory ?? directory }
+  }
+
+  mutating func follow(link: String) {
+    if hasGroup || !owners.isEmpty { untrustedLink = untrustedLink ?? link }
+  }
+
+  /// Through a link, a user could have root copy any key of the host. So the file must be that user's.
+  func refusal(ofFileOwnedBy owner: UInt32) -> Refusal? {
+    if let publicDirectory { return .everyoneMayWrite(directory: publicDirectory) }
+    guard let link = untrustedLink else { return nil }
+    guard let user = owners.first, owners.count == 1, !hasGroup else {
+      return .linkOfSeveralUsers(link: link)
+    }
+    return owner == user ? nil : .linkToForeignFile(link: link, user: user)
+  }
+}

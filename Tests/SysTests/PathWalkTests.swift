@@ -1,0 +1,56 @@
+import Glibc
+import TestSupport
+import Testing
+
+@testable import Sys
+
+@Suite struct PathWalkTests {
+  enum Step {
+    case directory(owner: UInt32, mode: UInt32)
+    case link
+  }
+
+  private static let roots = Step.directory(owner: 0, mode: 0o755)
+  private static let users = Step.directory(owner: 1000, mode: 0o755)
+
+  @Test(
+    arguments: [
+      ([roots, .link, roots], 1000, nil),
+      ([roots, users], 0, nil),
+      ([roots, .directory(owner: 0, mode: 0o775)], 0, nil),
+      // Only root can have made this link.
+      ([roots, .link, users], 0, nil),
+      ([roots, users, .link, users], 1000, nil),
+      ([roots, users, .link, roots], 0, .linkToForeignFile(link: "2", user: 1000)),
+      ([users, roots, .link], 0, .linkToForeignFile(link: "2", user: 1000)),
+      ([users, .link, .directory(owner: 1001, mode: 0o700)], 1000, .linkOfSeveralUsers(link: "1")),
+      ([.directory(owner: 1000, mode: 0o770), .link], 1000, .linkOfSeveralUsers(link: "1")),
+      ([roots, .directory(owner: 0, mode: 0o1777), roots], 0, .everyoneMayWrite(directory: "1")),
+    ] as [([Step], UInt32, PathWriters.Refusal?)])
+  func whoMayWriteOnThePathDecides(steps: [Step], owner: UInt32, refusal: PathWriters.Refusal?) {
+    var writers = PathWriters()
+    for (index, step) in steps.enumerated() {
+      switch step {
+      case .directory(let owner, let mode):
+        writers.enter(directory: "\(index)", owner: owner, mode: mode)
+      case .link: writers.follow(link: "\(index)")
+      }
+    }
+    #expect(writers.refusal(ofFileOwnedBy: owner) == refusal)
+  }
+
+  @Test func whatIsNoRegularFileIsNotOpened() throws {
+    let loop = Scratch.file("loop")
+    let fifo = Scratch.file("fifo")
+    // Both calls only read the strings.
+    #expect(unsafe symlink(loop, loop) == 0 && mkfifo(fifo, 0o600) == 0)
+    let failures: [String: FileContents.Failure] = [
+      loop: .unreadable(ELOOP), fifo: .notRegular(kind: "a FIFO"),
+      "/dev/null": .notRegular(kind: "a device"), "/": .notRegular(kind: "a directory"),
+      Scratch.file("missing"): .unreadable(ENOENT),
+    ]
+    for (path, failure) in failures {
+      #expect(throws: PathWalk.Failure.file(failure)) { try PathWalk.read(path, bytesMax: 10) }
+    }
+  }
+}
