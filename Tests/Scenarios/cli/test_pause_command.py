@@ -17,6 +17,7 @@ from harness.systemd import FILES
 OWN, SECOND, OTHER_HOST = "192.0.2.1", "192.0.2.2", "192.0.2.9"
 OWN_V6, OTHER_HOST_V6 = "2001:db8::1", "2001:db8::9"
 COMMAND = FILES / "vault-redirector-pause"
+IN_EXEC_STOP = {"SERVICE_RESULT": "success"}
 [STEP_DOWN] = handbook.blocks("operations", "Step down the active node")
 # Operators have copied this from the manual of release 1.8.1.
 FORMER_STEP_DOWN = """\
@@ -47,8 +48,10 @@ def start(redirector):
 
 def pause(*names, prefix=()) -> dict[str, str]:
     """The outcome for each redirector."""
-    output = subprocess.check_output([*prefix, COMMAND, *names], text=True, timeout=20)
-    return dict(line.split(": ")[:2] for line in output.splitlines())
+    done = subprocess.run([*prefix, COMMAND, *names], stdout=subprocess.PIPE, text=True, timeout=20)
+    outcomes = dict(line.split(": ")[:2] for line in done.stdout.splitlines())
+    assert done.returncode == (1 if "failed" in outcomes.values() else 0), done
+    return outcomes
 
 
 def test_every_address_of_every_name_is_paused(start, hosts, monkeypatch):
@@ -73,7 +76,8 @@ def test_the_active_node_pauses_a_redirector_on_its_host(start, admin, name, act
 
 def test_without_a_hold_it_says_that_nobody_is_held(start):
     run = start(f"{OWN}:9090", hold=0)
-    assert "failed: nobody is held" in subprocess.check_output([COMMAND, OWN], text=True)
+    done = subprocess.run([COMMAND, OWN], capture_output=True, text=True)
+    assert done.returncode == 1 and "failed: nobody is held" in done.stdout
     assert "nobody is held" in run.wait_for_event("pause_started")
     # Older copies of the command read the words.
     body = subprocess.check_output(["curl", "-sd", "", f"http://{OWN}:9090/pause"], text=True)
@@ -126,11 +130,18 @@ def test_strict_fails_unless_every_redirector_has_paused(start, names, settings,
     assert (done.returncode, len(done.stdout.splitlines())) == (code, len(names)), done
 
 
-@pytest.mark.parametrize(("options", "code"), [([], 0), (["--strict"], 1)])
-def test_a_missing_curl_fails_only_with_strict(tmp_path, options, code):
+@pytest.mark.parametrize("has_curl", [True, False])
+@pytest.mark.parametrize(("options", "variables", "code"), [
+    ([], {}, 1), ([], IN_EXEC_STOP, 0), (["--strict"], {}, 1), (["--strict"], IN_EXEC_STOP, 1)])
+def test_a_failure_exits_with_1_except_in_a_stop_command(
+    start, tmp_path, has_curl, options, variables, code
+):
+    path = os.environ["PATH"] if has_curl else tmp_path
     done = subprocess.run(
-        [COMMAND, *options, "127.0.0.1:1"], capture_output=True, text=True, env={"PATH": tmp_path})
-    assert done.returncode == code and "curl is missing" in done.stderr
+        [COMMAND, *options, f"{OWN}:1"], capture_output=True, text=True,
+        env={"PATH": path, **variables})
+    assert done.returncode == code, done
+    assert "failed: no response" in done.stdout if has_curl else "curl is missing" in done.stderr
 
 
 def paste(shell, text, path):
