@@ -13,12 +13,16 @@ private let service = SystemdUnit.service
     host.setUp(simplest)
   }
 
-  /// The warning and its remedy; empty if there is none.
   private func warning(exitCode: ExitCode = .success) throws -> String {
+    try result("WARN", exitCode: exitCode)
+  }
+
+  /// The check's line with that status, and its remedy; empty if there is none.
+  private func result(_ status: String, exitCode: ExitCode) throws -> String {
     host.begin()
     #expect(try ServiceDiagnosis(host: host).run(asJSON: false) == exitCode)
     let lines = host.output.joined().split(separator: "\n")
-    return lines.drop { !$0.hasPrefix("WARN  service: ") }.prefix(2).joined()
+    return lines.drop { !$0.hasPrefix("\(status)  service: ") }.prefix(2).joined()
   }
 
   @Test func anOrdinarySetUpNeitherWarnsNorWaits() throws {
@@ -41,18 +45,18 @@ private let service = SystemdUnit.service
     ("activating", "start-pre", "3", "is activating (start-pre)"),
     ("activating", "start-pre", "0", nil), ("active", "running", "3", nil),
   ])
-  func aFailingServiceIsAFaultAlsoWithItsSocket(
+  func aServiceThatCannotStartFailsAlsoWithItsSocket(
     state: String, subState: String, restarts: String, text: String?
   ) throws {
     host.systemd.serviceProperties = [
       "ActiveState": [state], "SubState": [subState], "NRestarts": [restarts],
       "Result": ["exit-code"],
     ]
-    let warning = try warning()
     if let text {
-      #expect(warning.contains(text) && warning.contains("journalctl"))
+      let failure = try result("FAIL", exitCode: .unavailable)
+      #expect(failure.contains(text) && failure.contains("journalctl"))
     } else {
-      #expect(warning == "")
+      #expect(try warning() == "")
     }
   }
 

@@ -41,13 +41,10 @@ struct ServiceCheck {
         "is \(service["ActiveState"]), and its start waits for \(awaited)",
         remedy: "see `systemctl list-jobs` and `systemctl status \(awaited)`")
     }
-    let repair =
-      "fix the cause that `journalctl -u \(service.name)` shows, and run: systemctl restart "
-      + service.name
-    if service.hasFailed { return warning("has failed (\(service["Result"]))", remedy: repair) }
+    if service.hasFailed { return failure("has failed (\(service["Result"]))") }
     if service.isRestartingAutomatically {
       let state = "\(service["ActiveState"]) (\(service["SubState"]))"
-      return warning("is \(state): it has exited, and systemd is restarting it", remedy: repair)
+      return failure("is \(state): it has exited, and systemd is restarting it")
     }
     guard service.isStopped else { return nil }
     let sockets = try host.units(service.socketNames)
@@ -57,6 +54,14 @@ struct ServiceCheck {
     return warning(
       "is inactive, so this host serves no client",
       remedy: "systemctl start \(units.joined(separator: " "))")
+  }
+
+  private func failure(_ problem: String) -> CheckResult {
+    let name = SystemdUnit.service
+    return .fail(
+      "service", "\(name) \(problem)",
+      remedy: "fix the cause that `journalctl -u \(name)` shows, and run: systemctl restart \(name)"
+    )
   }
 
   private func warning(_ problem: String, remedy: String) -> CheckResult {

@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import subprocess
 
 import pytest
@@ -30,8 +31,8 @@ def systemd(binary, certificates, tmp_path):
             " --ticket-key-state /run/vault-redirector/ticket-keys\n")
         # Credentials need this, and systemd does it itself only outside a container.
         systemd.run("mount", "--make-rshared", "/run")
-        for socket in SOCKETS:
-            systemd.install(socket)
+        for unit in SOCKETS:
+            systemd.install(unit)
         systemd.add((FILES / "socket.conf").read_text())
         systemd.add(
             "[Service]\nLoadCredential=key:/etc/%N/key.pem\n"
@@ -186,30 +187,49 @@ def test_unix_socket_stays_with_the_service(systemd):
         "curl", "-f", "--unix-socket", "/run/vault-redirector-admin.sock", "localhost/metrics")
 
 
-def test_a_service_that_does_not_serve_is_a_warning(host_with_vault):
+def test_a_taken_port_fails_the_diagnosis_until_the_service_is_stopped(host_with_vault):
+    systemd, configure = host_with_vault
+    configure()
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        address = f"127.0.0.1:{other.getsockname()[1]}"
+        systemd.add(
+            f"[Service]\nRestartSec=1h\nEnvironment=VAULT_REDIRECTOR_HEALTH_LISTEN={address}\n")
+        systemd.systemctl("start", check=False)
+        text, code = diagnose(systemd)
+        assert code == 69 and "FAIL  service: " in text, text
+
+    # The last lines of the block are the second attempt.
+    (step,) = steps("setup")["By hand"]
+    attempt = step.typed[step.typed.index("systemctl stop"):]
+    systemd.run("sh", "-ec", attempt.replace(f"{SOCKETS[0]} ", ""))
+    assert systemd.show("ActiveState") == ["active"]
+
+
+def test_a_service_that_does_not_serve_is_reported(host_with_vault):
     systemd, configure = host_with_vault
 
     def problems():
         text, code = diagnose(systemd, "--json")
-        assert code == 0, text
-        return [each for each in json.loads(text)["checks"] if each["status"] != "ok"]
+        report = json.loads(text)
+        assert code == (69 if report["status"] == "fail" else 0), text
+        return [each for each in report["checks"] if each["status"] != "ok"]
 
-    def repair(words):
+    def repair(status, words):
         (check,) = problems()
-        assert (check["check"], check["status"]) == ("service", "warn")
+        assert (check["check"], check["status"]) == ("service", status)
         assert words in check["message"]
         systemd.run("systemctl", *check["remedy"].split("systemctl ")[-1].split())
         assert problems() == []
 
     configure()
-    repair("is inactive")
+    repair("warn", "is inactive")
     systemd.add("[Service]\nRestartSec=1h\n")
-    for options, words in [
-        ("--holt", "has failed"),
-        ("--vault-addr https://127.0.0.1:1 --vault-cacert /missing", "auto-restart"),
-        ("--vault-addr https://127.0.0.1:1", "its status is: no active node"),
+    for options, status, words in [
+        ("--holt", "fail", "has failed"),
+        ("--vault-addr https://127.0.0.1:1 --vault-cacert /missing", "fail", "auto-restart"),
+        ("--vault-addr https://127.0.0.1:1", "warn", "its status is: no active node"),
     ]:
         configure(options)
         systemd.systemctl("restart", check=False)
         configure()
-        repair(words)
+        repair(status, words)
