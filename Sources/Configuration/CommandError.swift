@@ -142,6 +142,8 @@ package enum ExitCode: Int32, Sendable {
   case unavailable = 69
   /// A system call failed: binding an address, starting a thread, or writing the output.
   case osError = 71
+  /// Set-up has installed the service, but must be run again: there is no target, or no pin.
+  case temporaryFailure = 75
   /// A command that changes the host does not run as root.
   case noPermission = 77
   /// A file can be read but not used, or options do not fit together.

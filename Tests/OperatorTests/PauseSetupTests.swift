@@ -83,7 +83,7 @@ import Testing
 
   @Test(arguments: [true, false]) func aNameMustResolveOnceVaultIsUp(isUp: Bool) {
     if !isUp { host.finding = FakeHost.down }
-    #expect(host.setUp("\(simplest) --pause typo") == (isUp ? .unavailable : .success))
+    #expect(host.setUp("\(simplest) --pause typo") == (isUp ? .unavailable : .temporaryFailure))
     #expect(host.hasPrinted("typo does not resolve"))
   }
 }

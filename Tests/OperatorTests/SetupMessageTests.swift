@@ -18,7 +18,7 @@ import Testing
 
     host.diagnosis = [.ok("active_node", "vault-a")]
     host.systemd.hasTarget = false
-    #expect(host.setUp(simplest) == .success)
+    #expect(host.setUp(simplest) == .temporaryFailure)
     #expect(!host.hasPrinted(claim))
   }
 
@@ -62,7 +62,7 @@ import Testing
 
   @Test func anUnreachableVaultIsNotCalledSealed() {
     host.finding = ClusterFinding(reason: "no route", nodes: [FakeHost.node(.unreachable)])
-    #expect(host.setUp(simplest) == .success)
+    #expect(host.setUp(simplest) == .temporaryFailure)
     #expect(host.hasPrinted("Run this again once"))
     #expect(!host.hasPrinted("sealed"))
   }

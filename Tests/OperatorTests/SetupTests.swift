@@ -223,7 +223,7 @@ private let unprobed = ClusterFinding(
   @Test func aSecondRunChangesNothingAlsoWhileVaultIsDown() {
     host.setUp("\(simplest) --passthrough-listen :8082")
     host.finding = FakeHost.down
-    #expect(host.setUp("\(simplest) --passthrough-listen :8082") == .success)
+    #expect(host.setUp("\(simplest) --passthrough-listen :8082") == .temporaryFailure)
     #expect(host.steps == 0)
   }
 
@@ -252,7 +252,7 @@ private let unprobed = ClusterFinding(
 
   @Test func theClusterIsPinnedOnceVaultIsUp() {
     host.finding = FakeHost.down
-    #expect(host.setUp(simplest) == .success)
+    #expect(host.setUp(simplest) == .temporaryFailure)
     #expect(host.hasPrinted("Run this again once Vault is unsealed"))
     #expect(host["CLUSTER_ID"] == nil)
     host.finding = FakeHost.up
@@ -290,7 +290,7 @@ private let unprobed = ClusterFinding(
     host.systemd.hasTarget = hasTarget
     host.finding = FakeHost.down
     let exitCode = host.setUp("--balancer haproxy --vault-seed https://other:8200")
-    #expect(exitCode == (hasTarget ? .unavailable : .success))
+    #expect(exitCode == (hasTarget ? .unavailable : .temporaryFailure))
   }
 
   @Test func untrustedNodesAreNoClusterThatIsDown() {

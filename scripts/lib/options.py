@@ -107,6 +107,7 @@ def manual(command: dict) -> str:
         "\\fIOPTIONS\\fR",
         text("checks the options above, installs their files, configures the systemd service"),
         text("for that load balancer, pins the cluster, and starts and diagnoses the service."),
+        text("It exits with 75 if the service has no target or no pin yet: run it again."),
         ".SH DIAGNOSIS", f".B {text(name)}\\-diagnose", "[\\fB\\-\\-json\\fR]",
         text("runs --diagnose with the options, user and sandbox of the systemd service."),
         ".SH CERTIFICATE ROTATION", f".B {text(name)}\\-install\\-certificate",
@@ -116,6 +117,7 @@ def manual(command: dict) -> str:
         "[\\fB\\-\\-strict\\fR] \\fINAME\\fR[:\\fIPORT\\fR]...",
         text("has the redirectors with these admin ports (default 9090) hold new clients."),
         text("Run it on the active Vault node's host, before that node stops or steps down."),
+        text("It exits with 1 if a line says failed, except as a systemd unit's stop command."),
         text("With --strict, it exits with 1 unless every redirector has paused."),
         ".SH SEE ALSO", "Variables, signals and exit codes are described in",
         f"/usr/share/doc/{text(name)}/docs/configuration.md."]

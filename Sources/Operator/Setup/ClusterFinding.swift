@@ -33,6 +33,18 @@ struct ClusterFinding {
     return pinned ?? (clusters.count == 1 ? clusters[0] : nil)
   }
 
+  /// Whether the active node has responded without a cluster ID. No later run could pin it.
+  var hasNothingToPin: Bool { clusters.isEmpty && nodes.contains { $0.state == .active } }
+
+  /// What a later run of set-up has to supply; nil if this run is complete.
+  ///
+  /// - Parameter pin: the cluster ID that this run writes.
+  func remainingWork(pin: String?, probesNodes: Bool) -> String? {
+    if target == nil { return "no active node was found; run this again once one can be reached" }
+    guard probesNodes, pin == nil, !hasNothingToPin else { return nil }
+    return "no cluster is pinned; run this again with --cluster-id"
+  }
+
   /// Why waiting for Vault would not give a target; nil if Vault is just not up.
   private var mistake: String? {
     let reason = reason ?? "see --diagnose"

@@ -108,13 +108,24 @@ final class Setup {
     let warnings = try checkSockets(plan) + overriddenVariables(plan)
     host.say("running the diagnosis: up to 47 s\n")
     let diagnosis = try ServiceDiagnosis(host: host).run(asJSON: false)
-    let mayHaveTarget = try host.unit(SystemdUnit.service)?.mayHaveTarget ?? false
+    let service = try host.unit(SystemdUnit.service)
+    let mayHaveTarget = service?.mayHaveTarget ?? false
     host.say(plan.notes.text(namesTarget: diagnosis == .success && mayHaveTarget))
     for warning in warnings { host.say("warning: \(warning)") }
     // Without a target, a failed diagnosis is no surprise.
-    guard diagnosis != .success, plan.findsTarget else { return }
-    throw CommandError(
-      exitCode: .unavailable, message: "the service runs, but its diagnosis failed; see FAIL above")
+    if diagnosis != .success, plan.findsTarget {
+      throw CommandError(
+        exitCode: .unavailable,
+        message: "the service is installed, but its diagnosis failed; see FAIL above")
+    }
+    if let work = plan.remainingWork { throw incomplete(work) }
+    if service?.reportsNoTarget == true {
+      throw incomplete("it has no target; follow the diagnosis above, and run this again")
+    }
+  }
+
+  private func incomplete(_ work: String) -> CommandError {
+    CommandError(exitCode: .temporaryFailure, message: "the service is installed, but \(work)")
   }
 
   private func overriddenVariables(_ plan: SetupPlan) throws(CommandError) -> [String] {

@@ -22,6 +22,7 @@ struct SetupArguments {
 
     Give all flags in every run. Only the pinned --cluster-id is kept from the last one.
     The last line of output begins with `changed` or `unchanged`.
+    Exit code 75: the service is installed, but has no target or no pin yet. Run this again.
     """
 
   let balancer: Balancer

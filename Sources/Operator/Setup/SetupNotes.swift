@@ -107,7 +107,7 @@ struct SetupNotes {
       lines.append(
         "The nodes belong to several clusters: \(finding.clusters.joined(separator: ", ")).")
       lines.append("Run this again with --cluster-id, to pin the right one.")
-    } else if probes {
+    } else if probes, !finding.hasNothingToPin {
       let isSealed = finding.nodes.contains { $0.state == .sealed || $0.state == .uninitialized }
       let condition = isSealed ? "Vault is unsealed" : "the diagnosis finds the active node"
       lines.append("Run this again once \(condition), to pin its cluster.")

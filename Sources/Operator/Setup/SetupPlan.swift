@@ -20,6 +20,8 @@ struct SetupPlan {
   let units: [SystemdUnit]
   let request: SetupRequest
   let findsTarget: Bool
+  /// Why set-up must be run again; nil if it need not.
+  let remainingWork: String?
   /// The longest that the running process takes to drain and stop.
   let stopSeconds: Int
   private let host: any Host
@@ -47,6 +49,7 @@ struct SetupPlan {
     findsTarget = finding.target != nil
     units = try host.units(SystemdUnit.managed)
     let clusterID = try finding.cluster(pinned: candidate.settings[.clusterId]?.value)
+    remainingWork = finding.remainingWork(pin: clusterID, probesNodes: candidate.probesNodes)
     if !arguments.isForced, let presentConfiguration {
       try Self.checkTrust(finding, replacing: presentConfiguration, on: host)
     }

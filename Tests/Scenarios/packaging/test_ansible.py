@@ -1,5 +1,6 @@
 """The manual's playbook sets a fresh host up, and then changes nothing, whatever is renewed."""
 
+import concurrent.futures
 import os
 import re
 import shutil
@@ -12,6 +13,7 @@ from harness import handbook, releases
 from harness.authority import Authority
 from harness.certs import Certificates
 from harness.environment import FOR_DOWNLOADS
+from harness.polling import wait_until
 from harness.systemd import FreshSystem, obstacle
 from harness.vault import StandInVault
 
@@ -69,7 +71,15 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
             return int(re.search(r"changed=(\d+)", done.stdout)[1])
 
         assert changes("--check", "--diff") == 2
-        assert changes() == 4
+        vault.status = 503
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            first = pool.submit(changes)
+            # Set-up has found no target before it starts the service.
+            wait_until("the start", lambda: first.done() or host.show("ActiveState") == ["active"],
+                       seconds=300, interval=1)
+            vault.status = 200
+            assert first.result() == 4
+        host.run("grep", "CLUSTER_ID=blue", "/etc/default/vault-redirector")
         process = host.show("MainPID")
         assert changes() == changes("--check") == 0
 

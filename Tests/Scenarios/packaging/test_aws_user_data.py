@@ -188,6 +188,28 @@ def test_an_instance_that_boots_before_its_secret_serves_later(tmp_path):
         instance.assert_redirects()
 
 
+def test_an_instance_that_boots_before_vault_pins_it_later(tmp_path):
+    with contextlib.ExitStack() as stack:
+        instance = Instance(stack, tmp_path)
+        instance.render(pathlib.Path(PACKAGE), new_group=instance.moto.new_group())
+        terminal = Terminal(instance.system)
+        instance.vault.status = 503
+        assert "tries again" in instance.type("./user-data")
+        instance.type("systemctl is-active vault-redirector")
+        instance.type("systemctl is-enabled vault-redirector-aws")
+
+        # Nobody sees a later attempt's refusal, so that must not end the attempts.
+        instance.type("mv /etc/vault-redirector/aws-ca.pem .")
+        wait_until("a refusal", lambda: "status=66" in instance.type(
+            "journalctl -u vault-redirector-aws"), seconds=120, interval=1)
+        instance.type("mv aws-ca.pem /etc/vault-redirector")
+
+        instance.vault.status = 200
+        terminal.expect("systemctl is-enabled vault-redirector-aws", "disabled")
+        instance.type("grep CLUSTER_ID=blue /etc/default/vault-redirector")
+        instance.assert_redirects()
+
+
 def test_consul_without_a_ca_for_vault_is_not_verified(tmp_path):
     """The node's certificate is from a CA that the instance does not know."""
     with contextlib.ExitStack() as stack:
@@ -331,6 +353,8 @@ def test_wrong_user_data_fails_and_never_reaches_the_service(booted, mistake):
                 "another cluster": f"s,{booted.vault.origin},{other.origin},"}[mistake]
         assert "unchanged" in booted.type(f"sed '{edit}' user-data >wrong; ! bash wrong")
         assert booted.system.show("MainPID") == before
+        booted.type("! systemctl is-enabled vault-redirector-aws")
+        assert "activating" not in booted.type("! systemctl is-active vault-redirector-aws")
         booted.type("systemctl restart vault-redirector")
         booted.assert_redirects()
     booted.type("./user-data")

@@ -269,9 +269,9 @@ def test_migration_s_checks_notice_a_closed_port(old_site):
     with standby.cut_off_from(active):
         assert f"{active.name}:8200" in standby.shell(ask_old_program)
         assert not succeeds(standby, print_target)
-        # An operator who has skipped that test learns of the port at step 4.
+        # An operator who has skipped that test learns of the port from set-up, and at step 4.
         standby.shell("systemctl disable --now vault-redirector")
-        start_with_setup(standby)
+        standby.shell(f"{OPTIONS}; code=0; {SETUP.strip()} --force || code=$?; test $code = 75")
         assert not succeeds(standby, CHECK_HOST)
     wait("the check of step 4", lambda: succeeds(standby, CHECK_HOST))
 

@@ -16,7 +16,7 @@ PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECT
 LIVE = "/etc/vault-redirector"
 JOURNAL = f"{LIVE}/transaction.applying"
 RECOVER = "vault-redirector-recover.service"
-# Vault is not up, which set-up accepts.
+# Vault is not up, so set-up installs the service, and exits with 75.
 SET_UP = ("vault-redirector-setup --balancer haproxy --drain-delay 0 -c old.pem -k old.key"
           " --vault-seed https://127.0.0.1:1")
 RENEW = "vault-redirector-install-certificate new.pem new.key"
@@ -49,10 +49,14 @@ class Host:
         self.system.put(package, "/root/package.deb")
         self.type("dpkg --install package.deb")
 
+    def set_up(self, command):
+        self.type(f"{command} || test $? = 75")
+
     def is_cut(self, command, number):
-        """False if the command has fewer renames, and has succeeded."""
+        """False if the command has fewer renames, and has reached its end."""
         output = self.type(f"CUT={number} LD_PRELOAD=/root/cut.so {command} || echo code $?")
-        assert "code 137" in output or "code " not in output.splitlines()[-1], output
+        last = output.splitlines()[-1]
+        assert "code 137" in output or last == "code 75" or "code " not in last, output
         return "code 137" in output
 
     def boot(self):
@@ -96,7 +100,7 @@ def host(tmp_path):
 @pytest.mark.parametrize("command", [RENEW, CHANGE_PORTS], ids=["renewal", "ports"])
 def test_each_cut_boots_into_the_old_service(host, command):
     host.install(PACKAGE)
-    host.type(SET_UP)
+    host.set_up(SET_UP)
     old = host.state()
     assert "8080\nserial=" in old
     for number in itertools.count(1):
@@ -114,7 +118,7 @@ def test_each_cut_boots_into_the_old_service(host, command):
 
 def test_cut_in_the_removal_of_the_passthrough_port_keeps_that_port(host):
     host.install(PACKAGE)
-    host.type(CHANGE_PORTS)
+    host.set_up(CHANGE_PORTS)
     old = host.state()
     assert host.is_cut(SET_UP, 4)
     host.boot()
@@ -123,7 +127,7 @@ def test_cut_in_the_removal_of_the_passthrough_port_keeps_that_port(host):
 
 def test_journal_of_the_last_release_is_rolled_back(host):
     host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
-    host.type(SET_UP)
+    host.set_up(SET_UP)
     old = host.type(f"cat {LIVE}/* /etc/systemd/system/*.socket.d/*")
     assert host.is_cut(CHANGE_PORTS, 4)
     # The upgrade of a stopped host starts nothing, and leaves the journal to the boot.
@@ -138,7 +142,7 @@ def test_journal_of_the_last_release_is_rolled_back(host):
 @pytest.mark.parametrize("number", [4, 7])
 def test_upgrade_of_a_serving_host_first_rolls_a_killed_run_back(host, number):
     host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
-    host.type(f"{SET_UP} --port 8443")
+    host.set_up(f"{SET_UP} --port 8443")
     old = host.state()
     assert "8443\nserial=" in old
     assert host.is_cut(f"{SET_UP} --port 9443 --passthrough-listen :8082", number)
@@ -149,7 +153,7 @@ def test_upgrade_of_a_serving_host_first_rolls_a_killed_run_back(host, number):
 
 def test_upgrade_that_may_not_restart_the_service_recovers_nothing(host):
     host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
-    host.type(SET_UP)
+    host.set_up(SET_UP)
     assert host.is_cut(CHANGE_PORTS, 4)
     process = host.system.show("MainPID")
     host.type("printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d")
@@ -160,7 +164,7 @@ def test_upgrade_that_may_not_restart_the_service_recovers_nothing(host):
 
 def test_diagnosis_names_the_journal_and_its_remedy_works_without_a_boot(host):
     host.install(PACKAGE)
-    host.type(SET_UP)
+    host.set_up(SET_UP)
     old = host.state()
     assert host.is_cut(CHANGE_PORTS, 4)
     assert JOURNAL in host.state()
@@ -173,7 +177,7 @@ def test_diagnosis_names_the_journal_and_its_remedy_works_without_a_boot(host):
 @pytest.mark.parametrize("case", ["damaged", "foreign"])
 def test_unusable_journal_changes_nothing_and_does_not_block_the_boot(host, case):
     host.install(PACKAGE)
-    host.type(SET_UP)
+    host.set_up(SET_UP)
     journal = '{"version":1,"files":[{"path":"/root/old.pem","new":"\'$sum\'"}]}'
     host.type(f"""sum=$(sha256sum <old.pem | cut -d ' ' -f 1)
         echo '{journal if case == "foreign" else "{"}' |

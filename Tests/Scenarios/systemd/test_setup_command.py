@@ -147,6 +147,20 @@ def test_a_client_pair_is_used_in_place_and_its_renewal_too(host, certificates, 
         assert serves(host, certificates)
 
 
+def test_exit_code_is_75_until_vault_is_up_and_pinned(host, vault, certificates):
+    vault.status = 503
+    assert set_up(host, vault, "--dry-run")[1] == 0
+    for summary in ("changed", "unchanged"):
+        text, code = set_up(host, vault)
+        assert code == 75 and text.splitlines()[-1].startswith(summary), text
+        assert host.show("ActiveState") == ["active"]
+
+    vault.status = 200
+    text, code = set_up(host, vault)
+    assert code == 0 and "CLUSTER_ID=blue" in host.run("cat", ENVIRONMENT), text
+    assert serves(host, certificates)
+
+
 def test_nlb_s_drain_outlasts_a_daemon_reload(host, vault):
     """The reload discards the time that the process has asked for, so the unit's must suffice."""
     with_default_drain = command(vault).replace("--drain-delay 0", "")
@@ -173,6 +187,17 @@ def test_vault_pauses_before_its_own_failing_stop_command(host, vault):
     host.run("systemctl", "stop", "vault")
     host.wait_for_event("pause_started")
     assert host.run("cat", "/run/own-stop") == "stopping\n"
+
+
+def test_failed_pause_does_not_fail_a_stop(host):
+    """Without the drop-in's minus, only systemd's variable tells the command where it runs."""
+    host.run("sh", "-ec", """
+        printf '%s\\n' [Service] 'ExecStart=sleep infinity' \
+          'ExecStop=vault-redirector-pause 127.0.0.1:1' 'ExecStop=touch /run/own-stop' \
+          >/etc/systemd/system/vault.service
+        systemctl daemon-reload; systemctl start vault; systemctl stop vault
+        test -e /run/own-stop""")
+    assert shell(host, "vault-redirector-pause 127.0.0.1:1")[1] == 1
 
 
 def test_only_the_diagnosis_asks_for_the_storage(host, vault):
@@ -341,11 +366,11 @@ def test_wrong_scheme_or_token_is_no_vault_that_is_down(host):
     assert code == 69 and "CONSUL_HTTP_TOKEN" in text, text
 
 
-def test_empty_list_from_an_agent_that_allows_succeeds_and_names_the_token(host):
+def test_empty_list_from_an_agent_that_allows_is_incomplete_and_names_the_token(host):
     with StandInConsul() as consul:
         consul.set([], X_Consul_Default_ACL_Policy="allow")
         text, code = shell(host, f"vault-redirector-setup --balancer nlb {consul.address}")
-    assert code == 0 and re.search("No active node was found: .*CONSUL_HTTP_TOKEN", text), text
+    assert code == 75 and re.search("No active node was found: .*CONSUL_HTTP_TOKEN", text), text
 
 
 def test_shared_certificate_with_the_passthrough_port_is_a_warning(host, tmp_path):
@@ -513,7 +538,7 @@ def test_an_unusable_node_name_offers_target_service(host, tmp_path):
     with StandInVault(files) as vault, StandInConsul() as consul:
         consul.set([entry("vault-a", port=vault.port)])
         text, code = shell(host, consul_command(vault, consul.address, ""))
-        assert code == 0 and "use --target service" in text and "sealed" not in text, text
+        assert code == 75 and "use --target service" in text and "sealed" not in text, text
 
         # The name now resolves, but the certificate lacks it.
         shell(host, "echo 127.0.0.1 vault-a >>/etc/hosts")

@@ -79,21 +79,19 @@ ExecStartPre=
 ExecStartPre=-+$fetch $secret_arn $group \$OPTIONS
 ExecStartPre=-/usr/bin/vault-redirector --check-config \$OPTIONS
 END
-setup="vault-redirector-setup --balancer nlb --port 8080 --force"
+setup="/usr/bin/vault-redirector-setup --balancer nlb --port 8080 --force"
 [ "$passthrough" = false ] || setup+=" --passthrough-listen :8082"
 cat >vault-redirector-aws.service <<END
-# Repeats set-up until the service runs: the secret or a token may come later.
+# Repeats set-up until it succeeds: the secret, a token or Vault may come later.
 [Unit]
 After=network-online.target
 [Service]
 Type=oneshot
 EnvironmentFile=$requested
 ExecStartPre=-$fetch $secret_arn $group
-# Beside a running service, a failure is reported once, with 78.
-ExecStart=/bin/sh -c '$setup && exit; systemctl -q is-active vault-redirector || exit 1; exit 78'
-ExecStopPost=/bin/sh -c '! systemctl -q is-active vault-redirector || systemctl disable %n'
+ExecStart=$setup
+ExecStartPost=/bin/systemctl disable %n
 Restart=on-failure
-RestartPreventExitStatus=78
 RestartSec=15s
 [Install]
 WantedBy=multi-user.target
@@ -103,11 +101,17 @@ before=$(systemctl show -p InvocationID vault-redirector)
 since=$(date +%s)
 systemctl enable vault-redirector-aws
 status=0
-systemctl restart vault-redirector-aws || status=$?
+systemctl restart vault-redirector-aws ||
+  status=failed:$(systemctl show -p ExecMainStatus --value vault-redirector-aws)
 journalctl -u vault-redirector-aws -o cat --since "@$since" --no-pager
-if [ $status != 0 ]; then
-  systemctl -q is-active vault-redirector && die "set-up failed; see its last line above"
-  die "set-up failed; vault-redirector-aws.service tries again every 15 s"
+again="vault-redirector-aws.service tries again every 15 s"
+if [ "$status" = failed:75 ]; then
+  echo "vault-redirector: installed, but without a target or a pin; $again"
+elif [ "$status" != 0 ]; then
+  systemctl -q is-active vault-redirector || die "set-up failed; $again"
+  # Settings that were refused must not reach a running service later.
+  systemctl disable --now vault-redirector-aws
+  die "set-up failed; see its last line above"
 fi
 # Set-up does not know when the other variables have changed.
 [ "$(cat $environment)" = "$previous" ] ||
