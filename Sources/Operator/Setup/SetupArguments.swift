@@ -21,6 +21,7 @@ struct SetupArguments {
                              settings that no longer trust a node
 
     Give all flags in every run. Only the pinned --cluster-id is kept from the last one.
+    Each start and reload installs a renewal of the files of --cert-path and --key-path.
     The last line of output begins with `changed` or `unchanged`.
     Exit code 75: the service is installed, but has no target or no pin yet. Run this again.
     """
