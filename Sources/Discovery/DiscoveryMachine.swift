@@ -52,7 +52,8 @@ final class DiscoveryMachine {
     health = SourceHealth(
       isMeasuredByProbes: !inventory.source.isRegistry, staleLimit: configuration.staleLimit)
     memory = DecisionMemory(
-      configuration.saved, stateFile: configuration.stateFile, pinnedCluster: pinnedCluster)
+      configuration.saved, stateFile: configuration.stateFile, pinnedCluster: pinnedCluster,
+      hasSeeds: inventory.source.followsLeaders)
     publisher = Publisher(configuration.initialStatus, health, cell: cell, context)
     savedTarget = configuration.saved.restoredTarget(
       pinnedCluster: pinnedCluster, staleLimit: configuration.staleLimit, now: now)

@@ -14,6 +14,10 @@ final class FakeCluster {
     var cluster: String? = "ours"
     /// Its `leader_address`.
     var leader = ""
+    /// Replaces that address in the response, which then has it only as `leader_cluster_address`.
+    var sharedAddress: String?
+    /// Its `active_time`, in seconds after a full minute.
+    var activeSince: Int?
     /// Replaces the responses to paths with this ending.
     var override: (path: String, result: OutboundResult)?
     /// Requests for paths with this ending open a connection, which shows these certificates.
@@ -55,7 +59,13 @@ final class FakeCluster {
       guard path == "/v1/sys/leader", status != 503 else {
         return .success(vaultResponse(status, cluster: cluster))
       }
-      let body = #"{"ha_enabled":true,"is_self":\#(status == 200),"leader_address":"\#(leader)"}"#
+      var body = #"{"ha_enabled":true,"is_self":\#(status == 200),"#
+      if let activeSince { body += #""active_time":"2027-01-01T00:00:\#(activeSince)Z","# }
+      if let sharedAddress, !leader.isEmpty {
+        body += #""leader_address":"\#(sharedAddress)","leader_cluster_address":"\#(leader)"}"#
+      } else {
+        body += #""leader_address":"\#(leader)"}"#
+      }
       return .success(OutboundResponse(status: 200, body: Array(body.utf8)))
     }
   }
@@ -77,6 +87,8 @@ final class FakeCluster {
   private(set) var requests: [OutboundRequest] = []
   /// Every host that has been the target.
   private(set) var targets: Set<String> = []
+  /// The number of results after which there was no target, although there had been one.
+  private(set) var gaps = 0
 
   /// Called once for each request.
   var delay: (OutboundRequest) -> Duration = { _ in .zero }
@@ -103,7 +115,10 @@ final class FakeCluster {
   }
 
   /// In Consul's catalog, each host keeps the tag that it had at the first query.
-  init(_ hosts: [String], mode: Mode, pinned: String? = nil, serverName: String? = nil) throws {
+  init(
+    _ hosts: [String], mode: Mode, pinned: String? = nil, serverName: String? = nil,
+    targets: TargetGuard = TargetGuard(), saved: SavedState = SavedState(options: "")
+  ) throws {
     var probes = ProbeSettings(security: OutboundSecurity(), clusterID: pinned)
     probes.security.serverName = serverName
     let urls = try NodeURLs(hosts.map { try VaultAddress("https://\($0):8200") }, probes: probes)
@@ -116,17 +131,37 @@ final class FakeCluster {
       case .seed: .seeds(urls, requiresHTTPS: false)
       case .consul: .consul(consul)
       }
-    fixture = MachineFixture(DiscoveryConfiguration(source: source, version: "1"))
+    var configuration = DiscoveryConfiguration(source: source, targets: targets, version: "1")
+    configuration.saved = saved
+    fixture = MachineFixture(configuration)
     registered = hosts
+    known = hosts
   }
 
-  private var registered: [String] = []
+  /// What Consul lists. A change ends the blocking query, and gives each host its present tag.
+  var registered: [String] = [] {
+    didSet {
+      known += registered.filter { !known.contains($0) }
+      catalog = makeCatalog()
+      for index in open.indices where open[index].request.service == .consul {
+        open[index].end = .zero
+      }
+    }
+  }
+  /// Every host that has been registered. Its place here gives it its address.
+  private var known: [String] = []
+  private var catalogIndex = 6
+  private lazy var catalog = makeCatalog()
 
-  private lazy var catalog = consulResponse(
-    registered.enumerated().map { index, host in
+  private func makeCatalog() -> OutboundResponse {
+    catalogIndex += 1
+    let entries = registered.map { host in
       let tag = nodes[host]?.status == 200 ? "active" : "standby"
-      return entry(host, tags: "[\"\(tag)\"]", nodeAddress: "192.0.2.\(index + 1)")
-    }.joined(separator: ","))
+      let number = (known.firstIndex(of: host) ?? 0) + 1
+      return entry(host, tags: "[\"\(tag)\"]", nodeAddress: "192.0.2.\(number)")
+    }
+    return consulResponse(entries.joined(separator: ","), index: "\(catalogIndex)")
+  }
 
   var target: String? { fixture.cell.load().node?.target.host }
 
@@ -166,7 +201,7 @@ final class FakeCluster {
       open.removeAll { $0.end <= now }
       for sent in finished {
         fixture.machine.handle(result(of: sent), of: sent.query, now: fixture.clock.now)
-        if let target { targets.insert(target) }
+        if let target { targets.insert(target) } else if !targets.isEmpty { gaps += 1 }
       }
       let next = open.map(\.end).reduce(min(fixture.machine.nextAt ?? end, end), min)
       let step = max(.milliseconds(1), next - now)

@@ -223,6 +223,7 @@ struct LeaderReport: Decodable, Equatable {
   let ha_enabled: Bool?
   let is_self: Bool?
   let leader_address: String?
+  let leader_cluster_address: String?
   private let active_time: String?
 
   init?(_ result: OutboundResult) {

@@ -27,10 +27,12 @@ struct Prober {
     var hasTarget = false
     /// The configured addresses show another cluster in place of the one in use.
     var isClusterChallenged = false
-    /// Nodes of other clusters, and leaders that their own cluster disowns. The search goes on
-    /// although one of them is active.
+    /// Nodes of other clusters, and nodes that are disowned or a copy's. The search goes on although
+    /// one of them is active.
     var foreign: Set<RedirectTarget> = []
     var disowned: Set<RedirectTarget> = []
+    /// While one of a copy's marked nodes serves, only the votes can show that it has joined us.
+    var marked: Set<RedirectTarget> = []
   }
 
   /// The pause between two probes of a standby while a node is active.
@@ -259,8 +261,9 @@ struct Prober {
       for other in cluster { nodes[other].queryLeader(every: .zero, now: now) }
       for other in claimants where other != index { nodes[other].scheduleNow(now) }
     }
-    let isDisputed =
-      claimants.count > 1 || claimants.contains { hints.disowned.contains(nodes[$0].member.target) }
+    let hasDisowned = claimants.contains { hints.disowned.contains(nodes[$0].member.target) }
+    let hasMarked = hints.marked.contains { self.node(at: $0)?.result.state.isServing == true }
+    let isDisputed = claimants.count > 1 || hasDisowned || hasMarked
     guard followsLeaders || isDisputed else { return }
     // The active node is probed much more often than the others.
     let isFrequent = isUsableActive(node) && node.samplesLeft == 0

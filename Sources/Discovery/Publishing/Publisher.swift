@@ -188,7 +188,7 @@ final class Publisher {
     let selection = decision.selection
     let list = decision.list
     metrics.update { values in
-      values.candidates = selection.candidates.count + decision.disowned.count
+      values.candidates = selection.candidates.count + decision.excludedLeaders.count
       values.probeStatus = selection.nodes.filter { $0.health != .probesOff }
         .flatMap { node in node.allTargets.map { ($0.origin, node.state?.status ?? 0) } }
       values.certificates = selection.nodes.flatMap { node in

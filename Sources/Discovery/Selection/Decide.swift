@@ -36,11 +36,29 @@ struct DecisionMemory {
   fileprivate(set) var target: Member?
   fileprivate(set) var affinity: ClusterAffinity
   fileprivate(set) var vote: LeaderVote
+  /// Nil with seeds, which do not show a cluster's standbys.
+  fileprivate(set) var copies: CopyGuard?
 
-  init(_ saved: SavedState, stateFile: String?, pinnedCluster: String?) {
+  init(_ saved: SavedState, stateFile: String?, pinnedCluster: String?, hasSeeds: Bool) {
     affinity = ClusterAffinity(pinned: pinnedCluster, current: saved.cluster)
     vote = LeaderVote(
-      disowned: Set(saved.disowned.compactMap { URLParts($0).origin }), stateFile: stateFile)
+      disowned: Set(saved.disowned.compactMap { URLParts($0).origin }), stateFile: stateFile,
+      refusesTies: !hasSeeds)
+    copies = hasSeeds ? nil : CopyGuard()
+  }
+
+  /// - Returns: the nodes, of which those of a copy say so.
+  fileprivate mutating func findCopies(
+    among nodes: [Node], target: RedirectTarget?, hasList: Bool, now: MonotonicTime
+  ) -> [Node] {
+    let owned = nodes.filter { !vote.isDisowned($0) }
+    copies?.learn(owned, target: target, hasList: hasList, now: now)
+    copies?.count(nodes, target: target, now: now)
+    return nodes.map { node in
+      var node = node
+      node.isCopy = copies?.isCopy(node) ?? false
+      return node
+    }
   }
 }
 
@@ -62,6 +80,8 @@ func decide(_ facts: Facts, _ previous: DecisionMemory, now: MonotonicTime)
   if facts.areProbesOn {
     memory.affinity.chooseCluster(among: nodes, now: now)
     nodes = nodes.map { memory.affinity.applied(to: $0, target: incumbent?.target) }
+    nodes = memory.findCopies(
+      among: nodes, target: incumbent?.target, hasList: facts.list != nil, now: now)
     memory.vote.count(nodes, target: incumbent?.target, now: now)
     nodes = nodes.map(memory.vote.applied)
   }
@@ -93,7 +113,8 @@ extension DecisionHints {
       hasTarget: decision.target != nil,
       isClusterChallenged: memory.affinity.isChallenged,
       foreign: Set(nodes.filter(\.isForeign).flatMap(\.allTargets)),
-      disowned: Set(nodes.filter(memory.vote.isDisowned).flatMap(\.allTargets)))
+      disowned: Set(nodes.filter { $0.isCopy || memory.vote.isDisowned($0) }.flatMap(\.allTargets)),
+      marked: memory.copies?.marked ?? [])
     target = decision.target?.target
   }
 }

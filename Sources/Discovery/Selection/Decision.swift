@@ -23,8 +23,8 @@ struct Decision {
   /// The target's cluster, and the one that it has just replaced.
   var cluster: String?
   var replacedCluster: String?
-  /// The active nodes that their cluster does not name as leader.
-  var disowned: [Node] = []
+  /// The active nodes that the votes exclude: they are disowned, a copy's, or tied.
+  var excludedLeaders: [Node] = []
   var warnings: [DiscoveryWarning] = []
 }
 
@@ -39,7 +39,9 @@ extension Decision {
     cluster = memory.affinity.current?.id
     let previousCluster = previous.affinity.current?.id
     if previousCluster != cluster { replacedCluster = previousCluster }
-    disowned = selection.nodes.filter { $0.health == .active && memory.vote.isDisowned($0) }
+    excludedLeaders = selection.nodes.filter { node in
+      node.health == .active && memory.vote.exclusion(of: node) != nil
+    }
 
     let otherClusters = memory.affinity.others
     if !otherClusters.isEmpty { warnings.append(.otherClusters(otherClusters)) }
@@ -53,7 +55,7 @@ extension Decision {
     // In a failover, the old leader's last response is out of date until it has been queried again.
     let isSettled = !selection.nodes.contains(where: \.awaitsLeader)
     let candidates = selection.candidates
-    var others = disowned
+    var others = excludedLeaders
     if isSettled, candidates.count > 1 {
       others += candidates.filter { $0.target != target?.target }
     }

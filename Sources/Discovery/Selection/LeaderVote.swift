@@ -6,6 +6,8 @@ import Sys
 ///
 /// The loser is disowned, so that it does not get the clients in the next election either: at once
 /// if it had them, and otherwise after `disownTime`, since the votes for a new leader may be late.
+///
+/// Two leaders with as many votes, and each with standbys, are two clusters. Neither gets a client.
 struct LeaderVote {
   static let disownTime = Duration.seconds(3)
 
@@ -15,7 +17,7 @@ struct LeaderVote {
     let all: Int
 
     init(for node: Node, among voters: [Node]) {
-      let followers = voters.filter { $0.leader != nil && $0.leader == node.leader }
+      let followers = voters.filter { $0.names(node) }
       configured = followers.count { $0.role != .learned }
       all = followers.count
     }
@@ -38,11 +40,16 @@ struct LeaderVote {
   private var outvoted: Set<RedirectTarget> = []
   private var outvotedSince: [RedirectTarget: MonotonicTime] = [:]
   private(set) var disowned: Set<RedirectTarget>
+  /// The leaders of a tie; empty without one.
+  private var tied: [RedirectTarget] = []
+  /// False with seeds, whose votes are only a sample of the cluster's.
+  private let refusesTies: Bool
   /// How an operator readmits a disowned node.
   private let remedy: String
 
-  init(disowned: Set<RedirectTarget>, stateFile: String?) {
+  init(disowned: Set<RedirectTarget>, stateFile: String?, refusesTies: Bool) {
     self.disowned = disowned
+    self.refusesTies = refusesTies
     remedy =
       stateFile.map { "stop the redirector and delete its --state-file, \(redacted($0))" }
       ?? "restart the redirector"
@@ -53,21 +60,26 @@ struct LeaderVote {
   }
 
   mutating func count(_ nodes: [Node], target: RedirectTarget?, now: MonotonicTime) {
-    let voters = nodes.filter { $0.mayVote && $0.isServing }
+    let serving = nodes.filter { $0.mayVote && $0.isServing }
+    let voters = serving.filter { !$0.isCopy }
     let active = nodes.filter { $0.health == .active && $0.mayBeTarget }
+    let eligible = active.filter { !isDisowned($0) && !$0.isCopy }
     outvoted = []
-    let tallies = active.filter { !isDisowned($0) }.map { Tally(for: $0, among: voters) }
-    if let best = tallies.max() {
+    if let best = eligible.map({ Tally(for: $0, among: voters) }).max() {
       let losers = active.filter { $0.leader != nil && Tally(for: $0, among: voters) < best }
       outvoted = Set(losers.map(\.target))
     }
     // A vote is missing while its node is queried again.
-    if !voters.contains(where: \.awaitsLeader) { disownLosers(target: target, now: now) }
+    let areVotesIn = !serving.contains(where: \.awaitsLeader)
+    if areVotesIn { disownLosers(target: target, now: now) }
+    if refusesTies, areVotesIn || !tied.isEmpty { findTie(among: eligible, voters: voters) }
     // Before the first list, no node is known.
     guard !nodes.isEmpty else { return }
+    // After a start, a near copy can vote before our own nodes have responded.
+    let areAllProbed = !nodes.contains { $0.state == .unknown }
     disowned = disowned.filter { url in
       guard let node = nodes.first(where: { $0.allTargets.contains(url) }) else { return false }
-      return !hasRejoined(node, voters: voters)
+      return !hasRejoined(node, voters: areAllProbed ? voters : [])
     }
   }
 
@@ -75,13 +87,33 @@ struct LeaderVote {
   func applied(to node: Node) -> Node {
     var node = node
     node.isOutvoted = outvoted.contains(node.target)
-    if node.mayBeTarget, isDisowned(node) {
-      let reason =
-        "\(node.target.authority) may be a clone, as others named another leader; "
-        + "if it is the right one, \(remedy)"
+    if node.mayBeTarget, let reason = exclusion(of: node) {
       node.claim = .excluded(Rejection(.cluster, reason))
     }
     return node
+  }
+
+  /// Nil if the votes leave this node eligible.
+  func exclusion(of node: Node) -> String? {
+    let name = node.target.authority
+    if node.isCopy {
+      return "\(name) belongs to a copy of the cluster, such as a restored snapshot; stop that "
+        + "copy, or take it off the list of nodes"
+    }
+    if isDisowned(node) {
+      return "\(name) may be a clone, as others named another leader; if it is the right one, "
+        + remedy
+    }
+    guard !tied.isEmpty, node.health == .active, !node.isForeign else { return nil }
+    return "two clusters have one ID and as many nodes, led by \(abridged(tied.map(\.authority))); "
+      + "stop the wrong cluster"
+  }
+
+  private mutating func findTie(among eligible: [Node], voters: [Node]) {
+    let leaders = eligible.filter { !outvoted.contains($0.target) && $0.isBacked(by: voters) }
+    // One node under two names has one vote.
+    let hasRival = leaders.contains { !$0.names(leaders[0]) }
+    tied = hasRival ? leaders.map(\.target) : []
   }
 
   private mutating func disownLosers(target: RedirectTarget?, now: MonotonicTime) {

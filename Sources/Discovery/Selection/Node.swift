@@ -3,6 +3,12 @@ import Redirect
 
 /// All that is known about one node, for one decision: its source's view and its probe results.
 struct Node: Equatable {
+  /// Names a leader. Some sites give all nodes one `api_addr`, but a `cluster_addr` is a node's own.
+  struct Vote: Equatable {
+    let address: String
+    let clusterAddress: String
+  }
+
   /// As its source describes it.
   let member: Member
   /// The other URLs that lead to it.
@@ -25,10 +31,12 @@ struct Node: Equatable {
   var addresses: [String] = []
   /// Nil unless it serves, as far as is known.
   var clusterID: String?
-  /// The `api_addr` of the node that it takes for the leader.
-  var leader: String?
+  /// The node that it takes for the leader.
+  var leader: Vote?
   /// It serves a cluster that has not been chosen.
   var isForeign = false
+  /// It belongs to a copy of the cluster; see `CopyGuard`.
+  var isCopy = false
   /// More nodes name another active node.
   var isOutvoted = false
   /// Nil if it is not probed.
@@ -57,7 +65,9 @@ struct Node: Equatable {
     awaitsLeader = probed.awaitsLeader && health != .overdue
     clusterID = health == .down ? nil : probed.clusterID
     if let address = probed.leader?.leader_address, !address.isEmpty {
-      leader = address.clipped(to: 300)
+      let clusterAddress = probed.leader?.leader_cluster_address ?? ""
+      leader = Vote(
+        address: address.clipped(to: 300), clusterAddress: clusterAddress.clipped(to: 300))
     }
     addresses = probed.member.knownEndpoint?.socketAddresses ?? []
   }
@@ -81,8 +91,16 @@ struct Node: Equatable {
   var isListed: Bool { member.isListed && member.claim != .deregistered(isRecent: false) }
   var isExcluded: Bool { claim.exclusion != nil }
   var isServing: Bool { state?.isServing == true }
+  var isStandby: Bool { state == .standby || state == .performanceStandby }
+  /// As Vault, even if it is sealed.
+  var isResponding: Bool { state?.isVaultRunning == true }
   var mayBeTarget: Bool { role != .seed && !isExcluded }
   /// A seed is a node of its cluster, although it is no target.
   var mayVote: Bool { isListed && state != nil && !isExcluded }
   var isClusterUndecided: Bool { isForeign && !isExcluded }
+
+  /// Whether it votes for this active node, which votes for itself.
+  func names(_ active: Node) -> Bool { leader != nil && leader == active.leader }
+
+  func isBacked(by voters: [Node]) -> Bool { voters.contains { $0.isStandby && $0.names(self) } }
 }

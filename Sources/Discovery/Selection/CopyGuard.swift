@@ -1,0 +1,95 @@
+import Redirect
+import Sys
+
+/// Keeps clients from a copy of the cluster, such as a restored snapshot, which has the same
+/// `cluster_id` and may have as many votes. A copy is known by appearing beside a working cluster,
+/// with a leader that none of our nodes names. docs/design-discovery.md has the rules.
+///
+/// Nothing here is saved, because a mark would outlive its reason.
+struct CopyGuard {
+  private static let markTime = LeaderVote.disownTime
+  private static let familiarMax = 128
+
+  /// The nodes that cannot be a copy's, each with the time at which it last qualified.
+  private var familiar: [RedirectTarget: MonotonicTime] = [:]
+  /// Until the source has given a list, and every probed node has a result.
+  private var isStarting = true
+  /// The nodes that the last complete count found to be a copy's, and since when.
+  private var suspectedSince: [RedirectTarget: MonotonicTime] = [:]
+  private(set) var marked: Set<RedirectTarget> = []
+
+  func isCopy(_ node: Node) -> Bool {
+    node.allTargets.contains { marked.contains($0) || suspectedSince[$0] != nil }
+  }
+
+  private func isMarked(_ node: Node) -> Bool { node.allTargets.contains(where: marked.contains) }
+
+  private func isFamiliar(_ node: Node) -> Bool { node.allTargets.contains { familiar[$0] != nil } }
+
+  // MARK: Familiar nodes
+
+  /// - Parameter nodes: without those that are disowned.
+  mutating func learn(_ nodes: [Node], target: RedirectTarget?, hasList: Bool, now: MonotonicTime) {
+    if let target { familiar[target] = now }
+    if target == nil || isStarting {
+      for node in nodes where node.isResponding && !node.isExcluded && !node.isForeign {
+        if isCopy(node) { continue }
+        for url in node.allTargets { familiar[url] = now }
+      }
+    }
+    if hasList, !nodes.contains(where: { $0.state == .unknown }) { isStarting = false }
+    if familiar.count > Self.familiarMax {
+      let latest = familiar.sorted { $0.value > $1.value }.prefix(Self.familiarMax)
+      familiar = Dictionary(uniqueKeysWithValues: Array(latest))
+    }
+  }
+
+  // MARK: Copies
+
+  mutating func count(_ nodes: [Node], target: RedirectTarget?, now: MonotonicTime) {
+    forgetWhatIsGone(among: nodes)
+    let voters = nodes.filter { $0.mayVote && $0.isServing }
+    if voters.contains(where: \.awaitsLeader) { return }
+
+    let active = nodes.filter { $0.health == .active && $0.mayBeTarget }
+    let suspects = copies(among: active, voters: voters, target: target).flatMap(\.allTargets)
+    let since = suspects.map { ($0, suspectedSince[$0] ?? now) }
+    suspectedSince = Dictionary(since) { first, _ in first }
+    let joined = voters.filter { isMarked($0) && hasJoined($0, active: active, voters: voters) }
+    for (url, since) in suspectedSince where now - since >= Self.markTime { marked.insert(url) }
+    marked.subtract(joined.flatMap(\.allTargets))
+  }
+
+  /// A copy is kept out only while our cluster is there.
+  private mutating func forgetWhatIsGone(among nodes: [Node]) {
+    if marked.isEmpty, suspectedSince.isEmpty { return }
+    let listed = nodes.filter(\.isListed)
+    let isOursThere = listed.contains { $0.isResponding && isFamiliar($0) }
+    let remaining = isOursThere ? Set(listed.flatMap(\.allTargets)) : []
+    marked.formIntersection(remaining)
+    suspectedSince = suspectedSince.filter { remaining.contains($0.key) }
+  }
+
+  private func copies(among active: [Node], voters: [Node], target: RedirectTarget?) -> [Node] {
+    guard let ours = active.first(where: { $0.target == target }), ours.isBacked(by: voters) else {
+      return []
+    }
+    let ourVotes = voters.count { $0.names(ours) }
+    return active.filter { $0.target != target }.flatMap { leader -> [Node] in
+      let followers = voters.filter { $0.names(leader) }
+      let isUnfamiliar = !isFamiliar(leader) && !followers.contains(where: isFamiliar)
+      // Once it is marked, a copy may grow.
+      let isSmall = followers.count <= ourVotes || isMarked(leader)
+      return isUnfamiliar && isSmall && !leader.names(ours) ? [leader] + followers : []
+    }
+  }
+
+  /// Whether a marked node has become a standby of our cluster, or its leader.
+  private func hasJoined(_ node: Node, active: [Node], voters: [Node]) -> Bool {
+    if node.isStandby { return active.contains { isFamiliar($0) && node.names($0) } }
+    guard node.health == .active else { return false }
+    let followers = voters.count { !isCopy($0) && $0.names(node) }
+    let unmarked = voters.count { !isMarked($0) }
+    return followers > 0 && 2 * (followers + 1) > unmarked + 1
+  }
+}

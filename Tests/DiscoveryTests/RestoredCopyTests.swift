@@ -1,0 +1,266 @@
+@testable import Discovery
+import Redirect
+import Testing
+
+private let modes = [FakeCluster.Mode.consul, .direct]
+private let ours = ["a", "b", "c"]
+private let copy = ["x", "y", "z"]
+/// Hosts that only some stories start.
+private let spare = ["d", "e", "v", "w"]
+
+/// A copy has our cluster's ID, and a newer leader.
+@Suite struct RestoredCopyTests {
+  /// Our cluster has run for a while, and `a` leads it.
+  private func site(
+    _ mode: FakeCluster.Mode, hosts: [String] = ours, sharedAddress: String? = nil,
+    targets: TargetGuard = TargetGuard()
+  ) throws -> FakeCluster {
+    let cluster = try FakeCluster(ours + copy + spare, mode: mode, pinned: "ours", targets: targets)
+    cluster.registered = []
+    cluster.elect("a", among: hosts, sharedAddress: sharedAddress)
+    cluster.run()
+    try #require(cluster.target == "a")
+    return cluster
+  }
+
+  private func siteWithMarkedCopy(_ mode: FakeCluster.Mode) throws -> FakeCluster {
+    let cluster = try site(mode)
+    cluster.elect("x", among: copy)
+    cluster.run(for: .seconds(5))
+    return cluster
+  }
+
+  private func restart(_ old: FakeCluster, _ mode: FakeCluster.Mode) throws -> FakeCluster {
+    let cluster = try FakeCluster(
+      ours + copy + spare, mode: mode, pinned: "ours", saved: old.fixture.machine.savedState)
+    cluster.nodes = old.nodes
+    cluster.registered = old.registered
+    return cluster
+  }
+
+  // MARK: The copy gets no client
+
+  enum Start: CaseIterable {
+    case whole, standbysNameOurLeader, standbysNameNobody, nodeByNode
+  }
+
+  enum Variant: CaseIterable {
+    case plain, oneAPIAddress, forbiddenNode
+  }
+
+  @Test(arguments: modes.flatMap { mode in Start.allCases.map { (mode, $0) } }, Variant.allCases)
+  func aCopyGetsNoClientAndCausesNoGap(story: (FakeCluster.Mode, Start), variant: Variant) throws {
+    let shared = variant == .oneAPIAddress ? "https://vault:8200" : nil
+    let allowed = try (ours + copy + ["v", "w"]).map { try TargetPattern($0) }
+    let cluster = try site(
+      story.0, sharedAddress: shared,
+      targets: variant == .forbiddenNode ? TargetGuard(allowed: allowed) : TargetGuard())
+    if variant == .forbiddenNode { cluster.elect("d", among: ["d"]) }
+
+    switch story.1 {
+    case .whole: break
+    case .standbysNameOurLeader:
+      cluster.elect("a", among: ["y", "z"], sharedAddress: shared)
+      cluster.run()
+      cluster.elect("x", among: ["x"], sharedAddress: shared)
+      cluster.run(for: .seconds(2))
+    case .standbysNameNobody:
+      cluster.elect(nil, among: copy)
+      cluster.run(for: .seconds(15))
+    case .nodeByNode:
+      let all = copy + ["v", "w"]
+      for count in 1...all.count {
+        cluster.elect("x", among: Array(all.prefix(count)), sharedAddress: shared)
+        cluster.run(for: .seconds(6))
+      }
+    }
+    cluster.elect("x", among: copy, sharedAddress: shared)
+    cluster.run(for: .seconds(6))
+    #expect(cluster.targets == ["a"] && cluster.gaps == 0)
+    #expect(
+      cluster.fixture.machine.decision.warnings.contains { $0.text.contains("more than one") })
+    #expect(cluster.fixture.machine.savedState.disowned == ["https://x:8200"])
+  }
+
+  enum Trouble: CaseIterable {
+    case crash, bothElect, seal
+  }
+
+  @Test(arguments: modes, Trouble.allCases)
+  func ourNextLeaderGetsTheClients(mode: FakeCluster.Mode, trouble: Trouble) throws {
+    let cluster = try siteWithMarkedCopy(mode)
+    cluster.nodes["a"] = nil
+    cluster.elect(nil, among: ["b", "c"])
+    if trouble == .seal { for host in ours { cluster.nodes[host] = .sealed } }
+    if trouble == .bothElect { cluster.elect("y", among: copy) }
+    cluster.run(for: .seconds(4))
+    #expect(cluster.target == nil)
+    cluster.elect("b", among: ["b", "c"], notifiesConsul: false)
+    cluster.run(for: .milliseconds(400))
+    #expect(cluster.target == "b")
+    cluster.run(for: .seconds(5))
+    #expect(cluster.targets == ["a", "b"] && cluster.target == "b")
+  }
+
+  @Test(arguments: modes, [Duration.zero, .milliseconds(300)])
+  func ourLeaderKeepsTheClientsAfterARestart(mode: FakeCluster.Mode, distance: Duration) throws {
+    let cluster = try restart(siteWithMarkedCopy(mode), mode)
+    cluster.delay = { ours.contains($0.host) ? distance : .zero }
+    cluster.run(for: .seconds(6), order: copy + ours)
+    #expect(cluster.targets == ["a"] && cluster.gaps == 0)
+  }
+
+  @Test(arguments: modes) func aClusterAtRestGetsNoLeaderQuery(mode: FakeCluster.Mode) throws {
+    let cluster = try siteWithMarkedCopy(mode)
+    cluster.stop(copy)
+    cluster.run()
+    cluster.run(for: .seconds(5))
+    #expect(!cluster.requests.contains { $0.path == "/v1/sys/leader" })
+  }
+
+  // MARK: No state needs an operator
+
+  @Test(arguments: [(FakeCluster.Mode.consul, true), (.consul, false), (.direct, true)])
+  func theCopyGetsTheClientsOnceOursIsGone(mode: FakeCluster.Mode, stops: Bool) throws {
+    let cluster = try siteWithMarkedCopy(mode)
+    if stops { for host in ours { cluster.nodes[host] = nil } } else { cluster.registered = copy }
+    cluster.run(for: .seconds(15))
+    #expect(cluster.target == "x")
+  }
+
+  enum Meeting: CaseIterable {
+    case atTheStart, inAnElection, whileStopped, whileSealed, afterConsulsLoss
+  }
+
+  @Test(arguments: modes, Meeting.allCases)
+  func oursGetsTheClientsWhenTheCopyStops(mode: FakeCluster.Mode, meeting: Meeting) throws {
+    var cluster = try site(mode)
+    switch meeting {
+    case .atTheStart: break
+    case .inAnElection: cluster.elect(nil, among: ours)
+    case .whileStopped: cluster.stop(ours)
+    case .whileSealed: for host in ours { cluster.nodes[host] = .sealed }
+    case .afterConsulsLoss: cluster.registered = []
+    }
+    cluster.run(for: .seconds(1.5))
+    cluster.elect("x", among: copy)
+    if meeting == .atTheStart { cluster = try restart(cluster, mode) }
+    cluster.run(for: .seconds(5))
+    cluster.elect("a", among: ours)
+    cluster.run(for: .seconds(5))
+    cluster.stop(copy)
+    cluster.run()
+    #expect(cluster.target == "a")
+  }
+
+  @Test(arguments: modes) func aTieGivesNoTargetAndSaysWhy(mode: FakeCluster.Mode) throws {
+    let before = try site(mode)
+    before.elect("x", among: copy)
+    let cluster = try restart(before, mode)
+    cluster.run(for: .seconds(5))
+    #expect(cluster.target == nil)
+    #expect(cluster.fixture.status.lastError?.hasSuffix("stop the wrong cluster") == true)
+    #expect(!cluster.logged("warning multiple_active_nodes").isEmpty)
+    let families = cluster.fixture.metrics.families(
+      cluster.fixture.cell.load(), at: cluster.fixture.clock.now)
+    #expect(families.first { $0.name == "active_candidates" }?.samples.first?.value == 2)
+    cluster.stop(["z"])
+    cluster.run()
+    #expect(cluster.target == "a")
+  }
+
+  @Test(arguments: modes, [true, false])
+  func wipedNodesThatJoinUsCanLead(mode: FakeCluster.Mode, isSeenAsStandby: Bool) throws {
+    let cluster = try siteWithMarkedCopy(mode)
+    for host in copy { cluster.nodes[host] = FakeCluster.Node(status: 501) }
+    cluster.run()
+    if isSeenAsStandby {
+      cluster.elect("a", among: ours + copy)
+      cluster.run()
+    }
+    cluster.elect("y", among: ours + copy)
+    cluster.run()
+    #expect(cluster.target == "y")
+    cluster.elect("x", among: ours + copy)
+    cluster.run()
+    #expect(cluster.target == "x")
+  }
+
+  // MARK: Ordinary failovers are not taken for a copy
+
+  enum Complication: CaseIterable {
+    case none, joinedLater, restart, emptyList
+  }
+
+  @Test(arguments: modes, Complication.allCases)
+  func threeOfFiveElectWhileTwoHang(mode: FakeCluster.Mode, complication: Complication) throws {
+    let three = ["c", "d", "e"]
+    var cluster = try site(mode, hosts: ["a", "b"] + (complication == .joinedLater ? [] : three))
+    cluster.elect("a", among: ["a", "b"] + three)
+    cluster.run(for: .seconds(5))
+
+    for host in ["a", "b"] { cluster.nodes[host] = .unreachable }
+    if complication == .restart { cluster = try restart(cluster, mode) }
+    cluster.delay = { ["a", "b"].contains($0.host) ? $0.timeout : .zero }
+    cluster.elect(nil, among: three, notifiesConsul: false)
+    if complication == .emptyList {
+      let list = cluster.registered
+      cluster.registered = []
+      cluster.run(for: .seconds(1))
+      cluster.registered = list
+    }
+    cluster.run(for: .seconds(5))
+    cluster.elect("c", among: three, notifiesConsul: false)
+    cluster.run(for: .milliseconds(200))
+    #expect(cluster.target == "c")
+    cluster.run(for: .seconds(5))
+    #expect(cluster.target == "c")
+  }
+
+  @Test(arguments: modes) func aFormerLeaderMayBeTheOnlySurvivor(mode: FakeCluster.Mode) throws {
+    let cluster = try site(mode)
+    cluster.elect("b", among: ours)
+    cluster.run()
+    cluster.stop(["b", "c"])
+    cluster.elect("a", among: ["a"])
+    cluster.run(for: .milliseconds(200))
+    #expect(cluster.target == "a")
+  }
+
+  @Test(arguments: modes) func aQuotaOnOneVoteDelaysNoFailover(mode: FakeCluster.Mode) throws {
+    let cluster = try site(mode)
+    var rejection = OutboundResponse(status: 429, body: Array(#"{"errors":["quota"]}"#.utf8))
+    rejection.fields["retry-after"] = "60"
+    cluster.nodes["c"]?.override = ("/v1/sys/leader", .success(rejection))
+    for (old, new) in [("a", "b"), ("b", "a")] {
+      cluster.elect(new, among: [new])
+      cluster.run(for: .milliseconds(300))
+      #expect(cluster.target == new)
+      cluster.elect(new, among: [old])
+      cluster.run()
+    }
+    #expect(cluster.gaps == 0)
+  }
+}
+
+extension FakeCluster {
+  /// Starts these hosts, or has them follow this leader, which is later than every earlier one.
+  fileprivate func elect(
+    _ leader: String?, among hosts: [String], sharedAddress: String? = nil,
+    notifiesConsul: Bool = true
+  ) {
+    let latest = nodes.values.compactMap(\.activeSince).max() ?? 9
+    for host in hosts {
+      var node: Node = host == leader ? .active(host) : .standby(of: leader)
+      node.sharedAddress = sharedAddress
+      if host == leader { node.activeSince = nodes[host]?.activeSince ?? latest + 1 }
+      nodes[host] = node
+    }
+    if notifiesConsul { registered += hosts.filter { !registered.contains($0) } }
+  }
+
+  fileprivate func stop(_ hosts: [String]) {
+    for host in hosts { nodes[host] = nil }
+    registered.removeAll(where: hosts.contains)
+  }
+}
