@@ -228,9 +228,11 @@ def served_serial(system: FreshSystem) -> str:
 
 
 def follow_srv(system: FreshSystem, *options: str):
-    system.run(
+    """The diagnosis fails, because the node that Consul lists does not exist."""
+    output = system.run(
         "vault-redirector-setup", "--balancer", "haproxy", "-S", "--verify-target=false",
-        "-c", "/srv/chain.pem", "-k", "/srv/key.pem", *options, "127.0.0.1:8500")
+        "-c", "/srv/chain.pem", "-k", "/srv/key.pem", *options, "127.0.0.1:8500", check=False)
+    assert output.endswith("changed: the new settings are in effect\n"), output
 
 
 def test_an_overwritten_pair_is_served_after_a_boot(system, tmp_path):
