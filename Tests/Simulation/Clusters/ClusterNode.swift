@@ -35,6 +35,8 @@ struct ClusterNode {
   var address: String
   var state = State.standby
   var clusterID = Self.firstCluster
+  /// It was restored from a snapshot of the first cluster, and elects only with other such nodes.
+  var isCopy = false
   /// The name of the node that it takes for the leader while it is a standby. That node may be dead.
   var leader: String?
   /// The host in every `api_addr`, if that is not each node's own.
@@ -71,7 +73,16 @@ struct ClusterNode {
   /// The node responds, and reports itself as active.
   var reportsActive: Bool { isServing && state == .active }
 
-  var namedLeader: String? { leaderAlias ?? (state == .active ? name : leader) }
+  /// The node that it takes for the leader, which may be itself.
+  var knownLeader: String? { state == .active ? name : leader }
+
+  /// The host in its `leader_address`.
+  var namedLeader: String? { knownLeader.map { leaderAlias ?? $0 } }
+
+  /// The two nodes take part in the same elections.
+  func isPeer(of other: ClusterNode) -> Bool {
+    clusterID == other.clusterID && isCopy == other.isCopy
+  }
 
   /// Responds normally again, unless it has died.
   mutating func recover() {
@@ -111,7 +122,8 @@ struct ClusterNode {
         Self.response(
           state == .sealed ? 503 : 200,
           #"{"ha_enabled":true,"is_self":\#(state == .active),"active_time":"\#(time)","#
-            + #""leader_address":"\#(namedLeader.map { "https://\($0):8200" } ?? "")"}"#))
+            + #""leader_address":"\#(namedLeader.map { "https://\($0):8200" } ?? "")","#
+            + #""leader_cluster_address":"\#(knownLeader.map(Self.clusterAddress) ?? "")"}"#))
     case .healthy, .flapping:
       .success(
         Self.response(
@@ -121,6 +133,8 @@ struct ClusterNode {
             + #""standby":\#(state != .active)}"#))
     }
   }
+
+  static func clusterAddress(of name: String) -> String { "https://\(name):8201" }
 
   private static let waverings = [State.standby, .sealed, .performanceStandby]
 

@@ -15,6 +15,7 @@ struct ClusterRecords {
 
   private var affinity = AffinityRecords()
   private var backoff = BackoffRecords()
+  private var copy = CopyRecords()
   private var path = PathRecords()
   private var seeds = SeedRecords()
   private var suspicion = SuspicionRecords()
@@ -166,6 +167,7 @@ struct ClusterRecords {
     switch pending.query {
     case .source, .probe(.leader):
       seeds.received(result, now: world.now)
+      copy.received(leader: result, from: key)
       backoff.received(result, from: key, isHealth: false, now: world.now)
     case .probe(.health(let endpoint)):
       path.received(result, from: endpoint, sentAt: pending.sentAt, in: world)
@@ -173,6 +175,9 @@ struct ClusterRecords {
       suspicion.received(result, from: key, sentAt: pending.sentAt, now: world.now)
       let wasActive = health[key] == .active
       receivedHealth(result, from: key, sentAt: pending.sentAt, in: world)
+      if published == nil, hasResponded(key), !isExcluded(key, world) {
+        copy.respondedWithoutTarget(key, in: world)
+      }
       if wasActive, health[key] != .active { claimEndedAt[key] = world.now }
       if health[key] == .active { haveBeenActive.insert(key) }
       if !world.settings.usesConsul, world.published == nil, case .success = result {
@@ -307,6 +312,7 @@ struct ClusterRecords {
     let isSaved = savedTarget != nil && savedTarget == world.published?.target.origin
     if name != savedNode { savedNode = isSaved ? name : nil }
     if !isSaved { try checkPublished(name, world) }
+    try checkCopy(name, world)
     try checkChange(to: name, world)
     forgetUnprobedNodes(in: world)
     try checkAffinity(name, world)
@@ -325,6 +331,39 @@ struct ClusterRecords {
     let probed = world.probedKeys
     backoff.keep(probed)
     affinity.keep(probed)
+  }
+
+  /// The node's last probe had a response from Vault, which may be sealed.
+  private func hasResponded(_ key: String) -> Bool {
+    !failed.contains(key) && (health[key] == .active || health[key] == .inactive)
+  }
+
+  private mutating func checkCopy(_ name: String?, _ world: ClusterWorld) throws {
+    guard world.settings.hasCopy else { return }
+    let listed = world.nodes.filter { node in
+      let key = world.key(of: node)
+      return isListed(key, world) && !doubtful.contains(key) && !isExcluded(key, world)
+    }
+    let responding = listed.filter { hasResponded(world.key(of: $0)) }
+    let prompt = responding.filter { isPrompt($0, world) }
+    try copy.check(name, listed: listed, responding: responding, prompt: prompt, world)
+  }
+
+  /// By the last responses, this node and another are active, and a standby names each.
+  private func mayBeTied(_ key: String) -> Bool {
+    let backed = health.keys.filter { leader in
+      health[leader] == .active && copy.voters(for: leader).contains { health[$0] == .inactive }
+    }
+    return backed.count > 1 && backed.contains(key)
+  }
+
+  /// The node's cluster may be kept out for the sake of its copy or its source, which still responds.
+  private func mayBeKeptOut(_ node: ClusterNode, _ world: ClusterWorld) -> Bool {
+    guard world.settings.hasCopy, node.isCopy || !copy.isKeptOut else { return false }
+    return health.keys.contains { key in
+      guard let other = world.node(withKey: key), other.isCopy != node.isCopy else { return false }
+      return !failed.contains(key) && world.probedKeys.contains(key)
+    }
   }
 
   private func isListed(_ name: String, _ world: ClusterWorld) -> Bool {
@@ -409,7 +448,7 @@ struct ClusterRecords {
     // So it seems if the name stood for this node alone, and leads to another one now.
     let found = lastFound[ClusterNames.shared]
     if publishedHost == ClusterNames.shared, found?.contains(old) == false { return }
-    if name == nil, world.machine.health.state != .expired {
+    if name == nil, world.machine.health.state != .expired, !mayBeTied(old) {
       throw Violation(invariant, old)
     }
     if let name, health[name] != .active {
@@ -425,7 +464,7 @@ struct ClusterRecords {
     for node in world.nodes where node.reportsActive {
       let key = world.key(of: node)
       guard isPrompt(node, world), !doubtful.contains(key), !world.isDisowned(node),
-        affinity.mustAccept(node, world, isDown: isDown)
+        affinity.mustAccept(node, world, isDown: isDown), !mayBeKeptOut(node, world)
       else { continue }
       if isListed(key, world) { ready[key] = readySince[key] ?? world.now }
       if canBeNamed(node, world) { nameable[key] = nameableSince[key] ?? world.now }
@@ -531,7 +570,7 @@ struct ClusterRecords {
     guard let served = active.first(where: { world.key(of: $0) == name }),
       !world.nodes.contains(where: { $0.leader == served.name && $0.state != .active }),
       let later = active.first(where: {
-        $0.clusterID == served.clusterID && $0.activeSince > served.activeSince
+        $0.isPeer(of: served) && $0.activeSince > served.activeSince
       })
     else { return }
     throw Violation(

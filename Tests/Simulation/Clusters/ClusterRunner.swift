@@ -23,7 +23,9 @@ struct ClusterRunner {
       histories < options.scripts
     {
       let script = ClusterScript(seed: seed)
-      if failure(of: script) != nil {
+      // A copy doubles the nodes, so only every second seed is repeated with one.
+      let variant = seed % 2 == 1 ? script.withCopy(seed: seed) : nil
+      for script in [script, variant].compactMap(\.self) where failure(of: script) != nil {
         Main.say("FOUND after \(processorSeconds() - start) s, seed \(seed)\n")
         _ = explain(script)
         Main.say("  repeat it with: --clusters --seed \(seed) --scripts 1\n")

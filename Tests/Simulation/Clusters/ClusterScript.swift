@@ -8,16 +8,15 @@ struct ClusterScript: Equatable {
 
   init(seed: UInt64) {
     var random = SplitMix(seed: seed)
-    settings = ClusterSettings((0..<ClusterSettings.bytes).map { _ in random.byte() })
+    settings = ClusterSettings((0..<ClusterSettings.copyByte).map { _ in random.byte() })
     // Half of the events are about the same node as the last one. Otherwise a node hardly ever has
     // both of two rare faults.
     var node: UInt8 = 0
     let settings = settings
     events = (0..<8 + random.below(20)).map { _ in
       var code = random.byte()
-      // An odd code is never an `advance`, so the same share of the events lets time pass.
+      if code & 1 == 0 { return ClusterEvent(0, random.byte(), random.byte()) }
       while !ClusterEvent(code, 0, 0).kind.matters(with: settings) { code = random.byte() | 1 }
-      if code & 1 == 0 { return ClusterEvent(code, random.byte(), random.byte()) }
       if random.byte() & 1 == 0 { node = random.byte() }
       return ClusterEvent(code, node, random.byte())
     }
@@ -33,9 +32,29 @@ struct ClusterScript: Equatable {
 
   var bytes: [UInt8] { settings.encoded + events.flatMap { [$0.code, $0.a, $0.b] } }
 
+  /// The same history, in which a copy starts; nil in the modes that do not keep a copy out.
+  func withCopy(seed: UInt64) -> ClusterScript? {
+    var random = SplitMix(seed: ~seed)
+    var script = self
+    script.settings = settings.withCopy(sharesAPIAddress: random.below(4) == 0)
+    guard script.settings.hasCopy else { return nil }
+    var start = [ClusterEvent(.startCopy, node: random.byte(), random.byte())]
+    if start[0].b & 1 == 1 {
+      start += [
+        ClusterEvent(0, 4, random.byte()), ClusterEvent(.startCopy, node: random.byte(), 0),
+      ]
+    }
+    // Most copies start early and in a quiet time, or the source would hardly ever be well.
+    if random.below(4) > 0 { start.insert(Self.fiveSeconds, at: 0) }
+    if random.below(4) > 0 { start += [Self.fiveSeconds, Self.fiveSeconds] }
+    let position = random.below(2) == 0 ? 0 : random.below(events.count)
+    script.events.insert(contentsOf: start, at: position)
+    return script
+  }
+
   /// Every search begins with these. A thousand random scripts need not have their order of events.
   static var fixed: [ClusterScript] {
-    failoversAfterSlowResponses + silences + silencesOfFive + silencesAfterADispute
+    failoversAfterSlowResponses + silences + silencesOfFive + silencesAfterADispute + copies
   }
 
   private static let start = ClusterEvent(0, 0, 50)
@@ -76,6 +95,26 @@ struct ClusterScript: Equatable {
     ])
   }
 
+  /// A copy starts, whole or before its election. Then the source's leader is sealed, both clusters
+  /// elect, and that node dies.
+  private static var copies: [ClusterScript] {
+    let copy = ClusterEvent(.startCopy, node: 0, 0)
+    let later = [
+      fiveSeconds, fiveSeconds, ClusterEvent(.seal, node: 0, 0), fiveSeconds,
+      ClusterEvent(.elect, node: 4, 0), fiveSeconds, ClusterEvent(.elect, node: 1, 0),
+      ClusterEvent(.die, node: 0, 0), fiveSeconds,
+    ]
+    let scripts = [[copy], [ClusterEvent(.startCopy, node: 0, 1), fiveSeconds, copy]]
+      .flatMap { inEachModeWithProbes([fiveSeconds] + $0 + later) }
+    return [false, true].flatMap { sharesAPIAddress in
+      scripts.compactMap { original in
+        var script = original
+        script.settings = original.settings.withCopy(sharesAPIAddress: sharesAPIAddress)
+        return script.settings.hasCopy ? script : nil
+      }
+    }
+  }
+
   private static func inEachModeWithProbes(
     _ events: [ClusterEvent], nodeCount: UInt8 = 3
   ) -> [ClusterScript] {
@@ -89,9 +128,11 @@ struct ClusterScript: Equatable {
   }
 }
 
-/// The nodes, and the redirector's options, encoded in seven bytes.
+/// The nodes, and the redirector's options, encoded in eight bytes.
 struct ClusterSettings: Equatable {
-  static let bytes = 7
+  static let bytes = 8
+  /// The index of the byte that describes the copy. Those before it are drawn at random.
+  static let copyByte = 7
   let encoded: [UInt8]
   /// How many nodes `Seeds.first` stands for.
   var seedCount = 1
@@ -146,6 +187,23 @@ struct ClusterSettings: Equatable {
   /// `--cluster-id` names the first cluster.
   var pinsCluster: Bool { encoded[6] >> 3 & 3 == 3 && mode != .consul }
 
+  /// A copy of the first cluster may start. It registers in the same service, or `--vault-addr`
+  /// has its names, which do not resolve until then.
+  var hasCopy: Bool { encoded[Self.copyByte] & 1 == 1 && (mode == .verified || mode == .direct) }
+  /// All nodes, the copy's too, have one `api_addr`.
+  var sharesAPIAddress: Bool { encoded[Self.copyByte] & 2 == 2 && hasCopy }
+
+  /// The copy has a standby, and otherwise as many nodes as may vote in its source.
+  var copyNames: [String] {
+    guard hasCopy else { return [] }
+    let voters = nodeCount - max(strayCount, forbidsLast ? 1 : 0) - (requiresTag ? 1 : 0)
+    return (0..<max(2, voters)).map { "vault-copy-\($0)" }
+  }
+
+  func withCopy(sharesAPIAddress: Bool) -> ClusterSettings {
+    ClusterSettings(encoded.prefix(Self.copyByte) + [sharesAPIAddress ? 3 : 1])
+  }
+
   enum Seeds: String, CaseIterable {
     case first = "the first node"
     case last = "the last node"
@@ -162,6 +220,8 @@ extension ClusterSettings: CustomStringConvertible {
       + "\(startsWithOne ? "at first only the first one, " : "")"
       + "\(mode == .seed ? "seeded with \(seeds.rawValue), " : "")"
       + "\(hasSecondCluster ? "\(strayCount) in a second cluster, " : "")"
+      + "\(hasCopy ? "\(copyNames.count) in a copy, " : "")"
+      + "\(sharesAPIAddress ? "with one api_addr, " : "")"
       + "\(pinsCluster ? "with --cluster-id, " : "")"
       + "\(usesTemplate ? "by a template, " : "")"
       + "\(forbidsLast ? "the last one forbidden, " : "")"
@@ -179,6 +239,10 @@ struct ClusterEvent: Equatable {
     case agentDown, agentHung, agentUp, loseLeader, findLeader, hide, show, rebuild, reload, move
     case failNames, fewNames, findNames, renumber
     case rateLimit, rejectCertificate, reinitialize, replace, isolate, jitter, restart
+    case startCopy
+
+    /// The kinds that odd codes stand for. One more would change the history of every seed.
+    static let drawn = allCases.filter { $0 != .startCopy }
 
     /// Whether a redirector with these settings can notice the event.
     func matters(with settings: ClusterSettings) -> Bool {
@@ -187,6 +251,7 @@ struct ClusterEvent: Equatable {
         .rejectCertificate, .isolate, .jitter:
         settings.mode != .consul
       case .reinitialize: settings.hasSecondCluster
+      case .startCopy: settings.hasCopy
       case .renumber: settings.mode != .verified
       case .replace: settings.mode == .seed
       case .syncTags, .deregister, .register, .failSerf, .failCheck, .passChecks, .maintain,
@@ -197,6 +262,8 @@ struct ClusterEvent: Equatable {
       }
     }
   }
+
+  private static let copyCode: UInt8 = 0xFE
 
   let code: UInt8
   let a: UInt8
@@ -210,12 +277,15 @@ struct ClusterEvent: Equatable {
 
   /// For any kind but `advance`.
   init(_ kind: Kind, node: UInt8, _ b: UInt8) {
-    let index = UInt8(Kind.allCases.firstIndex(of: kind) ?? 0)
-    self.init(index << 1 | 1, node, b)
+    let code = Kind.drawn.firstIndex(of: kind).map { UInt8($0) << 1 | 1 }
+    self.init(code ?? Self.copyCode, node, b)
   }
 
   /// Half of the codes only let time pass.
-  var kind: Kind { code & 1 == 0 ? .advance : Kind.allCases[Int(code >> 1) % Kind.allCases.count] }
+  var kind: Kind {
+    if code == Self.copyCode { return .startCopy }
+    return code & 1 == 0 ? .advance : Kind.drawn[Int(code >> 1) % Kind.drawn.count]
+  }
 
   /// How long an `advance` is: mostly as long as a few probes, sometimes as long as a blocking
   /// query or the stale limit.

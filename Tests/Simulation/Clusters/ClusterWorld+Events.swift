@@ -21,13 +21,12 @@ extension ClusterWorld {
     names.state = .healthy
     consul = ClusterConsul(index: consul.index)
     for index in nodes.indices { nodes[index].recover() }
-    finishElection(in: ClusterNode.firstCluster)
-    finishElection(in: ClusterNode.secondCluster)
+    for node in nodes { finishElection(amongPeersOf: node) }
     for index in nodes.indices { updateEntry(index) { $0.renewRegistration() } }
   }
 
-  private func finishElection(in cluster: String) {
-    let members = nodes.indices.filter { nodes[$0].clusterID == cluster && nodes[$0].isServing }
+  private func finishElection(amongPeersOf node: ClusterNode) {
+    let members = nodes.indices.filter { nodes[$0].isPeer(of: node) && nodes[$0].isServing }
     guard let leader = members.max(by: { nodes[$0].activeSince < nodes[$1].activeSince }) else {
       return
     }
@@ -45,6 +44,7 @@ extension ClusterWorld {
     case .lose: loseLeadership(index, event)
     case .seal: nodes[index].state = event.b & 1 == 0 ? .sealed : .performanceStandby
     case .reinitialize: if event.kind.matters(with: settings) { reinitialize(index) }
+    case .startCopy: if event.kind.matters(with: settings) { startCopy(event) }
     case .renumber, .replace: if event.kind.matters(with: settings) { renumber(index, event) }
     case .rateLimit, .rejectCertificate, .die, .hang, .revive, .isolate, .jitter, .breakTLS,
       .impersonate, .slow:
@@ -66,7 +66,7 @@ extension ClusterWorld {
   // MARK: Leadership
 
   private func elect(_ index: Int, _ event: ClusterEvent) {
-    let peers = nodes.indices.filter { nodes[$0].clusterID == nodes[index].clusterID }
+    let peers = nodes.indices.filter { nodes[$0].isPeer(of: nodes[index]) }
     for other in peers { nodes[other].leader = nodes[index].name }
     // In a split, the old active node does not know yet that there is a new one.
     if event.kind == .elect {
@@ -97,13 +97,37 @@ extension ClusterWorld {
     // The node joins the other cluster, and leads it if no other node does.
     let isFirst = nodes[index].clusterID == ClusterNode.firstCluster
     let id = isFirst ? ClusterNode.secondCluster : ClusterNode.firstCluster
-    let leader = nodes.first { $0.clusterID == id && $0.state == .active }?.name
+    let leader = nodes.first { $0.clusterID == id && !$0.isCopy && $0.state == .active }?.name
     electionCount += 1
+    nodes[index].isCopy = false
     nodes[index].clusterID = id
     nodes[index].leader = leader
     nodes[index].state = leader == nil ? .active : .standby
     nodes[index].activeSince = electionCount * 10
     records.restartDeadlines()
+  }
+
+  /// A copy of the first cluster starts, and elects. With an odd `b` its election is still to come,
+  /// and its nodes name the source's leader, as their snapshot does. If it runs, it only elects.
+  private func startCopy(_ event: ClusterEvent) {
+    let isRunning = nodes.count > settings.nodeCount
+    if !isRunning {
+      let leader = nodes.first { $0.clusterID == ClusterNode.firstCluster && $0.state == .active }
+      for name in settings.copyNames {
+        let index = nodes.count
+        var node = ClusterNode(name: name, isAllowed: true, address: Self.address(index, true, 0))
+        node.isCopy = true
+        node.leader = leader?.name
+        node.leaderAlias = nodes[0].leaderAlias
+        nodes.append(node)
+        owners[node.address] = index
+        hostNames[node.address] = name
+        updateEntry(index) { $0.renewRegistration() }
+      }
+    }
+    guard isRunning || event.b & 1 == 0 else { return }
+    let leader = settings.nodeCount + Int(event.a) % settings.copyNames.count
+    elect(leader, ClusterEvent(.elect, node: 0, event.b >> 1))
   }
 
   // MARK: The network

@@ -74,6 +74,7 @@ final class ClusterWorld {
       let leader = index < firstStray ? 0 : firstStray
       if leader > 0 { nodes[index].clusterID = ClusterNode.secondCluster }
       nodes[index].leader = nodes[leader].name
+      if settings.sharesAPIAddress { nodes[index].leaderAlias = ClusterBalancer.name }
       if index == leader {
         nodes[index].state = .active
         nodes[index].tag = "active"
@@ -131,7 +132,8 @@ final class ClusterWorld {
         probes: probes)
     }
     if settings.mode == .direct {
-      source = .nodes(try urls(settings.sharesName ? [ClusterNames.shared] : nodes.map(\.name)))
+      let names = nodes.map(\.name) + settings.copyNames
+      source = .nodes(try urls(settings.sharesName ? [ClusterNames.shared] : names))
     } else if settings.mode == .seed {
       source = .seeds(try urls(seeds), requiresHTTPS: false)
     } else {
@@ -206,6 +208,7 @@ final class ClusterWorld {
         try settle()
       }
     }
+    if nodes.contains(where: \.isCopy) { return try Liveness(world: self).checkSurvivor() }
     guard settings.checksLiveness else { return }
     stabilize()
     try Liveness(world: self).check()

@@ -21,6 +21,29 @@ struct Liveness {
     try expect(target, from: SavedState(options: lateState.options), "a new one")
   }
 
+  /// Of a source and its copy, one stops for good. The other gets the clients, with no operator.
+  func checkSurvivor() throws {
+    guard !world.settings.hasSecondCluster else { return }
+    world.checksRecords = false
+    let copySurvives = world.settings.randomSeed & 1 == 1
+    for index in world.nodes.indices {
+      world.nodes[index].reach = world.nodes[index].isCopy == copySurvives ? .healthy : .refusing
+      if world.nodes[index].state == .sealed { world.nodes[index].state = .standby }
+    }
+    world.stabilize()
+    // An outvoted node that is left alone stays out.
+    let survivors = world.configuredNodes.filter(\.isServing)
+    guard survivors.count > 1, let leader = survivors.first(where: \.reportsActive) else { return }
+    let deadline = world.now + Self.stableTime
+    while world.now < deadline {
+      try world.advance(Self.comparisonInterval)
+      if world.publishedKey == world.key(of: leader) { return }
+    }
+    throw Violation(
+      "if a source or its copy stops, the other gets the clients",
+      "\(leader.name), but published is \(world.publishedKey ?? "none")")
+  }
+
   private func expect(_ target: String?, from state: SavedState, _ label: String) throws {
     try world.restart(from: state)
     let deadline = world.now + Self.stableTime
@@ -47,7 +70,7 @@ struct Liveness {
   private var isLeaderDistrusted: Bool {
     let shown = world.configuredNodes.filter(\.isServing)
     let leaders = world.nodes.filter { node in
-      node.reportsActive && shown.contains { $0.namedLeader == node.name }
+      node.reportsActive && shown.contains { $0.knownLeader == node.name }
     }
     if leaders.contains(where: world.isDisowned) { return true }
     if leaders.contains(where: isExcludedLeaderOfAnotherCluster) { return true }
