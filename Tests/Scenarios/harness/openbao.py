@@ -115,6 +115,8 @@ class Cluster:
         # Vault 2.0.1 deadlocks if it stops autopilot during a tick, as a restore may: StopAutopilot
         # holds the Raft backend's lock and waits for the tick, which needs it. One node needs none.
         self._autopilot_tick = "24h" if size == 1 else autopilot_tick
+        # The words before a node's command, such as those of `Hosts.prefix`.
+        self.prefix: tuple[str, ...] = ()
         self.root_token = ""
         self._unseal_key = ""
         self.reload_authorities()
@@ -390,7 +392,7 @@ class Cluster:
     def _launch(self, node: Node):
         with node.log.open("ab") as log:
             node.process = subprocess.Popen(
-                [self._program, "server", "-config", node.directory / "node.hcl"],
+                [*self.prefix, self._program, "server", "-config", node.directory / "node.hcl"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 start_new_session=True,
             )

@@ -12,9 +12,9 @@ from .redirector import Redirector
 class Watching:
     """`run` and the Consul that it asks, with one persistent connection to the run."""
 
-    def __init__(self, run: Redirector, consul: StandInConsul):
+    def __init__(self, run: Redirector, consul: StandInConsul, tls=None):
         self.run, self.consul = run, consul
-        self._connection = Connection(run.port, seconds=60)
+        self._connection = Connection(run.port, tls=tls, seconds=60)
 
     def close(self):
         self._connection.socket.close()

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from .background import repeating
 from .http import Connection, ProtocolError
 from .openbao import Cluster
+from .polling import wait_until
 
 
 class Count(NamedTuple):
@@ -52,6 +53,11 @@ class Writer:
 
         with concurrent.futures.ThreadPoolExecutor(500) as pool, repeating(start_call):
             yield
+
+    def wait_for_calls(self, number: int) -> None:
+        """Returns when this many more calls have started."""
+        goal = len(self._calls) + number
+        wait_until(f"{number} more writes", lambda: len(self._calls) >= goal)
 
     def count(self) -> Count:
         """Looks for each acknowledged key on the active node."""
