@@ -7,7 +7,7 @@ struct Opening {
   private static let tlsHandshakeRecord: UInt8 = 0x16
 
   let isTLS: Bool
-  let isProxied: Bool
+  let proxySignature: ProxySignature
   /// The same each time that this connection passes, if it goes round in a loop. Nil for plain
   /// HTTP, where unrelated clients begin with the same bytes.
   let fingerprint: Int?
@@ -15,14 +15,7 @@ struct Opening {
   init(_ bytes: Span<UInt8>) {
     let start = bytes.indices.prefix(Self.length).map { bytes[$0] }
     isTLS = start.first == Self.tlsHandshakeRecord
-    isProxied = ProxyHeaderParser.hasSignature(bytes)
-    if isTLS {
-      fingerprint = start.hashValue
-    } else if isProxied {
-      // Each hop adds a header with other ports, so all headers count as one.
-      fingerprint = 0
-    } else {
-      fingerprint = nil
-    }
+    proxySignature = ProxyHeaderParser.signature(in: bytes)
+    fingerprint = isTLS ? start.hashValue : nil
   }
 }

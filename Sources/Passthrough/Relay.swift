@@ -10,7 +10,7 @@ import Sys
 /// | phase | ends with | at its deadline |
 /// |---|---|---|
 /// | `proxyHeader` | the load balancer's header | closed |
-/// | `firstByte` | the client sends something | closed |
+/// | `firstByte` | the client sends something that is no PROXY header | closed |
 /// | `duplicate` | – | tries again; closed as a loop after `--handshake-timeout` |
 /// | `connecting` | the node accepts, or fails | tries the next address, or is held |
 /// | `held` | another route is published, or the client hangs up | connects again; closed after `--hold` |
@@ -48,6 +48,8 @@ final class Relay {
   private var streams: Streams?
   private var retirement = Retirement()
   private var isTLS = false
+  /// How many of the client's first bytes have arrived, while they might still be a PROXY header.
+  private var undecidedBytes = 0
   /// The start of the phase.
   private var since: MonotonicTime
   /// The node, as discovery lists it.
@@ -237,16 +239,38 @@ final class Relay {
       (client.socket.peek(into: &block), Opening(block.span))
     }
     if result == .wouldBlock { return }
-    guard case .bytes = result else { return close(.noData) }
+    guard case .bytes(let count) = result else { return close(.noData) }
+    switch opening.proxySignature {
+    case .present: return refuseProxyHeader()
+    case .undecided: return waitForMoreBytes(than: count)
+    case .absent: if undecidedBytes > 0 { try? client.socket.setReceiveLowWater(1) }
+    }
     if let key = opening.fingerprint {
       let hasPermit = context.shared.awaitingResponse.tryAcquire(key)
       guard hasPermit else { return waitAsDuplicate() }
       fingerprint = key
     }
-    if opening.isProxied { failure = .unexpectedProxyHeader }
-    // What follows a PROXY header is unknown, and the rules for TLS allow for both.
-    isTLS = opening.isTLS || opening.isProxied
+    isTLS = opening.isTLS
     follow(dialer.start())
+  }
+
+  /// A node that trusts our header would take the client's for ours, and so believe any address.
+  private func refuseProxyHeader() {
+    let reason = "an unexpected PROXY header, or the active node's address leads back to this port"
+    context.warn(
+      .proxyHeaderRefused, "passthrough connection refused",
+      ["reason": "\(reason)", "peer": "\(peerAddress)"])
+    failure = .unexpectedProxyHeader
+    close(.proxyHeader)
+  }
+
+  /// Polling is level-triggered, so the low-water mark keeps the unread bytes from waking the loop.
+  /// If it wakes without a new byte, the stream has ended, or has an urgent byte, which a peek does
+  /// not pass.
+  private func waitForMoreBytes(than count: Int) {
+    guard count > undecidedBytes else { return close(.proxyHeader) }
+    undecidedBytes = count
+    try? client.socket.setReceiveLowWater(count + 1)
   }
 
   private func waitAsDuplicate() {

@@ -21,7 +21,7 @@ package struct ProxyHeaderParser: Sendable {
   ///   little: at most 107 bytes of version 1, or 16 of version 2.
   package func parse(_ bytes: Span<UInt8>) -> ProxyParseResult {
     do throws(ProxyHeaderError) {
-      guard let version = try version(of: bytes) else {
+      guard let version = try Self.version(of: bytes) else {
         return .incomplete(needs: max(bytes.count + 1, bytesMin))
       }
       switch version {
@@ -37,9 +37,14 @@ package struct ProxyHeaderParser: Sendable {
     }
   }
 
-  /// Whether a stream begins like a header of either version.
-  package static func hasSignature(_ bytes: Span<UInt8>) -> Bool {
-    bytes.commonPrefix(with: "PROXY ") == 6 || bytes.commonPrefix(with: "\r\n\r\n\0") == 5
+  /// Whether a stream begins with the signature of either version. Vault's parser asks for no more:
+  /// it accepts any word that begins with `PROXY`.
+  package static func signature(in bytes: Span<UInt8>) -> ProxySignature {
+    do {
+      return try version(of: bytes) == nil ? .undecided : .present
+    } catch {
+      return .absent
+    }
   }
 
   /// The minimum length of a header in bytes: `PROXY UNKNOWN` with CRLF, or version 2 without
@@ -47,25 +52,33 @@ package struct ProxyHeaderParser: Sendable {
   private var bytesMin: Int { acceptsV1 ? lineBytesMin : fixedBytes }
 
   /// The version, recognised by the first bytes (§2.2); nil while there are too few.
-  private func version(of bytes: Span<UInt8>) throws(ProxyHeaderError) -> ProxyHeader.Version? {
+  private static func version(of bytes: Span<UInt8>) throws(ProxyHeaderError) -> ProxyHeader
+    .Version?
+  {
     if bytes.commonPrefix(with: "PROXY") == min(bytes.count, 5) {
       return bytes.count >= 5 ? .v1 : nil
     }
-    for index in 0..<min(bytes.count, signature.count) where bytes[index] != signature[index] {
+    for index in 0..<min(bytes.count, v2Signature.count) where bytes[index] != v2Signature[index] {
       throw unrecognisedSignature(bytes)
     }
-    return bytes.count >= signature.count ? .v2 : nil
+    return bytes.count >= v2Signature.count ? .v2 : nil
   }
 
   /// What the client sent instead of a PROXY header. This helps the operator to find the side that
   /// is misconfigured.
-  private func unrecognisedSignature(_ bytes: Span<UInt8>) -> ProxyHeaderError {
+  private static func unrecognisedSignature(_ bytes: Span<UInt8>) -> ProxyHeaderError {
     switch bytes[0] {
     case 0x16: .looksLikeTLS
     case UInt8(ascii: "A")...UInt8(ascii: "Z"): .looksLikeHTTP
     default: .notProxyHeader
     }
   }
+}
+
+package enum ProxySignature: Sendable {
+  case present, absent
+  /// The bytes so far are a prefix of a signature, like the `P` of `POST`.
+  case undecided
 }
 
 package enum ProxyParseResult: Equatable, Sendable {
@@ -173,7 +186,7 @@ package enum ProxyHeaderError: String, Error, Sendable, CaseIterable {
 }
 
 /// The signature at the start of version 2 (§2.2): `\r\n\r\n\0\r\nQUIT\n`.
-private let signature: InlineArray<12, UInt8> = [
+private let v2Signature: InlineArray<12, UInt8> = [
   0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A,
 ]
 

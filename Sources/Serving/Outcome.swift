@@ -28,7 +28,8 @@ package enum Outcome: String, CaseIterable, Sendable {
     case .served, .servedAgain: ""
     case .unexpectedProxyHeader:
       "they begin with a PROXY header; turn it off at the load balancer, or for a client port set "
-        + "--proxy-protocol and --proxy-protocol-from"
+        + "--proxy-protocol and --proxy-protocol-from. On the passthrough port, a node's address "
+        + "may also lead back to the redirector"
     case .missingProxyHeader:
       "they have no valid PROXY header; turn it on at the load balancer, in the version of "
         + "--proxy-protocol, or remove that option"
@@ -48,8 +49,8 @@ package enum Outcome: String, CaseIterable, Sendable {
       "they exceed a limit for one address; behind a load balancer, raise it or use --proxy-protocol"
     case .full: "the port is full or overloaded; raise --max-connections, or add redirectors"
     case .nodeClosed:
-      "the active node closes them without a byte; make --passthrough-proxy-protocol agree with "
-        + "proxy_protocol_behavior in Vault's listener"
+      "the active node closes them without a byte; if Vault's listener has no "
+        + "proxy_protocol_behavior, add it, or set --passthrough-proxy-protocol off"
     case .nodeUnreachable:
       "they do not reach the active node; check its address, the route and the firewall"
     }

@@ -47,8 +47,7 @@ struct ConfigurationCheckTests {
     ("\(tls) --tls-groups P-384", "groups: P-384"),
     (consul, "TLS: none, the port speaks plain HTTP"),
     (
-      "\(consul) --passthrough-listen 127.0.0.1:7 --passthrough-proxy-protocol v2 "
-        + "--passthrough-idle-timeout 90s",
+      "\(consul) --passthrough-listen 127.0.0.1:7 --passthrough-idle-timeout 90s",
       "passthrough: 127.0.0.1:7, PROXY header to Vault: v2, idle timeout 90s"
     ),
   ])
@@ -67,7 +66,10 @@ struct ConfigurationCheckTests {
     ("\(tls) --ticket-key-state {missing}/state", "--ticket-key-state: {missing}/state: "),
     ("--admin unix:{missing}/admin \(consul)", "--admin: cannot listen on "),
     ("--vault-addr https://a --vault-cacert {expiredCA}", "--vault-cacert: {expiredCA}: `CN=Old,"),
-    ("--passthrough-listen :0 \(consul)", "--passthrough-proxy-protocol: is off"),
+    (
+      "--passthrough-listen :0 --passthrough-proxy-protocol off \(consul)",
+      "--passthrough-proxy-protocol: is off"
+    ),
     ("--passthrough-proxy-protocol v2 \(consul)", "--passthrough-proxy-protocol: has no effect"),
     ("--passthrough-idle-timeout 5 \(consul)", "--passthrough-idle-timeout: has no effect"),
   ])

@@ -20,7 +20,7 @@ final class Redirector {
     let directory = URL(filePath: runner).deletingLastPathComponent().path
     var command = ["\(directory)/vault-redirector", "-v", "--log-format", "json"]
     command += ["--bind", "127.0.0.1", "--port", "0", "--admin", "127.0.0.1:0"]
-    command += ["--passthrough-listen", "127.0.0.1:0"]
+    command += ["--passthrough-listen", "127.0.0.1:0", "--passthrough-proxy-protocol", "off"]
     process = try Subprocess(command + options)
   }
 

@@ -118,6 +118,15 @@ private let unprobed = ClusterFinding(
     #expect([host["VERIFY_TARGET"], host["CLUSTER_ID"]] == [nil, nil])
   }
 
+  @Test(arguments: [
+    ("", nil), ("--passthrough-listen :8082", "v2"),
+    ("--passthrough-listen :8082 --passthrough-proxy-protocol off", "off"),
+  ])
+  func theHeaderForVaultIsWrittenSoThatARollbackKeepsIt(flags: String, value: String?) {
+    host.setUp("\(simplest) \(flags)")
+    #expect(host["PASSTHROUGH_PROXY_PROTOCOL"] == value)
+  }
+
   @Test func passthroughBecomesASocketUnitAndGoesAgain() {
     let relay = SystemdUnit.passthroughSocket
     host.setUp("\(simplest) --passthrough-listen 127.0.0.1:8082")

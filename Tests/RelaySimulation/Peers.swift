@@ -70,6 +70,8 @@ package final class RelayClient {
   var lastResponseAt: MonotonicTime?
   /// Since when its node has had a successor.
   var supersededAt: MonotonicTime?
+  /// Replaces the first bytes of its stream. A node knows it by them.
+  var opening: [UInt8] = []
   /// A slow reader leaves the response in the kernel's buffers.
   package var isReading = true
   /// The node that has got its first bytes.
@@ -88,6 +90,7 @@ package final class RelayClient {
 
   func requestByte(at offset: Int) -> UInt8 {
     switch offset {
+    case ..<opening.count: opening[offset]
     case 0: isTLS ? 0x16 : UInt8(ascii: "G")
     case 1, 2: UInt8(truncatingIfNeeded: number >> (8 * (offset - 1)))
     default: UInt8((offset + number) % 251)

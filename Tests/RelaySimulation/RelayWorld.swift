@@ -101,6 +101,13 @@ package final class RelayWorld {
     try settle()
   }
 
+  /// Sends these bytes at the start of the client's stream, or after those that it has sent so.
+  package func begin(_ client: RelayClient, with bytes: some Sequence<UInt8>) throws {
+    client.opening += bytes
+    client.wire.queued = client.opening.count
+    try settle()
+  }
+
   /// Connects, and sends a request.
   package func call(isTLS: Bool = false, delay: Duration = .zero) throws -> RelayClient {
     let client = try connect(isTLS: isTLS)
@@ -244,7 +251,8 @@ package final class RelayWorld {
     guard connection.client == nil else { return }
     connection.header += bytes.prefix(Wire.headerLength)
     guard connection.header.count >= Wire.headerLength else { return }
-    let number = Int(connection.header[1]) | Int(connection.header[2]) << 8
+    let opened = clients.first { $0.opening.starts(with: connection.header) }
+    let number = opened?.number ?? Int(connection.header[1]) | Int(connection.header[2]) << 8
     guard number < clients.count, clients[number].node == nil else {
       throw RelayViolation(Self.inOrderAndOnce, "a second connection begins as client \(number)")
     }

@@ -26,6 +26,7 @@ POD = DEPLOYMENT["spec"]["template"]
 OPTIONS = dict(word.partition("=")[::2] for word in CONTAINER["args"])
 PORTS = {port["name"]: port["containerPort"] for port in CONTAINER["ports"]}
 HELM_VALUES = yaml.safe_load(*handbook.blocks("fleet", "Kubernetes", "yaml"))
+PASSTHROUGH = yaml.safe_load(*handbook.blocks("fleet", "The CSI provider", "yaml"))
 # The address family, its type of DNS record, and the pods' addresses: ours, then Vault's.
 NETWORKS = {
     "ipv4": (socket.AF_INET, 1, ["192.0.2.30", "192.0.2.31", "192.0.2.32"]),
@@ -84,14 +85,14 @@ def test_a_pod_follows_a_failover_and_answers_its_probes(pods, container, certif
     address, vault = pods
     nodes = vault.values()
     run = container(
-        *CONTAINER["args"], port_from_environment=True, holds=True,
+        *CONTAINER["args"], *PASSTHROUGH["args"], port_from_environment=True, holds=True,
         mode=POD["spec"]["volumes"][0]["projected"]["defaultMode"])
     for listener in ("health", "admin", "passthrough"):
         run.wait_for_line(f"listener={listener}")
 
-    def get(port: str, path: str, **options):
+    def get(port: str | int, path: str, **options):
         # The kubelet connects to the pod's address, which is not 127.0.0.1.
-        with Connection(PORTS[port], address, **options) as connection:
+        with Connection(PORTS.get(port, port), address, **options) as connection:
             return connection.request("GET", path)
 
     def probe(name: str) -> int:
@@ -99,7 +100,8 @@ def test_a_pod_follows_a_failover_and_answers_its_probes(pods, container, certif
 
     with Connection(PORTS[CONTAINER["startupProbe"]["tcpSocket"]["port"]], address):
         pass
-    redirect, passthrough = (port["targetPort"] for port in PUBLIC["spec"]["ports"])
+    redirect, passthrough = (
+        port["targetPort"] for port in PUBLIC["spec"]["ports"] + PASSTHROUGH["ports"])
     for api_addr, active in vault.items():
         seen = len(run.lines)
         for node in nodes:

@@ -14,7 +14,7 @@ struct PassthroughOptions: ParsableArguments {
   var passthroughListen: TCPAddress?
 
   @Option("Version of the PROXY protocol header that gives Vault the client's address.")
-  var passthroughProxyProtocol = Word(value: Header.off)
+  var passthroughProxyProtocol = Word(value: Header.v2)
 
   @Option("Idle timeout of a relayed connection.")
   var passthroughIdleTimeout = TimeLimit(seconds: 3600)
@@ -38,8 +38,7 @@ extension PassthroughSettings {
   func warnings(hasClientCA: Bool) -> [String] {
     let address =
       "--passthrough-proxy-protocol: is off, so Vault sees this host's address for all passthrough "
-      + "clients, in its audit log and in CIDR restrictions; and if Vault trusts this host's PROXY "
-      + "header, a client can send its own, and so choose its address"
+      + "clients, in its audit log and in CIDR restrictions"
     let certificates =
       "--client-ca: does not apply to the passthrough port, where TLS ends at Vault"
     var warnings: [String] = []

@@ -68,7 +68,7 @@ struct HTTPExchange {
         case .failed(let error):
           context.counts.badRequests.add(error)
           peer.failure = input.withBytes { bytes in
-            if ProxyHeaderParser.hasSignature(bytes) { return .unexpectedProxyHeader }
+            if ProxyHeaderParser.signature(in: bytes) == .present { return .unexpectedProxyHeader }
             let isTLSHandshake = bytes[0] == 0x16
             return isTLSHandshake ? .unexpectedTLS : nil
           }

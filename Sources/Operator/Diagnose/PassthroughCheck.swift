@@ -55,7 +55,9 @@ struct PassthroughCheck: DiagnosticCheck {
       .fail(
         name, "\(address) does not accept the PROXY header",
         remedy: "in Vault's listener, set proxy_protocol_behavior = \"allow_authorized\", and add "
-          + "this host to proxy_protocol_authorized_addrs; then restart Vault, one node at a time")
+          + "this host to proxy_protocol_authorized_addrs; then restart Vault, one node at a time. "
+          + "Or set --passthrough-proxy-protocol off, and Vault sees this host's address for all "
+          + "passthrough clients")
     }
   }
 }

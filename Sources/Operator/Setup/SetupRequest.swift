@@ -77,6 +77,10 @@ struct SetupRequest {
         .ticketKeyState, "/run/vault-redirector/ticket-keys",
         "Clients resume their TLS sessions after a restart.")
     }
+    if given[.passthroughListen] != nil {
+      // An earlier release, after a rollback, has another default.
+      add(.passthroughProxyProtocol, "v2", "Vault sees the address of each passthrough client.")
+    }
 
     var probesNodes = given[.vaultAddr] != nil || given[.vaultSeed] != nil
     if !probesNodes {

@@ -76,12 +76,6 @@ def test_a_balancer_as_api_addr_names_the_issuer_once(binary, fake_node, command
     assert text.count("OIDC issuer") == 1, text
 
 
-def test_a_relay_without_a_header_warns_of_the_clients_own(binary):
-    words = ["--check-config", "--passthrough-listen", "127.0.0.1:0", "127.0.0.1:1"]
-    assert "choose its address" in output(binary, *words)
-    assert "choose its address" not in output(binary, *words, "--passthrough-proxy-protocol", "v2")
-
-
 def test_a_plain_seed_behind_tls_names_the_flags(binary, certificates, fake_node):
     node = fake_node(tls=False)
     node.leader = node.origin

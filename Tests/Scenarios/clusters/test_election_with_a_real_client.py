@@ -21,6 +21,7 @@ def test_a_write_succeeds_after_the_active_node_is_killed(
     old = cluster.wait_for_active()
     run = redirector(
         "--bind", "127.0.0.1", "--passthrough-listen", "127.0.0.1:0", "--hold", "120",
+        "--passthrough-proxy-protocol", "off",
         "-c", certificates.chain, "-k", certificates.key, "--vault-cacert", certificates.ca,
         *(f"--vault-addr={node.api}" for node in cluster.nodes), listeners=2)
     number = run.port if port == "redirect" else run.passthrough_port

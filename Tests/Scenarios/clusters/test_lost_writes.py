@@ -77,6 +77,8 @@ def start(redirector, certificates, agent):
     def start(*arguments, consul=agent.address):
         if "--verify-target" in arguments:
             arguments += ("--vault-cacert", certificates.ca)
+        if "--passthrough-listen" in arguments:
+            arguments += ("--passthrough-proxy-protocol", "off")
         return redirector(
             consul, "-S", "--target", "service", "--bind", "127.0.0.1", "--admin", "127.0.0.1:0",
             "-c", certificates.chain, "-k", certificates.key, *arguments, holds=True,

@@ -110,6 +110,7 @@ def issue(request, redirector, certificates, tmp_path):
         tls = ["-c", certificates.chain, "-k", certificates.key] if vault_scheme == "https" else []
         run = redirector(
             "--bind", "127.0.0.1", "--passthrough-listen", "127.0.0.1:0", "--vault-addr", address,
+            "--passthrough-proxy-protocol", "off",
             *tls, environment={"VAULT_CACERT": str(certificates.ca)}, listeners=2)
         run.wait_for_event("active_node_changed")
         number = {"redirect": run.port, "passthrough": run.passthrough_port}[port]

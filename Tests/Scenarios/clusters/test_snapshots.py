@@ -107,7 +107,8 @@ def site(cli, keys, redirector, certificates, tmp_path):
         run = redirector(
             "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key,
             "--vault-addr", cluster.nodes[0].api, "--vault-cacert", certificates.ca,
-            "--passthrough-listen", "127.0.0.1:0", holds=True, listeners=2)
+            "--passthrough-listen", "127.0.0.1:0", "--passthrough-proxy-protocol", "off",
+            holds=True, listeners=2)
         site.ports["the redirect port"] = run.port
         site.ports["the passthrough port"] = run.passthrough_port
         yield site

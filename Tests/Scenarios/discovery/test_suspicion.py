@@ -122,6 +122,7 @@ def start(redirector, fake_node, consul, certificates, stack):
         probes = [] if mode == "consul" else ["--probe-timeout", 120]
         run = redirector(
             "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--passthrough-listen", "127.0.0.1:0",
+            "--passthrough-proxy-protocol", "off",
             "--workers", 1, *discovery, *probes, *arguments, listeners=3, **options)
         run.wait_for_event("active_node_changed")
         if mode in ("direct", "verified"):

@@ -172,6 +172,8 @@ def start(redirector, node, certificates, other_ca, clock):
             words = ["--bind", "127.0.0.1", "--vault-addr", node.api, "--probe-timeout", "60"]
             for flag in ("--admin", "--health-listen", "--passthrough-listen"):
                 words += [flag, "127.0.0.1:0"]
+            if "--passthrough-proxy-protocol" not in options:
+                words += ["--passthrough-proxy-protocol", "off"]
             words += ["--vault-cacert", certificates.ca, "--workers", "2", *options]
             words += ["-c", certificates.chain, "-k", certificates.key] if tls else []
             run = redirector(*words, environment=clock.environment, listeners=4)

@@ -86,5 +86,4 @@ def test_the_secrets_have_what_the_pods_mount(shell, tmp_path):
         assert keys == set(get(f"secret/{secret['name']}")["data"])
     assert get("servicemonitor/vault-redirector")
     ports = get("service/vault-redirector")["spec"]["ports"]
-    assert {port["port"]: port["targetPort"] for port in ports} == {
-        443: "https", 8200: "passthrough"}
+    assert {port["port"]: port["targetPort"] for port in ports} == {443: "https"}

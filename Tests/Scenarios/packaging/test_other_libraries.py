@@ -69,6 +69,7 @@ def test_redirect_and_passthrough_follow_a_failover(
     run = redirector(
         "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key,
         "--passthrough-listen", "127.0.0.1:0", "--vault-cacert", certificates.ca,
+        "--passthrough-proxy-protocol", "off",
         "--vault-addr", ",".join(node.origin for node in nodes),
         "--probe-timeout", 60, "--probe-interval", 0.1, "--hold", 60, prefix=loader, listeners=2)
     for active, standby in (nodes, nodes[::-1]):

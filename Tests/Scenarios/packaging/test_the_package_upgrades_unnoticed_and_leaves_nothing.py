@@ -194,7 +194,8 @@ def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
 
 
 @pytest.mark.parametrize(
-    "options", [(), ("--passthrough-listen", ":8082")], ids=["redirect", "passthrough"])
+    "options", [(), ("--passthrough-listen", ":8082", "--passthrough-proxy-protocol", "off")],
+    ids=["redirect", "passthrough"])
 def test_set_up_keeps_the_sockets_after_an_upgrade_or_a_rollback(system, certificates, options):
     """A changed socket would drain the host, and automation may run set-up on all hosts at once."""
     old_package = os.environ["REDIRECTOR_OLD_PACKAGE"]

@@ -32,11 +32,16 @@ def node(tcp_node) -> TCPNode:
 
 @pytest.fixture
 def passthrough(redirector):
-    """Starts the binary in clear, with /metrics and a passthrough port; the test adds discovery."""
+    """Starts the binary in clear, with /metrics and a passthrough port; the test adds discovery.
+
+    The node gets no PROXY header unless the test names one.
+    """
 
     def start(*arguments, listen="127.0.0.1:0", **options):
         words = ["--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--passthrough-listen", listen]
         words += [] if "--workers" in arguments else ["--workers", 2]
+        if "--passthrough-proxy-protocol" not in arguments:
+            words += ["--passthrough-proxy-protocol", "off"]
         return redirector(*words, *arguments, **{"listeners": 3, **options})
 
     return start

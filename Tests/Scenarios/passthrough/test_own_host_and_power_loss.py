@@ -47,7 +47,7 @@ def test_node_on_the_interface_is_found_under_a_loopback_name(
         with Connection(run.passthrough_port, tls=named.client_context()) as client:
             assert client.request("GET", "/v1/sys/health").status == 200
 
-        relay = ("--passthrough-listen", ":8082")
+        relay = ("--passthrough-listen", ":8082", "--passthrough-proxy-protocol", "off")
         report = diagnose(binary, hosts, named, "--vault-seed", node.origin, *relay)
         assert report["status"] != "fail", report
         report = diagnose(binary, hosts, named, "--vault-addr", node.leader)
@@ -61,7 +61,7 @@ def test_diagnosis_fails_if_remote_clients_would_come_from_loopback(
     hosts.say("127.0.1.1")
     with StandInVault(named, host="127.0.1.1") as node:
         report = diagnose(binary, hosts, named, "--vault-addr", f"https://{NAME}:{node.port}",
-                          "--passthrough-listen", listen)
+                          "--passthrough-listen", listen, "--passthrough-proxy-protocol", "off")
     assert report["status"] == status and "/etc/hosts" in json.dumps(report), report
 
 

@@ -54,7 +54,9 @@ def test_client_ca_does_not_apply(relaying, node, connect, certificates, tmp_pat
 def test_options_come_from_variables(redirector, vault, certificates):
     run = redirector(
         "--bind", "127.0.0.1", "--vault-addr", vault.origin, "--vault-cacert", certificates.ca,
-        holds=True, listeners=2, environment={"VAULT_REDIRECTOR_PASSTHROUGH_LISTEN": "127.0.0.1:0"})
+        holds=True, listeners=2, environment={
+            "VAULT_REDIRECTOR_PASSTHROUGH_LISTEN": "127.0.0.1:0",
+            "VAULT_REDIRECTOR_PASSTHROUGH_PROXY_PROTOCOL": "off"})
     with Connection(run.passthrough_port, tls=certificates.client_context()) as client:
         assert client.request("GET", "/v1/sys/health").status == 200
 
@@ -67,7 +69,7 @@ def test_a_port_in_use_fails_the_start(command, consul, node):
 def test_diagnose_dials_the_node(diagnose, vault, certificates):
     words = ("--vault-addr", vault.origin, "--vault-cacert", certificates.ca)
     assert diagnose(*words) == (0, [])
-    code, [check] = diagnose(*LISTEN, *words)
+    code, [check] = diagnose(*LISTEN, "--passthrough-proxy-protocol", "off", *words)
     assert (code, check["status"]) == (0, "ok") and f"127.0.0.1:{vault.port}" in check["message"]
 
 
@@ -80,6 +82,6 @@ def test_diagnose_finds_a_node_that_refuses_connections(diagnose, consul, tcp_no
 
 def test_diagnose_finds_a_node_that_rejects_the_header(diagnose, vault, certificates):
     code, [check] = diagnose(
-        *LISTEN, "--passthrough-proxy-protocol", "v2", "--vault-addr", vault.origin,
-        "--vault-cacert", certificates.ca)
+        *LISTEN, "--vault-addr", vault.origin, "--vault-cacert", certificates.ca)
     assert (code, check["status"]) == (69, "fail") and "proxy_protocol_behavior" in check["remedy"]
+    assert "--passthrough-proxy-protocol off" in check["remedy"]

@@ -103,3 +103,11 @@ def test_a_header_alone_reaches_no_node(relaying, node, connect):
     connect(run, data=proxy.v2()).close()
     wait_for_passthrough_closes(run, no_data=1)
     assert node.is_untouched()
+
+
+def test_an_urgent_byte_does_not_hide_a_header(relaying, node, connect):
+    run = relaying(node, "--handshake-timeout", 600)
+    client = connect(run, data=b"P")
+    client.send(b"R", socket.MSG_OOB)
+    wait_for_passthrough_closes(run, proxy_header=1)
+    assert node.is_untouched()

@@ -12,14 +12,16 @@ import os
 import queue
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import threading
+import time
 import uuid
 
 import pytest
 
-from harness import agent, openbao, real, rights
+from harness import agent, openbao, proxy, real, rights
 from harness.authority import CLIENT, Authority
 from harness.handing import Handed, listening
 from harness.polling import wait_until
@@ -198,6 +200,62 @@ def test_curl_without_following_redirects(
     run = passthrough(*discovery, "--passthrough-proxy-protocol", version, holds=True)
     output(*curl(run.passthrough_port, "127.0.0.7"))
     assert_written(seen)
+
+
+@pytest.fixture
+def look_up(api, certificates):
+    """The status for a token that is bound to `cidr`, after `parts`; None if the port closes."""
+
+    def bound_to(cidr):
+        role = f"bound-{uuid.uuid4()}"
+        api("POST", f"auth/token/roles/{role}", {
+            "token_bound_cidrs": cidr, "allowed_policies": "app"})
+        token = api("POST", f"auth/token/create/{role}").body["auth"]["client_token"]
+
+        def call(port, *parts, source="127.0.0.1"):
+            with socket.create_connection(("127.0.0.1", port), 30, (source, 0)) as raw:
+                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                try:
+                    for part in parts:
+                        raw.sendall(part)
+                        time.sleep(0.01)  # Only makes it likely that the parts arrive apart.
+                    context = certificates.client_context()
+                    with context.wrap_socket(raw, server_hostname="localhost") as client:
+                        client.sendall(
+                            "GET /v1/auth/token/lookup-self HTTP/1.0\r\n"
+                            f"X-Vault-Token: {token}\r\n\r\n".encode())
+                        return int(client.recv(100).split()[1])
+                except (ConnectionError, ssl.SSLError):
+                    return None
+
+        return call
+
+    return bound_to
+
+
+@pytest.mark.vault
+@pytest.mark.parametrize("header", [proxy.v1(), proxy.v2()], ids=["v1", "v2"])
+@pytest.mark.parametrize("balancer", [b"", proxy.v2(source="198.51.100.7")], ids=["direct", "lb"])
+def test_a_client_cannot_choose_its_address(
+    passthrough, discovery, cluster, look_up, header, balancer
+):
+    inbound = ("--proxy-protocol", "v2", "--proxy-protocol-from", "127.0.0.1") if balancer else ()
+    port = passthrough(*discovery, *inbound, holds=True).passthrough_port
+    call = look_up("192.0.2.0/24")
+    assert call(cluster.nodes[0].port, header) == 200  # The node trusts this host's header.
+    assert call(port, balancer) == 403
+    for split in range(len(header)):
+        assert call(port, balancer + header[:split], header[split:]) is None, split
+
+
+@pytest.mark.vault
+def test_by_default_a_client_does_not_get_our_address(redirector, discovery, look_up):
+    run = redirector(
+        "--bind", "127.0.0.1", "--passthrough-listen", "127.0.0.1:0", *discovery, holds=True,
+        listeners=2)
+    call = look_up("127.0.0.1/32")
+    assert call(run.passthrough_port) == 200
+    assert call(run.passthrough_port, source="127.0.0.7") == 403
 
 
 @pytest.mark.vault

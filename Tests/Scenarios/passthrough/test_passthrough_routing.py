@@ -135,8 +135,12 @@ def forward(source, destination):
         destination.shutdown(socket.SHUT_RDWR)
 
 
-@pytest.mark.parametrize("version", ["off", "v2"])
-def test_a_loop_through_a_balancer_is_bounded(relaying, node, connect, version):
+@pytest.mark.parametrize("version, log_event, reason, connections", [
+    ("off", "passthrough_loop", "loop", 10),  # Of 32 slots.
+    ("v2", "proxy_header_refused", "proxy_header", 2)])
+def test_a_loop_through_a_balancer_is_bounded(
+    relaying, node, connect, version, log_event, reason, connections
+):
     run = relaying(
         node, "--max-connections", 64, "--handshake-timeout", "300ms",
         "--passthrough-proxy-protocol", version)
@@ -150,10 +154,10 @@ def test_a_loop_through_a_balancer_is_bounded(relaying, node, connect, version):
 
     threading.Thread(target=balance, daemon=True).start()
     assert is_dropped(connect(run, data=HELLO))
-    run.wait_for_line(event("passthrough_loop", node.address))
+    run.wait_for_line(event(log_event, "back to"))
     metrics = scrape(run)
-    assert metrics("passthrough_connections_closed_total", reason="loop") == 1
-    assert metrics("passthrough_connections_total") <= 10  # Of 32 slots.
+    assert metrics("passthrough_connections_closed_total", reason=reason) == 1
+    assert metrics("passthrough_connections_total") <= connections
 
 
 def test_slow_plain_requests_for_one_path_are_no_loop(relaying, tcp_node, connect):
@@ -168,15 +172,16 @@ def test_slow_plain_requests_for_one_path_are_no_loop(relaying, tcp_node, connec
 
 
 def test_socket_activation(redirector, consul, node, connect):
+    words = ("-I", *HOLD, "--passthrough-proxy-protocol", "off", consul.address)
     consul.set([node.entry()])
     with Handed(("http", listening()), ("passthrough", listening())) as handed:
         address = handed.sockets[1].getsockname()
-        first = redirector("-I", *HOLD, consul.address, listeners=2, **handed.options)
+        first = redirector(*words, listeners=2, **handed.options)
         assert first.passthrough_port == address[1]
         with connect(first) as client:
             node.serve(client)
         assert first.stop() == 0
         # The socket's backlog keeps this client for the next process.
         client = connect(first)
-        redirector("-I", *HOLD, consul.address, listeners=2, **handed.options)
+        redirector(*words, listeners=2, **handed.options)
         node.serve(client)

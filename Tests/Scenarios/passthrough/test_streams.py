@@ -216,7 +216,7 @@ class Rig:
         self.run = redirector(
             "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "--passthrough-listen", "127.0.0.1:0",
             "--workers", 2, "--hold", 60, "--probe-timeout", 60, "--linger-timeout", 60,
-            "--access-log", "--log-format", "json",
+            "--access-log", "--log-format", "json", "--passthrough-proxy-protocol", "off",
             *(f"--vault-addr={origin}" for origin in self._origins), listeners=3)
         self._port = next(each.port for each in self.run.listeners if each.name == "passthrough")
         self.scrape = stack.enter_context(Scraper(self.run))

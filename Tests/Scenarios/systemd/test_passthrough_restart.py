@@ -35,6 +35,7 @@ def systemd(binary, certificates, tmp_path):
         systemd.install("vault-redirector.socket")
         systemd.install(SOCKET)
         systemd.add((FILES / "socket.conf").read_text())
+        systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_PASSTHROUGH_PROXY_PROTOCOL=off\n")
         yield systemd
         print(systemd.journal())
 

@@ -27,6 +27,7 @@ VAULT_UNIT = """[Service]
 ExecStart=/bin/sleep infinity
 ExecStop=/bin/sh -c 'echo stopping >/run/own-stop; exit 1'
 """
+RELAY = "--passthrough-listen 127.0.0.1:8082 --passthrough-proxy-protocol off"
 
 
 @pytest.fixture
@@ -334,7 +335,8 @@ def test_bind_means_what_it_means_to_the_daemon(host, vault, addresses):
 @rights.IPV6.mark
 def test_both_ports_take_both_families_despite_bindv6only(host, vault, certificates):
     pathlib.Path("/proc/sys/net/ipv6/bindv6only").write_text("1")  # In the container's network.
-    on_all_addresses = command(vault).replace("--bind 127.0.0.1", "--passthrough-listen :8082")
+    on_all_addresses = command(vault).replace(
+        "--bind 127.0.0.1", "--passthrough-listen :8082 --passthrough-proxy-protocol off")
     text, _ = shell(host, on_all_addresses)  # The diagnosis objects to a node on loopback.
     assert text.splitlines()[-1].startswith("changed"), text
     for address in ("127.0.0.1", "::1"):
@@ -379,7 +381,7 @@ def test_shared_certificate_with_the_passthrough_port_is_a_warning(host, tmp_pat
     with StandInVault(types.SimpleNamespace(chain=pair.certificate, key=pair.key)) as vault:
         vault.leader = vault.origin
         text, code = shell(host, "VAULT_TLS_SERVER_NAME=vault.example.com "
-                           + command(vault, "--passthrough-listen 127.0.0.1:8082"))
+                           + command(vault, RELAY))
     assert code == 0 and "clients need the passthrough port" in text, text
 
 
@@ -388,7 +390,7 @@ def test_shared_certificate_with_the_passthrough_port_is_a_warning(host, tmp_pat
     # One command queues two jobs too, and systemd often begins the first before it has the second.
     f"vault-redirector.socket; systemctl restart {UNIT}"])
 def test_restart_of_service_and_sockets_keeps_every_port(host, vault, certificates, units):
-    assert set_up(host, vault, "--port 8443 --passthrough-listen 127.0.0.1:8082")[1] == 0
+    assert set_up(host, vault, f"--port 8443 {RELAY}")[1] == 0
     # systemd refuses the socket's own start while the service runs, and reports that.
     shell(host, f"systemctl restart {units}")
     wait_until("the start", lambda: host.show("ActiveState") == ["active"])
@@ -475,8 +477,15 @@ def test_port_of_a_hand_written_socket_is_refused(host, vault, certificates):
     assert serves(host, certificates, 8443)
 
 
+def test_a_node_that_takes_no_proxy_header_gets_both_remedies(host, vault):
+    text, code = set_up(host, vault, "--passthrough-listen 127.0.0.1:8082")
+    assert code == 69 and "proxy_protocol_behavior" in text, text
+    assert "--passthrough-proxy-protocol off" in text, text
+    assert set_up(host, vault, RELAY)[1] == 0
+
+
 def test_rollback_reopens_the_passthrough_port_that_was_to_be_removed(host, vault, certificates):
-    assert set_up(host, vault, "--passthrough-listen 127.0.0.1:8082")[1] == 0
+    assert set_up(host, vault, RELAY)[1] == 0
     text, code = set_up(host, vault, "--health-listen :80")
     assert code == 71 and "rolled back" in text, text
     host.port = 8082

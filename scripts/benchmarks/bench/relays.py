@@ -75,6 +75,7 @@ class Ours(Relay):
             *servers.WITHOUT_CAPABILITIES, self.binary, "--workers", 1,
             "--bind", "127.0.0.1", "-P", self.plain_port,
             "--passthrough-listen", f"{self.host}:{self.port}",
+            "--passthrough-proxy-protocol", "off",
             "--vault-addr", self.setting.target]]
 
 

@@ -44,7 +44,6 @@ spec:
             - --vault-seed=https://vault-internal.vault.svc.cluster.local:8200
             - --vault-cacert=/etc/vault-redirector/ca.crt
             # Without a host, these listen on both IPv4 and IPv6.
-            - --passthrough-listen=:8082
             - --health-listen=:8081
             - --admin=:9090
             - --admin-allow-remote
@@ -57,7 +56,6 @@ spec:
             - --workers=2
           ports:
             - {name: https, containerPort: 8080}
-            - {name: passthrough, containerPort: 8082}
             - {name: health, containerPort: 8081}
             - {name: admin, containerPort: 9090}
           startupProbe:
@@ -73,7 +71,7 @@ spec:
             timeoutSeconds: 5
           resources:
             requests: {cpu: 100m, memory: 512Mi}
-            # Sets the default --max-connections: 932, or 2,205 without the passthrough port.
+            # Sets the default --max-connections: 2,205, or 932 with a passthrough port.
             limits: {memory: 512Mi}
           securityContext:
             readOnlyRootFilesystem: true
@@ -102,7 +100,6 @@ spec:
   selector: {app.kubernetes.io/name: vault-redirector}
   ports:
     - {name: https, port: 443, targetPort: https}
-    - {name: passthrough, port: 8200, targetPort: passthrough}
 ---
 # A service of its own, so that making the other one a load balancer does not publish the metrics.
 apiVersion: v1
