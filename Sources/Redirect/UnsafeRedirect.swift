@@ -8,6 +8,7 @@ package import Sys
 package enum UnsafeRedirect: String, CaseIterable, Sendable {
   /// Vault Agent and Vault Proxy replace the body of a relayed request with `null` on the second
   /// hop. Vault then applies its defaults: `token create -policy=app` returns a root token.
+  /// OpenBao's keep the body, but nothing in a request distinguishes them reliably.
   case agentBody = "agent_body"
   /// The Go client reads the snapshot from the 307, which has no body (vault#15258).
   case snapshotSave = "snapshot_save"
@@ -38,8 +39,8 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       """
       vault-redirector refused this request, and nothing has reached Vault: Vault Agent and Vault \
       Proxy lose the request body when they follow a redirect, so Vault would ignore your \
-      parameters. Send writes to the redirector without the agent, or set the agent's \
-      vault.address to a Vault node or a TCP load balancer.
+      parameters, and OpenBao's look the same. Set the agent's vault.address to the passthrough \
+      port or to a node, or send writes without the agent.
       """
     case .snapshotSave:
       """
@@ -99,10 +100,6 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
         || bytes.hasPrefix(agent, "Vault Proxy API Proxy/")
     else { return false }
     let text = String(decoding: agent.prefix(256).map { bytes[$0] }, as: UTF8.self)
-    // OpenBao's agent and proxy keep the body, but send the same name. Only the version differs:
-    // 2.6 is the oldest OpenBao known to be correct, and Vault has not reached that number.
-    let version = text.drop { $0 != "/" }.dropFirst().split(separator: ".").prefix(2)
-    guard version.map({ Int($0) ?? 0 }).lexicographicallyPrecedes([2, 6]) else { return false }
     // A token is renewed even without its body, which has only the advisory `increment`.
     if bytes.hasSuffix(head.target.path, "/auth/token/renew-self") { return false }
     // The cache renews leases itself, correctly, and names no caller. The path must be checked too,

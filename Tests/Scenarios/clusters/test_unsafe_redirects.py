@@ -103,7 +103,7 @@ def post_without_user_agent(address, path, body, token):
 
 
 @pytest.mark.parametrize("name, mode", RELAYS)
-def test_a_relayed_write_arrives_whole_or_is_refused(run, relay, cli, api, cluster, name, mode):
+def test_a_relayed_write_is_refused(run, relay, cli, api, cluster, name, mode):
     def accessors():
         return set(api("LIST", "auth/token/accessors").body["data"]["keys"])
 
@@ -121,16 +121,11 @@ def test_a_relayed_write_arrives_whole_or_is_refused(run, relay, cli, api, clust
 
     tokens = [(each["policies"], each["creation_ttl"]) for each in created]
     logs_in = api("POST", "auth/userpass/login/u", {"password": "new"}).status == 200
-    if name == "bao":
-        assert (tokens, logs_in) == (2 * [(["app", "default"], 300)], True)
-        assert (token.returncode, nameless.status, password.returncode) == (0, 200, 0)
-        assert not refusals(run)
-    else:
-        assert (tokens, logs_in) == ([], False)
-        assert token.returncode and OURS in token.stderr
-        assert password.returncode and OURS in password.stderr
-        assert nameless.status == 421
-        assert refusals(run) == {"agent_body": 3}
+    assert (tokens, logs_in) == ([], False)
+    assert token.returncode and OURS in token.stderr and "passthrough port" in token.stderr
+    assert password.returncode and OURS in password.stderr
+    assert nameless.status == 421
+    assert refusals(run) == {"agent_body": 3}
 
 
 @pytest.mark.parametrize("name, mode", RELAYS)
