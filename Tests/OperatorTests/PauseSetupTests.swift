@@ -5,7 +5,8 @@ import Testing
 
 @Suite struct PauseSetupTests {
   let host = FakeHost()
-  let pause = ["ExecStop=", "ExecStop=-vault-redirector-pause a:9090 [::1]:7"]
+  let reset = "ExecStop="
+  let pause = "ExecStop=-vault-redirector-pause a:9090 [::1]:7"
 
   private func dropIn(of unit: String = "vault.service") -> String {
     "\(host.layout.unitDirectory)/\(unit).d/pause-redirectors.conf"
@@ -36,7 +37,7 @@ import Testing
       """
     #expect(
       stopLines(["vault.service": unit, "override.conf": "[Service]\r\nExecStop=-/b %n\r\n"])
-        == pause + ["ExecStop=/bin/kill  -INT $MAINPID", "ExecStop=-/b %n"])
+        == [reset, pause, "ExecStop=/bin/kill  -INT $MAINPID", "ExecStop=-/b %n"])
   }
 
   @Test func commandsThatWereResetOrComeLaterAreNotRepeated() {
@@ -44,7 +45,23 @@ import Testing
       "vault.service": "[Service]\nExecStop=/a", "10.conf": "[Service]\nExecStop=",
       "z.conf": "[Service]\nExecStop=/z",
     ])
-    #expect(lines == pause)
+    #expect(lines == [pause])
+  }
+
+  @Test func aUnitWithoutStopCommandsIsNotReset() {
+    #expect(stopLines(["vault.service": "[Service]\nExecStopPost=/a"]) == [pause])
+  }
+
+  @Test func anEarlierPauseIsReplaced() {
+    let earlier = "[Service]\nExecStop=-/usr/local/bin/vault-redirector-pause old:9090"
+    #expect(stopLines(["vault.service": "", "10.conf": earlier]) == [reset, pause])
+  }
+
+  @Test func theResetGoesWithTheUnitsLastCommand() {
+    #expect(
+      stopLines(["vault.service": "[Service]\nExecStop=/a"]) == [reset, pause, "ExecStop=/a"])
+    let written = host.lines(in: dropIn()).joined(separator: "\n")
+    #expect(stopLines(["vault.service": "", "pause-redirectors.conf": written]) == [pause])
   }
 
   @Test func aLaterResetIsRefused() {
@@ -53,7 +70,7 @@ import Testing
   }
 
   @Test func itGoesWithTheFlag() {
-    #expect(stopLines([:]) == pause)
+    #expect(stopLines([:]) == [pause])
     host.setUp(simplest)
     #expect(host[file: dropIn()] == nil)
   }

@@ -3,7 +3,8 @@ import Configuration
 /// The drop-in with which Vault's unit pauses the redirectors before it stops.
 ///
 /// systemd appends a drop-in's `ExecStop=` to the unit's own, and ends the list at a command that
-/// fails. So the drop-in resets the list, and repeats the unit's commands after its own.
+/// fails. So if a command would run before the pause, the drop-in resets the list, and repeats the
+/// unit's commands after its own. It resets no empty list, which would hide a command added later.
 struct PauseDropIn {
   static let fileName = "pause-redirectors.conf"
   static let program = "vault-redirector-pause"
@@ -28,6 +29,7 @@ struct PauseDropIn {
             + "that it sorts before \(Self.fileName), and run `systemctl daemon-reload`")
       }
     }
+    let resetsList = !ownCommands.isEmpty
     ownCommands.removeAll { $0.contains(Self.program) }
 
     var lines = [
@@ -39,9 +41,9 @@ struct PauseDropIn {
       "[Service]",
       "# Before the active node stops, the redirectors hold new clients. With the minus, not even a",
       "# missing command fails the stop.",
-      "ExecStop=",
-      "ExecStop=-\(Self.program) \(redirectors.joined(separator: " "))",
     ]
+    if resetsList { lines.append("ExecStop=") }
+    lines.append("ExecStop=-\(Self.program) \(redirectors.joined(separator: " "))")
     if !ownCommands.isEmpty { lines.append("# The unit's own commands.") }
     lines += ownCommands.map { "ExecStop=" + $0 }
     file = ManagedFile(path, lines: lines, affects: .nothing)

@@ -355,6 +355,18 @@ def test_stop_command_that_awaits_a_reload_follows_the_pause(host, vault):
     assert "/bin/echo new" in host.run("systemctl", "show", "--property=ExecStop", "vault")
 
 
+def test_stop_command_that_is_added_after_set_up_runs(host, vault):
+    unit = "/etc/systemd/system/vault.service"
+    host.run("sh", "-ec", f"""
+        printf '[Service]\\nExecStart=sleep infinity\\n' >{unit}; systemctl daemon-reload""")
+    assert set_up(host, vault, "--pause 127.0.0.1")[1] == 0
+    host.run("sh", "-ec", f"""
+        echo 'ExecStop=touch /run/own-stop' >>{unit}
+        systemctl daemon-reload; systemctl start vault; systemctl stop vault
+        test -e /run/own-stop""")
+    host.wait_for_event("pause_started")
+
+
 def test_wrong_scheme_or_token_is_no_vault_that_is_down(host):
     with StandInVault(None, status=400) as node:
         node.body = b"Client sent an HTTP request to an HTTPS server."  # Go's response.
