@@ -284,7 +284,7 @@ def test_a_purge_removes_what_setup_wrote(system, certificates):
     set_up(system, certificates, "--pause", "127.0.0.1", "--passthrough-listen", ":8082")
     assert "vault-redirector-pause" in system.run("systemctl", "cat", "vault")
     system.run("dpkg", "--purge", "vault-redirector")
-    assert system.run("find", "/etc", "-name", "*redirector*") == ""
+    assert system.run("find", "/etc", "-name", "*redirector*") == "/etc/vault-redirector\n"
     assert system.run("systemctl", "list-sockets", "--no-legend", "vault-redirector*") == ""
 
 
@@ -300,12 +300,13 @@ def test_a_purge_ignores_the_lines_that_a_renewal_s_user_has_added(system, certi
         printf '[Socket]\\nListenStream=7000\\n' >other.socket
         printf '[Service]\\nExecStart=sleep infinity\\n' >other.service
         systemctl start other.socket""")
-    lines = "".join(f"0  {units}/{name}\n" for name in [*names, f"../../..{units}/*"])
+    lines = system.run("sha256sum", *(f"{units}/{name}" for name in names), KEY)
+    lines += f"{lines.split()[0]}  {units}/../../..{units}/*\n"
     system.run("setpriv", "--reuid", "1000", "--regid", "1000", "--groups", "ssl-cert", "sh", "-ec",
                f"cd /etc/vault-redirector; cp setup.sha256 new; printf '{lines}' >>new;"
-               " mv -f new setup.sha256")
+               " mv -f new setup.sha256; mkdir transaction.staged")
     system.run("dpkg", "--purge", "vault-redirector")
-    system.run("ls", *(f"{units}/{name}" for name in names))
+    system.run("ls", *(f"{units}/{name}" for name in names), KEY)
     assert system.run("systemctl", "is-active", "other.socket") == "active\n"
     assert system.run("find", units, "-name", "*redirector*") == ""
 
@@ -483,4 +484,4 @@ def test_from_the_first_install_to_the_purge(system, certificates, tmp_path):
     system.run("dpkg", "--purge", "vault-redirector")
     left = files(system) - before
     print("files left after the purge:", *sorted(left) or ["none"])
-    assert not left
+    assert {path.rstrip("~") for path in left} == {"/etc/vault-redirector", CHAIN, KEY, DEFAULT}

@@ -44,6 +44,19 @@ find etc usr/lib/systemd usr/lib/tmpfiles.d usr/share/doc/%{name}/examples -type
   -e 's/ssl-cert/%{key_group}/g' -e 's,/etc/default/,/etc/sysconfig/,g' {} +
 
 %pre
+# rpm overwrites a file that belongs to no package, such as the Python program's unit. The Debian
+# package's preinst does the same as this, and explains the exceptions.
+unit=/usr/lib/systemd/system/%{name}.service
+copy=/etc/systemd/system/%{name}.service
+is_ours() {
+  grep -qx 'Description=Redirects Vault clients to the active node' $unit &&
+    grep -q '^ExecStart=/usr/bin/' $unit
+}
+is_overridden() { [ -e $copy ] && [ "$(realpath $copy)" != "$(realpath $unit)" ]; }
+if [ "$1" = 1 ] && [ -f $unit ] && ! is_ours && ! is_overridden; then
+  mkdir -p /etc/systemd/system && cp -p $unit $copy.new~ && mv -f $copy.new~ $copy || exit 1
+  echo "%{name}: copied your $unit to $copy; %{name}-setup now needs --force"
+fi
 groupadd --system --force %{key_group}
 
 # Installing enables nothing: a certificate must be there first.
