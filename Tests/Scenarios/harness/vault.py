@@ -12,6 +12,7 @@ import threading
 import time
 
 from .certs import Certificates
+from .proxy import SIGNATURE
 
 
 def health(status: int, cluster_id: str | None = None) -> dict:
@@ -51,6 +52,9 @@ class StandInVault:
     requests for /v1/sys/ wait for it; `blocked_probes` counts them. Without `has_ha`, it is like a
     dev server. With a `routed_host`, it is behind an ingress that has no route for any other Host.
 
+    With `accepts_proxy`, a connection may begin with a PROXY v2 header for IPv4. `proxy_sources` are
+    the clients' addresses in those headers.
+
     With a `pool`, it is a round-robin load balancer: each connection is served by the next node,
     and ends when that node has left the pool.
 
@@ -76,6 +80,8 @@ class StandInVault:
         self.has_ha = True
         self.storage_type = "raft"
         self.seal_status_requests = 0
+        self.accepts_proxy = False
+        self.proxy_sources: list[str] = []
         self.routed_host: str | None = None
         self.pool: list[StandInVault] = []
         self._turns = itertools.count()
@@ -138,6 +144,14 @@ class _Server(socketserver.ThreadingTCPServer):
                 self.process_request(*self.get_request())
 
     def finish_request(self, request, client_address):
+        if self.vault.accepts_proxy and request.recv(1, socket.MSG_PEEK) == SIGNATURE[:1]:
+            length = int.from_bytes(request.recv(16, socket.MSG_WAITALL)[14:])
+            addresses = request.recv(length, socket.MSG_WAITALL)
+            self.vault.proxy_sources.append(socket.inet_ntoa(addresses[:4]))
+            # Go's response to plain HTTP tells the diagnosis that the header was accepted.
+            if self.context and request.recv(1, socket.MSG_PEEK) == b"G":
+                request.recv(4096)
+                return request.sendall(b"HTTP/1.0 400 Bad Request\r\n\r\n")
         if not self.context:
             self.vault.connections += 1
             return super().finish_request(request, client_address)

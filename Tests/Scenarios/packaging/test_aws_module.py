@@ -94,7 +94,7 @@ def rules_for(listeners: list[int], targets: list[int]) -> set[tuple]:
         *(("targets", "from", port, "balancer") for port in targets)}
 
 
-def assert_load_balancer(moto: Moto, check: tuple[str, str], proxy: bool):
+def assert_load_balancer(moto: Moto, check: tuple[str, str], proxy: bool, ports: dict[int, int]):
     (balancer,) = moto.call("elbv2", "describe_load_balancers")["LoadBalancers"]
     arn = {"LoadBalancerArn": balancer["LoadBalancerArn"]}
     assert (balancer["Type"], balancer["Scheme"]) == ("network", "internal")
@@ -106,7 +106,7 @@ def assert_load_balancer(moto: Moto, check: tuple[str, str], proxy: bool):
         (each["Protocol"], each["Port"], targets[action["TargetGroupArn"]]["Port"])
         for each in moto.call("elbv2", "describe_listeners", **arn)["Listeners"]
         for action in each["DefaultActions"]
-    } == {("TCP", 443, 8080), ("TCP", 8200, 8082)}
+    } == {("TCP", *pair) for pair in ports.items()}
     for arn, target in targets.items():
         if target["TargetGroupName"] == "own":
             continue
@@ -152,9 +152,8 @@ def test_example_creates_a_group(moto, tmp_path):
     tofu.run("validate")
     set_variables(tofu, moto)
     tofu.run("apply", "-auto-approve")
-    assert_load_balancer(moto, ("HTTP", "8081"), proxy=False)
-    assert rules(moto) == {
-        ("targets", "to", "all", "0.0.0.0/0"), *rules_for([443, 8200], [8080, 8081, 8082])}
+    assert_load_balancer(moto, ("HTTP", "8081"), proxy=False, ports={443: 8080})
+    assert rules(moto) == {("targets", "to", "all", "0.0.0.0/0"), *rules_for([443], [8080, 8081])}
     template = launch_template(moto)
     assert template["MetadataOptions"]["HttpTokens"] == "required"
     assert template["BlockDeviceMappings"][0]["Ebs"]["Encrypted"] is True
@@ -169,12 +168,14 @@ def test_example_creates_a_group(moto, tmp_path):
 def test_manual_attaches_to_a_group_unless_it_uses_elb_checks(moto, tmp_path):
     tofu = Tofu(tmp_path, moto, "user")
     module, lifecycle = handbook.blocks("aws", language="hcl")
-    configuration = re.sub(r'(source *= )".*"', r'\1"../"', module) + VAULT_NODES
+    assert "passthrough" not in module
+    with_passthrough = r'\1"../"\n  passthrough = true'
+    configuration = re.sub(r'(source *= )".*"', with_passthrough, module) + VAULT_NODES
     main = tofu.directory / "main.tf"
     main.write_text(configuration.replace("# LIFECYCLE", lifecycle))
     set_variables(tofu.init(), moto)
     tofu.run("apply", "-auto-approve")
-    assert_load_balancer(moto, ("HTTPS", "8080"), proxy=True)
+    assert_load_balancer(moto, ("HTTPS", "8080"), proxy=True, ports={443: 8080, 8200: 8082})
     assert rules(moto) == rules_for([443, 8200], [8080, 8082])
     outputs = json.loads(tofu.run("output", "-json", "module"))
     assert f'_PROXY_PROTOCOL_FROM="{",".join(moto.cidrs)}"' in outputs["user_data"]

@@ -77,6 +77,7 @@ class Instance:
         self.vault = stack.enter_context(StandInVault(self.certificates, host=NODE))
         self.vault.leader = self.vault.origin
         self.vault.cluster_id = "blue"
+        self.vault.accepts_proxy = True
         self.files = directory / "files"
         self.files.mkdir()
         self._server = stack.enter_context(http.server.HTTPServer(
@@ -210,18 +211,35 @@ def test_an_instance_that_boots_before_vault_pins_it_later(tmp_path):
         instance.assert_redirects()
 
 
-def test_consul_without_a_ca_for_vault_is_not_verified(tmp_path):
-    """The node's certificate is from a CA that the instance does not know."""
+@pytest.mark.parametrize(
+    "pin", [{}, {"VAULT_REDIRECTOR_CLUSTER_ID": "blue"}], ids=["found", "given"])
+def test_consul_s_nodes_are_probed_with_the_system_s_cas(tmp_path, pin):
     with contextlib.ExitStack() as stack:
         instance = Instance(stack, tmp_path)
+        instance.type(
+            "cp /srv/moto.pem /usr/local/share/ca-certificates/nodes.crt; update-ca-certificates")
         consul = stack.enter_context(StandInConsul())
         consul.set([entry(NODE, address=NODE, port=instance.vault.port)])
         instance.render(
             pathlib.Path(PACKAGE), new_group=instance.moto.new_group(), vault_ca_pem="",
-            settings={"CONSUL_HTTP_ADDR": consul.address, "VAULT_REDIRECTOR_HTTPS": "true"})
+            settings={"CONSUL_HTTP_ADDR": consul.address, "VAULT_REDIRECTOR_HTTPS": "true"} | pin)
         instance.type("./user-data")
-        response = instance.get(8080, "/v1/a")
-        assert response["Location"] == f"https://{NODE}:{instance.vault.port}/v1/a"
+        settings = instance.type("cat /etc/default/vault-redirector").splitlines()
+        assert "VAULT_REDIRECTOR_VERIFY_TARGET=true" in settings
+        assert "VAULT_REDIRECTOR_CLUSTER_ID=blue" in settings
+        instance.assert_redirects()
+
+
+def test_a_setting_turns_the_header_off_for_a_vault_that_is_not_prepared(tmp_path):
+    with contextlib.ExitStack() as stack:
+        instance = Instance(stack, tmp_path)
+        instance.vault.accepts_proxy = False
+        instance.render(
+            pathlib.Path(PACKAGE), new_group=instance.moto.new_group(),
+            settings={"VAULT_REDIRECTOR_VAULT_SEED": instance.vault.origin,
+                      "VAULT_REDIRECTOR_PASSTHROUGH_PROXY_PROTOCOL": "off"})
+        instance.type("./user-data")
+        assert instance.get(8082, "/v1/sys/health").status == 200
 
 
 @pytest.fixture(scope="module", params=["deb-existing-group", "rpm-new-group"])
@@ -269,6 +287,11 @@ def test_serves_redirects_passthrough_and_health(booted):
     assert booted.type(
         "systemctl is-enabled vault-redirector{.service,.socket,-passthrough.socket}"
     ).split() == 3 * ["enabled"]
+
+
+def test_vault_gets_the_address_of_a_relayed_client(booted):
+    assert booted.get(8082, "/v1/sys/health").status == 200
+    assert ("192.0.2.7" if booted.has_proxy else BALANCER) in booted.vault.proxy_sources
 
 
 def test_sandbox_is_intact_and_settings_stay_text(booted):

@@ -4,6 +4,8 @@
 set -euo pipefail
 umask 077
 PATH=$PATH:/snap/bin
+# With Consul, a pin is refused without the probes, which set-up adds after the first secret.
+unset VAULT_REDIRECTOR_CLUSTER_ID
 file=/etc/vault-redirector/secret.pem
 trap 'rm -f $file.new' EXIT
 keep() { echo "<3>secret not installed: $*; $file is unchanged" >&2; exit 1; }

@@ -1,7 +1,4 @@
 locals {
-  # With Consul, set-up verifies the target, which fails if nothing names the nodes' CA.
-  has_vault_ca = var.vault_ca_pem != "" || anytrue([for name in keys(var.settings) : can(regex("(VAULT|BAO)_CA(CERT|PATH)$", name))])
-  uses_consul  = !anytrue([for name in keys(var.settings) : can(regex("^VAULT_REDIRECTOR_VAULT_(SEED|ADDR)$", name))])
   settings = merge(
     {
       VAULT_REDIRECTOR_CERT_PATH = "/etc/vault-redirector/secret.pem"
@@ -13,7 +10,6 @@ locals {
       VAULT_REDIRECTOR_PROXY_PROTOCOL_FROM = join(",", data.aws_subnet.balancer[*].cidr_block)
     } : {},
     var.vault_ca_pem == "" ? {} : { VAULT_CACERT = "/etc/vault-redirector/aws-ca.pem" },
-    local.uses_consul ? { VAULT_REDIRECTOR_VERIFY_TARGET = tostring(local.has_vault_ca) } : {},
     var.settings,
   )
   inputs = {

@@ -33,7 +33,7 @@ variable "internal" {
 }
 
 variable "passthrough" {
-  description = "Whether to serve the passthrough port on 8200, besides redirects on 443."
+  description = "Whether to serve the passthrough port on 8200, besides redirects on 443. Vault must accept its PROXY header."
   type        = bool
   default     = false
 }

@@ -15,7 +15,6 @@ module "redirector" {
   source         = "../"
   subnet_ids     = var.subnet_ids
   client_cidrs   = ["10.0.0.0/16"]
-  passthrough    = true
   new_group      = { image_id = var.image_id, subnet_ids = var.subnet_ids }
   package_url    = var.package_url
   package_sha256 = var.package_sha256
