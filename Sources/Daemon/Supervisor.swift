@@ -149,7 +149,8 @@ final class Supervisor {
       for report in parts.cell.finishFailoverReports() { failoverLog.write(report, now: .now()) }
       if MonotonicTime.now() >= nextCheck { checkThreads() }
       parts.systemd?.tick(
-        readiness, connections: parts.traffic.connections, isAlive: parts.areLoopsAlive)
+        readiness, hasFailedReload: parts.credentials?.status.load().hasFailedReload ?? false,
+        connections: parts.traffic.connections, isAlive: parts.areLoopsAlive)
     }
   }
 

@@ -1,5 +1,6 @@
 import Redirect
 import Sys
+import TLS
 import Telemetry
 
 /// Sends sd_notify(3) messages: readiness, reloads, shutdown, watchdog pings, and the active node
@@ -57,10 +58,11 @@ final class SystemdNotifier {
   /// Sends what is due. Call it at least once a second, and at `nextWatchdog`.
   ///
   /// - Parameter isAlive: whether every worker's event loop is running.
-  func tick(_ readiness: Readiness, connections: Int, isAlive: Bool) {
+  func tick(_ readiness: Readiness, hasFailedReload: Bool, connections: Int, isAlive: Bool) {
     let now = MonotonicTime.now()
     flush()
-    let line = readiness.statusLine
+    var line = readiness.statusLine
+    if hasFailedReload { line += "; \(TLSReloadResult.refusalText)" }
     if line != lastStatus || now >= nextStatus {
       if send(["STATUS=\(line); \(connections) connections"]) {
         lastStatus = line

@@ -31,6 +31,12 @@ private let service = SystemdUnit.service
     #expect(host.sleptSeconds == 0)
   }
 
+  @Test func aServiceThatRefusesItsFilesFails() throws {
+    let status = "redirecting to a node; refuses changed TLS files; 0 connections"
+    host.systemd.serviceProperties = ["StatusText": [status]]
+    #expect(try result("FAIL", exitCode: .unavailable).contains("refuses its changed TLS files"))
+  }
+
   @Test func aStoppedServiceIsAFaultOnlyWithoutItsSocket() throws {
     host.systemd.stop(service)
     #expect(try warning() == "")

@@ -6,6 +6,8 @@ import Sys
 struct ServiceCheck {
   /// A process that has just started may take as long to find the target as the diagnosis may.
   private static let targetWaitSeconds = 15
+  /// The service loads changed files once they have settled, and reports its status each second.
+  private static let reloadWaitSeconds = 3
 
   let host: any Host
 
@@ -13,8 +15,18 @@ struct ServiceCheck {
   ///
   /// - Parameter expectsTarget: whether the diagnosis has found an active node.
   func run(expectsTarget: Bool) throws(CommandError) -> CheckResult? {
-    if expectsTarget { try waitForTarget() }
+    if expectsTarget { try wait(while: \.reportsNoTarget, seconds: Self.targetWaitSeconds) }
+    try wait(while: \.refusesFiles, seconds: Self.reloadWaitSeconds)
     guard let service = try host.unit(SystemdUnit.service) else { return nil }
+    if service.refusesFiles {
+      return .fail(
+        "service",
+        "\(service.name) refuses its changed TLS files, and keeps their previous content; a restart "
+          + "would use the files as they are",
+        remedy:
+          "`journalctl -u \(service.name)` shows the cause. Restore or correct the files, and "
+          + "run `systemctl reload \(service.name)`; restart only if the change is meant")
+    }
     if expectsTarget, service.reportsNoTarget {
       return warning(
         "has no target, although this diagnosis has found one; its status is: "
@@ -24,11 +36,9 @@ struct ServiceCheck {
     return try checkState(of: service)
   }
 
-  private func waitForTarget() throws(CommandError) {
-    for _ in 0..<Self.targetWaitSeconds {
-      guard let service = try host.unit(SystemdUnit.service), service.reportsNoTarget else {
-        return
-      }
+  private func wait(while condition: (SystemdUnit) -> Bool, seconds: Int) throws(CommandError) {
+    for _ in 0..<seconds {
+      guard let service = try host.unit(SystemdUnit.service), condition(service) else { return }
       host.sleep(seconds: 1)
     }
   }

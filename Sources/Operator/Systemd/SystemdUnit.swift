@@ -1,4 +1,5 @@
 import Redirect
+import TLS
 
 /// A unit, as `systemctl show` describes it.
 struct SystemdUnit: Equatable {
@@ -75,6 +76,7 @@ struct SystemdUnit: Equatable {
 
   /// False for a unit without `Type=notify`, whose status text is empty.
   var reportsNoTarget: Bool { isActive && self["StatusText"].contains(Readiness.noTargetText) }
+  var refusesFiles: Bool { isActive && self["StatusText"].contains(TLSReloadResult.refusalText) }
 
   /// Whether the service runs, and has not reported that it lacks a target.
   var mayHaveTarget: Bool { isActive && !reportsNoTarget }

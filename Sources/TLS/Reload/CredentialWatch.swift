@@ -222,6 +222,9 @@ package struct CredentialWatch {
 }
 
 package struct TLSReloadResult: Equatable, Sendable {
+  /// In the status for systemd while the last reload has errors. The diagnosis looks for it there.
+  package static let refusalText = "refuses changed TLS files"
+
   /// The server certificate of one pair before and after the reload.
   package struct Replacement: Equatable, Sendable {
     package let old: CertificateFacts

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from harness.authority import Authority
 from harness.boot import FIRST_ID
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
@@ -233,3 +234,17 @@ def test_a_service_that_does_not_serve_is_reported(host_with_vault):
         systemd.systemctl("restart", check=False)
         configure()
         repair(status, words)
+
+
+def test_it_fails_while_the_service_refuses_its_files(host_with_vault, certificates, tmp_path):
+    systemd, configure = host_with_vault
+    configure()
+    systemd.systemctl("start")
+    other = Authority(tmp_path / "other").issue(extensions="subjectAltName=DNS:other.example\n")
+    systemd.replace(chain=other.certificate, key=other.key)
+    systemd.wait_for_event("tls_reload_failed")
+    wait_until("the failure", lambda: diagnose(systemd)[1] == 69)
+    assert "FAIL  service: " in diagnose(systemd)[0]
+    systemd.replace(chain=certificates.chain, key=certificates.key)
+    text, code = diagnose(systemd)
+    assert code == 0, text
