@@ -190,11 +190,16 @@ static inline EVP_PKEY *copenssl_decode_key(const unsigned char *der, long count
   return key;
 }
 
-/// Returns 1 if an EC key spells out its curve instead of naming it (RFC 5480 §2.1.1).
-static inline int copenssl_has_explicit_curve(const EVP_PKEY *key) {
+/// 1 if a path, with the leaf first, requires an explicit policy and has none.
+static inline int copenssl_lacks_required_policy(STACK_OF(X509) *path) {
+  X509_POLICY_TREE *tree = NULL;
   int is_explicit = 0;
-  EVP_PKEY_get_int_param(key, OSSL_PKEY_PARAM_EC_DECODED_FROM_EXPLICIT_PARAMS, &is_explicit);
-  return is_explicit == 1;
+  STACK_OF(ASN1_OBJECT) *acceptable = sk_ASN1_OBJECT_new_null();
+  int lacks = acceptable && sk_ASN1_OBJECT_push(acceptable, OBJ_nid2obj(NID_any_policy)) > 0 &&
+              X509_policy_check(&tree, &is_explicit, path, acceptable, 0) == X509_PCY_TREE_FAILURE;
+  X509_policy_tree_free(tree);
+  sk_ASN1_OBJECT_free(acceptable);
+  return lacks;
 }
 
 /// Sets the store that verifies peers and completes our own chain; returns 1 on success.

@@ -145,9 +145,8 @@ extension StatusReport {
       case .revocationListUnverified(_, let issuer):
         name = issuer.clipped(to: 256)
         reason = "its CRL is not signed by a client CA"
-      case .lostNames, .rejectedBySome, .notStrictlyValid, .uncommonKey, .noCipherForKeys,
-        .noCommonGroup, .noCompatibleClient, .weakSignatureAboveIssuer, .looksSelfSigned,
-        .issuerNameEncoding, .negativeSerial:
+      case .lostNames, .rejectedBySome, .notStrictlyValid, .noCipherForKeys, .noCommonGroup,
+        .noCompatibleClient, .looksSelfSigned:
         return .warning("\(warning)".clipped(to: 400))
       default: return nil
       }

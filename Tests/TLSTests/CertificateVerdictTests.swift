@@ -204,11 +204,17 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try renewal(faulty, of: old.files, system: [old.root], at: end - sixth).refusal != nil)
   }
 
-  @Test(arguments: [curve("brainpoolP256r1"), curve("secp256k1"), ["ed448"]])
-  func `refuses a leaf key that no common client accepts`(key: [String]) throws {
+  @Test(arguments: [
+    (curve("brainpoolP256r1"), GoRule.curve), (curve("secp256k1"), .curve), (["ed448"], .leafKey),
+    (["rsa-pss"], .leafKey), (curve("P-224"), .leafKey),
+  ])
+  func `refuses a leaf key that Go rejects, unless the live leaf has one`(
+    key: [String], rule: GoRule
+  ) throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let new = try hierarchy.files(changing: 0, key: key)
-    #expect(try renewal(new, of: hierarchy.files).refusal == .unsupportedKey)
+    #expect(try renewal(new, of: hierarchy.files).refusal == .go(rule, isLeaf: true))
+    #expect(try renewal(new, of: hierarchy.files(changing: 0, key: key)) == .install)
   }
 
   @Test(arguments: [curve("P-256"), curve("P-384"), curve("P-521"), ["ed25519"], ["rsa:2048"]])
@@ -216,24 +222,27 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try verdict(Hierarchy.of(depth: 2).files(changing: 0, key: key)).warnings == [])
   }
 
-  @Test(arguments: [(["rsa-pss"], "RSASSA-PSS"), (curve("P-224"), "ECDSA secp224r1")])
-  func `warns about a leaf key that Go rejects`(key: [String], name: String) throws {
-    let hierarchy = try Hierarchy.of(depth: 2)
-    let new = try hierarchy.files(changing: 0, key: key)
-    let warning = TLSWarning.uncommonKey(path: "new", subject: "CN=new,O=Example", key: name)
-    #expect(try verdict(new).warnings == [warning])
-    #expect(try renewal(new, of: hierarchy.files) == .install)
+  @Test(arguments: [
+    (curve("brainpoolP256r1"), GoRule.curve, true), (["ed448"], .issuerKey, false),
+    (curve("P-224"), nil, false),
+  ])
+  func `a spare CA counts only for the rules of the whole file`(
+    key: [String], rule: GoRule?, countsAsSpare: Bool
+  ) throws {
+    let hierarchy = try Hierarchy.of(depth: 1)
+    let issuer = try Authority("Odd", issuer: hierarchy.authorities[0], key: key)
+    let below = try issuer.issue("new", extensions: names).certificate
+    let cause = rule.map { CertificateVerdict.Rejection.Cause.go($0, isLeaf: false) }
+    #expect(try verdict([below, issuer.pair.certificate]).rejections.last?.cause == cause)
+    let spare = try verdict([hierarchy.leaf, issuer.pair.certificate])
+    #expect(spare.rejections.last?.cause == (countsAsSpare ? cause : nil))
   }
 
-  @Test func `only warns about a CA's key on another curve`() throws {
-    let root = try Hierarchy.of(depth: 1).authorities[0]
-    let issuer = try Authority("Brainpool", issuer: root, key: curve("brainpoolP256r1"))
-    let verdict = try verdict([
-      issuer.issue("new", extensions: names).certificate, issuer.pair.certificate,
-    ])
-    let warning = TLSWarning.uncommonKey(
-      path: "new", subject: "CN=Brainpool,O=Example", key: "ECDSA brainpoolP256r1")
-    #expect(verdict.warnings == [warning] && verdict.rejections == [])
+  @Test func `warns about Must-Staple`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let files = try hierarchy.files(changing: 0, extensions: names + "tlsfeature=status_request")
+    #expect(try verdict(files).warnings.map { "\($0)".contains("Must-Staple") } == [true])
+    #expect(try renewal(files, of: hierarchy.files) == .install)
   }
 
   /// The strict mode of OpenSSL 4 accepts basic constraints that are not critical.
@@ -411,26 +420,17 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 }
 
 @Suite struct SignatureStrengthTests {
-  @Test(arguments: [0, 1])
-  func `SHA-1 on the leaf or its issuer is refused, unless the live chain has it`(level: Int) throws
+  @Test(arguments: ["sha1", "sha224"], 0...2)
+  func `another digest is refused, unless the live chain has it`(digest: String, level: Int) throws
   {
     let hierarchy = try Hierarchy.of(depth: 3)
-    let weak = try hierarchy.files(changing: level, digest: "sha1")
-    let cause: CertificateVerdict.Rejection.Cause =
-      level == 0 ? .weakLeafSignature : .weakIntermediateSignature
+    let weak = try hierarchy.files(changing: level, digest: digest)
+    let cause = CertificateVerdict.Rejection.Cause.go(.signatureAlgorithm, isLeaf: level == 0)
     #expect(try verdict(weak).rejections.map(\.cause) == [cause])
     #expect(try renewal(weak, of: hierarchy.files).refusal == cause)
-    #expect(try renewal(weak, of: hierarchy.files(changing: level, digest: "sha1")) == .install)
-    let weakElsewhere = try hierarchy.files(changing: 1 - level, digest: "sha1")
+    #expect(try renewal(weak, of: hierarchy.files(changing: level, digest: digest)) == .install)
+    let weakElsewhere = try hierarchy.files(changing: level == 0 ? 1 : 0, digest: digest)
     #expect(try renewal(weak, of: weakElsewhere).refusal == cause)
-  }
-
-  @Test func `SHA-1 higher on the path is a warning`() throws {
-    let hierarchy = try Hierarchy.of(depth: 3)
-    let weak = try hierarchy.files(changing: 2, digest: "sha1")
-    let warning = TLSWarning.weakSignatureAboveIssuer(path: "new", subject: "CN=CA 2,O=Example")
-    #expect(try verdict(weak).warnings == [warning])
-    #expect(try renewal(weak, of: hierarchy.files) == .install)
   }
 
   @Test func `a root and a spare certificate do not count`() throws {
@@ -438,17 +438,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let leaf = try root.issue("leaf", extensions: names)
     let spare = try root.issue("spare", extensions: ca, digest: "sha1")
     let files = [leaf.certificate, root.pair.certificate, spare.certificate]
-    #expect(try chain(files).certificates.map(\.hasWeakSignature) == [false, true, true])
     #expect(try verdict(files).warnings == [])
-  }
-
-  @Test(arguments: [0, 1])
-  func `SHA-224 is a warning`(level: Int) throws {
-    let hierarchy = try Hierarchy.of(depth: 2)
-    let files = try hierarchy.files(changing: level, digest: "sha224")
-    let warning = TLSWarning.rejectedBySome(path: "new", trait: "a SHA-224 signature")
-    #expect(try verdict(files).warnings == [warning])
-    #expect(try renewal(files, of: hierarchy.files) == .install)
   }
 
   @Test func `SHA-224 on a root does not count`() throws {
@@ -457,13 +447,13 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try verdict([leaf.certificate, root.pair.certificate]).warnings == [])
   }
 
-  @Test func `an unknown algorithm does not count`() throws {
+  @Test func `an unknown algorithm is not allowed`() throws {
     let ecdsaWithSHA256: [UInt8] = [0x2A, 0x86, 0x48, 0xCE, 0x3D, 4, 3, 2]
     let unassigned: [UInt8] = [0x2A, 0x86, 0x48, 0xCE, 0x3D, 4, 3, 99]
     let der = try chain([Hierarchy.of(depth: 1).leaf]).leaf.der
     try #require(der.contains(ecdsaWithSHA256))
     let unknown = try #require(Certificate(der: der.replacing(ecdsaWithSHA256, with: unassigned)))
-    #expect(!unknown.hasWeakSignature)
+    #expect(CertificateFields(unknown)?.hasAllowedSignature == false)
   }
 }
 
@@ -504,16 +494,17 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   }
 
   @Test(arguments: [true, false], [true, false])
-  func `of two twins the first counts`(isWeakFirst: Bool, doesWeakLastLonger: Bool) throws {
+  func `of two twins Go takes the strong one, and OpenSSL the first`(
+    isWeakFirst: Bool, doesWeakLastLonger: Bool
+  ) throws {
     let weak = try intermediate(
       digest: "sha1", until: doesWeakLastLonger ? future.until : future.from)
     let strong = try intermediate(
       digest: "sha256", until: doesWeakLastLonger ? future.from : future.until)
     let files = [hierarchy.leaf] + (isWeakFirst ? [weak, strong] : [strong, weak])
-    let known = try renewal(files, of: hierarchy.files, system: [hierarchy.root])
-    #expect(known.refusal == (isWeakFirst ? .weakIntermediateSignature : nil))
-    let unknown = try renewal(files, of: hierarchy.files)
-    #expect(unknown.refusal == (doesWeakLastLonger ? .weakIntermediateSignature : nil))
+    #expect(try renewal(files, of: hierarchy.files) == .install)
+    let warned = try strictlyRejected(verdict(files, knowing: hierarchy.root))
+    #expect(warned == (isWeakFirst ? ["CN=CA 1,O=Example"] : []))
   }
 
   @Test(arguments: 1...2)

@@ -186,7 +186,8 @@ import Testing
     let warnings = try TLSCredentials(certificatePath: pair.certificate, keyPath: pair.key)
       .warnings(at: now)
     #expect(
-      warnings.contains(.explicitCurve(path: pair.certificate, subject: "CN=explicit,O=Example")))
+      warnings.contains(
+        .rejectedByGo(path: pair.certificate, subject: "CN=explicit,O=Example", rule: .curve)))
   }
 
   @Test func `reads ticket keys in UTF-16, and names wrapped ones`() throws {

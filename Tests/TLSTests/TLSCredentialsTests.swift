@@ -182,7 +182,10 @@ import Testing
     let chain = try Scratch.join(spare.certificate, leaf.certificate)
     if try openSSLServes(leaf.certificate) {
       let context = try fixtures.context([.init(certificate: chain, key: leaf.key)])
-      #expect(context.rejections(at: WallClock.now()).map(\.cause) == [.weakLeafSignature])
+      #expect(
+        context.rejections(at: WallClock.now()).map(\.cause) == [
+          .go(.signatureAlgorithm, isLeaf: true)
+        ])
       return
     }
     let error = try #require(self.error(certificate: chain, key: leaf.key))

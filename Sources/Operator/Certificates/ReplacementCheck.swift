@@ -35,6 +35,7 @@ struct ReplacementCheck {
         report(replacement.verdict)
         report(replacement.renewal)
         succession = replacement.succession
+        if replacement.verdict.rejections.isEmpty { reportAuthority() }
       }
     } catch {
       report(error, in: tls)
@@ -98,6 +99,14 @@ struct ReplacementCheck {
     }
   }
 
+  /// Only for a person. A renewal from a new CA must not let the live certificate expire.
+  private mutating func reportAuthority() {
+    guard let objection = succession?.authorityObjection else { return }
+    let remedy = "if your clients trust it, add its root to --vault-cacert, or install with --force"
+    problems.append((isError: true, "the certificate is \(objection); \(remedy)"))
+    exitCode = .unavailable
+  }
+
   private mutating func report(_ error: TLSError, in tls: TLSConfiguration) {
     var line = "\(error)"
     if case .keyMismatch(_, _, _, hasNoLeaf: false) = error {
@@ -105,5 +114,14 @@ struct ReplacementCheck {
     }
     problems.append((isError: true, line))
     exitCode = CommandError(tls: error, in: tls).exitCode
+  }
+}
+
+extension Succession {
+  /// Why clients are unlikely to trust the new chain; nil if nothing suggests that.
+  var authorityObjection: String? {
+    unknownAuthority.map { name in
+      "from another CA, `\(name)`, whose root is neither the system's nor in --vault-cacert"
+    }
   }
 }

@@ -112,9 +112,7 @@ enum SourceVerdict: Equatable {
     if !lost.isEmpty {
       return "it lacks names of the live certificate: \(sanitized(lost.joined(separator: ", ")))"
     }
-    return succession.unknownAuthority.map { name in
-      "it is from another CA, `\(name)`, whose root is neither the system's nor in --vault-cacert"
-    }
+    return succession.authorityObjection.map { "it is \($0)" }
   }
 
   private static func succession(

@@ -6,8 +6,6 @@ package enum TLSWarning: Hashable, Sendable {
   /// A file in a directory of CAs is not used, because of this error.
   case skippedFile(String)
   case noAuthorities(path: String)
-  /// RFC 5480 §2.1.1 forbids explicit curve parameters.
-  case explicitCurve(path: String, subject: String)
   case unknownCipher(option: String, name: String)
   /// Different certificates have the key. The serial number and the date are the served one's.
   case severalLeaves(path: String, serial: String, notAfter: Int64)
@@ -30,17 +28,9 @@ package enum TLSWarning: Hashable, Sendable {
   case notStrictlyValid(path: String, subject: String, reason: String)
   /// The system's CAs verify the previous chain. This one ends below `issuer`.
   case lostSystemTrust(path: String, issuer: String)
-  /// No common client accepts the leaf's type of key.
-  case unsupportedKey(path: String, key: String)
-  case uncommonKey(path: String, subject: String, key: String)
-  /// On the leaf, or on the certificate of the leaf's issuer.
-  case weakSignature(path: String, subject: String)
-  case weakSignatureAboveIssuer(path: String, subject: String)
+  case rejectedByGo(path: String, subject: String, rule: GoRule)
   /// The leaf has its CA's subject, and no key identifier tells the two apart.
   case looksSelfSigned(path: String, subject: String)
-  /// The issuer name matches its CA's subject for OpenSSL, but not byte for byte.
-  case issuerNameEncoding(path: String, subject: String)
-  case negativeSerial(path: String, subject: String)
   case rejectedBySome(path: String, trait: String)
   /// A reload keeps the previous certificate until the new one is valid.
   case renewalWaits(path: String, until: Int64)
@@ -79,9 +69,6 @@ extension TLSWarning: CustomStringConvertible {
     case .skipped(let path, let line, let what): "\(path): line \(line): skipped \(what)"
     case .skippedFile(let error): "skipped \(error)"
     case .noAuthorities(let path): "\(path): contains no CA certificate: no server is trusted"
-    case .explicitCurve(let path, let subject):
-      "\(path): `\(subject)` has explicit curve parameters: clients reject it; "
-        + "issue it for a key with a named curve"
     case .unknownCipher("--tls-ciphers", let name)
     where TLSPolicy.intermediate.cipherSuites.split(separator: ":").contains(name[...]):
       "--tls-ciphers: `\(name)` is ignored: TLS 1.3 suites belong in --tls-ciphersuites"
@@ -119,25 +106,12 @@ extension TLSWarning: CustomStringConvertible {
     case .lostSystemTrust(let path, let issuer):
       "\(path): this host's CAs verify the previous chain, but not this one, which leads only to "
         + "`\(issuer)`"
-    case .unsupportedKey(let path, let key):
-      "\(path): the leaf has a key of type \(key): clients reject it"
-    case .uncommonKey(let path, let subject, let key):
-      "\(path): `\(subject)` has a key of type \(key): Go clients, such as the vault and bao "
-        + "commands, reject it; use RSA or P-256"
-    case .weakSignature(let path, let subject):
-      "\(path): `\(subject)` has a weak signature, such as SHA-1: clients reject it"
-    case .weakSignatureAboveIssuer(let path, let subject):
-      "\(path): `\(subject)` has a weak signature, such as SHA-1: clients that need this certificate "
-        + "reject it; remove it if it is a cross-certificate, or else have the CA sign it with SHA-256"
+    case .rejectedByGo(let path, let subject, let rule):
+      "\(path): Go clients, such as the vault and bao commands, reject `\(subject)`: it has "
+        + rule.definition.fault
     case .looksSelfSigned(let path, let subject):
       "\(path): the leaf has its CA's subject, `\(subject)`: OpenSSL's clients, such as curl, reject "
         + "it as self-signed; issue it with another subject"
-    case .issuerNameEncoding(let path, let subject):
-      "\(path): the issuer name of `\(subject)` differs from its CA's subject in string type, case or "
-        + "spacing: Go clients, such as the vault and bao commands, reject it; have the CA reissue it"
-    case .negativeSerial(let path, let subject):
-      "\(path): `\(subject)` has a negative serial number: since Go 1.23, Go clients, such as the "
-        + "vault and bao commands, reject it; have the CA reissue it"
     case .rejectedBySome(let path, let trait):
       "\(path): some clients reject a chain with \(trait): test yours, or issue another certificate"
     case .renewalWaits(let path, let until):

@@ -87,7 +87,10 @@ package enum ServerAuthorities: Hashable, Sendable {
   private var name: String { path ?? "the value" }
 
   /// Empty if they cannot be read.
-  var roots: [Certificate] { (try? read().0.filter(\.isSelfSigned)) ?? [] }
+  var roots: [Certificate] {
+    // OpenSSL takes no certificate with an invalid extension for self-signed.
+    (try? read().0.filter { $0.isSelfSigned || $0.hasSigned($0) }) ?? []
+  }
 
   private func read() throws(TLSError) -> ([Certificate], [TLSWarning]) {
     var certificates = [Certificate]()

@@ -64,35 +64,12 @@ final class Certificate: @unchecked Sendable {
   /// Whether its basic constraints say `CA:TRUE`. Other results of OpenSSL's are for old roots.
   var isAuthority: Bool { unsafe X509_check_ca(pointer) == 1 }
 
-  /// Whether its issuer's signature has under 80 bits of security, as with SHA-1 or MD5. That is below
-  /// OpenSSL's lowest security level. False for an algorithm that this OpenSSL does not know.
-  var hasWeakSignature: Bool {
-    guard let signature else { return false }
-    return signature.securityBits < 80
-  }
-
-  /// Go knows no signature algorithm with that digest.
-  var isSignedWithSHA224: Bool { signature?.digest == NID_sha224 }
-
-  /// Nil for an algorithm that this OpenSSL does not know.
-  private var signature: (digest: Int32, securityBits: Int32)? {
-    var digest: Int32 = 0
-    var bits: Int32 = 0
+  /// Whether OpenSSL finds an extension malformed or repeated. It then takes the certificate for one
+  /// without an issuer.
+  var hasInvalidExtension: Bool {
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
-    // OpenSSL writes only the results that are not null.
-    guard unsafe X509_get_signature_info(pointer, &digest, nil, &bits, nil) == 1 else { return nil }
-    return (digest, bits)
-  }
-
-  var hasExplicitCurve: Bool {
-    guard let key = unsafe publicKey else { return false }
-    return unsafe copenssl_has_explicit_curve(key) == 1
-  }
-
-  /// RFC 5280 §4.1.2.2 forbids that.
-  var hasNegativeSerial: Bool {
-    unsafe ASN1_STRING_type(X509_get0_serialNumber(pointer)) == V_ASN1_NEG_INTEGER
+    return unsafe X509_get_extension_flags(pointer) & UInt32(EXFLAG_INVALID) != 0
   }
 
   /// The DNS names and IP addresses among its alternative names. An address that is listed as both
@@ -135,22 +112,6 @@ final class Certificate: @unchecked Sendable {
     guard root.isSelfSigned, !isSelfSigned, hasSameKey(as: root) else { return false }
     let subject = unsafe X509_get_subject_name(pointer)
     return unsafe X509_NAME_cmp(subject, X509_get_subject_name(root.pointer)) == 0
-  }
-
-  /// Whether the issuer name of `child` has the very bytes of this subject, as Go requires. OpenSSL
-  /// ignores string types, case and repeated spaces.
-  func isNamedExactly(by child: Certificate) -> Bool {
-    let subject = unsafe Self.der(ofName: X509_get_subject_name(pointer))
-    let issuer = unsafe Self.der(ofName: X509_get_issuer_name(child.pointer))
-    return subject == issuer
-  }
-
-  private static func der(ofName name: OpaquePointer?) -> [UInt8] {
-    var bytes: UnsafePointer<UInt8>?
-    var count = 0
-    // The name owns `count` bytes, which are copied.
-    guard unsafe X509_NAME_get0_der(name, &bytes, &count) == 1 else { return [] }
-    return unsafe Array(UnsafeBufferPointer(start: bytes, count: count))
   }
 
   /// Whether a CRL distribution point is named relative to the issuer, which RFC 5280 §4.2.1.13

@@ -183,6 +183,8 @@ struct CertificateChain: Sendable {
         unsafe X509_check_issued(certificates[other].pointer, certificate) == X509_V_OK
       }
       if certificates[index].isSelfSigned { continue }
+      // The verdict reports that fault, which makes OpenSSL deny every link.
+      if certificates[index...].prefix(2).contains(where: \.hasInvalidExtension) { continue }
       if index + 1 < end, isIssuer(index + 1) { continue }
       if (end..<facts.count).contains(where: isIssuer) { continue }
       let subject = facts[index].subject

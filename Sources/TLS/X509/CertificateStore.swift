@@ -89,10 +89,11 @@ final class StoreContext {
     unsafe X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(pointer), securityLevel)
   }
 
-  func requireServer() throws(VerificationError) {
+  func requireServer(securityLevel: Int32 = 0) throws(VerificationError) {
     guard unsafe X509_STORE_CTX_set_default(pointer, "ssl_server") == 1 else {
       throw VerificationError(code: X509_V_ERR_UNSPECIFIED)
     }
+    unsafe X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(pointer), securityLevel)
   }
 
   /// Replaces the store's trust anchors. Its CRLs still apply.

@@ -3,15 +3,17 @@ import COpenSSL
 /// What clients will make of a server's chain. The start, the reload, the checks and the status page
 /// all use this one verdict.
 ///
-/// The clients' trust anchors are unknown here. So OpenSSL verifies the path as far as the file has
-/// it, and that path must not have lost a link, or the system's trust, that the previous chain had.
+/// The clients' trust anchors are unknown here. So the path is verified as far as the file has it,
+/// by OpenSSL and by Go's rules. It must not have lost a link, or the system's trust, that the previous
+/// chain had.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
     package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
-      case explicitCurve, unsupportedKey, noSubjectAlternativeName
-      case weakLeafSignature, weakIntermediateSignature
+      case noSubjectAlternativeName
+      /// A fault of a CA does not excuse the same one in a new leaf.
+      case go(GoRule, isLeaf: Bool)
       /// Only as a replacement: the system's CAs verify the previous chain, but not this one.
       case lostSystemTrust
       /// Only as a replacement: the file has its root, but no longer that root's cross-certificate.
@@ -33,10 +35,15 @@ package struct CertificateVerdict: Sendable {
       case .lostCrossCertificate:
         "keep the cross-certificate in the file, or add the new root to --vault-cacert once all "
           + "clients have that root"
-      case .explicitCurve: "issue a certificate for a key with a named curve, such as P-256"
-      case .unsupportedKey: "issue a certificate for an RSA or a P-256 key"
-      case .weakLeafSignature: "have the CA sign the certificate with SHA-256"
-      case .weakIntermediateSignature: "use an intermediate that is signed with SHA-256"
+      case .go(let rule, isLeaf: true): rule.definition.remedy
+      case .go(let rule, isLeaf: false):
+        switch rule.definition.scope {
+        case .file:
+          "if it is a root or spare, remove it from the file; else \(rule.definition.remedy)"
+        case .path:
+          "\(rule.definition.remedy); if it is a cross-certificate that clients do not need, remove "
+            + "it, or add their root to --vault-cacert"
+        }
       case .lostSystemTrust:
         "use the full chain, such as fullchain.pem. If your clients trust its root, add that to "
           + "--vault-cacert, or install the pair with --force and restart"
@@ -79,11 +86,14 @@ package struct CertificateVerdict: Sendable {
     path = CertificationPath(in: chain, at: now)
     checkLinks(since: previous)
     checkDates()
-    let clientsPath = pathOfClients()
-    verify(strictly: clientsPath)
-    checkIssuerNames(on: clientsPath)
-    checkKeys()
-    checkSignatures(on: clientsPath)
+    let go = GoVerdict(chain, at: now)
+    // These explain better than OpenSSL why a certificate is invalid.
+    reject(go.fileFaults)
+    verify()
+    let clientsPath = pathOfClients(go)
+    let knownRoot = clientsPath.top.isSelfSigned ? [clientsPath.top] : []
+    reject(go.pathFaults(to: knownRoot + (roots.authorities?.roots ?? [])))
+    if rejections.isEmpty { verify(strictly: clientsPath) }
     checkWhatOpenSSLAccepts()
     if let previous { checkSystemTrust(since: previous) }
     // A name may have been dropped on purpose, so this is no rejection.
@@ -96,47 +106,45 @@ package struct CertificateVerdict: Sendable {
     rejections.append(Rejection(cause: cause, warning: warning))
   }
 
+  private mutating func reject(_ faults: [GoVerdict.Fault]) {
+    for fault in faults {
+      reject(
+        .go(fault.rule, isLeaf: fault.certificate.isSame(as: chain.leaf)),
+        .rejectedByGo(path: file, subject: fault.certificate.facts.subject, rule: fault.rule))
+    }
+  }
+
   private var reachesKnownRoot: Bool { roots.verify(chain, at: now) != nil }
 
   /// Clients stop at the first root that they know, and take the first valid issuer that they are
   /// sent. So this is the path that OpenSSL builds to a known root, or else the file's own path.
-  private func pathOfClients() -> CertificationPath {
-    guard needsKnownRoots, let verified = roots.verify(chain, at: now) else { return path }
+  private func pathOfClients(_ go: GoVerdict) -> CertificationPath {
+    guard needsKnownRoots(go), let verified = roots.verify(chain, at: now) else { return path }
     return CertificationPath(verified: verified)
   }
 
   /// Reading the system's CAs is slow, and would not change the verdict on an ordinary chain.
-  private var needsKnownRoots: Bool {
+  private func needsKnownRoots(_ go: GoVerdict) -> Bool {
     // OpenSSL's strict checks and a comparison of names need a path of two or more.
     let isLeafAlone = path.certificates.count == 1 && !path.top.isSelfSigned
-    let hasWeakSignature = chain.certificates.contains { $0.hasWeakSignature && !$0.isSelfSigned }
-    return isLeafAlone || hasWeakSignature || path.verificationError(isStrict: true) != nil
+    // Of two issues of a CA, OpenSSL takes the first, which may be the weak one.
+    let hasOddSignature = chain.certificates.contains {
+      !$0.isSelfSigned && CertificateFields($0)?.hasAllowedSignature == false
+    }
+    return isLeafAlone || hasOddSignature || !go.pathFaults(to: []).isEmpty
+      || path.verificationError(isStrict: true) != nil
   }
 
-  private mutating func verify(strictly strictPath: CertificationPath) {
-    func subject(of error: VerificationError) -> String {
-      error.subject ?? chain.leaf.facts.subject
-    }
-    if let error = path.verificationError() {
-      reject(
-        .verification(error.code),
-        .unverified(path: file, subject: subject(of: error), reason: "\(error)"))
-    } else if let error = strictPath.verificationError(isStrict: true) {
-      warnings.append(
-        .notStrictlyValid(path: file, subject: subject(of: error), reason: "\(error)"))
-    }
+  private mutating func verify() {
+    guard let error = path.verificationError() else { return }
+    let subject = error.subject ?? chain.leaf.facts.subject
+    reject(.verification(error.code), .unverified(path: file, subject: subject, reason: "\(error)"))
   }
 
-  private mutating func checkIssuerNames(on path: CertificationPath) {
-    if chain.leaf.isSelfSigned, !chain.leaf.hasSigned(chain.leaf) {
-      warnings.append(.looksSelfSigned(path: file, subject: chain.leaf.facts.subject))
-    }
-    for (child, issuer) in zip(path.certificates, path.certificates.dropFirst()) {
-      // Go may choose another certificate of the same CA.
-      let issuers = [issuer] + chain.issuers(of: child).filter { $0.isValid(at: now) }
-      if issuers.contains(where: { $0.isNamedExactly(by: child) }) { continue }
-      warnings.append(.issuerNameEncoding(path: file, subject: child.facts.subject))
-    }
+  private mutating func verify(strictly path: CertificationPath) {
+    guard let error = path.verificationError(isStrict: true) else { return }
+    let subject = error.subject ?? chain.leaf.facts.subject
+    warnings.append(.notStrictlyValid(path: file, subject: subject, reason: "\(error)"))
   }
 
   /// Call it last: any other rejection explains better why a chain is not verified.
@@ -203,52 +211,21 @@ package struct CertificateVerdict: Sendable {
     }
   }
 
-  /// Go parses every certificate that it is sent, also a spare one.
-  private mutating func checkKeys() {
-    for certificate in chain.certificates {
-      let facts = certificate.facts
-      if certificate.hasExplicitCurve {
-        reject(.explicitCurve, .explicitCurve(path: file, subject: facts.subject))
-        continue
-      }
-      switch KeySupport(key: facts.key) {
-      case .all: break
-      case .none where certificate === chain.leaf:
-        reject(.unsupportedKey, .unsupportedKey(path: file, key: facts.key))
-      case .some, .none:
-        warnings.append(.uncommonKey(path: file, subject: facts.subject, key: facts.key))
-      }
-    }
-  }
-
-  /// A newer OpenSSL serves a chain whatever its signatures are (openssl PR 31271). Clients do not
-  /// check a root's signature, and a certificate above the leaf's issuer may be a cross-certificate
-  /// of their root.
-  private mutating func checkSignatures(on path: CertificationPath) {
-    if path.certificates.contains(where: { $0.isSignedWithSHA224 && !$0.isSelfSigned }) {
-      warnings.append(.rejectedBySome(path: file, trait: "a SHA-224 signature"))
-    }
-    for (depth, certificate) in path.certificates.enumerated() {
-      guard certificate.hasWeakSignature, !certificate.isSelfSigned else { continue }
-      let subject = certificate.facts.subject
-      switch depth {
-      case 0: reject(.weakLeafSignature, .weakSignature(path: file, subject: subject))
-      case 1: reject(.weakIntermediateSignature, .weakSignature(path: file, subject: subject))
-      default: warnings.append(.weakSignatureAboveIssuer(path: file, subject: subject))
-      }
-    }
-  }
-
   private mutating func checkWhatOpenSSLAccepts() {
     let leaf = chain.leaf
-    if leaf.hostNames.isEmpty {
+    if leaf.hostNames.isEmpty, !leaf.hasInvalidExtension {
       reject(.noSubjectAlternativeName, .noSubjectAlternativeName(path: file))
     }
-    for certificate in chain.certificates where certificate.hasNegativeSerial {
-      warnings.append(.negativeSerial(path: file, subject: certificate.facts.subject))
+    if leaf.isSelfSigned, !leaf.hasSigned(leaf) {
+      warnings.append(.looksSelfSigned(path: file, subject: leaf.facts.subject))
     }
     var traits: [String] = []
-    if !leaf.maySign { traits.append("no digitalSignature in the leaf's key usage") }
+    if !leaf.maySign, !leaf.hasInvalidExtension {
+      traits.append("no digitalSignature in the leaf's key usage")
+    }
+    if CertificateFields(leaf)?.mustStaple == true {
+      traits.append("OCSP Must-Staple, since the redirector never staples")
+    }
     if path.certificates.contains(where: \.facts.issuer.isEmpty) {
       traits.append("an empty issuer name")
     }

@@ -37,9 +37,13 @@ struct CertificationPath {
   /// Has OpenSSL verify the path for a TLS server, with `top` as the trust anchor. It leaves out the
   /// leaf's dates, because OpenSSL reports only its first error, and waiting can cure that one.
   ///
-  /// - Parameter isStrict: also require what RFC 5280 asks of issuers, as Python does since 3.13.
+  /// - Parameter isStrict: also require what RFC 5280 asks of issuers, as Python does since 3.13,
+  ///   and that no signature is weak.
   /// - Returns: nil if the path is valid.
   func verificationError(isStrict: Bool = false) -> VerificationError? {
+    if let invalid = certificates.first(where: \.hasInvalidExtension) {
+      return VerificationError(code: X509_V_ERR_INVALID_EXTENSION, subject: invalid.facts.subject)
+    }
     // OpenSSL asks less of an anchor, which this one is not for clients.
     if certificates.count > 1, !top.isSelfSigned, !top.isAuthority {
       return VerificationError(code: X509_V_ERR_INVALID_CA, subject: top.facts.subject)
@@ -51,7 +55,7 @@ struct CertificationPath {
     }
     do {
       let context = try StoreContext(store, leaf: certificates[0], untrusted: certificates)
-      try context.requireServer()
+      try context.requireServer(securityLevel: isStrict ? 1 : 0)
       _ = try context.verify(at: nil)
       return nil
     } catch {

@@ -1,4 +1,4 @@
-"""A chain that only curl or only Go rejects is a warning everywhere, and is never refused."""
+"""A chain that only some clients reject is a warning everywhere, and is never refused."""
 
 import os
 import subprocess
@@ -6,15 +6,14 @@ import subprocess
 import pytest
 
 from harness import real
-from harness.authority import AUTHORITY, LEAF, Authority, join
+from harness.authority import LEAF, Authority, join
 from harness.certs import NO_SYSTEM_CAS
 from harness.status import status
 
-# The words of each warning, and the client that fails.
+# The words of each warning, and which of curl and vault fails.
 FAULTS = {
     "subject": ("reject it as self-signed", "curl"),
-    "string type": ("differs from its CA's subject in string type", "vault"),
-    "serial": ("negative serial number: since Go 1.23", "vault"),
+    "must-staple": ("OCSP Must-Staple", None),
 }
 
 
@@ -30,20 +29,7 @@ def issue(fault, directory):
     if fault == "subject":
         no_identifiers = "subjectKeyIdentifier=none\nauthorityKeyIdentifier=none\n"
         return root.issue("Root", extensions=LEAF + no_identifiers), root.certificate
-    leaf = root.issue()
-    if fault == "serial":
-        run("openssl", "x509", "-req", "-in", leaf.certificate.with_suffix(".csr"),
-            "-extfile", leaf.certificate.with_suffix(".ext"),
-            "-CA", root.certificate, "-CAkey", root.pair.key, "-set_serial", "-5",
-            "-out", leaf.certificate).check_returncode()
-    else:
-        # The same root, with a PrintableString in place of a UTF8String.
-        configuration = directory / "printable.cnf"
-        configuration.write_text(
-            f"[req]\nstring_mask=nombstr\nx509_extensions=ca\n[ca]\n{AUTHORITY}")
-        run("openssl", "req", "-x509", "-config", configuration, "-subj", "/CN=Root",
-            "-key", root.pair.key, "-out", root.certificate).check_returncode()
-    return leaf, root.certificate
+    return root.issue(extensions=LEAF + "tlsfeature=status_request\n"), root.certificate
 
 
 @pytest.mark.parametrize("fault", FAULTS)
@@ -51,7 +37,7 @@ def issue(fault, directory):
 def test_a_renewal_is_installed_with_the_warning(binary, tmp_path, fault, has_root):
     leaf, ca = issue(fault, tmp_path)
     chain = join(tmp_path / "chain.pem", leaf.certificate, ca) if has_root else leaf.certificate
-    live = Authority(tmp_path / "live", "Live").issue().certificate
+    live = Authority(tmp_path / "live").issue().certificate
     check = run(
         binary, "--check-replacement", live, "-c", chain, "-k", leaf.key, "--vault-cacert", ca)
     assert check.returncode == 0 and check.stdout.endswith("renewal: install\n"), check
@@ -80,5 +66,17 @@ def test_the_status_warns_of_the_client_that_fails(serving, tmp_path, fault):
         "env", "VAULT_MAX_RETRIES=0", "VAULT_DISABLE_REDIRECTS=true", real.program("vault"),
         "status", f"-ca-cert={ca}", f"-address={origin}")
     rejects = {"curl": curl.returncode != 0, "vault": "x509" in vault.stderr}
-    assert [name for name in rejects if rejects[name]] == [client], (curl, vault)
+    assert [name for name in rejects if rejects[name]] == [client] * bool(client)
     assert any(words in problem["text"] for problem in status(server)["problems"])
+
+
+def test_another_private_ca_is_refused_by_hand_until_its_root_is_known(binary, tmp_path):
+    live = Authority(tmp_path / "live", "Live").issue().certificate
+    other = Authority(tmp_path / "other", "Other")
+    leaf = other.issue()
+    words = (binary, "--check-replacement", live, "-k", leaf.key,
+             "-c", join(tmp_path / "chain.pem", leaf.certificate, other.certificate))
+    check = run(*words)
+    assert check.returncode == 69 and check.stdout.endswith("renewal: install\n"), check
+    assert all(word in check.stdout for word in ("CN=Other", "--vault-cacert", "--force"))
+    assert run(*words, "--vault-cacert", other.certificate).returncode == 0

@@ -1,6 +1,6 @@
 """--check-replacement agrees with real clients that trust only the roots.
 
-It refuses what curl rejects, warns about what only Go or Python's strict mode rejects, and is
+It refuses what curl or Go rejects, warns about what only Python's strict mode rejects, and is
 otherwise silent.
 """
 
@@ -133,8 +133,6 @@ def test_each_chain(binary, serving, tmp_path):
         server.kill()
         print(name, connects)
         failing = {client for client, succeeds in connects.items() if not succeeds}
-        # curl and Python still read the common name.
-        is_nameless = name in ("leaf: no SAN", "leaf: only a URI") and "Go" in failing
-        expected[name] = "refused" if "curl" in failing or is_nameless else failing
+        expected[name] = "refused" if failing & {"curl", "Go"} else failing
     assert verdicts == expected
-    assert all(each in expected.values() for each in ("refused", set(), {"Go"}, {"Python"}))
+    assert all(each in expected.values() for each in ("refused", set(), {"Python"}))

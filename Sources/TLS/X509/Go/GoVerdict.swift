@@ -1,0 +1,73 @@
+/// The rules of `GoRule` that a chain breaks.
+struct GoVerdict {
+  struct Fault {
+    let rule: GoRule
+    let certificate: Certificate
+  }
+
+  /// Go gives up after as many signatures.
+  private static let stepsMax = 100
+
+  /// Those of the certificates that are sent.
+  let fileFaults: [Fault]
+  private let chain: CertificateChain
+  private let now: Int64
+
+  /// - Parameter now: Unix time.
+  init(_ chain: CertificateChain, at now: Int64) {
+    self.chain = chain
+    self.now = now
+    fileFaults = chain.sent(at: now).certificates.flatMap(Self.parse)
+  }
+
+  /// The faults of the path that has the fewest.
+  ///
+  /// - Parameter anchors: roots that clients have, as far as this host knows.
+  func pathFaults(to anchors: [Certificate]) -> [Fault] {
+    paths(to: anchors.filter { $0.isValid(at: now) }).map(faults).min { $0.count < $1.count } ?? []
+  }
+
+  private static func parse(_ certificate: Certificate) -> [Fault] {
+    guard let fields = CertificateFields(certificate) else {
+      return [Fault(rule: .encoding, certificate: certificate)]
+    }
+    return GoRule.allCases.compactMap { rule in
+      guard case .file(let isBroken) = rule.definition.scope, isBroken(fields) else { return nil }
+      return Fault(rule: rule, certificate: certificate)
+    }
+  }
+
+  /// Each ends at a root, or where neither the file nor the anchors have an issuer.
+  private func paths(to anchors: [Certificate]) -> [[Certificate]] {
+    let candidates = anchors + chain.certificates.filter { $0.isValid(at: now) }
+    var complete: [[Certificate]] = []
+    var open = [[chain.leaf]]
+    for _ in 0..<Self.stepsMax {
+      guard let path = open.popLast(), let top = path.last else { break }
+      let issuers = candidates.filter { issuer in
+        !top.isSelfSigned && !path.contains(where: issuer.isSame) && issuer.hasSigned(top)
+      }
+      if issuers.isEmpty { complete.append(path) }
+      open += issuers.reversed().map { path + [$0] }
+    }
+    return complete
+  }
+
+  private func faults(on certificates: [Certificate]) -> [Fault] {
+    let path = certificates.compactMap { one in CertificateFields(one).map { (one, $0) } }
+    var faults: [Fault] = []
+    for depth in path.indices where path.count == certificates.count {
+      for rule in GoRule.allCases {
+        guard case .path(let isBroken) = rule.definition.scope,
+          isBroken(PathStep(path: path, depth: depth))
+        else { continue }
+        faults.append(Fault(rule: rule, certificate: certificates[depth]))
+      }
+    }
+    // Go skips a trusted root that it cannot parse. The limit on a key is only for what it is sent.
+    guard let top = certificates.last,
+      !fileFaults.contains(where: { $0.certificate.isSame(as: top) })
+    else { return faults }
+    return faults + Self.parse(top).filter { $0.rule != .keySize }
+  }
+}
