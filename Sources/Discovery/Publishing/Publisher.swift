@@ -189,7 +189,7 @@ final class Publisher {
     let list = decision.list
     metrics.update { values in
       values.candidates = selection.candidates.count + decision.excludedLeaders.count
-      values.probeStatus = selection.nodes.filter { $0.health != .probesOff }
+      values.probeStatus = selection.nodes.filter { $0.state != nil }
         .flatMap { node in node.allTargets.map { ($0.origin, node.state?.status ?? 0) } }
       values.certificates = selection.nodes.flatMap { node in
         node.watchedCertificates.map { (node.target.origin, $0) }
