@@ -2,8 +2,8 @@ import Redirect
 import Sys
 
 extension MemberList {
-  /// The members in one response of Consul's: those registered as active first, then by the newest
-  /// registration, and then by name, so that all redirectors agree.
+  /// The members in one response of Consul's: by their `Liveness`, then those registered as active,
+  /// then by the newest registration, and then by name, so that all redirectors agree.
   init(_ response: [ServiceEntry], rules: SelectionRules) {
     let rules = rules.resolvingAuto(for: response)
     let instances = Duplicates.removed(from: response, rules: rules)
@@ -21,6 +21,7 @@ extension MemberList {
     }
     var links = targets.map { Link.unusable($0.rejection ?? "") }
     var taken: Set<RedirectTarget> = []
+    var ranked: [(member: Member, liveness: Liveness)] = []
     self.init(members: [])
     missingCheck = rules.missingCheck(in: response)
     for index in instances.indices.sorted(by: precedes) {
@@ -35,8 +36,10 @@ extension MemberList {
       var member = Member(ActiveNode(target: target, name: names[index]), claim: claims[index])
       member.revision = instances[index].modifyIndex
       member.registeredAddress = instances[index].ipAddress
-      members.append(member)
+      ranked.append((member, instances[index].liveness))
     }
+    // The sort is stable.
+    members = ranked.sorted { $0.liveness < $1.liveness }.map(\.member)
     let vaultRegistersItself = instances.contains(where: \.hasVaultsOwnCheck)
     entries = instances.enumerated().map { index, instance in
       Entry(
@@ -49,7 +52,25 @@ extension MemberList {
   }
 }
 
+/// What an instance's checks say about it, the most promising first. Only the first members are
+/// probed, and dead registrations must not crowd out a leader whose tag or check lags.
+private enum Liveness: Comparable {
+  case passing
+  /// It has no check, or only warnings.
+  case unknown
+  /// As with a live agent, and a node that has only just been unsealed.
+  case partlyCritical
+  case critical
+}
+
 extension ServiceEntry {
+  fileprivate var liveness: Liveness {
+    let hasPassing = checks.contains { $0.status == "passing" }
+    let hasCritical = checks.contains { $0.status == "critical" }
+    if hasCritical { return hasPassing ? .partlyCritical : .critical }
+    return hasPassing ? .passing : .unknown
+  }
+
   func hasCheck(_ id: String) -> Bool { checks.contains { $0.id == id } }
 
   var hasVaultsOwnCheck: Bool {

@@ -80,10 +80,10 @@ struct Membership {
     return true
   }
 
-  /// The next complete list replaces it.
+  /// The next complete list replaces it. It goes first, since only the first members are probed.
   mutating func addProbeable(_ member: Member) {
     let isKnown = probeable.contains { $0.target == member.target }
-    if !isKnown, indices[member.target] == nil { probeable.append(member) }
+    if !isKnown, indices[member.target] == nil { probeable.insert(member, at: 0) }
   }
 
   mutating func expire() {
