@@ -309,27 +309,6 @@ struct OutageTests {
     #expect(try #require(requests.last).after >= .seconds(9))
   }
 
-  @Test("Even with frequent reloads, the next agent is queried if the first one hangs")
-  func reloadsWhileOneHangs() throws {
-    let fixture = try MachineFixture.consul(address: "first:1,second:1")
-    var hosts: Set<String> = []
-    for _ in 0..<4 {
-      for _ in 0..<2 {
-        let request = try fixture.nextQuery()
-        hosts.insert(request.host)
-        // The first agent hangs. Only a failback attempt times out before the next reload.
-        guard request.host == "first", request.timeout <= ConsulWatch.failbackTimeout else { break }
-        fixture.clock.advance(by: request.timeout)
-        fixture.machine.handle(
-          .failure(OutboundFailure(kind: .timedOut, reason: "timed out")), of: .consul,
-          now: fixture.clock.now)
-      }
-      fixture.clock.advance(by: .seconds(5))
-      fixture.machine.reload(now: fixture.clock.now)
-    }
-    #expect(hosts == ["first", "second"])
-  }
-
   @Test("The datacenter and the namespace are in the query, encoded")
   func scope() throws {
     let access = try ConsulAccess(

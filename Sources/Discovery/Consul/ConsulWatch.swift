@@ -30,6 +30,7 @@ struct ConsulWatch {
   private let userAgent: String
   private var query = BlockingQuery()
   private var backoff = Backoff()
+  private var deadline = ResponseDeadline()
   private var bucket: TokenBucket
   private var endpoint = 0
   private var token: String?
@@ -88,17 +89,20 @@ struct ConsulWatch {
     if endpoint != 0, nextFailback <= now {
       fallbackAgent = endpoint
       endpoint = 0
+      deadline.clear()
       nextFailback = now + Self.failbackInterval
       query.reset()
     }
     var fields = [(name: "User-Agent", value: userAgent)]
     if let token { fields.append((name: "X-Consul-Token", value: token)) }
-    return OutboundRequest(
+    var request = OutboundRequest(
       service: .consul, usesTLS: agent.usesTLS, host: agent.host, port: agent.port,
       unixSocket: agent.unixSocket,
       path: agent.pathPrefix + path, fields: fields, credentials: source.access.credentials,
       timeout: timeout, connectTimeout: min(timeout, Self.connectTimeout),
       bodyBytesMax: Self.bodyBytesMax, security: source.access.security)
+    deadline.apply(to: &request, now: now)
+    return request
   }
 
   private var agent: ConsulEndpoint { source.access.endpoints[endpoint] }
@@ -134,6 +138,7 @@ struct ConsulWatch {
     _ result: OutboundResult, now: MonotonicTime, random: Double
   ) -> Outcome {
     isOpen = false
+    deadline.clear()
     faults = []
     var reason: String
     var isRefused = false
@@ -279,7 +284,6 @@ struct ConsulWatch {
   /// Switches to the next agent without a pending Retry-After, or to the one free soonest.
   ///
   /// - Returns: when that agent may be queried.
-  @discardableResult
   private mutating func switchAgent(now: MonotonicTime) -> MonotonicTime {
     let count = source.access.endpoints.count
     let next = (1...count).map { number in
@@ -328,19 +332,15 @@ struct ConsulWatch {
   }
 
   /// Makes the token's file and a query due at once, without back-off. The caller cancels the
-  /// open query.
+  /// open query, whose timeout goes on running.
   mutating func reload(now: MonotonicTime) {
     requestToken()
     backoff.succeed()
     if let other = fallbackAgent {
       endpoint = other
-    } else if isOpen, query.index == nil {
-      // The agent has not responded yet. If it hangs, and each reload queried it again, it would
-      // never time out.
-      switchAgent(now: now)
+      deadline.clear()
     }
     query.reset()
-    staleResponse = nil
     fallbackAgent = nil
     isOpen = false
     nextAt = .zero

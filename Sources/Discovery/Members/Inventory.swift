@@ -76,11 +76,12 @@ struct Inventory {
 
   mutating func probesDue(now: MonotonicTime) -> [(Probe, OutboundRequest)] {
     let probes = prober?.due(now: now) ?? []
-    guard let prober, let settings = configuration.probeSettings else { return [] }
+    guard let settings = configuration.probeSettings else { return [] }
     return probes.map { probe in
-      let age = prober.connectionAgeMax(at: probe.endpoint)
+      let age = prober?.connectionAgeMax(at: probe.endpoint) ?? .zero
       var request = settings.request(probe, userAgent: context.userAgent, connectionAgeMax: age)
-      request.needsNewConnection = prober.needsNewConnection(probe)
+      request.needsNewConnection = prober?.needsNewConnection(probe) ?? false
+      prober?.applyDeadline(of: probe, to: &request, now: now)
       return (probe, request)
     }
   }

@@ -45,6 +45,8 @@ struct ProbedNode {
   private var leaderQuery = LeaderQuery.idle
   private var leaderSentAt: MonotonicTime?
   private var hasLeaderResult = false
+  private var healthDeadline = ResponseDeadline()
+  private var leaderDeadline = ResponseDeadline()
   /// Nothing is sent before these times, even if another node's result calls for it.
   private var earliest = (health: MonotonicTime.zero, leader: MonotonicTime.zero)
 
@@ -70,7 +72,11 @@ struct ProbedNode {
   /// Keeps the results, although the member's target or addresses may have changed.
   mutating func update(_ new: Member) {
     // A response from the old endpoint will not be used.
-    if new.endpoint != member.endpoint { restart(now: .zero) }
+    if new.endpoint != member.endpoint {
+      restart(now: .zero)
+      healthDeadline.clear()
+      leaderDeadline.clear()
+    }
     member = new
   }
 
@@ -127,7 +133,17 @@ struct ProbedNode {
     return probes
   }
 
+  mutating func applyDeadline(
+    of probe: Probe, to request: inout OutboundRequest, now: MonotonicTime
+  ) {
+    switch probe {
+    case .health: healthDeadline.apply(to: &request, now: now)
+    case .leader: leaderDeadline.apply(to: &request, now: now)
+    }
+  }
+
   mutating func record(_ report: HealthReport, sent: MonotonicTime, now: MonotonicTime) {
+    healthDeadline.clear()
     let state = report.state
     let oldState = result.state
     let oldClusterID = clusterID
@@ -152,7 +168,10 @@ struct ProbedNode {
       hasLeaderResult = false
       leaderSentAt = nil
     }
-    if !state.isServing, leaderQuery == .due { leaderQuery = .idle }
+    if !state.isServing, leaderQuery == .due {
+      leaderQuery = .idle
+      leaderDeadline.clear()
+    }
     guard state.isProbeRejected else {
       isPresumedActive = state == .active
       return
@@ -164,6 +183,7 @@ struct ProbedNode {
   mutating func record(leader result: OutboundResult, now: MonotonicTime) {
     leader = LeaderReport(result)
     hasLeaderResult = true
+    leaderDeadline.clear()
     leaderQuery = .idle
     if case .success(let response) = result, response.status == 429 {
       earliest.leader = now + Probe.backoff(retryAfter: response.retryAfter)

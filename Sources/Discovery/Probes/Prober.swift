@@ -136,6 +136,13 @@ struct Prober {
     }
   }
 
+  mutating func applyDeadline(
+    of probe: Probe, to request: inout OutboundRequest, now: MonotonicTime
+  ) {
+    guard let index = index(of: probe.endpoint) else { return }
+    nodes[index].applyDeadline(of: probe, to: &request, now: now)
+  }
+
   mutating func scheduleNow(_ now: MonotonicTime) {
     for index in nodes.indices { nodes[index].scheduleNow(now) }
   }
