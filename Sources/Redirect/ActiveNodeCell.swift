@@ -180,7 +180,7 @@ package final class ActiveNodeCell: Sendable {
     let hasExpired = snapshots.withLock { snapshots in
       guard let deadline = snapshots.pause.deadline, deadline <= now else { return false }
       snapshots.pause.end(now: now)
-      snapshots.failovers.notePauseExpired(now: now)
+      snapshots.failovers.notePauseExpired(at: deadline)
       publishDestination(&snapshots, now: now)
       return true
     }

@@ -35,6 +35,8 @@ final class PauseControl: Sendable {
   }
 
   func start(by peer: SocketAddress) -> Pause.Result {
+    // After a freeze, this request can come before the timer. It must not join a pause that is over.
+    expire()
     let result = cell.pause()
     guard result == .started else { return result }
     started.add(1, ordering: .relaxed)

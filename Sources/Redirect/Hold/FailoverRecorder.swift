@@ -62,8 +62,8 @@ struct FailoverRecorder {
   }
 
   /// Call it before `observe` gets the destination without the pause.
-  mutating func notePauseExpired(now: MonotonicTime) {
-    expiredPause = gapStart.map { ($0, now + Pause.timeMax) }
+  mutating func notePauseExpired(at deadline: MonotonicTime) {
+    expiredPause = gapStart.map { ($0, deadline + Pause.timeMax) }
   }
 
   private mutating func beginGap(now: MonotonicTime) {

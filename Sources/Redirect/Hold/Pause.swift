@@ -27,10 +27,12 @@ package struct Pause: Sendable {
   }
 
   /// The next pause has to wait for as long as this one has lasted, so that repeated calls hold
-  /// clients for half of the time at most.
+  /// clients for half of the time at most. A pause never counts for longer than `timeMax`, however
+  /// late a frozen process ends it.
   mutating func end(now: MonotonicTime) {
     guard let start = startedAt else { return }
-    nextAllowed = now + (now - start)
+    let end = min(now, start + Self.timeMax)
+    nextAllowed = end + (end - start)
     startedAt = nil
   }
 }
