@@ -44,27 +44,55 @@ final class StateFile: Sendable {
   }
 
   private func run(_ poller: Poller) {
-    var hasFailed = false
+    var lastFailure: Failure?
     var isLast = false
     while !isLast {
       _ = try? poller.wait(milliseconds: Self.interval.pollMilliseconds)
       wakeup.clear()
       isLast = isStopping.load(ordering: .acquiring)
-      guard let bytes = latest.withLock({ $0 })?.json else { continue }
-      let failure = write(bytes)
-      let wasFailing = hasFailed
-      hasFailed = failure != nil
-      if let failure, !wasFailing {
-        log.warning(
-          .stateFileFailed, "cannot write --state-file; a restart will forget the target",
-          metadata: ["path": "\(redacted(path))", "reason": "\(failure)"])
+      guard let state = latest.withLock({ $0 }) else { continue }
+      let failure = write(state)
+      if let failure, failure.keepsFormerTarget != lastFailure?.keepsFormerTarget {
+        warn(of: failure)
       }
+      lastFailure = failure
     }
   }
 
-  private func write(_ bytes: [UInt8]) -> String? {
-    do { _ = try SavedState.replaceableFile(at: path) } catch { return "it \(error)" }
-    do { try replaceFile(at: path, with: bytes.span) } catch { return "\(error)" }
+  private struct Failure {
+    let reason: String
+    var keepsFormerTarget = false
+  }
+
+  private func write(_ state: SavedState) -> Failure? {
+    let file: FileContents?
+    do { file = try SavedState.replaceableFile(at: path) } catch {
+      return Failure(reason: "it \(error)")
+    }
+    let bytes = state.json
+    do { try replaceFile(at: path, with: bytes.span) } catch {
+      let old = file.flatMap { try? SavedState(json: Array($0.text.utf8), options: state.options) }
+      guard let old, old.hasFormerTarget(comparedTo: state) else {
+        return Failure(reason: "\(error)")
+      }
+      // A restart while the source is down would send clients to that node.
+      let isRemoved = overwrite(with: state.withoutTarget.json) || overwrite(with: [])
+      return Failure(reason: "\(error)", keepsFormerTarget: !isRemoved)
+    }
     return nil
+  }
+
+  private func overwrite(with bytes: [UInt8]) -> Bool {
+    do { try overwriteFile(at: path, with: bytes.span) } catch { return false }
+    return true
+  }
+
+  private func warn(of failure: Failure) {
+    log.warning(
+      .stateFileFailed,
+      failure.keepsFormerTarget
+        ? "cannot write --state-file, which names a former target; delete it before a restart"
+        : "cannot write --state-file; a restart may forget the target",
+      metadata: ["path": "\(redacted(path))", "reason": "\(failure.reason)"])
   }
 }

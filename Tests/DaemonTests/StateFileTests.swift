@@ -13,10 +13,10 @@ struct StateFileTests {
     return state
   }
 
-  private func save(to path: String) throws {
+  private func save(_ other: SavedState? = nil, to path: String) throws {
     let file = try StateFile(path: path, log: .silent)
     try file.start()
-    file.update(state)
+    file.update(other ?? state)
     file.stop(within: .seconds(60))
   }
 
@@ -39,5 +39,23 @@ struct StateFileTests {
     let path = try Scratch.write("some notes", "state.json")
     try save(to: path)
     #expect(try Scratch.read(path) == "some notes")
+  }
+
+  private func state(target host: String?, confirmed: Int64) -> SavedState {
+    var state = state
+    state.target = host.map {
+      .init(url: "https://\($0):8200", name: $0, address: nil, confirmed: confirmed, verified: true)
+    }
+    return state
+  }
+
+  @Test(arguments: ["a", "b", nil])
+  func aFileThatCannotBeReplacedKeepsOnlyACorrectTarget(present: String?) throws {
+    let old = state(target: "a", confirmed: 1)
+    // The name leaves no room for the suffix of a temporary file, which stops root too.
+    let name = String(repeating: "x", count: 248)
+    let path = try Scratch.write(String(decoding: old.json, as: UTF8.self), name)
+    try save(state(target: present, confirmed: 2), to: path)
+    #expect(SavedState.read(path, or: empty, log: .silent) == (present == "a" ? old : state))
   }
 }

@@ -58,7 +58,11 @@ package struct SavedState: Codable, Equatable, Sendable {
     return copy != other
   }
 
-  /// For commands that show what the servers say now.
+  /// Whether it has a target that `present` does not have.
+  package func hasFormerTarget(comparedTo present: SavedState) -> Bool {
+    target != nil && target?.url != present.target?.url
+  }
+
   package var withoutTarget: SavedState {
     var copy = self
     copy.target = nil

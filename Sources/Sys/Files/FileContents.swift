@@ -170,17 +170,35 @@ package func replaceFile(at path: String, with bytes: Span<UInt8>) throws(System
   if fd < 0 { throw SystemError("open", code: errno) }
   let descriptor = FileDescriptor(owning: fd)
   do throws(SystemError) {
-    var rest = bytes
-    while !rest.isEmpty {
-      // write(2) reads the bytes of the span, which outlives the call.
-      let count = try systemCall("write") {
-        unsafe rest.withUnsafeBytes { unsafe write(descriptor.rawValue, $0.baseAddress, $0.count) }
-      }
-      rest = rest.extracting(droppingFirst: count)
-    }
+    try writeAll(bytes, to: descriptor)
     _ = try systemCall("rename") { unsafe rename(name, path) }
   } catch {
     unsafe unlink(name)
     throw error
+  }
+}
+
+/// Gives an existing file new content. Unlike `replaceFile`, it needs no new inode, and usually no
+/// new block, so it works on a full disk. A reader may see a mix of both contents.
+package func overwriteFile(at path: String, with bytes: Span<UInt8>) throws(SystemError) {
+  // open(2) only reads the string. O_TRUNC would give up the file's blocks before the write.
+  let flags = O_WRONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY
+  let descriptor = FileDescriptor(owning: try systemCall("open") { unsafe open(path, flags) })
+  try writeAll(bytes, to: descriptor)
+  let length = off_t(bytes.count)
+  _ = try systemCall("ftruncate") { ftruncate(descriptor.rawValue, length) }
+}
+
+private func writeAll(_ bytes: Span<UInt8>, to descriptor: borrowing FileDescriptor)
+  throws(SystemError)
+{
+  let fd = descriptor.rawValue
+  var rest = bytes
+  while !rest.isEmpty {
+    // write(2) reads the bytes of the span, which outlives the call.
+    let count = try systemCall("write") {
+      unsafe rest.withUnsafeBytes { unsafe write(fd, $0.baseAddress, $0.count) }
+    }
+    rest = rest.extracting(droppingFirst: count)
   }
 }

@@ -2,6 +2,7 @@
 
 import json
 import os
+import resource
 import subprocess
 import time
 
@@ -246,6 +247,18 @@ def test_an_unwritable_file_is_one_warning(watch, consul, file, kind):
     stop(run)
     [line] = logged(run, "state_file_failed")
     assert "level=warn" in line and not file.is_file()
+
+
+def test_a_former_target_is_removed_even_if_no_byte_can_be_written(watch, consul, saved):
+    run = watch("--state-file", saved)
+    wait_for_target(run, A)
+    resource.prlimit(run.run.process.pid, resource.RLIMIT_FSIZE, (0, 0))
+    consul.set([entry("vault-b")])
+    wait_for_target(run, B)
+    stop(run)
+    assert saved.read_text() == ""
+    consul.status(500)
+    assert_has_no_target(watch("--state-file", saved))
 
 
 @pytest.mark.parametrize("command", ["--diagnose", "--print-target", "--check-config"])
