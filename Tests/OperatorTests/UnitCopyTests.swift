@@ -1,3 +1,4 @@
+import Configuration
 import Testing
 
 @testable import Operator
@@ -42,6 +43,23 @@ import Testing
   ])
   func onlyAnotherProgramIsAWrapper(start: String, isWrapper: Bool) {
     #expect(copy("ExecStart=\(start)").hasWrapper == isWrapper)
+  }
+
+  @Test(arguments: [
+    ("/etc/a.d/old.conf", "remove the ExecStart= lines"), ("/etc/a.service", "correct the line"),
+  ])
+  func anErrorNamesTheFileThatRunsAnotherProgram(file: String, remedy: String) throws {
+    var wrapped = copy("ExecStart=/opt/start")
+    wrapped.startFile = file
+    let error = try #require(throws: CommandError.self) { try wrapped.text(running: .tryStart) }
+    var python = copy("ExecStart=/usr/local/bin/vault-redirector -S")
+    python.startFile = file
+    let hint = try #require(python.otherProgram(than: "/usr/bin/vault-redirector"))
+    for message in [error.message, hint] {
+      #expect(message.hasPrefix("\(file): ExecStart= "))
+      #expect(message.contains(remedy))
+    }
+    #expect(python.otherProgram(than: "/usr/local/bin/vault-redirector") == nil)
   }
 
   @Test func aPathStaysOneWordThatSystemdDoesNotExpand() {

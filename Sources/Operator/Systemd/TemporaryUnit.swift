@@ -28,16 +28,22 @@ final class TemporaryUnit {
     let name = "vault-redirector-diagnose." + String(UInt32.random(in: 0 ... .max), radix: 36)
     let original = UnitFile(try host.query(["cat", SystemdUnit.service]))
     let inherited = service.sharedDropIns.compactMap { try? host.text($0) }
+    let startFile = (service.words("FragmentPath") + host.dropIns(of: service)).last { path in
+      !UnitFile((try? host.text(path)) ?? "").values(of: "ExecStart").isEmpty
+    }
     copy = UnitCopy(
       name: name, service: service, original: original,
-      inherited: UnitFile(inherited.joined(separator: "\n\n")))
+      inherited: UnitFile(inherited.joined(separator: "\n\n")),
+      startFile: startFile ?? SystemdUnit.service)
     outputDirectory = "/run/\(name).d"
   }
 
   /// Runs the service's own program, with its arguments and sockets.
   func run(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
     let sockets = try host.units(copy.service.socketNames).filter(copy.service.uses)
-    return try run(try copy.text(running: command), dropIn: copy.sharingDirectories, sockets)
+    return try run(
+      try copy.text(running: command), dropIn: copy.sharingDirectories, sockets,
+      hint: copy.otherProgram(than: host.program))
   }
 
   func invocation() throws(CommandError) -> Invocation {
@@ -62,13 +68,15 @@ final class TemporaryUnit {
     }
   }
 
-  private func run(_ text: String, dropIn: [String], _ sockets: [SystemdUnit]) throws(CommandError)
+  /// - Parameter hint: the last line of the error if the copy fails.
+  private func run(_ text: String, dropIn: [String], _ sockets: [SystemdUnit], hint: String? = nil)
+    throws(CommandError)
     -> CommandResult
   {
     try host.deferringSignals { () throws(CommandError) in
       defer { remove() }
       try install(text, dropIn: dropIn, sockets)
-      return try start()
+      return try start(hint: hint)
     }
   }
 
@@ -103,13 +111,15 @@ final class TemporaryUnit {
     try disk.perform(.create(path, FileContent(bytes: Array(text.utf8), access: access)))
   }
 
-  private func start() throws(CommandError) -> CommandResult {
+  private func start(hint: String?) throws(CommandError) -> CommandResult {
     let hasRun = try host.run(["systemctl", "start", "--quiet", copy.unitName]).status == 0
     let errors = trimmed(try host.text("\(outputDirectory)/stderr") ?? "")
     guard hasRun, let status = Int32(try host.unit(copy.unitName)?["ExecMainStatus"] ?? "") else {
       let journal = try host.run(
         ["journalctl", "--quiet", "--no-pager", "--output=cat", "--unit=\(copy.name)*"])
-      let lines = ["systemd could not run a copy of the service", errors, trimmed(journal.output)]
+      let lines = [
+        "systemd could not run a copy of the service", errors, trimmed(journal.output), hint ?? "",
+      ]
       throw CommandError(
         exitCode: .osError, message: lines.filter { !$0.isEmpty }.joined(separator: "\n"))
     }

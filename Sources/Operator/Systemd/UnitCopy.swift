@@ -24,19 +24,35 @@ struct UnitCopy {
   let original: UnitFile
   /// Those of the drop-ins that systemd applies to the copy too, such as the ones for all services.
   var inherited = UnitFile("")
+  /// The file that has the `ExecStart=` in effect.
+  var startFile = SystemdUnit.service
 
   var unitName: String { name + ".service" }
 
   /// The program with its prefixes, and the arguments; nil if a wrapper starts the daemon.
-  private var start: (program: Substring, arguments: Substring)? {
+  private var start: (program: Substring, path: String, arguments: Substring)? {
     guard let line = original.values(of: "ExecStart").last else { return nil }
     let program = line.prefix { !$0.isWhitespace }
     let path = program.drop(while: Self.marks.contains).filter { $0 != "\"" && $0 != "'" }
     guard fileName(of: path) == SystemdUnit.programName else { return nil }
-    return (program, line.dropFirst(program.count))
+    return (program, String(path), line.dropFirst(program.count))
   }
 
   var hasWrapper: Bool { start == nil }
+
+  /// A likely cause if the copy fails: the Python program has the same name as this one.
+  func otherProgram(than own: String) -> String? {
+    guard let path = start?.path, path.hasPrefix("/"), path != own else { return nil }
+    return "\(startFile): ExecStart= runs \(path), and not \(own); if that is another program, "
+      + startRemedy
+  }
+
+  /// A drop-in has two such lines, of which the first resets the unit's.
+  private var startRemedy: String {
+    let edit =
+      startFile.hasSuffix(".conf") ? "remove the ExecStart= lines from" : "correct the line in"
+    return "\(edit) that file, and run `systemctl daemon-reload`"
+  }
 
   /// Only `[Service]`, and without `Sockets=`: dependencies would start or stop other units.
   private var settings: [UnitFile.Assignment] {
@@ -76,11 +92,12 @@ struct UnitCopy {
   ///   server.
   func text(running command: ServiceCommand) throws(CommandError) -> String {
     guard let start else {
+      let byHand = command == .diagnose ? "add --diagnose to its command by hand, or " : ""
       throw CommandError(
         exitCode: .configuration,
         message:
-          "ExecStart= does not run \(SystemdUnit.programName) directly; add --diagnose to its "
-          + "command by hand")
+          "\(startFile): ExecStart= does not run \(SystemdUnit.programName) directly; "
+          + byHand + startRemedy)
     }
     return Self.text(settings, "\(start.program) --operator \(command.rawValue)\(start.arguments)")
   }

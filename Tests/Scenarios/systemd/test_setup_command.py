@@ -118,6 +118,24 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
     assert fetch(host, certificates.client_context())[0].status == 307
 
 
+@pytest.mark.parametrize(("name", "exit_code"), [("start", 78), ("vault-redirector", 71)])
+def test_a_drop_in_that_runs_another_program_is_named(host, vault, name, exit_code):
+    """The program rejects our arguments, as the Python program does."""
+    drop_in = f"/etc/systemd/system/{UNIT}.d/old.conf"
+    host.run("sh", "-ec", f"""
+        mkdir -p /etc/old $(dirname {drop_in})
+        ln -s /bin/false /etc/old/{name}
+        printf '[Service]\\nExecStart=\\nExecStart=/etc/old/{name}\\n' >{drop_in}
+        systemctl daemon-reload""")
+    text, code = set_up(host, vault, "2>&1")
+    assert code == exit_code and f"{drop_in}: ExecStart= " in text, text
+    assert "remove the ExecStart= lines from that file" in text and "--diagnose" not in text
+
+    host.run("sh", "-ec", f"sed -i /^ExecStart=/d {drop_in}; systemctl daemon-reload")
+    text, code = set_up(host, vault)
+    assert code == 0, text
+
+
 def test_a_client_pair_is_used_in_place_and_its_renewal_too(host, certificates, tmp_path):
     authority = Authority(tmp_path / "clients")
 
