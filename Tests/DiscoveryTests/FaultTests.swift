@@ -36,6 +36,7 @@ struct FaultTests {
     // The header has the agent's policy, and the servers' may differ.
     #expect(reason.contains("CONSUL_HTTP_TOKEN"))
     #expect(reason.contains("Vault is not up") == (defaultPolicy != "deny"))
+    #expect(reason.contains("no service_registration block") == (defaultPolicy != "deny"))
     #expect(reason.contains("SIGHUP") == (defaultPolicy != "deny"))
   }
 

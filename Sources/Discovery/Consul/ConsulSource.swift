@@ -77,7 +77,7 @@ struct ConsulSource: MemberSource {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
     var causes = [
       "the name is wrong", "Vault is not up", "its consul agents are stopped",
-      "Vault has left consul at a SIGHUP",
+      "Vault has no service_registration block", "Vault has left consul at a SIGHUP",
     ]
     if settings.access.token != .none {
       causes.append("the token lacks service:read and node:read")
