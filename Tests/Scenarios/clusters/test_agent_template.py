@@ -1,4 +1,4 @@
-"""The packaged agent template writes a whole chain, and renews it in time."""
+"""The packaged agent templates write a whole chain, and renew it in time."""
 
 import contextlib
 import functools
@@ -13,7 +13,7 @@ from harness import libraries, openbao, real
 from harness.certs import REPOSITORY
 from harness.polling import wait_until
 
-TEMPLATE = REPOSITORY / "scripts/packaging/debian/agent-template.hcl"
+TEMPLATES = REPOSITORY / "scripts/packaging/debian"
 NAME = "vault.example.com"
 AGENT = """
 vault {{
@@ -38,16 +38,24 @@ def mount_pki(call, mount, hours):
     call(f"sys/mounts/{mount}", type="pki", config={"max_lease_ttl": f"{hours}h"})
 
 
+def add_intermediates(call, name):
+    """A new middle CA, and a new issuing CA below it. Each becomes its engine's default."""
+    for issuer, mount, hours in (("root", "policy", 8000), ("policy", "pki", 7000)):
+        request = call(
+            f"{mount}/intermediate/generate/internal", common_name=f"{name} {mount}", key_type="ec")
+        signed = call(f"{issuer}/root/sign-intermediate", csr=request["csr"], ttl=f"{hours}h")
+        chain = "\n".join([signed["certificate"], *signed["ca_chain"]])
+        keys = call(f"{mount}/intermediate/set-signed", certificate=chain)["mapping"]
+        (new,) = [issuer for issuer, key in keys.items() if key == request["key_id"]]
+        call(f"{mount}/config/issuers", default=new)
+
+
 def make_three_tiers(call):
     """Returns the root's certificate. The engine `pki` has the third tier."""
     for mount, hours in (("root", 9000), ("policy", 8000), ("pki", 7000)):
         mount_pki(call, mount, hours)
     root = call("root/root/generate/internal", common_name="Root", key_type="ec", ttl="9000h")
-    for issuer, mount, hours in (("root", "policy", 8000), ("policy", "pki", 7000)):
-        request = call(f"{mount}/intermediate/generate/internal", common_name=mount, key_type="ec")
-        signed = call(f"{issuer}/root/sign-intermediate", csr=request["csr"], ttl=f"{hours}h")
-        chain = "\n".join([signed["certificate"], *signed["ca_chain"]])
-        call(f"{mount}/intermediate/set-signed", certificate=chain)
+    add_intermediates(call, "first")
     call("pki/roles/vault-redirector", allow_any_name=True, key_type="ec")
     return root["certificate"]
 
@@ -55,8 +63,12 @@ def make_three_tiers(call):
 @contextlib.contextmanager
 def running_agent(program, cluster, node, certificates, directory):
     """With the template, which writes to `directory`."""
-    (directory / "token").write_text(cluster.root_token)
-    template = TEMPLATE.read_text().replace("/etc/vault-redirector", str(directory))
+    policy = 'path "pki/issue/vault-redirector" { capabilities = ["update"] }'
+    post(cluster, node, "sys/policies/acl/agent", policy=policy)
+    created = cluster.call(node, "POST", "auth/token/create", {"policies": ["agent"]})
+    (directory / "token").write_text(created.body["auth"]["client_token"])
+    name = "agent-template-openbao.hcl" if program == openbao.binary() else "agent-template.hcl"
+    template = (TEMPLATES / name).read_text().replace("/etc/vault-redirector", str(directory))
     template = template.replace('"ssl-cert"', f'"{grp.getgrgid(os.getgid()).gr_name}"')
     template = template.replace('"root"', f'"{pwd.getpwuid(os.getuid()).pw_name}"')
     (directory / "agent.hcl").write_text(
@@ -86,9 +98,19 @@ def test_a_client_that_trusts_only_the_root_connects(
     chain, key, root = (tmp_path / f"{name}.pem" for name in ("chain", "key", "root"))
     with openbao.Cluster(tmp_path, certificates, 1, program, settings) as cluster:
         node = cluster.serve()
-        root.write_text(make_three_tiers(functools.partial(post, cluster, node)))
-        with running_agent(program, cluster, node, certificates, tmp_path):
-            wait_until("the files", lambda: key.exists() and chain.exists())
+        call = functools.partial(post, cluster, node)
+        root.write_text(make_three_tiers(call))
+
+        def render():
+            chain.unlink(missing_ok=True)
+            with running_agent(program, cluster, node, certificates, tmp_path):
+                wait_until(
+                    "the files", lambda: key.exists() and chain.exists() and chain.read_text())
+            return chain.read_text()
+
+        first = render()
+        add_intermediates(call, "second")
+        assert render() == first, "a restarted agent keeps its leaf, and that leaf's chain"
 
     assert_no_warning(binary, chain, key)
     libraries.connect_with_curl(serving("-c", chain, "-k", key, tls=False).port, root, NAME)
