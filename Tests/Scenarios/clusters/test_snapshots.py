@@ -162,3 +162,13 @@ def test_a_restore_at_a_standby_fails_and_changes_nothing(cli, certificates, tmp
         assert site.run("restore", at="a standby") != 0
         assert site.read() == "later"
         assert cluster.health(standby) == 429
+
+
+def test_bao_addr_does_not_divert_a_restore_to_a_standby(certificates, tmp_path):
+    with cluster_of("bao", tmp_path / "nodes", certificates, size=2) as cluster:
+        active = cluster.serve()
+        (standby,) = [node for node in cluster.nodes if node is not active]
+        site = Site("bao", cluster, tmp_path)
+        address = {"at": "the active node", "suffix": f"; export BAO_ADDR={standby.api}"}
+        assert site.run("save", **address) == 0
+        site.assert_restores(**address)

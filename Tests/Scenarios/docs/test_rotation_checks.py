@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+import ssl
 import subprocess
 import types
 
@@ -136,12 +137,19 @@ def test_curl_reads_the_joined_cas(ca_steps, cas, shell, vault, tmp_path):
     assert shell(f"curl -sS --cacert source/both-cas.pem {vault.origin}/v1/sys/health")[0] == 0
 
 
-@pytest.mark.parametrize("damage", ["truncated", "a lost line", "a truncated second CA", "empty"])
+@pytest.mark.parametrize("damage", [
+    "truncated", "a lost line", "a truncated second CA", "empty", "DER", "altered",
+    "a second CA without BEGIN"])
 def test_a_damaged_new_ca_changes_nothing_and_can_be_corrected(ca_steps, cas, tmp_path, damage):
     lines = cas["new"].splitlines(keepends=True)
+    der = ssl.PEM_cert_to_DER_cert(cas["new"])
     (tmp_path / "new/new-ca.pem").write_text({
+        "DER": der.decode("latin-1"),
+        "altered": ssl.DER_cert_to_PEM_cert(der[:-1] + bytes([der[-1] ^ 1])),
+        "a second CA without BEGIN": cas["new"] + "\n" + "".join(lines[1:]),
         "truncated": "".join(lines[:-3]), "a lost line": "".join(lines[:2] + lines[3:]),
-        "a truncated second CA": cas["new"] + "\n" + "".join(lines[:-3]), "empty": ""}[damage])
+        "a truncated second CA": cas["new"] + "\n" + "".join(lines[:-3]), "empty": ""}[damage],
+        encoding="latin-1")
     code, trusted = ca_steps(1, "new")
     assert code != 0 and trusted == {"old"}
 

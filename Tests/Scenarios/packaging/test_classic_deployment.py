@@ -117,6 +117,7 @@ def compare_versions(host, active):
     """The migration's first steps, while 0.2.0 still serves."""
     _, *targets = [host.shell(f"{OPTIONS}; {check}") for check in CHECKS]
     assert [f"{active.name}:8200" in target for target in targets] == [True, True], targets
+    assert set(re.findall(r"says (\w+)", targets[0])) == {"active", "standby"}, targets[0]
     assert "unreachable" not in targets[0]
 
 
