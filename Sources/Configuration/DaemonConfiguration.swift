@@ -124,7 +124,7 @@ package struct DaemonConfiguration {
   }
 
   /// Set-up sets this variable if only systemd knows the client port. The name lacks the prefix
-  /// `VAULT_REDIRECTOR_`, because an older release refuses an unknown variable with that prefix.
+  /// `VAULT_REDIRECTOR_`, which is for options: an unknown variable with it is refused.
   package static let socketOnlyVariable = "REDIRECTOR_SOCKET_ONLY"
 
   /// Only the daemon calls this check, because no other command gets the sockets.

@@ -10,9 +10,7 @@ package func prepareProcess() throws(CommandError) {
   for number in [SIGTERM, SIGINT] { signal(number, exitOnSignal) }
   openStandardStreams()
   // No other signal may end the process during startup.
-  SignalReader.block([
-    SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain, SignalReader.ignored,
-  ])
+  SignalReader.block([SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain])
   do {
     try forbidDumps()
   } catch {

@@ -29,7 +29,6 @@ package func serve(_ configuration: DaemonConfiguration) throws(CommandError) ->
 final class Supervisor {
   static let handledSignals = [
     SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain,
-    SignalReader.ignored,
   ]
   // The poller's tokens: signals, the end of a loop, and the end of a reload.
   private static let signalsToken: UInt64 = 1
@@ -201,7 +200,6 @@ final class Supervisor {
       switchLog(isEnabled: signal == SIGUSR1)
     case SignalReader.drain, SignalReader.undrain:
       lifecycle.setDraining(signal == SignalReader.drain, now: .now())
-    case SignalReader.ignored: break
     default:
       if lifecycle.stage.isFinal {
         // The exit code that a shell reports for a process that the signal itself ended.

@@ -31,8 +31,6 @@ enum RelayEnd: String, CaseIterable, Sendable {
   case nodeChanged = "node_changed"
   /// Closed by a stop while it was quiet.
   case shutdown
-  /// Never counted. It is a released value of the metric's label.
-  case requestRefused = "request_refused"
   case shutdownTimeout = "shutdown_timeout"
   case internalError = "internal_error"
 

@@ -2,7 +2,7 @@ package import Sys
 
 /// Whether load balancers should send clients here, and all that is known at that moment.
 package struct Readiness: Sendable {
-  /// In the status for systemd, where set-up looks for it. Every release has these words.
+  /// In the status for systemd, where set-up looks for it, also in the process that it replaces.
   package static let noTargetText = "no active node"
 
   package let snapshot: ActiveNodeSnapshot

@@ -1,5 +1,5 @@
 /// The `event` key of a log line. Operators alert on it and tests wait for it, so a released name
-/// never changes, while messages may. The manual describes each one.
+/// changes only with an upgrade step, while messages may change freely. The manual describes each one.
 package enum Event: String, CaseIterable, Sendable {
   // Process
   case starting

@@ -31,7 +31,7 @@ struct ReadoutTests {
       "discovery_last_success_timestamp_seconds 1795301377", "discovery_index 42",
       "consul_known_leader 1", "consul_last_contact_seconds 0.25", "discovery_stale 1",
       "discovery_confirmation_age_seconds 0",
-      #"discovery_request_duration_seconds_total{source="consul"} 0"#,
+      #"discovery_request_duration_seconds_sum{source="consul"} 0"#,
     ] {
       #expect(text.contains("\nvault_redirector_\(line)\n"), "\(line)")
     }

@@ -68,12 +68,6 @@ import Testing
     #expect(host.hasPrinted("is damaged"))
   }
 
-  @Test func theCopyOfAKeyThatWasBeingCheckedIsRemoved() {
-    host[file: host.layout.checkedPair.key] = "key"
-    host.powerCycle()
-    #expect(host.files.isEmpty)
-  }
-
   @Test(arguments: [
     ("vault-redirector/key.pem", false, true), ("vault-redirector/key.pem", true, false),
     ("default", false, false), ("vault-redirector/../default", false, false),

@@ -51,7 +51,7 @@ struct ConsulOptions: ParsableArguments {
   @Option("Interval between queries if Consul does not support blocking queries.", short: "p")
   var pollInterval = Delay(seconds: 5)
 
-  /// `--checkid` without `--select` means `check`, as in 0.2.0.
+  /// `--checkid` without `--select` means `check`: selection by tag would ignore it.
   var selector: Selector {
     if let select { return select.value }
     return checkid == nil ? .auto : .check

@@ -185,7 +185,7 @@ final class AdminResponder: PeerAwareResponder {
   }
 
   private static let done = Response(status: 200, body: Array("{}\n".utf8))
-  /// `vault-redirector-pause` reads `holds`. Its copies from release 1.4.0 look for the words.
+  /// `vault-redirector-pause` reads `holds`. The warning is for a person.
   private static let nobodyIsHeld = Response(
     status: 200,
     body: Array((#"{"holds":false,"warnings":["nobody is held: --hold is 0"]}"# + "\n").utf8))

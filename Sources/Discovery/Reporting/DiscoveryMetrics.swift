@@ -11,8 +11,6 @@ final class DiscoveryMetrics: Sendable {
     var requests: [DiscoveryStatus.Source: [String: UInt64]] = [:]
     /// How long completed requests took, by source.
     var durations: [DiscoveryStatus.Source: DurationHistogram] = [:]
-    /// The sums of `durations`, in seconds.
-    var seconds: [DiscoveryStatus.Source: Double] = [:]
     /// The key is true for lookups that succeeded.
     var lookups: [Bool: UInt64] = [:]
     var changes: UInt64 = 0
@@ -52,7 +50,6 @@ final class DiscoveryMetrics: Sendable {
       if case .success = result {
         if values.durations[source] == nil { values.durations[source] = DurationHistogram() }
         values.durations[source]?.add(duration)
-        values.seconds[source, default: 0] += duration.decimalSeconds
       }
     }
   }
@@ -170,12 +167,6 @@ final class DiscoveryMetrics: Sendable {
         help: "Duration of completed requests, including the wait of Consul's blocking queries.",
         values.durations.sorted { $0.key.rawValue < $1.key.rawValue }.flatMap {
           DurationHistogram.samples([$0.value], [("source", $0.key.rawValue)])
-        }),
-      MetricFamily(
-        "discovery_request_duration_seconds_total", .counter,
-        help: "Deprecated: use discovery_request_duration_seconds_sum.",
-        values.seconds.sorted { $0.key.rawValue < $1.key.rawValue }.map {
-          MetricSample($0.value, [("source", $0.key.rawValue)])
         }),
       MetricFamily(
         "discovery_lookups_total", .counter,

@@ -78,7 +78,7 @@ struct SetupRequest {
         "Clients resume their TLS sessions after a restart.")
     }
     if given[.passthroughListen] != nil {
-      // An earlier release, after a rollback, has another default.
+      // Written although it is the default, so that a rollback keeps it.
       add(.passthroughProxyProtocol, "v2", "Vault sees the address of each passthrough client.")
     }
 

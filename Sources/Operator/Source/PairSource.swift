@@ -2,7 +2,7 @@ import Sys
 
 /// The files from which set-up has copied the pair of a slot. The environment file has their paths.
 struct PairSource: Equatable {
-  /// By slot. They lack the prefix `VAULT_REDIRECTOR_`, with which an older release would refuse them.
+  /// By slot. They lack the prefix `VAULT_REDIRECTOR_`, with which a rollback would fail to start.
   private static let names = ["REDIRECTOR_", "REDIRECTOR_OTHER_"].map { prefix in
     (chain: prefix + "CERT_SOURCE", key: prefix + "KEY_SOURCE")
   }

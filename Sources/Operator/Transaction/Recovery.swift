@@ -11,10 +11,6 @@ struct Recovery {
 
   /// - Returns: whether a transaction has been rolled back.
   func run() throws(CommandError) -> Bool {
-    let checked = host.layout.checkedPair
-    for path in [checked.key, checked.chain] where host.exists(path) {
-      try host.perform(.remove(path))
-    }
     if let journal = try journal(.applying) {
       try rollBack(Rollback(of: journal, on: host))
       return true

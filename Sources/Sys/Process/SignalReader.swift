@@ -53,8 +53,6 @@ package final class SignalReader: Sendable {
   /// SIGRTMIN+1 and SIGRTMIN+2. The C library reserves the first real-time signals (signal(7)).
   package static let drain = __libc_current_sigrtmin() + 1
   package static let undrain = __libc_current_sigrtmin() + 2
-  /// SIGRTMIN+3 has no effect. Earlier releases used it internally, so it must not end the process.
-  package static let ignored = __libc_current_sigrtmin() + 3
 
   /// Blocks until the next signal arrives.
   package func next() throws(SystemError) -> Int32 {

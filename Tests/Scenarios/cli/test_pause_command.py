@@ -19,12 +19,6 @@ OWN_V6, OTHER_HOST_V6 = "2001:db8::1", "2001:db8::9"
 COMMAND = FILES / "vault-redirector-pause"
 IN_EXEC_STOP = {"SERVICE_RESULT": "success"}
 [STEP_DOWN] = handbook.blocks("operations", "Step down the active node")
-# Operators have copied this from the manual of release 1.8.1.
-FORMER_STEP_DOWN = """\
-report=$(vault-redirector-pause vault-nodes.example.com) && echo "$report" &&
-  ! grep -qv ': paused$' <<<"$report" &&
-  vault operator step-down -address https://vault-a.example.com:8200
-"""
 
 
 @pytest.fixture
@@ -157,21 +151,16 @@ def paste(shell, text, path):
         os.close(terminal)
 
 
-@pytest.mark.parametrize(
-    ("shell", "block"),
-    [("dash", STEP_DOWN), ("bash --norc", STEP_DOWN), ("bash --norc", FORMER_STEP_DOWN)],
-    ids=["dash", "bash", "former block"])
+@pytest.mark.parametrize("shell", ["dash", "bash --norc"])
 @pytest.mark.parametrize("are_all_up", [True, False])
-def test_the_manual_s_block_steps_down_only_after_a_pause(
-    start, tmp_path, shell, block, are_all_up
-):
+def test_the_manual_s_block_steps_down_only_after_a_pause(start, tmp_path, shell, are_all_up):
     run = start(f"{OWN}:9090")
     calls = tmp_path / "calls"
     (tmp_path / "vault").write_text(f'#!/bin/sh\necho "$1 $2" >>{calls}\n')
     (tmp_path / "vault").chmod(0o755)
     calls.touch()
     names = OWN if are_all_up else f"{OWN} {SECOND}"
-    paste(shell, block.replace("vault-nodes.example.com", names),
+    paste(shell, STEP_DOWN.replace("vault-nodes.example.com", names),
           f"{tmp_path}:{FILES}:{os.environ['PATH']}")
     assert calls.read_text() == ("operator step-down\n" if are_all_up else "")
     run.wait_for_event("pause_started")

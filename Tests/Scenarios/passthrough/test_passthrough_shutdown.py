@@ -47,19 +47,6 @@ def test_a_drain_applies_before_its_response(run):
                 assert probe.request("GET", "/readyz").status == code
 
 
-def test_sigrtmin_3_leaves_a_drain_alone(run):
-    run.signal(DRAIN)
-    run.wait_for_event("drain_started")
-    run.signal(signal.SIGRTMIN + 3)
-    with open(f"/proc/{run.pid}/status") as status:
-        wait_until("the signal to be read", lambda: (
-            status.seek(0) or f"ShdPnd:\t{0:016}" in status.read()))
-    run.signal(signal.SIGUSR1)
-    run.wait_for_event("logging_enabled")
-    with Connection(run.admin_port) as admin:
-        assert admin.request("GET", "/readyz").status == 503
-
-
 def test_a_stop_without_relays_does_not_wait(run):
     assert run.stop() == 0
 

@@ -187,7 +187,7 @@ def test_rotation(host, name):
 
 
 @pytest.mark.parametrize("damage", [
-    "chgrp ssl-cert *.pem; chmod 640 *.pem",  # As release 1.6.3 has left them.
+    "chgrp ssl-cert *.pem; chmod 640 *.pem",
     "install -m 600 /etc/new/*.pem ."])
 def test_files_that_the_service_has_lost_are_refused_until_the_remedy(host, damage):
     host.arrange(LAYOUTS["ordinary"])

@@ -55,7 +55,6 @@ sha256sum --check --status <<<"$package_sha256  $package" ||
   die "the download does not match package_sha256, and was not installed"
 need_aws_cli
 install_package "$package"
-[ -x /usr/bin/vault-redirector-setup ] || die "this module needs a package of 1.4.0 or later"
 
 # Set-up reads the settings and the CA, and gives them to the service only if they work. The service
 # itself reads just the variables that set-up does not carry over.
@@ -72,7 +71,6 @@ cd /etc/systemd/system
 install -D -m 644 /dev/stdin vault-redirector.service.d/aws.conf <<END
 [Service]
 EnvironmentFile=$environment
-TimeoutStopSec=90s
 # "+" runs only this command as root, outside the sandbox. After a failure, "-" starts the service
 # with the previous secret. The unit's own check is moved behind it.
 ExecStartPre=
