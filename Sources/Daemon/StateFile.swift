@@ -71,7 +71,7 @@ final class StateFile: Sendable {
     }
     let bytes = state.json
     do { try replaceFile(at: path, with: bytes.span) } catch {
-      let old = file.flatMap { try? SavedState(json: Array($0.text.utf8), options: state.options) }
+      let old = file.flatMap { try? SavedState(json: $0.copiedBytes, options: state.options) }
       guard let old, old.hasFormerTarget(comparedTo: state) else {
         return Failure(reason: "\(error)")
       }

@@ -1,3 +1,5 @@
+import Sys
+
 /// Writes a JSON object member by member (RFC 8259). Unlike `JSONEncoder`, it keeps the order of the
 /// keys, writes nil as null, and shows its size while it writes.
 package struct JSONText {
@@ -74,7 +76,6 @@ package struct JSONText {
   }
 
   private mutating func quote(_ text: String) {
-    let hexadecimal = Array("0123456789abcdef".utf8)
     bytes.append(UInt8(ascii: "\""))
     for byte in text.utf8 {
       switch byte {
@@ -82,9 +83,7 @@ package struct JSONText {
         bytes.append(UInt8(ascii: "\\"))
         bytes.append(byte)
       case 0..<0x20, 0x7f:
-        bytes.append(contentsOf: "\\u00".utf8)
-        bytes.append(hexadecimal[Int(byte >> 4)])
-        bytes.append(hexadecimal[Int(byte & 15)])
+        bytes += "\\u00\(hexadecimal([byte]))".utf8
       default:
         bytes.append(byte)
       }

@@ -1,6 +1,7 @@
 import COpenSSL
 import Glibc
 import Synchronization
+import Sys
 
 /// The version of the OpenSSL library in use, as `--version` prints it: `OpenSSL 3.0.19 27 Jan
 /// 2026`. It can differ from the version that the program was compiled with.
@@ -43,7 +44,7 @@ func sha256(_ bytes: Span<UInt8>) -> [UInt8] {
 
 /// In hexadecimal, as sha256sum(1) prints it.
 package func sha256Text(_ bytes: Span<UInt8>) -> String {
-  sha256(bytes).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+  hexadecimal(sha256(bytes))
 }
 
 /// Wipes the memory that OpenSSL frees while it reads a key. Its decoders would otherwise leave a

@@ -1,4 +1,5 @@
 package import Logging
+import Sys
 
 /// One line of the log: key-value pairs, as logfmt or as a JSON object. A line never exceeds its
 /// limit: a value that is too long is truncated and ends in `...`, and a pair that does not fit is
@@ -121,17 +122,9 @@ package struct LogLine {
     } else {
       // Above U+FFFF, this is a surrogate pair (RFC 8259 §7). logfmt parsers accept those too.
       for unit in String(scalar).utf16 {
-        bytes.append(contentsOf: "\\u".utf8)
-        appendDigits(UInt8(unit >> 8))
-        appendDigits(UInt8(unit & 255))
+        bytes += "\\u\(hexadecimal([UInt8(unit >> 8), UInt8(unit & 255)]))".utf8
       }
     }
-  }
-
-  private mutating func appendDigits(_ byte: UInt8) {
-    let digits = Array("0123456789abcdef".utf8)
-    bytes.append(digits[Int(byte >> 4)])
-    bytes.append(digits[Int(byte & 15)])
   }
 
   /// Whether a character ends a line, or can hide the text around it or change how it looks.

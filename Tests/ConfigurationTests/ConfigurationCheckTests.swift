@@ -102,11 +102,20 @@ struct ConfigurationCheckTests {
   @Test(arguments: ["UTF-8", "UTF-16", "UTF-16LE", "UTF-16BE"], ["\n", "\r\n", "\r"])
   func encodingsAndLineEndsOfAnOptionsFileChangeNothing(encoding: String, end: String) throws {
     let lines = ["--service openbao", "# a comment", "-S", consul, ""]
-    let mark = encoding == "UTF-8" ? "\u{FEFF}" : ""
+    // For UTF-16, iconv adds the mark.
+    let mark = encoding == "UTF-16" ? "" : "\u{FEFF}"
     let source = try Scratch.write(mark + lines.joined(separator: end), "options")
     let path = Scratch.file("encoded")
     try Subprocess.run("iconv", "-f", "UTF-8", "-t", encoding, "-o", path, source)
     #expect(try checkConfig("@\(path)") == checkConfig("--service openbao -S \(consul)"))
+  }
+
+  @Test func anOptionsFileInUTF16WithoutAMarkIsRefusedByThatName() throws {
+    let source = try Scratch.write("-S\n", "options")
+    let path = Scratch.file("encoded")
+    try Subprocess.run("iconv", "-f", "UTF-8", "-t", "UTF-16LE", "-o", path, source)
+    let error = #expect(throws: CommandError.self) { try OptionsFile.read(path) }
+    #expect(error?.message.contains("UTF-16 without a byte order mark") == true)
   }
 
   @Test func everyKeyIsAFlag() {

@@ -51,13 +51,14 @@ struct FileContentsTests {
 
   @Test(
     arguments: [
-      Array("a\né😀\n".utf8), Array("\u{FEFF}a\r\n\u{FEFF}é😀\r".utf8),
-      "\u{FEFF}a\r\né😀\n".utf16.flatMap { [UInt8($0 & 255), UInt8($0 >> 8)] },
-      "a\ré😀\r\n".utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 255)] },
+      Array("a\né😀\n".utf8), Array("\u{FEFF}a\n\u{FEFF}é😀\n".utf8),
+      "\u{FEFF}a\né😀\n".utf16.flatMap { [UInt8($0 & 255), UInt8($0 >> 8)] },
+      "\u{FEFF}a\n\u{FEFF}é😀\n".utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 255)] },
     ] as [[UInt8]])
   func textIsDecoded(bytes: [UInt8]) throws {
     let folder = try Folder()
-    #expect(try FileContents(path: folder.file("file", bytes), bytesMax: 100).text == "a\né😀\n")
+    #expect(
+      try FileContents(path: folder.file("file", bytes), bytesMax: 100).editedText == "a\né😀\n")
   }
 
   @Test func aFileAboveTheLimitIsRefused() throws {

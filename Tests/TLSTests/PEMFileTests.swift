@@ -202,6 +202,16 @@ import Testing
     }
   }
 
+  @Test(arguments: ["\n", "\r\n", "\r"])
+  func `ends a ticket key at CR too, and numbers lines by LF`(end: String) throws {
+    let key = "\u{FEFF}" + String(repeating: "A", count: 64) + end
+    #expect(try TicketKeyFile(path: write(Array((key + key + key).utf8))).decrypting.count == 3)
+    // Without its check, a dash would end a longer key after 48 bytes.
+    let path = try write(Array((key + key.dropLast() + "-AAA" + end).utf8))
+    let error = #expect(throws: TLSError.self) { try TicketKeyFile(path: path) }
+    #expect(error?.description.contains("line \(end == "\r" ? 1 : 2): not base64") == true)
+  }
+
   @Test func `names what a directory of CAs lacks`() throws {
     let directory = Scratch.file("authorities")
     try Subprocess.run("mkdir", directory)

@@ -6,11 +6,17 @@ enum OptionsFile {
   private static let bytesMax = 1 << 18
 
   static func read(_ path: String) throws(CommandError) -> String {
+    let text: String
     do {
-      return try FileContents(path: path, bytesMax: bytesMax).text
+      text = try FileContents(path: path, bytesMax: bytesMax).editedText
     } catch {
       throw CommandError(optionsFile: path, error)
     }
+    guard text.utf8.contains(0) else { return text }
+    throw CommandError(
+      exitCode: .usage,
+      message:
+        "@\(redacted(path)): is binary, or UTF-16 without a byte order mark; save it as UTF-8")
   }
 
   /// Errors do not quote the line: the wrong file may have been named, and hold secrets.

@@ -116,6 +116,7 @@ package struct ConsulAccess: Hashable, Sendable {
   /// What is wrong with a token, without quoting it; nil if nothing is. One that can be sent is
   /// used all the same, because Consul without ACLs accepts any.
   static func mistake(inToken token: String) -> String? {
+    if token.utf8.contains(0) { return "the token is UTF-16 without a byte order mark: use UTF-8" }
     if token.hasPrefix("{") { return "the token is JSON: extract it with `jq -r .SecretID`" }
     let parts = token.split(separator: "=")
     if parts.count > 1, parts[0].allSatisfy({ $0.isLetter || "_ ".contains($0) }) {
@@ -125,7 +126,8 @@ package struct ConsulAccess: Hashable, Sendable {
     if token.utf8.contains(UInt8(ascii: "\n")) {
       return "the token has several lines: keep only the secret ID"
     }
-    return isFieldValue(token) ? nil : "the token has bytes that HTTP fields cannot have"
+    return isFieldValue(token)
+      ? nil : "the token has bytes that HTTP fields cannot have"
   }
 
   /// The agents' addresses, for logs and health.

@@ -76,7 +76,7 @@ package func leftoverSyntax(in value: String) -> String? {
 /// Reads a text file of at most 1 MiB, which is also systemd's limit for credentials.
 func readFile(_ path: String, option: String) throws(DiscoveryError) -> String {
   do {
-    return try FileContents(path: path, bytesMax: 1 << 20).text
+    return try FileContents(path: path, bytesMax: 1 << 20).editedText
   } catch {
     switch error {
     case .tooLarge, .untrustedLink:

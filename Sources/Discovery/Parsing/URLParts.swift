@@ -39,8 +39,7 @@ func percentEncoded(_ text: String) -> String {
     {
       result.unicodeScalars.append(scalar)
     } else {
-      let digits = String(byte, radix: 16, uppercase: true)
-      result += "%" + (digits.utf8.count == 1 ? "0" : "") + digits
+      result += "%" + hexadecimal([byte]).uppercased()
     }
   }
   return result

@@ -12,7 +12,7 @@ package struct SavedState: Codable, Equatable, Sendable {
     let address: String?
     /// When it was last confirmed, in Unix time.
     var confirmed: Int64
-    /// It has passed a probe. Release 1.2.0 does not write this key, and ignores it.
+    /// It has passed a probe. The key is optional in version 1.
     let verified: Bool?
   }
 
@@ -137,7 +137,7 @@ extension SavedState {
       guard file.count <= SavedState.bytesMax else {
         throw FileContents.Failure.tooLarge(bytesMax: SavedState.bytesMax)
       }
-      return try SavedState(json: Array(file.text.utf8), options: empty.options)
+      return try SavedState(json: file.copiedBytes, options: empty.options)
     } catch {
       reason = (error as? SavedState.Invalid)?.reason ?? "it \(error)"
     }

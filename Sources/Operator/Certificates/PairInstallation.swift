@@ -1,4 +1,5 @@
 import Configuration
+import Sys
 import TLS
 
 /// The changes that put a new pair into a slot, and keep the previous pair as `FILE~`.

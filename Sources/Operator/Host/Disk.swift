@@ -243,10 +243,3 @@ extension CommandError {
     self.init(exitCode: exitCode, message: "\(redacted(path)): \(failure)")
   }
 }
-
-extension FileContents {
-  var copiedBytes: [UInt8] {
-    // The array is a copy, so no pointer outlives the call.
-    withBytes { bytes in unsafe bytes.withUnsafeBytes { unsafe Array($0) } }
-  }
-}

@@ -37,11 +37,6 @@ struct Layout {
     return isUnitName && unit.hasSuffix(".service") && path == pauseDropIn(ofUnit: unit)
   }
 
-  /// Release 1.5.0 copies a new pair here to check it, and leaves it there if it is killed.
-  var checkedPair: CertificateSlot {
-    CertificateSlot(chain: "\(directory)/.checked-chain~", key: "\(directory)/.checked-key~")
-  }
-
   /// The packages differ only in their unit, which is installed beside this program. systemd cannot
   /// be asked: an image is built without systemd, and an older unit may hide the packaged unit.
   static func installed(beside program: String) -> Layout {
@@ -55,17 +50,4 @@ struct Layout {
     if let group = unit.values(of: "SupplementaryGroups").first { layout.group = group }
     return layout
   }
-}
-
-/// Of an absolute path.
-func parentDirectory(of path: String) -> String {
-  guard let slash = path.utf8.lastIndex(of: UInt8(ascii: "/")), slash != path.startIndex else {
-    return "/"
-  }
-  return String(decoding: path.utf8[..<slash], as: UTF8.self)
-}
-
-func fileName(of path: String) -> String {
-  String(
-    decoding: path.utf8.reversed().prefix { $0 != UInt8(ascii: "/") }.reversed(), as: UTF8.self)
 }

@@ -1,4 +1,5 @@
 import Configuration
+import Sys
 
 /// The drop-in with which Vault's unit pauses the redirectors before it stops.
 ///
@@ -17,7 +18,7 @@ struct PauseDropIn {
     var ownCommands: [String] = []
     let unitFile = unit["FragmentPath"]
     for file in unit.words("FragmentPath") + host.dropIns(of: unit) {
-      let name = Operator.fileName(of: file)
+      let name = Sys.fileName(of: file)
       if name == Self.fileName { continue }
       let values = UnitFile(try host.text(file) ?? "").values(of: "ExecStop")
       if file == unitFile || name < Self.fileName {

@@ -1,4 +1,5 @@
 import Configuration
+import Sys
 
 /// The files that `LoadCredential=` copies for the service. `systemctl show` cannot print that
 /// setting, so they come from the unit's text.

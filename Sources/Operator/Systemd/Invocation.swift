@@ -1,4 +1,5 @@
 import Configuration
+import Sys
 
 /// The command line and the environment of the service's next start. Set-up and a renewal take the
 /// service's settings from here, and the diagnosis runs with them: systemd expands both for a copy of

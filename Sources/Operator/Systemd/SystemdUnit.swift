@@ -1,4 +1,5 @@
 import Redirect
+import Sys
 import TLS
 
 /// A unit, as `systemctl show` describes it.

@@ -1,4 +1,5 @@
 import Configuration
+import Sys
 
 /// The text of a unit that runs one command in place of the service: with the same options,
 /// environment, user, credentials, sandbox and socket addresses. The service may be running.

@@ -42,7 +42,7 @@ struct UnitFile {
       switch Unicode.Scalar(byte) {
       case "%": "%%"
       case "$": "$$"
-      case "\"", "\\", ..<" ", "\u{7F}"...: "\\x" + (byte < 16 ? "0" : "") + String(byte, radix: 16)
+      case "\"", "\\", ..<" ", "\u{7F}"...: "\\x" + hexadecimal([byte])
       case let scalar: String(scalar)
       }
     }

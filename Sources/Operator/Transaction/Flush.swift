@@ -1,4 +1,5 @@
 import Configuration
+import Sys
 
 /// Writes to the disk what the new settings need, and other programs have written. Otherwise a power
 /// loss soon after the commit could leave a service that cannot start, and no journal to undo.

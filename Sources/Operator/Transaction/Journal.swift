@@ -1,5 +1,6 @@
 import Configuration
 import FoundationEssentials
+import Sys
 
 /// What a transaction needs to undo itself, also in a later process. This is a stored format; see
 /// docs/architecture.md.

@@ -42,10 +42,10 @@ package func directories(of path: String) -> [String] {
   // The kernel follows no more than 40 links either (path_resolution(7)).
   for _ in 0..<40 {
     guard let link = firstLink(in: path) else { break }
-    found.append(directory(of: link.path))
+    found.append(parentDirectory(of: link.path))
     path = link.resolved
   }
-  found.append(directory(of: path))
+  found.append(parentDirectory(of: path))
   return found
 }
 
@@ -61,13 +61,8 @@ private func firstLink(in path: String) -> (path: String, resolved: String)? {
     guard count > 0 else { continue }
     let bytes = target[..<count].map(UInt8.init(truncatingIfNeeded:))
     let text = String(decoding: bytes, as: UTF8.self)
-    let start = text.hasPrefix("/") ? "" : directory(of: link) + "/"
+    let start = text.hasPrefix("/") ? "" : parentDirectory(of: link) + "/"
     return (link, start + text + path[end...])
   }
   return nil
-}
-
-private func directory(of path: String) -> String {
-  guard let slash = path.lastIndex(of: "/") else { return "." }
-  return slash == path.startIndex ? "/" : String(path[..<slash])
 }

@@ -103,7 +103,7 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
     "`install -g \(identity.readerGroup) -m 640 \(word(source)) \(word(destination))`"
       + groupNote(identity)
   }
-  let isInServiceDirectory = path == "\(serviceDirectory)/\(path.split(separator: "/").last ?? "")"
+  let isInServiceDirectory = parentDirectory(of: path) == serviceDirectory
   if let target, isInServiceDirectory {
     // The target is the source: install(1) removes its destination first, which is this very link.
     let command = install(target, as: path)
@@ -139,8 +139,7 @@ private func word(_ path: String) -> String { shellWord(redacted(path)) }
 /// Nil unless the path is a symbolic link.
 private func linkTarget(of path: String) -> String? {
   guard let target = symbolicLinkText(at: path) else { return nil }
-  guard !target.hasPrefix("/"), let slash = path.lastIndex(of: "/") else { return target }
-  return path[...slash] + target
+  return target.hasPrefix("/") ? target : "\(parentDirectory(of: path))/\(target)"
 }
 
 /// The first directory on the way that this process cannot enter.

@@ -50,9 +50,7 @@ package func usableProcessors(groups: ControlGroups = .init()) -> Int {
 
 /// A file in /proc or /sys; nil if it is missing, hidden by a sandbox, or longer than 64 KiB.
 package func kernelText(in path: String) -> String? {
-  try? FileContents(path: path, bytesMax: 64 << 10).withBytes { bytes in
-    String(decoding: bytes.indices.map { bytes[$0] }, as: UTF8.self)
-  }
+  try? FileContents(path: path, bytesMax: 64 << 10).text
 }
 
 /// The words of such a file that are unsigned numbers.

@@ -48,8 +48,24 @@ struct SecretBytes: ~Copyable {
     count = max(0, written)
     return written
   }
+}
 
-  mutating func truncate(to newCount: Int) {
-    count = min(count, max(0, newCount))
+extension SecretBytes {
+  /// Nil unless the text is standard base64 with padding (RFC 4648 §4), and white space.
+  init?(base64 text: Span<UInt8>) {
+    // OpenSSL stops at a dash without an error.
+    if text.find("-") != nil { return nil }
+    var bytes = SecretBytes(capacity: text.count + 3)
+    // OpenSSL reads within the span, and writes at most 3 bytes for each 4 that it reads. Its
+    // context holds a line of the text.
+    let count = unsafe bytes.fill { target in
+      unsafe text.withUnsafeBufferPointer { source in
+        WipedMemory.during {
+          unsafe Int(copenssl_decode_base64(target, source.baseAddress, Int32(source.count)))
+        }
+      }
+    }
+    if count <= 0 { return nil }
+    self = bytes
   }
 }

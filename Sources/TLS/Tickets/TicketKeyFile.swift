@@ -1,4 +1,3 @@
-import COpenSSL
 import Sys
 
 /// Session ticket keys that several servers share, in HAProxy's format: one key on each line, 48 or
@@ -16,7 +15,7 @@ struct TicketKeyFile {
   ///   why the file cannot be read.
   init(path: String) throws(TLSError) {
     let file = try PEMFile.contents(path: path)
-    let keys = try file.withText { text throws(TLSError) in
+    let keys = try file.withUTF8 { text throws(TLSError) in
       if text.isBlank { throw .empty(path: path) }
       return try Self.keys(in: text, path: path)
     }
@@ -32,14 +31,15 @@ struct TicketKeyFile {
   private static func keys(in text: Span<UInt8>, path: String) throws(TLSError) -> [TicketKey] {
     var keys: [TicketKey] = []
     var start = 0
-    var lineNumber = 0
+    var lineNumber = 1
     while start <= text.count {
+      start += text.byteOrderMarkLength(at: start)
       var end = start
-      while end < text.count, text[end] != UInt8(ascii: "\n") { end += 1 }
-      lineNumber += 1
+      while end < text.count, !"\r\n".utf8.contains(text[end]) { end += 1 }
       if let key = try key(in: text.extracting(start..<end), path: path, lineNumber: lineNumber) {
         keys.append(key)
       }
+      if end < text.count, text[end] == UInt8(ascii: "\n") { lineNumber += 1 }
       start = end + 1
     }
     return keys
@@ -52,7 +52,7 @@ struct TicketKeyFile {
     var text = SecretBytes(capacity: line.count)
     for index in line.indices where line[index] > UInt8(ascii: " ") { text.append(line[index]) }
     if text.count == 0 { return nil }
-    guard let bytes = text.withBytes(decodedBase64) else {
+    guard let bytes = text.withBytes({ SecretBytes(base64: $0) }) else {
       throw .ticketKeys(path: path, reason: "line \(lineNumber): not base64")
     }
     guard let key = bytes.withBytes({ TicketKey($0) }) else {
@@ -63,24 +63,4 @@ struct TicketKeyFile {
     }
     return key
   }
-}
-
-/// Decodes standard base64 with padding (RFC 4648 §4); returns nil for anything else.
-private func decodedBase64(_ text: Span<UInt8>) -> SecretBytes? {
-  if text.count % 4 != 0 { return nil }
-  var end = text.count
-  while end > 0, text[end - 1] == UInt8(ascii: "=") { end -= 1 }
-  let padding = text.count - end
-  if padding > 2 { return nil }
-  var bytes = SecretBytes(capacity: text.count / 4 * 3)
-  let count = unsafe bytes.fill { target in
-    // OpenSSL writes 3 bytes for each 4 that it reads, and the capacity is as large.
-    unsafe text.withUnsafeBufferPointer { source in
-      unsafe Int(EVP_DecodeBlock(target, source.baseAddress, Int32(source.count)))
-    }
-  }
-  ERR_clear_error()
-  if count < 0 { return nil }
-  bytes.truncate(to: count - padding)
-  return bytes
 }

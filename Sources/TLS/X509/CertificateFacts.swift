@@ -1,5 +1,6 @@
 import COpenSSL
 import Glibc
+import Sys
 
 /// The facts about a certificate that logs and metrics show.
 package struct CertificateFacts: Hashable, Sendable {
@@ -118,9 +119,7 @@ package struct CertificateFacts: Hashable, Sendable {
     // It has `length` bytes; those of an integer are most significant first, without leading zeros.
     let bytes = unsafe UnsafeBufferPointer(
       start: ASN1_STRING_get0_data(integer), count: Int(ASN1_STRING_length(integer)))
-    let digits = Array("0123456789ABCDEF".utf8)
-    let text = unsafe bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
-    return String(decoding: text, as: UTF8.self)
+    return unsafe Sys.hexadecimal(bytes).uppercased()
   }
 
   /// Converts a time to Unix time; 0 if it is malformed.

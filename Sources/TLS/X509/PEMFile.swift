@@ -40,7 +40,7 @@ struct PEMFile {
     if contents.withBytes({ $0.isBinaryFormat }) {
       contents.withBytes { scanner.scan(binary: $0) }
     } else {
-      try contents.withText { text throws(TLSError) in
+      try contents.withUTF8 { text throws(TLSError) in
         if text.isBlank { throw .empty(path: path) }
         scanner.scan(text: text)
       }
@@ -208,5 +208,17 @@ extension TLSWarning {
 }
 
 extension Span<UInt8> {
-  var isBlank: Bool { indices.allSatisfy { self[$0] <= UInt8(ascii: " ") } }
+  var isBlank: Bool {
+    indices.dropFirst(byteOrderMarkLength(at: 0)).allSatisfy { self[$0] <= UInt8(ascii: " ") }
+  }
+}
+
+extension FileContents {
+  /// Lets `body` read the file's own bytes, which are wiped, unless they are UTF-16.
+  func withUTF8<Result>(_ body: (Span<UInt8>) throws(TLSError) -> Result) throws(TLSError) -> Result
+  {
+    guard let text = utf16Text else { return try withBytes(body) }
+    let bytes = Array(text.utf8)
+    return try body(bytes.span)
+  }
 }

@@ -99,15 +99,20 @@ struct PEMScanner {
         isHexadecimal = true
         continue
       }
-      index += 1
+      let markLength = text.byteOrderMarkLength(at: index)
+      index += max(1, markLength)
+      if markLength > 0 { continue }
       switch Unicode.Scalar(byte) {
-      case "\n":
-        line = line + 1
+      case "\n", "\r":
+        if byte == UInt8(ascii: "\n") { line = line + 1 }
         prefix = .blank
         if !isHexadecimal, dataBytes < Self.dataBytesMin { continue }
-      case " ", "\t"..."\r", "[", "\"", "'", ",": break
+      case " ", "\t"..."\u{C}", "[", "\"", "'", ",": break
       case "#" where prefix != .text: prefix = prefix == .comment ? .comment : .hash
-      case "\0"..<" ": reportStray("binary data: truncated DER, or another format appended to PEM")
+      case "\0"..<" ":
+        reportStray(
+          "binary data: truncated DER, UTF-16 without a byte order mark, or another format appended "
+            + "to PEM")
       case "A"..."Z", "a"..."z", "0"..."9", "+", "/":
         noteText()
         dataBytes += 1
@@ -190,22 +195,17 @@ struct PEMScanner {
     if body.find("\\n") != nil {
       return .damaged("`\\n` in place of line breaks: convert it with `jq -r` or `printf %b`")
     }
-    var der = SecretBytes(capacity: body.count + 3)
-    // OpenSSL reads within the span, and writes at most 3 bytes for each 4 that it reads. Its
-    // context holds a line of the text.
-    let count = unsafe der.fill { target in
-      unsafe body.withUnsafeBufferPointer { source in
-        WipedMemory.during {
-          unsafe Int(copenssl_decode_base64(target, source.baseAddress, Int32(source.count)))
-        }
-      }
-    }
-    // OpenSSL stops at a dash without an error.
-    return count > 0 && body.find("-") == nil ? .der(DERBytes(der)) : .damaged("invalid base64")
+    guard let der = SecretBytes(base64: body) else { return .damaged("invalid base64") }
+    return .der(DERBytes(der))
   }
 }
 
 extension Span<UInt8> {
+  /// Of UTF-8's mark, which `cat` also leaves in the middle of a file; 0 if there is none.
+  func byteOrderMarkLength(at index: Int) -> Int {
+    index < count && self[index] == 0xEF && has("\u{FEFF}", at: index) ? 3 : 0
+  }
+
   var isBinaryFormat: Bool { beginsWithDER || isJavaKeystore }
 
   /// By the magic numbers of JKS and JCEKS.
@@ -288,7 +288,7 @@ extension Span<UInt8> {
 
   /// The first index of `text`, which must not be empty. With memchr(3), because a CRL can have
   /// 64 MiB.
-  fileprivate func find(_ text: String, from start: Int = 0) -> Int? {
+  func find(_ text: String, from start: Int = 0) -> Int? {
     var index = start
     while index < count {
       // memchr reads within the span, and returns null or a pointer into it.

@@ -1,0 +1,10 @@
+/// By its text alone; `.` for a bare name.
+package func parentDirectory(of path: String) -> String {
+  guard let slash = path.utf8.lastIndex(of: UInt8(ascii: "/")) else { return "." }
+  return slash == path.startIndex ? "/" : String(decoding: path.utf8[..<slash], as: UTF8.self)
+}
+
+package func fileName(of path: String) -> String {
+  String(
+    decoding: path.utf8.reversed().prefix { $0 != UInt8(ascii: "/") }.reversed(), as: UTF8.self)
+}
