@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from harness import handbook, real
+from harness import handbook, real, releases
 from harness.background import repeating
 from harness.classic import DEPLOYMENT, README_ELB, Clients, Elb, Issuer, running_cluster, wait
 from harness.systemd import UNIT, fill_apt_cache, obstacle
@@ -192,6 +192,54 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
                     has_drained = rotate(host, commands, renewed)
                     assert not has_drained, host.system.journal()
                     wait_until_both_serve(elb, clients)
+    print(f"{len(clients.failures)} of {clients.calls} calls failed")
+    assert clients.failures == []
+
+
+def stored_state(host):
+    state = json.loads(host.shell("cat /var/lib/vault-redirector/state.json"))
+    files = host.shell("cd /etc/vault-redirector; sha256sum *.pem /run/vault-redirector/ticket-keys")
+    pin = host.shell(f"grep CLUSTER_ID= {ENVIRONMENT_FILE}")
+    return state["target"]["url"], state["cluster"]["id"], files, pin
+
+
+def test_readme_s_deployment_is_upgraded_and_rolled_back(
+    new_site, issuer, program_version, tmp_path
+):
+    old_package = os.environ["REDIRECTOR_OLD_PACKAGE"]
+    (roll_back,) = handbook.blocks("install", "Roll back")
+    hosts, served = new_site.nodes, new_site.certificates
+    for host in hosts:
+        host.system.put(old_package, f"/root/{os.path.basename(old_package)}")
+        host.shell(roll_back)
+        host.shell(README_SETUP)
+
+    def on_each_host(change, expected_version):
+        for host in hosts:
+            before = stored_state(host)
+            change(host)
+            assert version(host, served) == expected_version
+            assert_serves(host, served)
+            assert succeeds(host, "vault-redirector-diagnose")
+            assert stored_state(host) == before
+            wait_until_both_serve(elb, clients)
+
+    def upgrade(host):
+        host.system.put(PACKAGE, f"/root/{os.path.basename(PACKAGE)}")
+        host.shell(f"apt install -y ./{os.path.basename(PACKAGE)}")
+
+    clients = Clients(new_site)
+    with Elb(tmp_path) as elb:
+        elb.check_by("http")
+        with repeating(clients.call, clients.call, pause=0.1):
+            wait_until_both_serve(elb, clients)
+            on_each_host(upgrade, program_version)
+            on_each_host(lambda host: host.shell(README_SETUP), program_version)
+            served = issuer.issue("renewed")
+            for host in hosts:
+                rotate(host, RESTART, served)
+                wait_until_both_serve(elb, clients)
+            on_each_host(lambda host: host.shell(roll_back), releases.PREVIOUS)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
 
