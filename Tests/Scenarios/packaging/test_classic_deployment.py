@@ -198,7 +198,7 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
 
 def stored_state(host):
     state = json.loads(host.shell("cat /var/lib/vault-redirector/state.json"))
-    files = host.shell("cd /etc/vault-redirector; sha256sum *.pem /run/vault-redirector/ticket-keys")
+    files = host.shell("sha256sum /etc/vault-redirector/*.pem /run/vault-redirector/ticket-keys")
     pin = host.shell(f"grep CLUSTER_ID= {ENVIRONMENT_FILE}")
     return state["target"]["url"], state["cluster"]["id"], files, pin
 

@@ -9,7 +9,6 @@ import pytest
 from harness.http import Connection
 from harness.log import event
 from harness.metrics import wait_for_count
-from harness.polling import wait_until
 from harness.tcp import (
     HELLO, REQUEST, RESPONSE, exchange, is_dropped, is_silent, read_to_end, receive, stays_open,
     transfer)
