@@ -52,7 +52,10 @@ struct SecretBytes: ~Copyable {
 
 extension SecretBytes {
   /// Nil unless the text is standard base64 with padding (RFC 4648 §4), and white space.
-  init?(base64 text: Span<UInt8>) {
+  ///
+  /// Not an `init?`: with optimization, Swift 6.3.1 miscompiles one that assigns to a noncopyable
+  /// `self`, so that it returns nil.
+  static func decoding(base64 text: Span<UInt8>) -> SecretBytes? {
     // OpenSSL stops at a dash without an error.
     if text.find("-") != nil { return nil }
     var bytes = SecretBytes(capacity: text.count + 3)
@@ -66,6 +69,6 @@ extension SecretBytes {
       }
     }
     if count <= 0 { return nil }
-    self = bytes
+    return bytes
   }
 }

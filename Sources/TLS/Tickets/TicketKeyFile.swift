@@ -52,7 +52,7 @@ struct TicketKeyFile {
     var text = SecretBytes(capacity: line.count)
     for index in line.indices where line[index] > UInt8(ascii: " ") { text.append(line[index]) }
     if text.count == 0 { return nil }
-    guard let bytes = text.withBytes({ SecretBytes(base64: $0) }) else {
+    guard let bytes = text.withBytes({ SecretBytes.decoding(base64: $0) }) else {
       throw .ticketKeys(path: path, reason: "line \(lineNumber): not base64")
     }
     guard let key = bytes.withBytes({ TicketKey($0) }) else {

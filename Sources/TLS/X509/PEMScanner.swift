@@ -195,7 +195,7 @@ struct PEMScanner {
     if body.find("\\n") != nil {
       return .damaged("`\\n` in place of line breaks: convert it with `jq -r` or `printf %b`")
     }
-    guard let der = SecretBytes(base64: body) else { return .damaged("invalid base64") }
+    guard let der = SecretBytes.decoding(base64: body) else { return .damaged("invalid base64") }
     return .der(DERBytes(der))
   }
 }
