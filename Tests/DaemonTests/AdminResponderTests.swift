@@ -10,13 +10,13 @@ import Testing
 
 struct AdminResponderTests {
   private let lifecycle = Lifecycle(log: .silent)
+  private let metrics = MetricsRegistry()
 
   /// The status of the response to one request, while no node is active.
   private func status(
     _ request: String, fields: String = "Host: localhost", on host: String = "127.0.0.1",
     isAdmin: Bool = true
   ) throws -> Int? {
-    let metrics = MetricsRegistry()
     let cell = ActiveNodeCell(status: DiscoveryStatus(source: .consul), time: .system)
     let sources = AdminResponder.Sources(
       metrics: metrics, processHealth: Published(ProcessHealth(since: .now())),
@@ -58,6 +58,14 @@ struct AdminResponderTests {
   @Test(arguments: [("example.com", 421), ("LOCALHOST:1", 200), ("[::1]:1", 200)])
   func aLoopbackListenerRejectsDNSRebinding(host: String, expected: Int) throws {
     #expect(try status("GET /livez", fields: "Host: \(host)") == expected)
+  }
+
+  @Test func metricsThatDoNotFitAreRefusedAndNotCut() throws {
+    metrics.register {
+      let samples = (0..<10_000).map { MetricSample(1, [("node", "\($0)")]) }
+      return [MetricFamily("many", .gauge, help: "Too many.", samples)]
+    }
+    #expect(try status("GET /metrics") == 500)
   }
 
   @Test func repeatedFieldsAreFoundInOrder() throws {

@@ -126,8 +126,7 @@ package struct ConsulAccess: Hashable, Sendable {
     if token.utf8.contains(UInt8(ascii: "\n")) {
       return "the token has several lines: keep only the secret ID"
     }
-    return isFieldValue(token)
-      ? nil : "the token has bytes that HTTP fields cannot have"
+    return isFieldValue(token) ? nil : "the token has bytes that HTTP fields cannot have"
   }
 
   /// The agents' addresses, for logs and health.

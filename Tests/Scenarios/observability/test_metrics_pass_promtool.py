@@ -2,11 +2,8 @@
 
 import socket
 
-import pytest
-
 from harness.http import Connection
 from harness.metrics import check_format, scrape, wait_for_count
-from harness.polling import wait_until
 
 
 def test_at_the_start_and_after_some_of_everything(serving, dial):
@@ -74,21 +71,6 @@ def test_many_listeners_are_counted_as_one(redirector):
     metrics = wait_for_count(run, "connections_accepted_total", 253, listener="public")
     assert metrics("connections_accepted_total", listener="admin") > 0
     assert metrics("http_requests_held") == 0
-
-
-@pytest.mark.no_sanitizer("its input is too large for an instrumented build")
-def test_more_metrics_than_fit_are_refused_and_not_cut(redirector):
-    nodes = [f"https://127.{high}.{low}.1:1" for high in range(100, 120) for low in range(100, 200)]
-    run = redirector(
-        *(word for node in nodes for word in ("--vault-addr", node)),
-        "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", listeners=2)
-
-    def answer():
-        with Connection(run.admin_port) as connection:
-            return connection.request("GET", "/metrics")
-
-    wait_until("all nodes in the metrics", lambda: answer().status == 500, 60)
-    assert "more metrics than fit" in answer().body.decode()
 
 
 def test_it_leaves_the_loopback_only_when_told_so(redirector):

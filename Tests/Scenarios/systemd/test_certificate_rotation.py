@@ -113,6 +113,11 @@ def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
             assert run(systemd, name, confirm)[0] != 0, name
             clients.wait()
 
+        code, text = run(systemd, "new-ca", rotate)
+        assert code == 69 and "--vault-cacert" in text and "--force" in text, text
+        assert live_files(systemd) == before
+        systemd.add("[Service]\nEnvironment=VAULT_CACERT=/etc/candidates/ca.pem\n")
+
         for name in GOOD:
             process = systemd.show("MainPID")
             code, text = run(systemd, name, rotate)

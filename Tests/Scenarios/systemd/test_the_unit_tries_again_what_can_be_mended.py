@@ -42,7 +42,7 @@ def directory(tmp_path, certificates):
 
 
 def test_the_options_are_judged_before_a_start(binary, directory):
-    before = value("ExecStartPre")
+    before = values("ExecStartPre")[-1]
     assert "--check-config" in before
     assert before.replace("--check-config ", "").lstrip("-") == value("ExecStart")
     assert run(before, binary, directory) == 0
