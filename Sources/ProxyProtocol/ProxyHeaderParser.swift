@@ -52,9 +52,9 @@ package struct ProxyHeaderParser: Sendable {
   private var bytesMin: Int { acceptsV1 ? lineBytesMin : fixedBytes }
 
   /// The version, recognised by the first bytes (§2.2); nil while there are too few.
-  private static func version(of bytes: Span<UInt8>) throws(ProxyHeaderError) -> ProxyHeader
-    .Version?
-  {
+  private static func version(
+    of bytes: Span<UInt8>
+  ) throws(ProxyHeaderError) -> ProxyHeader.Version? {
     if bytes.commonPrefix(with: "PROXY") == min(bytes.count, 5) {
       return bytes.count >= 5 ? .v1 : nil
     }

@@ -53,7 +53,7 @@ extension MemberList {
 }
 
 /// What an instance's checks say about it, the most promising first. Only the first members are
-/// probed, and dead registrations must not crowd out a leader whose tag or check lags.
+/// probed, and dead registrations must not displace a leader whose tag or check lags.
 private enum Liveness: Comparable {
   case passing
   /// It has no check, or only warnings.
