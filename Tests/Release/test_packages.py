@@ -19,7 +19,8 @@ UNIT = "lib/systemd/system/vault-redirector.service"
 PROVIDED = r"""
     (ld-linux[\w-]*|libc|libm)\.so\.\d\((GLIBC_2\.([12]?\d|3[0-4])(\.\d)?)?\)\(64bit\)
   | lib(ssl|crypto)\.so\.3\((OPENSSL_3\.0\.0)?\)\(64bit\) | libcurl\.so\.4\(\)\(64bit\)
-  | /bin/(ba)?sh | /usr/bin/kill | /usr/sbin/groupadd | rtld\(GNU_HASH\) | (rpmlib|config)\(.*
+  | /bin/(ba)?sh | /usr/bin/(kill|test) | /usr/sbin/groupadd | rtld\(GNU_HASH\)
+  | (rpmlib|config)\(.*
 """
 
 

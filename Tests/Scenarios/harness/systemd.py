@@ -17,6 +17,7 @@ from .polling import wait_until
 
 FILES = REPOSITORY / "scripts/deploy/systemd"
 UNIT = "vault-redirector.service"
+FOLLOW_SERVICE, FOLLOW_TIMER = "vault-redirector-follow.service", "vault-redirector-follow.timer"
 KEY_GROUP = 101
 # From systemd 253 on, `Type=notify-reload` exists. scripts/test unpacks one here if the machine's
 # own is older.
@@ -47,7 +48,8 @@ class Systemd:
         (usr / "local" / hook).parent.mkdir(parents=True)
         shutil.copy(REPOSITORY / "scripts/packaging/debian/install-certificate", usr / "local" / hook)
         (usr / "local/bin/vault-redirector-install-certificate").symlink_to(f"../{hook}")
-        self.install(UNIT)
+        for unit in (UNIT, FOLLOW_SERVICE, FOLLOW_TIMER):
+            self.install(unit)
         (etc / "group").write_text(f"root:x:0:\nssl-cert:x:{KEY_GROUP}:\n")
         (etc / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")
         (etc / "machine-id").write_text(32 * "1")

@@ -25,6 +25,7 @@ Packager:       %{package_maintainer}
 Requires(pre):  /usr/sbin/groupadd
 # For the unit's ExecReload=.
 Requires:       /usr/bin/kill
+Requires:       /usr/bin/test
 Recommends:     ca-certificates
 # For vault-redirector-pause.
 Recommends:     /usr/bin/curl
@@ -71,12 +72,19 @@ if [ -d /run/systemd/system ]; then
   fi
 fi
 
-# The sockets stop first, also those that set-up has written: they would start the service again.
 %preun
+# Also at an upgrade: the next package may be an older one that lacks these units, and a running
+# timer fails when its unit is gone. The service's restart starts the timer again.
+if [ -d /run/systemd/system ]; then
+  systemctl stop %{name}-follow.timer %{name}-follow.service || :
+fi
+# The sockets stop first, also those that set-up has written: they would start the service again.
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
   sockets=$(systemctl show --value --property=TriggeredBy %{name}.service) || :
   for unit in $sockets %{name}.service; do systemctl disable --now "$unit" || :; done
 fi
+# This comes after the service's stop, which may write the file.
+rm -f /run/%{name}.refusals || :
 
 # An upgrade restarts the service, and never the socket, where clients wait meanwhile.
 %postun
@@ -95,6 +103,7 @@ fi
 /usr/bin/%{name}-setup
 /usr/lib/%{name}
 /usr/lib/systemd/system/%{name}.*
+/usr/lib/systemd/system/%{name}-follow.*
 /usr/lib/systemd/system/%{name}-recover.service
 /usr/lib/systemd/system/sockets.target.wants/%{name}-recover.service
 /usr/lib/systemd/system-preset/90-%{name}.preset
