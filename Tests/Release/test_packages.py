@@ -13,7 +13,7 @@ from harness.vault import StandInVault
 from support import one, said
 
 DOC = "share/doc/vault-redirector"
-UNIT = "lib/systemd/system/vault-redirector.service"
+UNITS = "lib/systemd/system"
 # All that the RPM may ask for. Amazon Linux 2023 and RHEL 9 have glibc 2.34, and their libcurl has
 # no symbol versions.
 PROVIDED = r"""
@@ -87,12 +87,25 @@ def test_setup_knows_the_paths_of_its_package(prefixes, kind, directory):
         "--vault-seed", "http://127.0.0.1:1")
 
 
-def test_the_units_differ_only_in_paths_and_the_group(prefixes, checkout):
-    unit = (checkout / "scripts/deploy/systemd/vault-redirector.service").read_text()
-    assert (prefixes["tarball"] / UNIT).read_text() == unit
-    assert (prefixes["rpm"] / UNIT).read_text() == (
-        unit.replace("/usr/local/", "/usr/").replace("/etc/default/", "/etc/sysconfig/")
+@pytest.mark.parametrize("name", [
+    "vault-redirector.service", "vault-redirector-follow.service", "vault-redirector-follow.timer"])
+def test_the_units_differ_only_in_paths_and_the_group(prefixes, checkout, name):
+    unit = (checkout / "scripts/deploy/systemd" / name).read_text()
+    assert (prefixes["tarball"] / UNITS / name).read_text() == unit
+    packaged = unit.replace("/usr/local/", "/usr/")
+    assert (prefixes["deb"].parent / UNITS / name).read_text() == packaged
+    assert (prefixes["rpm"] / UNITS / name).read_text() == (
+        packaged.replace("/etc/default/", "/etc/sysconfig/")
         .replace("ssl-cert", "vault-redirector-keys"))
+
+
+@pytest.mark.parametrize("directory", ["examples", "scripts/deploy/systemd"])
+@pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
+def test_notify_reload_names_the_program_of_its_package(prefixes, kind, directory):
+    text = (prefixes[kind] / DOC / directory / "notify-reload.conf").read_text()
+    program = "/usr/local/bin" if kind == "tarball" else "/usr/bin"
+    assert re.findall(r"(?m)^ExecReload=[-+]*(\S+)", text) == [
+        f"{program}/vault-redirector", f"{program}/vault-redirector", "/usr/bin/test"]
 
 
 @pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
