@@ -32,7 +32,7 @@ def shell(binary, tmp_path):
 
 @pytest.mark.parametrize("is_leaf_first", [True, False])
 def test_confirm_matches_only_the_served_leaf(serving, shell, tmp_path, is_leaf_first):
-    _, confirm, _ = handbook.blocks("operations", "Rotate a certificate")
+    _, confirm, _ = handbook.blocks("renewals", "Install a pair by hand")
     issuer = Authority(tmp_path / "issuer", "Issuer", Authority(tmp_path / "root"))
     served, renewed = issuer.issue(), issuer.issue()
     live = join(tmp_path / "live.pem", served.certificate, issuer.certificate)

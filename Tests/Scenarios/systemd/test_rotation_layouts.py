@@ -1,4 +1,4 @@
-"""Whatever its files and its unit, the README's rotation serves the new pair, or warns, or fails
+"""Whatever its files and its unit, a rotation by hand serves the new pair, or warns, or fails
 with nothing changed. And no key gets a new reader."""
 
 import dataclasses

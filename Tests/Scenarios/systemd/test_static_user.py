@@ -1,10 +1,9 @@
-"""The README's rotation under units that do not have the group ssl-cert, such as 0.2.0's."""
+"""A rotation by hand under units that do not have the group ssl-cert, such as 0.2.0's."""
 
 import pytest
 
 from harness import handbook
 from harness.authority import Authority, join
-from harness.classic import DEPLOYMENT
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
@@ -16,8 +15,7 @@ pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
 LIVE = "/etc/vault-redirector"
-_, ROTATION = handbook.blocks("../README", DEPLOYMENT)
-*_, RESTORE = handbook.blocks("operations", "Rotate a certificate")
+ROTATION, _, RESTORE = handbook.blocks("renewals", "Install a pair by hand")
 # With the settings that 0.2.0 publishes, and the new program's command line.
 OLD_UNIT = f"""
 [Service]
