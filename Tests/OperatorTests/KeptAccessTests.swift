@@ -152,6 +152,8 @@ import Testing
     try TestACL.set("default", of: host.layout.directory)
     #expect(try host.renew(second) == .success)
     #expect(try [key, key + "~"].map(access) == [Self.released + "+", Self.released])
+    // The default ACL has `g::-`.
+    #expect(try host.file(at: key)?.permissions?.acl?.owningGroupPermissions == 4)
   }
 
   @Test func aChainsFileThatBecomesTheKeysFileIsClosedToOthers() throws {

@@ -169,7 +169,12 @@ struct Disk {
     _ = try systemCall("chown") { fchown(file, geteuid(), status.st_gid) }
     // Until the mode changes, it masks every entry of an inherited ACL.
     switch access {
-    case .root, .everyone, .service: break
+    case .root, .everyone: break
+    case .service:
+      // The mode cannot give the group what an inherited `g::-` denies.
+      var inherited = try ACL(of: descriptor)
+      inherited?.letOwningGroupRead()
+      try inherited?.apply(to: descriptor)
     case .keyGroupOnly: try ACL.remove(from: descriptor)
     case .exactly(let permissions):
       try ACL.remove(from: descriptor)

@@ -11,7 +11,7 @@ package struct ACL: Equatable, Sendable {
 
   /// A version of 4 bytes. Each entry then has a tag (2), permissions (2) and an ID (4), all
   /// little-endian.
-  private let bytes: [UInt8]
+  private var bytes: [UInt8]
 
   /// Nil if the file's owner, group and mode alone decide who may read it.
   package init?(of file: borrowing FileDescriptor) throws(SystemError) {
@@ -26,11 +26,19 @@ package struct ACL: Equatable, Sendable {
     bytes = Array(buffer[..<count])
   }
 
+  /// Where the entry of the file's own group has its permissions.
+  private var owningGroupIndex: Int? {
+    let entries = stride(from: 4, to: bytes.count - 7, by: 8)
+    return entries.first { bytes[$0] == Self.owningGroupTag }.map { $0 + 2 }
+  }
+
   /// The three permission bits of the file's own group, before the mask applies.
   package var owningGroupPermissions: UInt32 {
-    let entries = stride(from: 4, to: bytes.count - 7, by: 8)
-    guard let entry = entries.first(where: { bytes[$0] == Self.owningGroupTag }) else { return 0 }
-    return UInt32(bytes[entry + 2] & 0o7)
+    owningGroupIndex.map { UInt32(bytes[$0] & 0o7) } ?? 0
+  }
+
+  package mutating func letOwningGroupRead() {
+    if let owningGroupIndex { bytes[owningGroupIndex] |= 0o4 }
   }
 
   package func apply(to file: borrowing FileDescriptor) throws(SystemError) {
