@@ -39,6 +39,7 @@ final class Components {
   let loopEnded: Wakeup
   /// Nil without a TLS listener, an outbound client certificate, or CAs for Consul or the nodes.
   let credentials: TLSReloader?
+  let tlsStatus: Published<TLSStatus>
   /// Nil without `NOTIFY_SOCKET`.
   let systemd: SystemdNotifier?
 
@@ -57,6 +58,9 @@ final class Components {
     registerProcess(in: metrics)
     pauses = PauseControl(cell: cell, hold: configuration.hold, log: log, metrics: metrics)
     credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
+    tlsStatus = credentials?.status ?? Published(TLSStatus())
+    // Consul's token has a source too, whose refusal the metrics must show.
+    if credentials == nil { metrics.register { [tlsStatus] in tlsStatus.load().families } }
     var discoverySettings = configuration.discovery
     if let path = configuration.stateFile {
       discoverySettings.saved = SavedState.read(path, or: discoverySettings.saved, log: log)
@@ -76,7 +80,7 @@ final class Components {
     stateFile = try Self.makeStateFile(configuration, log: log)
 
     let listeners = configuration.httpListeners(
-      sockets, cell: cell, contexts: credentials?.contexts, tlsStatus: credentials?.status,
+      sockets, cell: cell, contexts: credentials?.contexts, tlsStatus: tlsStatus,
       processHealth: processHealth, lifecycle: lifecycle, pauses: pauses, metrics: metrics, log: log
     )
     let frontend = FrontendConfiguration(

@@ -18,7 +18,7 @@ extension DaemonConfiguration {
   ///   - contexts: the TLS contexts for clients; nil where they use plain HTTP.
   func httpListeners(
     _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
-    tlsStatus: Published<TLSStatus>?,
+    tlsStatus: Published<TLSStatus>,
     processHealth: Published<ProcessHealth>, lifecycle: Lifecycle, pauses: PauseControl,
     metrics: MetricsRegistry,
     log: Log

@@ -42,6 +42,7 @@ final class Supervisor {
   private let parts: Components
   private let shutdown: ShutdownSequence
   private var failoverLog: FailoverLog
+  private var refusals: RefusalWatch
   private var memory = MemoryTrim()
   /// systemd has been sent `RELOADING=1`, and not yet `READY=1`.
   private var isReadyPending = false
@@ -56,6 +57,7 @@ final class Supervisor {
       timeout: .nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds),
       quickRestart: QuickRestart(configuration))
     failoverLog = FailoverLog(parts.log)
+    refusals = RefusalWatch(status: parts.tlsStatus, log: parts.log)
   }
 
   private var log: Log { parts.log }
@@ -148,7 +150,8 @@ final class Supervisor {
       for report in parts.cell.finishFailoverReports() { failoverLog.write(report, now: .now()) }
       if MonotonicTime.now() >= nextCheck { checkThreads() }
       parts.systemd?.tick(
-        readiness, hasFailedReload: parts.credentials?.status.load().hasFailedReload ?? false,
+        readiness, hasFailedReload: parts.tlsStatus.load().hasFailedReload,
+        refusal: refusals.lines.first,
         connections: parts.traffic.connections, isAlive: parts.areLoopsAlive)
     }
   }
@@ -169,10 +172,12 @@ final class Supervisor {
         code: ExitCode.requestsDropped.rawValue)
     }
     memory.trimIfDue(connections: parts.redirects.clientLoops.slots.inUse)
-    let tls = parts.credentials?.status.load() ?? TLSStatus()
+    refusals.tick(at: .now(), isLogEnabled: parts.logWriter.isEnabled)
+    let tls = parts.tlsStatus.load()
     let traffic = parts.traffic
     parts.processHealth.update {
       $0.certificateRejections = tls.rejections
+      $0.refusedSources = refusals.lines
       $0.listenerProblems = parts.groups.compactMap(\.problem)
       $0.recordHeartbeat(
         areThreadsAlive: parts.areLoopsAlive && isDiscoveryAlive,
@@ -193,6 +198,7 @@ final class Supervisor {
     case SIGHUP:
       parts.systemd?.reloading()
       isReadyPending = true
+      refusals.read(at: .now())
       parts.discovery.reload()
       parts.credentials?.reload()
       endReload()

@@ -57,12 +57,17 @@ final class SystemdNotifier {
 
   /// Sends what is due. Call it at least once a second, and at `nextWatchdog`.
   ///
-  /// - Parameter isAlive: whether every worker's event loop is running.
-  func tick(_ readiness: Readiness, hasFailedReload: Bool, connections: Int, isAlive: Bool) {
+  /// - Parameters:
+  ///   - refusal: the first of the `Refusals`.
+  ///   - isAlive: whether every worker's event loop is running.
+  func tick(
+    _ readiness: Readiness, hasFailedReload: Bool, refusal: String?, connections: Int, isAlive: Bool
+  ) {
     let now = MonotonicTime.now()
     flush()
     var line = readiness.statusLine
     if hasFailedReload { line += "; \(TLSReloadResult.refusalText)" }
+    if let refusal { line += "; \(refusal)" }
     if line != lastStatus || now >= nextStatus {
       if send(["STATUS=\(line); \(connections) connections"]) {
         lastStatus = line

@@ -14,6 +14,8 @@ package struct ProcessHealth: Sendable {
   private(set) var hasFailedReload = false
   private(set) var tlsWarnings: [TLSWarning] = []
   package var certificateRejections: [CertificateVerdict.Rejection] = []
+  /// For each changed source of set-up that is not installed, a line with the cause and the remedy.
+  package var refusedSources: [String] = []
   package var listenerProblems: [ListenerProblem] = []
   /// Client traffic over the last minute.
   private(set) var traffic: TrafficHistory

@@ -88,6 +88,7 @@ package enum Event: String, CaseIterable, Sendable {
   case crlExpired = "crl_expired"
   case tlsFileWarning = "tls_file_warning"
   case tlsReloadFailed = "tls_reload_failed"
+  case sourceRefused = "source_refused"
   case tlsReloadStuck = "tls_reload_stuck"
   case tlsReloadResumed = "tls_reload_resumed"
   case directoryWatchFailed = "directory_watch_failed"

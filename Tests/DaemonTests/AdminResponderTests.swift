@@ -22,7 +22,7 @@ struct AdminResponderTests {
       metrics: metrics, processHealth: Published(ProcessHealth(since: .now())),
       lifecycle: lifecycle,
       pauses: PauseControl(cell: cell, hold: .standard, log: .silent, metrics: metrics),
-      tlsStatus: nil,
+      tlsStatus: Published(TLSStatus()),
       unsafeRedirects: UnsafeRedirectReporter(log: .silent, metrics: metrics),
       setup: .init(version: "1", started: TimeSource.system.now(), connectionsMax: 8, heldMax: 4))
     let responder = AdminResponder(

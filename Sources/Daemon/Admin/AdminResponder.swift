@@ -16,7 +16,7 @@ final class AdminResponder: PeerAwareResponder {
     let processHealth: Published<ProcessHealth>
     let lifecycle: Lifecycle
     let pauses: PauseControl
-    let tlsStatus: Published<TLSStatus>?
+    let tlsStatus: Published<TLSStatus>
     let unsafeRedirects: UnsafeRedirectReporter
     let setup: StatusReport.Setup
   }
@@ -93,7 +93,7 @@ final class AdminResponder: PeerAwareResponder {
     default:
       let report = StatusReport(
         sources.setup, readiness, sources.processHealth.load(),
-        expiring: sources.tlsStatus?.load().expiring ?? [],
+        expiring: sources.tlsStatus.load().expiring,
         unsafeRedirects: sources.unsafeRedirects.tallies)
       if path == "/status" {
         return Response(status: 200, body: report.json(bytesMax: bodyBytesMax))

@@ -140,7 +140,7 @@ final class TLSReloader: @unchecked Sendable {
       let requested = reloadsRequested.load(ordering: .acquiring)
       if requested != reloadsDone.load(ordering: .relaxed) {
         readOutboundCertificates()
-        if let result = watch?.reload() { report(result) } else { warn() }
+        if let result = watch?.reload() { report(result, isRequested: true) } else { warn() }
         reloadsDone.store(requested, ordering: .releasing)
         reloaded.signal()
       }
@@ -209,14 +209,14 @@ final class TLSReloader: @unchecked Sendable {
 
   // MARK: Reporting
 
-  private func report(_ result: TLSReloadResult) {
+  private func report(_ result: TLSReloadResult, isRequested: Bool = false) {
     watchDirectories()
     let expiring = contexts?.load().expiring
     let modified = watch?.ticketKeysModified
     status.update {
       $0.listener = expiring
       $0.ticketKeysModified = modified
-      $0.countReload(failed: !result.errors.isEmpty)
+      $0.countReload(failed: !result.errors.isEmpty, isRequested: isRequested)
       if result.hasNewTicketKey { $0.ticketRotations += 1 }
     }
     unlogged = (result.errors, result.warnings)

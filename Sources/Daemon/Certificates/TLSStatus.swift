@@ -22,6 +22,8 @@ struct TLSStatus: Sendable {
   /// When the ticket key file was last written, in Unix time; nil without one.
   var ticketKeysModified: Int64?
   var ticketRotations = 0
+  /// The number of `Refusals`; nil until there has been one.
+  var refusedSources: Int?
   private(set) var successes = 0
   private(set) var failures = 0
   private(set) var consecutiveFailures = 0
@@ -34,19 +36,29 @@ struct TLSStatus: Sendable {
   /// If so, a file's old content is in effect.
   var hasFailedReload: Bool { consecutiveFailures > 0 }
 
-  mutating func countReload(failed: Bool) {
-    if failed {
+  /// - Parameter isRequested: by SIGHUP, whose sender also expects set-up's sources to be served.
+  mutating func countReload(failed: Bool, isRequested: Bool = false) {
+    consecutiveFailures = failed ? consecutiveFailures + 1 : 0
+    if failed || (isRequested && refusedSources ?? 0 > 0) {
       failures += 1
-      consecutiveFailures += 1
     } else {
       successes += 1
-      consecutiveFailures = 0
       lastReload = WallClock.now()
     }
   }
 
+  private var failuresFamily: MetricFamily {
+    MetricFamily(
+      "tls_reload_consecutive_failures", .gauge,
+      help:
+        "Failed attempts to reload TLS files since the last successful one, plus refused sources.",
+      [MetricSample(Double(consecutiveFailures + (refusedSources ?? 0)))])
+  }
+
   var families: [MetricFamily] {
-    guard let listener else { return Self.certificateFamilies(expiring) }
+    guard let listener else {
+      return Self.certificateFamilies(expiring) + (refusedSources == nil ? [] : [failuresFamily])
+    }
     return Self.certificateFamilies(expiring) + Self.crlFamilies(listener) + [
       MetricFamily(
         "tls_reloads_total", .counter, help: "Attempts to reload TLS files.",
@@ -54,10 +66,7 @@ struct TLSStatus: Sendable {
           MetricSample(Double(successes), [("result", "success")]),
           MetricSample(Double(failures), [("result", "failure")]),
         ]),
-      MetricFamily(
-        "tls_reload_consecutive_failures", .gauge,
-        help: "Failed attempts to reload TLS files since the last successful one.",
-        [MetricSample(Double(consecutiveFailures))]),
+      failuresFamily,
       MetricFamily(
         "tls_last_reload_timestamp_seconds", .gauge,
         help: "Unix time of the last successful load of all TLS files.",

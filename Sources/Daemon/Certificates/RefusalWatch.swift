@@ -1,0 +1,42 @@
+import Handover
+import Sys
+import Telemetry
+
+/// Reads the `Refusals` that root's commands leave, and logs each once. The file is in memory, so the
+/// main thread can read it.
+struct RefusalWatch {
+  private static let interval = Duration.seconds(10)
+
+  private(set) var lines: [String] = []
+  private var logged: [String] = []
+  private var nextRead = MonotonicTime.zero
+  private let path: String
+  private let status: Published<TLSStatus>
+  private let log: Log
+
+  init(path: String = Refusals.path, status: Published<TLSStatus>, log: Log) {
+    self.path = path
+    self.status = status
+    self.log = log
+  }
+
+  /// Call it once a second.
+  ///
+  /// - Parameter isLogEnabled: if not, new lines wait until the log is turned on.
+  mutating func tick(at now: MonotonicTime, isLogEnabled: Bool) {
+    if now >= nextRead { read(at: now) }
+    guard isLogEnabled else { return }
+    for line in lines where !logged.contains(line) {
+      log.error(.sourceRefused, "a changed source is refused", metadata: ["reason": "\(line)"])
+    }
+    logged = lines
+  }
+
+  mutating func read(at now: MonotonicTime) {
+    nextRead = now + Self.interval
+    let found = Refusals(readFrom: path).lines
+    guard found != lines else { return }
+    lines = found
+    status.update { $0.refusedSources = found.count }
+  }
+}

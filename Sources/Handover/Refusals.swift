@@ -1,0 +1,39 @@
+import Sys
+
+/// The changed sources that root's commands have not installed. The daemon cannot read a source, so
+/// it reports these lines, and the unit fails a reload while the file exists.
+///
+/// This is a stored format: a line with the version, and then one line of text for each source.
+package struct Refusals: Equatable, Sendable {
+  package static let path = "/run/vault-redirector.refusals"
+  private static let versionLine = "# vault-redirector refusals, version 1"
+  /// More than there are sources. The status page has a size limit.
+  private static let linesMax = 8
+  private static let lineBytesMax = 1200
+
+  /// Each names a copy, its source, the cause and a remedy.
+  package let lines: [String]
+
+  package init(_ lines: [String] = []) {
+    self.lines = lines.prefix(Self.linesMax).map { line in
+      let scalars = line.unicodeScalars.map { $0.value < 0x20 || $0.value == 0x7F ? " " : $0 }
+      return String(String.UnicodeScalarView(scalars)).clipped(to: Self.lineBytesMax)
+    }
+  }
+
+  /// A file that cannot be understood counts as a refusal, as it does for the unit.
+  package init(readFrom path: String) {
+    do {
+      let lines = try FileContents(path: path, bytesMax: 64 << 10).text.split(separator: "\n")
+      if lines.isEmpty || lines[0] == Self.versionLine {
+        self.init(lines.dropFirst().map(String.init))
+      } else {
+        self.init(["\(path) is from another release; run `systemctl reload vault-redirector`"])
+      }
+    } catch {
+      self.init(error.isMissing ? [] : ["\(path): \(error)"])
+    }
+  }
+
+  package var text: String { ([Self.versionLine] + lines).joined(separator: "\n") + "\n" }
+}
