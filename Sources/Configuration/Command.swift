@@ -10,7 +10,7 @@ package enum Command {
   case checkConfiguration(ConfigurationCheck)
   case printTarget(DaemonConfiguration, asJSON: Bool)
   case diagnose(DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool)
-  case checkReplacement(TLSConfiguration, livePath: String)
+  case checkReplacement(TLSConfiguration, livePath: String, isClientCertificate: Bool)
   case serve(DaemonConfiguration)
 
   package init(arguments: [String], environment: [String: String]) throws(CommandError) {
@@ -56,7 +56,9 @@ package enum Command {
       guard let tls = try options.tlsConfiguration(settings) else {
         throw .usage(.checkReplacement, "needs --cert-path, with the new certificate")
       }
-      self = .checkReplacement(tls, livePath: live.path)
+      let service = settings.requirements(ofPairAt: live.path, resolve: resolvedPath)
+      self = .checkReplacement(
+        tls, livePath: live.path, isClientCertificate: service.isClientCertificate)
       return
     }
     let configuration = try DaemonConfiguration(options, settings: settings)

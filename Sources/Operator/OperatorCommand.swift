@@ -31,7 +31,8 @@ package struct OperatorCommand {
         if try Transaction(withoutWaitingOn: host) == nil {
           host.say("a set-up or renewal is running, so there is nothing to recover")
         }
-      case FollowSource.command:
+      case FollowSource.Occasion.tick.rawValue: try FollowSource(tickOn: host).run()
+      case FollowSource.Occasion.job.rawValue:
         try FollowSource(Invocation(arguments: arguments, environment: environment), on: host).run()
       case "signal-reload": try signalReload(environment: environment)
       case "check-restart": StopCommands(environment: environment, host: host).checkRestart()

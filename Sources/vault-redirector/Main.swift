@@ -23,8 +23,10 @@ struct Main {
         exit(try printTarget(configuration, asJSON: asJSON).rawValue)
       case .diagnose(let configuration, let security, let asJSON):
         exit(try diagnose(configuration, vaultSecurity: security, asJSON: asJSON).rawValue)
-      case .checkReplacement(let tls, let livePath):
-        exit(try printReplacementCheck(tls, livePath: livePath).rawValue)
+      case .checkReplacement(let tls, let livePath, let isClientCertificate):
+        let code = try printReplacementCheck(
+          tls, livePath: livePath, isClientCertificate: isClientCertificate)
+        exit(code.rawValue)
       case .serve(let configuration):
         exit(try serve(configuration).rawValue)
       }

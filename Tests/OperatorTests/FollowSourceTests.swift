@@ -6,11 +6,9 @@ import Testing
 
 @testable import Operator
 
-/// A start, set-up, the install command and the diagnosis, after the files that set-up has copied
-/// were overwritten.
-@Suite struct FollowSourceTests {
-  private static let day: Int64 = 86_400
-
+/// Following, set-up, the install command and the diagnosis, after the pair that set-up has copied was
+/// overwritten.
+@Suite struct FollowSourceTests: FollowedSite {
   let host = FakeHost()
   let authority: Authority
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
@@ -25,42 +23,13 @@ import Testing
     #expect(setUp() == .success)
   }
 
-  /// So many days from now, as `openssl ca` reads it.
-  private static func date(_ days: Double) -> String {
-    let time = WallClock.now() + Int64(days * Double(day))
-    return WallClock.text(time).filter(\.isNumber) + "Z"
-  }
-
-  @discardableResult
-  private func setUp(_ flags: String = "") -> ExitCode {
-    host.setUp("\(simplest) -c \(source.certificate) -k \(source.key) \(flags)")
-  }
-
-  private func overwrite(_ files: Authority.Pair? = nil, with pair: Authority.Pair) throws {
-    try Scratch.write(try Scratch.read(pair.certificate), to: (files ?? source).certificate)
-    try Scratch.write(try Scratch.read(pair.key), to: (files ?? source).key)
-  }
-
-  private func isLive(_ pair: Authority.Pair, slot number: Int = 0) throws -> Bool {
-    let slot = host.layout.slots[number]
-    return try host[file: slot.chain] == Scratch.read(pair.certificate)
-      && host[file: slot.key] == Scratch.read(pair.key)
-  }
-
-  /// Whether this pair is live after a start.
-  private func starts(with pair: Authority.Pair) throws -> Bool {
-    #expect(host.followSource() == .success)
-    #expect(host.systemctlCalls.isEmpty)
-    return try isLive(pair)
-  }
-
-  private func diagnosis() throws -> [CheckResult] {
-    SourceCheck(service: try #require(try host.unit(SystemdUnit.service)), host: host).run()
-  }
-
-  private func statuses() throws -> [CheckResult.Status] { try diagnosis().map(\.status) }
-
   private var supersededPath: String { Checksums.Record.superseded.path(in: host.layout) }
+
+  /// As an agent's template does.
+  private func writeLiveFiles(with pair: Authority.Pair) throws {
+    host[file: host.layout.slots[0].chain] = try Scratch.read(pair.certificate)
+    host[file: host.layout.slots[0].key] = try Scratch.read(pair.key)
+  }
 
   // MARK: Set-up
 
@@ -68,7 +37,6 @@ import Testing
     #expect(host.variables["REDIRECTOR_CERT_SOURCE"] == source.certificate)
     #expect(host.variables["REDIRECTOR_KEY_SOURCE"] == source.key)
     #expect(host.hasPrinted("follows \(source.certificate) and \(source.key)"))
-    #expect(host.hasPrinted("Deleting those files ends the following"))
   }
 
   @Test func aRelativePathBeginsAtTheShellsDirectoryOnlyIfThatIsOurs() throws {
@@ -130,9 +98,7 @@ import Testing
     if let mode {
       try host.renew(second, as: mode)
     } else {
-      // As an agent's template does.
-      host[file: host.layout.slots[0].chain] = try Scratch.read(second.certificate)
-      host[file: host.layout.slots[0].key] = try Scratch.read(second.key)
+      try writeLiveFiles(with: second)
     }
     #expect(try starts(with: second))
     #expect(try statuses() == [.ok])
@@ -144,7 +110,7 @@ import Testing
     if hasStarted { #expect(try starts(with: second)) }
     #expect(try host.renew(first) == .success)
     #expect(try starts(with: first))
-    #expect(try statuses() == [.warn])
+    #expect(try statuses() == [.ok])
     #expect(setUp() == .success)
     #expect(try starts(with: first))
 
@@ -165,6 +131,27 @@ import Testing
     #expect(try starts(with: second))
     #expect(try statuses() == [.warn])
     #expect(try diagnosis()[0].message.contains("put back"))
+    #expect(try starts(with: second) && host.hasPrinted("put back") && host.refusals.lines == [])
+    #expect(try ticks(with: second) && host.output == [])
+  }
+
+  @Test func aSourceThatOnceEqualledItsCopyIsNoChange() throws {
+    try overwrite(with: second)
+    try writeLiveFiles(with: second)
+    #expect(try ticks(with: second))
+    let third = try authority.issue("localhost", from: Self.date(-1))
+    try writeLiveFiles(with: third)
+    #expect(try starts(with: third) && host.output == [])
+    #expect(try statuses() == [.ok])
+    #expect(try setUp() == .success && isLive(third))
+  }
+
+  /// Each renewal would change one half of the source.
+  @Test func aLiveFileBecomesNoSource() throws {
+    #expect(host.setUp("\(simplest) -c \(host.layout.slots[0].chain) -k \(source.key)") == .success)
+    #expect(host.hasPrinted("cannot be followed: the service's own files are no source"))
+    try host.renew(second)
+    #expect(try ticks(with: second) && host.refusals.lines == [])
   }
 
   @Test func anOlderPairIsInstalledOnlyOverOneFromTheSource() throws {
@@ -178,15 +165,16 @@ import Testing
     try overwrite(with: second)
     #expect(try starts(with: third))
     #expect(host.hasPrinted("older than the live certificate"))
-    #expect(try statuses() == [.warn])
+    #expect(try statuses() == [.fail])
   }
 
   @Test func theCommandWarnsIfItCannotReadTheSource() throws {
     host.sourceFailure = .unreadable(path: source.key, .unreadable(EACCES))
     #expect(try host.renew(second) == .success && isLive(second))
-    #expect(host.hasPrinted("the next start may install"))
+    #expect(host.hasPrinted("may be installed in place"))
     host.sourceFailure = .gone
-    #expect(try host.renew(first) == .success && !host.hasPrinted("the next start"))
+    #expect(
+      try host.renew(first) == .success && !host.hasPrinted("may be installed"))
   }
 
   // MARK: Only a renewal
@@ -197,9 +185,9 @@ import Testing
     #expect(host.hasPrinted("use the key that this certificate was issued for"))
     #expect(try statuses() == [.fail])
     try overwrite(with: Authority.Pair(certificate: first.certificate, key: second.key))
-    #expect(try statuses() == [.warn])
+    #expect(try statuses() == [.fail])
     try overwrite(with: second)
-    #expect(try starts(with: second))
+    #expect(try starts(with: second) && host.refusals.lines == [])
   }
 
   enum Change: CaseIterable {
@@ -217,29 +205,41 @@ import Testing
   }
 
   @Test(arguments: [
-    (Change.otherNames, "shares no name", CheckResult.Status.warn),
-    (.lostName, "lacks names of the live certificate: IP:127.0.0.1", .fail),
-    (.otherAuthority, "another CA, `CN=unknown`", .fail),
-    (.notValidYet, "not valid", .fail),
-    (.expired, "expired", .fail),
+    (Change.otherNames, "shares no name"), (.lostName, "lacks IP:127.0.0.1"),
+    (.otherAuthority, "another CA, `CN=unknown`"), (.notValidYet, "not valid"),
+    (.expired, "expired"),
   ])
-  func whatIsNoRenewalIsRefusedWithItsCause(
-    change: Change, cause: String, status: CheckResult.Status
-  ) throws {
-    try overwrite(with: pair(with: change))
+  func whatIsNoRenewalIsRefusedUntilTheCommandForcesIt(change: Change, cause: String) throws {
+    let new = try pair(with: change)
+    try overwrite(with: new)
     #expect(try starts(with: first) && host.steps == 0)
     #expect(host.hasPrinted(cause), "\(host.output)")
-    #expect(try statuses() == [status])
+    #expect(try statuses() == [.fail])
     #expect(try diagnosis()[0].message.contains(cause))
+    let line = try #require(host.refusals.lines.first)
+    #expect(line.contains(source.certificate) && line.contains(cause))
+    let command = "install-certificate --force \(source.certificate) \(source.key)"
+    #expect(line.contains(change == .notValidYet ? "installed once it is valid" : command))
+
+    #expect(try host.renew(new, as: .forced) == .success && host.refusals.lines == [])
+    #expect(try ticks(with: new) && host.refusals.lines == [])
   }
 
-  @Test(arguments: [Change.lostName, .otherAuthority, .otherNames])
-  func inTheLastSixthAnyPairWithALiveNameIsInstalled(change: Change) throws {
-    let ending = try authority.issue("localhost", from: Self.date(-20), until: Self.date(1))
+  @Test func setUpWithCopiesOfTheLiveFilesEndsARefusal() throws {
+    try overwrite(with: pair(with: .otherNames))
+    #expect(try ticks(with: first) && host.refusals.lines.count == 1)
+    let process = host.systemd.process
+    #expect(host.setUp("\(simplest) -c \(first.certificate) -k \(first.key)") == .success)
+    #expect(host.refusals.lines == [] && host.systemd.process == process)
+  }
+
+  @Test(arguments: [Change.lostName, .otherAuthority, .otherNames], [0.9, 1.1])
+  func onlyInTheLastDayAnyPairWithALiveNameIsInstalled(change: Change, daysLeft: Double) throws {
+    let ending = try authority.issue("localhost", from: Self.date(-20), until: Self.date(daysLeft))
     try host.renew(ending)
     let new = try pair(with: change)
     try overwrite(with: new)
-    #expect(try starts(with: change == .otherNames ? ending : new))
+    #expect(try starts(with: change == .otherNames || daysLeft > 1 ? ending : new))
   }
 
   @Test func anotherCAWhoseRootTheHostKnowsIsFollowed() throws {
@@ -253,13 +253,40 @@ import Testing
   @Test func theServicesOwnPolicyJudgesTheKey() throws {
     let rsa = try authority.issue("localhost", key: ["rsa:2048"])
     try overwrite(with: rsa)
-    let settings = try #require(host[file: host.layout.environmentFile])
-    host[file: host.layout.environmentFile] =
-      settings + "VAULT_REDIRECTOR_TLS_CIPHERS=DEFAULT:@SECLEVEL=3\n"
+    let settings = host[file: host.layout.environmentFile]
+    add("VAULT_REDIRECTOR_TLS_CIPHERS=DEFAULT:@SECLEVEL=3")
     #expect(try starts(with: first))
     #expect(host.hasPrinted("too small"), "\(host.output)")
+    #expect(try host.renew(rsa, as: .forced) == .configuration && isLive(first))
     host[file: host.layout.environmentFile] = settings
     #expect(try starts(with: rsa))
+  }
+
+  @Test func anInvalidPolicyDoesNotStopTheCommand() throws {
+    add("VAULT_REDIRECTOR_TLS_CIPHERS=NONSENSE")
+    #expect(try host.renew(second, as: .hook) == .success && isLive(second))
+  }
+
+  @Test(arguments: [("VAULT", true), ("BAO", true), ("CONSUL", false)])
+  func aPairThatTheServicePresentsMustKeepClientAuth(prefix: String, isPresented: Bool) throws {
+    let slot = host.layout.slots[0]
+    let variables = ["\(prefix)_CLIENT_CERT": slot.chain, "\(prefix)_CLIENT_KEY": slot.key]
+    for (name, value) in variables { add("\(name)=\(value)") }
+    let extensions = Authority.leafExtensions + "\nextendedKeyUsage=serverAuth"
+    let forServers = try authority.issue("localhost", extensions: extensions)
+    try overwrite(with: forServers)
+    // With seeds, Consul's variables have no effect.
+    #expect(try ticks(with: isPresented ? first : forServers))
+    guard isPresented else { return }
+    #expect(host.refusals.lines.first?.contains("clientAuth") == true)
+    #expect(
+      setUp("--force", environment: variables) == .unavailable && host.hasPrinted("clientAuth"))
+    for mode in [FakeHost.RenewalMode.hook, .byHand] {
+      #expect(try host.renew(forServers, as: mode) == .unavailable && isLive(first))
+    }
+    #expect(try host.renew(forServers, as: .forced) == .success && isLive(forServers))
+    let next = try authority.issue("localhost", extensions: extensions)
+    #expect(try host.renew(next, as: .hook) == .success && isLive(next))
   }
 
   @Test func twoSourcesFeedTheirSlotsAndNeverGetOneTypeOfKey() throws {
@@ -295,28 +322,137 @@ import Testing
     #expect(try statuses() == [])
   }
 
-  @Test(arguments: [SourceFailure.timedOut, .refused(.everyoneMayWrite(directory: "/tmp"))])
-  func everyCommandSaysWhyASourceCannotBeFollowed(failure: SourceFailure) throws {
+  @Test(arguments: [SourceFailure.timedOut, .fileSystem("FUSE"), nil])
+  func setUpRecordsNoSourceThatCannotBeFollowed(failure: SourceFailure?) throws {
     host.sourceFailure = failure
-    #expect(setUp("--dry-run") == .success)
-    #expect(host.hasPrinted("cannot be followed: \(failure)") && !host.hasPrinted("Each start"))
+    host.sourceDistrust = .everyoneMayWrite(directory: "/tmp")
+    #expect(setUp() == .success)
+    #expect(
+      host.hasPrinted("cannot be followed: \(failure?.description ?? "every user may write /tmp")"))
+    #expect(host.variables["REDIRECTOR_CERT_SOURCE"] == nil)
     try overwrite(with: second)
-    #expect(try starts(with: first) && host.hasPrinted("\(failure)"))
-    #expect(try statuses() == [.warn])
+    #expect(try starts(with: first) && host.output == [] && statuses() == [])
+    #expect(try check().advice.map(\.check) == ["source"])
+  }
+
+  @Test func aRecordedSourceThatOthersMayWriteIsRefusedOnlyIfItHasChanged() throws {
+    host.sourceDistrust = .everyoneMayWrite(directory: "/tmp")
+    try writeLiveFiles(with: second)
+    #expect(try starts(with: second) && host.output == [] && statuses() == [.ok])
+    let third = try authority.issue("localhost")
+    try overwrite(with: third)
+    #expect(try ticks(with: second) && statuses() == [.fail])
+    #expect(host.refusals.lines.first?.contains("every user may write /tmp") == true)
+    #expect(try host.renew(second) == .success && host.refusals.lines == [])
+  }
+
+  @Test(arguments: [
+    (SourceFailure.timedOut, CheckResult.Status.fail), (.fileSystem("FUSE"), .warn),
+  ])
+  func aSourceThatCannotBeReadIsRefusedUnlessItIsOnFUSE(
+    failure: SourceFailure, status: CheckResult.Status
+  ) throws {
+    host.sourceFailure = failure
+    #expect(try starts(with: first) && statuses() == [status])
+    #expect(host.refusals.lines.count == (status == .fail ? 1 : 0))
+  }
+
+  @Test func invalidSettingsRefuseAChangedSource() throws {
+    add("VAULT_REDIRECTOR_NONSENSE=1")
+    #expect(try ticks(with: first) && host.refusals.lines == [])
+    try overwrite(with: second)
+    #expect(try ticks(with: first) && host.refusals.lines.first?.contains("NONSENSE") == true)
+  }
+
+  @Test func aFailedInstallationIsARefusal() throws {
+    try overwrite(with: second)
+    host.fault = (.fullDisk, 1)
+    #expect(try host.tick() == .osError && isLive(first))
+    #expect(host.refusals.lines.first?.contains("cannot write") == true)
+    #expect(try statuses() == [.fail])
+    host.fault = nil
+    #expect(try ticks(with: second) && host.refusals.lines == [])
+  }
+
+  @Test func commandsSucceedIfTheyCannotPublish() throws {
+    try overwrite(with: pair(with: .lostName))
+    #expect(try ticks(with: first))
+    host.canPublish = false
+    #expect(try host.renew(second) == .success && ticks(with: second) && setUp() == .success)
+    #expect(host.refusals.lines.count == 1)
   }
 
   @Test(arguments: [nil, Journal.Phase.staged, .applying])
-  func anotherRunIsNeitherAwaitedNorRepaired(journal: Journal.Phase?) throws {
+  func aSetUpIsNeitherAwaitedNorRepaired(journal: Journal.Phase?) throws {
     try overwrite(with: second)
     host.isLocked = journal == nil
-    if let journal { host[file: journal.path(in: host.layout)] = #"{"version":1,"files":[]}"# }
+    if let journal {
+      let service = ServiceTransition(target: ServiceState(of: []))
+      host[file: journal.path(in: host.layout)] = jsonLine(Journal(files: [], service: service))
+    }
+    #expect(try ticks(with: first) && host.output == [] && host.refusals.lines == [])
     #expect(try starts(with: first) && host.steps == 0)
     #expect(host.hasPrinted("a set-up or renewal is running, or was interrupted"))
   }
 
-  @Test func theDiagnosisNoticesADropInThatRemovesTheCommand() throws {
-    host.systemd.serviceProperties["ExecReload"] = []
+  @Test(arguments: [true, false])
+  func aKilledRenewalIsRolledBackFirst(hasSource: Bool) throws {
+    if !hasSource { host[file: source.key] = nil }
+    let slot = host.layout.slots[0]
+    var step = 0
+    repeat {
+      step += 1
+      host.fault = (.kill, step)
+      try #require(try host.renew(second) != .success)
+      host.fault = nil
+      if try host[file: slot.key] == Scratch.read(second.key) { break }
+      #expect(try starts(with: first))
+    } while true
+    #expect(try host[file: slot.chain] == Scratch.read(first.certificate))
+    #expect(try starts(with: first) && Journal.Phase.present(on: host) == nil)
+  }
+
+  // MARK: The timer
+
+  @Test func aTickAtRestIsSilentAndTakesNoLock() throws {
+    #expect(try ticks(with: first) && host.output == [] && !host.hasAskedForLock)
+    try overwrite(with: pair(with: .lostName))
+    #expect(try ticks(with: first) && host.output == [] && host.refusals.lines.count == 1)
+    #expect(try ticks(with: first) && host.output == [] && !host.hasAskedForLock)
+  }
+
+  @Test func aTickFindsASourceWhosePathIsQuoted() throws {
+    let odd = Authority.Pair(certificate: Scratch.file(#"it's-"$a"\b.pem"#), key: source.key)
+    try overwrite(odd, with: first)
+    #expect(host.setUp("\(simplest) -c \(odd.certificate) -k \(odd.key)") == .success)
+    try overwrite(odd, with: second)
+    #expect(try ticks(with: second))
+  }
+
+  @Test func aTickHonoursADropIn() throws {
+    host.systemd.serviceProperties["Environment"] = ["A=1 VAULT_REDIRECTOR_CERT_WATCH=off"]
+    try overwrite(with: second)
+    #expect(try ticks(with: first))
+    host.unitWhoseQueryFails = SystemdUnit.service
+    #expect(try host.tick() == .osError && isLive(first))
+  }
+
+  @Test func withoutTheWatchATickOnlyClearsRefusals() throws {
+    #expect(setUp("--cert-watch off") == .success)
+    try Scratch.write(try Scratch.read(second.certificate), to: source.certificate)
+    #expect(try ticks(with: first) && host.refusals.lines == [])
+    #expect(try starts(with: first) && host.refusals.lines.count == 1)
+    #expect(try ticks(with: first) && host.refusals.lines.count == 1)
+    try overwrite(with: second)
+    #expect(try ticks(with: first) && host.refusals.lines == [])
+    #expect(try starts(with: second))
+  }
+
+  @Test func theDiagnosisWarnsOfAnInactiveTimerBesideARunningService() throws {
+    host.systemd.isTimerActive = false
     #expect(try statuses() == [.warn, .ok])
-    #expect(try diagnosis()[0].message.hasPrefix("a reload does not follow"))
+    #expect(try diagnosis()[0].message.hasPrefix("vault-redirector-follow.timer is inactive"))
+    host.systemd.stop(SystemdUnit.service)
+    #expect(try statuses() == [.ok])
   }
 }

@@ -28,6 +28,7 @@ private let unprobed = ClusterFinding(
     #expect(
       host.variables == [
         "OPTIONS": "",
+        "REDIRECTOR_CA_SOURCE": authority.pair.certificate,
         "REDIRECTOR_CERT_SOURCE": pair.certificate,
         "REDIRECTOR_KEY_SOURCE": pair.key,
         "VAULT_REDIRECTOR_ADMIN": ":9090",
@@ -166,7 +167,7 @@ private let unprobed = ClusterFinding(
 
     host.setUp("--balancer nlb \(consul)", environment: environment)
     #expect(try FileContents(path: host.layout.environmentFile, bytesMax: 9999).mode == 0o600)
-    #expect(host.variables["CONSUL_HTTP_TOKEN"] == #"s3cr\$t"#)
+    #expect(host.variables["CONSUL_HTTP_TOKEN"] == "s3cr$t")
     #expect(host.variables["VAULT_TOKEN"] == nil)
   }
 

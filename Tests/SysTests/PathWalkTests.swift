@@ -39,6 +39,29 @@ import Testing
     #expect(writers.refusal(ofFileOwnedBy: owner) == refusal)
   }
 
+  @Test func aFileThatOthersMayReplaceComesWithItsRefusal() throws {
+    let directory = Scratch.file("public")
+    // Both calls only read the string.
+    #expect(unsafe mkdir(directory, 0o777) == 0 && chmod(directory, 0o777) == 0)
+    try Scratch.write("text", to: directory + "/file")
+    let file = try PathWalk.read(directory + "/file", bytesMax: 10)
+    #expect(file.contents.text == "text" && file.refusal != nil)
+  }
+
+  @Test func aPathThroughProcIsNotFollowed() {
+    #expect(throws: PathWalk.Failure.fileSystem("/proc")) {
+      try PathWalk.read("/proc/self/fd/0", bytesMax: 10)
+    }
+  }
+
+  @Test func aMountsTypeFollowsItsOptionalFields() {
+    let table = """
+      21 1 8:1 / / rw - ext4 /dev/sda1 rw
+      40 21 0:35 / /mnt/a\\040-\\040b rw shared:7 master:2 - fuse.sshfs host:/ rw,user_id=0
+      """
+    #expect(MountTable.types(in: table) == ["21": "ext4", "40": "fuse.sshfs"])
+  }
+
   @Test func whatIsNoRegularFileIsNotOpened() throws {
     let loop = Scratch.file("loop")
     let fifo = Scratch.file("fifo")

@@ -58,12 +58,13 @@ private func chain(_ files: [String]) throws -> CertificateChain {
 
 private func renewal(
   _ new: [String], of live: [String], knowing roots: String? = nil, system: [String] = [],
-  at time: Int64? = nil
-) throws -> Renewal {
-  Renewal(
-    of: try chain(new), file: "new", replacing: try chain(live),
-    roots: KnownRoots(authorities: roots.map { .file($0) }, system: try chain(system).certificates),
-    now: time ?? now)
+  at time: Int64? = nil, by caller: PairDecision.Caller = .reload
+) throws -> PairDecision {
+  let roots = KnownRoots(
+    authorities: roots.map { .file($0) }, system: try chain(system).certificates)
+  let replacement = Replacement(
+    new: try chain(new), file: "new", live: try chain(live), roots: roots)
+  return PairDecision(replacement, by: caller, at: time ?? now)
 }
 
 private func verdict(_ files: [String], knowing roots: String? = nil) throws -> CertificateVerdict {
@@ -81,11 +82,13 @@ private func alarmed(_ files: [String], knowing roots: String? = nil) throws -> 
 /// Read each time, because a certificate is not valid before the second in which it was created.
 private var now: Int64 { Int64(time(nil)) }
 
-extension Renewal {
-  /// Why it is refused; nil if it is not.
-  fileprivate var refusal: CertificateVerdict.Rejection.Cause? {
-    if case .refuse(let rejection) = self { rejection.cause } else { nil }
+extension PairDecision {
+  /// The first objection, if it refuses what clients reject.
+  fileprivate var rejection: CertificateVerdict.Rejection? {
+    if action == .refuse, case .rejected(let rejection) = objections[0] { rejection } else { nil }
   }
+
+  fileprivate var refusal: CertificateVerdict.Rejection.Cause? { rejection?.cause }
 }
 
 private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen_curve:\(name)"] }
@@ -159,10 +162,10 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   {
     let hierarchy = try Hierarchy.of(depth: depth)
     let new = try hierarchy.files(changing: level)
-    #expect(try renewal(new, of: hierarchy.files + [hierarchy.root]) == .install)
+    #expect(try renewal(new, of: hierarchy.files + [hierarchy.root]).action == .install)
     guard level > 0 else { return }
     let both = try hierarchy.files(changing: level, dates: past) + [new[level]]
-    #expect(try renewal(both, of: hierarchy.files) == .install)
+    #expect(try renewal(both, of: hierarchy.files).action == .install)
     #expect(try verdict(both).warnings.allSatisfy { !$0.isExpiry })
     #expect(try alarmed(both).count == depth)
   }
@@ -170,7 +173,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   @Test(arguments: 1...3, 1...3)
   func `installs a move to another CA`(from: Int, to: Int) throws {
     #expect(
-      try renewal(Hierarchy.of(depth: to).files, of: Hierarchy.of(depth: from).files) == .install)
+      try renewal(Hierarchy.of(depth: to).files, of: Hierarchy.of(depth: from).files).action
+        == .install)
   }
 
   static let moves = (1...3).flatMap { from in (1...3).filter { $0 != from }.map { (from, $0) } }
@@ -180,16 +184,59 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let old = try Hierarchy.of(depth: from)
     let new = try Hierarchy.of(depth: to)
     let system = [old.root, new.root]
-    #expect(try renewal(new.files, of: old.files, system: system) == .install)
+    #expect(try renewal(new.files, of: old.files, system: system).action == .install)
     for length in 1..<to {
       let short = Array(new.files.prefix(length))
       #expect(try renewal(short, of: old.files, system: system).refusal == .lostSystemTrust)
     }
     #expect(try renewal(new.files, of: old.files, system: [old.root]).refusal == .lostSystemTrust)
     #expect(
-      try renewal(new.files, of: old.files, knowing: new.root, system: [old.root]) == .install)
+      try renewal(new.files, of: old.files, knowing: new.root, system: [old.root]).action
+        == .install)
     // Clients of a private CA get their roots in other ways than this host.
-    #expect(try renewal(new.files, of: old.files, knowing: old.root) == .install)
+    #expect(try renewal(new.files, of: old.files, knowing: old.root).action == .install)
+  }
+
+  @Test func `following takes an unknown root only in the last day`() throws {
+    let old = try Hierarchy.of(depth: 2)
+    let new = try Hierarchy.of(depth: 3).files
+    let lastDay = try chain(old.files).leaf.facts.notAfter - 86_400
+    let caller = PairDecision.Caller.following(isLiveFromSource: true)
+    #expect(
+      try renewal(new, of: old.files, system: [old.root], at: lastDay - 1, by: caller).refusal
+        == .lostSystemTrust)
+    #expect(
+      try renewal(new, of: old.files, system: [old.root], at: lastDay, by: caller).action
+        == .install)
+  }
+
+  @Test func `following waives nothing beside a live leaf that is not valid yet`() throws {
+    let hierarchy = try Hierarchy.of(depth: 1)
+    let live = try hierarchy.files(changing: 0, dates: future)
+    let expired = try hierarchy.files(changing: 0, dates: past)
+    #expect(
+      try renewal(expired, of: live, by: .following(isLiveFromSource: true)).refusal
+        == .leafValidity)
+  }
+
+  @Test(arguments: [
+    PairDecision.Caller.command(isForced: false), .following(isLiveFromSource: false),
+  ])
+  func `appending the missing issuers is no change of the CA`(caller: PairDecision.Caller) throws {
+    let hierarchy = try Hierarchy.of(depth: 3)
+    #expect(try renewal(hierarchy.files, of: [hierarchy.leaf], by: caller).action == .install)
+    let other = try renewal(Hierarchy.of(depth: 1).files, of: [hierarchy.leaf], by: caller)
+    #expect(other.objections.contains(.otherAuthority("CN=Root 1")))
+  }
+
+  @Test func `rejects more than 100 KiB of sent certificates`() throws {
+    let hierarchy = try Hierarchy.of(depth: 2)
+    let comment = "nsComment=" + String(repeating: "x", count: 9000)
+    let spare = try Hierarchy.of(depth: 1).authorities[0].issue("spare", extensions: ca + comment)
+      .certificate
+    let fitting = hierarchy.files + Array(repeating: spare, count: 10)
+    #expect(try renewal(fitting, of: hierarchy.files).action == .install)
+    #expect(try renewal(fitting + [spare], of: hierarchy.files).refusal == .tooLarge)
   }
 
   @Test func `takes an unknown root once the live leaf is in its last sixth`() throws {
@@ -199,7 +246,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let sixth: Int64 = 5 * 86_400
     let early = try renewal(new.files, of: old.files, system: [old.root], at: end - sixth - 60)
     #expect(early.refusal == .lostSystemTrust)
-    #expect(try renewal(new.files, of: old.files, system: [old.root], at: end - sixth) == .install)
+    #expect(
+      try renewal(new.files, of: old.files, system: [old.root], at: end - sixth).action == .install)
     let faulty = try Fault.forClients.files(of: new, at: 0)
     #expect(try renewal(faulty, of: old.files, system: [old.root], at: end - sixth).refusal != nil)
   }
@@ -214,7 +262,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let hierarchy = try Hierarchy.of(depth: 2)
     let new = try hierarchy.files(changing: 0, key: key)
     #expect(try renewal(new, of: hierarchy.files).refusal == .go(rule, isLeaf: true))
-    #expect(try renewal(new, of: hierarchy.files(changing: 0, key: key)) == .install)
+    #expect(try renewal(new, of: hierarchy.files(changing: 0, key: key)).action == .install)
   }
 
   @Test(arguments: [curve("P-256"), curve("P-384"), curve("P-521"), ["ed25519"], ["rsa:2048"]])
@@ -242,7 +290,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let hierarchy = try Hierarchy.of(depth: 2)
     let files = try hierarchy.files(changing: 0, extensions: names + "tlsfeature=status_request")
     #expect(try verdict(files).warnings.map { "\($0)".contains("Must-Staple") } == [true])
-    #expect(try renewal(files, of: hierarchy.files) == .install)
+    #expect(try renewal(files, of: hierarchy.files).action == .install)
   }
 
   /// The strict mode of OpenSSL 4 accepts basic constraints that are not critical.
@@ -259,7 +307,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
         if case .notStrictlyValid(_, let subject, _) = $0 { subject } else { "\($0)" }
       }
       #expect(subjects == ["CN=CA \(level),O=Example"])
-      #expect(try renewal(files, of: hierarchy.files) == .install)
+      #expect(try renewal(files, of: hierarchy.files).action == .install)
     }
   }
 
@@ -296,8 +344,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let hierarchy = try Hierarchy.of(depth: depth)
     let cross = try crossCertificate(of: hierarchy, dates: past)
     let new = try hierarchy.files(changing: 0)
-    #expect(try renewal(new, of: hierarchy.files + [cross]) == .install)
-    #expect(try renewal(new + [cross], of: hierarchy.files + [cross]) == .install)
+    #expect(try renewal(new, of: hierarchy.files + [cross]).action == .install)
+    #expect(try renewal(new + [cross], of: hierarchy.files + [cross]).action == .install)
     // Without a root to tell by, it could be an intermediate.
     #expect(try alarmed(new + [cross]).count == depth + 1)
     #expect(try alarmed(new + [cross], knowing: hierarchy.root).count == depth)
@@ -308,22 +356,19 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let hierarchy = try Hierarchy.of(depth: 2)
     let live = try hierarchy.files + [crossCertificate(of: hierarchy)]
     #expect(try renewal(hierarchy.files, of: live).refusal != nil)
-    #expect(try renewal(hierarchy.files, of: live, knowing: hierarchy.root) == .install)
-    #expect(try renewal(live + [hierarchy.root], of: live) == .install)
+    #expect(try renewal(hierarchy.files, of: live, knowing: hierarchy.root).action == .install)
+    #expect(try renewal(live + [hierarchy.root], of: live).action == .install)
   }
 
   @Test func `asks for a lost cross-certificate, and not for the root that the file has`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let new = hierarchy.files + [hierarchy.root]
     let live = try new + [crossCertificate(of: hierarchy)]
-    guard case .refuse(let rejection) = try renewal(new, of: live) else {
-      Issue.record("it was not refused")
-      return
-    }
+    let rejection = try #require(try renewal(new, of: live).rejection)
     #expect("\(rejection.warning)".contains("cross-certificate of `CN=Root 2`"))
     #expect(rejection.remedy.contains("keep the cross-certificate"))
     #expect(rejection.remedy.contains("--vault-cacert"))
-    #expect(try renewal(new, of: live, knowing: hierarchy.root) == .install)
+    #expect(try renewal(new, of: live, knowing: hierarchy.root).action == .install)
   }
 
   @Test func `does not take a known intermediate for one that clients have`() throws {
@@ -350,8 +395,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let live = try hierarchy.files(changing: 0, dates: (past.from, future.until))
     let new = try hierarchy.files(changing: 0, dates: future)
     #expect(try renewal(new, of: live, at: futureStart - 3601).refusal != nil)
-    #expect(try renewal(new, of: live, at: futureStart - 3600) == .wait(until: futureStart))
-    #expect(try renewal(new, of: live, at: futureStart) == .install)
+    #expect(try renewal(new, of: live, at: futureStart - 3600).action == .wait(until: futureStart))
+    #expect(try renewal(new, of: live, at: futureStart).action == .install)
     let faulty = try hierarchy.files(
       changing: 0, extensions: names + "extendedKeyUsage=clientAuth", dates: future)
     #expect(try renewal(faulty, of: live, at: futureStart - 8).refusal != nil)
@@ -361,8 +406,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let hierarchy = try Hierarchy.of(depth: 2)
     let expired = try hierarchy.files(changing: 0, dates: past)
     let forClients = try Fault.forClients.files(of: hierarchy, at: 0)
-    #expect(try renewal([hierarchy.leaf], of: expired) == .install)
-    #expect(try renewal(forClients, of: forClients) == .install)
+    #expect(try renewal([hierarchy.leaf], of: expired).action == .install)
+    #expect(try renewal(forClients, of: forClients).action == .install)
     #expect(try renewal(expired, of: forClients).refusal != nil)
   }
 
@@ -374,8 +419,9 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let new = try hierarchy.files(changing: 0, extensions: "subjectAltName=DNS:\(name)")
     for live in [hierarchy.files, try hierarchy.files(changing: 0, dates: past)] {
       let warning = TLSWarning.lostNames(path: "new", names: ["vault.example.com", "vault"])
-      let skip = Renewal.skip(.init(cause: .otherNames, warning: warning))
-      #expect(try renewal(new, of: live) == (isSkipped ? skip : .install))
+      let decision = try renewal(new, of: live)
+      #expect(decision.action == (isSkipped ? .skip : .install))
+      #expect(decision.objections.first == (isSkipped ? .noSharedName(warning) : nil))
     }
   }
 
@@ -384,7 +430,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let files = try hierarchy.files(changing: 0, extensions: names + "keyUsage=keyAgreement")
     let trait = "no digitalSignature in the leaf's key usage"
     #expect(try verdict(files).warnings == [.rejectedBySome(path: "new", trait: trait)])
-    #expect(try renewal(files, of: hierarchy.files) == .install)
+    #expect(try renewal(files, of: hierarchy.files).action == .install)
   }
 
   @Test func `names a leaf without a subject by its first alternative name`() throws {
@@ -428,7 +474,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let cause = CertificateVerdict.Rejection.Cause.go(.signatureAlgorithm, isLeaf: level == 0)
     #expect(try verdict(weak).rejections.map(\.cause) == [cause])
     #expect(try renewal(weak, of: hierarchy.files).refusal == cause)
-    #expect(try renewal(weak, of: hierarchy.files(changing: level, digest: digest)) == .install)
+    #expect(
+      try renewal(weak, of: hierarchy.files(changing: level, digest: digest)).action == .install)
     let weakElsewhere = try hierarchy.files(changing: level == 0 ? 1 : 0, digest: digest)
     #expect(try renewal(weak, of: weakElsewhere).refusal == cause)
   }
@@ -502,7 +549,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let strong = try intermediate(
       digest: "sha256", until: doesWeakLastLonger ? future.from : future.until)
     let files = [hierarchy.leaf] + (isWeakFirst ? [weak, strong] : [strong, weak])
-    #expect(try renewal(files, of: hierarchy.files) == .install)
+    #expect(try renewal(files, of: hierarchy.files).action == .install)
     let warned = try strictlyRejected(verdict(files, knowing: hierarchy.root))
     #expect(warned == (isWeakFirst ? ["CN=CA 1,O=Example"] : []))
   }
@@ -515,13 +562,15 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
       existingKey: hierarchy.authorities[depth - 1].pair.key, digest: "sha1")
     let files = hierarchy.files + [cross.certificate]
     #expect(try verdict(files, knowing: hierarchy.root).warnings == [])
-    #expect(try renewal(files, of: hierarchy.files, system: [hierarchy.root]) == .install)
+    #expect(try renewal(files, of: hierarchy.files, system: [hierarchy.root]).action == .install)
     #expect(try verdict(files).warnings.count == 1)
   }
 }
 
 @Suite struct AddressRenewalTests {
-  private func compare(live: String, new: String) throws -> (lost: [TLSWarning], renewal: Renewal) {
+  private func compare(live: String, new: String) throws -> (
+    lost: [TLSWarning], renewal: PairDecision.Action
+  ) {
     let root = try Hierarchy.of(depth: 1).authorities[0]
     let files = try [live, new].map {
       [
@@ -532,7 +581,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let verdict = CertificateVerdict(
       try chain(files[1]), file: "new", replacing: try chain(files[0]),
       roots: KnownRoots(authorities: nil), now: now)
-    return (verdict.warnings, try renewal(files[1], of: files[0]))
+    return (verdict.warnings, try renewal(files[1], of: files[0]).action)
   }
 
   private let lostAddress = TLSWarning.lostNames(path: "new", names: ["IP:192.0.2.7"])
@@ -542,7 +591,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   func `no DNS name replaces the only address`(live: String, new: String) throws {
     let result = try compare(live: live, new: new)
     #expect(result.lost == [lostAddress])
-    #expect(result.renewal == .skip(.init(cause: .otherNames, warning: lostAddress)))
+    #expect(result.renewal == .skip)
   }
 
   @Test func `is installed with a warning if another name remains`() throws {

@@ -94,6 +94,34 @@ package struct Settings {
     }
   }
 
+  /// False with `--cert-watch off`.
+  package var watchesCredentials: Bool {
+    values(of: .certWatch).last.flatMap { Boolean(argument: $0)?.value } ?? true
+  }
+
+  /// What these settings ask of the pair whose chain is at `path`. Invalid settings count as absent.
+  ///
+  /// - Parameter resolve: gives a path without links, or nil for a missing file.
+  package func requirements(ofPairAt path: String, resolve: (String) -> String?) -> PairRequirements
+  {
+    var settings = self
+    let policy = (try? Options(&settings))?.tls.policy ?? .intermediate
+    let isPresented = resolve(path).map(clientCertificatePaths.map(resolve).contains) ?? false
+    return PairRequirements(
+      policy: policy, knownRoots: vaultAuthorities, isClientCertificate: isPresented)
+  }
+
+  /// Those that the service presents to Consul and to the nodes.
+  private var clientCertificatePaths: [String] {
+    let variables = Environment(environment)
+    let usesConsul = self[.vaultAddr] == nil && self[.vaultSeed] == nil
+    var paths = usesConsul ? [variables["CONSUL_CLIENT_CERT"]] : []
+    if !usesConsul || self[.verifyTarget] != nil {
+      paths.append(variables["BAO_CLIENT_CERT"] ?? variables["VAULT_CLIENT_CERT"])
+    }
+    return paths.compactMap(\.self).map(context.resolve)
+  }
+
   /// TLS towards clients; nil without a certificate. Unlike `DaemonConfiguration`, this reads no file.
   package func tlsConfiguration() throws(CommandError) -> TLSConfiguration? {
     if let firstError { throw firstError }

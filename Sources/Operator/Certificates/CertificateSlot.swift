@@ -10,6 +10,7 @@ struct CertificateSlot: Equatable {
   var isChainCredential = false
   var isKeyCredential = false
 
+  var paths: [String] { [chain, key] }
   /// For messages.
   var files: String { chain == key ? chain : "\(chain) and \(key)" }
 
@@ -28,12 +29,10 @@ struct CertificateSlot: Equatable {
       let fixed = host.layout.slots
       slots = [fixed[0]] + fixed.dropFirst().filter { host.exists($0.chain) }
     }
-    func liveType(_ slot: CertificateSlot) -> String? {
-      (try? host.read(slot.chain)).flatMap(CertificateFacts.ofLeaf)?.keyType
-    }
     var meant: CertificateSlot? = slots[0]
     if slots.count > 1, let keyType {
-      meant = slots.first { liveType($0) == keyType } ?? slots.first { liveType($0) == nil }
+      let liveTypes = slots.map { host.keyType(ofChainAt: $0.chain) }
+      meant = (liveTypes.firstIndex(of: keyType) ?? liveTypes.firstIndex(of: nil)).map { slots[$0] }
     }
     guard let meant else {
       throw CommandError(

@@ -42,18 +42,17 @@ struct InstallCertificate {
     let settings = invocation?.settings
     let slot = try CertificateSlot.choose(
       for: CertificateFacts.ofLeaf(in: chain.bytes)?.keyType, in: settings, on: host)
-    // With the service's CAs, as its reload will judge the pair.
     let check = ReplacementCheck(
-      chain: chain, key: key, replacing: try host.read(slot.chain), policy: .intermediate,
-      knownRoots: settings?.vaultAuthorities)
+      chain: chain, key: key, replacing: try host.read(slot.chain),
+      for: requirements(of: slot, in: settings), by: request.caller)
 
-    if request.isHook, !request.isForced, check.action == .skip {
+    if check.actions == [.skip] {
       let reason = "it shares no name with \(slot.chain), so it is no renewal"
       return host.say("skipped \(request.chain): \(reason)")
     }
-    if let remedy = refusal(of: check) {
-      for line in check.lines() { host.complain(line) }
-      throw CommandError(exitCode: check.exitCode, message: remedy)
+    if check.exitCode != .success {
+      for line in check.lines { host.complain(line) }
+      throw CommandError(exitCode: check.exitCode, message: Self.remedy(for: check.exitCode))
     }
     let service = try? host.unit(SystemdUnit.service)
     // Without a running service, a rotation takes nothing down.
@@ -66,7 +65,7 @@ struct InstallCertificate {
           "a wrapper starts the daemon, and \(slot.chain) is missing, so the running service "
           + "reads other files; \(Self.wrapperRemedy). To install these files anyway, add --force")
     }
-    for line in check.lines(isOverridden: true) + check.approval(for: slot.files) { host.say(line) }
+    for line in check.lines + check.approval(for: slot.files) { host.say(line) }
 
     let isSlotAssumed = hasWrapper && settings?[.certPath] == nil
     if isSlotAssumed {
@@ -74,12 +73,16 @@ struct InstallCertificate {
         "warning: a wrapper starts the daemon, and no setting names a certificate, so set-up's names "
           + "are assumed: \(slot.files). If the service reads other files, \(Self.wrapperRemedy)")
     }
+    let sources = Source.all(in: invocation?.environment ?? [:], host.layout)
     try write(
       chain: chain.bytes, key: key.bytes, to: slot, of: service,
-      superseding: invocation.flatMap { PairSource(of: slot, in: $0.environment, host.layout) },
+      superseding: sources.first { $0.copies == slot.paths },
       in: transaction,
       refusesUnreadable: protectsService && !isSlotAssumed)
-    switch check.action {
+    if let invocation, !host.refusals.lines.isEmpty {
+      try? SourceSurvey(of: invocation, on: host).publishRefusals(adds: false)
+    }
+    switch check.reloadAction {
     case .install where slot.isChainCredential || slot.isKeyCredential:
       host.say(
         "systemd copies a credential at the start; to serve it: systemctl restart vault-redirector")
@@ -96,7 +99,7 @@ struct InstallCertificate {
   ///   - refusesUnreadable: false if a pair that the service cannot read only gets a warning.
   private func write(
     chain: [UInt8], key: [UInt8], to slot: CertificateSlot, of service: SystemdUnit?,
-    superseding source: PairSource?, in transaction: Transaction, refusesUnreadable: Bool
+    superseding source: Source?, in transaction: Transaction, refusesUnreadable: Bool
   ) throws(CommandError) {
     let lacksKeyGroup = service.map(host.lacksKeyGroup) ?? false
     let installation = try PairInstallation(
@@ -126,24 +129,32 @@ struct InstallCertificate {
     host.say("\(installation.changes.isEmpty ? "already installed:" : "installed") \(slot.files)")
   }
 
-  /// Keeps a start from installing what set-up's source has now: this command is the later action.
-  private func supersede(_ source: PairSource, warnings: inout [String]) throws(CommandError)
+  /// Keeps following from installing what set-up's source has now: this command is the later action.
+  private func supersede(_ source: Source, warnings: inout [String]) throws(CommandError)
     -> [FileChange]
   {
     switch host.read([source])[0] {
-    case .success(let pair):
-      let recorded = try Checksums(.superseded, on: host)
-      var superseded = recorded
-      superseded[source.slot] = pair.checksums
-      return superseded.changes(since: recorded, in: host.layout)
+    case .success(let reading):
+      let recorded = try SourceRecords(on: host)
+      var records = recorded
+      records.supersede(reading.content, for: source.copies)
+      return records.changes(since: recorded, in: host.layout)
     case .failure(let failure):
-      if failure.mayBeReadableAtStart {
+      if failure.mayBeReadableLater {
         warnings.append(
-          "the next start may install set-up's source in place of this pair, because this command "
-            + "cannot read that source: \(failure)")
+          "if set-up's source has changed, it may be installed in place of this pair, because this "
+            + "command cannot read that source: \(failure)")
       }
       return []
     }
+  }
+
+  private func requirements(of slot: CertificateSlot, in settings: Settings?) -> PairRequirements {
+    var service =
+      settings?.requirements(ofPairAt: slot.chain, resolve: host.resolvedPath) ?? PairRequirements()
+    // No process runs with that policy, and the certificate of the one that does must not expire.
+    if !service.policy.isUsable { service.policy = .intermediate }
+    return service
   }
 
   /// A unit that cannot start must not let the certificate of its running process expire.
@@ -161,17 +172,11 @@ struct InstallCertificate {
     }
   }
 
-  /// The remedy, if the pair is refused.
-  private func refusal(of check: ReplacementCheck) -> String? {
-    if request.isHook, check.action == .install || check.action == .wait { return nil }
-    switch check.exitCode {
-    case .success: return nil
-    case .lostName where request.isForced, .unavailable where request.isForced: return nil
-    case .lostName:
-      return "have it issued for every name, or add --force if no client uses the lost ones"
-    case .unavailable:
-      return "clients would reject this certificate; add --force if yours accept it"
-    default: return "the service could not start with this pair, so --force does not apply"
+  private static func remedy(for exitCode: ExitCode) -> String {
+    switch exitCode {
+    case .lostName: "have it issued for every name, or add --force if no client uses the lost ones"
+    case .unavailable: "clients would reject this certificate; add --force if yours accept it"
+    default: "the service could not start with this pair, so --force does not apply"
     }
   }
 }

@@ -1,4 +1,5 @@
 import Configuration
+import TLS
 
 /// The command line of `vault-redirector-install-certificate`, or the variables of its hook.
 struct RenewalRequest {
@@ -18,7 +19,9 @@ struct RenewalRequest {
   let isForced: Bool
   /// Nobody watches a hook, and certbot never repeats a hook. So a hook refuses only what is worse
   /// than the live pair, while a manual run reports every fault.
-  let isHook: Bool
+  private let isHook: Bool
+
+  var caller: PairDecision.Caller { isHook && !isForced ? .hook : .command(isForced: isForced) }
 
   init(arguments: [String], environment: [String: String]) throws(CommandError) {
     func variable(_ names: String...) -> String? {

@@ -15,7 +15,8 @@ struct ServiceDiagnosis {
     let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
     var hostChecks = try interruptedTransaction() + socketChecks(of: service)
     hostChecks += orderingCycle(through: service)
-    hostChecks += SourceCheck(service: service, host: host).run()
+    let sources = SourceCheck(service: service, host: host)
+    hostChecks += sources.results
     // Invalid options give no report.
     let json = Data(result.output.utf8)
     let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json)
@@ -27,7 +28,7 @@ struct ServiceDiagnosis {
       let vaults = try host.units(SystemdUnit.vaultServices)
       let report = DiagnosticReport(
         checks: hostChecks + inner.checks,
-        advice: inner.advice + vaults.compactMap(Advice.pause))
+        advice: inner.advice + sources.advice + vaults.compactMap(Advice.pause))
       host.say(trimmed(asJSON ? jsonLine(report) : report.text))
       exitCode = report.exitCode
     } else {

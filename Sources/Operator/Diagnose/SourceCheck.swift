@@ -1,64 +1,94 @@
 import Configuration
+import Handover
 import Sys
 
-/// What the next start will do with the files from which set-up has copied a pair.
+/// What following does with the files from which set-up has made its copies.
 struct SourceCheck {
   private static let name = "certificate_source"
+  private static let reload = "systemctl reload vault-redirector"
 
-  let service: SystemdUnit
-  let host: any Host
+  private(set) var results: [CheckResult] = []
+  private(set) var advice: [Advice] = []
 
-  /// Says nothing of settings that are invalid, which the other checks report.
-  func run() -> [CheckResult] {
-    guard let survey = try? SourceSurvey(of: host.serviceInvocation(), on: host) else { return [] }
+  /// Says nothing of settings that cannot be read, which the other checks report.
+  init(service: SystemdUnit, host: any Host) {
+    guard let invocation = try? host.serviceInvocation() else { return }
     do {
-      let verdicts = try survey.verdicts(records: SourceRecords(on: host))
-      let results = verdicts.compactMap(Self.result)
-      return results.isEmpty ? [] : missingCommands + results
+      let records = try SourceRecords(on: host)
+      let verdicts = SourceSurvey(of: invocation, on: host).verdicts(records: records)
+      if !verdicts.isEmpty, let warning = try Self.timerWarning(of: service, on: host) {
+        results.append(warning)
+      }
+      let published = host.refusals
+      results += verdicts.compactMap { Self.result($0, $1, published) }
+      advice = Self.advice(
+        for: invocation, records, recorded: verdicts.map(\.source.copied), host.layout)
     } catch {
-      return [.warn(Self.name, "cannot be judged: \(error)", remedy: "correct that file")]
+      results = [.warn(Self.name, "cannot be judged: \(error)", remedy: "remove that cause")]
     }
   }
 
-  private var missingCommands: [CheckResult] {
-    [("ExecStartPre", "a start"), ("ExecReload", "a reload")].compactMap { key, event in
-      if service.commands(key).contains(where: { $0.contains(FollowSource.command) }) { return nil }
-      return .warn(
-        Self.name, "\(event) does not follow set-up's source, because \(key)= lacks that command",
-        remedy:
-          "add `\(key)=-+vault-redirector --operator \(FollowSource.command) $OPTIONS` to the "
-          + "file that replaces \(key)=, before its other commands; see `systemctl cat "
-          + "vault-redirector`")
+  private static func timerWarning(of service: SystemdUnit, on host: any Host) throws(CommandError)
+    -> CheckResult?
+  {
+    let timer = FollowSource.timer
+    guard service.isActive, try host.unit(timer)?.isActive != true else { return nil }
+    var remedy = "systemctl start \(timer)"
+    // Otherwise the timer stops at once, as unneeded.
+    if !service.words("Wants").contains(timer) {
+      remedy =
+        "add `Wants=\(timer)` to the service's [Unit], and run `systemctl daemon-reload && \(remedy)`"
     }
+    return .warn(
+      name, "\(timer) is inactive, so an overwritten source is not served by itself", remedy: remedy
+    )
   }
 
-  private static func result(_ source: PairSource, _ verdict: SourceVerdict) -> CheckResult? {
+  private static func result(_ source: Source, _ verdict: SourceVerdict, _ published: Refusals)
+    -> CheckResult?
+  {
     let files = source.files
-    let paths = [source.chain, source.key].map { shellWord(redacted($0)) }.joined(separator: " ")
-    let install = "vault-redirector-install-certificate \(paths)"
     switch verdict {
-    case .unavailable(.gone): return nil
-    case .unavailable(let failure):
-      return .warn(name, "\(files) cannot be followed: \(failure)", remedy: SourceFailure.remedy)
-    case .live: return .ok(name, "\(files): the live pair")
-    case .ignored(nil): return .ok(name, "\(files): unchanged since the live pair was installed")
-    case .ignored(.newer):
+    case .notRead(.gone): return nil
+    case .notRead(let failure):
       return .warn(
-        name, "\(files): newer than the live pair, which was installed later and stays",
-        remedy: "copy the live pair over those files; or, to serve them: \(install)")
-    case .ignored(.putBack):
+        name, "\(files) cannot be followed: \(failure)",
+        remedy: "keep the source on another file system, and run vault-redirector-setup with it")
+    case .equalsCopy: return .ok(name, "\(files): equal to the service's copy")
+    case .ignored(isPutBack: false):
+      return .ok(name, "\(files): unchanged since the service's copy was replaced")
+    case .ignored(isPutBack: true):
+      let copies = source.copies.joined(separator: " and ")
       return .warn(
-        name, "\(files): an earlier pair has been put back, and the live pair stays",
-        remedy: "give the live pair to whatever writes those files; or, to serve them: \(install)")
-    case .renewal:
-      return .warn(
-        name, "\(files): a renewal that is not served yet",
-        remedy: "systemctl reload vault-redirector")
-    case .refused(let cause, let isMeantAsRenewal):
-      return CheckResult(
-        check: name, status: isMeantAsRenewal ? .fail : .warn,
-        message: "\(files): changed, but a start keeps the live pair: \(cause)",
-        remedy: "correct or delete those files; or, to install them by hand: \(install)")
+        name, "\(files): earlier content has been put back, and the service's copy stays",
+        remedy: "give the content of \(copies) to whatever writes the source")
+    case .accepted:
+      // Only an installation shows that the disk is full, for example.
+      if let line = published.line(about: source) {
+        return .fail(name, "at the last attempt, \(line)", remedy: "to try again: \(reload)")
+      }
+      return .warn(name, "\(files): a renewal that is not served yet", remedy: reload)
+    case .refused(let refusal): return .fail(name, refusal.problem, remedy: refusal.remedy)
     }
+  }
+
+  private static func advice(
+    for invocation: Invocation, _ records: SourceRecords, recorded: [Copied], _ layout: Layout
+  ) -> [Advice] {
+    let settings = invocation.settings
+    let withoutSource = Copied.allCases.filter { copied in
+      !recorded.contains(copied) && records.copied[copied.paths(in: layout)] != nil
+        && copied.isRead(with: settings, invocation.environment, layout)
+    }
+    if withoutSource.isEmpty { return [] }
+    let paths = withoutSource.flatMap { $0.paths(in: layout) }.joined(separator: ", ")
+    return [
+      Advice(
+        check: "source",
+        message:
+          "set-up has recorded no source of \(paths), so overwriting your own files changes nothing",
+        remedy:
+          "run vault-redirector-setup with your own files, in a directory that only root may write")
+    ]
   }
 }

@@ -15,9 +15,11 @@ protocol Host: AnyObject {
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   /// Unlike `read`, this also takes a pipe, such as bash's `<(…)`.
   func readStream(_ path: String) throws(CommandError) -> [UInt8]
-  /// Reads the pairs that set-up has copied, for which it waits 2 s at most. It follows a path only
-  /// if `PathWriters` allows that.
-  func read(_ sources: [PairSource]) -> [Result<PairBytes, SourceFailure>]
+  /// Waits 2 s at most.
+  func read(_ sources: [Source]) -> [SourceReader.Outcome]
+  var refusals: Refusals { get }
+  /// Replaces `refusals` in one step.
+  func publish(_ refusals: Refusals) throws(CommandError)
   /// Without symbolic links; nil if there is no such file.
   func resolvedPath(_ path: String) -> String?
   /// The paths of all files in the directory; empty if there is no such directory.
@@ -101,6 +103,11 @@ extension Host {
   func exists(_ path: String) -> Bool { resolvedPath(path) != nil }
 
   func checksum(_ path: String) throws(CommandError) -> String? { try read(path)?.checksum }
+
+  /// Nil if that file has no certificate, or cannot be read.
+  func keyType(ofChainAt path: String) -> String? {
+    (try? read(path)).flatMap(CertificateFacts.ofLeaf)?.keyType
+  }
 
   func unit(_ name: String) throws(CommandError) -> SystemdUnit? { try units([name]).first }
 

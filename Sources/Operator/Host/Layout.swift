@@ -10,10 +10,7 @@ struct Layout {
 
   /// Where set-up copies the first and the second pair.
   var slots: [CertificateSlot] {
-    ["", "other-"].map { prefix in
-      CertificateSlot(
-        chain: "\(directory)/\(prefix)chain.pem", key: "\(directory)/\(prefix)key.pem")
-    }
+    Copied.pairs.map { $0.paths(in: self) }.map { CertificateSlot(chain: $0[0], key: $0[1]) }
   }
 
   var portDropIn: String { "\(unitDirectory)/\(SystemdUnit.socket).d/port.conf" }

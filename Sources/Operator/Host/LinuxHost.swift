@@ -73,10 +73,21 @@ final class LinuxHost: Host {
 
   func readStream(_ path: String) throws(CommandError) -> [UInt8] { try Disk.readStream(path) }
 
-  func read(_ sources: [PairSource]) -> [Result<PairBytes, SourceFailure>] {
+  func read(_ sources: [Source]) -> [SourceReader.Outcome] {
     SourceReader.read(sources) { path throws(PathWalk.Failure) in
-      try PathWalk.read(path, bytesMax: SourceReader.bytesMax).copiedBytes
+      try PathWalk.read(path, bytesMax: SourceReader.bytesMax)
     }
+  }
+
+  var refusals: Refusals { Refusals(readFrom: Refusals.path) }
+
+  func publish(_ refusals: Refusals) throws(CommandError) {
+    let disk = Disk(group: 0, isDurable: false)
+    if refusals.lines.isEmpty { return try disk.perform(.remove(Refusals.path)) }
+    let staged = Journal.File.stagedPath(of: Refusals.path)
+    try disk.perform(
+      .create(staged, FileContent(bytes: Array(refusals.text.utf8), access: .everyone)))
+    try disk.perform(.rename(staged, to: Refusals.path))
   }
 
   func resolvedPath(_ path: String) -> String? { Sys.resolvedPath(path) }

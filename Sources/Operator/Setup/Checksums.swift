@@ -6,11 +6,12 @@ import Configuration
 struct Checksums: Equatable {
   /// The raw value is the file's name.
   enum Record: String {
-    /// What set-up, or a start, last put at each path. For a text, another checksum means an edit. For
+    /// What set-up, or following, last put at each path. For a text, another checksum means an edit. For
     /// a copy, this is also its source's checksum, so another checksum of the source means that the
     /// source has changed.
     case setup = "setup.sha256"
-    /// What the source of each copy had when `vault-redirector-install-certificate` last ran.
+    /// What the source of each copy had when `vault-redirector-install-certificate` last ran, or when
+    /// it was last seen equal to its copy.
     case superseded = "superseded.sha256"
 
     func path(in layout: Layout) -> String { "\(layout.directory)/\(rawValue)" }
@@ -38,15 +39,14 @@ struct Checksums: Equatable {
     }
   }
 
-  /// Nil unless both files are listed.
-  subscript(slot: CertificateSlot) -> PairChecksums? {
+  /// Nil unless all of these files are listed.
+  subscript(paths: [String]) -> [String]? {
     get {
-      guard let chain = byPath[slot.chain], let key = byPath[slot.key] else { return nil }
-      return PairChecksums(chain: chain, key: key)
+      let checksums = paths.compactMap { byPath[$0] }
+      return checksums.count == paths.count ? checksums : nil
     }
     set {
-      byPath[slot.chain] = newValue?.chain
-      byPath[slot.key] = newValue?.key
+      for (index, path) in paths.enumerated() { byPath[path] = newValue?[index] }
     }
   }
 
@@ -61,9 +61,4 @@ struct Checksums: Equatable {
     // A renewal's user can replace only a file of a group that it has.
     return [.copy(Array(file.text.utf8), to: path, "write \(path)")]
   }
-}
-
-struct PairChecksums: Equatable {
-  let chain: String
-  let key: String
 }

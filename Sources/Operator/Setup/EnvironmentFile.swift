@@ -54,15 +54,4 @@ struct EnvironmentFile {
     let lines = text.split(whereSeparator: \.isNewline).map(trimmed)
     return lines.filter { !$0.isEmpty && !$0.hasPrefix("#") && !$0.hasPrefix(";") }
   }
-
-  /// Right only for values without escapes. Where systemd runs, `Invocation` has the real values.
-  static func plainVariables(in text: String) -> [String: String] {
-    var variables: [String: String] = [:]
-    for line in assignments(in: text) {
-      let name = line.prefix { $0 != "=" }
-      let value = trimmed(line.dropFirst(name.count + 1))
-      variables[trimmed(name)] = value.filter { $0 != "\"" && $0 != "'" }
-    }
-    return variables
-  }
 }

@@ -21,22 +21,13 @@ struct FilePlacement {
   }
 
   typealias Pair = (chain: Placed, key: Placed)
-  typealias NewPair = (chain: NamedBytes, key: NamedBytes, live: [UInt8]?)
-
-  /// The name of the copy, by flag and by variable.
-  private static let copyNames = [
-    "--vault-cacert": "ca.pem", "VAULT_CACERT": "ca.pem", "BAO_CACERT": "ca.pem",
-    "--client-ca": "client-ca.pem", "CONSUL_CACERT": "consul-ca.pem",
-    "CONSUL_HTTP_TOKEN_FILE": "consul-token",
-  ]
+  typealias NewPair = (chain: NamedBytes, key: NamedBytes, slot: CertificateSlot)
 
   private(set) var changes: [FileChange] = []
   /// With the sources of the copies.
   private(set) var records: SourceRecords
-  /// The paths of the copies that only set-up renews.
-  private(set) var copies: [String] = []
-  /// Of the pairs that are copies.
-  private(set) var sources: [PairSource] = []
+  /// Of the copies that are followed.
+  private(set) var sources: [Source] = []
   private(set) var clientFiles: [ClientFile] = []
   /// The files that the service will read as someone else has written them.
   private(set) var filesInPlace: [String] = []
@@ -44,16 +35,16 @@ struct FilePlacement {
   private(set) var edited: [String] = []
   /// The pairs that replace a live pair, or fill an empty slot.
   private(set) var newPairs: [NewPair] = []
-  /// A note for each copy that differs from its source, and stays.
+  /// What becomes of each copy and its source.
   private(set) var notes: [String] = []
   private var filledSlots: [CertificateSlot] = []
   /// Those of the service's present settings.
-  private let presentSources: [PairSource]
+  private let presentSources: [Source]
   private let workingDirectory: WorkingDirectory
   private let host: any Host
 
   init(
-    recorded: SourceRecords, sources: [PairSource], workingDirectory: WorkingDirectory,
+    recorded: SourceRecords, sources: [Source], workingDirectory: WorkingDirectory,
     host: any Host
   ) {
     records = recorded
@@ -75,14 +66,18 @@ struct FilePlacement {
       return useInPlace(value)
     }
     if let path = try uncopiedPath(value, of: name) { return useInPlace(path) }
-    guard let copyName = Self.copyNames[name] else {
+    guard let copied = Copied(namedBy: name) else {
       return Placed(installed: value, candidate: value)
     }
-    if host.isReadableByService(value) { return useInPlace(value) }
-    let copy = try copy(of: value, namedBy: name, to: "\(host.layout.directory)/\(copyName)")
-    copies.append(copy.path)
-    let recorded = records.copied.byPath.updateValue(copy.bytes.checksum, forKey: copy.path)
-    if copy.live == copy.bytes || (copy.live != nil && copy.bytes.checksum == recorded) {
+    if host.isReadableByService(value) {
+      keepSource(of: [value])
+      return useInPlace(value)
+    }
+    let copy = try copy(of: value, namedBy: name, to: copied.paths(in: host.layout)[0])
+    let recorded = records.copied.byPath[copy.path]
+    let isUnchanged = copy.live != nil && records.lists([copy.bytes], for: [copy.path])
+    try record([copy], as: copied)
+    if copy.live == copy.bytes || isUnchanged {
       keep(copy)
       if copy.live != copy.bytes { notes.append("\(copy.path) has been renewed, and is kept.") }
       return copy.kept
@@ -128,12 +123,8 @@ struct FilePlacement {
     func stays(_ path: String) -> Bool {
       host.isReadableByService(path) && (number > 0 || path.hasPrefix(host.layout.directory + "/"))
     }
-    let given = CertificateSlot(
-      chain: try workingDirectory.absolute(chain), key: try workingDirectory.absolute(key))
-    // The command in the environment file names the copies, and they keep their source.
-    let keptSources = presentSources.filter { $0.slot == given }
     if stays(chain), stays(key) {
-      sources += keptSources
+      keepSource(of: [chain, key])
       return (useInPlace(chain), useInPlace(key))
     }
 
@@ -148,12 +139,7 @@ struct FilePlacement {
     let both = [keyCopy, chainCopy]
     let isLive = both.allSatisfy { $0.live == $0.bytes }
     let isKept = isLive || keepsLivePair(in: slot, chainCopy, keyCopy)
-    if given == slot {
-      sources += keptSources
-    } else {
-      records.record(PairBytes(chain: chainCopy.bytes, key: keyCopy.bytes), in: slot)
-      sources.append(PairSource(chain: given.chain, key: given.key, of: slot, host.layout))
-    }
+    try record([chainCopy, keyCopy], as: Copied.pairs[min(number, 1)])
 
     if isKept {
       for copy in both { keep(copy) }
@@ -169,20 +155,58 @@ struct FilePlacement {
     let installation = try PairInstallation(
       chain: chainCopy.bytes, key: keyCopy.bytes, in: slot, keepsAccess: false, on: host)
     changes += installation.changes
-    newPairs.append((chainCopy.content, keyCopy.content, chainCopy.live))
+    newPairs.append((chainCopy.content, keyCopy.content, slot))
     return (chainCopy.replaced, keyCopy.replaced)
   }
 
   private func keepsLivePair(in slot: CertificateSlot, _ chain: Copy, _ key: Copy) -> Bool {
-    guard key.live != nil, let live = chain.live.flatMap(CertificateFacts.ofLeaf) else {
+    guard key.live != nil, let live = chain.live, CertificateFacts.ofLeaf(in: live) != nil else {
       return false
     }
-    if records.copied[slot] != nil {
-      return records.lists(PairBytes(chain: chain.bytes, key: key.bytes), for: slot)
+    if records.copied[slot.paths] != nil {
+      return records.lists([chain.bytes, key.bytes], for: slot.paths)
     }
-    // An installation by hand has not recorded the pair.
-    guard let source = CertificateFacts.ofLeaf(in: chain.bytes) else { return false }
-    return source.notBefore < live.notBefore
+    guard let replacement = Replacement(chain: chain.content, replacing: live) else { return false }
+    return PairDecision(replacement, by: .setUp(hasRecord: false), at: WallClock.now()).action
+      == .skip
+  }
+
+  // MARK: Sources
+
+  /// The command in the environment file names the copies, and they keep their source.
+  private mutating func keepSource(of copies: [String]) {
+    sources += presentSources.filter { $0.copies == copies }
+  }
+
+  private mutating func record(_ copies: [Copy], as copied: Copied) throws(CommandError) {
+    let paths = try copies.map { copy throws(CommandError) in
+      try workingDirectory.absolute(copy.source)
+    }
+    let copyPaths = copies.map(\.path)
+    if paths == copyPaths { return keepSource(of: copyPaths) }
+    records.recordCopy(of: copies.map(\.bytes), to: copyPaths)
+    guard let source = Source(paths, of: copied, host.layout) else {
+      return noteUnfollowed(copyPaths, because: "the service's own files are no source")
+    }
+    do {
+      if let distrust = try host.read([source])[0].get().distrust {
+        return noteUnfollowed(copyPaths, because: "\(distrust)")
+      }
+    } catch {
+      return noteUnfollowed(copyPaths, because: "\(error)")
+    }
+    sources.append(source)
+    notes.append(
+      copied == .consulToken
+        ? "The service reads a copy of \(source.files); after a change, run this command again."
+        : "The service follows \(source.files), and serves a renewal within about a minute.")
+  }
+
+  private mutating func noteUnfollowed(_ copies: [String], because reason: String) {
+    notes.append(
+      "The source of \(copies.joined(separator: " and ")) cannot be followed: \(reason). After a "
+        + "renewal, run this command again; or give it files in a local directory that only root may write."
+    )
   }
 
   // MARK: Copies

@@ -64,9 +64,10 @@ struct TextChanges {
     if ![nil, new, recorded].contains(present), !isExample { edited.append(file.path) }
   }
 
-  /// Only the command before a start or a reload reads the sources' paths.
+  /// Only following reads the sources' paths.
   private static func forDaemon(_ assignments: [String]) -> [String] {
-    assignments.filter { line in !PairSource.variableNames.contains { line.hasPrefix($0 + "=") } }
+    let names = Copied.allCases.flatMap(\.sourceVariables)
+    return assignments.filter { line in !names.contains { line.hasPrefix($0 + "=") } }
   }
 
   private mutating func remove(_ path: String, _ host: any Host) throws(CommandError) {

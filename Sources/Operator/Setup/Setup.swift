@@ -105,7 +105,9 @@ final class Setup {
   }
 
   private func report(_ plan: SetupPlan) throws(CommandError) {
-    let warnings = try checkSockets(plan) + overriddenVariables(plan)
+    let invocation = try host.serviceInvocation()
+    try SourceSurvey(of: invocation, on: host).publishRefusals(adds: true)
+    let warnings = try checkSockets(plan) + overriddenVariables(plan, in: invocation.environment)
     host.say("running the diagnosis: up to 47 s\n")
     let diagnosis = try ServiceDiagnosis(host: host).run(asJSON: false)
     let service = try host.unit(SystemdUnit.service)
@@ -128,9 +130,8 @@ final class Setup {
     CommandError(exitCode: .temporaryFailure, message: "the service is installed, but \(work)")
   }
 
-  private func overriddenVariables(_ plan: SetupPlan) throws(CommandError) -> [String] {
-    let effective = try host.serviceInvocation().environment
-    return plan.environmentFile.variables.filter { effective[$0.name] != $0.value }.map {
+  private func overriddenVariables(_ plan: SetupPlan, in effective: [String: String]) -> [String] {
+    plan.environmentFile.variables.filter { effective[$0.name] != $0.value }.map {
       "\($0.name): another file overrides set-up's value; see `systemctl cat vault-redirector`"
     }
   }

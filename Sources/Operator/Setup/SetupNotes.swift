@@ -9,7 +9,7 @@ struct SetupNotes {
 
   init(
     _ request: SetupRequest, _ settings: ServiceSettings, _ finding: ClusterFinding,
-    _ pause: PauseSetup, clusterID: String?, host: any Host
+    _ pause: PauseSetup, clusterID: String?
   ) {
     let configuration = request.configuration
     let balancer = request.arguments.balancer
@@ -18,15 +18,14 @@ struct SetupNotes {
       balancer.addressProblem(in: configuration),
     ]
     let instructions = balancer.instructions(for: configuration)
-    let sources = Self.sources(settings.placement.sources, on: host)
     paragraphs = [
-      sources.followed + Self.files(settings),
+      Self.files(settings),
       ["At the load balancer:"] + instructions.map { "  " + $0 },
       Self.pause(pause, adminPort: configuration.port(of: .admin) ?? 0),
     ]
     target = finding.target
     cluster = Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes)
-    let problems = sources.problems + pause.warnings + balancerProblems.compactMap(\.self)
+    let problems = pause.warnings + balancerProblems.compactMap(\.self)
     warnings = problems.map { "warning: \($0)" }
   }
 
@@ -39,32 +38,8 @@ struct SetupNotes {
     return all.filter { !$0.isEmpty }.map { "\n" + $0.joined(separator: "\n") + "\n" }.joined()
   }
 
-  private static func sources(_ sources: [PairSource], on host: any Host) -> (
-    followed: [String], problems: [String]
-  ) {
-    var followed: [String] = []
-    var problems: [String] = []
-    for (source, content) in zip(sources, host.read(sources)) {
-      switch content {
-      case .success:
-        followed.append("Each start and reload follows \(source.files), and installs a renewal.")
-      case .failure(.gone): break
-      case .failure(let failure):
-        problems.append("\(source.files) cannot be followed: \(failure); \(SourceFailure.remedy)")
-      }
-    }
-    if !followed.isEmpty { followed.append("Deleting those files ends the following.") }
-    return (followed, problems)
-  }
-
   private static func files(_ settings: ServiceSettings) -> [String] {
-    var lines: [String] = []
-    let copies = settings.placement.copies
-    if !copies.isEmpty {
-      lines.append(
-        "The service reads these copies, and not the originals: \(copies.joined(separator: ", "))")
-    }
-    lines += settings.placement.notes
+    var lines = settings.placement.notes
     let names = settings.inheritedNames
     if !names.isEmpty {
       lines.append(

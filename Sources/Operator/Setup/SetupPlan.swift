@@ -36,7 +36,7 @@ struct SetupPlan {
       arguments, environment: environment, pinned: present[.clusterId]?.value)
     let recorded = try SourceRecords(on: host)
     let unplaced = FilePlacement(
-      recorded: recorded, sources: PairSource.all(in: invocation.environment, host.layout),
+      recorded: recorded, sources: Source.all(in: invocation.environment, host.layout),
       workingDirectory: WorkingDirectory(environment: environment, on: host), host: host)
     let settings = try ServiceSettings(request, placement: unplaced)
     clientFiles = settings.placement.clientFiles
@@ -55,11 +55,11 @@ struct SetupPlan {
     }
     let pause = try PauseSetup(request, finding, host: host)
     environmentFile = settings.environmentFile(clusterID: clusterID)
-    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID, host: host)
+    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID)
 
     let placement = settings.placement
     filesInPlace = placement.filesInPlace
-    for pair in placement.newPairs { try Self.check(pair, in: candidate) }
+    for pair in placement.newPairs { try Self.check(pair, in: candidate.settings, on: host) }
     let texts = try TextChanges(
       wanted: wantedTexts + pause.dropIns, recorded: placement.records.copied, host: host)
     // An older unit here, such as the Python program's, would override the packaged unit.
@@ -147,17 +147,17 @@ struct SetupPlan {
 
   /// The verdict of a rotation, with the CAs that the service will have.
   private static func check(
-    _ pair: FilePlacement.NewPair, in candidate: DaemonConfiguration
+    _ pair: FilePlacement.NewPair, in candidate: Settings, on host: any Host
   ) throws(CommandError) {
-    guard let tls = candidate.tls else { return }
     let check = ReplacementCheck(
-      chain: pair.chain, key: pair.key, replacing: pair.live, policy: tls.policy,
-      knownRoots: tls.knownRoots)
+      chain: pair.chain, key: pair.key, replacing: try host.read(pair.slot.chain),
+      for: candidate.requirements(ofPairAt: pair.slot.chain, resolve: host.resolvedPath),
+      by: .setUp(hasRecord: true))
     if check.exitCode == .success { return }
     let override = [
       "vault-redirector-install-certificate", "--force", pair.chain.name, pair.key.name,
     ].map(shellWord)
-    let lines = check.lines() + ["to use it anyway, first run: \(override.joined(separator: " "))"]
+    let lines = check.lines + ["to use it anyway, first run: \(override.joined(separator: " "))"]
     throw CommandError(
       exitCode: check.exitCode,
       message: "--cert-path: the certificate is refused\n" + lines.joined(separator: "\n"))

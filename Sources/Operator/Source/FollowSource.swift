@@ -1,56 +1,136 @@
 import Configuration
+import Handover
 
-/// The unit's command before each start and each reload: installs a renewal of the pair that set-up has
-/// copied. It runs as root, and the service waits for it, so it waits for no lock and no unit.
+/// Installs each changed source that is acceptable, and publishes why the others are not. It runs as
+/// root, and the service may be waiting for it, so it waits for no lock, queues no job and sends no
+/// signal: the daemon notices the new files by itself.
 struct FollowSource {
-  static let command = "follow-source"
+  /// The raw value is the internal command.
+  enum Occasion: String {
+    /// Before a start, a reload or a stop.
+    case job = "follow-source"
+    /// From the timer. It logs only what it changes.
+    case tick = "follow-tick"
+  }
 
-  private let invocation: Invocation
+  static let timer = "vault-redirector-follow.timer"
+
+  private let occasion: Occasion
+  private let survey: SourceSurvey
   private let host: any Host
 
-  init(_ invocation: Invocation, on host: any Host) {
-    self.invocation = invocation
+  /// Reads the sources before any lock: a mount that hangs must not keep other commands waiting.
+  init(_ invocation: Invocation, at occasion: Occasion = .job, on host: any Host) {
+    self.occasion = occasion
     self.host = host
+    survey = SourceSurvey(of: invocation, on: host)
   }
+
+  /// With the settings that systemd shows for the service, since a tick has a unit of its own.
+  init(tickOn host: any Host) throws(CommandError) {
+    guard let service = try host.unit(SystemdUnit.service) else {
+      throw CommandError(exitCode: .configuration, message: "cannot read \(SystemdUnit.service)")
+    }
+    self.init(try Invocation(estimatedFrom: service, on: host), at: .tick, on: host)
+  }
+
+  /// With `--cert-watch off`, a site can stage files for its next restart.
+  private var installs: Bool { occasion == .job || survey.settings?.watchesCredentials != false }
 
   func run() throws(CommandError) {
-    // Before the lock: a mount that hangs must not keep other commands waiting.
-    guard let survey = try SourceSurvey(of: invocation, on: host) else { return }
-    guard let transaction = try Transaction(ifIdle: host) else {
-      return host.say(
-        "set-up's source is not followed this time: a set-up or renewal is running, or was "
-          + "interrupted")
+    // At rest, no lock is taken, so a tick is never in the way of another command.
+    var plan = try makePlan()
+    if plan.hasWork || Journal.Phase.present(on: host) != nil {
+      guard let transaction = try Transaction(leavingUnitsAloneOn: host) else {
+        if occasion == .job, plan.hasWork {
+          host.say(
+            "set-up's sources are not followed this time: a set-up or renewal is running, or was interrupted"
+          )
+        }
+        return
+      }
+      plan = try makePlan()
+      try carryOut(plan, in: transaction)
     }
+    if occasion == .job { log(plan.verdicts) }
+  }
+
+  // MARK: Planning
+
+  private struct Plan {
+    let verdicts: SourceSurvey.Verdicts
+    var accepted: [(source: Source, content: Source.Content)] = []
+    var recordChanges: [FileChange] = []
+    var hasWork = false
+
+    var refusals: [SourceRefusal] { verdicts.compactMap(\.verdict.refusal) }
+  }
+
+  private func makePlan() throws(CommandError) -> Plan {
     let recorded = try SourceRecords(on: host)
     var records = recorded
-    var changes: [FileChange] = []
-    var renewed: [PairSource] = []
-    for (source, verdict) in try survey.verdicts(records: recorded) {
+    var plan = Plan(verdicts: survey.verdicts(records: recorded))
+    for (source, verdict) in plan.verdicts {
       switch verdict {
-      case .live, .ignored, .unavailable(.gone): break
-      case .unavailable(let failure): warn(of: source, "\(failure)")
-      case .refused(let cause, _): warn(of: source, cause)
-      case .renewal(let pair):
-        changes += try installation(of: pair, in: source.slot).changes
-        records.record(pair, in: source.slot)
-        renewed.append(source)
+      case .accepted(let content) where installs:
+        plan.accepted.append((source, content))
+        records.recordCopy(of: content, to: source.copies)
+      case .equalsCopy(let content) where !records.isLatest(content, for: source.copies):
+        // Someone has written both. After the copy's next renewal, this content would look new.
+        records.supersede(content, for: source.copies)
+      case .accepted, .equalsCopy, .notRead, .ignored, .refused: break
       }
     }
-    try transaction.run(changes + records.changes(since: recorded, in: host.layout))
-    for source in renewed { host.say("installed the renewal in \(source.files)") }
+    plan.recordChanges = records.changes(since: recorded, in: host.layout)
+    let published = host.refusals
+    // Each accepted source changes its record.
+    plan.hasWork =
+      !plan.recordChanges.isEmpty
+      || published != published.updated(to: plan.refusals, adds: installs)
+    return plan
   }
 
-  private func installation(of pair: PairBytes, in slot: CertificateSlot) throws(CommandError)
-    -> PairInstallation
+  // MARK: Acting
+
+  private func carryOut(_ plan: Plan, in transaction: Transaction) throws(CommandError) {
+    var refusals = plan.refusals
+    defer { host.publishIfPossible(host.refusals.updated(to: refusals, adds: installs)) }
+    do {
+      var changes: [FileChange] = []
+      for (source, content) in plan.accepted {
+        changes += try installation(of: content, from: source)
+      }
+      try transaction.run(changes + plan.recordChanges)
+    } catch {
+      refusals += plan.accepted.map { SourceRefusal($0.source, obstacle: "\(error)") }
+      throw error
+    }
+    for (source, _) in plan.accepted { host.say("installed the renewal in \(source.files)") }
+  }
+
+  private func installation(of content: Source.Content, from source: Source) throws(CommandError)
+    -> [FileChange]
   {
     // A drop-in may have given the service another user.
-    let service = try? host.unit(SystemdUnit.service)
+    let keepsAccess = (try? host.unit(SystemdUnit.service)).map(host.lacksKeyGroup) ?? false
+    guard Copied.pairs.contains(source.copied) else {
+      let file = try ReplacedFile(
+        source.copies[0], with: content[0], keepsAccess: keepsAccess, host)
+      return [file.replacement]
+    }
+    let slot = CertificateSlot(chain: source.copies[0], key: source.copies[1])
     return try PairInstallation(
-      chain: pair.chain, key: pair.key, in: slot,
-      keepsAccess: service.map(host.lacksKeyGroup) ?? false, on: host)
+      chain: content[0], key: content[1], in: slot, keepsAccess: keepsAccess, on: host
+    ).changes
   }
 
-  private func warn(of source: PairSource, _ cause: String) {
-    host.complain("warning: the live pair stays, in place of \(source.files): \(cause)")
+  private func log(_ verdicts: SourceSurvey.Verdicts) {
+    for (source, verdict) in verdicts {
+      if let refusal = verdict.refusal { host.complain("warning: \(refusal.line)") }
+      if verdict == .ignored(isPutBack: true) {
+        host.say(
+          "\(source.files): earlier content has been put back, and \(source.copies[0]) stays")
+      }
+    }
   }
 }

@@ -2,31 +2,34 @@ import Glibc
 import Synchronization
 import Sys
 
+/// What a source has now.
+struct SourceReading {
+  let content: Source.Content
+  /// With this, the content is only compared with checksums, and never parsed or installed.
+  var distrust: PathWriters.Refusal?
+}
+
 /// Why a source has no content to judge.
 enum SourceFailure: Error, Equatable, CustomStringConvertible {
-  /// Deleting a file is how an operator ends the following.
   case gone
+  /// It is on a file system of this type, which is never read.
+  case fileSystem(String)
   case unreadable(path: String, FileContents.Failure)
-  case refused(PathWriters.Refusal)
   case timedOut
 
-  static let remedy =
-    "keep the pair in a directory that only root may write, and give it to vault-redirector-setup; "
-    + "or renew with vault-redirector-install-certificate"
-
-  /// A start has root's rights, and comes later.
-  var mayBeReadableAtStart: Bool {
+  /// Following has root's rights, and comes later.
+  var mayBeReadableLater: Bool {
     switch self {
     case .unreadable(_, .unreadable), .timedOut: true
-    case .gone, .unreadable, .refused: false
+    case .gone, .fileSystem, .unreadable: false
     }
   }
 
   var description: String {
     switch self {
     case .gone: "a file is missing"
+    case .fileSystem(let type): "its path crosses \(type)"
     case .unreadable(let path, let failure): "\(redacted(path)): \(failure)"
-    case .refused(let refusal): refusal.description
     case .timedOut: "its file system has not responded within 2 s"
     }
   }
@@ -34,50 +37,56 @@ enum SourceFailure: Error, Equatable, CustomStringConvertible {
 
 /// Reads each source on a thread of its own, because clients wait for the start, and a mount can hang.
 enum SourceReader {
-  typealias Reading = Result<PairBytes, SourceFailure>
-  typealias ReadFile = @Sendable (_ path: String) throws(PathWalk.Failure) -> [UInt8]
+  typealias Outcome = Result<SourceReading, SourceFailure>
+  typealias ReadFile = @Sendable (_ path: String) throws(PathWalk.Failure) -> PathWalk.File
 
-  /// The daemon's limit for a chain or a key.
+  /// The daemon's limit for a chain, a key or CAs.
   static let bytesMax = 1 << 20
   private static let timeLimit = Duration.seconds(2)
 
   private final class Job: Sendable {
-    let reading = Mutex(Reading.failure(.timedOut))
+    let outcome = Mutex(Outcome.failure(.timedOut))
   }
 
-  static func read(_ sources: [PairSource], with readFile: @escaping ReadFile) -> [Reading] {
+  static func read(_ sources: [Source], with readFile: @escaping ReadFile) -> [Outcome] {
     let deadline = MonotonicTime.now() + timeLimit
     let jobs = sources.map { _ in Job() }
     var threads: [NamedThread] = []
     for (source, job) in zip(sources, jobs) {
       do throws(SystemError) {
         let thread = try NamedThread(named: "source") {
-          let reading = read(source, with: readFile)
-          job.reading.withLock { $0 = reading }
+          let outcome = read(source, with: readFile)
+          job.outcome.withLock { $0 = outcome }
         }
         threads.append(thread)
       } catch {
-        let failure = SourceFailure.unreadable(path: source.chain, .unreadable(error.code))
-        job.reading.withLock { $0 = .failure(failure) }
+        let failure = SourceFailure.unreadable(path: source.paths[0], .unreadable(error.code))
+        job.outcome.withLock { $0 = .failure(failure) }
       }
     }
     for thread in threads { _ = thread.join(within: max(.zero, deadline - .now())) }
-    return jobs.map { job in job.reading.withLock { $0 } }
+    return jobs.map { job in job.outcome.withLock { $0 } }
   }
 
-  static func read(_ source: PairSource, with readFile: ReadFile) -> Reading {
+  static func read(_ source: Source, with readFile: ReadFile) -> Outcome {
     var contents: [String: [UInt8]] = [:]
+    var distrust: PathWriters.Refusal?
     var failure: SourceFailure?
-    for path in [source.chain, source.key] where contents[path] == nil {
-      do { contents[path] = try readFile(path) } catch {
+    for path in source.paths where contents[path] == nil {
+      do {
+        let file = try readFile(path)
+        contents[path] = file.contents.copiedBytes
+        distrust = distrust ?? file.refusal
+      } catch {
         switch error {
         case .file(.unreadable(ENOENT, _)), .file(.unreadable(ENOTDIR, _)): return .failure(.gone)
+        case .fileSystem(let type): return .failure(.fileSystem(type))
         case .file(let cause): failure = failure ?? .unreadable(path: path, cause)
-        case .refused(let refusal): failure = failure ?? .refused(refusal)
         }
       }
     }
     if let failure { return .failure(failure) }
-    return .success(PairBytes(chain: contents[source.chain] ?? [], key: contents[source.key] ?? []))
+    return .success(
+      SourceReading(content: source.paths.compactMap { contents[$0] }, distrust: distrust))
   }
 }

@@ -1,7 +1,7 @@
 import Configuration
 
-/// What earlier commands have seen in the sources. Contents decide whether a source has changed since,
-/// and never a file's time.
+/// What earlier commands have seen in the sources, by the paths of their copies. Contents decide
+/// whether a source has changed since, and never a file's time.
 struct SourceRecords {
   var copied: Checksums
   private(set) var superseded: Checksums
@@ -11,19 +11,30 @@ struct SourceRecords {
     superseded = try Checksums(.superseded, on: host)
   }
 
-  /// Whether a command has already dealt with this content of a slot's source.
-  func lists(_ pair: PairBytes, for slot: CertificateSlot) -> Bool {
-    [copied[slot], superseded[slot]].contains(pair.checksums)
+  /// Whether a command has already dealt with this content of a source.
+  func lists(_ content: Source.Content, for copies: [String]) -> Bool {
+    [copied[copies], superseded[copies]].contains(content.map(\.checksum))
   }
 
-  /// The source's content at the last command.
-  func latest(for slot: CertificateSlot) -> PairChecksums? { superseded[slot] ?? copied[slot] }
+  /// Whether the last command has seen this content, and not only an earlier one.
+  func isLatest(_ content: Source.Content, for copies: [String]) -> Bool {
+    content.map(\.checksum) == superseded[copies] ?? copied[copies]
+  }
+
+  func wasCopied(_ content: Source.Content, to copies: [String]) -> Bool {
+    content.map(\.checksum) == copied[copies]
+  }
 
   /// New content is a later action than any installation by hand.
-  mutating func record(_ pair: PairBytes, in slot: CertificateSlot) {
-    if copied[slot] == pair.checksums { return }
-    copied[slot] = pair.checksums
-    superseded[slot] = nil
+  mutating func recordCopy(of content: Source.Content, to copies: [String]) {
+    if wasCopied(content, to: copies) { return }
+    copied[copies] = content.map(\.checksum)
+    superseded[copies] = nil
+  }
+
+  /// From now on, this content is no change, whatever becomes of the copy.
+  mutating func supersede(_ content: Source.Content, for copies: [String]) {
+    superseded[copies] = content.map(\.checksum)
   }
 
   func changes(since old: SourceRecords, in layout: Layout) -> [FileChange] {

@@ -2,42 +2,58 @@ import Configuration
 import Sys
 import TLS
 
-/// Gathers the facts about the sources of the pairs that a service reads.
+/// The sources of the copies that a service reads, as they were at one moment.
 struct SourceSurvey {
-  private let sources: [PairSource]
-  private let readings: [SourceReader.Reading]
-  private let tls: TLSConfiguration
+  typealias Verdicts = [(source: Source, verdict: SourceVerdict)]
+
+  private var sources: [Source]
+  private var outcomes: [SourceReader.Outcome] = []
+  /// Nil without a recorded source.
+  private(set) var settings: Settings?
   private let host: any Host
 
-  /// Reads the sources, which can take 2 s. Nil if the service has none.
-  init?(of invocation: Invocation, on host: any Host) throws(CommandError) {
-    let recorded = PairSource.all(in: invocation.environment, host.layout)
-    guard !recorded.isEmpty, let tls = try invocation.settings.tlsConfiguration() else {
-      return nil
-    }
-    // An edit may have given the service other files.
-    sources = recorded.filter { source in
-      tls.credentials.contains { $0.certificate == source.slot.chain && $0.key == source.slot.key }
-    }
-    if sources.isEmpty { return nil }
-    readings = host.read(sources)
-    self.tls = tls
+  /// Reads the sources, which can take 2 s.
+  init(of invocation: Invocation, on host: any Host) {
     self.host = host
+    sources = Source.all(in: invocation.environment, host.layout)
+    if sources.isEmpty { return }
+    let settings = invocation.settings
+    self.settings = settings
+    sources.removeAll { !$0.copied.isRead(with: settings, invocation.environment, host.layout) }
+    outcomes = host.read(sources)
   }
 
-  /// Compares the sources with the live pairs as they are now.
-  func verdicts(records: SourceRecords) throws(CommandError) -> [(PairSource, SourceVerdict)] {
-    let facts = try zip(sources, readings).map { source, reading throws(CommandError) in
-      SourceVerdict.Facts(
-        source: source, reading: reading, liveChain: try host.read(source.slot.chain),
-        liveKey: try host.read(source.slot.key))
+  /// Compares the sources with the copies as they are now.
+  func verdicts(records: SourceRecords) -> Verdicts {
+    guard let settings else { return [] }
+    var judge = SourceJudge(settings: settings, records: records, host: host, now: WallClock.now())
+    let verdicts = zip(sources, outcomes).map { ($0, judge.verdict(on: $0, $1)) }
+    return refusingKeyTypeConflicts(in: verdicts, chains: settings.values(of: .certPath))
+  }
+
+  /// For a command that installs no source.
+  ///
+  /// - Parameter adds: false if this process may be unable to read what following can.
+  func publishRefusals(adds: Bool) throws(CommandError) {
+    let found = verdicts(records: try SourceRecords(on: host)).compactMap(\.verdict.refusal)
+    host.publishIfPossible(host.refusals.updated(to: found, adds: adds))
+  }
+
+  /// - Parameter chains: the paths of all chains that the service reads.
+  private func refusingKeyTypeConflicts(in verdicts: Verdicts, chains: [String]) -> Verdicts {
+    var newTypes: [String: String] = [:]
+    for (source, verdict) in verdicts where chains.contains(source.copies[0]) {
+      newTypes[source.copies[0]] =
+        verdict.acceptedContent.flatMap { CertificateFacts.ofLeaf(in: $0[0]) }?.keyType
     }
-    let otherPaths = tls.credentials.map(\.certificate).filter { path in
-      !sources.contains { $0.slot.chain == path }
+    if newTypes.isEmpty { return verdicts }
+    let types = chains.compactMap { newTypes[$0] ?? host.keyType(ofChainAt: $0) }
+    if Set(types).count == types.count { return verdicts }
+    // The live pairs fit together, and so do renewals that keep their type.
+    return verdicts.map { source, verdict in
+      guard let type = newTypes[source.copies[0]], type != host.keyType(ofChainAt: source.copies[0])
+      else { return (source, verdict) }
+      return (source, .refused(SourceRefusal(sameKeyType: source)))
     }
-    let verdicts = SourceVerdict.all(
-      of: facts, otherChains: otherPaths.compactMap { try? host.read($0) }, records: records,
-      tls: tls, now: WallClock.now())
-    return Array(zip(sources, verdicts))
   }
 }

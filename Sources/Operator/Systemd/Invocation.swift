@@ -27,21 +27,24 @@ struct Invocation: Equatable {
 }
 
 extension Invocation {
-  /// Where no copy of the unit can run: from what systemd shows of the service, if anything, and from
-  /// the environment files. Right only for values without escapes.
+  /// Where no copy of the unit can or should run: from what systemd shows of the service, if anything,
+  /// and from the environment files.
   ///
   /// - Throws: that an environment file cannot be read, as one with a token is for root alone. The
   ///   file may override every setting, so no setting is known.
   init(estimatedOn host: any Host) throws(CommandError) {
+    try self.init(estimatedFrom: try? host.unit(SystemdUnit.service), on: host)
+  }
+
+  init(estimatedFrom service: SystemdUnit?, on host: any Host) throws(CommandError) {
     self.init()
-    let service = try? host.unit(SystemdUnit.service)
     var variables: [String: String] = [:]
-    for assignment in Self.words(in: service?["Environment"] ?? "") {
+    for assignment in systemdWords(in: service?["Environment"] ?? "") {
       let name = assignment.prefix { $0 != "=" }
       variables[String(name)] = String(assignment.dropFirst(name.count + 1))
     }
     for path in service?.environmentFiles ?? [host.layout.environmentFile] {
-      variables.merge(EnvironmentFile.plainVariables(in: try host.text(path) ?? "")) { $1 }
+      variables.merge(environmentVariables(in: try host.text(path) ?? "")) { $1 }
     }
     environment = variables
     variables["CREDENTIALS_DIRECTORY"] = Credentials.directory
@@ -56,18 +59,8 @@ extension Invocation {
   /// As in a command line of systemd.service(5).
   private static func expand(_ word: String, with variables: [String: String]) -> [String] {
     if word.hasPrefix("$"), !word.hasPrefix("${") {
-      return words(in: variables[String(word.dropFirst())] ?? "")
+      return systemdWords(in: variables[String(word.dropFirst())] ?? "")
     }
     return [variables.reduce(word) { $0.replacing("${\($1.key)}", with: $1.value) }]
-  }
-
-  /// Splits at the spaces that are outside double quotes.
-  private static func words(in text: String) -> [String] {
-    var isQuoted = false
-    let words = text.split { character in
-      if character == "\"" { isQuoted.toggle() }
-      return character.isWhitespace && !isQuoted
-    }
-    return words.map { String($0.filter { $0 != "\"" }) }
   }
 }

@@ -23,6 +23,11 @@ struct Recovery {
     return false
   }
 
+  func involvesUnits() throws(CommandError) -> Bool {
+    let left = try journal(.applying) ?? (try? journal(.staged))
+    return left?.service != nil
+  }
+
   private func rollBack(_ rollback: Rollback) throws(CommandError) {
     host.ignoreSignals()
     host.say("an earlier run was interrupted: rolling back, which can take as long as a drain")

@@ -48,11 +48,13 @@ final class Transaction {
     hasRepaired = try Recovery(host: host, waitsForUnits: false).run()
   }
 
-  /// For a command that must queue no job, and so cannot repair. Nil if another command has the lock,
-  /// or has left a journal.
-  init?(ifIdle host: any Host) throws(CommandError) {
-    guard try host.lock(waits: false), Journal.Phase.present(on: host) == nil else { return nil }
+  /// For a command that must queue no job. Nil if another command has the lock, or has left a journal
+  /// that names a unit.
+  init?(leavingUnitsAloneOn host: any Host) throws(CommandError) {
+    let recovery = Recovery(host: host, waitsForUnits: false)
+    guard try host.lock(waits: false), try !recovery.involvesUnits() else { return nil }
     self.host = host
+    hasRepaired = try recovery.run()
   }
 
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }

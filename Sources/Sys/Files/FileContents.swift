@@ -66,7 +66,7 @@ package final class FileContents {
     if status.st_size > bytesMax { throw .tooLarge(bytesMax: bytesMax) }
     // One byte more than the file has now, to notice if it grows meanwhile. The kernel's own files
     // claim to have none.
-    let capacity = (status.st_size > 0 ? Int(status.st_size) : min(bytesMax, 64 << 10)) + 1
+    let capacity = (status.st_size > 0 ? Int(status.st_size) : min(bytesMax, 4 << 20)) + 1
     let storage = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
     var count = 0
     var failure: Failure?

@@ -8,7 +8,15 @@ import Glibc
 package struct PathWalk: ~Copyable {
   package enum Failure: Error, Equatable, Sendable {
     case file(FileContents.Failure)
-    case refused(PathWriters.Refusal)
+    /// The path crosses a mount of this type. Nothing can kill a reader whose request a hung FUSE
+    /// server has taken, and a path through /proc leads elsewhere for each process.
+    case fileSystem(String)
+  }
+
+  package struct File {
+    package let contents: FileContents
+    /// Why root must not copy these bytes while nobody watches; nil if it may.
+    package let refusal: PathWriters.Refusal?
   }
 
   /// As in path_resolution(7).
@@ -18,15 +26,18 @@ package struct PathWalk: ~Copyable {
   /// The path of `directory`, for messages. Empty for the root.
   private var reached = ""
   private var writers = PathWriters()
+  private var mounts = MountTable()
 
   /// Blocks for as long as a file system on the way does.
-  package static func read(_ path: String, bytesMax: Int) throws(Failure) -> FileContents {
+  package static func read(_ path: String, bytesMax: Int) throws(Failure) -> File {
     var walk = PathWalk(directory: try open("/", in: AT_FDCWD, flags: clinux_path_flags))
     let file = try walk.openFile(at: path)
-    if let refusal = walk.writers.refusal(ofFileOwnedBy: try status(of: file).st_uid) {
-      throw .refused(refusal)
+    let refusal = walk.writers.refusal(ofFileOwnedBy: try status(of: file).st_uid)
+    do {
+      return File(contents: try FileContents(reading: file, bytesMax: bytesMax), refusal: refusal)
+    } catch {
+      throw .file(error)
     }
-    do { return try FileContents(reading: file, bytesMax: bytesMax) } catch { throw .file(error) }
   }
 
   private mutating func openFile(at path: String) throws(Failure) -> FileDescriptor {
@@ -51,7 +62,7 @@ package struct PathWalk: ~Copyable {
   }
 
   private mutating func enter(_ name: String) throws(Failure) {
-    directory = try Self.open(name, in: directory.rawValue, flags: clinux_path_flags | O_DIRECTORY)
+    directory = try openEntry(name, flags: O_DIRECTORY)
     reached = name == "/" ? "" : "\(reached)/\(name)"
     let status = try Self.status(of: directory)
     writers.enter(
@@ -59,12 +70,22 @@ package struct PathWalk: ~Copyable {
   }
 
   /// Opening a device can have effects of its own, as with a watchdog.
-  private func openRegularFile(_ name: String) throws(Failure) -> FileDescriptor {
-    let entry = try Self.open(name, in: directory.rawValue, flags: clinux_path_flags)
+  private mutating func openRegularFile(_ name: String) throws(Failure) -> FileDescriptor {
+    let entry = try openEntry(name, flags: 0)
     if let kind = FileContents.kind(ofSpecial: try Self.status(of: entry).st_mode) {
       throw .file(.notRegular(kind: kind))
     }
     return try Self.open(name, in: directory.rawValue, flags: O_RDONLY | O_NONBLOCK | O_NOCTTY)
+  }
+
+  /// With `O_PATH`, opening a mount's root sends its file system no request. Even fstat(2) would.
+  private mutating func openEntry(_ name: String, flags: Int32) throws(Failure) -> FileDescriptor {
+    let entry = try Self.open(name, in: directory.rawValue, flags: clinux_path_flags | flags)
+    // As in `fuse.sshfs`.
+    let type = mounts.fileSystemType(of: entry)?.prefix { $0 != "." }
+    if type == "fuse" || type == "fuseblk" { throw .fileSystem("FUSE") }
+    if type == "proc" { throw .fileSystem("/proc") }
+    return entry
   }
 
   private static func open(_ name: String, in directory: Int32, flags: Int32) throws(Failure)

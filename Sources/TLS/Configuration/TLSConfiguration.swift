@@ -108,17 +108,17 @@ package struct ClientVerification: Equatable, Sendable {
   func readAuthorities() throws(TLSError) -> (content: CertificateChain, skipped: [TLSWarning]) {
     let file = try PEMFile(path: authoritiesPath)
     let authorities = try file.certificates()
+    try Self.checkNames(of: authorities, in: authoritiesPath)
+    let hasCRLs = authoritiesPath == revocationListsPath
+    return (authorities, file.skipped(reading: [.certificate] + (hasCRLs ? [.revocationList] : [])))
+  }
+
+  static func checkNames(of authorities: CertificateChain, in path: String) throws(TLSError) {
     let bytes = authorities.namesBytes
-    let bytesMax = Self.namesBytesMax
-    if bytes <= bytesMax {
-      let hasCRLs = authoritiesPath == revocationListsPath
-      return (
-        authorities, file.skipped(reading: [.certificate] + (hasCRLs ? [.revocationList] : []))
-      )
-    }
+    if bytes <= namesBytesMax { return }
     throw .unusable(
-      path: authoritiesPath,
-      reason: "its CA names take \(bytes) bytes; a handshake has room for \(bytesMax)")
+      path: path,
+      reason: "its CA names take \(bytes) bytes; a handshake has room for \(namesBytesMax)")
   }
 
   /// Empty if no file is configured.

@@ -91,6 +91,16 @@ package final class TLSContext: @unchecked Sendable {
   }
 }
 
+extension TLSPolicy {
+  package var isUsable: Bool {
+    startOpenSSL()
+    guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { return false }
+    // No other code has a pointer to the context.
+    defer { unsafe SSL_CTX_free(context) }
+    return unsafe (try? install(in: context)) != nil
+  }
+}
+
 // MARK: - Diagnostics
 
 extension TLSContext {
@@ -105,11 +115,13 @@ extension TLSContext {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
 
-  /// The verdict on each certificate as the successor of the chain in a file, and what a reload
-  /// would do. A file that is missing or unusable counts as no predecessor.
+  /// Each certificate as the successor of the chain in a file. A file that is missing or unusable
+  /// counts as no predecessor.
   ///
   /// - Throws: that the file exists, but cannot be read.
-  package func replacements(of path: String, at now: Int64) throws(TLSError) -> [Replacement] {
+  package func replacements(of path: String, isClientCertificate: Bool) throws(TLSError)
+    -> [Replacement]
+  {
     var previous: CertificateChain?
     do {
       previous = try PEMFile(path: path).certificates().withLeafFirst
@@ -118,7 +130,11 @@ extension TLSContext {
       let isMissing = unsafe access(path, F_OK) != 0 && errno == ENOENT
       if error.isFileUnreadable, !isMissing { throw error }
     }
-    return credentials.map { $0.replacement(of: previous, at: now) }
+    return credentials.map { pair in
+      var replacement = pair.replacement(of: previous)
+      replacement.isClientCertificate = isClientCertificate
+      return replacement
+    }
   }
 
   /// Warnings about files and options that can be used nevertheless, at `now`, in Unix time.

@@ -85,16 +85,8 @@ final class TLSCredentials: Sendable {
       chain, file: certificatePath, replacing: previousChain, roots: roots, now: now)
   }
 
-  func renewal(of live: CertificateChain?, at now: Int64) -> Renewal {
-    Renewal(of: chain, file: certificatePath, replacing: live, roots: roots, now: now)
-  }
-
-  func replacement(of live: CertificateChain?, at now: Int64) -> Replacement {
-    let verdict = CertificateVerdict(
-      chain, file: certificatePath, replacing: live, roots: roots, now: now)
-    return Replacement(
-      verdict: verdict, renewal: renewal(of: live, at: now),
-      succession: live.map { Succession(of: chain, after: $0, roots: roots, now: now) })
+  func replacement(of live: CertificateChain?) -> Replacement {
+    Replacement(new: chain, file: certificatePath, live: live, roots: roots)
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {

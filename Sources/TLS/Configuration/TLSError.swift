@@ -25,8 +25,8 @@ package enum TLSError: Error, Equatable, Sendable {
   /// The same for another certificate of the chain, which clients may or may not need.
   case weakChainCertificate(path: String, subject: String, serial: String, reason: String)
   case unusable(path: String, reason: String)
-  /// Clients would reject a new chain, but not the old one.
-  case rejectedByClients(CertificateVerdict.Rejection)
+  /// Why a reload keeps the old chain.
+  case worseThanLive(PairFault)
   case policy(option: String, value: String)
   /// A policy option lowers OpenSSL's security level below 2, or allows ciphers without
   /// authentication or encryption.
@@ -56,7 +56,7 @@ package enum TLSError: Error, Equatable, Sendable {
       .weakChainCertificate(let path, _, _, _),
       .ticketKeys(let path, _), .tooWeak(let path, _), .unusable(let path, _):
       path
-    case .rejectedByClients, .policy, .weakPolicy, .library: nil
+    case .worseThanLive, .policy, .weakPolicy, .library: nil
     }
   }
 }
@@ -90,7 +90,9 @@ extension TLSError: CustomStringConvertible {
         + "certificate, remove it from the file. Otherwise have the CA replace it, or check the "
         + "security level in openssl.cnf"
     case .unusable(let path, let reason): "\(path): cannot be used: \(reason)"
-    case .rejectedByClients(let rejection): "\(rejection.warning); \(rejection.remedy)"
+    case .worseThanLive(.noSharedName(let warning)):
+      "\(warning); it is no renewal; if the names have changed, restart to serve it"
+    case .worseThanLive(let fault): "\(fault)"
     case .policy(let option, let value):
       "\(option): \(openSSLVersionText()) does not accept `\(value)`"
     case .weakPolicy(let option, let value):

@@ -12,6 +12,7 @@ package enum TLSWarning: Hashable, Sendable {
   /// The certificates are not one path, or they would have been sorted.
   case chainOutOfOrder(path: String, subject: String)
   case missingIssuer(path: String, subject: String, issuer: String)
+  case chainTooLarge(path: String, bytes: Int)
   case lostCrossCertificate(path: String, root: String)
   /// The file lacks the issuer of an intermediate, which is followed by `next`. Whether clients need
   /// that issuer is unknown: it may be their root.
@@ -103,6 +104,9 @@ extension TLSWarning: CustomStringConvertible {
     case .notStrictlyValid(let path, let subject, let reason):
       "\(path): strict clients, such as hvac on Python 3.13, reject `\(subject)`: \(reason); "
         + "have the CA reissue that certificate"
+    case .chainTooLarge(let path, let bytes):
+      "\(path): its certificates take \(bytes) bytes of a handshake, and OpenSSL's clients, such as "
+        + "curl, accept 100 KiB"
     case .lostSystemTrust(let path, let issuer):
       "\(path): this host's CAs verify the previous chain, but not this one, which leads only to "
         + "`\(issuer)`"

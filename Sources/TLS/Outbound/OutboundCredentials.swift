@@ -10,6 +10,8 @@ package enum ServerAuthorities: Hashable, Sendable {
   /// `VAULT_CAPATH`; or one file.
   case tree(String)
   case pem(String)
+  /// A file that is about to be installed.
+  case pending(NamedBytes)
 
   private static let entriesMax = 4096
 
@@ -68,7 +70,7 @@ package enum ServerAuthorities: Hashable, Sendable {
 
   private func paths() throws(TLSError) -> [String] {
     switch self {
-    case .pem: return []
+    case .pem, .pending: return []
     case .tree(let root) where FileContents.isSpecial(root):
       do { return try files(below: root, entriesMax: Self.entriesMax) } catch {
         throw .file(path: root, .unreadable(error.code))
@@ -80,7 +82,7 @@ package enum ServerAuthorities: Hashable, Sendable {
   private var path: String? {
     switch self {
     case .file(let path), .tree(let path): path
-    case .pem: nil
+    case .pem, .pending: nil
     }
   }
 
@@ -105,6 +107,7 @@ package enum ServerAuthorities: Hashable, Sendable {
       let bytes = Array(text.utf8)
       scanner.scan(text: bytes.span)
       try add(PEMFile(path: name, scanner))
+    case .pending(let file): try add(PEMFile(file))
     case .tree(let root) where FileContents.isSpecial(root):
       for path in try paths() {
         do { try add(PEMFile(path: path)) } catch { warnings.append(.skippedFile("\(error)")) }

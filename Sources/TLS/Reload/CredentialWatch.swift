@@ -155,12 +155,12 @@ package struct CredentialWatch {
     for (index, old) in files.credentials.enumerated() {
       let new = next.credentials[index]
       if new.chain.isSame(as: old.chain) { continue }
-      switch new.renewal(of: old.chain, at: now) {
+      let decision = PairDecision(new.replacement(of: old.chain), by: .reload, at: now)
+      switch decision.action {
       case .install: continue
       case .wait(let start):
         result.warnings.append(.renewalWaits(path: new.certificatePath, until: start))
-      case .skip(let rejection), .refuse(let rejection):
-        result.errors.append(.rejectedByClients(rejection))
+      case .skip, .refuse: result.errors.append(.worseThanLive(decision.objections[0]))
       }
       next.credentials[index] = old
       // At each of these, the decision can change.

@@ -61,6 +61,11 @@ final class Certificate: @unchecked Sendable {
   /// By its key usage. Without that extension, OpenSSL sets every bit.
   var maySign: Bool { unsafe X509_get_key_usage(pointer) & UInt32(KU_DIGITAL_SIGNATURE) != 0 }
 
+  /// By its extended key usage, which is also all bits without that extension.
+  var allowsClientAuth: Bool {
+    unsafe X509_get_extended_key_usage(pointer) & UInt32(XKU_SSL_CLIENT | XKU_ANYEKU) != 0
+  }
+
   /// Whether its basic constraints say `CA:TRUE`. Other results of OpenSSL's are for old roots.
   var isAuthority: Bool { unsafe X509_check_ca(pointer) == 1 }
 

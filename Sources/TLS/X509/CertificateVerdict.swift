@@ -20,8 +20,7 @@ package struct CertificateVerdict: Sendable {
       case lostCrossCertificate
       /// With OpenSSL's `X509_V_ERR_…`.
       case verification(Int32)
-      /// Only as a replacement: it has none of the names that clients use.
-      case otherNames
+      case tooLarge
     }
 
     package let cause: Cause
@@ -48,7 +47,7 @@ package struct CertificateVerdict: Sendable {
         "use the full chain, such as fullchain.pem. If your clients trust its root, add that to "
           + "--vault-cacert, or install the pair with --force and restart"
       case .noSubjectAlternativeName: "issue it with each name that clients use as a DNS SAN"
-      case .otherNames: "it is no renewal; if the names have changed, restart to serve it"
+      case .tooLarge: "keep only the leaf and its intermediates in the file, and no bundle of CAs"
       case .verification(X509_V_ERR_INVALID_PURPOSE):
         "issue it with the extended key usage serverAuth, from a CA that may issue that"
       case .verification(X509_V_ERR_PERMITTED_VIOLATION),
@@ -60,6 +59,9 @@ package struct CertificateVerdict: Sendable {
       }
     }
   }
+
+  /// OpenSSL's default limit for a peer's Certificate message, `SSL_MAX_CERT_LIST_DEFAULT`.
+  private static let messageBytesMax = 100 << 10
 
   /// Everything that is wrong with the chain, the rejections included.
   package private(set) var warnings: [TLSWarning] = []
@@ -84,6 +86,7 @@ package struct CertificateVerdict: Sendable {
     self.roots = roots
     self.now = now
     path = CertificationPath(in: chain, at: now)
+    checkSize()
     checkLinks(since: previous)
     checkDates()
     let go = GoVerdict(chain, at: now)
@@ -133,6 +136,12 @@ package struct CertificateVerdict: Sendable {
     }
     return isLeafAlone || hasOddSignature || !go.pathFaults(to: []).isEmpty
       || path.verificationError(isStrict: true) != nil
+  }
+
+  private mutating func checkSize() {
+    // In TLS 1.3, the message has 4 bytes of its own, and 5 for each certificate (RFC 8446 §4.4.2).
+    let bytes = chain.sent(at: now).certificates.reduce(4) { $0 + $1.der.count + 5 }
+    if bytes > Self.messageBytesMax { reject(.tooLarge, .chainTooLarge(path: file, bytes: bytes)) }
   }
 
   private mutating func verify() {

@@ -1,5 +1,5 @@
 /// The content of a file that the caller has read, and its name for messages.
-package struct NamedBytes {
+package struct NamedBytes: Hashable, Sendable {
   package let name: String
   package let bytes: [UInt8]
 
@@ -15,32 +15,59 @@ package func containsPrivateKey(_ bytes: [UInt8]) -> Bool {
   return file.items.contains { $0.kind == .privateKey }
 }
 
-/// How a new pair compares with the chain that is live.
-package struct Replacement {
-  package let verdict: CertificateVerdict
-  /// What a reload would do.
-  package let renewal: Renewal
+/// What a service asks of the pair in one of its slots.
+package struct PairRequirements: Sendable {
+  package var policy: TLSPolicy
+  package var knownRoots: ServerAuthorities?
+  /// The service also presents the pair to Consul or the nodes.
+  package var isClientCertificate: Bool
+
+  package init(
+    policy: TLSPolicy = .intermediate, knownRoots: ServerAuthorities? = nil,
+    isClientCertificate: Bool = false
+  ) {
+    self.policy = policy
+    self.knownRoots = knownRoots
+    self.isClientCertificate = isClientCertificate
+  }
+}
+
+/// A new chain beside the live one: what a `PairDecision` is about.
+package struct Replacement: Sendable {
+  let new: CertificateChain
+  /// Where the new chain is from, for messages.
+  let file: String
   /// Nil if the live file is missing, or has no usable certificate.
-  package let succession: Succession?
+  let live: CertificateChain?
+  let roots: KnownRoots
+  var isClientCertificate = false
+
+  package var hasLiveChain: Bool { live != nil }
 }
 
 extension Replacement {
   /// For a caller that installs these bytes afterwards, and so must not have them read twice.
   ///
-  /// - Parameters:
-  ///   - live: nil if there is no such file. One that is unusable counts as none.
-  ///   - now: Unix time.
-  /// - Throws: why the pair cannot be served.
+  /// - Parameter live: nil if there is no such file.
+  /// - Throws: why the service could not start with the pair.
   package init(
-    chain: NamedBytes, key: NamedBytes, replacing live: [UInt8]?, policy: TLSPolicy,
-    knownRoots: ServerAuthorities?, at now: Int64
+    chain: NamedBytes, key: NamedBytes, replacing live: [UInt8]?, for service: PairRequirements
   ) throws(TLSError) {
     let keyFile = try PEMFile(key)
     let new = try TLSCredentials(
       try PEMFile(chain), keyFile: keyFile, replacing: nil,
-      roots: KnownRoots(authorities: knownRoots))
-    try TLSContext.check(new, under: policy)
-    self = new.replacement(of: live.flatMap(CertificateChain.init(leafFirstIn:)), at: now)
+      roots: KnownRoots(authorities: service.knownRoots))
+    try TLSContext.check(new, under: service.policy)
+    self = new.replacement(of: live.flatMap(CertificateChain.init(leafFirstIn:)))
+    isClientCertificate = service.isClientCertificate
+  }
+
+  /// For a chain whose key may never be used. Nil unless both files have a certificate.
+  package init?(chain: NamedBytes, replacing live: [UInt8]) {
+    guard let new = CertificateChain(leafFirstIn: chain.bytes),
+      let live = CertificateChain(leafFirstIn: live)
+    else { return nil }
+    self.init(new: new, file: chain.name, live: live, roots: KnownRoots(authorities: nil))
   }
 }
 

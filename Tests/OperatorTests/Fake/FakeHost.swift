@@ -44,6 +44,12 @@ final class FakeHost: Host {
   var hiddenDirectories: [String] = []
   /// What every source gives in place of its content.
   var sourceFailure: SourceFailure?
+  /// Why root must not copy any source.
+  var sourceDistrust: PathWriters.Refusal?
+  var refusals = Refusals()
+  var canPublish = true
+  /// Whether the last command has asked for the lock.
+  private(set) var hasAskedForLock = false
   var hasCurl = true
   var isIPv6OnlyByDefault = false
   /// What the checks report in a copy of the service.
@@ -104,6 +110,7 @@ final class FakeHost: Host {
       directory: "\(root)/vault-redirector", unitDirectory: "\(root)/system",
       environmentFile: "\(root)/default")
     for directory in [root, layout.directory] { mkdir(directory) }
+    systemd.environmentFile = layout.environmentFile
   }
 
   private func mkdir(_ path: String) {
@@ -153,11 +160,23 @@ final class FakeHost: Host {
     return InstallCertificate(request: request, host: self).run()
   }
 
-  /// The unit's command before a start or a reload.
+  /// The unit's command before a start, a reload or a stop.
   @discardableResult
   func followSource() -> ExitCode {
+    run { () throws(CommandError) in
+      try FollowSource(expandedInvocation() ?? Invocation(), on: self).run()
+    }
+  }
+
+  /// The timer's command.
+  @discardableResult
+  func tick() -> ExitCode {
+    run { () throws(CommandError) in try FollowSource(tickOn: self).run() }
+  }
+
+  private func run(_ command: () throws(CommandError) -> Void) -> ExitCode {
     begin()
-    do { try FollowSource(expandedInvocation() ?? Invocation(), on: self).run() } catch {
+    do { try command() } catch {
       complain("\(error)")
       return error.exitCode
     }
@@ -165,6 +184,7 @@ final class FakeHost: Host {
   }
 
   func begin() {
+    hasAskedForLock = false
     steps = 0
     systemctlCalls = []
     operations = []
@@ -222,7 +242,7 @@ final class FakeHost: Host {
   }
 
   var variables: [String: String] {
-    EnvironmentFile.plainVariables(in: self[file: layout.environmentFile] ?? "")
+    environmentVariables(in: self[file: layout.environmentFile] ?? "")
   }
 
   /// The variable of a flag, such as `DRAIN_DELAY`.
@@ -258,17 +278,20 @@ final class FakeHost: Host {
     return bytes
   }
 
-  func read(_ sources: [PairSource]) -> [Result<PairBytes, SourceFailure>] {
+  func read(_ sources: [Source]) -> [SourceReader.Outcome] {
     sources.map { source in
       if let sourceFailure { return .failure(sourceFailure) }
-      return SourceReader.read(source) { path throws(PathWalk.Failure) in
-        do throws(FileContents.Failure) {
-          return try FileContents(path: path, bytesMax: SourceReader.bytesMax).copiedBytes
-        } catch {
-          throw .file(error)
-        }
+      let outcome = SourceReader.read(source) { path throws(PathWalk.Failure) in
+        try PathWalk.read(path, bytesMax: SourceReader.bytesMax)
       }
+      // The tests' files are below /tmp.
+      return outcome.map { SourceReading(content: $0.content, distrust: sourceDistrust) }
     }
+  }
+
+  func publish(_ refusals: Refusals) throws(CommandError) {
+    guard canPublish else { throw Self.failure("Read-only file system") }
+    self.refusals = refusals
   }
 
   func hiddenDirectory(above path: String) -> String? {
@@ -414,6 +437,7 @@ final class FakeHost: Host {
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>? { systemd.process?.ports }
 
   func lock(waits: Bool) throws(CommandError) -> Bool {
+    hasAskedForLock = true
     if isLocked, waits { throw Self.failure("waited for the lock") }
     return !isLocked
   }

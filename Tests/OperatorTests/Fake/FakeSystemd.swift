@@ -31,6 +31,9 @@ struct FakeSystemd: Equatable {
   ]
   private(set) var process: Process?
   var hasTarget = true
+  var environmentFile = ""
+  /// While the service runs.
+  var isTimerActive = true
   /// Further properties of the service, as `systemctl show` has them.
   var serviceProperties: [String: [String]] = [:]
   /// Units that are only shown.
@@ -42,6 +45,12 @@ struct FakeSystemd: Equatable {
   private var isBooting = false
 
   func show(_ name: String) -> SystemdUnit? {
+    if name == FollowSource.timer {
+      let state = isTimerActive && process != nil ? "active" : "inactive"
+      return SystemdUnit(properties: [
+        "Id": [name], "LoadState": ["loaded"], "ActiveState": [state],
+      ])
+    }
     guard let unit = units[name] else { return otherUnits.first { $0.name == name } }
     let hasFile = name == SystemdUnit.service || !unit.addresses.isEmpty
     var properties = [
@@ -54,9 +63,7 @@ struct FakeSystemd: Equatable {
     guard name == SystemdUnit.service else { return SystemdUnit(properties: properties) }
     properties["TriggeredBy"] = [Self.sockets.filter { units[$0] != nil }.joined(separator: " ")]
     properties["Wants"] = [unit.wants.joined(separator: " ")]
-    for key in ["ExecStartPre", "ExecReload"] {
-      properties[key] = ["{ argv[]=/usr/bin/vault-redirector --operator follow-source $OPTIONS ; }"]
-    }
+    properties["EnvironmentFiles"] = ["\(environmentFile) (ignore_errors=yes)"]
     if let process {
       properties["InvocationID"] = ["\(process.invocation)"]
       properties["MainPID"] = ["\(100 + process.invocation)"]
@@ -143,7 +150,7 @@ struct FakeSystemd: Equatable {
       unit.addresses = addresses
       units[name] = addresses.isEmpty && !unit.isActive ? nil : unit
     }
-    let dropIn = EnvironmentFile.plainVariables(in: host[file: host.layout.socketsDropIn] ?? "")
+    let dropIn = environmentVariables(in: host[file: host.layout.socketsDropIn] ?? "")
     units[SystemdUnit.service]?.wants = (dropIn["Wants"] ?? "").split(separator: " ").map(
       String.init)
     units[SystemdUnit.service]?.isSocketOnly = dropIn["Environment"] != nil

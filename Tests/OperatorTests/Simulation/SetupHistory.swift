@@ -121,11 +121,7 @@ final class SetupHistory {
     let checksum = try #require(try host.checksum(source.certificate))
     let isNew = !host.files.values.contains { $0.contains(checksum) }
     story.append("start")
-    _ = try runWithEveryFault { isRepetition in
-      // A start leaves an interrupted run alone.
-      if isRepetition { _ = try Transaction(on: self.host) }
-      return self.host.followSource()
-    }
+    _ = try runWithEveryFault { _ in self.host.followSource() }
     let isInstalled = host[file: slot.chain] == host[file: source.certificate]
     if let live, number > live, isNew, host.variables["REDIRECTOR_CERT_SOURCE"] != nil {
       try require(isInstalled, "a start installs a later pair that no command has seen")

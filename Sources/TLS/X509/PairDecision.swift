@@ -1,0 +1,132 @@
+/// Whether a new pair replaces the live one. Every caller gets its decision here; docs/renewals.md has
+/// the same rules as a table.
+///
+/// A person can correct any fault. Where nobody watches, a false refusal lets the live certificate
+/// expire, so only a pair that is worse is refused.
+package struct PairDecision: Sendable {
+  package enum Caller: Equatable, Sendable {
+    /// The daemon, for files that are already in place.
+    case reload
+    /// A renewal tool's hook, or a script that goes by `--check-replacement`.
+    case hook
+    /// For set-up's source, whose path another program may have come to use.
+    ///
+    /// - Parameter isLiveFromSource: an older pair in the source is then the operator's undo.
+    case following(isLiveFromSource: Bool)
+    case command(isForced: Bool)
+    /// - Parameter hasRecord: without a record of an earlier copy, only the dates show whether the
+    ///   live pair is a renewal of the given one.
+    case setUp(hasRecord: Bool)
+  }
+
+  package enum Action: Equatable, Sendable {
+    case install
+    /// It is acceptable from this Unix time on. Until then, the live pair is the better one to serve.
+    case wait(until: Int64)
+    /// It is not meant to replace the live pair.
+    case skip
+    case refuse
+  }
+
+  /// Far more than the clocks of a CA and of this host should differ by.
+  private static let waitSecondsMax: Int64 = 3600
+
+  package let action: Action
+  /// The faults for which this caller does not install the pair now.
+  package let objections: [PairFault]
+  /// The faults that this caller accepts.
+  package let tolerated: [PairFault]
+  /// What else is worth knowing about the new chain.
+  package let warnings: [TLSWarning]
+
+  /// - Parameter now: Unix time.
+  package init(_ replacement: Replacement, by caller: Caller, at now: Int64) {
+    let rules = Rules(caller, replacement, now: now)
+    let (faults, warnings) = replacement.faults(at: now)
+    self.warnings = warnings
+    objections = faults.filter(rules.objects)
+    tolerated = faults.filter { !rules.objects(to: $0) }
+
+    if objections.isEmpty {
+      action = .install
+    } else if objections.contains(where: rules.skips) {
+      action = .skip
+    } else if !rules.isAttended, let start = Self.imminentStart(of: replacement.new, after: now),
+      !replacement.faults(at: start).faults.contains(where: rules.objects)
+    {
+      action = .wait(until: start)
+    } else {
+      action = .refuse
+    }
+  }
+
+  private static func imminentStart(of chain: CertificateChain, after now: Int64) -> Int64? {
+    chain.facts.map(\.notBefore).filter { $0 > now && $0 <= now + waitSecondsMax }.max()
+  }
+}
+
+/// Which faults count for one caller, beside one live pair.
+private struct Rules {
+  private static let day: Int64 = 86_400
+
+  private let caller: PairDecision.Caller
+  /// No client accepts the live pair, so nothing is worse than keeping it.
+  private var isLiveUseless = true
+  /// The live leaf is about to expire, so a doubt about the new CA or a dropped name must not stop
+  /// its renewal.
+  private var isUrgent = true
+  private var liveRejections: [CertificateVerdict.Rejection.Cause] = []
+
+  init(_ caller: PairDecision.Caller, _ replacement: Replacement, now: Int64) {
+    self.caller = caller
+    guard !isAttended, let live = replacement.live else { return }
+    let leaf = live.leaf.facts
+    let verdict = CertificateVerdict(
+      live, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
+    liveRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
+    if isFollowing {
+      // It tries again each minute, and its refusal raises an alert, so its waivers can wait.
+      isLiveUseless = now > leaf.notAfter
+      isUrgent = now >= max(leaf.lastSixthStart, leaf.notAfter - Self.day)
+    } else {
+      isLiveUseless = !live.leaf.isValid(at: now)
+      isUrgent = now >= leaf.lastSixthStart
+    }
+  }
+
+  var isAttended: Bool {
+    switch caller {
+    case .command, .setUp: true
+    case .reload, .hook, .following: false
+    }
+  }
+
+  private var isFollowing: Bool { if case .following = caller { true } else { false } }
+
+  func objects(to fault: PairFault) -> Bool {
+    if caller == .command(isForced: true) { return false }
+    switch fault {
+    // Even beside an expired leaf: once it was live, the real renewal would share no name with it.
+    case .noSharedName: return true
+    case .older:
+      return [.following(isLiveFromSource: false), .setUp(hasRecord: false)].contains(caller)
+    case _ where isAttended: return true
+    case _ where isLiveUseless: return false
+    // This host may just lack a new public root.
+    case .rejected(let rejection) where rejection.cause == .lostSystemTrust: return !isUrgent
+    case .rejected(let rejection): return !liveRejections.contains(rejection.cause)
+    case .lostNames, .otherAuthority: return isFollowing && !isUrgent
+    // Outbound connections read the files themselves, so a reload's refusal would protect nothing.
+    case .lostClientAuth: return caller != .reload
+    }
+  }
+
+  /// Whether this objection means that the pair is no mistake, but meant for something else.
+  func skips(_ fault: PairFault) -> Bool {
+    switch fault {
+    case .noSharedName: !isAttended
+    case .older: isAttended
+    case .rejected, .lostNames, .otherAuthority, .lostClientAuth: false
+    }
+  }
+}

@@ -1,0 +1,59 @@
+import Configuration
+import Sys
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// A host on which set-up copies a pair from `source`.
+protocol FollowedSite {
+  var host: FakeHost { get }
+  var source: Authority.Pair { get }
+}
+
+extension FollowedSite {
+  /// So many days from now, as `openssl ca` reads it.
+  static func date(_ days: Double) -> String {
+    WallClock.text(WallClock.now() + Int64(days * 86_400)).filter(\.isNumber) + "Z"
+  }
+
+  @discardableResult
+  func setUp(_ flags: String = "", environment: [String: String] = [:]) -> ExitCode {
+    host.setUp(
+      "\(simplest) -c \(source.certificate) -k \(source.key) \(flags)", environment: environment)
+  }
+
+  /// Adds a line to the environment file.
+  func add(_ line: String) { host[file: host.layout.environmentFile]? += line + "\n" }
+
+  func overwrite(_ files: Authority.Pair? = nil, with pair: Authority.Pair) throws {
+    try Scratch.write(try Scratch.read(pair.certificate), to: (files ?? source).certificate)
+    try Scratch.write(try Scratch.read(pair.key), to: (files ?? source).key)
+  }
+
+  func isLive(_ pair: Authority.Pair, slot number: Int = 0) throws -> Bool {
+    let slot = host.layout.slots[number]
+    return try host[file: slot.chain] == Scratch.read(pair.certificate)
+      && host[file: slot.key] == Scratch.read(pair.key)
+  }
+
+  /// Whether this pair is live after a start.
+  func starts(with pair: Authority.Pair) throws -> Bool {
+    #expect(host.followSource() == .success && host.systemctlCalls.isEmpty)
+    return try isLive(pair)
+  }
+
+  /// Whether this pair is live after a tick.
+  func ticks(with pair: Authority.Pair) throws -> Bool {
+    #expect(host.tick() == .success && host.systemctlCalls.isEmpty)
+    return try isLive(pair)
+  }
+
+  func check() throws -> SourceCheck {
+    SourceCheck(service: try #require(try host.unit(SystemdUnit.service)), host: host)
+  }
+
+  func diagnosis() throws -> [CheckResult] { try check().results }
+
+  func statuses() throws -> [CheckResult.Status] { try diagnosis().map(\.status) }
+}
