@@ -6,13 +6,8 @@ import TLS
 struct SourceRefusal: Equatable {
   let source: Source
   let cause: String
-  private let action: String
-
   /// Another program may have come to use the source's path, so no remedy deletes the source.
-  var remedy: String {
-    "\(action). If another program now uses that path, copy \(source.copies.joined(separator: " and ")) "
-      + "to a directory of root's, and run vault-redirector-setup with the files there"
-  }
+  let remedy: String
 
   var problem: String { "\(Self.heading(for: source))\(source.files): \(cause.clipped(to: 450))" }
 
@@ -25,36 +20,44 @@ struct SourceRefusal: Equatable {
 }
 
 extension SourceRefusal {
-  /// For what the service could not start with.
-  init(_ source: Source, unusable cause: String) {
-    self.init(source: source, cause: cause, action: "correct the source")
+  private static let setUp = "run vault-redirector-setup with your present flags"
+
+  private init(_ source: Source, _ cause: String, action: String) {
+    self.init(
+      source: source, cause: cause, remedy: "\(action). \(Self.remedyForAnotherProgram(source))")
   }
 
-  /// For a fault of the host, and not of the source's content.
+  /// For what the service could not start with, or following cannot read.
+  init(_ source: Source, unusable cause: String) {
+    self.init(source, cause, action: "correct the source")
+  }
+
+  /// For a fault of the host, and not of the source.
   init(_ source: Source, obstacle cause: String) {
-    self.init(source: source, cause: cause, action: "remove that cause")
+    self.init(source: source, cause: cause, remedy: "remove that cause")
   }
 
   init(_ source: Source, distrust: PathWriters.Refusal) {
     self.init(
-      source: source, cause: "it has changed, but \(distrust)",
-      action: "keep the source in a directory that only root may write, and run "
-        + "vault-redirector-setup with it")
+      source, "it has changed, but \(distrust)",
+      action:
+        "keep the source in a directory that only root may write, and \(Self.setUp) and that path")
   }
 
   init(changedToken source: Source) {
     self.init(
-      source: source, cause: "it has changed, and only Consul can judge a token",
-      action: "run vault-redirector-setup with CONSUL_HTTP_TOKEN_FILE=\(Self.words(of: source)), "
-        + "or with a file that the service reads in place")
+      source, "it has changed, and only Consul can judge a token",
+      action:
+        "\(Self.setUp) and CONSUL_HTTP_TOKEN_FILE=\(Self.words(of: source)), or a file that the "
+        + "service reads in place")
   }
 
   init(_ source: Source, lostAuthorities subjects: [String]) {
     let names = subjects.map { "`\($0)`" }.joined(separator: ", ")
     self.init(
-      source: source, cause: "it lacks CAs of the live file that have not expired: \(names)",
-      action: "add them to the source; or, to remove them, run vault-redirector-setup with "
-        + Self.words(of: source))
+      source, "it lacks CAs of the live file that have not expired: \(names)",
+      action:
+        "add them to the source; or, to remove them, \(Self.setUp) and \(Self.words(of: source))")
   }
 
   init(sameKeyType source: Source) {
@@ -65,13 +68,31 @@ extension SourceRefusal {
 
   /// - Parameter decision: any but to install.
   init(_ source: Source, _ decision: PairDecision) {
-    var cause = decision.objections.map(\.description).joined(separator: "; ")
-    if decision.action == .skip { cause = "it shares no name with the live certificate" }
-    var action =
-      "correct the source; or, to serve it as it is: `vault-redirector-install-certificate --force "
-      + "\(Self.words(of: source)) && systemctl restart vault-redirector`"
-    if case .wait = decision.action { action = "wait, since it is installed once it is valid" }
-    self.init(source: source, cause: cause, action: action)
+    let force =
+      "`vault-redirector-install-certificate --force \(Self.words(of: source)) && "
+      + "systemctl restart vault-redirector`"
+    switch decision.action {
+    case .wait(let start):
+      self.init(
+        source: source, cause: "it is not valid before \(WallClock.text(start))",
+        remedy: "wait, since it is installed once it is valid; or correct this host's clock")
+    case .skip:
+      self.init(
+        source: source,
+        cause: "it shares no name with the live certificate: \(decision.objections[0])",
+        remedy:
+          "correct the source. \(Self.remedyForAnotherProgram(source)). Only if your clients use the new names: \(force)"
+      )
+    case .refuse, .install:
+      self.init(
+        source, decision.objections.map(\.description).joined(separator: "; "),
+        action: "correct the source; or, to serve it as it is: \(force)")
+    }
+  }
+
+  private static func remedyForAnotherProgram(_ source: Source) -> String {
+    "If another program now uses the source's path, copy \(source.copies.joined(separator: " and ")) "
+      + "to a directory of root's, and \(setUp) and the files there"
   }
 
   private static func words(of source: Source) -> String {

@@ -35,7 +35,8 @@ struct SourceJudge {
     do { reading = try outcome.get() } catch {
       switch error {
       case .gone, .fileSystem: return .notRead(error)
-      case .unreadable, .timedOut: return .refused(SourceRefusal(source, obstacle: "\(error)"))
+      case .unreadable: return .refused(SourceRefusal(source, unusable: "\(error)"))
+      case .timedOut: return .refused(SourceRefusal(source, obstacle: "\(error)"))
       }
     }
     let content = reading.content
