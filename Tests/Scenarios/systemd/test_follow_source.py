@@ -1,57 +1,40 @@
-"""A start or a reload installs a renewal of the files that set-up has copied. OperatorTests has the
-verdict; these tests have the unit, the kernel's paths and real clients."""
+"""The service serves a renewal of the files that set-up has copied. OperatorTests has the verdict;
+these tests have the units, the kernel's paths and real clients."""
 
-import contextlib
-import os
-import shlex
-import subprocess
+import shutil
+import ssl
 
 import pytest
 
-import test_setup_command
+from harness import tarball
 from harness.authority import Authority
-from harness.systemd import FILES, obstacle
-from harness.tls import client_context, fetch, leaf, leaf_of
-from test_a_real_systemd_runs_the_unit import UnitClients
-from test_setup_command import command, shell
+from harness.background import repeating
+from harness.fuse import hung_mount
+from harness.polling import wait_until
+from harness.preload import preload
+from harness.sources import LIVE, ODD_DIRECTORY, Site
+from harness.systemd import FILES, FOLLOW_SERVICE, FOLLOW_TIMER, UNIT, obstacle
+from harness.tarball import command, shell
+from harness.tls import client_context, fetch
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-host, vault = test_setup_command.host, test_setup_command.vault
+host, vault = tarball.host, tarball.vault
 
+KILL_BEFORE_THE_SECOND_RENAME = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <signal.h>
+#include <string.h>
 
-class Site:
-    def __init__(self, host, vault, directory):
-        self.host = host
-        self._vault = vault
-        self._authority = Authority(directory)
-        self.tls = client_context(self._authority.certificate)
-
-    def run(self, script):
-        text, code = shell(self.host, f"set -e\n{script}")
-        assert code == 0, text
-        return text
-
-    def write(self, directory, owner=0):
-        """Puts a new pair there, and returns its leaf."""
-        pair = self._authority.issue()
-        for name, file in (("chain.pem", pair.certificate), ("key.pem", pair.key)):
-            self.run(f"echo '{file.read_text()}' |"
-                     f" install -D -o {owner} -m 600 /dev/stdin {directory}/{name}")
-        return leaf_of(pair.certificate)
-
-    def set_up(self, directory, flags=""):
-        line = command(self._vault, flags).replace("ca.pem", "/root/ca.pem")
-        return self.run(f"cd {directory}; {line}")
-
-    def after(self, verb):
-        self.host.systemctl(verb)
-        return leaf(self.host, self.tls)
-
-    def diagnosis(self):
-        text, code = shell(self.host, "vault-redirector-diagnose")
-        return [line for line in text.splitlines() if "certificate_source" in line], code
+int renameat(int from_directory, const char *from, int to_directory, const char *to) {
+    static int count;
+    if (strstr(from, ".pem.new~") && ++count == 2) raise(SIGKILL);
+    int (*next)(int, const char *, int, const char *) = dlsym(RTLD_NEXT, "renameat");
+    return next(from_directory, from, to_directory, to);
+}
+"""
 
 
 @pytest.fixture
@@ -59,32 +42,50 @@ def site(host, vault, tmp_path):
     return Site(host, vault, tmp_path / "authority")
 
 
-def test_an_overwritten_pair_is_served_after_a_quick_restart(site, host):
-    site.write("/root")
-    output = site.set_up("/root", "--drain-delay 1h")
-    assert "follows /root/chain.pem and /root/key.pem" in output
-    clients = UnitClients(host, site.tls, keep_alive=0, count=2)
-    for owner in (0, 1000):
-        renewed = site.write("/root", owner)
-        assert site.after("restart") == renewed  # A drain would take an hour.
-        clients.wait()
-    assert [client.failure for client in clients.clients] == [None, None]
-    assert site.diagnosis() == (
-        ["OK    certificate_source: /root/chain.pem and /root/key.pem: the live pair"], 0)
+def test_the_timer_serves_an_overwritten_pair_and_is_silent_at_rest(site, host):
+    def wait_for_two_ticks():
+        starts = set()
+        show = f"systemctl show --value -p ExecMainStartTimestampMonotonic {FOLLOW_SERVICE}"
+        wait_until("ticks", lambda: starts.add(site.run(show)) or len(starts) > 2, interval=0.2)
 
-    site.write("/root/next")
-    site.run("cp next/chain.pem .")
-    assert site.after("restart") == renewed
-    host.wait_for_line("the live pair stays, in place of /root/chain.pem and /root/key.pem")
-    (line,), code = site.diagnosis()
-    assert line.startswith("FAIL") and code == 69
-    clients.wait()
-    for client in clients.clients:
-        client.stopping.set()
+    def logged():
+        return site.run(f"journalctl --quiet -o cat --unit {FOLLOW_SERVICE}").splitlines()
+
+    # This adds to the unit's own times.
+    site.add_drop_in(FOLLOW_TIMER, "[Timer]\nOnUnitInactiveSec=200ms\nAccuracySec=1ms\n")
+    site.write(ODD_DIRECTORY)
+    files = f"{ODD_DIRECTORY}/chain.pem and {ODD_DIRECTORY}/key.pem"
+    assert f"follows {files}" in site.set_up(ODD_DIRECTORY)
+    process = host.show("InvocationID")
+    wait_for_two_ticks()
+    assert logged() == []
+
+    site.wait_until_served(site.write(ODD_DIRECTORY))
+    wait_for_two_ticks()
+    # The lines before it name each file.
+    assert logged().index(f"installed the renewal in {files}") == len(logged()) - 1
+    assert host.show("InvocationID") == process
+    assert "Reloading" not in host.journal()
+    site.assert_nothing_to_report()
+
+
+def test_an_overwritten_pair_is_served_after_a_quick_restart(site, host):
+    def call():
+        assert fetch(host, site.tls)[0].status == 307
+
+    site.write("/root")
+    site.set_up("/root", "--drain-delay 1h")
+    with repeating(call, call, pause=0.02):
+        renewed = site.write("/root", owner=1000)
+        assert site.after("restart") == renewed  # A drain would take an hour.
+        site.assert_nothing_to_report()
+
+        site.write("/root/next")
+        site.run("cp next/chain.pem .")
+        assert site.after("restart") == renewed
+        assert len(site.refusals()) == 1
     host.systemctl("kill", "--signal=KILL")
     host.systemctl("stop", "vault-redirector.socket")
-    for client in clients.clients:
-        client.join(60)
 
 
 def test_a_reload_follows_certbot_s_links_and_the_shell_s(site, host):
@@ -102,38 +103,89 @@ def test_a_reload_follows_certbot_s_links_and_the_shell_s(site, host):
     link(2)
     host.systemctl("reload")
     host.wait_for_event("certificate_reloaded")
-    assert leaf(host, site.tls) == renewed
+    assert site.served() == renewed
 
     moved = site.write("/root/other")
     site.run("ln -sfn other current")
     assert site.after("restart") == moved
 
 
+def test_without_the_watch_a_pair_is_staged_and_a_tick_only_ends_refusals(site):
+    first = site.write("/root")
+    site.set_up("/root", "--cert-watch off")
+    site.run("echo junk >key.pem")
+    site.tick()
+    assert site.refusals() == []
+    assert site.reload() == 1
+
+    staged = site.write("/root")
+    site.tick()
+    assert site.refusals() == []
+    assert shell(site.host, f"cmp chain.pem {LIVE}/chain.pem")[1] == 1
+    assert site.served() == first
+    site.run(site.remedy("warn", "not served yet"))
+    site.wait_until_served(staged)
+
+
 @pytest.mark.parametrize("host", ["newest"], indirect=True)
-def test_notify_reload_returns_with_the_renewal_in_effect(site, host):
+def test_notify_reload_returns_with_the_renewal_in_effect_or_fails(site, host):
     version = int(host.run("systemctl", "--version").split()[1])
     if version < 253:
         pytest.skip(f"platform lacks systemd 253: this is {version}")
-    site.run(
-        f"echo {shlex.quote((FILES / 'notify-reload.conf').read_text())} | install -D -m 644"
-        " /dev/stdin /etc/systemd/system/vault-redirector.service.d/notify-reload.conf")
-    host.run("systemctl", "daemon-reload")
+    site.add_drop_in(UNIT, (FILES / "notify-reload.conf").read_text())
     site.write("/root")
     assert "WARN  certificate_source" not in site.set_up("/root", "--cert-watch off")
+    site.run("echo junk >key.pem")
+    assert site.reload() == 1
     for _ in range(5):
         renewed = site.write("/root")
         assert site.after("reload") == renewed
 
 
-def test_a_directory_that_every_user_may_write_is_not_followed(site):
-    site.run("mkdir -m 1777 /var/public")
-    first = site.write("/var/public/mine")
-    warning = "cannot be followed: every user may write /var/public"
-    assert warning in site.set_up("/var/public/mine")
-    site.write("/var/public/mine")
-    assert site.after("restart") == first
-    (line,), code = site.diagnosis()
-    assert line.startswith("WARN") and warning in line and code == 0
+def test_one_overwrite_brings_the_nodes_next_root_and_its_chain(
+    site, host, vault, certificates, tmp_path
+):
+    def is_untrusted():
+        return site.metrics()("vault_nodes", state="untrusted") == 1
+
+    site.write("/root")
+    site.set_up("/root")
+    process = host.show("InvocationID")
+    site.authority = Authority(tmp_path / "next", "Next")
+    node = site.authority.issue()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(node.certificate, node.key)
+    vault.use_tls(context)
+    vault.keeps_alive = False
+    wait_until("an untrusted node", is_untrusted, interval=0.1)
+
+    site.put("ca.pem", certificates.ca.read_text() + site.authority.certificate.read_text())
+    renewed = site.write("/root")
+    site.tick()
+    site.run(f"cmp ca.pem {LIVE}/ca.pem")
+    site.tls.load_verify_locations(site.authority.certificate)
+    site.wait_until_served(renewed)
+    wait_until("a trusted node", lambda: not is_untrusted(), interval=0.1)
+    response, _, _ = fetch(host, client_context(site.authority.certificate))
+    assert response["Location"].startswith(vault.origin)
+    assert host.show("InvocationID") == process
+
+
+def test_a_source_in_tmp_is_not_recorded_and_raises_no_alarm(site):
+    site.run("chmod 1777 /tmp")
+    first = site.write("/tmp/mine")
+    assert "cannot be followed: every user may write /tmp" in site.set_up("/tmp/mine")
+    assert "/tmp" not in site.run("grep _SOURCE= /etc/default/vault-redirector")
+    renewed = site.write("/tmp/mine")
+    assert site.after("reload") == first
+    assert site.refusals() == []
+
+    remedy = site.remedy("advice", f"no source of {LIVE}/chain.pem, {LIVE}/key.pem")
+    assert "run vault-redirector-setup with your own files, in a directory that only root" in remedy
+    site.run("cp -r /tmp/mine .")
+    site.set_up("mine")
+    assert site.served() == renewed
+    site.assert_nothing_to_report()
 
 
 def test_a_user_s_link_leads_only_to_that_user_s_files(site, host):
@@ -160,36 +212,62 @@ def test_a_user_s_link_leads_only_to_that_user_s_files(site, host):
     host.wait_for_line("a group or several users may write on its path")
 
 
-@contextlib.contextmanager
-def hung_mount(host, path):
-    """A FUSE file system whose server never reads a request."""
-    try:
-        device = os.open("/dev/fuse", os.O_RDWR)
-    except OSError as error:
-        pytest.skip(f"platform lacks FUSE: {error}")
-    try:
-        subprocess.run(
-            ["nsenter", "--target", str(host.pid), "--mount", "--pid", "mount", "-i", "-t", "fuse",
-             "-o", f"fd={device},rootmode=40000,user_id=0,group_id=0,allow_other", "hung", path],
-            pass_fds=[device], check=True)
-        yield
-    finally:
-        os.close(device)
-
-
-def test_the_service_starts_whatever_has_become_of_the_source(site, host):
+def test_a_hung_fuse_mount_gets_no_request(site, host):
     first = site.write("/root/pair")
     site.set_up("/root/pair")
-    with hung_mount(host, "/root/pair"):
+    with hung_mount(host, "/root/pair") as requests:
+        site.tick()
+        assert requests == []
         assert site.after("restart") == first
-        host.wait_for_line("its file system has not responded within 2 s")
-        assert "has not responded" in site.diagnosis()[0][0]
-    site.run("umount pair; rm pair/key.pem; mkfifo pair/key.pem")
+        assert site.refusals() == []
+        remedy = site.remedy("warn", "its path crosses FUSE")
+        assert "on another file system, and run vault-redirector-setup with it" in remedy
+        site.write("/root/local")
+        site.set_up("/root/local")
+        site.assert_nothing_to_report()
+        assert requests == []
+
+
+def test_the_service_starts_with_a_fifo_for_its_source_or_without_one(site):
+    first = site.write("/root/pair")
+    site.set_up("/root/pair")
+    site.run("rm pair/key.pem; mkfifo pair/key.pem")
     assert site.after("restart") == first
-    host.wait_for_line("is a FIFO and not a regular file")
-    site.run("rm -r pair")
+    assert site.remedy("fail", "is a FIFO").startswith("correct the source")
+    site.run("rm pair/key.pem")
     assert site.after("restart") == first
-    assert site.diagnosis() == ([], 0)
+    site.assert_nothing_to_report()
+
+
+def test_a_default_acl_that_denies_the_group_does_not_lock_the_service_out(site, host):
+    site.write("/root")
+    site.set_up("/root")
+    text, code = shell(host, f"setfacl -dm u:1001:r,g::- {LIVE}")
+    if code != 0 and "not supported" in text:
+        pytest.skip(f"platform lacks ACLs: {text}")
+    directory = site.run(f"getfacl -p {LIVE}")
+    assert "default:group::---" in directory
+    renewed = site.write("/root")
+    assert site.after("restart") == renewed
+    assert site.run(f"getfacl -pcn {LIVE}/key.pem").split() == [
+        "user::rw-", "user:1001:r--", "group::r--", "mask::r--", "other::---"]
+    assert site.run(f"getfacl -p {LIVE}") == directory
+
+
+def test_a_start_repairs_a_renewal_that_was_killed_between_its_renames(site, host, tmp_path):
+    library = preload(tmp_path, KILL_BEFORE_THE_SECOND_RENAME)["LD_PRELOAD"]
+    shutil.copy(library, tmp_path / "usr/local/lib/kill.so")
+    site.write("/root")
+    site.set_up("/root")
+    host.systemctl("stop")
+    renewed = site.write("/root")
+    killed = "LD_PRELOAD=/usr/local/lib/kill.so vault-redirector-install-certificate"
+    assert shell(host, f"{killed} chain.pem key.pem")[1] == 137
+    is_new = [shell(host, f"cmp {name} {LIVE}/{name}")[1] == 0 for name in ("chain.pem", "key.pem")]
+    assert sorted(is_new) == [False, True]
+
+    assert site.after("start") == renewed
+    site.assert_nothing_to_report()
 
 
 def test_a_renewed_crl_is_in_effect_after_a_restart(site, host, vault, tmp_path):

@@ -4,18 +4,18 @@ import concurrent.futures
 import json
 import pathlib
 import re
-import shutil
 import socket
 import types
 
 import pytest
 
-from harness import handbook, rights
+from harness import handbook, rights, tarball
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
-from harness.systemd import FILES, UNIT, Systemd, obstacle
+from harness.systemd import UNIT, obstacle
+from harness.tarball import command, shell
 from harness.tls import fetch
 from harness.vault import StandInVault
 
@@ -23,55 +23,9 @@ pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
 ENVIRONMENT = "/etc/default/vault-redirector"
-VAULT_UNIT = """[Service]
-ExecStart=/bin/sleep infinity
-ExecStop=/bin/sh -c 'echo stopping >/run/own-stop; exit 1'
-"""
 RELAY = "--passthrough-listen 127.0.0.1:8082 --passthrough-proxy-protocol off"
 
-
-@pytest.fixture
-def host(binary, certificates, tmp_path, request):
-    """The tarball's files, a unit of Vault, and the operator's files in /root."""
-    host = Systemd(tmp_path, binary, certificates, newest=hasattr(request, "param"))
-    units = tmp_path / "usr/local/lib/systemd/system"
-    units.mkdir(parents=True)
-    shutil.move(tmp_path / "etc/systemd/system" / UNIT, units)
-    shutil.copy(FILES / "vault-redirector.socket", units)
-    (units / "vault.service").write_text(VAULT_UNIT)
-    for name in ("setup", "pause"):
-        shutil.copy(FILES / f"vault-redirector-{name}", tmp_path / "usr/local/bin")
-    for name in ("chain", "key", "ca"):
-        shutil.copy(getattr(certificates, name), tmp_path / f"etc/{name}.pem")
-        (tmp_path / f"etc/{name}.pem").chmod(0o644)
-    shutil.rmtree(host.files)
-    with host:
-        host.run("sh", "-ec", """
-            cp -r /etc /run/etc
-            mount --bind /run/etc /etc
-            mv /etc/*.pem /root""")
-        yield host
-
-
-@pytest.fixture
-def vault(host, certificates):
-    with StandInVault(certificates) as vault:
-        vault.leader = vault.origin
-        vault.cluster_id = "blue"
-        yield vault
-
-
-def command(vault, flags=""):
-    return (
-        "vault-redirector-setup --balancer haproxy -c chain.pem -k key.pem --vault-cacert ca.pem"
-        f" --vault-seed {vault.origin} --bind 127.0.0.1 --drain-delay 0 {flags}")
-
-
-def shell(host, script):
-    """The output and the exit code."""
-    output = host.run("sh", "-c", f"cd /root\n{script}\necho $?")
-    text, _, code = output.rstrip().rpartition("\n")
-    return text, int(code)
+host, vault = tarball.host, tarball.vault
 
 
 def set_up(host, vault, flags=""):

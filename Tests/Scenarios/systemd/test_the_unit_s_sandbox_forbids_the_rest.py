@@ -131,8 +131,8 @@ def test_systemd_s_own_judgement(installed, drop_in, exposure):
 @needs_sandbox
 def test_systemd_understands_every_line(installed):
     add_drop_in(installed, "socket.conf")
-    units = [
-        f"./{path.name}" for path in installed.iterdir() if path.suffix in (".service", ".socket")]
-    assert len(units) == 5
+    suffixes = (".service", ".socket", ".timer")
+    units = [f"./{path.name}" for path in installed.iterdir() if path.suffix in suffixes]
+    assert len(units) == 7
     done = judge("verify", *units, folder=installed)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
