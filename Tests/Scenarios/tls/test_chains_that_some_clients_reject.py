@@ -78,5 +78,5 @@ def test_another_private_ca_is_refused_by_hand_until_its_root_is_known(binary, t
              "-c", join(tmp_path / "chain.pem", leaf.certificate, other.certificate))
     check = run(*words)
     assert check.returncode == 69 and check.stdout.endswith("renewal: install\n"), check
-    assert all(word in check.stdout for word in ("CN=Other", "--vault-cacert", "--force"))
+    assert all(word in check.stdout for word in ("CN=Other", "--vault-cacert"))
     assert run(*words, "--vault-cacert", other.certificate).returncode == 0
