@@ -111,7 +111,7 @@ def test_a_listed_stray_gets_no_request_during_a_reboot(probing, cluster, new_cl
             cluster.kill(each)
             wait_for_node(runs[0], each.api, "refusing")
         for run in runs:
-            wait_for_node(run, node.api, reason="served beside")
+            wait_for_node(run, node.api, reason="the last cluster had several")
         clock.skip_to(31)
         for each in cluster.nodes:
             cluster.restart(each, unseal=False)

@@ -168,7 +168,7 @@ def test_a_restart_keeps_the_cluster(probing, fake_node, file, flag):
     stop(run)
     a.status = b.status = 503
     run = probing(*words)
-    wait_for_reason(run, "served beside")
+    wait_for_reason(run, "the last cluster had several")
     assert_target_stays(run, None, stray)
     a.status = 200
     wait_for_target(run, a.origin)
