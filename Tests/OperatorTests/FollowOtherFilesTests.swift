@@ -109,6 +109,8 @@ import Testing
     #expect(try host.renew(first) == .success && host.refusals.lines == [line])
     #expect(setUp(with: sources, pair: source) == .success)
     #expect(isEqual(.consulToken) && host.refusals.lines == [])
+    let steps = ["publish", "systemctl restart"]
+    #expect(host.operations.filter(steps.contains) == steps)
   }
 
   @Test func aHostWithoutTheseSourcesGetsAdviceAndNoWarning() throws {

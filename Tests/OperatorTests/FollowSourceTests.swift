@@ -302,6 +302,10 @@ import Testing
     #expect(host.hasPrinted("two pairs with one type of key"))
     #expect(try statuses() == [.ok, .fail])
 
+    try overwrite(other, with: pair(with: .lostName))
+    #expect(try starts(with: second) && host.hasPrinted("lacks IP") && !host.hasPrinted("--force"))
+
+    try overwrite(other, with: third)
     try overwrite(with: rsa[1])
     #expect(try starts(with: rsa[1]) && isLive(third, slot: 1))
   }

@@ -79,9 +79,7 @@ struct InstallCertificate {
       superseding: sources.first { $0.copies == slot.paths },
       in: transaction,
       refusesUnreadable: protectsService && !isSlotAssumed)
-    if let invocation, !host.refusals.lines.isEmpty {
-      try? SourceSurvey(of: invocation, on: host).publishRefusals(adds: false)
-    }
+    host.endRefusals(of: invocation)
     switch check.reloadAction {
     case .install where slot.isChainCredential || slot.isKeyCredential:
       host.say(

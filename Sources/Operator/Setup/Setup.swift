@@ -98,7 +98,10 @@ final class Setup {
     guard plan.startsProcess else { return }
     host.say("trying the new settings as the service: up to 5 s")
     let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
-    guard result.exitCode != .success else { return }
+    // The next process must not report what these files have corrected.
+    guard result.exitCode != .success else {
+      return host.endRefusals(of: try? Invocation(estimatedOn: host))
+    }
     var message = "the service would not work: \(result.errorLines.joined(separator: "; "))"
     if let file = plan.clientFiles.firstUnreadable(on: host) { message = file.refusal(message) }
     throw CommandError(exitCode: result.exitCode, message: message)

@@ -66,8 +66,11 @@ extension SourceRefusal {
     )
   }
 
-  /// - Parameter decision: any but to install.
-  init(_ source: Source, _ decision: PairDecision) {
+  /// - Parameters:
+  ///   - decision: any but to install.
+  ///   - canForce: whether the install command would replace this source's copy.
+  init(_ source: Source, _ decision: PairDecision, canForce: Bool) {
+    let objections = decision.objections.map(\.description).joined(separator: "; ")
     let force =
       "`vault-redirector-install-certificate --force \(Self.words(of: source)) && "
       + "systemctl restart vault-redirector`"
@@ -76,6 +79,8 @@ extension SourceRefusal {
       self.init(
         source: source, cause: "it is not valid before \(WallClock.text(start))",
         remedy: "wait, since it is installed once it is valid; or correct this host's clock")
+    case _ where !canForce:
+      self.init(source, unusable: "it has another type of key than its copy, and \(objections)")
     case .skip:
       self.init(
         source: source,
@@ -85,7 +90,7 @@ extension SourceRefusal {
       )
     case .refuse, .install:
       self.init(
-        source, decision.objections.map(\.description).joined(separator: "; "),
+        source, objections,
         action: "correct the source; or, to serve it as it is: \(force)")
     }
   }

@@ -57,3 +57,11 @@ struct SourceSurvey {
     }
   }
 }
+
+extension Host {
+  /// Removes the refusals that no longer hold, as far as possible.
+  func endRefusals(of invocation: @autoclosure () -> Invocation?) {
+    guard !refusals.lines.isEmpty, let invocation = invocation() else { return }
+    try? SourceSurvey(of: invocation, on: self).publishRefusals(adds: false)
+  }
+}

@@ -85,7 +85,13 @@ struct SourceJudge {
         let isLiveFromSource = records.wasCopied(live.compactMap(\.self), to: source.copies)
         let decision = PairDecision(
           replacement, by: .following(isLiveFromSource: isLiveFromSource), at: now)
-        return decision.action == .install ? nil : SourceRefusal(source, decision)
+        if decision.action == .install { return nil }
+        // Among several pairs, the command goes by the type of key, and would replace another.
+        let keyType = CertificateFacts.ofLeaf(in: files[0].bytes)?.keyType
+        let canForce =
+          settings.values(of: .certPath).count == 1
+          || keyType == host.keyType(ofChainAt: source.copies[0])
+        return SourceRefusal(source, decision, canForce: canForce)
       }
     } catch {
       return SourceRefusal(source, unusable: error.withRemedy)

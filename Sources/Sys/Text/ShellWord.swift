@@ -6,8 +6,8 @@ package func isPlainWord(_ text: String) -> Bool {
   }
 }
 
-/// `text` as one word of a shell command.
+/// `text` as one word of a shell command. It adds no backslash, which `systemctl status` would drop.
 package func shellWord(_ text: String) -> String {
   if !text.isEmpty, isPlainWord(text) { return text }
-  return "'" + text.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
+  return "'" + text.unicodeScalars.map { $0 == "'" ? #"'"'"'"# : String($0) }.joined() + "'"
 }

@@ -97,7 +97,7 @@ final class FakeHost: Host {
   /// These are about the last command.
   private(set) var steps = 0
   private(set) var systemctlCalls: [String] = []
-  /// Each `systemctl VERB`, `rename TO`, `fsync PATH` and `syncfs PATH`.
+  /// Each `systemctl VERB`, `rename TO`, `fsync PATH`, `syncfs PATH` and `publish`.
   private(set) var operations: [String] = []
   /// The contents of the files that a copy of the unit has tried, by path.
   private(set) var triedFiles: [String: String] = [:]
@@ -292,6 +292,7 @@ final class FakeHost: Host {
   func publish(_ refusals: Refusals) throws(CommandError) {
     guard canPublish else { throw Self.failure("Read-only file system") }
     self.refusals = refusals
+    operations.append("publish")
   }
 
   func hiddenDirectory(above path: String) -> String? {
