@@ -8,6 +8,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
   case lastKnownNode
   /// With Consul and probes: the target is still active, although Consul has lost it.
   case activeNodeDeregistered
+  /// With Consul and probes: the target is still active, although Consul has it in maintenance.
+  case activeNodeInMaintenance
   /// The target's host.
   case unresolvedTarget(String)
 
@@ -20,6 +22,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
     case .lastKnownNode: "the leader is the only known node, so nothing could name its successor"
     case .activeNodeDeregistered:
       "consul no longer lists the active node, and may not list a successor either"
+    case .activeNodeInMaintenance:
+      "the active node is in maintenance in consul, and gets clients for as long as it stays active"
     case .unresolvedTarget(let host): "the target's name \(host) does not resolve on this host"
     }
   }
@@ -35,6 +39,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
         + "CONSUL_HTTP_TOKEN_FILE; only if Consul has no ACLs, or a management token does not see the "
         + "node either, Vault needs a complete service_registration block: follow \"Add a registration "
         + "block\" in discovery.md"
+    case .activeNodeInMaintenance:
+      "to move the clients, step that node down; or end the maintenance"
     case .unresolvedTarget: "check that clients can resolve it"
     }
   }

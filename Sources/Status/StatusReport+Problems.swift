@@ -101,10 +101,13 @@ extension StatusReport {
           text: (age ?? "No valid response from \(source)") + cause)
       ]
     case .current where snapshot.node == nil:
+      let outcome = snapshot.fallback.map {
+        "go to the last one, \(label($0.name)), which may be active beyond a partition"
+      }
       return [
         Problem(
           severity: readiness.isInGrace ? .warning : .alarm,
-          text: "No active node: requests are held, then get 503\(cause)")
+          text: "No active node: requests are held, then \(outcome ?? "get 503")\(cause)")
       ]
     case .current:
       return status.lastError.map { [.warning($0)] } ?? []

@@ -48,6 +48,7 @@ package enum Event: String, CaseIterable, Sendable {
   // Discovery
   case activeNodeChanged = "active_node_changed"
   case activeNodeSuspect = "active_node_suspect"
+  case activeNodeInMaintenance = "active_node_in_maintenance"
   case activeNodeDeregistered = "active_node_deregistered"
   case pauseStarted = "pause_started"
   case pauseExpired = "pause_expired"

@@ -174,17 +174,63 @@ struct ClusterAffinityTests {
   }
 
   @Test(
-    "A new lone node is followed at once at an old address, and elsewhere after 30 s",
-    arguments: ["b", "x"], modes)
+    "One node never replaces a cluster of several, not even at its address", arguments: ["b", "x"],
+    modes)
   func loneNode(host: String, mode: FakeCluster.Mode) throws {
     let cluster = try cluster(mode)
     cluster.nodes["x"] = nil
     cluster.run()
-    cluster.nodes = [host: .active(host, cluster: "new")]
+    let ours = cluster.nodes
+    cluster.nodes = ["a": .sealed, "b": .sealed, "c": .sealed]
+    cluster.nodes[host] = .active(host, cluster: "new")
+    cluster.slowDown()
+    cluster.run(for: .seconds(45))
+    #expect(cluster.target == nil)
+    #expect(cluster.fixture.status.lastError?.contains("--cluster-id") == true)
+    cluster.nodes.merge(ours.filter { $0.key != host }) { $1 }
+    cluster.run()
+    #expect(cluster.targets == ["a"] && cluster.target == "a")
+  }
+
+  @Test("One node is no successor of a cluster of several that still serves")
+  func loneSuccessor() throws {
+    let cluster = try FakeCluster(["nodes"])
+    let old = ["10.0.1.1", "10.0.1.2"]
+    cluster.elect(old[0], among: old)
+    cluster.nodes["10.0.2.1"] = .active("10.0.2.1", cluster: "new")
+    cluster.fixture.names["nodes"] = old
+    cluster.run()
+    cluster.fixture.names["nodes"] = ["10.0.2.1"]
+    cluster.slowDown()
+    cluster.run(for: .seconds(90))
+    #expect(cluster.targets == [old[0]])
+  }
+
+  @Test("A lone node that only a seed leads to is followed after 30 s")
+  func loneNodeBehindASeed() throws {
+    let cluster = try FakeCluster(["balancer"], areSeeds: true)
+    cluster.nodes = ["balancer": .standby(of: "a"), "a": .active("a")]
+    cluster.run()
+    cluster.nodes = ["balancer": .active("x", cluster: "new"), "x": .active("x", cluster: "new")]
     cluster.run(for: .seconds(29))
-    #expect(cluster.target == (host == "b" ? "b" : nil))
-    cluster.run(for: .seconds(2))
-    #expect(cluster.target == host)
+    #expect(cluster.target == nil)
+    cluster.run(for: .seconds(4))
+    #expect(cluster.target == "x")
+  }
+
+  @Test("A dev server whose seed is another name of it is followed at once after its restart")
+  func devServerUnderTwoNames() throws {
+    let cluster = try FakeCluster(["dev"], areSeeds: true)
+    cluster.fixture.names["dev"] = ["10.0.0.1"]
+    for id in ["first", "second", "third"] {
+      cluster.nodes = [:]
+      cluster.run()
+      cluster.nodes = ["10.0.0.1": .active("10.0.0.1", cluster: id)]
+      cluster.run()
+      #expect(cluster.target == "10.0.0.1")
+    }
+    let saved = String(decoding: cluster.fixture.machine.savedState.json, as: UTF8.self)
+    #expect(saved.contains(#""addresses":[]"#) && saved.contains(#""single":true"#))
   }
 
   @Test("DR secondaries do not outvote the primary, and are no second cluster", arguments: modes)

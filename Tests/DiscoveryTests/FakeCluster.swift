@@ -16,6 +16,8 @@ final class FakeCluster {
     var leader = ""
     /// Replaces that address in the response, which then has it only as `leader_cluster_address`.
     var sharedAddress: String?
+    /// With `redact_addresses`, it names no leader.
+    var isRedacted = false
     /// Its `active_time`, in seconds after a full minute.
     var activeSince: Int?
     /// Replaces the responses to paths with this ending.
@@ -61,6 +63,7 @@ final class FakeCluster {
       }
       var body = #"{"ha_enabled":true,"is_self":\#(status == 200),"#
       if let activeSince { body += #""active_time":"2027-01-01T00:00:\#(activeSince)Z","# }
+      let leader = isRedacted ? "" : leader
       if let sharedAddress, !leader.isEmpty {
         body += #""leader_address":"\#(sharedAddress)","leader_cluster_address":"\#(leader)"}"#
       } else {
@@ -117,7 +120,8 @@ final class FakeCluster {
   /// In Consul's catalog, each host keeps the tag that it had at the first query.
   init(
     _ hosts: [String], mode: Mode, pinned: String? = nil, serverName: String? = nil,
-    targets: TargetGuard = TargetGuard(), saved: SavedState = SavedState(options: "")
+    targets: TargetGuard = TargetGuard(), saved: SavedState = SavedState(options: ""),
+    staleLimit: Duration = .seconds(300)
   ) throws {
     var probes = ProbeSettings(security: OutboundSecurity(), clusterID: pinned)
     probes.security.serverName = serverName
@@ -131,7 +135,8 @@ final class FakeCluster {
       case .seed: .seeds(urls, requiresHTTPS: false)
       case .consul: .consul(consul)
       }
-    var configuration = DiscoveryConfiguration(source: source, targets: targets, version: "1")
+    var configuration = DiscoveryConfiguration(
+      source: source, staleLimit: staleLimit, targets: targets, version: "1")
     configuration.saved = saved
     fixture = MachineFixture(configuration)
     registered = hosts
@@ -148,6 +153,8 @@ final class FakeCluster {
       }
     }
   }
+  /// The ID of a critical check, by host.
+  var criticalChecks: [String: String] = [:] { didSet { registered += [] } }
   /// Every host that has been registered. Its place here gives it its address.
   private var known: [String] = []
   private var catalogIndex = 6
@@ -158,7 +165,9 @@ final class FakeCluster {
     let entries = registered.map { host in
       let tag = nodes[host]?.status == 200 ? "active" : "standby"
       let number = (known.firstIndex(of: host) ?? 0) + 1
-      return entry(host, tags: "[\"\(tag)\"]", nodeAddress: "192.0.2.\(number)")
+      let checks = criticalChecks[host].map { #"[{"CheckID":"\#($0)","Status":"critical"}]"# }
+      return entry(
+        host, tags: "[\"\(tag)\"]", nodeAddress: "192.0.2.\(number)", checks: checks ?? "[]")
     }
     return consulResponse(entries.joined(separator: ","), index: "\(catalogIndex)")
   }

@@ -15,11 +15,6 @@ struct LostPathTests {
     return cluster
   }
 
-  private func lose(_ hosts: [String], in cluster: FakeCluster) {
-    for host in hosts { cluster.nodes[host] = .unreachable }
-    cluster.delay = { hosts.contains($0.host) ? .seconds(2) : .zero }
-  }
-
   private func destination(_ cluster: FakeCluster) -> Destination {
     cluster.fixture.cell.destination.load()
   }
@@ -27,7 +22,7 @@ struct LostPathTests {
   @Test(arguments: FakeCluster.Mode.allCases)
   func nobodyIsHeldOnceEveryNodeHasMissedAProbe(mode: FakeCluster.Mode) throws {
     let cluster = try cluster(mode)
-    lose(Self.hosts, in: cluster)
+    cluster.lose(Self.hosts)
     cluster.run(for: .seconds(1))
     #expect(destination(cluster).isSuspect)
     cluster.run(for: .seconds(2))
@@ -37,7 +32,7 @@ struct LostPathTests {
   @Test(arguments: FakeCluster.Mode.allCases)
   func clientsAreHeldFromTheLeadersFirstMissUntilItsSuccessor(mode: FakeCluster.Mode) throws {
     let cluster = try cluster(mode)
-    lose(["a"], in: cluster)
+    cluster.lose(["a"])
     cluster.run(for: .milliseconds(200))
     for _ in 0..<200 {
       #expect(destination(cluster).isSuspect || cluster.target == nil)
@@ -56,7 +51,7 @@ struct LostPathTests {
       "a": .active("a"), "balancer": status == 200 ? .active("a") : .standby(of: "a"),
     ]
     cluster.run()
-    lose(["a", "balancer"], in: cluster)
+    cluster.lose(["a", "balancer"])
     cluster.run(for: .seconds(20))
     #expect(destination(cluster).isSuspect)
   }
@@ -66,7 +61,7 @@ struct LostPathTests {
   func aBlipDropsNoHealthyLeader(mode: FakeCluster.Mode) throws {
     let cluster = try cluster(mode)
     let healthy = cluster.nodes
-    lose(Self.hosts, in: cluster)
+    cluster.lose(Self.hosts)
     cluster.run(for: .seconds(3))
     // The standbys' second probes get through, by a retransmission.
     cluster.nodes = healthy.merging(["a": .unreachable]) { $1 }

@@ -233,7 +233,7 @@ struct LostRegistrationTests {
     #expect(deployment.fixture.node == "a")
   }
 
-  @Test func aNodeThatIsNoLongerActiveIsForgotten() throws {
+  @Test func aNodeThatIsNoLongerActiveIsProbedUntilThereIsATarget() throws {
     let deployment = try warning()
     deployment.nodes["a"] = vaultResponse(429, cluster: "ours")
     try deployment.restart()
@@ -241,8 +241,11 @@ struct LostRegistrationTests {
     deployment.list([Self.standby])
     deployment.run(for: .seconds(1))
     #expect(deployment.targets == [])
-    #expect(deployment.fixture.machine.probedHosts == ["b"])
+    #expect(deployment.fixture.machine.probedHosts == ["a", "b"])
     #expect(deployment.fixture.machine.savedState.target == nil)
+    deployment.nodes["b"] = vaultResponse(200, cluster: "ours")
+    deployment.run(for: .seconds(1))
+    #expect(deployment.fixture.machine.probedHosts == ["b"])
   }
 
   @Test func aListedLeaderIsAwaited() throws {

@@ -118,6 +118,133 @@ private let spare = ["d", "e", "v", "w"]
     #expect(!cluster.requests.contains { $0.path == "/v1/sys/leader" })
   }
 
+  @Test(arguments: modes) func aVoteOfAnEarlierDisputeDoesNotCount(mode: FakeCluster.Mode) throws {
+    let cluster = try site(mode)
+    // The standbys vote for `b`, and then `a` takes over again without a dispute.
+    cluster.elect("b", among: ["b", "c"])
+    cluster.run(for: .milliseconds(1500))
+    cluster.elect("b", among: ours)
+    cluster.run()
+    cluster.elect(nil, among: ours)
+    cluster.run()
+    cluster.elect("a", among: ours)
+    cluster.run()
+    cluster.delay = {
+      ours.contains($0.host) && $0.host != "a" && $0.path == "/v1/sys/leader"
+        ? .milliseconds(300) : .zero
+    }
+    cluster.elect("x", among: copy)
+    cluster.run(for: .seconds(6))
+    #expect(cluster.targets == ["a", "b"] && cluster.target == "a")
+    #expect(cluster.fixture.machine.savedState.disowned == ["https://x:8200"])
+  }
+
+  @Test(arguments: modes) func marksOutlastABlipOfOurNetwork(mode: FakeCluster.Mode) throws {
+    let cluster = try siteWithMarkedCopy(mode)
+    let healthy = cluster.nodes
+    cluster.lose(ours + copy)
+    cluster.run(for: .seconds(5))
+    // Both clusters have elected meanwhile, and the copy's nodes respond first.
+    cluster.nodes = healthy
+    cluster.elect("y", among: copy, notifiesConsul: false)
+    cluster.nodes["a"] = nil
+    cluster.elect(nil, among: ["b", "c"], notifiesConsul: false)
+    cluster.run(for: .seconds(5))
+    cluster.elect("b", among: ["b", "c"])
+    cluster.run()
+    #expect(cluster.targets == ["a", "b"] && cluster.target == "b")
+  }
+
+  @Test(arguments: modes) func marksOutlastOurLastFamiliarNode(mode: FakeCluster.Mode) throws {
+    let cluster = try siteWithMarkedCopy(mode)
+    cluster.stop(["b", "c"])
+    cluster.elect("a", among: ["a", "d", "e"])
+    cluster.elect("y", among: copy)
+    cluster.run(for: .seconds(2))
+    cluster.nodes["a"] = nil
+    cluster.elect(nil, among: ["d", "e"], notifiesConsul: false)
+    cluster.elect("z", among: copy, notifiesConsul: false)
+    cluster.run(for: .seconds(5))
+    cluster.elect("d", among: ["d", "e"])
+    cluster.run()
+    #expect(cluster.targets == ["a", "d"] && cluster.target == "d")
+  }
+
+  enum Silence: CaseIterable {
+    case redacted, closedClusterPort, lateProbe
+  }
+
+  @Test(arguments: modes, Silence.allCases)
+  func anUnfamiliarNodeDoesNotReplaceAnActiveTarget(mode: FakeCluster.Mode, silence: Silence) throws
+  {
+    let cluster = try site(mode)
+    if silence == .closedClusterPort {
+      for host in ["b", "c"] { cluster.nodes[host] = FakeCluster.Node(status: 474) }
+    }
+    if silence == .lateProbe {
+      cluster.delay = { $0.host == "a" ? .milliseconds(1500) : .zero }
+      cluster.run(for: .milliseconds(500))
+    }
+    cluster.elect("x", among: silence == .closedClusterPort ? ["x"] : copy)
+    if silence == .redacted { for host in ours + copy { cluster.nodes[host]?.isRedacted = true } }
+    cluster.run(for: .seconds(1))
+    cluster.delay = { _ in .zero }
+    cluster.run(for: .seconds(6))
+    #expect(cluster.targets == ["a"] && cluster.gaps == 0)
+  }
+
+  enum Challenge: CaseIterable {
+    case noStandby, criticalCheck, deregistered, outvoted
+  }
+
+  @Test(arguments: Challenge.allCases)
+  func anUnfamiliarNodeReplacesATargetThatIsChallenged(challenge: Challenge) throws {
+    let cluster = try site(.consul, hosts: challenge == .noStandby ? ["a"] : ours)
+    if challenge == .criticalCheck { cluster.criticalChecks["a"] = "serfHealth" }
+    if challenge == .deregistered { cluster.registered = ["b", "c"] }
+    cluster.elect("d", among: challenge == .outvoted ? ["b", "c", "d"] : ["d"])
+    if challenge != .outvoted {
+      for host in ours + ["d"] { cluster.nodes[host]?.isRedacted = true }
+    }
+    cluster.run()
+    #expect(cluster.target == "d")
+  }
+
+  /// The cut-off standby still names the deposed leader.
+  @Test(arguments: modes) func aStandbyWithoutALeaderMakesNoTie(mode: FakeCluster.Mode) throws {
+    let cluster = try site(mode, hosts: ours + ["d"])
+    cluster.nodes["b"]?.status = 474
+    cluster.elect("c", among: ["c", "d"])
+    cluster.run()
+    #expect(cluster.target == "c" && cluster.gaps == 0)
+  }
+
+  // MARK: A leader that gives no vote
+
+  private static let noVote = (
+    path: "/v1/sys/leader",
+    result: OutboundResult.failure(OutboundFailure(kind: .timedOut, reason: "timed out"))
+  )
+
+  @Test(arguments: FakeCluster.Mode.allCases)
+  func aDeposedLeaderWithoutAVoteLosesToAMajority(mode: FakeCluster.Mode) throws {
+    let cluster = try site(mode)
+    cluster.nodes["a"]?.override = Self.noVote
+    cluster.elect("b", among: ["b", "c"], notifiesConsul: false)
+    cluster.run(for: .seconds(4))
+    #expect(cluster.target == "b")
+  }
+
+  @Test(arguments: modes) func aLargerCopyDoesNotOutvoteALeaderWithoutAVote(mode: FakeCluster.Mode)
+    throws
+  {
+    let cluster = try site(mode)
+    cluster.nodes["a"]?.override = Self.noVote
+    cluster.elect("x", among: copy + ["v", "w"])
+    cluster.run(for: .seconds(6))
+    #expect(cluster.targets == ["a"] && cluster.gaps == 0)
+  }
+
   // MARK: No state needs an operator
 
   @Test(arguments: [(FakeCluster.Mode.consul, true), (.consul, false), (.direct, true)])
@@ -240,27 +367,5 @@ private let spare = ["d", "e", "v", "w"]
       cluster.run()
     }
     #expect(cluster.gaps == 0)
-  }
-}
-
-extension FakeCluster {
-  /// Starts these hosts, or has them follow this leader, which is later than every earlier one.
-  fileprivate func elect(
-    _ leader: String?, among hosts: [String], sharedAddress: String? = nil,
-    notifiesConsul: Bool = true
-  ) {
-    let latest = nodes.values.compactMap(\.activeSince).max() ?? 9
-    for host in hosts {
-      var node: Node = host == leader ? .active(host) : .standby(of: leader)
-      node.sharedAddress = sharedAddress
-      if host == leader { node.activeSince = nodes[host]?.activeSince ?? latest + 1 }
-      nodes[host] = node
-    }
-    if notifiesConsul { registered += hosts.filter { !registered.contains($0) } }
-  }
-
-  fileprivate func stop(_ hosts: [String]) {
-    for host in hosts { nodes[host] = nil }
-    registered.removeAll(where: hosts.contains)
   }
 }

@@ -97,19 +97,6 @@ struct VerificationTests {
     #expect(fixture.node == nil)
   }
 
-  @Test(
-    "A node in maintenance is given up, even if it returns 200",
-    arguments: ["_node_maintenance", "_service_maintenance:vault:a"])
-  func maintenance(check: String) throws {
-    let fixture = try fixture()
-    try fixture.consul(consulResponse(entry("a") + "," + standby("b")))
-    fixture.probes(["a": 200, "b": 429])
-    let checks = #"[{"CheckID":"\#(check)","Status":"critical"}]"#
-    try fixture.consul(consulResponse(entry("a", checks: checks) + "," + standby("b")))
-    #expect(fixture.node == nil)
-    #expect(fixture.status.nodes.first?.reason?.contains(check) == true)
-  }
-
   @Test("If the new active node is not allowed, the old one stays while it returns 200")
   func notAllowed() throws {
     let fixture = try MachineFixture.consul(

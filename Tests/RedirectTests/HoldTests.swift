@@ -35,6 +35,25 @@ struct HoldTests {
     #expect(fixture.send(.init(mayHold: true)).outcome.status == 307)
   }
 
+  @Test func theFallbackGetsOnlyRequestsThatWouldGet503() throws {
+    let health = Fixture.Request(target: "/vault-redirector-health")
+    let before = fixture.send(health).text
+    fixture.cell.setFallback(try node("a"))
+    #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
+    #expect(fixture.responder.holdTime(waited: .zero) == .seconds(10))
+    #expect(fixture.send(.init(mayHold: false)).text.contains("Location: https://a:8200/"))
+    #expect(
+      fixture.send(.init(fields: "User-Agent: vault-redirector/1.2.3\r\n")).outcome.status == 508)
+    #expect(fixture.send(health).text == before)
+    #expect(fixture.cell.routes.destination.node == nil)
+
+    #expect(fixture.cell.overrideState(.silent))
+    #expect(fixture.send(.init(mayHold: false)).outcome.status == 503)
+    #expect(fixture.cell.overrideState(nil))
+    fixture.cell.setFallback(nil)
+    #expect(fixture.send(.init(mayHold: false)).outcome.status == 503)
+  }
+
   @Test func aHoldLastsUntilTheElectionShouldBeOver() throws {
     #expect(fixture.send(.init(mayHold: true)).outcome == .hold)
     #expect(fixture.responder.holdTime(waited: .zero) == .seconds(10))

@@ -21,7 +21,8 @@ struct StatusReportTests {
     hasFailedReload: Bool = false, tlsWarnings: [TLSWarning] = [], loops: UInt64 = 0,
     droppedLogLines: UInt64 = 0, shed: UInt64 = 0, unreachableFor: Int64? = nil,
     confirmed: Int64 = 0,
-    isVerified: Bool = true, otherClusters: [String] = []
+    isVerified: Bool = true, otherClusters: [String] = [], hasFallback: Bool = false,
+    refusedSources: [String] = []
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
     let now = moment(seconds)
@@ -29,6 +30,7 @@ struct StatusReportTests {
       status: DiscoveryStatus(source: .consul), time: TimeSource { [start] in start })
     cell.publish(ActiveNode(target: target, name: active ?? "vault-a"))
     if active == nil { cell.publish(nil) }
+    if hasFallback { cell.setFallback(ActiveNode(target: target, name: "vault-a")) }
     var status = DiscoveryStatus(source: .consul, state: .current, isVerified: isVerified)
     status.warnings = otherClusters.isEmpty ? [] : [.otherClusters(otherClusters)]
     status.lastSuccess = moment(seconds - (unreachableFor ?? 0))
@@ -42,6 +44,7 @@ struct StatusReportTests {
       version: "1.2.3", sourceURL: "", consulHostPort: nil, healthGrace: grace,
       healthStale: .seconds(30))
     var process = ProcessHealth(since: start.monotonic)
+    process.refusedSources = refusedSources
     var traffic = Traffic()
     traffic.loops = loops
     traffic.shed = shed
@@ -216,6 +219,18 @@ struct StatusReportTests {
     let first = try #require(report.problems.first)
     for part in ["CN=a", "1F", "no list"] { #expect(first.text.contains(part)) }
     #expect(report.problems.allSatisfy { $0.text.utf8.count < 512 })
+  }
+
+  @Test("With a fallback, the lack of an active node stays an alarm, and promises no 503")
+  func fallback() throws {
+    let problem = try #require(report(active: nil, hasFallback: true).problems.first)
+    #expect(problem.severity == .alarm && problem.text.contains("go to the last one, vault-a"))
+    #expect(!problem.text.contains("503"))
+  }
+
+  @Test("A refused source is a warning")
+  func refusedSource() throws {
+    #expect(try report(refusedSources: ["a line"]).problems == [.warning("a line")])
   }
 
   @Test("A failed TLS reload, redirect loops and dropped log lines are warnings")

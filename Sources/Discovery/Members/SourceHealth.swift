@@ -25,9 +25,10 @@ struct SourceHealth {
 
   /// When what is known becomes too old to use. The time also runs while the source seems to
   /// respond, since a hanging query is noticed late.
-  var staleAt: MonotonicTime? {
-    guard staleLimit > .zero, let lastKnown else { return nil }
-    return lastKnown.monotonic + staleLimit
+  var staleAt: MonotonicTime? { lastKnown.flatMap(staleTime(after:)) }
+
+  func staleTime(after confirmation: Moment) -> MonotonicTime? {
+    staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
   /// The same, while there is something to expire.

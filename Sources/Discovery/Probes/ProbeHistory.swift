@@ -23,6 +23,8 @@ struct ProbeHistory: Equatable {
   let suspicion: Suspicion
   /// With seeds: nothing else responds that could name a successor of this node.
   let isLastKnownNode: Bool
+  /// See `ClusterPath.mayBeSplit`.
+  let mayBeBeyondPartition: Bool
 
   /// Whether all that serves at its address has been probed since `time`.
   func isProbed(since time: MonotonicTime) -> Bool {
