@@ -13,6 +13,7 @@ import subprocess
 import pytest
 
 from harness import handbook
+from harness.alarms import run_tick, timer_state
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
 from harness.environment import FOR_DOWNLOADS
@@ -440,6 +441,9 @@ def test_the_handbook_s_commands_install_the_tarball(system, repacked, certifica
     start(system, certificates, HOOK.replace("/usr/", "/usr/local/"))
     assert fetch(system, certificates.client_context())[0].status == 307
     assert "active_node" in system.run("vault-redirector-diagnose", check=False)
+    assert timer_state(system) == "active"
+    run_tick(system)
+    system.systemctl("reload")
     wait_until("the state file", lambda: has_state(system))
 
 
