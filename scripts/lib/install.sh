@@ -466,6 +466,7 @@ need_tiers() {
       packaging)
         install_hashicorp
         need_program haproxy
+        need_program pebble
         need_ansible
         need_seed
         install_conda kubernetes kubernetes-server kubernetes-client etcd

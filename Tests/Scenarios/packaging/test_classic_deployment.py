@@ -11,8 +11,20 @@ import subprocess
 import pytest
 
 from harness import handbook, real, releases
+from harness.alarms import assert_no_alarm, failed_units
 from harness.background import repeating
-from harness.classic import DEPLOYMENT, README_ELB, Clients, Elb, Issuer, running_cluster, wait
+from harness.classic import (
+    DEPLOYMENT,
+    ELB_ADDRESS,
+    ELB_NAME,
+    README_ELB,
+    Clients,
+    Elb,
+    Issuer,
+    running_cluster,
+    wait,
+)
+from harness.pebble import Pebble
 from harness.systemd import UNIT, fill_apt_cache, obstacle
 
 pytestmark = pytest.mark.packaging
@@ -30,6 +42,11 @@ CHECK_HOST, CHECK_HEALTH_PORT = handbook.commands("migration", "Switch")
 REMOVE_NEW, START_OLD = handbook.blocks("migration", "Roll back")
 RESTART = "systemctl restart vault-redirector"
 GUIDE_ROTATION = handbook.blocks("operations", "Rotate a certificate")[0]
+ROTATION_BY_HAND = handbook.blocks("renewals", "Install a pair by hand")[0]
+
+CERTBOT = "REQUESTS_CA_BUNDLE=/root/acme-ca.pem certbot --non-interactive"
+LINEAGE = f"/etc/letsencrypt/live/{ELB_NAME}"
+HOOK = "/usr/lib/vault-redirector/install-certificate"
 
 # The old unit and its environment file have the names of ours, which is the harder case.
 ENVIRONMENT_FILE = "/etc/default/vault-redirector"
@@ -48,8 +65,8 @@ WantedBy=multi-user.target
 
 @pytest.fixture
 def layer(tmp_path):
-    """Vault, Consul and 0.2.0, which the hosts share. Python is in apt's cache."""
-    fill_apt_cache(SYSTEM, "--no-install-recommends python3")
+    """Vault, Consul and 0.2.0, which the hosts share. Python and certbot are in apt's cache."""
+    fill_apt_cache(SYSTEM, "--no-install-recommends python3 certbot")
     layer = tmp_path / "layer"
     shutil.copytree(handbook.REPOSITORY / ".tools/seed", layer / "opt/seed")
     (layer / "usr/bin").mkdir(parents=True)
@@ -181,7 +198,8 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
         assert "ADVICE  hold: " in output  # This site's storage is Consul.
 
     clients = Clients(new_site)
-    rotations = [("second", RESTART), ("third", README_ROTATION), ("fourth", RESTART)]
+    rotations = [
+        ("second", README_ROTATION), ("third", ROTATION_BY_HAND), ("fourth", README_ROTATION)]
     with Elb(tmp_path) as elb:
         elb.check_by("http")
         with repeating(clients.call, clients.call, pause=0.1):
@@ -191,7 +209,59 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
                 for host in hosts:
                     has_drained = rotate(host, commands, renewed)
                     assert not has_drained, host.system.journal()
+                    assert_no_alarm(host.system)
                     wait_until_both_serve(elb, clients)
+    print(f"{len(clients.failures)} of {clients.calls} calls failed")
+    assert clients.failures == []
+
+
+def served_serial(host, certificates):
+    with host.connect(certificates) as connection:
+        return int(connection.socket.getpeercert()["serialNumber"], 16)
+
+
+def renew_with_certbot(host, options):
+    """Returns the new serial number."""
+    host.shell(f"{CERTBOT} renew --force-renewal --no-random-sleep-on-renew {options}")
+    line = host.shell(f"openssl x509 -noout -serial -in {LINEAGE}/cert.pem")
+    return int(line.removeprefix("serial="), 16)
+
+
+def test_certbot_s_renewals_are_served_without_and_with_the_hook(new_site, tmp_path):
+    hosts, certificates = new_site.nodes, new_site.certificates
+    setup = README_SETUP.replace("chain.pem", f"{LINEAGE}/fullchain.pem")
+    setup = setup.replace("key.pem", f"{LINEAGE}/privkey.pem")
+
+    def renew_on_all_hosts(options):
+        before = [served_serial(host, certificates) for host in hosts]
+        renewed = [renew_with_certbot(host, options) for host in hosts]
+        assert set(renewed).isdisjoint(before)
+        wait("the new serials", lambda: renewed == [
+            served_serial(host, certificates) for host in hosts])
+        wait_until_both_serve(elb, clients)
+        for host in hosts:
+            assert_no_alarm(host.system)
+        assert [served_serial(host, certificates) for host in hosts] == renewed
+
+    with Pebble(tmp_path / "pebble", ELB_ADDRESS) as pebble, Elb(tmp_path) as elb:
+        # Only the clients get this root: the hosts already have their ca.pem.
+        certificates.ca.write_text(certificates.ca.read_text() + pebble.root)
+        for host in hosts:
+            install_package(host)
+            host.system.put(pebble.server_ca, "/root/acme-ca.pem")
+            host.shell(f"""
+                apt-get install --yes --no-install-recommends certbot
+                {CERTBOT} certonly --server {pebble.url} --standalone --domain {ELB_NAME} \
+                  --agree-tos --register-unsafely-without-email""")
+            host.shell(setup)
+        processes = [host.invocation() for host in hosts]
+        clients = Clients(new_site)
+        elb.check_by("http")
+        with repeating(clients.call, clients.call, pause=0.1):
+            wait_until_both_serve(elb, clients)
+            renew_on_all_hosts("")
+            renew_on_all_hosts(f"--deploy-hook {HOOK}")
+    assert [host.invocation() for host in hosts] == processes
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
 
@@ -214,13 +284,17 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
         host.shell(roll_back)
         host.shell(README_SETUP)
 
-    def on_each_host(change, expected_version):
+    def on_each_host(change, is_new):
+        expected_version = program_version if is_new else releases.PREVIOUS
         for host in hosts:
             before = stored_state(host)
             change(host)
             assert version(host, served) == expected_version
             assert_serves(host, served)
             assert succeeds(host, "vault-redirector-diagnose")
+            if is_new:
+                assert_no_alarm(host.system)
+            assert failed_units(host.system) == []
             assert stored_state(host) == before
             wait_until_both_serve(elb, clients)
 
@@ -233,13 +307,13 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
         elb.check_by("http")
         with repeating(clients.call, clients.call, pause=0.1):
             wait_until_both_serve(elb, clients)
-            on_each_host(upgrade, program_version)
-            on_each_host(lambda host: host.shell(README_SETUP), program_version)
+            on_each_host(upgrade, is_new=True)
+            on_each_host(lambda host: host.shell(README_SETUP), is_new=True)
             served = issuer.issue("renewed")
             for host in hosts:
                 rotate(host, RESTART, served)
                 wait_until_both_serve(elb, clients)
-            on_each_host(lambda host: host.shell(roll_back), releases.PREVIOUS)
+            on_each_host(lambda host: host.shell(roll_back), is_new=False)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
 
@@ -263,6 +337,7 @@ def test_the_old_renewal_job_works_after_the_migration(old_site, issuer, tmp_pat
             for host in old_site.nodes:
                 has_drained = rotate(host, f"{job}; {RESTART}", renewed)
                 assert not has_drained, host.system.journal()
+                assert_no_alarm(host.system)
                 wait_until_both_serve(elb, clients)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
