@@ -10,6 +10,7 @@ import sys
 import pytest
 
 from harness import handbook, releases
+from harness.alarms import assert_no_alarm, failed_units
 from harness.authority import Authority
 from harness.certs import Certificates
 from harness.environment import FOR_DOWNLOADS
@@ -82,21 +83,26 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         host.run("grep", "CLUSTER_ID=blue", "/etc/default/vault-redirector")
         process = host.show("MainPID")
         assert changes() == changes("--check") == 0
+        assert_no_alarm(host, has_one_node=True)
 
         original = (tmp_path / "site.yml").read_text()
         (tmp_path / "site.yml").write_text(original.replace("--balancer nlb", "--balancer haproxy"))
         assert changes("--check") == 1
         (tmp_path / "site.yml").write_text(original)
 
-        pair = Authority(tmp_path / "next").issue()
+        names = "DNS:localhost,IP:127.0.0.1,IP:::1,DNS:vault-nodes.example.com"
+        pair = Authority(tmp_path / "next").issue(extensions=f"subjectAltName={names}\n")
         host.put(pair.certificate, "/root/next.pem")
         host.put(pair.key, "/root/next.key")
         host.run(
             "vault-redirector-install-certificate", "--force", "/root/next.pem", "/root/next.key")
+        assert_no_alarm(host, has_one_node=True)
         assert changes() == 0
+        assert_no_alarm(host, has_one_node=True)
         assert host.show("MainPID") == process
 
         shutil.copy(os.environ["REDIRECTOR_OLD_PACKAGE"], tmp_path / "files/vault-redirector.deb")
         # The file and the package change, and the older set-up removes the source's paths.
         assert changes() == 3
         assert host.run("vault-redirector", "--version").split()[1] == releases.PREVIOUS
+        assert failed_units(host) == []

@@ -20,6 +20,7 @@ import threading
 import pytest
 
 from harness import handbook, proxy
+from harness.alarms import assert_no_alarm
 from harness.authority import Authority
 from harness.aws import CREDENTIALS, NODE, REGION, S3, SECRETS_MANAGER, Moto, Tofu, aws_tools
 from harness.consul import StandInConsul, entry
@@ -315,6 +316,7 @@ def test_diagnose_works(booted):
     status = {each["check"]: each["status"] for each in report["checks"]}
     assert status["certificate"] == status["active_node"] == "ok", report
     booted.assert_redirects()
+    assert_no_alarm(booted.system, has_one_node=True)
 
 
 def test_restart_rotates_to_a_pasted_secret(instance, tmp_path):
@@ -327,6 +329,7 @@ def test_restart_rotates_to_a_pasted_secret(instance, tmp_path):
     assert "secret installed" in instance.restart()
     instance.assert_redirects(authority.certificate)
     assert pair.key.read_text().splitlines()[1] not in instance.type("journalctl")
+    assert_no_alarm(instance.system, has_one_node=True)
 
 
 @pytest.mark.parametrize("fault", ["other key", "json", "expired", "early", "refused", "silent"])
@@ -364,6 +367,7 @@ def test_user_data_can_run_again(booted):
     assert booted.system.show("MainPID") == before
     booted.assert_redirects()
     assert booted.get(8082, "/v1/sys/health").status == 200
+    assert_no_alarm(booted.system, has_one_node=True)
 
 
 @pytest.mark.parametrize("mistake", ["another cluster", "misspelt"])

@@ -28,6 +28,7 @@ import urllib.parse
 import pytest
 
 from harness import handbook, openbao, real
+from harness.alarms import assert_no_alarm, failed_units, refusals, run_tick
 from harness.certs import Certificates
 from harness.classic import DEPLOYMENT
 from harness.http import Connection
@@ -641,6 +642,8 @@ def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
         for package in ("old.deb", "package.deb"):
             host.shell(f"dpkg --force-confold --install {package}")
             load.wait_for_recovery()
+            assert failed_units(host.system) == []
+        assert_no_alarm(host.system)
     assert load.failures == []
 
 
@@ -682,7 +685,13 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
                 systemctl kill -s HUP {site.variant.unit}""")
 
         def step(host, block):
-            return host.shell(f"cd ca-change\n{block.replace('SETUP_DIRECTORY', '/root')}").strip()
+            output = host.shell(f"cd ca-change\n{block.replace('SETUP_DIRECTORY', '/root')}")
+            # The timer may come after any step, and must neither undo nor refuse it.
+            trusted = host.shell("cat /etc/vault-redirector/ca.pem")
+            run_tick(host.system)
+            assert host.shell("cat /etc/vault-redirector/ca.pem") == trusted
+            assert refusals(host.system) is None
+            return output.strip()
 
         # The page asks for a new directory with this one file. Vault's PKI writes no final newline.
         for host in site.hosts:
@@ -713,6 +722,7 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
             trusted = host.shell("cat /etc/vault-redirector/ca.pem")
             assert new.ca.read_text().strip() in trusted
             assert old.ca.read_text().strip() not in trusted
+            assert_no_alarm(host.system)
         load.wait_for_recovery()
 
     # The test's own clients trust both from now on.
