@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 
-from harness import libraries, openbao, real
+from harness import handbook, libraries, openbao, real
 from harness.certs import REPOSITORY
 from harness.polling import wait_until
 
@@ -114,6 +114,29 @@ def test_a_client_that_trusts_only_the_root_connects(
 
     assert_no_warning(binary, chain, key)
     libraries.connect_with_curl(serving("-c", chain, "-k", key, tls=False).port, root, NAME)
+
+
+@pytest.mark.vault
+@pytest.mark.parametrize("server", ["vault", "openbao"])
+def test_the_agent_issues_once_the_ec_parameters_are_removed(server, certificates, tmp_path):
+    [command] = handbook.commands("operations", "Renew automatically")
+    assert all(command in each.read_text() for each in TEMPLATES.glob("agent-template*.hcl"))
+    chain, key = tmp_path / "chain.pem", tmp_path / "key.pem"
+    subprocess.run(["openssl", "ecparam", "-genkey", "-name", "P-256", "-out", key], check=True)
+    key.chmod(0o640)
+    assert "EC PARAMETERS" in key.read_text()
+
+    subprocess.run(command.replace("/etc/vault-redirector", str(tmp_path)), shell=True, check=True)
+    assert key.read_text().startswith("-----BEGIN EC PRIVATE KEY-----")
+    assert key.stat().st_mode & 0o777 == 0o640
+
+    program = real.program("vault") if server == "vault" else openbao.binary()
+    settings = "disable_mlock = true" if server == "vault" else ""
+    with openbao.Cluster(tmp_path, certificates, 1, program, settings) as cluster:
+        node = cluster.serve()
+        make_three_tiers(functools.partial(post, cluster, node))
+        with running_agent(program, cluster, node, certificates, tmp_path):
+            wait_until("a certificate", lambda: chain.exists() and "CERTIFICATE" in key.read_text())
 
 
 @pytest.fixture

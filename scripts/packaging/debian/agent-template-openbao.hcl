@@ -1,6 +1,9 @@
 # For the configuration of an OpenBao agent that runs as root: it gets a certificate from
 # the secrets engine `pki`, and later a new one. Adapt the role and the name. A running
 # vault-redirector loads new files without a restart.
+#
+# First remove any EC PARAMETERS block, as from `openssl ecparam -genkey`, or the agent never issues:
+#   sed -i '/BEGIN EC PARAMETERS/,/END EC PARAMETERS/d' /etc/vault-redirector/key.pem
 
 # OpenBao 2.7.2 ignores this setting, and renews late; see "Renew automatically" in operations.md. An
 # agent has only one template_config block: if yours has one, add the setting there.

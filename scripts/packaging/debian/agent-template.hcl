@@ -2,6 +2,9 @@
 # the secrets engine `pki`, and a new one in time. Adapt the role and the name. A running
 # vault-redirector loads new files without a restart. OpenBao's agent needs
 # agent-template-openbao.hcl instead.
+#
+# First remove any EC PARAMETERS block, as from `openssl ecparam -genkey`, or the agent never issues:
+#   sed -i '/BEGIN EC PARAMETERS/,/END EC PARAMETERS/d' /etc/vault-redirector/key.pem
 
 # By default, the agent renews at about 90 % of the lifetime, when the redirector's status is already
 # Critical. An agent has only one template_config block, which applies to all its templates: if yours
