@@ -23,6 +23,8 @@ MONITOR = yaml.safe_load((EXAMPLE / "service-monitor.yaml").read_text())
 DEPLOYMENT, PUBLIC, METRICS, BUDGET = OBJECTS
 POD = DEPLOYMENT["spec"]["template"]
 (CONTAINER,) = POD["spec"]["containers"]
+CLUSTER_ID = "blue"
+FILLED_ARGS = [word + CLUSTER_ID if word == "--cluster-id=" else word for word in CONTAINER["args"]]
 OPTIONS = dict(word.partition("=")[::2] for word in CONTAINER["args"])
 PORTS = {port["name"]: port["containerPort"] for port in CONTAINER["ports"]}
 HELM_VALUES = yaml.safe_load(*handbook.blocks("fleet", "Kubernetes", "yaml"))
@@ -64,6 +66,12 @@ def test_its_parts_fit_together(image):
     assert CONTAINER["image"].endswith(f":{tag}")
 
 
+def test_a_pod_does_not_start_without_a_cluster_id(container):
+    run = container(*CONTAINER["args"], port_from_environment=True, holds=True, listeners=0)
+    assert run.wait() == 78
+    assert "--cluster-id: the value is empty" in run.log.read_text()
+
+
 @pytest.fixture(params=NETWORKS)
 def pods(request, certificates, monkeypatch):
     """Yields our pod's address, and Vault's pods by api_addr. Request it before `container`."""
@@ -84,8 +92,10 @@ def pods(request, certificates, monkeypatch):
 def test_a_pod_follows_a_failover_and_answers_its_probes(pods, container, certificates):
     address, vault = pods
     nodes = vault.values()
+    for node in nodes:
+        node.cluster_id = CLUSTER_ID
     run = container(
-        *CONTAINER["args"], *PASSTHROUGH["args"], port_from_environment=True, holds=True,
+        *FILLED_ARGS, *PASSTHROUGH["args"], port_from_environment=True, holds=True,
         mode=POD["spec"]["volumes"][0]["projected"]["defaultMode"])
     for listener in ("health", "admin", "passthrough"):
         run.wait_for_line(f"listener={listener}")

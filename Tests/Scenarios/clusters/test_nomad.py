@@ -189,7 +189,12 @@ def nomad(cluster, scratch):
         nomad.environment |= {
             "NOMAD_VAR_vault_seed": standby.api, "NOMAD_VAR_binary": str(scratch / "old"),
             "NOMAD_VAR_drain_delay": "5", "NOMAD_VAR_min_healthy_time": "2s"}
-        nomad.shell(run_job)
+        with pytest.raises(subprocess.CalledProcessError):
+            nomad.shell(run_job)
+        assert nomad.get("jobs") == [], "the job ran without a cluster_id"
+        health = cluster.call(cluster.wait_for_active(), "GET", "sys/health")
+        nomad.environment["NOMAD_VAR_cluster_id"] = health.body["cluster_id"]
+        nomad.shell(f"nomad job run {JOB}")
         wait_for_all_targets()
         yield nomad
 

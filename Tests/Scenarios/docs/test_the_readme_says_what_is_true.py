@@ -54,7 +54,7 @@ def test_a_script_is_there_and_can_be_run(command):
 @pytest.mark.parametrize(
     "command",
     [c for c in commands() if c.startswith("vault-redirector ")]
-    + [exec_start(), own_exec_start()])
+    + [exec_start(), own_exec_start().replace("--cluster-id=", "--cluster-id=blue")])
 def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     certs = tmp_path / "certs"
     certs.mkdir()
@@ -68,6 +68,12 @@ def test_a_command_line_is_accepted(binary, certificates, tmp_path, command):
     run = subprocess.run(
         [binary, *words, "--check-config"], cwd=tmp_path, capture_output=True, text=True)
     assert run.returncode == 0, run.stdout + run.stderr
+
+
+def test_the_own_unit_needs_a_cluster_id(binary):
+    words = shlex.split(own_exec_start())[1:]
+    run = subprocess.run([binary, *words, "--check-config"], capture_output=True, text=True)
+    assert run.returncode == 78 and "--cluster-id: the value is empty" in run.stdout + run.stderr
 
 
 @pytest.mark.parametrize(

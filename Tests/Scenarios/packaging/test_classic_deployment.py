@@ -142,8 +142,12 @@ def start_with_setup(host):
     print(host.shell(f"{OPTIONS}; {SETUP} --force"))
 
 
-def start_with_own_unit(host):
-    host.write(UNIT_FILE, OWN_UNIT)
+def cluster_id_of(site):
+    return site.call(site.active(), "GET", "sys/health").body["cluster_id"]
+
+
+def start_with_own_unit(host, cluster_id):
+    host.write(UNIT_FILE, OWN_UNIT.replace("--cluster-id=", f"--cluster-id={cluster_id}"))
     host.shell(OWN_START)
 
 
@@ -175,7 +179,8 @@ def wait_until_both_serve(elb, clients):
 
 def switch(site, elb, clients):
     """Moves the first host to set-up, and the second to the unit of own-unit.md."""
-    for host, start in zip(site.nodes, (start_with_setup, start_with_own_unit), strict=True):
+    starts = start_with_setup, lambda host: start_with_own_unit(host, cluster_id_of(site))
+    for host, start in zip(site.nodes, starts, strict=True):
         compare_versions(host, site.active())
         with elb.out_of_rotation(host):
             host.shell("systemctl disable --now vault-redirector")
@@ -190,7 +195,7 @@ def switch(site, elb, clients):
 def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, tmp_path):
     hosts = new_site.nodes
     assert set(hosts[0].listed("vault")) == {"vault-a", "vault-b"}
-    cluster_id = new_site.call(new_site.active(), "GET", "sys/health").body["cluster_id"]
+    cluster_id = cluster_id_of(new_site)
     for host in hosts:
         install_package(host)
         output = host.shell(README_SETUP)

@@ -42,6 +42,8 @@ spec:
             - --key-path=/etc/vault-redirector/tls.key
             # Clients are sent to the leader's api_addr: set that to the pod's DNS name.
             - --vault-seed=https://vault-internal.vault.svc.cluster.local:8200
+            # Fill in the Cluster ID that `vault status` shows. A pod does not start without it.
+            - --cluster-id=
             - --vault-cacert=/etc/vault-redirector/ca.crt
             # Without a host, these listen on both IPv4 and IPv6.
             - --health-listen=:8081

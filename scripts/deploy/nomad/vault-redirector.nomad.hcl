@@ -6,6 +6,12 @@ variable "vault_seed" {
   default     = "https://vault-nodes.example.com:8200"
 }
 
+# Without a default, so that Nomad refuses the job until you give one.
+variable "cluster_id" {
+  description = "The Cluster ID that `vault status` shows. No other cluster gets a client."
+  type        = string
+}
+
 variable "binary" {
   description = "The program's path on every host. Changing it starts a rolling update."
   default     = "/usr/bin/vault-redirector"
@@ -93,6 +99,7 @@ job "vault-redirector" {
         args = [
           "--verbose",
           "--vault-seed=${var.vault_seed}",
+          "--cluster-id=${var.cluster_id}",
           "--state-file=${NOMAD_TASK_DIR}/state.json",
           "--vault-cacert=${NOMAD_SECRETS_DIR}/ca.pem",
           "--cert-path=${NOMAD_SECRETS_DIR}/chain.pem",
