@@ -106,4 +106,4 @@ def test_a_state_file_of_version_1_gives_target_cluster_and_leaders(probing, fak
         option, "--probe-timeout", "0.5", environment={"STATE_DIRECTORY": str(tmp_path)})
     wait_for_target(server, target.origin)
     past.cluster_id, past.leader, past.is_silent = "other", past.origin, False
-    wait_for_node(server, past.origin, reason="served beside the old cluster")
+    wait_for_node(server, past.origin, reason="the last cluster had several")
