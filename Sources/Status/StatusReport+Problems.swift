@@ -85,10 +85,15 @@ extension StatusReport {
     let status = snapshot.status
     let cause = status.lastError.map { ": \($0)" } ?? ""
     let source = status.source == .consul ? "Consul" : "the Vault nodes"
+    let fallback = snapshot.fallback.map {
+      "requests are held, then go to the last one, \(label($0.name)), which may be active beyond a "
+        + "partition"
+    }
+    let causeAndFallback = cause + (fallback.map { ". No active node: \($0)" } ?? "")
     if readiness.isStale, let last = status.lastKnown {
       // Standbys may still respond, so this is not the age of the last response.
       let age = (now.monotonic - last.monotonic).humanReadable
-      return [.alarm("The active node has not been confirmed for \(age)\(cause)")]
+      return [.alarm("The active node has not been confirmed for \(age)\(causeAndFallback)")]
     }
     switch status.state {
     case .starting:
@@ -98,16 +103,13 @@ extension StatusReport {
       return [
         Problem(
           severity: snapshot.node == nil ? .alarm : .warning,
-          text: (age ?? "No valid response from \(source)") + cause)
+          text: (age ?? "No valid response from \(source)") + causeAndFallback)
       ]
     case .current where snapshot.node == nil:
-      let outcome = snapshot.fallback.map {
-        "go to the last one, \(label($0.name)), which may be active beyond a partition"
-      }
       return [
         Problem(
           severity: readiness.isInGrace ? .warning : .alarm,
-          text: "No active node: requests are held, then \(outcome ?? "get 503")\(cause)")
+          text: "No active node: \(fallback ?? "requests are held, then get 503")\(cause)")
       ]
     case .current:
       return status.lastError.map { [.warning($0)] } ?? []

@@ -160,14 +160,14 @@ struct LostTargetTests {
     let cluster = try site(
       mode, hosts: Self.hosts + (loss == .oneOfFourStandbys ? ["d", "e"] : []))
     switch loss {
-    case .leaderAlone, .oneOfFourStandbys, .crashed: break
+    case .leaderAlone, .oneOfFourStandbys: break
+    case .crashed: cluster.nodes["a"] = nil
     case .standbyDiedEarlier: cluster.lose(["b"])
     case .steppedDownFirst: cluster.elect(nil, among: Self.hosts)
     case .anotherClusterFirst: cluster.nodes["a"]?.cluster = "another"
     }
     cluster.run(for: .seconds(6))
     cluster.lose(loss == .leaderAlone ? ["a"] : ["a", "b"])
-    if loss == .crashed { cluster.nodes["a"] = nil }
     cluster.run(for: .seconds(6))
     #expect(cluster.target == nil && cluster.fallback == nil)
   }

@@ -221,9 +221,13 @@ struct StatusReportTests {
     #expect(report.problems.allSatisfy { $0.text.utf8.count < 512 })
   }
 
-  @Test("With a fallback, the lack of an active node stays an alarm, and promises no 503")
-  func fallback() throws {
-    let problem = try #require(report(active: nil, hasFallback: true).problems.first)
+  @Test(
+    "With a fallback, the lack of an active node stays an alarm, and promises no 503",
+    arguments: [nil, 40])
+  func fallback(unreachableFor: Int64?) throws {
+    let status = try report(
+      active: nil, unreachableFor: unreachableFor, confirmed: 40, hasFallback: true)
+    let problem = try #require(status.problems.first)
     #expect(problem.severity == .alarm && problem.text.contains("go to the last one, vault-a"))
     #expect(!problem.text.contains("503"))
   }

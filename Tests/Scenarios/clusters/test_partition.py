@@ -97,8 +97,7 @@ def test_a_cut_off_standby_s_redirector_fails_no_call(site, redirector):
         assert reports[mode]["active_node"] is None, mode
         problems = json.dumps(reports[mode]["problems"])
         assert "get 503" not in problems, mode
-        # This host's Consul has lost its leader, which the status reports instead.
-        assert mode == "consul" or "may be active beyond a partition" in problems, mode
+        assert "may be active beyond a partition" in problems, mode
         stored = site.call(leader, "LIST", f"kv/{mode}").body["data"]["keys"]
         assert sorted(map(int, stored)) == list(range(CALLS))
     wait_until_whole()
