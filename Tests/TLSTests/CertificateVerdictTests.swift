@@ -229,6 +229,38 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(other.objections.contains(.otherAuthority("CN=Root 1")))
   }
 
+  @Test(arguments: [(curve("brainpoolP256r1"), "sha256"), (Authority.p256, "sha224")])
+  func `ends Go's path at an issuing CA that the host trusts`(rootKey: [String], digest: String)
+    throws
+  {
+    let root = try Authority("Odd root", key: rootKey)
+    let issuer = try Authority("Issuing CA", issuer: root, digest: digest)
+    let files = [try issuer.issue("leaf", extensions: names).certificate, issuer.pair.certificate]
+    let both = try Scratch.join(issuer.pair.certificate, root.pair.certificate)
+    #expect(try verdict(files, knowing: both).rejections == [])
+    #expect(try verdict(files, knowing: root.pair.certificate).rejections.count == 1)
+    // Go still parses all that it is sent.
+    let withRoot = try verdict(files + [root.pair.certificate], knowing: both).rejections.map(
+      \.cause)
+    #expect(withRoot == (digest == "sha256" ? [.go(.curve, isLeaf: false)] : []))
+  }
+
+  @Test(
+    arguments: [
+      ("OID=DER:0500", true), ("extendedKeyUsage=serverAuth,OID", true),
+      ("authorityInfoAccess=OID;URI:http://example.com", true), ("certificatePolicies=OID", false),
+    ], [2_147_483_647, 2_147_483_648])
+  func `rejects an arc of 2^31, except in a policy`(use: (line: String, counts: Bool), arc: Int)
+    throws
+  {
+    let line = use.line.replacing("OID", with: "2.25.\(arc).1")
+    let files = try Hierarchy.of(depth: 1).files(changing: 0, extensions: names + line)
+    let isRejected = use.counts && arc > Int32.max
+    #expect(
+      try verdict(files).rejections.map(\.cause)
+        == (isRejected ? [.go(.largeIdentifier, isLeaf: true)] : []))
+  }
+
   @Test func `rejects more than 100 KiB of sent certificates`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let comment = "nsComment=" + String(repeating: "x", count: 9000)

@@ -111,7 +111,7 @@ extension TLSWarning: CustomStringConvertible {
       "\(path): this host's CAs verify the previous chain, but not this one, which leads only to "
         + "`\(issuer)`"
     case .rejectedByGo(let path, let subject, let rule):
-      "\(path): Go clients, such as the vault and bao commands, reject `\(subject)`: it has "
+      "\(path): Go clients, such as the vault command, may reject `\(subject)`: it has "
         + rule.definition.fault
     case .looksSelfSigned(let path, let subject):
       "\(path): the leaf has its CA's subject, `\(subject)`: OpenSSL's clients, such as curl, reject "

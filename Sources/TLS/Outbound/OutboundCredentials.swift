@@ -89,10 +89,10 @@ package enum ServerAuthorities: Hashable, Sendable {
   private var name: String { path ?? "the value" }
 
   /// Empty if they cannot be read.
-  var roots: [Certificate] {
-    // OpenSSL takes no certificate with an invalid extension for self-signed.
-    (try? read().0.filter { $0.isSelfSigned || $0.hasSigned($0) }) ?? []
-  }
+  var certificates: [Certificate] { (try? read().0) ?? [] }
+
+  /// OpenSSL takes no certificate with an invalid extension for self-signed.
+  var roots: [Certificate] { certificates.filter { $0.isSelfSigned || $0.hasSigned($0) } }
 
   private func read() throws(TLSError) -> ([Certificate], [TLSWarning]) {
     var certificates = [Certificate]()

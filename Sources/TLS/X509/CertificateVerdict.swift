@@ -95,7 +95,7 @@ package struct CertificateVerdict: Sendable {
     verify()
     let clientsPath = pathOfClients(go)
     let knownRoot = clientsPath.top.isSelfSigned ? [clientsPath.top] : []
-    reject(go.pathFaults(to: knownRoot + (roots.authorities?.roots ?? [])))
+    reject(go.pathFaults(to: knownRoot + (roots.authorities?.certificates ?? [])))
     if rejections.isEmpty { verify(strictly: clientsPath) }
     checkWhatOpenSSLAccepts()
     if let previous { checkSystemTrust(since: previous) }

@@ -87,8 +87,8 @@ def extensions(label, places=PLACES, **values):
     trait(label, places)(lambda _, certificate: certificate.extensions.update(values))
 
 
-def add_attribute(text, _, certificate):
-    certificate.subject = sequence(certificate.subject[2:], name((UNIT, text))[2:])
+def add_attribute(text, _, certificate, kind=UNIT):
+    certificate.subject = sequence(certificate.subject[2:], name((kind, text))[2:])
 
 
 for label, text in {
@@ -176,6 +176,14 @@ extensions("critical CRL",
            odd=extension(LIST, sequence(sequence(value(0xA0, value(0xA0, POINT)))), TRUE))
 extensions("relative CRL", odd=extension(
     LIST, sequence(sequence(value(0xA0, value(0xA1, sequence(oid(UNIT), value(UTF8, b"a"))))))))
+UUID = f"2.25.{2**120}"
+extensions("UUID as an extension", odd=extension(UUID, der.NULL))
+extensions("UUID as a usage",
+           purpose=extension("2.5.29.37", sequence(oid("1.3.6.1.5.5.7.3.1"), oid(UUID))))
+extensions("UUID as an access method",
+           odd=extension("1.3.6.1.5.5.7.1.1", sequence(sequence(oid(UUID), POINT))))
+extensions("UUID as a policy", policies=policies(UUID))
+trait("UUID as an attribute")(functools.partial(add_attribute, value(UTF8, b"a"), kind=UUID))
 extensions("one policy twice", policies=policies(POLICY, POLICY))
 for label, usage in {
     "server": "1.3.6.1.5.5.7.3.1", "client": "1.3.6.1.5.5.7.3.2", "any": "2.5.29.37.0",

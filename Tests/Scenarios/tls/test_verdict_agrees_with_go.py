@@ -11,7 +11,7 @@ import pytest
 from harness import odd_chains, openbao, real
 from harness.certs import NO_SYSTEM_CAS
 
-BLAMES_GO = "Go clients, such as the vault and bao commands, reject"
+BLAMES_GO = "Go clients, such as the vault command, may reject"
 ALL = odd_chains.all_cases()
 # What CAs have really issued, and a seeded sample of the rest.
 SAMPLE = [
@@ -19,6 +19,7 @@ SAMPLE = [
     ("key: RSA 8200", "root", False), ("alternative name: https://a b/", "leaf", False),
     ("signature: ('RSA', 'sha256', (222, 'sha256'))", "leaf", False),
     ("signature: ('RSA', 'sha3-256', None)", "ca", False), ("excludes a directory", "ca", False),
+    *((label, "leaf", False) for label in odd_chains.TRAITS if label.startswith("UUID")),
     *random.Random(1).sample(ALL, 50)]
 
 
@@ -76,6 +77,21 @@ def test_each_trait(binary, serving, tmp_path, cases):
     print(f"{outcomes.count(True)} accepted, {outcomes.count(False)} rejected")
     assert not differences, "\n".join(map(str, differences))
     assert outcomes[0] and min(outcomes.count(True), outcomes.count(False)) > len(cases) / 5
+
+
+@pytest.mark.vault
+@pytest.mark.parametrize("label, place", [
+    ("key: brainpoolP256r1", "root"), ("signature: ('RSA', 'sha256', (222, 'sha256'))", "ca")])
+def test_a_fault_above_a_trusted_issuer_does_not_count(binary, serving, tmp_path, label, place):
+    chain, key, root = odd_chains.write(tmp_path, label, place, False)
+    assert check(binary, chain, key, root).returncode == 69
+    text = chain.read_text()
+    root.write_text(text[text.rindex("-----BEGIN"):] + root.read_text())
+    server = serving("-c", chain, "-k", key, tls=False)
+    for program in (openbao.binary(), real.program("vault")):
+        assert cli_connects(program, server.port, root)
+    verdict = check(binary, chain, key, root)
+    assert verdict.returncode == 0, verdict.stdout
 
 
 def test_a_repeated_extension_is_not_taken_for_a_missing_issuer(binary, tmp_path):

@@ -72,6 +72,18 @@ struct DERValue {
     }
   }
 
+  /// Whether an object identifier has an arc of 2^31 or more. Each byte has 7 bits of an arc, and its
+  /// high bit says that another byte follows (X.690 §8.19.2).
+  var hasLargeArc: Bool {
+    var arc = 0
+    for byte in content {
+      arc = arc << 7 | Int(byte & 0x7F)
+      if arc > Int32.max { return true }
+      if byte < 0x80 { arc = 0 }
+    }
+    return false
+  }
+
   var isNegative: Bool { content.first.map { $0 >= 0x80 } ?? false }
 
   /// The value of an integer; nil if it is negative, or does not fit.

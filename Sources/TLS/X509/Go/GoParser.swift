@@ -27,6 +27,16 @@ extension CertificateFields {
     }
   }
 
+  /// Go reads these into 31 bits for each arc. A policy may have larger ones.
+  var hasLargeIdentifier: Bool {
+    let attributes = (issuer.children + subject.children).flatMap(\.children)
+    let accesses = self[NID_info_access]?.children ?? []
+    let identifiers =
+      extensions.map(\.identifier) + (self[NID_ext_key_usage]?.children ?? [])
+      + (attributes + accesses).compactMap { $0[0] }
+    return identifiers.contains(where: \.hasLargeArc)
+  }
+
   // MARK: Extensions
 
   /// The extensions that Go reads, each with the tag of its value, and that of a list's elements.

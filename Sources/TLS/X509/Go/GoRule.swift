@@ -3,11 +3,13 @@ import COpenSSL
 /// What Go's TLS client demands of a chain, beyond what OpenSSL does. The `vault` and `bao` commands,
 /// their agents and most of Vault's libraries verify with it.
 ///
-/// A false refusal lets the live certificate expire, so a rule rejects only what Go does.
+/// A false refusal lets the live certificate expire, so a rule rejects only what Go does. The
+/// table is for what real CAs issue, and does not have every fault that Go finds.
 /// `tls/test_verdict_agrees_with_go.py` compares this table with both commands.
 package enum GoRule: CaseIterable, Sendable {
   case encoding, nameString, negativeSerial, repeatedExtension, malformedExtension
-  case criticalIdentifier, alternativeName, constraintSyntax, curve, keyEncoding, keySize
+  case largeIdentifier, criticalIdentifier, alternativeName, constraintSyntax, curve, keyEncoding,
+    keySize
   case leafKey, issuerKey, signatureAlgorithm, issuerName, criticalExtension, authority
   case pathLength, keyUsage, policy, constrainedName
 
@@ -40,6 +42,12 @@ package enum GoRule: CaseIterable, Sendable {
       (
         "a malformed extension, a repeated policy, or a relative CRL distribution point",
         Self.reissue, .file(isBroken: \.hasMalformedExtension)
+      )
+    case .largeIdentifier:
+      (
+        "an OID with a number of 2^31 or more, such as a UUID under 2.25, as the type of an extension, "
+          + "a key usage, a name's attribute or an access method",
+        "issue it without that OID", .file(isBroken: \.hasLargeIdentifier)
       )
     case .criticalIdentifier:
       (
@@ -86,7 +94,7 @@ package enum GoRule: CaseIterable, Sendable {
       (
         "a weak or uncommon signature, such as SHA-1, SHA-224, SHA-3, or RSA-PSS with a salt that "
           + "is not as long as the hash",
-        "have the CA sign it with SHA-256", .path { !$0.isRoot && !$0.fields.hasAllowedSignature }
+        "have the CA sign it with SHA-256", .path { !$0.isAnchor && !$0.fields.hasAllowedSignature }
       )
     case .issuerName:
       (

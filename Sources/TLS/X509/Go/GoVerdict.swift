@@ -22,9 +22,11 @@ struct GoVerdict {
 
   /// The faults of the path that has the fewest.
   ///
-  /// - Parameter anchors: roots that clients have, as far as this host knows.
+  /// - Parameter anchors: what clients trust, as far as this host knows. Go ends a path at any such
+  ///   certificate, also if it is no root.
   func pathFaults(to anchors: [Certificate]) -> [Fault] {
-    paths(to: anchors.filter { $0.isValid(at: now) }).map(faults).min { $0.count < $1.count } ?? []
+    let valid = anchors.filter { $0.isValid(at: now) }
+    return paths(to: valid).map { faults(on: $0, anchors: valid) }.min { $0.count < $1.count } ?? []
   }
 
   private static func parse(_ certificate: Certificate) -> [Fault] {
@@ -37,7 +39,7 @@ struct GoVerdict {
     }
   }
 
-  /// Each ends at a root, or where neither the file nor the anchors have an issuer.
+  /// Each ends at an anchor, at a root, or where neither the file nor the anchors have an issuer.
   private func paths(to anchors: [Certificate]) -> [[Certificate]] {
     let candidates = anchors + chain.certificates.filter { $0.isValid(at: now) }
     var complete: [[Certificate]] = []
@@ -47,27 +49,27 @@ struct GoVerdict {
       let issuers = candidates.filter { issuer in
         !top.isSelfSigned && !path.contains(where: issuer.isSame) && issuer.hasSigned(top)
       }
-      if issuers.isEmpty { complete.append(path) }
+      if issuers.isEmpty || anchors.contains(where: top.isSame) { complete.append(path) }
       open += issuers.reversed().map { path + [$0] }
     }
     return complete
   }
 
-  private func faults(on certificates: [Certificate]) -> [Fault] {
+  private func faults(on certificates: [Certificate], anchors: [Certificate]) -> [Fault] {
+    guard let top = certificates.last else { return [] }
+    let isTopTrusted = top.isSelfSigned || anchors.contains(where: top.isSame)
     let path = certificates.compactMap { one in CertificateFields(one).map { (one, $0) } }
     var faults: [Fault] = []
     for depth in path.indices where path.count == certificates.count {
       for rule in GoRule.allCases {
         guard case .path(let isBroken) = rule.definition.scope,
-          isBroken(PathStep(path: path, depth: depth))
+          isBroken(PathStep(path: path, isTopTrusted: isTopTrusted, depth: depth))
         else { continue }
         faults.append(Fault(rule: rule, certificate: certificates[depth]))
       }
     }
     // Go skips a trusted root that it cannot parse. The limit on a key is only for what it is sent.
-    guard let top = certificates.last,
-      !fileFaults.contains(where: { $0.certificate.isSame(as: top) })
-    else { return faults }
+    if fileFaults.contains(where: { $0.certificate.isSame(as: top) }) { return faults }
     return faults + Self.parse(top).filter { $0.rule != .keySize }
   }
 }

@@ -4,12 +4,14 @@ import COpenSSL
 struct PathStep {
   /// The leaf first.
   let path: [(certificate: Certificate, fields: CertificateFields)]
+  /// Otherwise clients need a further certificate, which this host does not know.
+  let isTopTrusted: Bool
   let depth: Int
 
   var fields: CertificateFields { path[depth].fields }
   var isLeaf: Bool { depth == 0 }
-  /// Clients do not check a root's signature.
-  var isRoot: Bool { path[depth].certificate.isSelfSigned }
+  /// Clients do not check an anchor's signature.
+  var isAnchor: Bool { isTopTrusted && depth == path.count - 1 }
   private var issuers: [CertificateFields] { path[(depth + 1)...].map(\.fields) }
 
   /// OpenSSL ignores string types, case and repeated spaces.
@@ -19,7 +21,7 @@ struct PathStep {
 
   /// OpenSSL is content with a root's key usage. Both accept a root that is older than extensions.
   var lacksAuthority: Bool {
-    if isLeaf || (isRoot && fields.version < 3) { return false }
+    if isLeaf || (isAnchor && fields.version < 3) { return false }
     return fields[NID_basic_constraints]?.child(tagged: DERValue.Tag.boolean)?.content ?? [0] == [0]
   }
 
@@ -43,7 +45,7 @@ struct PathStep {
     }
     var certificates = path.map(\.certificate)
     // The last one is taken for the trust anchor, whose constraints do not count.
-    if let top = certificates.last, !top.isSelfSigned { certificates.append(top) }
+    if let top = certificates.last, !isTopTrusted { certificates.append(top) }
     guard let stack = CertificateStack(certificates) else { return false }
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
