@@ -32,7 +32,8 @@ struct Options: ParsableCommand {
       20k or 1MiB. A list is comma-separated or repeated. A boolean takes true or false, and is \
       true alone. Consul's ACL token comes from CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE. \
       SIGTERM and SIGINT shut down gracefully, and a second one exits immediately; SIGHUP reloads \
-      certificates, keys and tokens; SIGUSR1 and SIGUSR2 turn logging on and off.
+      the files that the options name, but not the originals of set-up's copies; SIGUSR1 and SIGUSR2 \
+      turn logging on and off.
       """)
 
   /// What `-h` prints. It fits a terminal of 80 by 24.

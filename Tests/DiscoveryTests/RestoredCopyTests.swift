@@ -95,6 +95,10 @@ private let spare = ["d", "e", "v", "w"]
     if trouble == .bothElect { cluster.elect("y", among: copy) }
     cluster.run(for: .seconds(4))
     #expect(cluster.target == nil)
+    if trouble == .seal {
+      let reason = try #require(cluster.fixture.status.lastError)
+      #expect(reason.contains("if it is the right one, stop the old nodes"))
+    }
     cluster.elect("b", among: ["b", "c"], notifiesConsul: false)
     cluster.run(for: .milliseconds(400))
     #expect(cluster.target == "b")

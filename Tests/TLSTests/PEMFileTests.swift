@@ -212,6 +212,13 @@ import Testing
     #expect(error?.description.contains("line \(end == "\r" ? 1 : 2): not base64") == true)
   }
 
+  @Test(arguments: [String(repeating: "A", count: 64), String(repeating: "A", count: 107) + "="])
+  func `says that appended ticket keys need their own lines`(key: String) throws {
+    let path = try write(Array((key + key + key).utf8))
+    let error = #expect(throws: TLSError.self) { try TicketKeyFile(path: path) }
+    #expect(error?.description.hasSuffix("each key needs a line of its own") == true)
+  }
+
   @Test func `names what a directory of CAs lacks`() throws {
     let directory = Scratch.file("authorities")
     try Subprocess.run("mkdir", directory)

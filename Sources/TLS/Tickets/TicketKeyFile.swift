@@ -52,11 +52,14 @@ struct TicketKeyFile {
     var text = SecretBytes(capacity: line.count)
     for index in line.indices where line[index] > UInt8(ascii: " ") { text.append(line[index]) }
     if text.count == 0 { return nil }
+    let ownLine = "; each key needs a line of its own"
     guard let bytes = text.withBytes({ SecretBytes.decoding(base64: $0) }) else {
-      throw .ticketKeys(path: path, reason: "line \(lineNumber): not base64")
+      throw .ticketKeys(path: path, reason: "line \(lineNumber): not base64" + ownLine)
     }
     guard let key = bytes.withBytes({ TicketKey($0) }) else {
       let reason = "line \(lineNumber): \(bytes.count) bytes, and a key has 48 or 80"
+      // Keys of 48 bytes have no padding, so several on one line are valid base64.
+      if bytes.count > 80 { throw .ticketKeys(path: path, reason: reason + ownLine) }
       // `openssl rand -base64` wraps after 64 columns, base64(1) after 76, and no tool before 40.
       let hint = "; if the key is wrapped, write it on one line: `openssl rand 80 | base64 -w 108`"
       throw .ticketKeys(path: path, reason: reason + (text.count >= 40 ? hint : ""))
