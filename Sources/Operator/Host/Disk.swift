@@ -139,13 +139,8 @@ struct Disk {
     let file = FileDescriptor(
       owning: try systemCall("open") { unsafe openat(directory, name, flags, 0o600) })
     try setAccess(content.access, of: file)
-    var rest = content.bytes[...]
-    while !rest.isEmpty {
-      let count = try systemCall("write") {
-        unsafe rest.withUnsafeBytes { unsafe write(file.rawValue, $0.baseAddress, $0.count) }
-      }
-      rest = rest.dropFirst(count)
-    }
+    let bytes = content.bytes
+    try writeAll(bytes.span, to: file)
     try synchronize(file.rawValue)
   }
 

@@ -41,19 +41,19 @@ struct SourceSurvey {
 
   /// - Parameter chains: the paths of all chains that the service reads.
   private func refusingKeyTypeConflicts(in verdicts: Verdicts, chains: [String]) -> Verdicts {
-    var newTypes: [String: String] = [:]
-    for (source, verdict) in verdicts where chains.contains(source.copies[0]) {
-      newTypes[source.copies[0]] =
-        verdict.acceptedContent.flatMap { CertificateFacts.ofLeaf(in: $0[0]) }?.keyType
+    let places = verdicts.map { chains.firstIndex(of: $0.source.copies[0]) }
+    guard chains.count > 1, verdicts.contains(where: { $0.verdict.acceptedContent != nil }) else {
+      return verdicts
     }
-    if newTypes.isEmpty { return verdicts }
-    let types = chains.compactMap { newTypes[$0] ?? host.keyType(ofChainAt: $0) }
-    if Set(types).count == types.count { return verdicts }
-    // The live pairs fit together, and so do renewals that keep their type.
-    return verdicts.map { source, verdict in
-      guard let type = newTypes[source.copies[0]], type != host.keyType(ofChainAt: source.copies[0])
-      else { return (source, verdict) }
-      return (source, .refused(SourceRefusal(sameKeyType: source)))
+    let live = chains.map(host.keyType)
+    var next = live
+    for case (let index?, (_, .accepted(let content))) in zip(places, verdicts) {
+      next[index] = CertificateFacts.ofLeaf(in: content[0])?.keyType
+    }
+    let refused = KeyTypes(next).refusedChanges(since: KeyTypes(live)).map(\.index)
+    return zip(places, verdicts).map { place, entry in
+      refused.contains { $0 == place }
+        ? (entry.source, .refused(SourceRefusal(sameKeyType: entry.source))) : entry
     }
   }
 }

@@ -38,31 +38,14 @@ package final class DirectoryWatch: Sendable {
 /// path, because any of these links may be replaced.
 package func directories(of path: String) -> [String] {
   var found: [String] = []
-  var path = path
-  // The kernel follows no more than 40 links either (path_resolution(7)).
-  for _ in 0..<40 {
-    guard let link = firstLink(in: path) else { break }
-    found.append(parentDirectory(of: link.path))
-    path = link.resolved
+  var walk = LinkWalk(path)
+  var reached = isAbsolute(path) ? "" : "."
+  while let name = walk.next() {
+    let directory = reached
+    reached += "/" + name
+    guard let target = symbolicLinkText(at: reached), walk.follow(target) else { continue }
+    found.append(parentDirectory(of: reached))
+    reached = isAbsolute(target) ? "" : directory
   }
-  found.append(parentDirectory(of: path))
-  return found
-}
-
-/// Finds the first part of `path` that is a symbolic link. Returns it, and the path with the link
-/// replaced by its target.
-private func firstLink(in path: String) -> (path: String, resolved: String)? {
-  let ends = path.indices.filter { path[$0] == "/" && $0 != path.startIndex } + [path.endIndex]
-  for end in ends {
-    let link = String(path[..<end])
-    var target = [CChar](repeating: 0, count: Int(PATH_MAX))
-    // readlink(2) writes at most `target.count` bytes. EINVAL means that this is not a link.
-    let count = unsafe readlink(link, &target, target.count)
-    guard count > 0 else { continue }
-    let bytes = target[..<count].map(UInt8.init(truncatingIfNeeded:))
-    let text = String(decoding: bytes, as: UTF8.self)
-    let start = text.hasPrefix("/") ? "" : parentDirectory(of: link) + "/"
-    return (link, start + text + path[end...])
-  }
-  return nil
+  return found + [parentDirectory(of: reached)]
 }

@@ -189,7 +189,7 @@ package func overwriteFile(at path: String, with bytes: Span<UInt8>) throws(Syst
   _ = try systemCall("ftruncate") { ftruncate(descriptor.rawValue, length) }
 }
 
-private func writeAll(_ bytes: Span<UInt8>, to descriptor: borrowing FileDescriptor)
+package func writeAll(_ bytes: Span<UInt8>, to descriptor: borrowing FileDescriptor)
   throws(SystemError)
 {
   let fd = descriptor.rawValue

@@ -105,16 +105,11 @@ package struct LinkGuard: Sendable {
     -> (path: String, rest: [String])?
   {
     guard let guarded = resolvedPath(directory).flatMap(Self.status) else { return nil }
-    var rest = pathNames(in: path)
-    if path.utf8.first != UInt8(ascii: "/") {
-      guard let workingDirectory = resolvedPath(".") else { throw .unreadable(ENOENT) }
-      rest = pathNames(in: workingDirectory) + rest
-    }
+    guard let start = isAbsolute(path) ? "" : resolvedPath(".") else { throw .unreadable(ENOENT) }
+    var walk = LinkWalk(start + "/" + path)
     // The directories from the root to here, without links.
     var way: [(path: String, isGuarded: Bool)] = []
-    var links = 0
-    while !rest.isEmpty {
-      let name = rest.removeFirst()
+    while let name = walk.next() {
       if name == ".." {
         _ = way.popLast()
         continue
@@ -122,17 +117,13 @@ package struct LinkGuard: Sendable {
       let next = (way.last?.path ?? "") + "/" + name
       guard let status = Self.status(of: next) else { return nil }
       if status.isLink {
-        if rest.isEmpty, !followsLastLink { return nil }
-        links += 1
-        guard links <= PathWalk.linksMax, let target = symbolicLinkText(at: next) else {
-          return nil
-        }
-        if target.utf8.first == UInt8(ascii: "/") { way = [] }
-        rest = pathNames(in: target) + rest
+        if walk.rest.isEmpty, !followsLastLink { return nil }
+        guard let target = symbolicLinkText(at: next), walk.follow(target) else { return nil }
+        if isAbsolute(target) { way = [] }
         continue
       }
       let isGuarded = way.last?.isGuarded == true || status.isSameFile(as: guarded)
-      if isGuarded, status.isSharedDirectory { return (next, rest) }
+      if isGuarded, status.isSharedDirectory { return (next, walk.rest) }
       way.append((next, isGuarded))
     }
     return nil

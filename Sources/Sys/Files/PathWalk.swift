@@ -19,9 +19,6 @@ package struct PathWalk: ~Copyable {
     package let refusal: PathWriters.Refusal?
   }
 
-  /// As in path_resolution(7).
-  static let linksMax = 40
-
   private var directory: FileDescriptor
   /// The path of `directory`, for messages. Empty for the root.
   private var reached = ""
@@ -41,18 +38,14 @@ package struct PathWalk: ~Copyable {
   }
 
   private mutating func openFile(at path: String) throws(Failure) -> FileDescriptor {
-    var rest = pathNames(in: path)
-    var links = 0
+    var walk = LinkWalk(path)
     try enter("/")
-    while !rest.isEmpty {
-      let name = rest.removeFirst()
+    while let name = walk.next() {
       if let target = symbolicLinkText(at: name, in: directory.rawValue) {
-        links += 1
-        if links > Self.linksMax { throw .file(.unreadable(ELOOP)) }
+        guard walk.follow(target) else { throw .file(.unreadable(ELOOP)) }
         writers.follow(link: "\(reached)/\(name)")
-        if target.utf8.first == UInt8(ascii: "/") { try enter("/") }
-        rest = pathNames(in: target) + rest
-      } else if rest.isEmpty {
+        if isAbsolute(target) { try enter("/") }
+      } else if walk.rest.isEmpty {
         return try openRegularFile(name)
       } else {
         try enter(name)

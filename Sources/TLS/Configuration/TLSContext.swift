@@ -79,15 +79,10 @@ package final class TLSContext: @unchecked Sendable {
   static func install(
     _ credentials: [TLSCredentials], in context: OpaquePointer
   ) throws(TLSError) {
-    for (index, one) in credentials.enumerated() {
-      // A context has one slot for each type of key, and a second pair would replace the first
-      // without an error.
-      if let first = credentials[..<index].first(where: { $0.keyType == one.keyType }) {
-        throw .sameKeyType(
-          firstPath: first.keyPath, secondPath: one.keyPath, key: one.facts.key)
-      }
-      try unsafe one.install(in: context)
+    if let (first, second) = credentials.keyTypes.conflict {
+      throw credentials.sameKeyTypeError(of: second, beside: first)
     }
+    for one in credentials { try unsafe one.install(in: context) }
   }
 }
 

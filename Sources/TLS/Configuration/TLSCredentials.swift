@@ -66,9 +66,6 @@ final class TLSCredentials: Sendable {
     skipped = file.skipped(reading: [.certificate]) + keyFile.skipped(reading: keyFileKinds)
   }
 
-  /// `EVP_PKEY_RSA`, `EVP_PKEY_EC`, and so on.
-  var keyType: Int32 { unsafe EVP_PKEY_get_base_id(key.pointer) }
-
   /// The certificates that a server's clients need at `now`, in Unix time.
   func expiring(at now: Int64) -> [Expiring] {
     let needed =

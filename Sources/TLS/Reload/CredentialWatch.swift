@@ -176,10 +176,11 @@ package struct CredentialWatch {
   private func makeContext(
     _ next: inout CredentialFiles, _ trust: ClientTrust?, _ result: inout TLSReloadResult
   ) throws(TLSError) -> TLSContext {
-    do {
-      return try next.context(clients: clients, trust: trust, tickets: tickets)
-    } catch {
-      revertKeyTypeConflicts(&next, &result)
+    for (index, other) in next.credentials.keyTypes.refusedChanges(
+      since: files.credentials.keyTypes)
+    {
+      result.errors.append(next.credentials.sameKeyTypeError(of: index, beside: other))
+      next.credentials[index] = files.credentials[index]
     }
     do {
       return try next.context(clients: clients, trust: trust, tickets: tickets)
@@ -188,21 +189,6 @@ package struct CredentialWatch {
       next.credentials = files.credentials
     }
     return try next.context(clients: clients, trust: trust, tickets: tickets)
-  }
-
-  /// Keeps the old pair for each one whose key now has the type of another pair's.
-  private func revertKeyTypeConflicts(
-    _ next: inout CredentialFiles, _ result: inout TLSReloadResult
-  ) {
-    let old = files.credentials
-    for (index, new) in next.credentials.enumerated() {
-      guard let other = old.firstIndex(where: { $0.keyType == new.keyType }), other != index
-      else { continue }
-      result.errors.append(
-        .sameKeyType(
-          firstPath: old[other].keyPath, secondPath: new.keyPath, key: new.facts.key))
-      next.credentials[index] = old[index]
-    }
   }
 
   /// Returns true if another key encrypts now.
