@@ -289,6 +289,28 @@ import Testing
     #expect(try host.renew(next, as: .hook) == .success && isLive(next))
   }
 
+  @Test(arguments: [false, true], [false, true])
+  func aClientPairThatIsAlsoServedUsesTheLiveFiles(namesLiveChain: Bool, namesLiveKey: Bool) throws
+  {
+    let fresh = FakeHost()
+    let slot = fresh.layout.slots[0]
+    fresh.hiddenDirectories = [source.certificate, source.key].map(parentDirectory)
+    let variables = [
+      "VAULT_CLIENT_CERT": namesLiveChain ? slot.chain : source.certificate,
+      "VAULT_CLIENT_KEY": namesLiveKey ? slot.key : source.key,
+    ]
+    let command = "\(simplest) -c \(source.certificate) -k \(source.key)"
+    #expect(fresh.setUp(command, environment: variables) == .success, "\(fresh.output)")
+    #expect(["VAULT_CLIENT_CERT", "VAULT_CLIENT_KEY"].map { fresh.variables[$0] } == slot.paths)
+    #expect(fresh.setUp(command, environment: variables) == .success && fresh.steps == 0)
+
+    let extensions = Authority.leafExtensions + "\nextendedKeyUsage=serverAuth"
+    try overwrite(with: authority.issue("localhost", extensions: extensions))
+    #expect(
+      fresh.setUp(command, environment: variables) == .unavailable && fresh.hasPrinted("clientAuth")
+    )
+  }
+
   @Test func twoSourcesFeedTheirSlotsAndNeverGetOneTypeOfKey() throws {
     let rsa = try (0..<2).map { _ in try authority.issue("localhost", key: ["rsa:2048"]) }
     let other = Authority.Pair(certificate: Scratch.file("rsa.pem"), key: Scratch.file("rsa.key"))

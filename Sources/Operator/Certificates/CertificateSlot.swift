@@ -56,17 +56,17 @@ struct CertificateSlot: Equatable {
   private static func configured(
     in settings: Settings, on host: any Host
   ) throws(CommandError) -> [CertificateSlot] {
-    let chains = settings.values(of: .certPath)
-    let keys = settings[.keyPath] == nil ? chains : settings.values(of: .keyPath)
+    let pairs = settings.pairs
     let credentials =
-      (chains + keys).contains(where: Credentials.isCopy) ? try Credentials(on: host) : nil
+      pairs.flatMap(\.paths).contains(where: Credentials.isCopy) ? try Credentials(on: host) : nil
     func source(_ path: String) -> String {
       Credentials.isCopy(path) ? credentials?.source(of: path) ?? path : path
     }
-    return zip(chains, keys).map { chain, key in
+    return pairs.map { pair in
       CertificateSlot(
-        chain: source(chain), key: source(key),
-        isChainCredential: Credentials.isCopy(chain), isKeyCredential: Credentials.isCopy(key))
+        chain: source(pair.chain), key: source(pair.key),
+        isChainCredential: Credentials.isCopy(pair.chain),
+        isKeyCredential: Credentials.isCopy(pair.key))
     }
   }
 
@@ -95,5 +95,14 @@ struct CertificateSlot: Equatable {
       exitCode: .configuration,
       message: "the service reads \(problem); replace that file yourself, or give the pair to "
         + "vault-redirector-setup")
+  }
+}
+
+extension Settings {
+  /// With the paths as they are given. Without `--key-path`, each key is in its chain's file.
+  var pairs: [CertificateSlot] {
+    let chains = values(of: .certPath)
+    let keys = self[.keyPath] == nil ? chains : values(of: .keyPath)
+    return zip(chains, keys).map { CertificateSlot(chain: $0, key: $1) }
   }
 }

@@ -10,6 +10,34 @@ struct ClientFile {
   }
 }
 
+/// The two files of such a certificate.
+struct ClientPair {
+  let chain: ClientFile
+  let key: ClientFile
+
+  static func all(in environment: [String: String]) -> [ClientPair] {
+    func file(_ variable: String) -> ClientFile? {
+      environment[variable].map { ClientFile(variable: variable, path: $0) }
+    }
+    return ["CONSUL", "VAULT", "BAO"].compactMap { prefix in
+      guard let chain = file(prefix + "_CLIENT_CERT"), let key = file(prefix + "_CLIENT_KEY") else {
+        return nil
+      }
+      return ClientPair(chain: chain, key: key)
+    }
+  }
+
+  /// Whether each of its files is that of one of these pairs.
+  ///
+  /// - Parameter normalized: applied to each path before the comparison.
+  func isEither(
+    _ first: CertificateSlot, or second: CertificateSlot, normalized: (String) -> String = { $0 }
+  ) -> Bool {
+    [first.chain, second.chain].map(normalized).contains(normalized(chain.path))
+      && [first.key, second.key].map(normalized).contains(normalized(key.path))
+  }
+}
+
 extension [ClientFile] {
   /// Nil if the service can open them all, or if that cannot be tried.
   func firstUnreadable(on host: any Host) -> ClientFile? {

@@ -40,7 +40,7 @@ struct FilePlacement {
   private var filledSlots: [CertificateSlot] = []
   /// Those of the service's present settings.
   private let presentSources: [Source]
-  private let workingDirectory: WorkingDirectory
+  let workingDirectory: WorkingDirectory
   private let host: any Host
 
   init(

@@ -33,19 +33,46 @@ struct ServiceSettings {
       try Self.check(items.map(\.installed), of: key)
       if !items.isEmpty { values.append((key, items)) }
     }
-    for (name, value) in request.configuration.clientVariables {
-      inherited.append((name, try placement.place(value, of: name)))
+    let variables = request.configuration.clientVariables
+    let served = servedClientFiles(among: Dictionary(variables) { first, _ in first }, pairs)
+    for (name, value) in variables {
+      let placed = if let file = served[name] { file } else { try placement.place(value, of: name) }
+      inherited.append((name, placed))
     }
   }
 
   private mutating func placePairs(_ settings: Settings) throws(CommandError) -> [FilePlacement
     .Pair]
   {
-    let chains = settings.values(of: .certPath)
-    let keys = settings[.keyPath] == nil ? chains : settings.values(of: .keyPath)
-    return try chains.indices.map { number throws(CommandError) in
-      try placement.place(chain: chains[number], key: keys[number], number: number)
+    try settings.pairs.enumerated().map { number, pair throws(CommandError) in
+      try placement.place(chain: pair.chain, key: pair.key, number: number)
     }
+  }
+
+  /// A client pair that is also served uses the live files, which every renewal replaces.
+  ///
+  /// - Returns: by variable.
+  private func servedClientFiles(among variables: [String: String], _ pairs: [FilePlacement.Pair])
+    -> [String: Placed]
+  {
+    func absolute(_ path: String) -> String {
+      (try? placement.workingDirectory.absolute(path)) ?? path
+    }
+    var files: [String: Placed] = [:]
+    for (given, placed) in zip(request.configuration.settings.pairs, pairs) {
+      let live = CertificateSlot(chain: placed.chain.installed, key: placed.key.installed)
+      for client in ClientPair.all(in: variables)
+      where client.isEither(given, or: live, normalized: absolute) {
+        files[client.chain.variable] = placed.chain
+        files[client.key.variable] = placed.key
+      }
+    }
+    return files
+  }
+
+  /// Whether the service will present this slot's pair to Consul or the nodes.
+  func presents(_ slot: CertificateSlot) -> Bool {
+    inherited.contains { $0.name.hasSuffix("_CLIENT_CERT") && $0.value.installed == slot.chain }
   }
 
   private static func check(_ items: [String], of key: OptionKey) throws(CommandError) {

@@ -33,7 +33,7 @@ struct SetupPlan {
     let invocation = try host.serviceInvocation()
     let present = invocation.settings
     request = try SetupRequest(
-      arguments, environment: environment, pinned: present[.clusterId]?.value)
+      arguments, environment: environment, pinned: present[.clusterId]?.value, host: host)
     let recorded = try SourceRecords(on: host)
     let unplaced = FilePlacement(
       recorded: recorded, sources: Source.all(in: invocation.environment, host.layout),
@@ -59,7 +59,13 @@ struct SetupPlan {
 
     let placement = settings.placement
     filesInPlace = placement.filesInPlace
-    for pair in placement.newPairs { try Self.check(pair, in: candidate.settings, on: host) }
+    for pair in placement.newPairs {
+      var service = candidate.settings.requirements(
+        ofPairAt: pair.slot.chain, resolve: host.resolvedPath)
+      // The candidate still names the new pair's source.
+      if settings.presents(pair.slot) { service.isClientCertificate = true }
+      try Self.check(pair, for: service, on: host)
+    }
     let texts = try TextChanges(
       wanted: wantedTexts + pause.dropIns, recorded: placement.records.copied, host: host)
     // An older unit here, such as the Python program's, would override the packaged unit.
@@ -147,11 +153,11 @@ struct SetupPlan {
 
   /// The verdict of a rotation, with the CAs that the service will have.
   private static func check(
-    _ pair: FilePlacement.NewPair, in candidate: Settings, on host: any Host
+    _ pair: FilePlacement.NewPair, for service: PairRequirements, on host: any Host
   ) throws(CommandError) {
     let check = ReplacementCheck(
       chain: pair.chain, key: pair.key, replacing: try host.read(pair.slot.chain),
-      for: candidate.requirements(ofPairAt: pair.slot.chain, resolve: host.resolvedPath),
+      for: service,
       by: .setUp(hasRecord: true))
     if check.exitCode == .success { return }
     let override = [

@@ -23,16 +23,23 @@ struct SetupRequest {
 
   /// - Parameter pinned: the cluster that the service is pinned to now.
   init(
-    _ arguments: SetupArguments, environment: [String: String], pinned: String?
+    _ arguments: SetupArguments, environment: [String: String], pinned: String?, host: any Host
   ) throws(CommandError) {
     // Other variables describe this process, and not the service.
-    let environment = environment.filter { name, _ in
+    var environment = environment.filter { name, _ in
       ["VAULT_", "BAO_", "CONSUL_"].contains(where: name.hasPrefix)
     }
     let given = Settings(arguments: arguments.daemonArguments, environment: environment)
     if let error = given.firstError { throw error }
     if let flag = Self.commandFlags.first(where: { given[$0] != nil }) {
       throw given.locate(.usage(flag, "is a command of vault-redirector, and no setting"))
+    }
+    for (slot, source) in zip(host.layout.slots, given.pairs) where !host.exists(slot.chain) {
+      // Until the first copy, only the source of these files can be validated.
+      for client in ClientPair.all(in: environment) where client.isEither(slot, or: source) {
+        environment[client.chain.variable] = source.chain
+        environment[client.key.variable] = source.key
+      }
     }
     self.arguments = arguments
     defaults = Self.defaults(for: arguments, given, pinned: pinned).filter { candidate in

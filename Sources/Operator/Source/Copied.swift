@@ -49,10 +49,7 @@ enum Copied: CaseIterable {
     case .consulAuthorities: return environment["CONSUL_CACERT"] == paths[0]
     case .clientAuthorities: return settings.values(of: .clientCa) == paths
     case .consulToken: return environment["CONSUL_HTTP_TOKEN_FILE"] == paths[0]
-    case .pair, .otherPair:
-      return zip(settings.values(of: .certPath), settings.values(of: .keyPath)).contains {
-        [$0, $1] == paths
-      }
+    case .pair, .otherPair: return settings.pairs.map(\.paths).contains(paths)
     }
   }
 }
