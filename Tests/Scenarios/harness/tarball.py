@@ -7,6 +7,7 @@ import pytest
 from .systemd import FILES, UNIT, Systemd
 from .vault import StandInVault
 
+ENVIRONMENT = "/etc/default/vault-redirector"
 VAULT_UNIT = """[Service]
 ExecStart=/bin/sleep infinity
 ExecStop=/bin/sh -c 'echo stopping >/run/own-stop; exit 1'
@@ -48,6 +49,10 @@ def command(vault, flags=""):
     return (
         "vault-redirector-setup --balancer haproxy -c chain.pem -k key.pem --vault-cacert ca.pem"
         f" --vault-seed {vault.origin} --bind 127.0.0.1 --drain-delay 0 {flags}")
+
+
+def set_up(host, vault, flags=""):
+    return shell(host, command(vault, flags))
 
 
 def shell(host, script):

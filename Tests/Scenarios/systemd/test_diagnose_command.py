@@ -11,6 +11,7 @@ from harness.authority import Authority
 from harness.boot import FIRST_ID
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
+from harness.service import diagnose
 from harness.systemd import FILES, KEY_GROUP, Systemd, obstacle
 from harness.terminal import steps
 from harness.tls import fetch
@@ -60,15 +61,6 @@ def host_with_vault(binary, certificates, tmp_path):
                 f" --bind 127.0.0.1 {options}\n")
 
         yield systemd, configure
-
-
-def diagnose(systemd, flag=""):
-    """The output and the exit code."""
-    output = systemd.run("sh", "-c", f"vault-redirector-diagnose {flag}; echo $?")
-    text, _, code = output.rstrip().rpartition("\n")
-    assert "diagnose" not in systemd.run("ls", "/run", "/run/systemd/system")
-    assert "diagnose" not in systemd.run("systemctl", "list-units", "--all")
-    return text, int(code)
 
 
 @pytest.mark.parametrize("preserve", ["restart", "no"])

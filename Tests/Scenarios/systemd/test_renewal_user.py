@@ -6,16 +6,17 @@ import pathlib
 
 import pytest
 
-import test_setup_command
+from harness import tarball
 from harness.authority import Authority
 from harness.preload import preload
+from harness.service import serves
 from harness.systemd import obstacle
-from test_setup_command import ENVIRONMENT, command, serves, set_up, shell
+from harness.tarball import ENVIRONMENT, command, set_up, shell
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-host, vault = test_setup_command.host, test_setup_command.vault
+host, vault = tarball.host, tarball.vault
 
 LIVE = "/etc/vault-redirector"
 USER = "setpriv --reuid 1000 --regid 1000 --groups ssl-cert"

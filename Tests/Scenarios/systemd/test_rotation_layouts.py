@@ -5,15 +5,18 @@ import dataclasses
 
 import pytest
 
+from harness import handbook
 from harness.authority import Authority, join
 from harness.consul import StandInConsul, entry
+from harness.service import serial_with_redirect
+from harness.sources import LIVE
 from harness.systemd import KEY_GROUP, UNIT, Systemd, obstacle
 from harness.terminal import Terminal
-from test_static_user import LIVE, ROTATION, serial_with_redirect
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
+ROTATION = handbook.blocks("renewals", "Install a pair by hand")[0]
 PROGRAM = "/usr/local/bin/vault-redirector -S 127.0.0.1:8500"
 PAIR = f"-c {LIVE}/chain.pem -k {LIVE}/key.pem"
 SITE_PAIR = f"-c {LIVE}/site.crt -k {LIVE}/site.key"

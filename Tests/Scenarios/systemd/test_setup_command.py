@@ -14,31 +14,22 @@ from harness.authority import Authority
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
+from harness.service import serves
 from harness.systemd import UNIT, obstacle
-from harness.tarball import command, shell
+from harness.tarball import ENVIRONMENT, command, set_up, shell
 from harness.tls import fetch
 from harness.vault import StandInVault
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-ENVIRONMENT = "/etc/default/vault-redirector"
 RELAY = "--passthrough-listen 127.0.0.1:8082 --passthrough-proxy-protocol off"
 
 host, vault = tarball.host, tarball.vault
 
 
-def set_up(host, vault, flags=""):
-    return shell(host, command(vault, flags))
-
-
 def contents(host):
     return host.run("sh", "-c", "find /etc -type l -o -type f -exec sha256sum {} + | sort")
-
-
-def serves(host, certificates, port=8080):
-    host.port = port
-    return fetch(host, certificates.client_context())[0].status == 307
 
 
 def snapshot(host):

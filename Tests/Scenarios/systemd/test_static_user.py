@@ -5,16 +5,14 @@ import pytest
 from harness import handbook
 from harness.authority import Authority, join
 from harness.consul import StandInConsul, entry
-from harness.http import Connection
-from harness.polling import wait_until
+from harness.service import serial_with_redirect
+from harness.sources import LIVE
 from harness.systemd import KEY_GROUP, UNIT, Systemd, obstacle
 from harness.terminal import Terminal
-from harness.tls import client_context
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-LIVE = "/etc/vault-redirector"
 ROTATION, _, RESTORE = handbook.blocks("renewals", "Install a pair by hand")
 # With the settings that 0.2.0 publishes, and the new program's command line.
 OLD_UNIT = f"""
@@ -68,20 +66,6 @@ def systemd(binary, certificates, authority, pairs, tmp_path):
     with systemd:
         systemd.run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", LIVE)  # /etc is read-only.
         yield systemd
-
-
-def serial_with_redirect(systemd, authority):
-    """With `Type=simple`, a restart returns before the port is open."""
-    def request():
-        try:
-            with Connection(systemd.port, tls=client_context(authority.certificate)) as connection:
-                serial = connection.socket.getpeercert()["serialNumber"]
-                return connection.request("GET", "/v1/sys/health").status == 307 and serial
-        except ConnectionRefusedError:
-            assert systemd.show("SubState") != ["auto-restart"], systemd.journal()
-            return None
-
-    return wait_until("a redirect", request)
 
 
 @pytest.mark.parametrize("site", SITES)

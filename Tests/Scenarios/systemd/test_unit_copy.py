@@ -2,10 +2,10 @@
 
 import pytest
 
+from harness.service import diagnose
+from harness.sources import LIVE
 from harness.systemd import UNIT, Systemd, obstacle
 from harness.terminal import Terminal
-from test_diagnose_command import diagnose
-from test_static_user import LIVE
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
