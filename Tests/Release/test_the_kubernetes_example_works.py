@@ -68,7 +68,7 @@ def test_its_parts_fit_together(image):
 
 def test_a_pod_does_not_start_without_a_cluster_id(container):
     run = container(*CONTAINER["args"], port_from_environment=True, holds=True, listeners=0)
-    assert run.wait() == 78
+    assert run.wait() == 64
     assert "--cluster-id: the value is empty" in run.log.read_text()
 
 

@@ -19,7 +19,8 @@ from harness.vault import StandInVault
 pytestmark = pytest.mark.packaging
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
-(OWN_UNIT,) = handbook.blocks("own-unit", language="ini")
+(UNFILLED_UNIT,) = handbook.blocks("own-unit", language="ini")
+OWN_UNIT = UNFILLED_UNIT.replace("--cluster-id=", "--cluster-id=blue")
 START, ROTATION = handbook.blocks("own-unit")
 README_SETUP, _ = handbook.blocks("../README", "Deploy with systemd, Consul and an ELB")
 (BY_HAND,) = handbook.blocks("setup", "By hand")
@@ -106,6 +107,12 @@ def test_rotation_with_another_certificate_s_key_is_refused(host, tmp_path):
     assert host.redirects()
 
 
+def test_start_fails_without_a_cluster_id(host):
+    host.save_unit(UNFILLED_UNIT)
+    assert "failed" in host.type(START, check=False)
+    host.system.wait_for_line("--cluster-id: the value is empty")
+
+
 def test_key_that_arrives_late_is_awaited(host):
     host.save_unit()
     host.type(f"install -g ssl-cert -m 640 chain.pem ca.pem {LIVE}; systemctl daemon-reload")
@@ -128,7 +135,7 @@ def test_runbook_metrics_and_reload_work(host):
     runbook = steps("runbook")
     host.terminal.follow(runbook["Diagnose"])
     assert host.type(runbook["Read the status"][0].typed).split() == ["fine"]
-    _, confirm, _ = steps("operations")["Rotate a certificate"]
+    _, confirm, _ = steps("renewals")["Install a pair by hand"]
     host.terminal.follow([confirm])
 
     process = host.system.show("MainPID")
