@@ -227,6 +227,7 @@ def test_the_set_up_by_hand_gets_no_advice(terminal):
     cluster = "$(curl -s https://vault-a.example.com:8200/v1/sys/health | jq -r .cluster_id)"
     drop_in = "/etc/systemd/system/vault-redirector.service.d/sockets.conf"
     terminal.type(f"systemctl disable --now {UNITS}; mv {drop_in} sockets.conf")
+    terminal.type("rm /etc/vault-redirector/setup.sha256")  # Set-up has never run on such a host.
     try:
         assert "ADVICE" not in terminal.type(step.typed.replace("=CLUSTER_ID", f"={cluster}"))
         terminal.follow(steps("install")["First redirect"][1:])
@@ -268,7 +269,7 @@ def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
 
 @pytest.mark.parametrize("key", ["key.pem", "unused.pem"], ids=["matching", "old key"])
 def test_rotation_by_restart(terminal, key):
-    restart, confirm, undo = steps("operations")["Rotate a certificate"]
+    restart, confirm, undo = steps("renewals")["Install a pair by hand"]
     process = "systemctl show -p MainPID vault-redirector"
     before = terminal.type(process)
     terminal.type(f"""
