@@ -1,6 +1,7 @@
 """The packages destroy no file of the operator's, with the real dpkg and rpm in a fresh Debian."""
 
 import os
+import re
 import subprocess
 
 import pytest
@@ -84,6 +85,25 @@ def test_a_purge_without_set_up_keeps_the_operator_s_files(shell):
 def test_a_purge_of_an_unused_package_leaves_nothing(shell):
     assert "has kept" not in shell(f"{INSTALL['deb']}; {PURGE}")
     assert shell("find /etc /run /var/lib -maxdepth 4 -name '*redirector*'") == ""
+
+
+def test_a_purge_in_an_image_leaves_the_host_alone(shell, set_up):
+    set_up()
+    files = f"cat {SETTINGS} {UNITS}/*.d/*.conf; ls -L {STATE}/ /run/vault-redirector.lock"
+    before = shell(files)
+    image = "dpkg --root /root/image --force-script-chrootless --force-depends"
+    shell("mkdir -p image/var/lib/dpkg image/etc; cp /etc/passwd /etc/group image/etc")
+    shell(f"{image} --unpack package.deb")
+    output = shell(f"{image} --purge vault-redirector")
+    assert shell(files) == before
+    assert "the purge has kept the settings and the state in /root/image" in output
+
+
+def test_the_news_has_the_steps_before_each_breaking_upgrade(shell):
+    shell(INSTALL["deb"])
+    news = shell("zcat /usr/share/doc/vault-redirector/NEWS.Debian.gz")
+    assert re.findall(r"(?m)^vault-redirector \((.*)-1~deb\d+\) \w+;", news) == ["3.0.0", "2.0.0"]
+    assert "--passthrough-proxy-protocol off" in news and "@MAINTAINER@" not in news
 
 
 def test_set_up_works_again_with_the_keys_and_records_that_a_purge_keeps(shell, set_up):
