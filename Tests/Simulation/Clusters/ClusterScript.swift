@@ -52,9 +52,41 @@ struct ClusterScript: Equatable {
     return script
   }
 
+  /// The same history, in which a host loses its peers; nil without probes.
+  func withPartition(seed: UInt64) -> ClusterScript? {
+    guard settings.mode != .consul else { return nil }
+    var random = SplitMix(seed: ~seed)
+    var script = self
+    let host = random.byte()
+    let start = random.below(events.count)
+    let end = start + random.below(events.count - start + 1)
+    script.events.insert(
+      contentsOf: [ClusterEvent(.regainPeers, node: host, 0), Self.fiveSeconds], at: end)
+    script.events.insert(
+      contentsOf: [
+        ClusterEvent(0, 0, random.byte()), ClusterEvent(.losePeers, node: host, random.byte()),
+        Self.fiveSeconds,
+      ], at: start)
+    return script
+  }
+
+  /// The same history, in which the node that was elected last enters maintenance; nil without
+  /// Consul. A random `maintain` seldom hits the leader.
+  func withMaintenance(seed: UInt64) -> ClusterScript? {
+    guard settings.usesConsul else { return nil }
+    var random = SplitMix(seed: ~seed)
+    var script = self
+    let position = random.below(events.count)
+    let election = events[..<position].last { $0.kind == .elect || $0.kind == .split }
+    script.events.insert(
+      contentsOf: [Self.start, ClusterEvent(.maintain, node: election?.a ?? 0, 0)], at: position)
+    return script
+  }
+
   /// Every search begins with these. A thousand random scripts need not have their order of events.
   static var fixed: [ClusterScript] {
     failoversAfterSlowResponses + silences + silencesOfFive + silencesAfterADispute + copies
+      + copiesAfterABlip
   }
 
   private static let start = ClusterEvent(0, 0, 50)
@@ -106,12 +138,26 @@ struct ClusterScript: Equatable {
     ]
     let scripts = [[copy], [ClusterEvent(.startCopy, node: 0, 1), fiveSeconds, copy]]
       .flatMap { inEachModeWithProbes([fiveSeconds] + $0 + later) }
-    return [false, true].flatMap { sharesAPIAddress in
-      scripts.compactMap { original in
-        var script = original
-        script.settings = original.settings.withCopy(sharesAPIAddress: sharesAPIAddress)
-        return script.settings.hasCopy ? script : nil
-      }
+    return [false, true].flatMap { allowingCopy(scripts, sharesAPIAddress: $0) }
+  }
+
+  /// A copy is marked, and then no node responds for a while. The copy's nodes are back first.
+  private static var copiesAfterABlip: [ClusterScript] {
+    let blip = [
+      fiveSeconds, ClusterEvent(.startCopy, node: 0, 0), fiveSeconds, fiveSeconds,
+      ClusterEvent(.isolate, node: 0, 0), fiveSeconds,
+    ]
+    let events = blip + (3..<6).map { ClusterEvent(.revive, node: $0, 0) } + [fiveSeconds]
+    return allowingCopy(inEachModeWithProbes(events), sharesAPIAddress: false)
+  }
+
+  private static func allowingCopy(_ scripts: [ClusterScript], sharesAPIAddress: Bool)
+    -> [ClusterScript]
+  {
+    scripts.compactMap { original in
+      var script = original
+      script.settings = original.settings.withCopy(sharesAPIAddress: sharesAPIAddress)
+      return script.settings.hasCopy ? script : nil
     }
   }
 
@@ -133,6 +179,7 @@ struct ClusterSettings: Equatable {
   static let bytes = 8
   /// The index of the byte that describes the copy. Those before it are drawn at random.
   static let copyByte = 7
+  private static let staleLimits: [Int64] = [300, 0, 20, 5]
   let encoded: [UInt8]
   /// How many nodes `Seeds.first` stands for.
   var seedCount = 1
@@ -142,10 +189,13 @@ struct ClusterSettings: Equatable {
   }
 
   /// All other options have their defaults.
-  init(mode: Mode, nodeCount: UInt8, seeds: Seeds, _ random: inout SplitMix) {
+  init(
+    mode: Mode, nodeCount: UInt8, seeds: Seeds, staleSeconds: Int64 = 300, _ random: inout SplitMix
+  ) {
     let modeCode = UInt8(Mode.allCases.firstIndex(of: mode) ?? 0)
     let seedsCode = UInt8(Seeds.allCases.firstIndex(of: seeds) ?? 0)
-    self.init([modeCode, nodeCount - 1, 0, 0, random.byte(), random.byte(), seedsCode << 5])
+    let staleCode = UInt8(Self.staleLimits.firstIndex(of: staleSeconds) ?? 0)
+    self.init([modeCode, nodeCount - 1, 0, staleCode, random.byte(), random.byte(), seedsCode << 5])
   }
 
   enum Mode: String, CaseIterable {
@@ -173,7 +223,7 @@ struct ClusterSettings: Equatable {
   var startsWithOne: Bool { encoded[2] & 16 == 16 && sharesName }
   /// A template sends clients to the nodes' own names, even if the nodes share one.
   var usesTemplate: Bool { encoded[2] & 8 == 8 && !usesConsul }
-  var staleSeconds: Int64 { [300, 0, 20, 5][Int(encoded[3] & 3)] }
+  var staleSeconds: Int64 { Self.staleLimits[Int(encoded[3] & 3)] }
   var graceSeconds: Int64 { [5, 0][Int(encoded[3] >> 2 & 1)] }
   var agentCount: Int { Int(encoded[3] >> 3 & 1) + 1 }
   var randomSeed: UInt64 { UInt64(encoded[4]) << 8 | UInt64(encoded[5]) }
@@ -239,16 +289,18 @@ struct ClusterEvent: Equatable {
     case agentDown, agentHung, agentUp, loseLeader, findLeader, hide, show, rebuild, reload, move
     case failNames, fewNames, findNames, renumber
     case rateLimit, rejectCertificate, reinitialize, replace, isolate, jitter, restart
-    case startCopy
+    case startCopy, losePeers, regainPeers
 
+    /// The kinds that only fixed scripts and the variants of a seed have, by their codes.
+    static let inserted: [UInt8: Kind] = [0xFE: .startCopy, 0xFC: .losePeers, 0xFA: .regainPeers]
     /// The kinds that odd codes stand for. One more would change the history of every seed.
-    static let drawn = allCases.filter { $0 != .startCopy }
+    static let drawn = allCases.filter { !inserted.values.contains($0) }
 
     /// Whether a redirector with these settings can notice the event.
     func matters(with settings: ClusterSettings) -> Bool {
       switch self {
       case .die, .hang, .revive, .breakTLS, .impersonate, .slow, .endConnection, .rateLimit,
-        .rejectCertificate, .isolate, .jitter:
+        .rejectCertificate, .isolate, .jitter, .losePeers, .regainPeers:
         settings.mode != .consul
       case .reinitialize: settings.hasSecondCluster
       case .startCopy: settings.hasCopy
@@ -263,8 +315,6 @@ struct ClusterEvent: Equatable {
     }
   }
 
-  private static let copyCode: UInt8 = 0xFE
-
   let code: UInt8
   let a: UInt8
   let b: UInt8
@@ -277,13 +327,14 @@ struct ClusterEvent: Equatable {
 
   /// For any kind but `advance`.
   init(_ kind: Kind, node: UInt8, _ b: UInt8) {
-    let code = Kind.drawn.firstIndex(of: kind).map { UInt8($0) << 1 | 1 }
-    self.init(code ?? Self.copyCode, node, b)
+    let drawn = Kind.drawn.firstIndex(of: kind).map { UInt8($0) << 1 | 1 }
+    let inserted = Kind.inserted.first { $0.value == kind }?.key
+    self.init(drawn ?? inserted ?? 0, node, b)
   }
 
   /// Half of the codes only let time pass.
   var kind: Kind {
-    if code == Self.copyCode { return .startCopy }
+    if let kind = Kind.inserted[code] { return kind }
     return code & 1 == 0 ? .advance : Kind.drawn[Int(code >> 1) % Kind.drawn.count]
   }
 

@@ -49,6 +49,8 @@ extension ClusterWorld {
     case .rateLimit, .rejectCertificate, .die, .hang, .revive, .isolate, .jitter, .breakTLS,
       .impersonate, .slow:
       changeReachability(index, event)
+    case .losePeers: losePeers(of: index, event)
+    case .regainPeers: regainPeers(of: index)
     case .endConnection: endConnection(to: index)
     case .syncTags, .deregister, .register, .failSerf, .failCheck, .passChecks, .maintain,
       .unmaintain:
@@ -160,6 +162,34 @@ extension ClusterWorld {
     case .slow: nodes[index].latency = Int64(event.b) * 12
     default: preconditionFailure("not an event of the network")
     }
+  }
+
+  /// The redirector reaches only the node on its own host. The others keep their leader, or elect
+  /// one. The bits of `b` say whether that node has noticed, and whether Consul is out of reach too.
+  private func losePeers(of host: Int, _ event: ClusterEvent) {
+    let others = nodes.indices.filter { $0 != host }
+    let peers = others.filter { nodes[$0].isPeer(of: nodes[host]) && nodes[$0].isServing }
+    if nodes[host].state == .active, peers.count > 1 {
+      elect(peers[0], ClusterEvent(.split, node: 0, 1))
+    }
+    for other in others { nodes[other].reach = .hung }
+    if event.b & 1 == 1, nodes[host].state != .sealed { loseLeadership(host, event) }
+    if event.b & 2 == 2 { consul.agents = [.hung, .hung] }
+  }
+
+  private func regainPeers(of host: Int) {
+    for index in nodes.indices {
+      if case .hung = nodes[index].reach { nodes[index].reach = .healthy }
+    }
+    let leaders = nodes.filter { $0.isPeer(of: nodes[host]) && $0.state == .active }
+    if let leader = leaders.max(by: { $0.activeSince < $1.activeSince }),
+      leader.name != nodes[host].name, nodes[host].state != .sealed
+    {
+      nodes[host].state = .standby
+      nodes[host].leader = leader.name
+    }
+    consul.agents = [.healthy, .healthy]
+    wakeQueries()
   }
 
   private func endConnection(to index: Int) {
