@@ -73,6 +73,9 @@ struct ClusterNode {
   /// The node responds, and reports itself as active.
   var reportsActive: Bool { isServing && state == .active }
 
+  /// Maintenance is a critical check too.
+  var hasCriticalCheck: Bool { serfFails || checkFails || isMaintained }
+
   /// The node that it takes for the leader, which may be itself.
   var knownLeader: String? { state == .active ? name : leader }
 

@@ -173,9 +173,11 @@ final class ClusterWorld {
     settings.usesConsul ? nodes.first { $0.name == key } : owners[key].map { nodes[$0] }
   }
 
+  var hasBalancerAsSeed: Bool { seedHosts == [ClusterBalancer.name] }
+
   /// The nodes to which the configured addresses lead, and which the redirector may probe.
   var configuredNodes: [ClusterNode] {
-    if seedHosts == [ClusterBalancer.name] {
+    if hasBalancerAsSeed {
       let indices = names.seedRecords ?? balancer.backends(nodes)
       return indices.map { nodes[$0] }
     }
@@ -185,17 +187,24 @@ final class ClusterWorld {
 
   /// The key of the node that clients are sent to.
   var publishedKey: String? {
-    guard let target = published?.target else { return nil }
-    guard !settings.usesConsul else { return target.host }
-    guard let endpoint = machine.inventory.prober?.node(at: target)?.member.knownEndpoint else {
-      return "nowhere"
-    }
-    return key(of: endpoint)
+    guard let published else { return nil }
+    guard !settings.usesConsul else { return published.target.host }
+    return endpoint(of: published).map(key(of:)) ?? "nowhere"
+  }
+
+  /// Where the redirector probes this node.
+  func endpoint(of node: ActiveNode) -> NodeEndpoint? {
+    machine.inventory.prober?.node(at: node.target)?.member.knownEndpoint
   }
 
   var now: Int64 { clock.now.monotonic.nanoseconds / 1_000_000 }
   var moment: Moment { clock.source.now() }
   var published: ActiveNode? { cell.load().node }
+
+  /// Where requests go that would get 503.
+  var fallback: ActiveNode? {
+    if case .missing(_, let node) = cell.destination.load() { node } else { nil }
+  }
 
   func run(_ script: ClusterScript, step: (Int) -> Void) throws {
     try settle()
@@ -323,9 +332,7 @@ final class ClusterWorld {
 
   /// When the open health probe of the published node was sent.
   func openProbe(of key: String) -> Int64? {
-    let endpoint = published.flatMap {
-      machine.inventory.prober?.node(at: $0.target)?.member.knownEndpoint
-    }
+    let endpoint = published.flatMap(endpoint(of:))
     return openRequests.first { $0.key == key && $0.query == endpoint.map { .probe(.health($0)) } }?
       .sentAt
   }

@@ -52,11 +52,12 @@ struct CopyRecords {
 
   /// - Parameters:
   ///   - listed: the nodes that are listed, and not excluded.
-  ///   - responding: those of them whose last probe had a response from Vault.
+  ///   - present: those of them that respond as Vault, or are unreachable but certainly not down.
+  ///   - standbys: those of them whose last response was that of a standby with a leader.
   ///   - prompt: those of them that serve, and respond at once.
   mutating func check(
-    _ target: String?, listed: [ClusterNode], responding: [ClusterNode], prompt: [ClusterNode],
-    _ world: ClusterWorld
+    _ target: String?, listed: [ClusterNode], present: [ClusterNode], standbys: [ClusterNode],
+    prompt: [ClusterNode], _ world: ClusterWorld
   ) throws {
     let copies = world.nodes.filter(\.isCopy)
     let copyKeys = Set(copies.map(world.key(of:)))
@@ -77,13 +78,15 @@ struct CopyRecords {
       recordLeader(of: copies, prompt: prompt, world)
       if let whole, world.now - whole.since >= Self.markTime { phase = .marked(copyKeys) }
     case .marked(let keys):
-      let isSourceThere = responding.contains { familiar.contains(world.key(of: $0)) }
+      // While a second cluster is chosen, the source's standbys are excluded.
+      let hasStandby = !world.settings.hasSecondCluster && standbys.contains(where: Self.isSource)
+      let isSourceThere = hasStandby || present.contains { familiar.contains(world.key(of: $0)) }
       guard isSourceThere, keys == copyKeys, keys.isSubset(of: listed.map(world.key(of:))) else {
         phase = .unknown
         return
       }
       if let target, keys.contains(target) {
-        throw Violation("a marked copy gets no client while its source responds", target)
+        throw Violation("a marked copy gets no client while its source is there", target)
       }
     case .beside, .unknown:
       phase = .unknown

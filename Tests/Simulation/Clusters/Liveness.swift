@@ -65,8 +65,8 @@ struct Liveness {
     return world.settings.pinsCluster ? shown.contains(ClusterNode.firstCluster) : shown.count == 1
   }
 
-  /// The configured addresses lead to a known stray, to another cluster whose leader is excluded, or to
-  /// a node that may be a clone.
+  /// The configured addresses lead to a known stray, to one node in place of several, to another
+  /// cluster whose leader is excluded, or to a node that may be a clone.
   private var isLeaderDistrusted: Bool {
     let shown = world.configuredNodes.filter(\.isServing)
     let leaders = world.nodes.filter { node in
@@ -77,7 +77,10 @@ struct Liveness {
     guard !world.settings.pinsCluster, shown.count == 1, shown[0].state == .active else {
       return false
     }
-    return world.machine.savedState.cluster?.beside.contains(shown[0].clusterID) == true
+    guard let inUse = world.machine.savedState.cluster else { return false }
+    if inUse.beside.contains(shown[0].clusterID) { return true }
+    let hasHadSeveral = !inUse.single && world.nodes.count > 1
+    return hasHadSeveral && inUse.id != shown[0].clusterID && !world.hasBalancerAsSeed
   }
 
   private func isExcludedLeaderOfAnotherCluster(_ node: ClusterNode) -> Bool {
