@@ -17,14 +17,25 @@ struct ClusterRunner {
       _ = explain(script)
       return 1
     }
+    for story in options.repeatsOneSeed ? [] : ClusterStory.all {
+      guard let violation = violation(in: story) else { continue }
+      Main.say("FOUND after \(processorSeconds() - start) s, in the story \"\(story.name)\"\n")
+      Main.say("  invariant: \(violation.invariant)\n  \(violation.detail)\n")
+      Main.say("  with \(story.settings)\n")
+      return 1
+    }
     var histories = 0
     var seed = options.seed
     while histories < options.lives, processorSeconds() - start < options.seconds,
       histories < options.scripts
     {
       let script = ClusterScript(seed: seed)
-      // A copy doubles the nodes, so only every second seed is repeated with one.
-      let variant = seed % 2 == 1 ? script.withCopy(seed: seed) : nil
+      let variant =
+        switch seed % 4 {
+        case 0: script.withMaintenance(seed: seed)
+        case 2: script.withPartition(seed: seed)
+        default: script.withCopy(seed: seed)
+        }
       for script in [script, variant].compactMap(\.self) where failure(of: script) != nil {
         Main.say("FOUND after \(processorSeconds() - start) s, seed \(seed)\n")
         _ = explain(script)
@@ -50,6 +61,15 @@ struct ClusterRunner {
         + "nothing found\n"
     )
     return 0
+  }
+
+  private func violation(in story: ClusterStory) -> Violation? {
+    do {
+      try story.run(isTracing: options.isTracing)
+      return nil
+    } catch {
+      return error as? Violation ?? Violation("set-up", "\(error)")
+    }
   }
 
   private func failure(of script: ClusterScript, isTracing: Bool = false) -> Failure? {
