@@ -49,7 +49,7 @@ def test_the_changelog_begins_with_this_release_and_the_previous_one(program_ver
 
 @pytest.mark.parametrize(("text", "versions"), [
     ("oci:.build/image:9.1.0 docker://example.com/vault-redirector:9.0.0", ["9.1.0", "9.0.0"]),
-    ("./vault-redirector_9.0.0-*.deb", ["9.0.0"]), ('version = "1.10.0"', ["1.10.0"]),
-    ("10.1.10.0 1.10.0.1 consul-9.0.0", []), ("needs 1.10.0 or later", [])])
+    ("./vault-redirector_9.0.0-*.deb", ["9.0.0"]), ('version = "2.0.0"', ["2.0.0"]),
+    ("10.2.0.0 2.0.0.1 consul-9.0.0", []), ("needs 2.0.0 or later", [])])
 def test_which_versions_are_ours(text, versions):
     assert our_versions(text) == versions
