@@ -233,6 +233,22 @@ struct ClusterAffinityTests {
     #expect(saved.contains(#""addresses":[]"#) && saved.contains(#""single":true"#))
   }
 
+  @Test(
+    "A missed probe under one of its two names does not make a dev server several",
+    arguments: ["dev", "api"], [false, true])
+  func devServerThatMissesAProbe(name: String, areSeeds: Bool) throws {
+    let cluster = try FakeCluster(areSeeds ? ["dev"] : ["dev", "api"], areSeeds: areSeeds)
+    cluster.fixture.names = ["dev": ["10.0.0.1"], "api": ["10.0.0.1"]]
+    cluster.nodes = ["dev": .active("api"), "api": .active("api")]
+    cluster.run()
+    cluster.deadConnections[name] = 1
+    cluster.run(for: .seconds(6))
+    #expect(cluster.deadConnections[name] == 0)
+    for host in ["dev", "api"] { cluster.nodes[host]?.cluster = "second" }
+    cluster.run()
+    #expect(cluster.target != nil && cluster.fixture.machine.savedState.cluster?.id == "second")
+  }
+
   @Test("DR secondaries do not outvote the primary, and are no second cluster", arguments: modes)
   func secondaries(mode: FakeCluster.Mode) throws {
     let cluster = try cluster(mode)
