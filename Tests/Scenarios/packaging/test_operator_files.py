@@ -88,8 +88,9 @@ def test_a_purge_of_an_unused_package_leaves_nothing(shell):
 
 
 def test_a_purge_in_an_image_leaves_the_host_alone(shell, set_up):
-    set_up()
-    files = f"cat {SETTINGS} {UNITS}/*.d/*.conf; ls -L {STATE}/ /run/vault-redirector.lock"
+    shell(INSTALL["deb"])
+    assert "\nchanged: " in set_up()
+    files = f"cat {SETTINGS} {UNITS}/*.d/*.conf; ls /run/vault-redirector.lock"
     before = shell(files)
     image = "dpkg --root /root/image --force-script-chrootless --force-depends"
     shell("mkdir -p image/var/lib/dpkg image/etc; cp /etc/passwd /etc/group image/etc")
