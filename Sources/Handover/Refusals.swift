@@ -9,7 +9,7 @@ package struct Refusals: Equatable, Sendable {
   private static let versionLine = "# vault-redirector refusals, version 1"
   /// More than there are sources. The status page has a size limit.
   private static let linesMax = 8
-  private static let lineBytesMax = 1500
+  package static let lineBytesMax = 1500
 
   /// Each names a copy, its source, the cause and a remedy.
   package let lines: [String]

@@ -20,6 +20,8 @@ package struct OperatorCommand {
   }
 
   package func run() throws(CommandError) -> ExitCode {
+    // A tick first looks up the service's environment.
+    if name != FollowSource.Occasion.tick.rawValue { try requireOpenSSL() }
     if let command = ServiceCommand(rawValue: name) { return try run(command) }
     let host = LinuxHost(commandName: "vault-redirector-\(name)")
     do throws(CommandError) {

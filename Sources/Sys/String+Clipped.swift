@@ -10,4 +10,10 @@ extension String {
     while utf8[end] & 0xC0 == 0x80 { end = utf8.index(before: end) }
     return self[..<end] + "…"
   }
+
+  /// The same, but a command in backticks is whole or left out.
+  package func clippedOutsideCommands(to bytesMax: Int) -> String {
+    guard utf8.count > bytesMax else { return self }
+    return withoutOpenCommand(String(clipped(to: bytesMax).unicodeScalars.dropLast())) + "…"
+  }
 }

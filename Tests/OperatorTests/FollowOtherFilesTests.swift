@@ -6,7 +6,7 @@ import Testing
 @testable import Operator
 
 /// The sources of the CAs and of Consul's token.
-@Suite struct FollowOtherFilesTests: FollowedSite {
+@Suite struct FollowOtherFilesTests: SiteWithEverySource {
   let host = FakeHost()
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let old: Authority
@@ -14,40 +14,13 @@ import Testing
   let first: Authority.Pair
   let sources: [Copied: String]
 
-  static let authorities = [Copied.vaultAuthorities, .consulAuthorities, .clientAuthorities]
-
   init() throws {
     old = try Authority("old")
     new = try Authority("new")
     first = try old.issue("localhost")
-    var sources = [Copied.consulToken: try Scratch.write("first-secret\n", "token")]
-    for copied in Self.authorities {
-      sources[copied] = try Scratch.write(Scratch.read(old.pair.certificate), "ca.pem")
-    }
-    self.sources = sources
+    sources = try Self.writeSources(trusting: old)
     try overwrite(with: first)
     #expect(setUp(with: sources, pair: source) == .success)
-  }
-
-  private func setUp(with paths: [Copied: String], pair: Authority.Pair) -> ExitCode {
-    let flags =
-      "-c \(pair.certificate) -k \(pair.key) --vault-cacert \(paths[.vaultAuthorities] ?? "")"
-    return host.setUp(
-      "https://127.0.0.1:8501 -S --balancer nlb \(flags) --client-ca \(paths[.clientAuthorities] ?? "")",
-      environment: [
-        "CONSUL_CACERT": paths[.consulAuthorities] ?? "",
-        "CONSUL_HTTP_TOKEN_FILE": paths[.consulToken] ?? "",
-      ])
-  }
-
-  private func copy(_ copied: Copied) -> String { copied.paths(in: host.layout)[0] }
-
-  private func isEqual(_ copied: Copied) -> Bool {
-    host[file: copy(copied)] == sources[copied].flatMap { host[file: $0] }
-  }
-
-  private func overwrite(_ copied: Copied, with certificates: String...) throws {
-    try Scratch.write(certificates.map(Scratch.read).joined(), to: #require(sources[copied]))
   }
 
   @Test func theEnvironmentFilesCommandKeepsEverySource() throws {
@@ -60,7 +33,7 @@ import Testing
     #expect(try statuses() == Array(repeating: .ok, count: 5) && check().advice == [])
   }
 
-  @Test(arguments: authorities)
+  @Test(arguments: Copied.authorities)
   func aRootIsAddedByItselfAndRemovedOnlyBySetUp(copied: Copied) throws {
     try overwrite(copied, with: old.pair.certificate, new.pair.certificate)
     #expect(try ticks(with: first) && isEqual(copied))
@@ -82,7 +55,7 @@ import Testing
     #expect(try ticks(with: first) && isEqual(.vaultAuthorities))
   }
 
-  @Test(arguments: authorities)
+  @Test(arguments: Copied.authorities)
   func aTruncatedFileIsRefused(copied: Copied) throws {
     let path = try #require(sources[copied])
     host[file: path]? += String(try Scratch.read(new.pair.certificate).dropLast(60))

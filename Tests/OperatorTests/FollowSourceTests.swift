@@ -17,7 +17,7 @@ import Testing
 
   init() throws {
     authority = try Authority("source")
-    first = try authority.issue("localhost", from: Self.date(-3))
+    first = try authority.issue("localhost", from: Self.date(-3), until: Self.date(20))
     second = try authority.issue("localhost", from: Self.date(-2))
     try overwrite(with: first)
     #expect(setUp() == .success)
@@ -110,7 +110,7 @@ import Testing
     if hasStarted { #expect(try starts(with: second)) }
     #expect(try host.renew(first) == .success)
     #expect(try starts(with: first))
-    #expect(try statuses() == [.ok])
+    #expect(try statuses() == [.warn])
     #expect(setUp() == .success)
     #expect(try starts(with: first))
 
@@ -461,6 +461,14 @@ import Testing
     #expect(try ticks(with: first))
     host.unitWhoseQueryFails = SystemdUnit.service
     #expect(try host.tick() == .osError && isLive(first))
+  }
+
+  @Test func aTickStartsOpenSSLAsTheServiceDoes() throws {
+    host.systemd.serviceProperties["Environment"] = ["OPENSSL_CONF=/etc/fips.cnf LD_PRELOAD=/a.so"]
+    add("SSL_CERT_DIR=/etc/roots")
+    #expect(try ticks(with: first))
+    #expect(
+      host.openSSLVariables == ["OPENSSL_CONF": "/etc/fips.cnf", "SSL_CERT_DIR": "/etc/roots"])
   }
 
   @Test func withoutTheWatchATickOnlyClearsRefusals() throws {

@@ -15,4 +15,10 @@ struct ClippedTextTests {
     #expect(text.count == 1)
     #expect((94...96).contains(text.clipped(to: 96).utf8.count))
   }
+
+  @Test func aCommandIsWholeOrLeftOut() {
+    let text = "run `true`, and `rm /a/b`"
+    #expect(text.clippedOutsideCommands(to: 25) == text)
+    #expect(text.clippedOutsideCommands(to: 24) == "run `true`, and…")
+  }
 }

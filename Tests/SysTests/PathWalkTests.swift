@@ -39,13 +39,37 @@ import Testing
     #expect(writers.refusal(ofFileOwnedBy: owner) == refusal)
   }
 
+  /// A directory is `NAME:OWNER:MODE`, and the file comes last. Group 0 has all directories.
+  @Test(arguments: [
+    ("etc:0:755 file:0:644", true), ("etc:0:755 file:0:666", false),
+    ("etc:0:755 file:0:664", false), ("etc:0:755 file:1000:600", false),
+    ("home:0:755 user:1000:700 file:0:600", false),
+    ("root:0:700 site:1000:777 file:1000:666", true), ("root:0:550 file:1000:666", true),
+    ("root:0:770 file:0:600", false), ("srv:0:775 closed:0:700 file:0:600", false),
+    ("root:0:700 site:1000:755 ..:0:700 file:1000:666", true),
+    ("root:0:700 ..:0:755 file:1000:644", false), ("root:0:700 /:0:755 file:1000:644", false),
+  ])
+  func rootAloneDecidesBelowItsClosedDirectory(path: String, isRootsAlone: Bool) throws {
+    var rootsPath = RootsPath()
+    for entry in ("/:0:755 " + path).split(separator: " ") {
+      let fields = entry.split(separator: ":")
+      let owner = try #require(UInt32(fields[1]))
+      let mode = try #require(UInt32(fields[2], radix: 8))
+      if fields[0] == "file" {
+        #expect(rootsPath.protectsFile(owner: owner, mode: mode) == isRootsAlone)
+      } else {
+        rootsPath.enter(String(fields[0]), owner: owner, mode: mode, isClosed: mode & 0o001 == 0)
+      }
+    }
+  }
+
   @Test func aFileThatOthersMayReplaceComesWithItsRefusal() throws {
     let directory = Scratch.file("public")
     // Both calls only read the string.
     #expect(unsafe mkdir(directory, 0o777) == 0 && chmod(directory, 0o777) == 0)
     try Scratch.write("text", to: directory + "/file")
     let file = try PathWalk.read(directory + "/file", bytesMax: 10)
-    #expect(file.contents.text == "text" && file.refusal != nil)
+    #expect(file.contents.text == "text" && file.refusal != nil && !file.isRootsAlone)
   }
 
   @Test func aPathThroughProcIsNotFollowed() {

@@ -24,19 +24,24 @@ package struct Authority: Sendable {
   private let configuration: String
 
   /// Creates a root, or an intermediate that `issuer` signs.
+  ///
+  /// - Parameter existingKey: for a root that extends the life of another.
   package init(
-    _ name: String, issuer: Authority? = nil, key: [String] = p256, digest: String = "sha256"
+    _ name: String, issuer: Authority? = nil, key: [String] = p256, digest: String = "sha256",
+    existingKey: String? = nil
   ) throws {
     let extensions = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign,cRLSign"
     if let issuer {
       pair = try issuer.issue(name, key: key, extensions: extensions, digest: digest)
     } else {
-      pair = Pair(certificate: Scratch.file("\(name).pem"), key: Scratch.file("\(name).key"))
+      pair = Pair(
+        certificate: Scratch.file("\(name).pem"), key: existingKey ?? Scratch.file("\(name).key"))
+      let keyOptions =
+        existingKey.map { ["-key", $0] } ?? ["-newkey"] + key + ["-keyout", pair.key]
       let lines = extensions.split(separator: "\n").flatMap { ["-addext", String($0)] }
       try Self.openssl(
         ["req", "-x509", "-nodes", "-days", "30", "-config", "/dev/null", "-subj", "/CN=\(name)"]
-          + ["-\(digest)", "-newkey"] + key + ["-keyout", pair.key, "-out", pair.certificate]
-          + lines)
+          + ["-\(digest)", "-out", pair.certificate] + keyOptions + lines)
     }
     configuration = try Scratch.write(
       """
@@ -82,6 +87,17 @@ package struct Authority: Sendable {
     if let start { arguments += ["-startdate", start] }
     if let end { arguments += ["-enddate", end] }
     try Self.openssl(arguments)
+    return new
+  }
+
+  /// A server's certificate that is its own CA, with a new key unless `existingKey` names one.
+  package static func selfSigned(_ name: String, existingKey: String? = nil) throws -> Pair {
+    let new = Pair(
+      certificate: Scratch.file("\(name).pem"), key: existingKey ?? Scratch.file("\(name).key"))
+    let keyOptions = existingKey.map { ["-key", $0] } ?? ["-newkey"] + p256 + ["-keyout", new.key]
+    try openssl(
+      ["req", "-x509", "-nodes", "-days", "30", "-config", "/dev/null", "-subj", "/CN=\(name)"]
+        + ["-addext", "subjectAltName=DNS:\(name)", "-out", new.certificate] + keyOptions)
     return new
   }
 

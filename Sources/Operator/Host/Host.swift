@@ -74,6 +74,9 @@ protocol Host: AnyObject {
   var isIPv6OnlyByDefault: Bool { get }
   func hasProgram(_ name: String) -> Bool
 
+  /// Sets these variables, which OpenSSL reads when it starts. This process must have one thread.
+  func startOpenSSL(with variables: [String: String]) throws(CommandError)
+
   var isRoot: Bool { get }
   /// Whether this process is a command of the service's unit, such as its `ExecStartPre=`.
   var isInsideService: Bool { get }

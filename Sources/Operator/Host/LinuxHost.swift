@@ -79,6 +79,12 @@ final class LinuxHost: Host {
     }
   }
 
+  func startOpenSSL(with variables: [String: String]) throws(CommandError) {
+    // setenv(3) copies both strings, and no other thread reads the environment.
+    for (name, value) in variables { unsafe setenv(name, value, 1) }
+    try requireOpenSSL()
+  }
+
   var refusals: Refusals { Refusals(readFrom: Refusals.path) }
 
   func publish(_ refusals: Refusals) throws(CommandError) {

@@ -7,11 +7,11 @@ struct Checksums: Equatable {
   /// The raw value is the file's name.
   enum Record: String {
     /// What set-up, or following, last put at each path. For a text, another checksum means an edit. For
-    /// a copy, this is also its source's checksum, so another checksum of the source means that the
-    /// source has changed.
+    /// a copy, this is usually its source's checksum too, so another checksum of the source means that
+    /// the source has changed.
     case setup = "setup.sha256"
     /// What the source of each copy had when `vault-redirector-install-certificate` last ran, or when
-    /// it was last seen equal to its copy.
+    /// it was last seen equal to its copy, or when a copy was made that differs from it.
     case superseded = "superseded.sha256"
 
     func path(in layout: Layout) -> String { "\(layout.directory)/\(rawValue)" }

@@ -11,6 +11,12 @@ struct EnvironmentFile {
     var isSecret: Bool { DaemonConfiguration.secretVariables.contains(name) }
   }
 
+  /// Stands in `command` for a value that is secret.
+  static let mask = "..."
+  private static let heading =
+    "# Written by vault-redirector-setup. To change a setting, run it again:"
+  private static let commandPrefix = "#   "
+
   /// The set-up command that writes this file.
   let command: String
   let variables: [Variable]
@@ -23,8 +29,8 @@ struct EnvironmentFile {
 
   private func text(masksSecrets: Bool) -> String {
     var lines = [
-      "# Written by vault-redirector-setup. To change a setting, run it again:",
-      "#   \(Self.oneLine(command))",
+      Self.heading,
+      Self.commandPrefix + Self.oneLine(command),
       "# You can also edit this file, and restart. Set-up then replaces it only with --force.",
       "",
     ]
@@ -34,6 +40,14 @@ struct EnvironmentFile {
       lines.append("\(variable.name)=\(value)")
     }
     return lines.joined(separator: "\n") + "\n"
+  }
+
+  /// Nil for a file that set-up has not written, or whose comments were removed.
+  static func command(in text: String) -> String? {
+    let lines = text.split(whereSeparator: \.isNewline)
+    let line = lines.drop { $0 != heading }.dropFirst().first
+    guard let line, line.hasPrefix(commandPrefix) else { return nil }
+    return String(line.dropFirst(commandPrefix.count))
   }
 
   /// A line break would end the comment, and make a setting of the rest.

@@ -139,7 +139,7 @@ struct ServiceSettings {
   private var command: String {
     var words = inheritedVariables.map { variable in
       let isShown = !variable.isSecret && !variable.value.contains(where: \.isNewline)
-      return "\(variable.name)=\(isShown ? shellWord(variable.value) : "...")"
+      return "\(variable.name)=\(isShown ? shellWord(variable.value) : EnvironmentFile.mask)"
     }
     words += ["vault-redirector-setup", "--balancer", request.arguments.balancer.rawValue]
     words += request.arguments.redirectors.flatMap { ["--pause", shellWord($0.text)] }

@@ -41,4 +41,9 @@ struct Source: Equatable {
   var files: String {
     (Set(paths).count == 1 ? [paths[0]] : paths).map(redacted).joined(separator: " and ")
   }
+
+  /// For a command in a message.
+  var words: String { paths.map(Self.word).joined(separator: " ") }
+
+  static func word(for path: String) -> String { shellWord(redacted(path)) }
 }

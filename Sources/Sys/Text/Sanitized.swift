@@ -29,7 +29,7 @@ package func sanitized(_ text: some StringProtocol, hiding secrets: [String] = [
 
 /// A clipped text, without a command in backticks that has lost its end: the rest of that command
 /// could name another file.
-private func withoutOpenCommand(_ text: String) -> String {
+func withoutOpenCommand(_ text: String) -> String {
   let backticks = text.indices.filter { text[$0] == "`" }
   guard !backticks.count.isMultiple(of: 2), let last = backticks.last else { return trimmed(text) }
   return trimmed(text[..<last])

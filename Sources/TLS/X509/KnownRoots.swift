@@ -25,4 +25,12 @@ struct KnownRoots {
       return nil
     }
   }
+
+  /// Whether the chain leads to a root among the nodes' CAs. It tries one root at a time: of two
+  /// namesakes, OpenSSL may try only the first.
+  func nodesTrust(_ chain: CertificateChain, at now: Int64) -> Bool {
+    (authorities?.roots ?? []).contains { root in
+      KnownRoots(authorities: nil, system: [root]).verify(chain, at: now) != nil
+    }
+  }
 }

@@ -27,6 +27,9 @@ final class DERBytes {
 
   init(_ bytes: consuming SecretBytes) { self.bytes = bytes }
 
+  /// The copy is not wiped, so this is not for a key.
+  var copiedBytes: [UInt8] { bytes.withBytes { der in der.indices.map { der[$0] } } }
+
   var hasTrailingData: Bool {
     bytes.withBytes { der in
       guard let element = der.element(at: 0) else { return false }

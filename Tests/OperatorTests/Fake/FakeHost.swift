@@ -46,6 +46,10 @@ final class FakeHost: Host {
   var sourceFailure: SourceFailure?
   /// Why root must not copy any source.
   var sourceDistrust: PathWriters.Refusal?
+  /// The paths of the sources that other users than root may write.
+  var sharedSources: Set<String> = []
+  /// What the last tick has started OpenSSL with.
+  private(set) var openSSLVariables: [String: String] = [:]
   var refusals = Refusals()
   var canPublish = true
   /// Whether the last command has asked for the lock.
@@ -285,9 +289,15 @@ final class FakeHost: Host {
         try PathWalk.read(path, bytesMax: SourceReader.bytesMax)
       }
       // The tests' files are below /tmp.
-      return outcome.map { SourceReading(content: $0.content, distrust: sourceDistrust) }
+      return outcome.map { reading in
+        SourceReading(
+          content: reading.content, distrust: sourceDistrust,
+          isRootsAlone: sharedSources.isDisjoint(with: source.paths), lacksKey: reading.lacksKey)
+      }
     }
   }
+
+  func startOpenSSL(with variables: [String: String]) { openSSLVariables = variables }
 
   func publish(_ refusals: Refusals) throws(CommandError) {
     guard canPublish else { throw Self.failure("Read-only file system") }

@@ -49,6 +49,25 @@ extension FollowedSite {
     return try isLive(pair)
   }
 
+  /// The commands that a remedy has between backticks.
+  func commands(in line: String?) throws -> [String] {
+    let remedy = try #require(line?.split(separator: "Remedy: ").last)
+    let parts = remedy.split(separator: "`", omittingEmptySubsequences: false)
+    return stride(from: 1, to: parts.count, by: 2).map { String(parts[$0]) }
+  }
+
+  /// Runs a printed set-up or install command, whose words need no quotes.
+  func run(_ command: String) throws -> ExitCode {
+    let words = command.split(separator: " ").map(String.init)
+    if words[0] == "vault-redirector-install-certificate" {
+      return try host.renew(Authority.Pair(certificate: words[1], key: words[2]))
+    }
+    let program = try #require(words.firstIndex(of: "vault-redirector-setup"))
+    return host.setUp(
+      words[(program + 1)...].joined(separator: " "),
+      environment: environmentVariables(in: words[..<program].joined(separator: "\n")))
+  }
+
   func check() throws -> SourceCheck {
     SourceCheck(service: try #require(try host.unit(SystemdUnit.service)), host: host)
   }

@@ -6,7 +6,8 @@ import Testing
 @testable import Operator
 
 /// A random sequence of overwrites, commands, set-ups, starts and ticks on one host. After each, the
-/// next tick must leave every copy equal to its source, or publish a refusal.
+/// next tick must leave every copy equal to its source, or publish a refusal. A copy of CAs has no key,
+/// and may also keep the certificates that the source has renewed.
 ///
 /// The exceptions of that rule are tracked here from the files alone, and not from the host's records.
 final class FollowingHistory {
@@ -15,6 +16,10 @@ final class FollowingHistory {
     /// The contents that each source can get. The first is that of the first set-up.
     let contents: [Copied: [[String]]]
     let pairs: [Authority.Pair]
+    /// Two roots with one name and one key, each of which has signed the other.
+    let extended: Set<String>
+    /// Those, and a third root of that name.
+    let namesakes: Set<String>
 
     init() throws {
       let old = try Authority("old")
@@ -25,16 +30,23 @@ final class FollowingHistory {
           try old.issue("localhost", extensions: "subjectAltName=DNS:localhost"),
         ]
       let whole = try pairs.map { try [$0.certificate, $0.key].map(Scratch.read) }
-      let roots = try [old, new].map { try Scratch.read($0.pair.certificate) }
+      let renewals = try [Authority("old", existingKey: old.pair.key), Authority("old")]
+      let roots = try ([old, new] + renewals).map { try Scratch.read($0.pair.certificate) }
+      extended = [roots[0], roots[2]]
+      namesakes = extended.union([roots[3]])
+      let authorities =
+        roots + [
+          roots[0] + roots[1], roots[2] + (try Scratch.read(old.pair.key)), "no certificate",
+        ]
       contents = [
         .pair: whole + [[whole[1][0], whole[0][1]]],
-        .vaultAuthorities: [[roots[0]], [roots.joined()], [roots[1]], ["no certificate"]],
+        .vaultAuthorities: authorities.map { [$0] },
         .consulToken: [["first"], ["second"]],
       ]
     }
   }
 
-  enum Outcome: CaseIterable { case equal, installed, refused, excepted }
+  enum Outcome: CaseIterable { case equal, installed, kept, refused, excepted }
 
   /// One copy, and what its source has had.
   private final class Followed {
@@ -72,7 +84,7 @@ final class FollowingHistory {
     for one in all { write(one.sources, of: one, choice: 0) }
     setUp()
     for _ in 0..<length {
-      let one = random.pick([pair, pair, authorities, token])
+      let one = random.pick([pair, pair, authorities, authorities, token])
       switch random.below(12) {
       case 0...4: write(one.sources, of: one)
       case 5: try renew()
@@ -88,7 +100,32 @@ final class FollowingHistory {
     }
   }
 
-  private func source(_ one: Followed) -> [String?] { one.sources.map { host[file: $0] } }
+  /// Without a key among CAs.
+  private func source(_ one: Followed) -> [String?] {
+    let texts = one.sources.map { host[file: $0] }
+    guard one === authorities, texts[0]?.contains("PRIVATE KEY") == true else { return texts }
+    return [certificates(in: texts).joined()]
+  }
+
+  private func certificates(in texts: [String?]) -> [String] {
+    let end = "-----END CERTIFICATE-----\n"
+    return (texts[0] ?? "").split(separator: end).filter { $0.hasPrefix("-----BEGIN CERT") }
+      .map { $0 + end }
+  }
+
+  /// The certificates that the copy of the CAs has beside all of its source's; nil if it lacks one.
+  private var leftovers: Set<String>? {
+    let wanted = Set(certificates(in: source(authorities)))
+    let live = Set(certificates(in: copy(authorities)))
+    return !wanted.isEmpty && live.isSuperset(of: wanted) ? live.subtracting(wanted) : nil
+  }
+
+  /// Whether the copy of the CAs keeps only such certificates, and the source has one too.
+  private func keeps(only renewed: Set<String>) -> Bool {
+    leftovers?.isSubset(of: renewed) == true
+      && !renewed.isDisjoint(with: certificates(in: source(authorities)))
+  }
+
   private func copy(_ one: Followed) -> [String?] {
     one.copied.paths(in: host.layout).map { host[file: $0] }
   }
@@ -137,9 +174,10 @@ final class FollowingHistory {
 
   // MARK: The rule
 
+  /// No event edits the copy of the CAs or of the token, so each difference there is a change.
   private func isExcepted(_ one: Followed) -> Bool {
     source(one).contains(nil)
-      || [one.lastCopied, one.atLastCommand, one.lastEqual].contains(source(one))
+      || one === pair && [one.lastCopied, one.atLastCommand, one.lastEqual].contains(source(one))
   }
 
   /// Leaves the host as it was, so that two events can also follow each other without a tick.
@@ -158,16 +196,24 @@ final class FollowingHistory {
         $0.contains(one.sources[0]) && $0.contains("Remedy: ")
       }
       let isEqual = source(one) == copy(one)
+      let isKept = one === authorities && !isEqual && keeps(only: material.extended)
+      let hasNamesake = one === authorities && keeps(only: material.namesakes)
       try require(
-        isEqual || isRefused || isExcepted(one), "\(one.copied) equals its source, or is refused")
+        isEqual || isKept || isRefused || isExcepted(one),
+        "\(one.copied) equals its source, or is refused")
+      try require(!isKept || !isRefused, "an extended root is not refused")
       try require(
         !isRefused || !isEqual && !source(one).contains(nil), "only a difference is refused")
-      try require(isEqual || copy(one) == old, "a copy changes only to its source")
       try require(
-        source(one) != one.lastCopied || !isRefused && copy(one) == old,
+        isEqual || hasNamesake || copy(one) == old,
+        "a copy changes only to its source, and what that renews")
+      try require(
+        one !== pair || source(one) != one.lastCopied || !isRefused && copy(one) == old,
         "what was copied is no change")
       if isEqual {
         outcomes.insert(copy(one) == old ? .equal : .installed)
+      } else if isKept {
+        outcomes.insert(.kept)
       } else {
         outcomes.insert(isRefused ? .refused : .excepted)
       }
@@ -176,7 +222,9 @@ final class FollowingHistory {
     try require(usable == true, "the live key fits the live chain")
     try require(copy(token) == before[2], "only set-up copies a token")
     try require(
-      copy(authorities)[0]?.contains(before[1][0] ?? "") == true, "only set-up removes a root")
+      certificates(in: before[1]).allSatisfy(certificates(in: copy(authorities)).contains),
+      "only set-up removes a root")
+    try require(copy(authorities)[0]?.contains("PRIVATE KEY") == false, "no key is among the CAs")
     try require(host.tick() == .success && !host.hasAskedForLock, "the next tick has nothing to do")
   }
 

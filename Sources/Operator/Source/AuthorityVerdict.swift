@@ -1,0 +1,33 @@
+import TLS
+
+extension SourceVerdict {
+  /// For a source of CAs that differs from its copy.
+  ///
+  /// - Parameters:
+  ///   - live: nil for a copy that is missing.
+  ///   - now: Unix time.
+  /// - Throws: why the source cannot be used.
+  init(authoritiesIn reading: SourceReading, of source: Source, live: [UInt8]?, at now: Int64)
+    throws(TLSError)
+  {
+    // Whoever adds a CA can pose as a node or a client. A pair is judged against the live pair, but
+    // nothing here can tell a wanted CA from another.
+    guard reading.isRootsAlone else {
+      self = .refused(SourceRefusal(source, .otherWriters))
+      return
+    }
+    let replacement = try AuthorityReplacement(
+      NamedBytes(name: source.paths[0], bytes: reading.content[0]), replacing: live,
+      verifiesClients: source.copied == .clientAuthorities, at: now)
+    // Only set-up removes a root, since it tries the nodes first.
+    let lost = replacement.lostSubjects
+    let refusal = lost.isEmpty ? nil : SourceRefusal(source, .lostAuthorities(lost))
+    if let content = replacement.content {
+      self = .accepted(Contents(source: reading.content, copy: [content]), remainder: refusal)
+    } else if let refusal {
+      self = .refused(refusal)
+    } else {
+      self = .ignored(.covered(reading.content))
+    }
+  }
+}

@@ -1,0 +1,107 @@
+import Handover
+import Sys
+
+/// What ends each of a host's refusals. Every command in a remedy works as it is printed.
+///
+/// Another program may have come to use a source's path, so no remedy writes or deletes a source.
+struct SourceRemedies {
+  private let refusals: [SourceRefusal]
+  private let setUp: SetupCommand
+
+  /// - Parameter refusals: all of them, so that one set-up ends all that need one.
+  init(for refusals: [SourceRefusal], on host: any Host) {
+    self.refusals = refusals
+    setUp = SetupCommand(on: host)
+  }
+
+  /// For `Refusals`.
+  func line(for refusal: SourceRefusal) -> String {
+    let line = "\(refusal.problem). Remedy: \(remedy(for: refusal))"
+    if line.utf8.count <= Refusals.lineBytesMax { return line }
+    // The beginning of a command could run, and do something else.
+    let ending = ". Remedy: run `vault-redirector-diagnose`, which prints the whole remedy"
+    let room = Refusals.lineBytesMax - ending.utf8.count
+    return refusal.problem.clippedOutsideCommands(to: room) + ending
+  }
+
+  func remedy(for refusal: SourceRefusal) -> String {
+    let source = refusal.source
+    let isPair = Copied.pairs.contains(source.copied)
+    let install = "vault-redirector-install-certificate"
+    let force = "`\(install) --force \(source.words) && systemctl restart vault-redirector`"
+    let keepLivePair =
+      "To keep the live pair until the source changes again: "
+      + "`\(install) \(source.copies.joined(separator: " "))`"
+
+    switch refusal.cause {
+    case .obstacle: return "remove that cause"
+    case .unusable where isPair: return "correct the source. \(keepLivePair)"
+    case .unusable, .unreadable: return "correct the source. \(anotherSource(for: source))"
+    case .changedToken, .otherWriters: return "once that file is right, \(setUpWithSources)"
+    case .lostAuthorities:
+      return "add them to the source; or, once no node or client uses them, \(setUpWithSources)"
+    case .distrust:
+      let remedy =
+        "if the source is right, \(setUpWithSources). The service follows it again only if you give "
+        + "that command a path in a directory that only root may write"
+      return isPair ? "\(remedy). \(keepLivePair)" : remedy
+    case .missingKey:
+      let command = "\(install) \(Source.word(for: source.paths[0])) \(source.copies[1])"
+      return "put the key there; or, if it is the live key, run `\(command)`. \(keepLivePair)"
+    case .notValid:
+      return "wait, since it is installed once it is valid; or correct this host's clock"
+    case .noSharedName:
+      return "correct the source. \(anotherSource(for: source)). "
+        + "Only if your clients use the new names: \(force)"
+    case .objections:
+      return "correct the source; or, to serve it as it is: \(force). \(keepLivePair)"
+    }
+  }
+
+  private var setUpWithSources: String {
+    let sources = refusals.filter(\.cause.needsSetUp).map(\.source)
+    return setUp.instruction(replacing: sources.map { ($0, $0.paths.map(Source.word)) })
+  }
+
+  private func anotherSource(for source: Source) -> String {
+    let preparation =
+      #"dir=$(mktemp -d /root/vault-redirector.XXXXXX) && cp \#(source.copies.joined(separator: " ")) "$dir""#
+    let paths = source.copies.map { #""$dir"/\#(fileName(of: $0))"# }
+    return "If another program now uses the source's path, "
+      + setUp.instruction(replacing: [(source, paths)], after: preparation)
+  }
+}
+
+/// What the log and the diagnosis say of `SourceVerdict.Reason.newer`. It is no refusal, which would
+/// fail every set-up after an undo.
+struct HeldBackPair {
+  let source: Source
+
+  var problem: String { "\(source.files): newer than the live pair, which was installed after it" }
+  var remedy: String { "to serve it, run `vault-redirector-install-certificate \(source.words)`" }
+}
+
+extension Refusals {
+  func line(about source: Source) -> String? {
+    lines.first { $0.hasPrefix(SourceRefusal.heading(for: source)) }
+  }
+}
+
+extension Host {
+  /// What to publish in place of `refusals`.
+  ///
+  /// - Parameter adds: false only ends or updates the published refusals.
+  func refusals(updatedTo found: [SourceRefusal], adds: Bool) -> Refusals {
+    let published = refusals
+    let shown = found.filter { adds || published.line(about: $0.source) != nil }
+    return Refusals(shown.map(SourceRemedies(for: found, on: self).line))
+  }
+
+  /// A failure must not stop a start, a set-up or a renewal. The next tick tries again.
+  func publishIfPossible(_ next: Refusals) {
+    if next == refusals { return }
+    do { try publish(next) } catch {
+      complain("warning: the service's status may be outdated for a minute: \(error)")
+    }
+  }
+}

@@ -1,0 +1,30 @@
+import FoundationEssentials
+
+/// The CAs of a file as the service's copy has them: the file's bytes, unless there is a private key
+/// among them, which the copy's group must not read.
+///
+/// - Throws: why the certificates beside a key cannot be used.
+package func authoritiesWithoutKeys(in file: NamedBytes) throws(TLSError) -> [UInt8] {
+  guard let pem = try? PEMFile(file), pem.hasPrivateKey else { return file.bytes }
+  _ = try pem.certificates(skipsMisplaced: true)
+  return pem.items.filter { $0.kind == .certificate }.flatMap { item -> [UInt8] in
+    guard case .der(let der) = item.content else { return [] }
+    return pemBlock(of: der.copiedBytes, label: item.label)
+  }
+}
+
+/// As RFC 7468 §2 has it.
+func pemBlock(of der: [UInt8], label: String = "CERTIFICATE") -> [UInt8] {
+  let text = Data(der).base64EncodedString(options: [.lineLength64Characters, .endLineWithLineFeed])
+  return Array("-----BEGIN \(label)-----\n\(text)\n-----END \(label)-----\n".utf8)
+}
+
+extension PEMFile {
+  /// Also one in a format that this program does not read, such as OpenSSH's.
+  var hasPrivateKey: Bool {
+    items.contains { $0.kind == .privateKey || $0.label.hasSuffix("PRIVATE KEY") }
+  }
+
+  /// OpenSSL's `TRUSTED CERTIFICATE` can restrict or forbid the use of a CA.
+  var hasTrustSettings: Bool { items.contains { $0.label == "TRUSTED CERTIFICATE" } }
+}

@@ -1,0 +1,243 @@
+import Configuration
+import Glibc
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// Who may change a source of CAs, what its copy gets, and when a change counts as dealt with.
+@Suite struct AuthoritySourceTests: SiteWithEverySource {
+  let host = FakeHost()
+  let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
+  let authority: Authority
+  let first: Authority.Pair
+  let sources: [Copied: String]
+  let other: String
+
+  private var root: String { authority.pair.certificate }
+  private var nodes: Copied { .vaultAuthorities }
+
+  init() throws {
+    authority = try Authority("root")
+    other = try Authority("other").pair.certificate
+    first = try authority.issue("localhost", from: Self.date(-1))
+    sources = try Self.writeSources(trusting: authority)
+    try overwrite(with: first)
+    #expect(repeatSetUp() == .success)
+  }
+
+  private func editCopy(to certificates: String...) throws {
+    host[file: copy(nodes)] = try certificates.map(Scratch.read).joined()
+  }
+
+  private func extendedRoot() throws -> String {
+    try Authority("root", existingKey: authority.pair.key).pair.certificate
+  }
+
+  private func withTrustSettings(_ certificate: String) throws -> String {
+    let path = Scratch.file("trusted.pem")
+    let command = ["openssl", "x509", "-in", certificate, "-addtrust", "serverAuth", "-out", path]
+    try #require(try Subprocess(command).wait().status == 0)
+    return path
+  }
+
+  // MARK: Other writers
+
+  @Test(arguments: Copied.authorities)
+  func aFileThatOthersMayWriteNeedsSetUp(copied: Copied) throws {
+    let path = try #require(sources[copied])
+    host.sharedSources = [path, source.certificate, source.key]
+    #expect(repeatSetUp() == .success)
+    #expect(host.hasPrinted("\(path), which other users than root may write; after a change, run"))
+    #expect(host.hasPrinted("follows \(source.certificate)"))
+
+    let renewed = try authority.issue("localhost")
+    try overwrite(with: renewed)
+    try overwrite(copied, with: root, other)
+    #expect(try ticks(with: renewed) && has(copied, root))
+    #expect(host.refusals.lines.first?.contains("other users than root may write it") == true)
+    #expect(try run(commands(in: host.refusals.lines.first)[0]) == .success)
+    #expect(isEqual(copied) && isAtRest())
+  }
+
+  // MARK: A renewed CA
+
+  @Test(arguments: Copied.authorities)
+  func anExtendedRootIsInstalledAfterTheOldRoot(copied: Copied) throws {
+    let extended = try extendedRoot()
+    try overwrite(copied, with: extended)
+    #expect(try ticks(with: first) && has(copied, root, extended) && isAtRest())
+    #expect(try Set(statuses()) == [.ok])
+    #expect(repeatSetUp() == .success && isEqual(copied))
+    #expect(repeatSetUp() == .success && host.steps == 0)
+  }
+
+  @Test func aNewIntermediateIsInstalledAfterTheOldOne() throws {
+    let old = try Authority("2026", issuer: authority).pair.certificate
+    let new = try Authority("2027", issuer: authority).pair.certificate
+    try overwrite(nodes, with: old, root)
+    #expect(try ticks(with: first) && isEqual(nodes))
+    try overwrite(nodes, with: new, root)
+    #expect(try ticks(with: first) && has(nodes, old, new, root) && isAtRest())
+
+    try overwrite(nodes, with: root)
+    #expect(try ticks(with: first) && has(nodes, old, new, root) && isAtRest())
+  }
+
+  @Test func aKeptCertificateLeavesOnceItHasExpired() throws {
+    let extensions = "basicConstraints=CA:TRUE"
+    let expired = try authority.issue(
+      "expired", extensions: extensions, from: Self.date(-2), until: Self.date(-1))
+    let kept = try authority.issue("kept", extensions: extensions).certificate
+    try overwrite(nodes, with: expired.certificate, kept, root)
+    #expect(try ticks(with: first) && isEqual(nodes))
+    try overwrite(nodes, with: root)
+    #expect(try ticks(with: first) && has(nodes, kept, root) && isAtRest())
+  }
+
+  @Test(arguments: [true, false])
+  func aSelfSignedCertificateInAllRolesIsRenewed(keepsKey: Bool) throws {
+    let old = try Authority.selfSigned("localhost")
+    try overwrite(with: old)
+    try overwrite(nodes, with: old.certificate)
+    try host.renew(old, as: .forced)
+    #expect(try repeatSetUp() == .success && isLive(old))
+
+    let new = try Authority.selfSigned("localhost", existingKey: keepsKey ? old.key : nil)
+    #expect(try host.renew(new) == .unavailable && host.hasPrinted("another CA"))
+    try overwrite(with: new)
+    try overwrite(nodes, with: new.certificate)
+    #expect(try ticks(with: new) && has(nodes, old.certificate, new.certificate))
+    #expect(isAtRest(refusals: keepsKey ? 0 : 1))
+    if keepsKey { return }
+    #expect(try run(commands(in: host.refusals.lines.first)[0]) == .success)
+    #expect(try has(nodes, new.certificate) && isAtRest())
+  }
+
+  @Test func aReusedFileDoesNotBecomeTrusted() throws {
+    try overwrite(nodes, with: other)
+    #expect(try ticks(with: first) && has(nodes, root) && isAtRest(refusals: 1))
+  }
+
+  @Test func aRenewalBesideAnotherLossInstallsNothing() throws {
+    try overwrite(nodes, with: root, other)
+    #expect(try ticks(with: first) && isEqual(nodes))
+    try overwrite(nodes, with: extendedRoot())
+    #expect(try ticks(with: first) && has(nodes, root, other) && isAtRest(refusals: 1))
+  }
+
+  @Test(arguments: [true, false])
+  func aLossBesideTrustSettingsInstallsNothing(areLive: Bool) throws {
+    let live = areLive ? try withTrustSettings(root) : root
+    try overwrite(nodes, with: live)
+    #expect(try ticks(with: first) && isEqual(nodes))
+    try overwrite(nodes, with: areLive ? extendedRoot() : withTrustSettings(extendedRoot()))
+    #expect(try ticks(with: first) && has(nodes, live) && isAtRest(refusals: 1))
+  }
+
+  // MARK: A key among the CAs
+
+  @Test(arguments: Copied.authorities)
+  func followingCopiesNoKey(copied: Copied) throws {
+    try overwrite(copied, with: root, authority.pair.key, other)
+    #expect(try ticks(with: first) && has(copied, root, other) && isAtRest())
+    #expect(repeatSetUp() == .success && host.steps == 0)
+  }
+
+  @Test func aKeyBesideTrustSettingsIsRefusedUntilSetUpCopiesTheCertificates() throws {
+    let trusted = try withTrustSettings(other)
+    try overwrite(nodes, with: root, trusted, authority.pair.key)
+    #expect(try ticks(with: first) && has(nodes, root))
+    #expect(host.refusals.lines.first?.contains("private key beside a TRUSTED") == true)
+    #expect(try repeatSetUp() == .success && has(nodes, root, trusted) && isAtRest())
+  }
+
+  @Test(arguments: [true, false], [true, false])
+  func setUpCopiesNoKey(isInCopy: Bool, isShared: Bool) throws {
+    let path = try #require(sources[nodes])
+    if isShared { host.sharedSources = [path] }
+    try overwrite(nodes, with: authority.pair.key, root)
+    if isInCopy {
+      try editCopy(to: authority.pair.key, root)
+      #expect(try ticks(with: first))
+    }
+    #expect(try repeatSetUp() == .success && has(nodes, root) && isAtRest())
+    #expect(!host.files.contains { $0.key.contains("ca.pem") && $0.value.contains("PRIVATE") })
+    #expect(repeatSetUp() == .success && host.steps == 0 && host.hasPrinted("unchanged: nothing"))
+  }
+
+  @Test func setUpLosesNoKeyOfAFileThatIsItsOwnSource() throws {
+    try editCopy(to: authority.pair.key, root)
+    let combined = host[file: copy(nodes)]
+    // chmod(2) only reads the string.
+    unsafe chmod(copy(nodes), 0o600)
+    #expect(setUp(with: sources.merging([nodes: copy(nodes)]) { $1 }, pair: source) == .success)
+    #expect(try has(nodes, root) && host[file: copy(nodes) + "~"] == combined)
+    #expect(!host.isReadableByService(copy(nodes) + "~"))
+  }
+
+  // MARK: What counts as dealt with
+
+  @Test func aRootThatWasAddedToBothFilesDoesNotStayInSilence() throws {
+    try overwrite(nodes, with: root, other)
+    try editCopy(to: root, other)
+    #expect(try ticks(with: first))
+    try overwrite(nodes, with: root)
+    #expect(try ticks(with: first) && host.refusals.lines.first?.contains("`CN=other`") == true)
+    #expect(try repeatSetUp() == .success && has(nodes, root) && isAtRest())
+  }
+
+  @Test func aTokenThatIsPutBackIsAChange() throws {
+    let path = try #require(sources[.consulToken])
+    for file in [path, copy(.consulToken)] { host[file: file] = "second-secret\n" }
+    #expect(try ticks(with: first))
+    host[file: path] = "first-secret\n"
+    #expect(try ticks(with: first) && host.refusals.lines.count == 1)
+    #expect(repeatSetUp() == .success && isEqual(.consulToken))
+  }
+
+  @Test func aSourceThatIsStillRefusedIsNotDealtWithByAnEditOfTheCopy() throws {
+    let namesake = try Authority("root").pair.certificate
+    try overwrite(nodes, with: namesake)
+    #expect(try ticks(with: first) && has(nodes, root, namesake))
+    try editCopy(to: root, namesake, other)
+    #expect(try ticks(with: first) && host.refusals.lines.count == 1)
+  }
+
+  @Test func theCopyCanMoveToAnotherCAAfterAFollowedExtension() throws {
+    let extended = try extendedRoot()
+    try overwrite(nodes, with: extended)
+    #expect(try ticks(with: first))
+    try editCopy(to: root, extended, other)
+    #expect(try isAtRest() && has(nodes, root, extended, other))
+    try editCopy(to: other)
+    #expect(try isAtRest() && repeatSetUp() == .success && has(nodes, other))
+    try overwrite(nodes, with: other)
+    #expect(try repeatSetUp() == .success && has(nodes, other) && isAtRest())
+  }
+
+  // MARK: A pair from a namesake
+
+  @Test(arguments: [true, false])
+  func aPairFromANamesakeNeedsItsRoot(isNamesakeFirst: Bool) throws {
+    let namesake = try Authority("root")
+    let pair = try namesake.issue("localhost")
+    try overwrite(with: pair)
+    #expect(try ticks(with: first) && host.refusals.lines.first?.contains("another CA") == true)
+    let roots = isNamesakeFirst ? [namesake, authority] : [authority, namesake]
+    try overwrite(nodes, with: roots[0].pair.certificate, roots[1].pair.certificate)
+    #expect(try ticks(with: pair) && isAtRest())
+
+    let back = try authority.issue("localhost")
+    try overwrite(with: back)
+    #expect(try ticks(with: back) && isAtRest())
+  }
+
+  @Test func withoutTheLiveRootAmongTheNodesCAsTheNameDecides() throws {
+    try overwrite(nodes, with: other)
+    #expect(repeatSetUp() == .success)
+    let pair = try Authority("root").issue("localhost")
+    try overwrite(with: pair)
+    #expect(try ticks(with: pair))
+  }
+}

@@ -1,0 +1,54 @@
+import Configuration
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// A host on which set-up also copies the three files of CAs, and Consul's token.
+protocol SiteWithEverySource: FollowedSite {
+  var sources: [Copied: String] { get }
+}
+
+extension SiteWithEverySource {
+  static func writeSources(trusting authority: Authority) throws -> [Copied: String] {
+    var sources = [Copied.consulToken: try Scratch.write("first-secret\n", "token")]
+    for copied in Copied.authorities {
+      sources[copied] = try Scratch.write(Scratch.read(authority.pair.certificate), "ca.pem")
+    }
+    return sources
+  }
+
+  func setUp(with paths: [Copied: String], pair: Authority.Pair) -> ExitCode {
+    let flags =
+      "-c \(pair.certificate) -k \(pair.key) --vault-cacert \(paths[.vaultAuthorities] ?? "")"
+    return host.setUp(
+      "https://127.0.0.1:8501 -S --balancer nlb \(flags) --client-ca \(paths[.clientAuthorities] ?? "")",
+      environment: [
+        "CONSUL_CACERT": paths[.consulAuthorities] ?? "",
+        "CONSUL_HTTP_TOKEN_FILE": paths[.consulToken] ?? "",
+      ])
+  }
+
+  func copy(_ copied: Copied) -> String { copied.paths(in: host.layout)[0] }
+
+  func isEqual(_ copied: Copied) -> Bool {
+    host[file: copy(copied)] == sources[copied].flatMap { host[file: $0] }
+  }
+
+  func overwrite(_ copied: Copied, with certificates: String...) throws {
+    try Scratch.write(certificates.map(Scratch.read).joined(), to: #require(sources[copied]))
+  }
+
+  /// The operator's first command again.
+  func repeatSetUp() -> ExitCode { setUp(with: sources, pair: source) }
+
+  /// Whether the copy has exactly these files' content, in this order.
+  func has(_ copied: Copied, _ certificates: String...) throws -> Bool {
+    try host[file: copy(copied)] == certificates.map(Scratch.read).joined()
+  }
+
+  /// Whether a tick does nothing, and leaves so many refusals.
+  func isAtRest(refusals: Int = 0) -> Bool {
+    host.tick() == .success && !host.hasAskedForLock && host.refusals.lines.count == refusals
+  }
+}
