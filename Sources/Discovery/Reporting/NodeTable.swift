@@ -32,6 +32,8 @@ package struct NodeTable: Equatable, Sendable {
   package let faults: Set<DiscoveryFault>
   /// The check that `--checkid` names, if it marks the active node and no instance has it.
   package let missingCheck: String?
+  /// The names of the nodes that are excluded because Consul has them in maintenance.
+  package let nodesInMaintenance: [String]
   package let status: DiscoveryStatus
   package let route: Route?
   /// The target's `cluster_id`; nil without probes.
@@ -68,6 +70,7 @@ extension NodeTable {
     let nodeFaults = views.compactMap(\.rejection?.fault)
     faults = node == nil ? machine.inventory.source.faults.union(nodeFaults) : []
     missingCheck = decision.list?.missingCheck
+    nodesInMaintenance = views.filter { $0.rejection?.reason == .maintenance }.map(\.name)
     registeredAddress = decision.target?.registeredAddress
     route = decision.routing?.route(to: node?.target)
     var loopbackHosts: [String: String] = [:]

@@ -67,11 +67,21 @@ struct ClusterCheck: DiagnosticCheck {
   private var activeNode: CheckResult {
     let name = Self.activeNodeCheck
     guard let node = table.node else {
-      return .fail(name, table.reason ?? "no node is active", remedy: noTargetRemedy)
+      let reason = table.reason ?? "no node is active"
+      return .fail(name, reason + maintenanceNote, remedy: noTargetRemedy)
     }
     let message = "\(node.name), at \(node.target.origin)"
     guard let warning = table.status.lastError else { return .ok(name, message) }
     return .warn(name, "\(message), but: \(warning)", remedy: "see --print-target")
+  }
+
+  /// The diagnosis starts without a target, so it probes no node in maintenance, and cannot tell
+  /// whether that node is the leader. Empty without probes, where maintenance ends any target.
+  private var maintenanceNote: String {
+    guard table.status.isVerified, !table.nodesInMaintenance.isEmpty else { return "" }
+    let names = table.nodesInMaintenance.joined(separator: " or ")
+    return "; a running redirector keeps \(names) in spite of the maintenance, if that node "
+      + "already had the clients and is still active"
   }
 
   private var noTargetRemedy: String {
