@@ -53,6 +53,7 @@ package enum Event: String, CaseIterable, Sendable {
   case pauseStarted = "pause_started"
   case pauseExpired = "pause_expired"
   case failoverCompleted = "failover_completed"
+  case fallbackStarted = "fallback_started"
   case noActiveNode = "no_active_node"
   case multipleActiveNodes = "multiple_active_nodes"
   case multipleClusters = "multiple_clusters"

@@ -121,14 +121,15 @@ final class FakeCluster {
   init(
     _ hosts: [String], mode: Mode, pinned: String? = nil, serverName: String? = nil,
     targets: TargetGuard = TargetGuard(), saved: SavedState = SavedState(options: ""),
-    staleLimit: Duration = .seconds(300)
+    staleLimit: Duration = .seconds(300), requiredTags: [String] = []
   ) throws {
+    self.requiredTags = requiredTags
     var probes = ProbeSettings(security: OutboundSecurity(), clusterID: pinned)
     probes.security.serverName = serverName
     let urls = try NodeURLs(hosts.map { try VaultAddress("https://\($0):8200") }, probes: probes)
     let consul = try ConsulSettings(
       access: ConsulAccess(address: "127.0.0.1:8500", environment: Environment([:])),
-      rules: SelectionRules(scheme: .https), verification: probes)
+      rules: SelectionRules(requiredTags: requiredTags, scheme: .https), verification: probes)
     let source: DiscoveryConfiguration.Source =
       switch mode {
       case .direct: .nodes(urls)
@@ -155,6 +156,9 @@ final class FakeCluster {
   }
   /// The ID of a critical check, by host.
   var criticalChecks: [String: String] = [:] { didSet { registered += [] } }
+  /// The hosts that lack the tags of `--require-tag`.
+  var untagged: Set<String> = [] { didSet { registered += [] } }
+  private var requiredTags: [String] = []
   /// Every host that has been registered. Its place here gives it its address.
   private var known: [String] = []
   private var catalogIndex = 6
@@ -163,11 +167,12 @@ final class FakeCluster {
   private func makeCatalog() -> OutboundResponse {
     catalogIndex += 1
     let entries = registered.map { host in
-      let tag = nodes[host]?.status == 200 ? "active" : "standby"
+      var tags = [nodes[host]?.status == 200 ? "active" : "standby"]
+      if !untagged.contains(host) { tags += requiredTags }
       let number = (known.firstIndex(of: host) ?? 0) + 1
       let checks = criticalChecks[host].map { #"[{"CheckID":"\#($0)","Status":"critical"}]"# }
       return entry(
-        host, tags: "[\"\(tag)\"]", nodeAddress: "192.0.2.\(number)", checks: checks ?? "[]")
+        host, tags: "\(tags)", nodeAddress: "192.0.2.\(number)", checks: checks ?? "[]")
     }
     return consulResponse(entries.joined(separator: ","), index: "\(catalogIndex)")
   }

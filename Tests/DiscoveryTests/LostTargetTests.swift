@@ -13,7 +13,8 @@ struct LostTargetTests {
   private func site(_ mode: FakeCluster.Mode = .consul, hosts: [String] = hosts) throws
     -> FakeCluster
   {
-    let cluster = try FakeCluster(hosts, mode: mode, staleLimit: .seconds(40))
+    let cluster = try FakeCluster(
+      hosts, mode: mode, staleLimit: .seconds(40), requiredTags: ["ours"])
     cluster.elect("a", among: hosts)
     cluster.run()
     try #require(cluster.target == "a")
@@ -52,6 +53,31 @@ struct LostTargetTests {
     cluster.nodes = old.nodes
     cluster.run()
     #expect(cluster.target == "a")
+  }
+
+  @Test(arguments: [false, true])
+  func maintenanceDoesNotEndALostTarget(isDeregisteredLater: Bool) throws {
+    let cluster = try site()
+    let healthy = cluster.nodes
+    cluster.lose(["a"])
+    cluster.run(for: .seconds(6))
+    try #require(cluster.target == nil)
+    cluster.criticalChecks["a"] = Self.maintenance
+    cluster.run()
+    if isDeregisteredLater { cluster.registered = ["b", "c"] }
+    cluster.run()
+    cluster.nodes = healthy
+    cluster.run()
+    #expect(cluster.target == "a")
+  }
+
+  @Test func theTargetInMaintenanceKeepsItsClientsOnceDeregistered() throws {
+    let cluster = try site()
+    cluster.criticalChecks["a"] = Self.maintenance
+    cluster.run()
+    cluster.registered = ["b", "c"]
+    cluster.run(for: .seconds(10))
+    #expect(cluster.target == "a" && cluster.gaps == 0)
   }
 
   /// It has the later `active_time`, and a standby's vote.
@@ -114,6 +140,23 @@ struct LostTargetTests {
     #expect(cluster.target == nil)
   }
 
+  @Test(arguments: [false, true])
+  func aLeaderWithoutARequiredTagGetsNoClientOnceDeregistered(isInMaintenance: Bool) throws {
+    let cluster = try site()
+    if isInMaintenance { cluster.criticalChecks["a"] = Self.maintenance }
+    cluster.untagged = ["a"]
+    cluster.run()
+    try #require(cluster.target == nil)
+    cluster.registered = ["b", "c"]
+    cluster.run(for: .seconds(10))
+    #expect(cluster.target == nil)
+    cluster.untagged = []
+    cluster.criticalChecks = [:]
+    cluster.registered = Self.hosts
+    cluster.run()
+    #expect(cluster.target == "a")
+  }
+
   // MARK: Beyond a partition
 
   /// This redirector runs on the host of `c`.
@@ -148,6 +191,54 @@ struct LostTargetTests {
     cluster.criticalChecks["a"] = "serfHealth"
     cluster.run(for: .milliseconds(100))
     #expect(cluster.fallback == nil)
+  }
+
+  @Test(arguments: FakeCluster.Mode.allCases)
+  func eachFallbackIsLoggedOnceWithItsNode(mode: FakeCluster.Mode) throws {
+    let cluster = try partitioned(mode)
+    cluster.run(for: .seconds(10))
+    let lines = cluster.logged("warning fallback_started")
+    #expect(lines.count == 1)
+    let name = mode == .consul ? "a" : "https://a:8200"
+    #expect(lines.allSatisfy { $0.contains("node=\(name)") && $0.contains("address=a:8200") })
+    cluster.elect("a", among: Self.hosts)
+    cluster.run(for: .seconds(6))
+    try #require(cluster.target == "a")
+    cluster.lose(["a", "b"])
+    cluster.run(for: .seconds(6))
+    #expect(cluster.logged("warning fallback_started").count == 2)
+  }
+
+  /// `b` responds to no probe while it takes over. Its first miss may be on a pooled connection.
+  @Test(arguments: FakeCluster.Mode.allCases, [0, 1])
+  func aDeadLeaderIsNoFallbackWhileItsSuccessorCompletesHandshakes(
+    mode: FakeCluster.Mode, pooledConnections: Int
+  ) throws {
+    let cluster = try site(mode)
+    cluster.lose(["a"])
+    cluster.nodes["b"] = .timingOut(handshake: .completed)
+    cluster.deadConnections["b"] = pooledConnections
+    var fallbacks: Set<String?> = []
+    for _ in 0..<200 {
+      cluster.run(for: .milliseconds(100))
+      fallbacks.insert(cluster.fallback)
+    }
+    #expect(cluster.target == nil && fallbacks == [nil])
+    #expect(cluster.logged("fallback_started").isEmpty)
+  }
+
+  /// A standby that has responded after the leader's last response may still be lost with it.
+  @Test(arguments: FakeCluster.Mode.allCases, [("a", 1, "b"), ("a", 8, "b"), ("b", 1, "a")])
+  func aPartitionInTwoStepsHasAFallback(
+    mode: FakeCluster.Mode, steps: (first: String, seconds: Int, second: String)
+  ) throws {
+    let cluster = try site(mode)
+    cluster.lose([steps.first])
+    cluster.run(for: .seconds(steps.seconds))
+    cluster.lose([steps.second])
+    cluster.deadConnections[steps.second] = 1
+    cluster.run(for: .seconds(8))
+    #expect(cluster.target == nil && cluster.fallback == "a")
   }
 
   enum Loss: CaseIterable {

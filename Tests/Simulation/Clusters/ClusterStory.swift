@@ -15,7 +15,7 @@ struct ClusterStory {
   let settings: ClusterSettings
   private let steps: [Step]
 
-  static var all: [ClusterStory] { maintenance + deregistrations + partitions }
+  static var all: [ClusterStory] { maintenance + deregistrations + exclusions + partitions }
 
   func run(isTracing: Bool) throws {
     let world = try ClusterWorld(settings)
@@ -90,6 +90,18 @@ struct ClusterStory {
       ])
   }
 
+  /// For a while, the leader's name leads to the redirector itself.
+  private static var exclusions: [ClusterStory] {
+    stories(
+      "the leader is excluded, and then deregistered", in: [.verified],
+      [
+        .event(.move, node: 0, 1), .wait(seconds: 3), .expect(target: nil),
+        .event(.deregister, node: 0), .wait(seconds: 3),
+        .event(.move, node: 0, 0), .wait(seconds: 5), .expect(target: nil),
+        .event(.register, node: 0), .wait(seconds: 3), .expect(target: 0),
+      ])
+  }
+
   private static var partitions: [ClusterStory] {
     let redirected: [Step] = [.wait(seconds: 6), .expect(target: nil, fallback: 0)]
     let refused: [Step] = [.wait(seconds: 6), .expect(target: nil)]
@@ -109,6 +121,10 @@ struct ClusterStory {
         split + [.event(.failSerf, node: 0)] + refused),
       stories("the leader's host loses its peers", [.event(.losePeers, node: 0, 1)] + refused),
       stories("only the leader hangs", hang(0) + refused),
+      stories(
+        "the leader hangs, and its successor stalls",
+        hang(0) + [.event(.hang, node: 1, 1)] + refused + refused),
+      stories("the partition comes in two steps", hang(0) + refused + hang(1) + redirected),
       stories("a standby was silent before", hang(2) + [.wait(seconds: 5)] + hang(0) + refused),
       stories(
         "the leader was sealed before",

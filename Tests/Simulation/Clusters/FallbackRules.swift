@@ -45,6 +45,7 @@ struct FallbackRules {
       (!lastTarget.hasExpired(in: world), "the fallback ends with --stale-limit"),
       (registration != .critical, "a node with a critical check is not the fallback"),
       (!isExcluded, "an excluded node is not the fallback"),
+      (!lastTarget.wasExcluded, "a last target that was excluded is forgotten"),
       (!isForeign, "a node of another cluster is not the fallback"),
     ]
     for (isMet, invariant) in rules where !isMet { throw Violation(invariant, fallback.name) }
@@ -56,17 +57,18 @@ struct FallbackRules {
     else { return false }
     return hasFallenSilent(endpoint) && areHalfSilent(with: endpoint)
       && lastTarget.isFresh(in: world) && registration == .passing && !isExcluded
-      && !lastTarget.hasLeftCluster
+      && !lastTarget.hasLeftCluster && !lastTarget.wasExcluded
   }
 
   private func hasFallenSilent(_ endpoint: NodeEndpoint) -> Bool {
     probes[endpoint].wasActive && probes[endpoint].timeouts > 0
   }
 
-  /// A standby that was silent before counts on neither side.
+  /// A standby that was silent before counts on neither side. Nor does one that misses probes, but
+  /// may still complete handshakes.
   private func areHalfSilent(with endpoint: NodeEndpoint) -> Bool {
     let target = probes[endpoint]
-    let silent = countStandbys { $0.timeouts > 0 && $0.hasOutlasted(target) }
+    let silent = countStandbys { $0.isSilent && $0.hasOutlasted(target) }
     return silent > 0 && silent >= countStandbys { $0.timeouts == 0 }
   }
 

@@ -1,4 +1,5 @@
 @testable import Discovery
+import Redirect
 
 /// Records which node is or was last the target, and when a response last confirmed it.
 struct LastTargetRecords {
@@ -7,6 +8,9 @@ struct LastTargetRecords {
   private(set) var endpoint: NodeEndpoint?
   /// It has reported another cluster since it was the target.
   private(set) var hasLeftCluster = false
+  /// It has been excluded since it was this process's target, and not merely for maintenance.
+  private(set) var wasExcluded = false
+  private var url: RedirectTarget?
   /// No confirmation was later. Whatever made it the target counts as one.
   private var confirmedBy: Int64 = 0
   /// The last response in which a target of this process reported itself active.
@@ -31,10 +35,21 @@ struct LastTargetRecords {
 
   mutating func reportedOtherCluster() { hasLeftCluster = true }
 
-  mutating func published(_ target: String, at endpoint: NodeEndpoint?) {
+  /// Takes the redirector's own verdict, since other rules check which nodes it excludes.
+  mutating func noteExclusion(in world: ClusterWorld) {
+    guard world.published == nil, let url else { return }
+    let node = world.machine.decision.selection.nodes.first { $0.allTargets.contains(url) }
+    if let exclusion = node?.claim.exclusion, exclusion.reason != .maintenance {
+      wasExcluded = true
+    }
+  }
+
+  mutating func published(_ target: String, in world: ClusterWorld) {
     key = target
-    self.endpoint = endpoint
+    url = world.published?.target
+    endpoint = world.published.flatMap(world.endpoint(of:))
     hasLeftCluster = false
+    wasExcluded = false
   }
 
   /// `--stale-limit` has certainly passed.

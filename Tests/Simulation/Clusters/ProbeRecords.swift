@@ -12,8 +12,13 @@ struct ProbeRecords {
     var missingSince: Int64?
     /// How many of the last probes have timed out.
     var timeouts = 0
-    /// The last one did so after a handshake.
-    var isStalled = false
+    /// What the last of them has shown.
+    var handshake = OutboundFailure.Handshake.missing
+
+    /// The last probe has timed out after a handshake.
+    var isStalled: Bool { handshake == .completed }
+    /// The last probe has timed out on a new connection, without a handshake.
+    var isSilent: Bool { timeouts > 0 && handshake == .missing }
 
     /// Its misses had not begun when the other node last responded.
     func hasOutlasted(_ other: Probes) -> Bool { (missingSince ?? .max) >= other.reportedAt }
@@ -44,7 +49,7 @@ struct ProbeRecords {
       probes.wasStandby = state.isServing && state != .active
     } else if case .failure(let failure) = result, failure.kind == .timedOut {
       probes.timeouts = old.timeouts + 1
-      probes.isStalled = failure.handshake == .completed
+      probes.handshake = failure.handshake
     }
     endpoints[endpoint] = probes
   }
