@@ -93,9 +93,10 @@ struct ClusterStory {
   /// For a while, the leader's name leads to the redirector itself.
   private static var exclusions: [ClusterStory] {
     stories(
-      "the leader is excluded, and then deregistered", in: [.verified],
+      "the lost leader is excluded, and then deregistered", in: [.verified],
       [
-        .event(.move, node: 0, 1), .wait(seconds: 3), .expect(target: nil),
+        .event(.hang, node: 0), .wait(seconds: 6), .expect(target: nil),
+        .event(.move, node: 0, 1), .wait(seconds: 3), .event(.revive, node: 0),
         .event(.deregister, node: 0), .wait(seconds: 3),
         .event(.move, node: 0, 0), .wait(seconds: 5), .expect(target: nil),
         .event(.register, node: 0), .wait(seconds: 3), .expect(target: 0),
