@@ -1,6 +1,7 @@
 """An operator's files on a host with set-up, and what the service says of them."""
 
 import json
+import re
 import shlex
 
 from .alarms import refusals, run_tick
@@ -15,6 +16,13 @@ from .tls import client_context, leaf, leaf_of
 LIVE = "/etc/vault-redirector"
 # Set-up has to quote each of these characters, in the environment file and in a remedy.
 ODD_DIRECTORY = "/root/it's my $HOME"
+
+
+def command_after(words, remedy):
+    """The first text between backticks that follows these words."""
+    found = re.search(f"{re.escape(words)}[^`]*`([^`]*)`", remedy)
+    assert found, remedy
+    return found[1]
 
 
 class Site:

@@ -7,12 +7,13 @@ import ssl
 import pytest
 
 from harness import tarball
-from harness.authority import Authority
+from harness.alarms import failed_units, timer_state
+from harness.authority import RSA, Authority
 from harness.background import repeating
 from harness.fuse import hung_mount
 from harness.polling import wait_until
 from harness.preload import preload
-from harness.sources import LIVE, ODD_DIRECTORY, Site
+from harness.sources import LIVE, ODD_DIRECTORY, Site, command_after
 from harness.systemd import FILES, FOLLOW_SERVICE, FOLLOW_TIMER, UNIT, obstacle
 from harness.tarball import command, shell
 from harness.tls import client_context, fetch
@@ -34,6 +35,17 @@ int renameat(int from_directory, const char *from, int to_directory, const char 
     int (*next)(int, const char *, int, const char *) = dlsym(RTLD_NEXT, "renameat");
     return next(from_directory, from, to_directory, to);
 }
+"""
+
+# At this level, OpenSSL rejects an RSA key of 2,048 bits.
+SECURITY_LEVEL_3 = """\
+openssl_conf = init
+[init]
+ssl_conf = ssl
+[ssl]
+system_default = policy
+[policy]
+CipherString = DEFAULT:@SECLEVEL=3
 """
 
 
@@ -67,6 +79,29 @@ def test_the_timer_serves_an_overwritten_pair_and_is_silent_at_rest(site, host):
     assert host.show("InvocationID") == process
     assert "Reloading" not in host.journal()
     site.assert_nothing_to_report()
+
+
+def test_a_series_of_starts_leaves_the_timer_active(site, host):
+    site.write("/root")
+    site.set_up("/root")
+    # With the default of ten seconds, a slow machine would stay below the limit of five starts.
+    site.put("/etc/systemd/system.conf", "[Manager]\nDefaultStartLimitIntervalSec=1h\n")
+    site.run("systemctl daemon-reload")
+    for _ in range(6):
+        host.systemctl("restart")
+    assert (timer_state(host), failed_units(host)) == ("active", [])
+
+
+def test_a_tick_refuses_a_pair_that_the_service_s_openssl_conf_rejects(site):
+    first = site.write("/root")
+    site.set_up("/root")
+    site.put("/etc/strict.cnf", SECURITY_LEVEL_3)
+    site.run("chmod 644 /etc/strict.cnf")
+    site.add_drop_in(UNIT, "[Service]\nEnvironment=OPENSSL_CONF=/etc/strict.cnf\n")
+    site.write("/root", kind=RSA)
+    site.tick()
+    assert "is too weak" in "".join(site.refusals())
+    assert site.after("restart") == first
 
 
 def test_an_overwritten_pair_is_served_after_a_quick_restart(site, host):
@@ -171,6 +206,36 @@ def test_one_overwrite_brings_the_nodes_next_root_and_its_chain(
     assert host.show("InvocationID") == process
 
 
+@pytest.mark.parametrize(("source", "access"), [
+    ("/home/user/ca.pem", "chown -R 1000 /home/user; chmod 700 /home/user"),
+    ("/root/shared/ca.pem", "chmod 755 /root /root/shared; chmod 666 /root/shared/ca.pem"),
+], ids=["home", "mode-666"])
+def test_a_ca_source_that_others_may_write_needs_set_up(site, vault, certificates, source, access):
+    site.write("/root")
+    site.put(source, certificates.ca.read_text())
+    site.run(access)
+    output = site.run(command(vault).replace("ca.pem", source))
+    site.run(f"echo '{site.authority.certificate.read_text()}' >>{source}")
+    site.tick()
+    site.run(f"cmp ca.pem {LIVE}/ca.pem")
+    assert f"{source}, which other users than root may write; after a change, run this" in output
+
+    site.run(command_after("once that file is right, run", site.remedy("fail", "than root")))
+    site.run(f"cmp {source} {LIVE}/ca.pem")
+    site.assert_nothing_to_report()
+
+
+def test_a_ca_source_in_root_s_closed_home_is_followed_with_any_owner_and_mode(site, tmp_path):
+    site.write("/root")
+    site.run("chmod 700 /root; chown 1000:1000 ca.pem; chmod 666 ca.pem")
+    assert "follows /root/ca.pem" in site.set_up("/root")
+    for mode, is_followed in (("700", True), ("550", True), ("755", False)):
+        added = Authority(tmp_path / mode, f"Root {mode}").certificate.read_text()
+        site.run(f"chmod {mode} /root; echo '{added}' >>ca.pem")
+        site.tick()
+        assert (added.strip() in site.run(f"cat {LIVE}/ca.pem")) == is_followed, mode
+
+
 def test_a_source_in_tmp_is_not_recorded_and_raises_no_alarm(site):
     site.run("chmod 1777 /tmp")
     first = site.write("/tmp/mine")
@@ -233,9 +298,16 @@ def test_the_service_starts_with_a_fifo_for_its_source_or_without_one(site):
     site.set_up("/root/pair")
     site.run("rm pair/key.pem; mkfifo pair/key.pem")
     assert site.after("restart") == first
-    assert site.remedy("fail", "is a FIFO").startswith("correct the source")
-    site.run("rm pair/key.pem")
+    remedy = site.remedy("fail", "is a FIFO")
+    assert remedy.startswith("correct the source")
+    site.run("mv pair/key.pem fifo")
     assert site.after("restart") == first
+    assert site.refusals() == []
+    site.remedy("advice", "missing")
+
+    site.run("mv fifo pair/key.pem")
+    site.run(command_after("If another program now uses the source's path, run", remedy))
+    assert site.after("reload") == first
     site.assert_nothing_to_report()
 
 

@@ -12,7 +12,7 @@ from harness.alarms import problems
 from harness.authority import RSA, Authority
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
-from harness.sources import LIVE, ODD_DIRECTORY, Site
+from harness.sources import LIVE, ODD_DIRECTORY, Site, command_after
 from harness.systemd import FOLLOW_TIMER, UNIT, obstacle
 from harness.vault import StandInVault
 
@@ -22,7 +22,9 @@ pytestmark = [
 host, vault = tarball.host, tarball.vault
 
 FAILURES = "tls_reload_consecutive_failures"
-SET_UP = "run vault-redirector-setup with your present flags and"
+FILE_IS_RIGHT = "once that file is right, run"
+ANOTHER_PROGRAM = "If another program now uses the source's path, run"
+KEEP_LIVE_PAIR = "To keep the live pair until the source changes again:"
 
 
 @pytest.fixture
@@ -55,8 +57,13 @@ def refused(site, cause):
     return remedy
 
 
-def quoted_command(remedy):
-    return re.findall("`([^`]*)`", remedy)[-1]
+def set_up_with_consul(site, consul, variables, flags=""):
+    site.run(f"{variables} vault-redirector-setup --balancer haproxy --bind 127.0.0.1"
+             f" --drain-delay 0 --target service {flags} {consul.address}")
+
+
+def last_token(consul):
+    return consul.requests[-1].fields["x-consul-token"]
 
 
 def test_half_a_pair_shows_everywhere_until_its_key_arrives(site, host):
@@ -81,32 +88,122 @@ def test_half_a_pair_shows_everywhere_until_its_key_arrives(site, host):
     assert host.journal().count("event=source_refused ") == 1
 
 
-def test_a_changed_token_is_refused_without_tls_until_set_up_runs(site, host):
-    def set_up(assignment):
-        site.run(f"{assignment} vault-redirector-setup --balancer haproxy --bind 127.0.0.1"
-                 f" --drain-delay 0 --target service {consul.address}")
-        return consul.requests[-1].fields["x-consul-token"]
+def test_a_new_key_that_waits_for_its_certificate(site):
+    first = site.write("/root")
+    site.set_up("/root")
+    renewed = site.write("/root/next")
+    site.run("cp next/key.pem .")
+    site.run(command_after(KEEP_LIVE_PAIR, refused(site, "/root/key.pem: is not the key")))
+    assert site.after("reload") == first
+    site.assert_nothing_to_report()
 
+    site.run("cp next/chain.pem .")
+    site.tick()
+    site.wait_until_served(renewed)
+    site.assert_nothing_to_report()
+
+
+def test_a_renewed_chain_whose_key_is_deleted(site):
+    def renew_the_chain():
+        leaf = site.write(ODD_DIRECTORY, key=key)
+        site.run(delete_key)
+        return leaf
+
+    key = site.authority.issue().key
+    delete_key = f"rm {shlex.quote(ODD_DIRECTORY)}/key.pem"
+    first = site.write(ODD_DIRECTORY, key=key)
+    site.set_up(ODD_DIRECTORY)
+    site.run(delete_key)
+    assert site.reload() == 0
+
+    renew_the_chain()
+    site.run(command_after(KEEP_LIVE_PAIR, refused(site, "the key's file is missing")))
+    assert site.after("reload") == first
+
+    renewed = renew_the_chain()
+    site.run(command_after("if it is the live key, run", refused(site, "the key's file")))
+    assert site.after("restart") == renewed
+    assert site.refusals() == []
+    assert site.remedy("advice", "a file is missing").startswith("put it back")
+
+
+def test_a_rotation_that_is_repeated_after_an_undo(site):
+    first = site.write(ODD_DIRECTORY)
+    site.set_up(ODD_DIRECTORY)
+    renewed = site.write(
+        ODD_DIRECTORY, start=datetime.timedelta(minutes=-1), end=datetime.timedelta(days=366))
+    assert site.after("restart") == renewed
+    site.run(f"vault-redirector-install-certificate {LIVE}/chain.pem~ {LIVE}/key.pem~")
+    assert site.after("restart") == first
+    assert site.refusals() == []
+
+    site.run(command_after("to serve it, run", site.remedy("warn", "newer than the live pair")))
+    site.wait_until_served(renewed)
+    site.assert_nothing_to_report()
+
+
+def test_a_changed_token_is_refused_without_tls_until_set_up_runs(site, host):
     source = f"{ODD_DIRECTORY}/token"
     with StandInConsul() as consul, StandInVault(None) as node:
         consul.set([entry("vault-a", port=node.port)])
         site.put(source, "first-secret")
-        assert set_up(f"CONSUL_HTTP_TOKEN_FILE={shlex.quote(source)}") == "first-secret"
+        set_up_with_consul(site, consul, f"CONSUL_HTTP_TOKEN_FILE={shlex.quote(source)}")
+        assert last_token(consul) == "first-secret"
         assert FAILURES not in site.metrics().text
 
         site.put(source, "second-secret")
         remedy = refused(site, "only Consul can judge")
         wait_until_shown(site, site.refusals())
         assert "-secret" not in site.refusals()[0] + host.journal()
-        assignment = re.match(f"{SET_UP} (.*), or a file", remedy)[1]
-        assert set_up(assignment) == "second-secret"
+        site.run(command_after(FILE_IS_RIGHT, remedy))
+        assert last_token(consul) == "second-secret"
         wait_until_shown(site, [])
 
         site.put(source, "third-secret")
-        assert "or a file that the service reads in place" in refused(site, "only Consul")
+        refused(site, "only Consul")
         site.run(f"install -g ssl-cert -m 640 {shlex.quote(source)} /etc/token")
-        assert set_up("CONSUL_HTTP_TOKEN_FILE=/etc/token") == "third-secret"
+        set_up_with_consul(site, consul, "CONSUL_HTTP_TOKEN_FILE=/etc/token")
+        assert last_token(consul) == "third-secret"
         site.assert_nothing_to_report()
+
+
+def test_one_command_with_a_masked_secret_ends_two_refusals(site, vault, certificates):
+    password = "CONSUL_HTTP_AUTH=user:my-password"
+    site.write("/root")
+    site.put("token", "first-secret")
+    site.put("/home/ca.pem", certificates.ca.read_text(), owner=1000)
+    with StandInConsul() as consul:
+        consul.set([entry("vault-a", port=vault.port)])
+        set_up_with_consul(
+            site, consul, f"{password} CONSUL_HTTP_TOKEN_FILE=token",
+            "-S -c chain.pem -k key.pem --vault-cacert /home/ca.pem")
+        site.put("token", "second-secret")
+        site.run(f"echo '{site.authority.certificate.read_text()}' >>/home/ca.pem")
+        assert site.reload() == 1
+        lines = site.refusals()
+        assert len(lines) == 2
+        assert "my-password" not in "".join(lines)
+
+        (command,) = {command_after(FILE_IS_RIGHT, line) for line in lines}
+        assert "CONSUL_HTTP_AUTH" in lines[0].partition(command)[2]
+        site.run(command.replace("CONSUL_HTTP_AUTH=...", password))
+        assert last_token(consul) == "second-secret"
+        site.run(f"cmp /home/ca.pem {LIVE}/ca.pem")
+        site.assert_nothing_to_report()
+
+
+def test_the_diagnosis_prints_a_command_that_is_too_long_for_the_status(site):
+    directory = "/root" + 3 * f"/{120 * 'x'}"
+    site.write(directory)
+    site.set_up(directory)
+    fewer_names = site.write(directory, extensions="subjectAltName=DNS:localhost")
+    assert site.reload() == 1
+    (line,) = site.refusals()
+    assert command_after("Remedy: run", line) == "vault-redirector-diagnose"
+
+    site.run(command_after("to serve it as it is:", site.remedy("fail", "127.0.0.1")))
+    assert site.served() == fewer_names
+    site.assert_nothing_to_report()
 
 
 def test_remedies_for_a_pair(site):
@@ -114,27 +211,24 @@ def test_remedies_for_a_pair(site):
     site.set_up(ODD_DIRECTORY)
 
     fewer_names = site.write(ODD_DIRECTORY, extensions="subjectAltName=DNS:localhost")
-    site.run(quoted_command(refused(site, "127.0.0.1")))
+    site.run(command_after("to serve it as it is:", refused(site, "127.0.0.1")))
     assert site.served() == fewer_names
     site.assert_nothing_to_report()
 
     site.write(ODD_DIRECTORY, extensions="subjectAltName=DNS:mail.example.com")
-    copies = re.search(
-        f"copy (.*) and (.*) to a directory of root's, and {SET_UP} the files there",
-        refused(site, "shares no name"))
-    site.run(f"mkdir own; cp {copies[1]} {copies[2]} own")
-    site.set_up("own")
+    site.run(command_after(ANOTHER_PROGRAM, refused(site, "shares no name")))
     assert site.served() == fewer_names
     site.assert_nothing_to_report()
 
-    site.write("own", start=datetime.timedelta(minutes=30))
+    own = site.run(". /etc/default/vault-redirector; dirname $REDIRECTOR_CERT_SOURCE")
+    site.write(own, start=datetime.timedelta(minutes=30))
     assert refused(site, "not valid").startswith("wait")
-    soon = site.write("own", start=datetime.timedelta(seconds=2))
+    soon = site.write(own, start=datetime.timedelta(seconds=2))
     wait_until("its start", lambda: site.tick() or not site.refusals(), interval=0.5)
     site.wait_until_served(soon)
 
-    renamed = site.write("own", extensions="subjectAltName=DNS:new.example.com")
-    site.run(quoted_command(refused(site, "shares no name")))
+    renamed = site.write(own, extensions="subjectAltName=DNS:new.example.com")
+    site.run(command_after("use the new names:", refused(site, "shares no name")))
     site.tls.check_hostname = False
     assert (site.served(), site.refusals()) == (renamed, [])
 
@@ -155,11 +249,16 @@ def test_remedies_for_cas_and_a_second_pair(site, certificates, tmp_path):
     site.run(f"cmp ca.pem {LIVE}/ca.pem")
 
     site.put("ca.pem", nodes + new)
-    assert f"to remove them, {SET_UP} /root/ca.pem" in refused(site, "Old")
-    site.set_up("/root", second_pair)
+    site.run(command_after("once no node or client uses them, run", refused(site, "Old")))
     site.run(f"cmp ca.pem {LIVE}/ca.pem")
     assert site.refusals() == []
 
+    site.put("ca.pem", "another program's file")
+    site.run(command_after(ANOTHER_PROGRAM, refused(site, "/root/ca.pem")))
+    assert site.run(f"cat {LIVE}/ca.pem") == (nodes + new).rstrip()
+    site.assert_nothing_to_report()
+
+    # The printed commands have named the copies of the pairs, whose sources must still be followed.
     site.write("second")
     assert refused(site, "two pairs with one type of key").startswith("correct the source")
     site.write("second", kind=RSA)
@@ -168,18 +267,23 @@ def test_remedies_for_cas_and_a_second_pair(site, certificates, tmp_path):
 
 
 def test_remedies_for_the_host(site):
-    site.write("/var/public")
+    first = site.write("/var/public")
     site.set_up("/var/public")
     # As if an earlier release had recorded such a path.
     site.run("chmod 1777 /var/public")
     assert site.reload() == 0
-    renewed = site.write("/var/public")
-    remedy = refused(site, "every user may write /var/public")
-    assert f"only root may write, and {SET_UP} that path" in remedy
-    site.run("mkdir own; cp /var/public/* own")
-    site.set_up("own")
-    assert (site.served(), site.refusals()) == (renewed, [])
+    site.write("/var/public")
+    site.run(command_after(KEEP_LIVE_PAIR, refused(site, "every user may write /var/public")))
+    assert site.after("reload") == first
 
+    renewed = site.write("/var/public")
+    site.run(command_after("if the source is right, run", refused(site, "every user may write")))
+    assert (site.served(), site.refusals()) == (renewed, [])
+    site.write("/var/public")
+    assert site.after("reload") == renewed
+
+    site.write("own")
+    site.set_up("own")
     renewed = site.write("own")
     site.run(f"mount --bind -o ro {LIVE} {LIVE}")
     assert site.reload() == 1

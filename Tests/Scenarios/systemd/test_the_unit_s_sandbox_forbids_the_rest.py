@@ -129,6 +129,13 @@ def test_systemd_s_own_judgement(installed, drop_in, exposure):
 
 
 @needs_sandbox
+def test_the_tick_s_exposure_is_below_5(installed):
+    unit = "./vault-redirector-follow.service"
+    done = judge("security", "--offline=true", "--threshold=49", unit, folder=installed)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@needs_sandbox
 def test_systemd_understands_every_line(installed):
     add_drop_in(installed, "socket.conf")
     suffixes = (".service", ".socket", ".timer")
