@@ -1,7 +1,7 @@
 """The README's deployment: a Classic ELB in front of two hosts with Vault and Consul.
 
-Two fresh hosts each run Vault and a Consul agent, of which the first is the only server. Only its
-storage registers Vault in Consul. HAProxy imitates the ELB, on the test's own host.
+Two fresh hosts each run Vault and a Consul agent, of which the first is the only server. By
+default, only its storage registers Vault in Consul. HAProxy imitates the ELB, on the test's host.
 """
 
 import concurrent.futures
@@ -12,11 +12,12 @@ import os
 import re
 import shutil
 import socket
+import ssl
 import subprocess
 import urllib.parse
 
 from . import handbook, openbao
-from .authority import NAMELESS, Authority, join
+from .authority import NAMELESS, P256, Authority, join
 from .certs import Certificates
 from .http import Connection
 from .lan import Lan
@@ -30,6 +31,9 @@ ADDRESSES = {"vault-a.example.com": "192.0.2.1", "vault-b.example.com": "192.0.2
 CONSUL_SERVER = "192.0.2.1"
 ELB_NAME = "vault.example.com"
 ELB_ADDRESS = "192.0.2.21"
+ALL_NAMES = "subjectAltName=" + ",".join(
+    [f"DNS:{host}" for host in (ELB_NAME, *ADDRESSES)]
+    + [f"IP:{address}" for address in ADDRESSES.values()])
 
 DEPLOYMENT = "Deploy with systemd, Consul and an ELB"
 README_ELB = re.search(
@@ -95,7 +99,7 @@ class Host(openbao.Node):
         for file in (certificates.ca, certificates.chain, certificates.key):
             self.system.put(file, f"/root/{file.name}")
 
-    def start_servers(self):
+    def start_servers(self, has_registration_block):
         names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
         is_server = self.address == CONSUL_SERVER
@@ -104,9 +108,11 @@ class Host(openbao.Node):
             "retry_join": [CONSUL_SERVER], "retry_interval": "1s", "bind_addr": self.address,
             "data_dir": "/opt/consul", "disable_update_check": True,
             "performance": {"raft_multiplier": 1}}))
+        consul = {"consul": {"address": "127.0.0.1:8500"}}
+        registration = {"service_registration": consul} if has_registration_block else {}
         self.write("/etc/vault.json", json.dumps({
             "api_addr": f"https://{self.name}:8200", "disable_mlock": True, "ui": True,
-            "storage": {"consul": {"address": "127.0.0.1:8500"}},
+            "storage": consul, **registration,
             "listener": [{"tcp": {
                 "address": "0.0.0.0:8200", "tls_cert_file": "/etc/vault.d/chain.pem",
                 "tls_key_file": "/etc/vault.d/key.pem"}}]}))
@@ -221,6 +227,11 @@ class Clients:
         self.calls = 0
         self.failures = []
 
+    def trust(self, certificate):
+        """Also this self-signed certificate, even if another one has its subject and key."""
+        self._tls.load_verify_locations(certificate)
+        self._tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+
     def call(self):
         try:
             redirect = self._write(ELB_NAME, ELB_ADDRESS, int(README_ELB["listener"]))
@@ -247,10 +258,7 @@ class Issuer:
 
     def issue(self, name):
         """One certificate for the ELB's name and all nodes, in a directory with this name."""
-        names = [f"DNS:{host}" for host in (ELB_NAME, *ADDRESSES)]
-        names += [f"IP:{address}" for address in ADDRESSES.values()]
-        pair = self._intermediate.issue(
-            ELB_NAME, extensions=f"{NAMELESS}subjectAltName={','.join(names)}\n")
+        pair = self._intermediate.issue(ELB_NAME, extensions=f"{NAMELESS}{ALL_NAMES}\n")
         certificates = Certificates(self._directory / name)
         certificates.directory.mkdir()
         join(certificates.chain, pair.certificate, self._intermediate.certificate)
@@ -259,12 +267,27 @@ class Issuer:
         return certificates
 
 
+def self_signed(directory, key=None):
+    """One certificate with all names that is also `ca.pem`, for a new key unless one is given."""
+    certificates = Certificates(directory)
+    directory.mkdir()
+    key_options = ["-key", key] if key else ["-newkey", *P256]
+    subprocess.run(
+        ["openssl", "req", "-x509", "-nodes", "-days", "365", "-subj", f"/CN={ELB_NAME}",
+         "-addext", ALL_NAMES, *key_options, "-keyout", certificates.key,
+         "-out", certificates.chain], check=True, capture_output=True)
+    shutil.copy(certificates.chain, certificates.ca)
+    return certificates
+
+
 @contextlib.contextmanager
-def running_cluster(directory, certificates, system, layer, short_names):
+def running_cluster(
+    directory, certificates, system, layer, short_names, has_registration_block=False
+):
     """Both hosts with an unsealed Vault, but without a redirector or the ELB.
 
     With `short_names`, Consul knows each node by the first label of its name, which no certificate
-    has, and no host resolves.
+    has, and no host resolves. With `has_registration_block`, a node stays in Consul at a SIGHUP.
     """
     cluster = openbao.Cluster(directory, certificates, size=0)
     hosts = cluster.nodes
@@ -280,7 +303,7 @@ def running_cluster(directory, certificates, system, layer, short_names):
             lan.connect(host.address, host.system.pid)
             host.upload(certificates)
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            list(pool.map(Host.start_servers, hosts))
+            list(pool.map(lambda host: host.start_servers(has_registration_block), hosts))
         wait("Vault's start", lambda: all(map(cluster.health, hosts)))
         cluster.initialize()
         for host in hosts:

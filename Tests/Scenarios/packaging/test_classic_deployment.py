@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from harness import handbook, real, releases
-from harness.alarms import assert_no_alarm, failed_units
+from harness.alarms import assert_no_alarm, failed_units, refusals
 from harness.background import repeating
 from harness.classic import (
     DEPLOYMENT,
@@ -22,9 +22,12 @@ from harness.classic import (
     Elb,
     Issuer,
     running_cluster,
+    self_signed,
     wait,
 )
+from harness.http import Connection
 from harness.pebble import Pebble
+from harness.sources import LIVE, command_after
 from harness.systemd import UNIT, fill_apt_cache, obstacle
 
 pytestmark = pytest.mark.packaging
@@ -85,6 +88,16 @@ def issuer(tmp_path):
 def new_site(layer, issuer, tmp_path):
     assert obstacle() is None
     with running_cluster(tmp_path, issuer.issue("first"), SYSTEM, layer, short_names=True) as site:
+        yield site
+
+
+@pytest.fixture
+def self_signed_site(layer, tmp_path):
+    assert obstacle() is None
+    with running_cluster(
+        tmp_path, self_signed(tmp_path / "first"), SYSTEM, layer, short_names=True,
+        has_registration_block=True,
+    ) as site:
         yield site
 
 
@@ -216,6 +229,58 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
                     assert not has_drained, host.system.journal()
                     assert_no_alarm(host.system)
                     wait_until_both_serve(elb, clients)
+    print(f"{len(clients.failures)} of {clients.calls} calls failed")
+    assert clients.failures == []
+
+
+def renew_vault(host, renewed):
+    """With the files that the host already has in /root."""
+    tls = renewed.client_context()
+
+    def is_served():
+        try:
+            with Connection(host.port, host.address, tls, server_hostname=host.name):
+                return True
+        except ssl.SSLCertVerificationError:
+            return False
+
+    host.shell("install -t /etc/vault.d chain.pem key.pem; systemctl kill --signal HUP vault")
+    wait("Vault's new certificate", is_served)
+
+
+@pytest.mark.parametrize("key", ["new", "same"])
+def test_a_shared_self_signed_certificate_is_renewed_host_by_host(self_signed_site, key, tmp_path):
+    site, first = self_signed_site, self_signed_site.certificates
+    active = site.active()
+    standby_first = sorted(site.nodes, key=lambda host: host is active)
+    for host in site.nodes:
+        install_package(host)
+        host.shell(README_SETUP)
+    renewed = self_signed(tmp_path / "renewed", first.key if key == "same" else None)
+    clients = Clients(site)
+    clients.trust(renewed.ca)
+
+    with Elb(tmp_path) as elb:
+        elb.check_by("http")
+        with repeating(clients.call, clients.call, pause=0.1):
+            wait_until_both_serve(elb, clients)
+            for host in standby_first:
+                rotate(host, README_ROTATION, renewed)
+                wait_until_both_serve(elb, clients)
+                renew_vault(host, renewed)
+                wait_until_both_serve(elb, clients)
+            for host in site.nodes:
+                # A running process would keep its verified connections to the nodes for a minute.
+                host.shell(RESTART)
+                wait_until_both_serve(elb, clients)
+                assert host.shell(f"cat {LIVE}/ca.pem") == (
+                    first.ca.read_text() + renewed.ca.read_text())
+                # With the same key, the new certificate has signed the old one, which may stay.
+                if key == "new":
+                    host.shell(command_after("uses them, run", refusals(host.system)))
+                    assert host.shell(f"cat {LIVE}/ca.pem") == renewed.ca.read_text()
+                assert_no_alarm(host.system)
+                wait_until_both_serve(elb, clients)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
 
