@@ -110,7 +110,13 @@ def manual(command: dict) -> str:
         text("It exits with 75 if the service has no target or no pin yet: run it again."),
         ".SH DIAGNOSIS", f".B {text(name)}\\-diagnose", "[\\fB\\-\\-json\\fR]",
         text("runs --diagnose with the options, user and sandbox of the systemd service."),
-        ".SH CERTIFICATE ROTATION", f".B {text(name)}\\-install\\-certificate",
+        ".SH CERTIFICATE ROTATION",
+        text("Overwrite the chain and key that you gave set-up, and run"),
+        f".B systemctl restart {text(name)}",
+        text("on one host at a time. A reload works too, and fails if it refuses the pair."),
+        text("Without either, the pair is served in about a minute."),
+        text("To go back to the previous pair, or on a host without set-up,"),
+        f".B {text(name)}\\-install\\-certificate",
         "[\\fB\\-\\-force\\fR] \\fICHAIN KEY\\fR",
         text("installs a pair in /etc/vault-redirector if it passes --check-replacement."),
         ".SH PLANNED FAILOVERS", f".B {text(name)}\\-pause",
@@ -119,8 +125,9 @@ def manual(command: dict) -> str:
         text("Run it on the active Vault node's host, before that node stops or steps down."),
         text("It exits with 1 if a line says failed, except as a systemd unit's stop command."),
         text("With --strict, it exits with 1 unless every redirector has paused."),
-        ".SH SEE ALSO", "Variables, signals and exit codes are described in",
-        f"/usr/share/doc/{text(name)}/docs/configuration.md."]
+        ".SH SEE ALSO", f"The manual is in /usr/share/doc/{text(name)}/docs.",
+        "There, deploy.md and certificates.md have the steps, and configuration.md has the",
+        "variables, signals and exit codes."]
     return "\n".join(lines) + "\n"
 
 

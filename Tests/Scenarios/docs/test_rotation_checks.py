@@ -32,7 +32,8 @@ def shell(binary, tmp_path):
 
 @pytest.mark.parametrize("is_leaf_first", [True, False])
 def test_confirm_matches_only_the_served_leaf(serving, shell, tmp_path, is_leaf_first):
-    _, confirm, _ = handbook.blocks("renewals", "Install a pair by hand")
+    (confirm,) = handbook.blocks("certificates", "Confirm the rotation")
+    confirm = confirm.replace("/root/redirector", str(tmp_path))
     issuer = Authority(tmp_path / "issuer", "Issuer", Authority(tmp_path / "root"))
     served, renewed = issuer.issue(), issuer.issue()
     live = join(tmp_path / "live.pem", served.certificate, issuer.certificate)
@@ -51,7 +52,7 @@ def test_confirm_matches_only_the_served_leaf(serving, shell, tmp_path, is_leaf_
 
 
 def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path, monkeypatch):
-    serve, connect = handbook.commands("operations", "Try a chain with your clients")
+    serve, connect = handbook.commands("tls", "Try a chain with your clients")
     old, new, other = (Authority(tmp_path / name, name) for name in ("old", "new", "other"))
     cross = old.issue("new", extensions=AUTHORITY, key=new.pair.key)
     leaf = new.issue(extensions="subjectAltName=DNS:vault.example.com")
@@ -65,12 +66,12 @@ def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path
         assert shell(connect.replace("9443", str(run.port))) == result
 
 
-@pytest.mark.parametrize("step", [1, 2, 3])
+@pytest.mark.parametrize("step", [1, 2])
 @pytest.mark.parametrize(("content", "shown"), [
     ("both CAs", None), ("junk", "FAIL"), ("the active node's CA", "is untrusted"),
     ("the standby's CA", "is untrusted")])
 def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, content, shown):
-    check = handbook.blocks("cluster-changes", "Change the nodes' CA")[step - 1].splitlines()[-1]
+    check = handbook.blocks("certificates", "Change the nodes' CA")[step - 1].splitlines()[-1]
     other = Authority(tmp_path / "other")
     leaf = other.issue()
     first, second = certificates.ca.read_text(), other.certificate.read_text()
@@ -98,22 +99,18 @@ def cas(certificates, tmp_path):
 
 @pytest.fixture
 def ca_steps(shell, cas, tmp_path):
-    """Runs a step of the change of the nodes' CA, and returns the CAs of the service's file.
-
-    The service reads `etc/ca.pem`, and set-up's source is in `source`.
-    """
-    (tmp_path / "bin/vault-redirector-diagnose").symlink_to(shutil.which("true"))
-    for directory in ("etc", "source", "new"):
+    """Runs a step of the change of the nodes' CA, and returns the CAs of `source/ca.pem`."""
+    for command in ("vault-redirector-diagnose", "systemctl"):
+        (tmp_path / "bin" / command).symlink_to(shutil.which("true"))
+    for directory in ("source", "new"):
         (tmp_path / directory).mkdir()
-    for directory in ("etc", "source"):
-        (tmp_path / directory / "ca.pem").write_text(cas["old"])
-    blocks = handbook.blocks("cluster-changes", "Change the nodes' CA")
+    (tmp_path / "source/ca.pem").write_text(cas["old"])
+    blocks = handbook.blocks("certificates", "Change the nodes' CA")
 
     def run(step, directory):
-        block = blocks[step - 1].replace("/etc/vault-redirector", f"{tmp_path}/etc")
-        block = block.replace("SETUP_DIRECTORY", f"{tmp_path}/source").replace("-g ssl-cert ", "")
+        block = blocks[step - 1].replace("/root/redirector", f"{tmp_path}/source")
         code, _ = shell(f"cd {directory}\n{block}")
-        text = (tmp_path / "etc/ca.pem").read_text()
+        text = (tmp_path / "source/ca.pem").read_text()
         for name, pem in cas.items():
             text = text.replace(pem, name)
         return code, set(text.split())
@@ -121,13 +118,12 @@ def ca_steps(shell, cas, tmp_path):
     return run
 
 
-@pytest.mark.parametrize("directory", ["new", "source", "etc"])
+@pytest.mark.parametrize("directory", ["new", "source"])
 def test_step_1_undoes_step_3_in_any_directory(ca_steps, cas, tmp_path, directory):
     (tmp_path / directory / "new-ca.pem").write_text(cas["new"])
     for _ in range(2):
         assert ca_steps(1, directory) == (0, {"old", "new"})
         assert ca_steps(3, directory) == (0, {"new"})
-    assert ca_steps(4, directory) == (0, {"new"})
     assert (tmp_path / "source/ca.pem").read_text() == cas["new"]
 
 

@@ -77,7 +77,7 @@ def test_the_own_unit_needs_a_cluster_id(binary):
 
 
 @pytest.mark.parametrize(
-    "page", ["../README", "trial", "install", "own-unit", "clients", "load-balancers"])
+    "page", ["../README", "deploy", "trial", "install", "own-unit", "clients", "load-balancers"])
 def test_flags_and_variables_exist(help_text, page):
     text = re.sub(r"(?ms)^```.*?^```", "", handbook.text(page))
     named = flags(" ".join(re.findall(r"`(-[^`]*)`", text)))
@@ -87,11 +87,10 @@ def test_flags_and_variables_exist(help_text, page):
     assert named - {"--balancer", "--pause", "--force-confold", "--follow"} <= flags(help_text)
 
 
-def test_the_guide_and_the_example_show_one_setup_command():
-    guide = ["install", "load-balancers", "clients", "operations", "runbook"]
-    (command,) = [
-        each for page in guide for each in handbook.commands(page)
-        if each.startswith("vault-redirector-setup ")]
+def test_the_guide_the_readme_and_the_example_show_one_setup_command():
+    (typed,) = handbook.commands("deploy", "Run set-up")
+    command = typed.removeprefix("cd /root/redirector && ")
+    assert command.startswith("vault-redirector-setup ") and command in commands()
     example = (ROOT / "scripts/deploy/systemd/vault-redirector.env").read_text()
     assert command in re.sub(r"\\\n# *", "", example)
 

@@ -40,7 +40,7 @@ README_ELB = re.search(
     r"listener from (?P<listener>\d+) to (?P<port>\d+), and the check"
     r" `HTTP:(?P<check_port>\d+)(?P<path>\S+)` every (?P<interval>\d+) s,"
     r" with a timeout of (?P<timeout>\d+) s and both thresholds at (?P<threshold>\d+)",
-    handbook.sections("../README")[DEPLOYMENT].replace("\n", " ")).groupdict()
+    handbook.sections("deploy")["Configure the ELB and the firewall"].replace("\n", " ")).groupdict()
 
 # There is a backend for each kind of check, so that the check can change without a reload. No
 # connection is retried. A host returns sooner than at an ELB, which only shortens the test.

@@ -1,7 +1,7 @@
 """The commands of docs/install.md, load-balancers.md and runbook.md work, and the traps are real.
 
 They are typed into a fresh Debian, with a real apt, systemd and OpenBao. scripts/test-in builds the
-package, makes the system, and runs this. Each test begins where the first redirect ends.
+package, makes the system, and runs this. Each test begins where "Without Consul" ends.
 
     namespace client     namespace nlb (also the router)      the container
     198.51.100.7         198.51.100.1 | 192.0.2.1             192.0.2.10: redirector and vault-a
@@ -92,8 +92,8 @@ exec /usr/bin/vault-redirector-setup "$@"
 
 
 def set_up_with(difference, balancer: str = "nlb") -> str:
-    """The guide's one command, with the flags of another step."""
-    command = steps("install")["First redirect"][0].typed.strip()
+    """The command of install.md, with the flags of another step."""
+    command = steps("install")["Without Consul"][0].typed.strip()
     return f"{command.replace('nlb', balancer)} {difference.typed}"
 
 
@@ -125,7 +125,7 @@ def installed():
         terminal.type(LAB)
         terminal.type("systemctl start dbus")  # As a boot does.
         terminal.type(f"install /dev/stdin /usr/local/bin/vault-redirector-setup <<<'{SETUP}'")
-        terminal.follow(steps("install")["First redirect"])
+        terminal.follow(steps("install")["Without Consul"])
         # OpenBao's development server is a new cluster after each restart.
         terminal.type(f"""
             sed -i /^VAULT_REDIRECTOR_CLUSTER_ID=/d {SETTINGS}
@@ -158,7 +158,7 @@ def balance(terminal, layout: str):
     terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 
 
-@pytest.mark.parametrize("page", ["install", "setup", "load-balancers", "runbook"])
+@pytest.mark.parametrize("page", ["README", "deploy", "certificates", "setup", "runbook"])
 def test_the_package_has_the_page(installed, page):
     assert installed.type(f"cat /usr/share/doc/vault-redirector/docs/{page}.md").startswith("# ")
 
@@ -202,7 +202,7 @@ def test_preserved_addresses_are_rejected_with_proxy_protocol(terminal):
 
 def test_a_host_can_be_tested_locally_with_proxy_protocol(terminal):
     balance(terminal, "nlb")
-    terminal.expect(steps("install")["First redirect"][-1].typed, "curl: (35) …")
+    terminal.expect(steps("install")["Without Consul"][-1].typed, "curl: (35) …")
     status, flags, request = BALANCERS["Test one host"]
     terminal.follow([status, (set_up_with(flags), ""), request])
     terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
@@ -230,7 +230,7 @@ def test_the_set_up_by_hand_gets_no_advice(terminal):
     terminal.type("rm /etc/vault-redirector/setup.sha256")  # Set-up has never run on such a host.
     try:
         assert "ADVICE" not in terminal.type(step.typed.replace("=CLUSTER_ID", f"={cluster}"))
-        terminal.follow(steps("install")["First redirect"][1:])
+        terminal.follow(steps("install")["Without Consul"][1:])
     finally:
         terminal.type(f"mv sockets.conf {drop_in}; systemctl daemon-reload")
         terminal.type("systemctl kill -s KILL vault-redirector")
@@ -269,7 +269,10 @@ def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
 
 @pytest.mark.parametrize("key", ["key.pem", "unused.pem"], ids=["matching", "old key"])
 def test_rotation_by_restart(terminal, key):
-    restart, confirm, undo = steps("renewals")["Install a pair by hand"]
+    (restart,) = steps("renewals")["Install a pair by hand"]
+    (confirm,) = steps("certificates")["Confirm the rotation"]
+    confirm = confirm._replace(typed=confirm.typed.replace("/root/redirector", "/root"))
+    undo, _ = steps("certificates")["Go back"]
     process = "systemctl show -p MainPID vault-redirector"
     before = terminal.type(process)
     terminal.type(f"""
@@ -312,7 +315,8 @@ CAUSES = {
     "VaultRedirectorNoActiveNode": SEAL,
     "VaultRedirectorDiscoveryStale":
         f"sed -i /VAULT_CACERT/d {SETTINGS}; " + restart_with("OPTIONS=-S 127.0.0.1:8500"),
-    "VaultRedirectorNodeUntrusted": f"cp chain.pem {CA}; systemctl reload vault-redirector",
+    "VaultRedirectorNodeUntrusted":
+        f"cp chain.pem ca.pem; cp chain.pem {CA}; systemctl reload vault-redirector",
     "VaultRedirectorRedirectsLoop":
         f"{STATUS} -H 'Host: vault-a.example.com:8200' {URL} | grep 508",
     "VaultRedirectorSeveralActiveNodes": restart_with(
@@ -326,6 +330,7 @@ CAUSES = {
     "VaultRedirectorHandshakesFail": f"! {STATUS} --cacert node.crt --capath /srv {URL}",
     "It does not start": f"chmod 600 {KEY}; ! systemctl restart vault-redirector",
     "The balancer has no healthy target": DRAIN,
+    "Clients get 503": SEAL,
     "Clients get TLS errors":
         restart_with("VAULT_REDIRECTOR_TARGET_TEMPLATE=https://{ip}:{port}"),
     "Clients time out":
@@ -342,14 +347,13 @@ def test_the_runbook(terminal, entry):
     terminal.type(f"sed -i /^VAULT_REDIRECTOR_CLUSTER_ID=/d {SETTINGS}")
     terminal.type("systemctl restart vault-redirector")
     terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
-    terminal.type(f"tar -cPf working.tar {SETTINGS} {KEY}")
+    terminal.type(f"tar -cPf working.tar {SETTINGS} {KEY} /root/ca.pem")
     terminal.type(CAUSES.get(entry, ""))
     terminal.expect(f"{CLIENT} {typed}" if entry.startswith("Clients") else typed, shown)
     for remedy in remedies:
-        if CA not in remedy.typed:  # That one is the fix itself.
-            with pytest.raises(AssertionError):
-                terminal.follow([remedy])
-            terminal.type("tar -xPf working.tar")
+        with pytest.raises(AssertionError):
+            terminal.follow([remedy])
+        terminal.type("tar -xPf working.tar")
         terminal.follow([remedy])
         terminal.expect(f"{CLIENT} {STATUS} {URL}/v1/sys/health", "200")
 

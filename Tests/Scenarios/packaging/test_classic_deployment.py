@@ -38,13 +38,12 @@ UNIT_FILE = f"/etc/systemd/system/{UNIT}"
 
 README_SETUP, README_ROTATION = handbook.blocks("../README", DEPLOYMENT)
 (OWN_UNIT,) = handbook.blocks("own-unit", language="ini")
-OWN_START, OWN_ROTATION = handbook.blocks("own-unit")
+(OWN_START,) = handbook.blocks("own-unit")
 OPTIONS, *CHECKS = handbook.commands("migration", "Before you switch")
 (SETUP,) = handbook.commands("migration", "With set-up")
 CHECK_HOST, CHECK_HEALTH_PORT = handbook.commands("migration", "Switch")
 REMOVE_NEW, START_OLD = handbook.blocks("migration", "Roll back")
 RESTART = "systemctl restart vault-redirector"
-GUIDE_ROTATION = handbook.blocks("operations", "Rotate a certificate")[0]
 ROTATION_BY_HAND = handbook.blocks("renewals", "Install a pair by hand")[0]
 
 CERTBOT = "REQUESTS_CA_BUNDLE=/root/acme-ca.pem certbot --non-interactive"
@@ -419,9 +418,9 @@ def test_migration_rotations_and_a_sighup_to_vault_fail_no_call(old_site, issuer
     clients = Clients(old_site)
 
     def rotate_one_at_a_time(renewed):
-        rotate(with_setup, GUIDE_ROTATION, renewed)
+        rotate(with_setup, README_ROTATION, renewed)
         wait_until_both_serve(elb, clients)
-        has_drained = rotate(with_own_unit, OWN_ROTATION, renewed)
+        has_drained = rotate(with_own_unit, ROTATION_BY_HAND, renewed)
         assert has_drained
         wait_until_both_serve(elb, clients)
 
@@ -475,7 +474,7 @@ def test_migration_s_checks_notice_a_closed_port(old_site):
 
 
 def test_a_rollback_and_a_second_migration_fail_no_call(old_site, issuer, tmp_path):
-    hosts = with_setup, with_own_unit = old_site.nodes
+    hosts = old_site.nodes
     renewed = issuer.issue("second")
     clients = Clients(old_site)
 
@@ -499,7 +498,7 @@ def test_a_rollback_and_a_second_migration_fail_no_call(old_site, issuer, tmp_pa
                 host.shell(f"mkdir saved; cp {UNIT_FILE} {ENVIRONMENT_FILE} saved")
                 install_package(host)
             switch(old_site, elb, clients)
-            for host, rotation in ((with_setup, GUIDE_ROTATION), (with_own_unit, OWN_ROTATION)):
+            for host, rotation in zip(hosts, (README_ROTATION, ROTATION_BY_HAND), strict=True):
                 rotate(host, rotation, renewed)
                 wait_until_both_serve(elb, clients)
 

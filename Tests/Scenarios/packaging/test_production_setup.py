@@ -671,10 +671,11 @@ def test_active_host_s_own_redirector_serves_under_its_loopback_name(site):
 
 
 def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
-    trust_both, check, trust_new, replace_source = handbook.blocks(
-        "cluster-changes", "Change the nodes' CA")
+    trust_both, check, trust_new = handbook.blocks("certificates", "Change the nodes' CA")
     new = Certificates.make(tmp_path / "new", ALL_NODES, *ADDRESSES, *ADDRESSES.values())
     both = certificates.ca.read_text() + new.ca.read_text()
+    # The first host changes the copy, as cluster-changes.md has it for a host without a source.
+    edited = dict.fromkeys(site.hosts, "/root/") | {site.hosts[0]: "/etc/vault-redirector/"}
 
     def change(old, new):
         def give_certificate(host):
@@ -685,7 +686,9 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
                 systemctl kill -s HUP {site.variant.unit}""")
 
         def step(host, block):
-            output = host.shell(f"cd ca-change\n{block.replace('SETUP_DIRECTORY', '/root')}")
+            output = host.shell(f"cd ca-change\n{block.replace('/root/redirector/', edited[host])}")
+            if block == trust_new and edited[host] == "/root/":
+                host.shell(site.variant.setup)
             # The timer may come after any step, and must neither undo nor refuse it.
             trusted = host.shell("cat /etc/vault-redirector/ca.pem")
             run_tick(host.system)
@@ -703,7 +706,7 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
         wait("the check to fail", lambda: "untrusted" in second.shell(f"{check.strip()} || true"))
         for host in site.hosts:
             assert step(host, trust_both) == ""
-            # Step 4 of the previous change has recorded the source, so set-up keeps both CAs.
+            # The previous change has recorded the source, so set-up keeps both CAs.
             host.shell(site.variant.setup)
             assert new.ca.read_text().strip() in host.shell("cat /etc/vault-redirector/ca.pem")
         for node in (second, site.active()):
@@ -715,7 +718,7 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
             # The reload saves the minute for which probes keep their connections.
             host.shell("systemctl reload vault-redirector")
         for host in site.hosts:
-            step(host, replace_source)
+            host.shell("cp ca-change/new-ca.pem ca.pem")
             process = host.system.show("MainPID")
             host.shell(site.variant.setup)
             assert host.system.show("MainPID") == process

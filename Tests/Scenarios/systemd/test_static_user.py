@@ -13,7 +13,8 @@ from harness.terminal import Terminal
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-ROTATION, _, RESTORE = handbook.blocks("renewals", "Install a pair by hand")
+(ROTATION,) = handbook.blocks("renewals", "Install a pair by hand")
+RESTORE, _ = handbook.blocks("certificates", "Go back")
 # With the settings that 0.2.0 publishes, and the new program's command line.
 OLD_UNIT = f"""
 [Service]

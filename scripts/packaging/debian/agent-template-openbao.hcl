@@ -5,7 +5,7 @@
 # First remove any EC PARAMETERS block, as from `openssl ecparam -genkey`, or the agent never issues:
 #   sed -i '/BEGIN EC PARAMETERS/,/END EC PARAMETERS/d' /etc/vault-redirector/key.pem
 
-# OpenBao 2.7.2 ignores this setting, and renews late; see "Renew automatically" in operations.md. An
+# OpenBao 2.7.2 ignores this setting, and renews late; see "Renew automatically" in certificates.md. An
 # agent has only one template_config block: if yours has one, add the setting there.
 template_config {
   lease_renewal_threshold = 0.6
