@@ -1,4 +1,4 @@
-"""The README's deployment: a Classic ELB in front of two hosts with Vault and Consul.
+"""The deployment of deploy.md: a Classic ELB in front of two hosts with Vault and Consul.
 
 Two fresh hosts each run Vault and a Consul agent, of which the first is the only server. By
 default, only its storage registers Vault in Consul. HAProxy imitates the ELB, on the test's host.
@@ -29,6 +29,7 @@ from .terminal import Terminal
 
 ADDRESSES = {"vault-a.example.com": "192.0.2.1", "vault-b.example.com": "192.0.2.2"}
 CONSUL_SERVER = "192.0.2.1"
+CONSUL_MASTER_TOKEN = "5f0c7a52-8d1e-4b39-9c64-2e7b1a3d8f90"
 ELB_NAME = "vault.example.com"
 ELB_ADDRESS = "192.0.2.21"
 ALL_NAMES = "subjectAltName=" + ",".join(
@@ -36,11 +37,12 @@ ALL_NAMES = "subjectAltName=" + ",".join(
     + [f"IP:{address}" for address in ADDRESSES.values()])
 
 DEPLOYMENT = "Deploy with systemd, Consul and an ELB"
+ELB_SECTION = "Configure the ELB and the firewall"
 README_ELB = re.search(
     r"listener from (?P<listener>\d+) to (?P<port>\d+), and the check"
     r" `HTTP:(?P<check_port>\d+)(?P<path>\S+)` every (?P<interval>\d+) s,"
     r" with a timeout of (?P<timeout>\d+) s and both thresholds at (?P<threshold>\d+)",
-    handbook.sections("deploy")["Configure the ELB and the firewall"].replace("\n", " ")).groupdict()
+    handbook.sections("deploy")[ELB_SECTION].replace("\n", " ")).groupdict()
 
 # There is a backend for each kind of check, so that the check can change without a reload. No
 # connection is retried. A host returns sooner than at an ELB, which only shortens the test.
@@ -78,9 +80,10 @@ def wait(what, probe):
 class Host(openbao.Node):
     """A Vault node and the system that it runs on."""
 
-    def __init__(self, name, node_name, system, directory):
+    def __init__(self, name, node_name, system, directory, has_acls=False):
         super().__init__(name, 8200, directory)
         self.node_name = node_name  # In Consul.
+        self._has_acls = has_acls
         directory.mkdir()
         self.address = ADDRESSES[name]
         self.system = system
@@ -103,12 +106,16 @@ class Host(openbao.Node):
         names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
         is_server = self.address == CONSUL_SERVER
+        acls = {"acl": {
+            "enabled": True, "default_policy": "deny",
+            "tokens": {"master": CONSUL_MASTER_TOKEN, "agent": CONSUL_MASTER_TOKEN}}}
         self.write("/etc/consul.json", json.dumps({
             "server": is_server, "bootstrap": is_server, "node_name": self.node_name,
             "retry_join": [CONSUL_SERVER], "retry_interval": "1s", "bind_addr": self.address,
             "data_dir": "/opt/consul", "disable_update_check": True,
-            "performance": {"raft_multiplier": 1}}))
-        consul = {"consul": {"address": "127.0.0.1:8500"}}
+            "performance": {"raft_multiplier": 1}, **(acls if self._has_acls else {})}))
+        token = {"token": CONSUL_MASTER_TOKEN} if self._has_acls else {}
+        consul = {"consul": {"address": "127.0.0.1:8500", **token}}
         registration = {"service_registration": consul} if has_registration_block else {}
         self.write("/etc/vault.json", json.dumps({
             "api_addr": f"https://{self.name}:8200", "disable_mlock": True, "ui": True,
@@ -126,8 +133,9 @@ class Host(openbao.Node):
     def listed(self, service):
         """The tags of each node that the local agent lists; None while the agent has no leader."""
         url = f"http://127.0.0.1:8500/v1/health/service/{service}"
+        header = f"-H 'X-Consul-Token: {CONSUL_MASTER_TOKEN}'" if self._has_acls else ""
         with contextlib.suppress(json.JSONDecodeError):
-            entries = json.loads(self.shell(f"curl -sf {url}", check=False))
+            entries = json.loads(self.shell(f"curl -sf {header} {url}", check=False))
             return {entry["Node"]["Node"]: entry["Service"]["Tags"] for entry in entries}
         return None
 
@@ -282,12 +290,15 @@ def self_signed(directory, key=None):
 
 @contextlib.contextmanager
 def running_cluster(
-    directory, certificates, system, layer, short_names, has_registration_block=False
+    directory, certificates, system, layer, short_names, has_registration_block=False,
+    has_acls=False, other_hosts=None,
 ):
     """Both hosts with an unsealed Vault, but without a redirector or the ELB.
 
     With `short_names`, Consul knows each node by the first label of its name, which no certificate
     has, and no host resolves. With `has_registration_block`, a node stays in Consul at a SIGHUP.
+    With `has_acls`, Consul denies by default, and Vault has `CONSUL_MASTER_TOKEN`. `other_hosts`
+    are running systems, by address, that join the network.
     """
     cluster = openbao.Cluster(directory, certificates, size=0)
     hosts = cluster.nodes
@@ -295,13 +306,15 @@ def running_cluster(
         for name in ADDRESSES:
             node_name = name.partition(".")[0] if short_names else name
             booted = stack.enter_context(FreshSystem(system, layer))
-            hosts.append(Host(name, node_name, booted, directory / name))
+            hosts.append(Host(name, node_name, booted, directory / name, has_acls))
         stack.callback(save_journals, hosts, directory)
         stack.enter_context(private_network())
         lan = Lan(ELB_ADDRESS)
         for host in hosts:
             lan.connect(host.address, host.system.pid)
             host.upload(certificates)
+        for address, other in (other_hosts or {}).items():
+            lan.connect(address, other.pid)
         with concurrent.futures.ThreadPoolExecutor() as pool:
             list(pool.map(lambda host: host.start_servers(has_registration_block), hosts))
         wait("Vault's start", lambda: all(map(cluster.health, hosts)))
