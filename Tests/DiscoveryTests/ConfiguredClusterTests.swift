@@ -45,6 +45,17 @@ struct ConfiguredClusterTests {
     #expect(!cluster.targets.contains("x"))
   }
 
+  /// As in `snapshot restore -force`, while only past leaders lead to the cluster.
+  @Test func aRunningTargetIsFollowedToItsNewIDWithoutASeed() throws {
+    let cluster = try production()
+    cluster.nodes["seed"] = nil
+    cluster.run()
+    for host in ["a", "b"] { cluster.nodes[host]?.cluster = "restored" }
+    cluster.run()
+    #expect(cluster.target == "b")
+    #expect(cluster.logged("cluster_changed").count == 1)
+  }
+
   @Test("The old cluster does not get its clients back in the new one's election")
   func unsealedAfterCutOver() throws {
     let cluster = try production()

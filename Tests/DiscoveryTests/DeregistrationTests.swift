@@ -105,6 +105,19 @@ struct DeregistrationTests {
     #expect(fixture.node == nil)
   }
 
+  @Test func aPartialListDropsNoNode() throws {
+    let fixture = try MachineFixture.consul()
+    let standbys = ["b", "c"].map { entry($0, tags: #"["standby"]"#) }
+    try fixture.consul(consulResponse(([entry("a")] + standbys).joined(separator: ",")))
+    var partial = consulResponse(standbys[0], index: "8")
+    partial.fields["x-consul-results-filtered-by-acls"] = "true"
+    try fixture.consul(partial)
+    fixture.clock.advance(by: .seconds(60))
+    _ = fixture.due()
+    #expect(fixture.node == "a")
+    #expect(fixture.status.nodes.count == 3)
+  }
+
   @Test("While Consul rebuilds its catalog, no node counts as missing")
   func catalogRebuild() throws {
     let fixture = try fixture()

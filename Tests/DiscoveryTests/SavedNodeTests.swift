@@ -45,6 +45,17 @@ struct SavedNodeTests {
     #expect(fixture.node == "b")
   }
 
+  /// As with a firewall that blocks the new process's probes.
+  @Test func failedProbesDoNotRestoreItOnceConsulHasResponded() throws {
+    let fixture = try restarted()
+    fixture.machine.handle(
+      .success(consulResponse(entry("a"))), of: .consul, now: fixture.clock.now)
+    run(fixture, for: .seconds(3), status: nil)
+    #expect(fixture.node == nil)
+    run(fixture, for: .seconds(1), status: 200)
+    #expect(fixture.node == "a")
+  }
+
   @Test func withoutProbesItIsUsedOnlyOnceConsulHasFailed() throws {
     let fixture = try restarted(verifies: false)
     run(fixture, for: .seconds(7), status: 200)

@@ -156,6 +156,17 @@ struct SeedTests {
     }
   }
 
+  @Test func aPastLeaderNamesTheSuccessorOnceTheSeedIsGone() throws {
+    let cluster = try cluster()
+    cluster.run()
+    cluster.nodes = ["a": .standby(of: "b"), "b": .active("b")]
+    cluster.run(for: .seconds(15))
+    try #require(cluster.target == "b")
+    cluster.nodes = ["a": .standby(of: "c"), "c": .active("c")]
+    cluster.run()
+    #expect(cluster.target == "c")
+  }
+
   @Test("Past leaders are bounded, and forgotten after ten minutes without a response")
   func memory() throws {
     let cluster = try cluster()
