@@ -23,7 +23,7 @@ package struct Settings {
   /// Settings whose value seems to have swallowed further options.
   private var joined: [(setting: Setting, argument: JoinedArgument)] = []
   private let files: Files
-  private let context: ValueContext
+  let context: ValueContext
 
   /// - Parameter workingDirectory: where the relative paths of input files begin, if these are the
   ///   settings of another process.
@@ -83,43 +83,9 @@ package struct Settings {
     self[.proxyProtocol]?.value.map { Boolean(argument: $0)?.value != false } ?? false
   }
 
-  /// The CAs of the Vault nodes; nil for the system's.
-  package var vaultAuthorities: ServerAuthorities? {
-    let source = try? AuthoritySource.vault(
-      Environment(environment), file: self[.vaultCacert]?.value)
-    return switch source?.authorities {
-    case .file(let path): .file(context.resolve(path))
-    case .tree(let path): .tree(context.resolve(path))
-    case let other: other
-    }
-  }
-
   /// False with `--cert-watch off`.
   package var watchesCredentials: Bool {
     values(of: .certWatch).last.flatMap { Boolean(argument: $0)?.value } ?? true
-  }
-
-  /// What these settings ask of the pair whose chain is at `path`. Invalid settings count as absent.
-  ///
-  /// - Parameter resolve: gives a path without links, or nil for a missing file.
-  package func requirements(ofPairAt path: String, resolve: (String) -> String?) -> PairRequirements
-  {
-    var settings = self
-    let policy = (try? Options(&settings))?.tls.policy ?? .intermediate
-    let isPresented = resolve(path).map(clientCertificatePaths.map(resolve).contains) ?? false
-    return PairRequirements(
-      policy: policy, knownRoots: vaultAuthorities, isClientCertificate: isPresented)
-  }
-
-  /// Those that the service presents to Consul and to the nodes.
-  private var clientCertificatePaths: [String] {
-    let variables = Environment(environment)
-    let usesConsul = self[.vaultAddr] == nil && self[.vaultSeed] == nil
-    var paths = usesConsul ? [variables["CONSUL_CLIENT_CERT"]] : []
-    if !usesConsul || self[.verifyTarget] != nil {
-      paths.append(variables["BAO_CLIENT_CERT"] ?? variables["VAULT_CLIENT_CERT"])
-    }
-    return paths.compactMap(\.self).map(context.resolve)
   }
 
   /// TLS towards clients; nil without a certificate. Unlike `DaemonConfiguration`, this reads no file.

@@ -70,11 +70,6 @@ struct ServiceSettings {
     return files
   }
 
-  /// Whether the service will present this slot's pair to Consul or the nodes.
-  func presents(_ slot: CertificateSlot) -> Bool {
-    inherited.contains { $0.name.hasSuffix("_CLIENT_CERT") && $0.value.installed == slot.chain }
-  }
-
   private static func check(_ items: [String], of key: OptionKey) throws(CommandError) {
     if [.stateFile, .ticketKeyState].contains(key), items.contains(where: { !$0.hasPrefix("/") }) {
       throw .usage(key, "the service needs an absolute path")
@@ -89,16 +84,22 @@ struct ServiceSettings {
   /// The configuration that the service will have, with each file where its content is now: a
   /// renewed copy counts, and not its outdated source.
   func candidate() throws(CommandError) -> DaemonConfiguration {
-    let arguments = values.flatMap { key, items in items.map { Self.argument(key, $0.candidate) } }
-    let variables = inherited.map { ($0.name, $0.value.candidate) }
-    let configuration = try DaemonConfiguration(
-      Settings(arguments: arguments, environment: Dictionary(uniqueKeysWithValues: variables)))
+    let configuration = try DaemonConfiguration(settings(with: \.candidate))
     if let tls = configuration.tls {
       do { _ = try tls.load(tickets: TicketKeyRing()) } catch {
         throw CommandError(tls: error, in: tls)
       }
     }
     return configuration
+  }
+
+  /// The settings that the service will have, with the paths of the copies.
+  var installed: Settings { settings(with: \.installed) }
+
+  private func settings(with path: (Placed) -> String) -> Settings {
+    let arguments = values.flatMap { key, items in items.map { Self.argument(key, path($0)) } }
+    let variables = inherited.map { ($0.name, path($0.value)) }
+    return Settings(arguments: arguments, environment: Dictionary(uniqueKeysWithValues: variables))
   }
 
   private static func argument(_ key: OptionKey, _ value: String) -> String {

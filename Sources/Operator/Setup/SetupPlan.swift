@@ -63,7 +63,8 @@ struct SetupPlan {
       var service = candidate.settings.requirements(
         ofPairAt: pair.slot.chain, resolve: host.resolvedPath)
       // The candidate still names the new pair's source.
-      if settings.presents(pair.slot) { service.isClientCertificate = true }
+      service.isClientCertificate = settings.installed.presentsPair(
+        at: pair.slot.chain, resolve: host.resolvedPath)
       try Self.check(pair, for: service, on: host)
     }
     let texts = try TextChanges(
