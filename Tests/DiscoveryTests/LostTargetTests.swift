@@ -246,7 +246,7 @@ struct LostTargetTests {
       anotherClusterFirst
   }
 
-  @Test(arguments: FakeCluster.Mode.allCases, Loss.allCases)
+  @Test(arguments: Seeds.sample(FakeCluster.Mode.allCases), Loss.allCases)
   func anyOtherLossHasNoFallback(mode: FakeCluster.Mode, loss: Loss) throws {
     let cluster = try site(
       mode, hosts: Self.hosts + (loss == .oneOfFourStandbys ? ["d", "e"] : []))

@@ -1,5 +1,6 @@
 @testable import Discovery
 import Redirect
+import TestSupport
 import Testing
 
 private let modes = [FakeCluster.Mode.consul, .direct]
@@ -48,7 +49,9 @@ private let spare = ["d", "e", "v", "w"]
     case plain, oneAPIAddress, forbiddenNode
   }
 
-  @Test(arguments: modes.flatMap { mode in Start.allCases.map { (mode, $0) } }, Variant.allCases)
+  @Test(
+    arguments: modes.flatMap { mode in Start.allCases.map { (mode, $0) } },
+    Seeds.sample(Variant.allCases))
   func aCopyGetsNoClientAndCausesNoGap(story: (FakeCluster.Mode, Start), variant: Variant) throws {
     let shared = variant == .oneAPIAddress ? "https://vault:8200" : nil
     let allowed = try (ours + copy + ["v", "w"]).map { try TargetPattern($0) }
@@ -323,7 +326,7 @@ private let spare = ["d", "e", "v", "w"]
     case none, joinedLater, restart, emptyList
   }
 
-  @Test(arguments: modes, Complication.allCases)
+  @Test(arguments: Seeds.sample(modes), Complication.allCases)
   func threeOfFiveElectWhileTwoHang(mode: FakeCluster.Mode, complication: Complication) throws {
     let three = ["c", "d", "e"]
     var cluster = try site(mode, hosts: ["a", "b"] + (complication == .joinedLater ? [] : three))

@@ -1,4 +1,5 @@
 import Sys
+import TestSupport
 import Testing
 
 /// `scripts/simulate --setup` runs more and longer histories than these.
@@ -8,8 +9,9 @@ import Testing
   private let lives = environment["SIMULATION_LIVES"].flatMap { UInt64($0) }
 
   @Test func everyHistoryKeepsThePromises() throws {
-    let count = lives ?? 2
-    let length = lives == nil ? 4 : 6
+    let count = lives ?? (Seeds.runsAll ? 2 : 1)
+    var length = Seeds.runsAll ? 4 : 2
+    if lives != nil { length = 6 }
     let material = try SetupHistory.Material()
     for seed in first..<first + count {
       try SetupHistory(seed: seed, material: material).run(length: length)
@@ -17,7 +19,7 @@ import Testing
   }
 
   @Test func everyCopyEqualsItsSourceOrIsRefused() throws {
-    let count = lives ?? 6
+    let count = lives ?? (Seeds.runsAll ? 6 : 1)
     let material = try FollowingHistory.Material()
     var outcomes: Set<FollowingHistory.Outcome> = []
     for seed in first..<first + count {
