@@ -71,7 +71,8 @@ def faults(page: pathlib.Path, fetches: bool):
 
 def main() -> int:
     root = pathlib.Path(sys.argv[1]).resolve()
-    pages = [root / "README.md", root / "certs/README.md", *sorted((root / CATALOG).glob("*.md"))]
+    readmes = ["README.md", "certs/README.md", "Tests/Scenarios/harness/README.md"]
+    pages = [*(root / name for name in readmes), *sorted((root / CATALOG).glob("*.md"))]
     found = [
         f"{page.relative_to(root)}:{number}: {link} {fault}"
         for page in pages for number, link, fault in faults(page, "--fetch" in sys.argv[2:])]
