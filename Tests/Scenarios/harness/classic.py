@@ -274,6 +274,12 @@ class Issuer:
         shutil.copy(self._root.certificate, certificates.ca)
         return certificates
 
+    def extended_root(self):
+        """The text of a root with the same name and key, and a longer life."""
+        root = self._root.pair
+        command = ["openssl", "x509", "-in", root.certificate, "-key", root.key, "-days", "800"]
+        return subprocess.check_output(command, text=True)
+
 
 def self_signed(directory, key=None):
     """One certificate with all names that is also `ca.pem`, for a new key unless one is given."""

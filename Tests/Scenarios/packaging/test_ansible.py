@@ -102,7 +102,7 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         assert host.show("MainPID") == process
 
         shutil.copy(os.environ["REDIRECTOR_OLD_PACKAGE"], tmp_path / "files/vault-redirector.deb")
-        # The file and the package change, and the older set-up removes the source's paths.
-        assert changes() == 3
+        # The file and the package change, and the older set-up finds nothing to do.
+        assert changes() == 2
         assert host.run("vault-redirector", "--version").split()[1] == releases.PREVIOUS
         assert failed_units(host) == []

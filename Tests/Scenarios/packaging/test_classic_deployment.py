@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from harness import handbook, real, releases
-from harness.alarms import assert_no_alarm, failed_units, refusals
+from harness.alarms import assert_no_alarm, refusals
 from harness.background import repeating
 from harness.classic import (
     DEPLOYMENT,
@@ -361,15 +361,19 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
             assert version(host, served) == expected_version
             assert_serves(host, served)
             assert succeeds(host, "vault-redirector-diagnose")
-            if is_new:
-                assert_no_alarm(host.system)
-            assert failed_units(host.system) == []
+            assert_no_alarm(host.system)
             assert stored_state(host) == before
             wait_until_both_serve(elb, clients)
 
     def upgrade(host):
         host.system.put(PACKAGE, f"/root/{os.path.basename(PACKAGE)}")
         host.shell(f"apt install -y ./{os.path.basename(PACKAGE)}")
+
+    def keep_the_root_beside_its_extension(host):
+        extended = issuer.extended_root()
+        host.write("/root/ca.pem", extended)
+        host.shell("systemctl reload vault-redirector")
+        assert host.shell(f"cat {LIVE}/ca.pem") == served.ca.read_text() + extended
 
     clients = Clients(new_site)
     with Elb(tmp_path) as elb:
@@ -382,7 +386,9 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
             for host in hosts:
                 rotate(host, RESTART, served)
                 wait_until_both_serve(elb, clients)
+            keep_the_root_beside_its_extension(hosts[0])
             on_each_host(lambda host: host.shell(roll_back), is_new=False)
+            on_each_host(upgrade, is_new=True)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
 

@@ -110,7 +110,7 @@ def test_timer_runs_from_set_up_on_and_after_a_reinstallation(host):
 
 
 @both_kinds
-def test_upgrade_starts_the_timer_and_a_rollback_leaves_no_failed_unit(host):
+def test_an_upgrade_and_a_rollback_keep_the_timer_and_a_refusal(host):
     host.install("old")
     host.set_up()
     host.install("new")
@@ -122,9 +122,9 @@ def test_upgrade_starts_the_timer_and_a_rollback_leaves_no_failed_unit(host):
     host.cause_refusal()
     host.install("old")
     assert host.system.show("ActiveState") == ["active"]
-    assert timer_state(host.system) == "inactive"
+    assert timer_state(host.system) == "active"
     assert failed_units(host.system) == []
-    assert refusals(host.system) is None
+    assert "/root/chain.pem" in refusals(host.system)
 
 
 @both_kinds
@@ -143,7 +143,7 @@ def test_refusal_outlasts_a_reinstallation_but_not_a_removal(host):
 
 
 @both_kinds
-def test_rollback_ends_a_tick_that_hangs(host):
+def test_removal_ends_a_tick_that_hangs(host):
     def state():
         return host.type(f"systemctl is-active {FOLLOW_SERVICE}", check=False).strip()
 
@@ -154,7 +154,7 @@ def test_rollback_ends_a_tick_that_hangs(host):
         systemctl daemon-reload""")
     host.set_up()
     wait_until("the tick", lambda: state() == "activating")
-    host.install("old")
+    host.remove()
     assert state() == "inactive"
     assert failed_units(host.system) == []
 
@@ -164,9 +164,9 @@ def test_timer_follows_the_package_where_policy_forbids_a_restart(host):
     host.set_up()
     process = host.system.show("MainPID")
     host.type("printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d")
-    for package, state in (("new", "active"), ("old", "inactive"), ("new", "active")):
+    for package in ("new", "old", "new"):
         host.install(package)
-        assert timer_state(host.system) == state
+        assert timer_state(host.system) == "active"
         assert failed_units(host.system) == []
     assert host.system.show("MainPID") == process
 

@@ -103,7 +103,8 @@ def test_a_purge_in_an_image_leaves_the_host_alone(shell, set_up):
 def test_the_news_has_the_steps_before_each_breaking_upgrade(shell):
     shell(INSTALL["deb"])
     news = shell("zcat /usr/share/doc/vault-redirector/NEWS.Debian.gz")
-    assert re.findall(r"(?m)^vault-redirector \((.*)-1~deb\d+\) \w+;", news) == ["3.0.0", "2.0.0"]
+    versions = re.findall(r"(?m)^vault-redirector \((.*)-1~deb\d+\) \w+;", news)
+    assert versions == ["3.1.0", "3.0.0", "2.0.0"]
     assert "--passthrough-proxy-protocol off" in news and "@MAINTAINER@" not in news
 
 

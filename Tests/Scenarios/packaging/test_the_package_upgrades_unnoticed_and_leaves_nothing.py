@@ -208,8 +208,7 @@ def test_set_up_keeps_the_sockets_after_an_upgrade_or_a_rollback(system, certifi
         assert f"_{running_version(system)}-" in package
         process = system.show("MainPID")
         assert "systemctl stop" not in set_up(system, certificates, *options)
-        # The older set-up restarts, because it removes variables that it does not know.
-        assert package == old_package or system.show("MainPID") == process
+        assert system.show("MainPID") == process
         assert "unchanged: nothing" in set_up(system, certificates, *options)
         load.wait()
     load.stop(system, "vault-redirector*.socket")
