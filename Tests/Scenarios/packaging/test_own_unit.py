@@ -136,8 +136,8 @@ def test_runbook_metrics_and_reload_work(host):
     runbook = steps("runbook")
     host.terminal.follow(runbook["Diagnose"])
     assert host.type(runbook["Read the status"][0].typed).split() == ["fine"]
-    _, confirm, _ = steps("renewals")["Install a pair by hand"]
-    host.terminal.follow([confirm])
+    (confirm,) = steps("certificates")["Confirm the rotation"]
+    host.terminal.expect(confirm.typed.replace("/root/redirector", "/root"), confirm.shown)
 
     process = host.system.show("MainPID")
     host.type("systemctl reload vault-redirector")
