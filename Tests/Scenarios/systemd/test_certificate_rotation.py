@@ -93,7 +93,9 @@ def is_installed(systemd, candidate):
 
 
 def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
-    rotate, confirm, undo = (step.typed for step in steps("renewals")["Install a pair by hand"])
+    rotate = steps("renewals")["Install a pair by hand"][0].typed
+    confirm = steps("certificates")["Confirm the rotation"][0].typed.replace("/root/redirector", ".")
+    undo = steps("certificates")["Go back"][0].typed
     tls = client_context(candidates / "ca.pem")
     systemd.install(SOCKET)
     systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_ADMIN=127.0.0.1:9090\n")
