@@ -94,7 +94,8 @@ def is_installed(systemd, candidate):
 
 def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
     rotate = steps("renewals")["Install a pair by hand"][0].typed
-    confirm = steps("certificates")["Confirm the rotation"][0].typed.replace("/root/redirector", ".")
+    confirm = steps("certificates")["Confirm the rotation"][0].typed
+    confirm = confirm.replace("/root/redirector", ".")
     undo = steps("certificates")["Go back"][0].typed
     tls = client_context(candidates / "ca.pem")
     systemd.install(SOCKET)
