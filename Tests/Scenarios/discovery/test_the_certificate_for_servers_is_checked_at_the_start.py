@@ -171,4 +171,5 @@ def test_the_advice_on_a_key_s_mode_is_worked_out_only_where_it_is_shown(
                 "VAULT_CLIENT_CERT": str(pair.certificate), "VAULT_CLIENT_KEY": str(pair.key),
                 "GROUPS_READ": str(groups_read), **preload(tmp_path, NOTICE_GROUPS)})
         run.wait_for_event("active_node_changed")
+        run.wait_for_start()
     assert groups_read.exists() == is_served

@@ -109,6 +109,11 @@ def serving(binary, directory, certificates, consul):
         ports = {
             line["listener"]: int(line["address"].rpartition(":")[2])
             for line in lines() if "listener" in line}
+        # The status has the passthrough port's counts from the first heartbeat on.
+        with Connection(ports["admin"]) as client:
+            wait_until(
+                "a heartbeat",
+                lambda: "passthrough" in json.loads(client.request("GET", "/status").body))
         for name in ("public", "health", "admin"):
             tls = client_context(certificates.ca) if name == "public" else None
             with Connection(ports[name], tls=tls) as client:

@@ -36,6 +36,14 @@ def event_of(line: str) -> str | None:
     return match and match[1]
 
 
+def is_asleep(stat: pathlib.Path) -> bool:
+    """For a thread's file in /proc. One that has ended counts too, as libcurl's resolvers do."""
+    try:
+        return stat.read_text().rpartition(") ")[2].startswith("S")
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+
+
 class Redirector:
     """One run of the binary, with `-v`, a free port and no hold, unless the test asks for others.
 
@@ -141,6 +149,21 @@ class Redirector:
     def wait_for_event(self, name: str, seconds: float = 60, after: int = 0) -> str:
         """The first log line with this `event`, from index `after` on, in either format."""
         return self.wait_for_line(lambda line: event_of(line) == name, seconds, after)
+
+    def wait_for_main_thread(self):
+        """Returns when that thread has handled a signal. This turns the log on."""
+        seen = len(self.lines)
+        self.signal(signal.SIGUSR1)
+        self.wait_for_event("logging_enabled", after=seen)
+
+    def wait_for_start(self):
+        """Returns when the start's warnings are logged, and each thread waits for work.
+
+        Discovery starts first, so `active_node_changed` may be logged before any of that.
+        """
+        self.wait_for_main_thread()
+        for stat in pathlib.Path(f"/proc/{self.pid}/task").glob("*/stat"):
+            self._wait(functools.partial(is_asleep, stat), "waiting thread", 60)
 
     def signal(self, number: int):
         self.process.send_signal(number)

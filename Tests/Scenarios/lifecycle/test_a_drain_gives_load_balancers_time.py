@@ -100,9 +100,7 @@ def wait_for_signals(run):
     """Waits until the process has handled all signals that it was sent."""
     process = pathlib.Path(f"/proc/{run.pid}/status")
     wait_until("all to be read", lambda: re.search(r"ShdPnd:\t0+\n", process.read_text()))
-    seen = len(run.lines)
-    run.signal(signal.SIGUSR1)
-    run.wait_for_event("logging_enabled", after=seen)
+    run.wait_for_main_thread()
 
 
 def test_the_last_request_decides(serving):

@@ -3,7 +3,6 @@
 import contextlib
 import dataclasses
 import itertools
-import signal
 import socket
 import ssl
 import subprocess
@@ -192,9 +191,7 @@ def skip(clock):
         nonlocal total
         total += count
         clock.skip_to(total)
-        logged = len(run.lines)
-        run.signal(signal.SIGUSR1)
-        run.wait_for_event("logging_enabled", after=logged)
+        run.wait_for_main_thread()
 
     return seconds
 

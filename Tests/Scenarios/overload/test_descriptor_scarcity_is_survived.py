@@ -69,6 +69,7 @@ def scarce(run):
 def test_a_limit_that_falls_while_it_runs(serving, dial, vault):
     # Each worker evicts its own connections, so only one worker closes them in order.
     run = serving("--head-timeout", "60", "--workers", "1", tls=False)
+    run.wait_for_start()
     idle = [dial(run, seconds=60) for _ in range(4)]
     for connection in idle:
         assert connection.request("GET", "/").status == 307

@@ -28,7 +28,8 @@ def finish(client, server):
 def test_metrics_and_status_count_connections(relaying, consul, node, connect):
     run = relaying(None, "--hold", 60, "--max-connections", 64)
     client = connect(run)
-    wait_until("a held connection", lambda: status(run)["passthrough"]["held"])
+    # The status has the port's counts from the first heartbeat on.
+    wait_until("a held connection", lambda: status(run).get("passthrough", {}).get("held"))
     assert status(run)["passthrough"] == {"open": 1, "held": 1, "max": 32, "total": 1}
     assert "Passthrough 1 open 1 held, 1 in total" in Page(run).text
     consul.set([node.entry()])

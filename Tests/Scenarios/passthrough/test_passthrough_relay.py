@@ -143,6 +143,7 @@ def test_http_timeouts_do_not_apply(relaying, node, ends):
 
 def test_closed_connections_leave_no_descriptor(relaying, node, ends):
     run = relaying(node)
+    run.wait_for_start()
     before = run.descriptors()
     for end in 10 * [reset, socket.socket.close]:
         client, server = ends(run)

@@ -29,6 +29,7 @@ def test_a_revocation_list_without_a_descriptor_to_read_it(serving, certificates
         metrics()
         staff.revoke(leaving)
         new = staff.revocation_list()
+        run.wait_for_start()
         soft, hard = resource.prlimit(run.pid, resource.RLIMIT_NOFILE)
         # It keeps its open descriptors, and gets no new one.
         resource.prlimit(run.pid, resource.RLIMIT_NOFILE, (3, hard))

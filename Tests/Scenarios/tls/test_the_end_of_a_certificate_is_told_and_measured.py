@@ -147,6 +147,7 @@ def test_a_serial_number_of_any_length_is_measured(serving, authority, tmp_path)
 def test_its_beginning_is_told_if_the_clock_is_set_back(serving, authority, clock):
     pair = authority.issue()
     run = serving("-c", pair.certificate, "-k", pair.key, tls=False, environment=clock.environment)
+    run.wait_for_start()
     seen = len(run.lines)
     clock.move(datetime.timedelta(days=-2), passed=datetime.timedelta(minutes=1))
     line = run.wait_for_line(event("tls_file_warning", pair.certificate), after=seen)
