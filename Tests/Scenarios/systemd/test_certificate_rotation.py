@@ -175,6 +175,23 @@ def test_force_hooks_and_arguments(systemd):
     assert is_installed(systemd, "intermediate-missing")
 
 
+def test_serial_and_end_are_printed_as_openssl_reads_them(systemd):
+    """They tell an operator which pair the files for going back have held."""
+    def expected_line(candidate):
+        _, text = run(systemd, candidate, "openssl x509 -in chain.pem -noout -serial -enddate")
+        serial, end = text.splitlines()
+        time = datetime.datetime.strptime(end, "notAfter=%b %d %H:%M:%S %Y GMT")
+        return f"{serial}, valid until {time:%Y-%m-%dT%H:%M:%SZ}"
+
+    for installed, files in [
+        ("same-ca", "chain.pem key.pem"), ("first", f"{LIVE}/chain.pem~ {LIVE}/key.pem~"),
+    ]:
+        code, text = run(systemd, "same-ca", f"{INSTALL} {files}")
+        assert code == 0 and is_installed(systemd, installed), text
+        assert text.splitlines()[-2:] == [
+            expected_line(installed), f"installed {LIVE}/chain.pem and {LIVE}/key.pem"]
+
+
 def test_pair_goes_where_the_service_reads_it(systemd, candidates):
     """Only systemd knows these settings: they are in a drop-in, with a specifier."""
     assert run(systemd, "other-key-type", f"install -m 640 -g ssl-cert chain.pem {LIVE}/rsa.pem"
