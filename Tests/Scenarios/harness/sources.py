@@ -25,6 +25,13 @@ def command_after(words, remedy):
     return found[1]
 
 
+def command_for(directory, remedy):
+    """The remedy's set-up command, with this directory in place of the placeholder."""
+    command = command_after("run", remedy)
+    assert "/PATH/TO/" in command, remedy
+    return command.replace("/PATH/TO/", f"{directory}/")
+
+
 class Site:
     """The timer runs, but only `tick` follows, so that no run meets a half-written pair."""
 

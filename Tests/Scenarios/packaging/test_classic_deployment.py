@@ -276,7 +276,7 @@ def test_a_shared_self_signed_certificate_is_renewed_host_by_host(self_signed_si
                     first.ca.read_text() + renewed.ca.read_text())
                 # With the same key, the new certificate has signed the old one, which may stay.
                 if key == "new":
-                    host.shell(command_after("uses them, run", refusals(host.system)))
+                    host.shell(command_after("uses it, run", refusals(host.system)))
                     assert host.shell(f"cat {LIVE}/ca.pem") == renewed.ca.read_text()
                 assert_no_alarm(host.system)
                 wait_until_both_serve(elb, clients)

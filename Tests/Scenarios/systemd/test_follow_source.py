@@ -13,7 +13,7 @@ from harness.background import repeating
 from harness.fuse import hung_mount
 from harness.polling import wait_until
 from harness.preload import preload
-from harness.sources import LIVE, ODD_DIRECTORY, Site, command_after
+from harness.sources import LIVE, ODD_DIRECTORY, Site, command_after, command_for
 from harness.systemd import FILES, FOLLOW_SERVICE, FOLLOW_TIMER, UNIT, obstacle
 from harness.tarball import command, shell
 from harness.tls import client_context, fetch
@@ -22,6 +22,8 @@ pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
 host, vault = tarball.host, tarball.vault
+
+VAULT_CA = "/opt/vault/tls/ca.pem"
 
 KILL_BEFORE_THE_SECOND_RENAME = r"""
 #define _GNU_SOURCE
@@ -218,11 +220,67 @@ def test_a_ca_source_that_others_may_write_needs_set_up(site, vault, certificate
     site.run(f"echo '{site.authority.certificate.read_text()}' >>{source}")
     site.tick()
     site.run(f"cmp ca.pem {LIVE}/ca.pem")
-    assert f"{source}, which other users than root may write; after a change, run this" in output
 
-    site.run(command_after("once that file is right, run", site.remedy("fail", "than root")))
+    update = command_after("once that file is right, run", site.remedy("fail", "than root"))
+    note = f"{source}, which other users than root may write; after a change, run"
+    assert command_after(note, output) == update
+    site.run(update)
     site.run(f"cmp {source} {LIVE}/ca.pem")
     site.assert_nothing_to_report()
+
+
+def set_up_with_vault_s_ca(site, vault):
+    """The source has the owners and modes that Vault's package gives it."""
+    site.write("/root")
+    site.run(f"""
+        echo vault:x:990:990::/opt/vault:/bin/false >>/etc/passwd
+        echo app:x:991:991::/home/app:/bin/false >>/etc/passwd
+        echo vault:x:990: >>/etc/group
+        install -d -m 755 /opt /opt/vault
+        install -d -m 700 /opt/vault/tls
+        install -m 600 ca.pem {VAULT_CA}
+        chown -R vault:vault /opt/vault""")
+    return site.run(command(vault).replace("ca.pem", VAULT_CA))
+
+
+def add_root(site, source, directory):
+    root = Authority(directory, directory.name).certificate.read_text().strip()
+    site.run(f"echo '{root}' >>{source}")
+    return root
+
+
+def test_a_ca_source_of_the_user_vault_is_followed(site, vault, tmp_path):
+    output = set_up_with_vault_s_ca(site, vault)
+    root = add_root(site, VAULT_CA, tmp_path / "second")
+    site.tick()
+    assert root in site.run(f"cat {LIVE}/ca.pem"), site.refusals()
+
+    root = add_root(site, VAULT_CA, tmp_path / "third")
+    assert site.reload() == 0
+    assert root in site.run(f"cat {LIVE}/ca.pem")
+    assert f"follows {VAULT_CA}" in output
+    site.assert_nothing_to_report()
+
+
+@pytest.mark.parametrize(
+    "access",
+    ["chown -R app /opt/vault", "chmod 770 /opt/vault/tls", f"chmod g+rw {VAULT_CA}"],
+    ids=["another-user", "group-directory", "group-file"])
+def test_a_ca_source_in_vault_s_directory_is_refused_if_others_may_write(
+    site, vault, tmp_path, access
+):
+    set_up_with_vault_s_ca(site, vault)
+    site.run(access)
+    add_root(site, VAULT_CA, tmp_path / "second")
+    site.tick()
+    (line,) = site.refusals()
+    assert "may write" in line
+    assert site.reload() == 1
+    site.run(f"cmp ca.pem {LIVE}/ca.pem")
+
+    site.run(command_after("is right, run", line))
+    site.run(f"cmp {VAULT_CA} {LIVE}/ca.pem")
+    assert site.refusals() == []
 
 
 def test_a_ca_source_in_root_s_closed_home_is_followed_with_any_owner_and_mode(site, tmp_path):
@@ -239,17 +297,20 @@ def test_a_ca_source_in_root_s_closed_home_is_followed_with_any_owner_and_mode(s
 def test_a_source_in_tmp_is_not_recorded_and_raises_no_alarm(site):
     site.run("chmod 1777 /tmp")
     first = site.write("/tmp/mine")
-    assert "cannot be followed: every user may write /tmp" in site.set_up("/tmp/mine")
+    output = site.set_up("/tmp/mine")
+    assert "cannot be followed: every user may write /tmp" in output
     assert "/tmp" not in site.run("grep _SOURCE= /etc/default/vault-redirector")
     renewed = site.write("/tmp/mine")
     assert site.after("reload") == first
     assert site.refusals() == []
+    site.run(command_after("After a renewal, run", output))
+    site.wait_until_served(renewed)
 
     remedy = site.remedy("advice", f"no source of {LIVE}/chain.pem, {LIVE}/key.pem")
-    assert "run vault-redirector-setup with your own files, in a directory that only root" in remedy
-    site.run("cp -r /tmp/mine .")
-    site.set_up("mine")
-    assert site.served() == renewed
+    assert "in a directory that only root may write" in remedy
+    moved = site.write("/root/mine")
+    site.run(command_for("/root/mine", remedy))
+    assert site.served() == moved
     site.assert_nothing_to_report()
 
 
@@ -286,9 +347,10 @@ def test_a_hung_fuse_mount_gets_no_request(site, host):
         assert site.after("restart") == first
         assert site.refusals() == []
         remedy = site.remedy("warn", "its path crosses FUSE")
-        assert "on another file system, and run vault-redirector-setup with it" in remedy
-        site.write("/root/local")
-        site.set_up("/root/local")
+        assert remedy.startswith("keep the source on another file system")
+        moved = site.write("/root/local")
+        site.run(command_for("/root/local", remedy))
+        assert site.served() == moved
         site.assert_nothing_to_report()
         assert requests == []
 

@@ -15,6 +15,7 @@ from harness.consul import StandInConsul, entry
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.service import serves
+from harness.sources import command_after
 from harness.systemd import UNIT, obstacle
 from harness.tarball import ENVIRONMENT, command, set_up, shell
 from harness.tls import fetch
@@ -61,6 +62,36 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
     assert "HOLD=7" in host.run("cat", f"{ENVIRONMENT}~")
     host.port = 443
     assert fetch(host, certificates.client_context())[0].status == 307
+
+
+def test_update_keeps_a_port_that_the_first_command_closes_with_a_warning(
+    host, vault, certificates
+):
+    assert set_up(host, vault)[1] == 0
+    for flags in (RELAY, "--hold 7"):
+        text, code = shell(host, f"vault-redirector-setup --update {flags}")
+        assert code == 0 and "replaces or drops" not in text, text
+    host.port = 8082
+    assert fetch(host, certificates.client_context())[0].status == 200
+    before = snapshot(host)
+    text, code = shell(host, "vault-redirector-setup --update")
+    assert code == 0 and text.splitlines()[-1].startswith("unchanged"), text
+    assert snapshot(host) == before
+
+    text, code = set_up(host, vault)
+    assert code == 0, text
+    assert re.search("(?m)^warning: this command replaces or drops: .*--passthrough-listen", text)
+    with pytest.raises(ConnectionRefusedError):
+        fetch(host, certificates.client_context())
+
+
+def test_printed_command_pins_a_cluster_that_replaces_the_first(host, vault, certificates):
+    text, code = set_up(host, vault)
+    assert code == 0, text
+    vault.cluster_id = "green"
+    text, code = shell(host, command_after("If you replace it", text).replace("NEW_ID", "green"))
+    assert code == 0 and "Only the cluster green gets clients" in text, text
+    assert serves(host, certificates)
 
 
 @pytest.mark.parametrize(("name", "exit_code"), [("start", 78), ("vault-redirector", 71)])
@@ -139,13 +170,14 @@ def test_nlb_s_drain_outlasts_a_daemon_reload(host, vault):
 def test_vault_pauses_before_its_own_failing_stop_command(host, vault):
     def advice():
         report = json.loads(host.run("vault-redirector-diagnose", "--json"))
-        return [each["check"] for each in report["advice"]]
+        return {each["check"]: each["remedy"] for each in report["advice"]}
 
     assert set_up(host, vault)[1] == 0
-    assert advice() == ["drain_delay", "pause"]
-    text, code = set_up(host, vault, "--pause 127.0.0.1")
+    remedies = advice()
+    assert list(remedies) == ["drain_delay", "pause"]
+    text, code = shell(host, command_after("run", remedies["pause"]).replace("NAME", "127.0.0.1"))
     assert code == 0, text
-    assert advice() == ["drain_delay"]
+    assert list(advice()) == ["drain_delay"]
     host.run("systemctl", "start", "vault")
     host.run("systemctl", "stop", "vault")
     host.wait_for_event("pause_started")
@@ -401,8 +433,7 @@ def test_remedy_for_a_removed_port_names_the_next_port(host, vault, certificates
     assert serves(host, certificates, 8443)
 
     if repair == "set-up":
-        assert "run vault-redirector-setup again" in text
-        text, code = set_up(host, vault, "--port 8443")
+        text, code = shell(host, command_after("if clients use another port, run", text))
     else:
         reload, restart = re.search("settings and run `(.*)`; to restart: (.*)", text).groups()
         text, code = shell(host, f"mv port.conf {drop_in} && {reload} && {restart}")

@@ -9,10 +9,10 @@ import pytest
 
 from harness import tarball
 from harness.alarms import problems
-from harness.authority import RSA, Authority
+from harness.authority import P256, RSA, Authority
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
-from harness.sources import LIVE, ODD_DIRECTORY, Site, command_after
+from harness.sources import LIVE, ODD_DIRECTORY, Site, command_after, command_for
 from harness.systemd import FOLLOW_TIMER, UNIT, obstacle
 from harness.vault import StandInVault
 
@@ -38,7 +38,7 @@ def wait_until_shown(site, lines):
         (text,) = site.host.show("StatusText")
         return (
             [each for each in problems(site.host) if "its source" in each],
-            re.findall(r"; (/\S+ is not replaced .*); \d+ connections", text.replace("\\", "")),
+            re.findall(r"; (/\S+ .* its source.*); \d+ connections", text.replace("\\", "")),
             site.metrics()(FAILURES))
 
     # systemd 252 drops the backslashes of a notification.
@@ -58,8 +58,8 @@ def refused(site, cause):
 
 
 def set_up_with_consul(site, consul, variables, flags=""):
-    site.run(f"{variables} vault-redirector-setup --balancer haproxy --bind 127.0.0.1"
-             f" --drain-delay 0 --target service {flags} {consul.address}")
+    return site.run(f"{variables} vault-redirector-setup --balancer haproxy --bind 127.0.0.1"
+                    f" --drain-delay 0 --target service {flags} {consul.address}")
 
 
 def last_token(consul):
@@ -124,7 +124,13 @@ def test_a_renewed_chain_whose_key_is_deleted(site):
     site.run(command_after("if it is the live key, run", refused(site, "the key's file")))
     assert site.after("restart") == renewed
     assert site.refusals() == []
-    assert site.remedy("advice", "a file is missing").startswith("put it back")
+    remedy = site.remedy("advice", "a file is missing")
+    assert remedy.startswith("put it back")
+
+    moved = site.write("/root/moved")
+    site.run(command_for("/root/moved", remedy))
+    assert site.served() == moved
+    site.assert_nothing_to_report()
 
 
 def test_a_rotation_that_is_repeated_after_an_undo(site):
@@ -147,7 +153,7 @@ def test_a_changed_token_is_refused_without_tls_until_set_up_runs(site, host):
     with StandInConsul() as consul, StandInVault(None) as node:
         consul.set([entry("vault-a", port=node.port)])
         site.put(source, "first-secret")
-        set_up_with_consul(site, consul, f"CONSUL_HTTP_TOKEN_FILE={shlex.quote(source)}")
+        output = set_up_with_consul(site, consul, f"CONSUL_HTTP_TOKEN_FILE={shlex.quote(source)}")
         assert last_token(consul) == "first-secret"
         assert FAILURES not in site.metrics().text
 
@@ -160,14 +166,18 @@ def test_a_changed_token_is_refused_without_tls_until_set_up_runs(site, host):
         wait_until_shown(site, [])
 
         site.put(source, "third-secret")
+        site.run(command_after("after a change, run", output))
+        assert last_token(consul) == "third-secret"
+
+        site.put(source, "fourth-secret")
         refused(site, "only Consul")
         site.run(f"install -g ssl-cert -m 640 {shlex.quote(source)} /etc/token")
         set_up_with_consul(site, consul, "CONSUL_HTTP_TOKEN_FILE=/etc/token")
-        assert last_token(consul) == "third-secret"
+        assert last_token(consul) == "fourth-secret"
         site.assert_nothing_to_report()
 
 
-def test_one_command_with_a_masked_secret_ends_two_refusals(site, vault, certificates):
+def test_one_command_ends_two_refusals_and_keeps_a_secret(site, vault, certificates):
     password = "CONSUL_HTTP_AUTH=user:my-password"
     site.write("/root")
     site.put("token", "first-secret")
@@ -185,9 +195,10 @@ def test_one_command_with_a_masked_secret_ends_two_refusals(site, vault, certifi
         assert "my-password" not in "".join(lines)
 
         (command,) = {command_after(FILE_IS_RIGHT, line) for line in lines}
-        assert "CONSUL_HTTP_AUTH" in lines[0].partition(command)[2]
-        site.run(command.replace("CONSUL_HTTP_AUTH=...", password))
+        authorization = consul.requests[-1].fields["authorization"]
+        assert "my-password" not in site.run(command)
         assert last_token(consul) == "second-secret"
+        assert consul.requests[-1].fields["authorization"] == authorization
         site.run(f"cmp /home/ca.pem {LIVE}/ca.pem")
         site.assert_nothing_to_report()
 
@@ -243,13 +254,16 @@ def test_remedies_for_cas_and_a_second_pair(site, certificates, tmp_path):
     site.set_up("/root", second_pair)
 
     site.put("ca.pem", nodes + new)
-    assert refused(site, "`CN=Old`").startswith("add them to the source")
+    assert refused(site, "`CN=Old`").startswith("add each to the source")
     site.put("ca.pem", nodes + new + old)
     assert site.reload() == 0
     site.run(f"cmp ca.pem {LIVE}/ca.pem")
 
     site.put("ca.pem", nodes + new)
-    site.run(command_after("once no node or client uses them, run", refused(site, "Old")))
+    kept = f"{LIVE}/ca.pem still has a certificate that its source, /root/ca.pem, lacks: `CN=Old`"
+    remedy = refused(site, kept)
+    wait_until_shown(site, site.refusals())
+    site.run(command_after("once no node or client uses it, run", remedy))
     site.run(f"cmp ca.pem {LIVE}/ca.pem")
     assert site.refusals() == []
 
@@ -258,12 +272,41 @@ def test_remedies_for_cas_and_a_second_pair(site, certificates, tmp_path):
     assert site.run(f"cat {LIVE}/ca.pem") == (nodes + new).rstrip()
     site.assert_nothing_to_report()
 
-    # The printed commands have named the copies of the pairs, whose sources must still be followed.
+    # The printed commands have named no pair, so the pairs' sources must still be followed.
     site.write("second")
     assert refused(site, "two pairs with one type of key").startswith("correct the source")
     site.write("second", kind=RSA)
     assert site.reload() == 0
     site.run(f"cmp second/chain.pem {LIVE}/other-chain.pem")
+
+
+@pytest.mark.parametrize("refused_pair", ["first", "second"])
+def test_the_remedy_for_one_of_two_pairs_keeps_both(site, refused_pair):
+    def served_by_key_type():
+        return {name: site.run(
+            f"openssl s_client -connect 127.0.0.1:8080 -sigalgs {algorithm} </dev/null 2>/dev/null"
+            " | openssl x509") for name, algorithm in algorithms.items()}
+
+    def in_sources():
+        return {name: site.run(f"cat {name}/chain.pem") for name in kinds}
+
+    kinds = {"first": P256, "second": RSA}
+    algorithms = {"first": "ecdsa_secp256r1_sha256", "second": "rsa_pss_rsae_sha256"}
+    (other_pair,) = kinds.keys() - {refused_pair}
+    for name, kind in kinds.items():
+        site.write(name, kind=kind)
+    site.set_up("first", "-c ../second/chain.pem -k ../second/key.pem")
+    expected = in_sources()
+
+    site.write(refused_pair, kind=kinds[refused_pair], extensions="subjectAltName=DNS:mail.example")
+    site.run(command_after(ANOTHER_PROGRAM, refused(site, "shares no name")))
+    assert served_by_key_type() == expected
+    site.assert_nothing_to_report()
+
+    site.write(other_pair, kind=kinds[other_pair])
+    expected[other_pair] = in_sources()[other_pair]
+    assert site.reload() == 0
+    wait_until("the other pair's renewal", lambda: served_by_key_type() == expected, interval=0.2)
 
 
 def test_remedies_for_the_host(site):
