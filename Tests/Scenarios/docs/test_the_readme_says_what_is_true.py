@@ -84,7 +84,8 @@ def test_flags_and_variables_exist(help_text, page):
     named -= {"--connect-to", "--data-binary", "--fail", "--retry"}  # curl's
     for name in re.findall(r"VAULT_REDIRECTOR_(\w+)", handbook.text(page)):
         named.add("--" + name.lower().replace("_", "-"))
-    assert named - {"--balancer", "--pause", "--force-confold", "--follow"} <= flags(help_text)
+    named -= {"--balancer", "--pause", "--update"}  # vault-redirector-setup's
+    assert named - {"--force-confold", "--follow"} <= flags(help_text)
 
 
 def test_the_guide_the_readme_and_the_example_show_one_setup_command():
