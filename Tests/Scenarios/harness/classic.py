@@ -15,6 +15,7 @@ import socket
 import ssl
 import subprocess
 import urllib.parse
+import uuid
 
 from . import handbook, openbao
 from .authority import NAMELESS, P256, Authority, join
@@ -226,9 +227,11 @@ class Elb:
 
 
 class Clients:
-    """Write a secret through the ELB, on new connections, and never retry."""
+    """Write a new secret through the ELB at each call, on new connections, and never retry."""
 
     def __init__(self, cluster):
+        self._cluster = cluster
+        self._acknowledged = set()
         self._token = cluster.root_token
         self._tls = cluster.certificates.client_context()
         self._tls.set_ecdh_curve("prime256v1")
@@ -241,19 +244,40 @@ class Clients:
         self._tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
 
     def call(self):
-        try:
-            redirect = self._write(ELB_NAME, ELB_ADDRESS, int(README_ELB["listener"]))
+        with self._counted_call() as key:
+            redirect = self._write(key, ELB_NAME, ELB_ADDRESS, int(README_ELB["listener"]))
             assert redirect.status == 307, redirect.body
             node = urllib.parse.urlsplit(redirect["Location"])
-            response = self._write(node.hostname, ADDRESSES[node.hostname], node.port)
+            response = self._write(key, node.hostname, ADDRESSES[node.hostname], node.port)
             assert response.status == 204, response.body
+
+    def call_passthrough(self, host, port):
+        """Directly at that host, since the ELB has no listener for this port."""
+        with self._counted_call() as key:
+            response = self._write(key, ELB_NAME, host.address, port)
+            assert response.status == 204, response.body
+
+    def lost_writes(self):
+        """The keys that were acknowledged, but which the active node lacks."""
+        acknowledged = set(self._acknowledged)
+        listing = self._cluster.call(self._cluster.wait_for_active(), "LIST", "kv")
+        return acknowledged - set(listing.body["data"]["keys"])
+
+    @contextlib.contextmanager
+    def _counted_call(self):
+        """Yields a new key. An error in the block is recorded, and not raised."""
+        key = str(uuid.uuid4())
+        try:
+            yield key
+            self._acknowledged.add(key)
         except Exception as error:
             self.failures.append(repr(error))
         self.calls += 1
 
-    def _write(self, name, address, port):
+    def _write(self, key, name, address, port):
         with Connection(port, address, self._tls, server_hostname=name) as connection:
-            return connection.request("PUT", "/v1/kv/x", b'{"a": "b"}', X_Vault_Token=self._token)
+            return connection.request(
+                "PUT", f"/v1/kv/{key}", b'{"a": "b"}', X_Vault_Token=self._token)
 
 
 class Issuer:
