@@ -158,7 +158,7 @@ let package = Package(
         "Configuration", "Discovery", "Handover", "Operator", "Redirect", "Sys", "TLS",
         "TestSupport",
       ],
-      exclude: ["defects"], swiftSettings: safety),
+      exclude: ["defects", "Fixtures"], swiftSettings: safety),
     .testTarget(
       name: "EndToEndTests", dependencies: ["vault-redirector", "COpenSSL", "Sys", "TestSupport"],
       swiftSettings: safety),

@@ -22,6 +22,8 @@ package struct CommandError: Error, Equatable, CustomStringConvertible {
   var origin: Origin?
   /// Nil for most errors.
   var cause: Cause?
+  /// Whether settings do not fit together, so that one of them may have to go.
+  package private(set) var isConflict = false
   /// The short help, for someone who has evidently not configured anything yet.
   package internal(set) var usage: String?
 
@@ -39,6 +41,12 @@ package struct CommandError: Error, Equatable, CustomStringConvertible {
 
   package static func usage(_ key: OptionKey, _ reason: String) -> CommandError {
     usage(key.name, reason)
+  }
+
+  package static func conflict(_ flag: String, _ reason: String) -> CommandError {
+    var error = usage(flag, reason)
+    error.isConflict = true
+    return error
   }
 
   static func unknownOption(_ name: String, advice: String) -> CommandError {
@@ -93,7 +101,7 @@ extension CommandError {
   init(discovery error: DiscoveryError, value: String? = nil) {
     let (exitCode, flag): (ExitCode, String) =
       switch error {
-      case .invalid(let flag, _): (.usage, flag)
+      case .invalid(let flag, _), .conflict(let flag, _): (.usage, flag)
       case .unreadable(let flag, _, _): (.noInput, flag)
       case .invalidContent(let flag, _, _): (.configuration, flag)
       case .credentials(let flag, let error):
@@ -101,6 +109,7 @@ extension CommandError {
       }
     self.init(exitCode: exitCode, message: error.message, flags: [flag], value: value)
     if case .credentials(_, let error) = error { cause = Cause(error) }
+    if case .conflict = error { isConflict = true }
   }
 
   /// Runs `body`, and converts its error. `value` is the item of a list that it reads.

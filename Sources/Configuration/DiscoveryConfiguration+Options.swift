@@ -14,10 +14,12 @@ extension DiscoveryConfiguration {
           ? "remove one of them"
           : "the unit's default OPTIONS= has one; set OPTIONS= without it in the unit's "
             + "EnvironmentFile= (see `systemctl cat vault-redirector`)"
-        throw .usage(option, "cannot be used with Consul's address (CONSUL_HOST_PORT): \(remedy)")
+        throw .conflict(
+          option, "cannot be used with Consul's address (CONSUL_HOST_PORT): \(remedy)")
       }
       guard probes.vaultAddr.isEmpty || probes.vaultSeed.isEmpty else {
-        throw .usage(.vaultSeed, "cannot be used with --vault-addr: remove one of them")
+        throw .conflict(
+          OptionKey.vaultSeed.name, "cannot be used with --vault-addr: remove one of them")
       }
       let urls = try probes.nodeURLs(
         urls, option: option, redirect: options.redirect, environment: environment)

@@ -12,7 +12,9 @@ struct Requirement {
 
   func report(in settings: inout Settings) throws(CommandError) {
     let reason = "has no effect \(otherwise)"
-    if let flag = refuses.first(where: { settings[$0] != nil }) { throw .usage(flag, reason) }
+    if let flag = refuses.first(where: { settings[$0] != nil }) {
+      throw .conflict(flag.name, reason)
+    }
     for setting in warns.compactMap({ settings[$0] }) { settings.warn(setting, reason) }
   }
 

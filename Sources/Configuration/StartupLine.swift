@@ -45,7 +45,13 @@ extension DaemonConfiguration {
 
   /// The variables of the Consul and Vault CLIs that are in effect.
   package var clientVariables: [(name: String, value: String)] {
-    let environment = Environment(settings.environment)
+    clientVariables(among: settings.environment)
+  }
+
+  /// Those that would be in effect with the same flags, and these variables.
+  package func clientVariables(among variables: [String: String]) -> [(name: String, value: String)]
+  {
+    let environment = Environment(variables)
     func first(_ names: String...) -> String? { names.first { environment[$0] != nil } }
     func unless(_ key: OptionKey, _ name: String?) -> String? { settings[key] == nil ? name : nil }
     func vault(_ end: String) -> String? { first("BAO_" + end, "VAULT_" + end) }

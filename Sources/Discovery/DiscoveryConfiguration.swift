@@ -148,6 +148,8 @@ package struct DiscoveryConfiguration: Sendable {
 package enum DiscoveryError: Error, Equatable, Sendable {
   /// The value of an option or a variable is not valid.
   case invalid(option: String, reason: String)
+  /// The option cannot be used together with another one.
+  case conflict(option: String, reason: String)
   /// A file that an option names cannot be read.
   case unreadable(option: String, path: String, reason: String)
   /// A file that an option names has the wrong content.
@@ -159,8 +161,8 @@ package enum DiscoveryError: Error, Equatable, Sendable {
   /// The options or variables that the error is about.
   var options: [String] {
     switch self {
-    case .invalid(let option, _), .unreadable(let option, _, _), .invalidContent(let option, _, _):
-      [option]
+    case .invalid(let option, _), .conflict(let option, _): [option]
+    case .unreadable(let option, _, _), .invalidContent(let option, _, _): [option]
     case .credentials(let options, _): options.split(separator: ",").map(trimmed)
     }
   }
@@ -168,7 +170,7 @@ package enum DiscoveryError: Error, Equatable, Sendable {
   /// One sentence for the operator: it names the option or the file, and says what is wrong.
   package var message: String {
     switch self {
-    case .invalid(let option, let reason): "\(option): \(reason)"
+    case .invalid(let option, let reason), .conflict(let option, let reason): "\(option): \(reason)"
     case .unreadable(let option, let path, let reason):
       "\(option): \(redacted(path)): \(reason)"
     case .invalidContent(let option, let path, let reason): "\(option): \(path): \(reason)"

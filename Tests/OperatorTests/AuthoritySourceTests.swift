@@ -1,5 +1,6 @@
 import Configuration
 import Glibc
+import Sys
 import TestSupport
 import Testing
 
@@ -13,6 +14,8 @@ import Testing
   let first: Authority.Pair
   let sources: [Copied: String]
   let other: String
+
+  private static let aGroup = FileWriters(owner: 0, mode: 0o664)
 
   private var root: String { authority.pair.certificate }
   private var nodes: Copied { .vaultAuthorities }
@@ -46,7 +49,7 @@ import Testing
   @Test(arguments: Copied.authorities)
   func aFileThatOthersMayWriteNeedsSetUp(copied: Copied) throws {
     let path = try #require(sources[copied])
-    host.sharedSources = [path, source.certificate, source.key]
+    for file in [path, source.certificate] { host.sourceWriters[file] = Self.aGroup }
     #expect(repeatSetUp() == .success)
     #expect(host.hasPrinted("\(path), which other users than root may write; after a change, run"))
     #expect(host.hasPrinted("follows \(source.certificate)"))
@@ -60,9 +63,24 @@ import Testing
     #expect(isEqual(copied) && isAtRest())
   }
 
+  @Test(
+    arguments: [
+      ("vault", 0o600, true), ("openbao", 0o644, true), ("consul", 0o640, true),
+      ("vault", 0o660, false), ("vault", 0o606, false), ("deploy", 0o600, false),
+    ] as [(String, UInt32, Bool)])
+  func aServersUserMayOwnASource(user: String, mode: UInt32, isFollowed: Bool) throws {
+    let path = try #require(sources[nodes])
+    host.users[user] = (998, [998])
+    host.sourceWriters[path] = FileWriters(owner: 998, mode: mode)
+    #expect(repeatSetUp() == .success && host.hasPrinted("follows \(path)") == isFollowed)
+    try overwrite(nodes, with: root, other)
+    #expect(try ticks(with: first) && isEqual(nodes) == isFollowed)
+    #expect(isAtRest(refusals: isFollowed ? 0 : 1))
+  }
+
   // MARK: A renewed CA
 
-  @Test(arguments: Copied.authorities)
+  @Test(arguments: [Copied.vaultAuthorities, .consulAuthorities])
   func anExtendedRootIsInstalledAfterTheOldRoot(copied: Copied) throws {
     let extended = try extendedRoot()
     try overwrite(copied, with: extended)
@@ -70,6 +88,39 @@ import Testing
     #expect(try Set(statuses()) == [.ok])
     #expect(repeatSetUp() == .success && isEqual(copied))
     #expect(repeatSetUp() == .success && host.steps == 0)
+  }
+
+  @Test(arguments: [true, false])
+  func aKeptAuthorityOfClientsLeavesTheSourceRefused(isRoot: Bool) throws {
+    let clients = Copied.clientAuthorities
+    if isRoot {
+      try overwrite(clients, with: extendedRoot())
+    } else {
+      try overwrite(clients, with: Authority("2026", issuer: authority).pair.certificate, root)
+      #expect(try ticks(with: first) && isAtRest())
+      try overwrite(clients, with: Authority("2027", issuer: authority).pair.certificate, root)
+    }
+    #expect(try ticks(with: first) && isAtRest(refusals: 1))
+    let renewed = try #require(sources[clients].flatMap { host[file: $0] })
+    #expect(host[file: copy(clients)]?.hasSuffix(renewed) == true && !isEqual(clients))
+    #expect(host.refusals.lines.first?.contains(isRoot ? "`CN=root`" : "CN=2026") == true)
+    #expect(try run(commands(in: host.refusals.lines.first)[0]) == .success)
+    #expect(isEqual(clients) && isAtRest())
+  }
+
+  @Test(arguments: [true, false])
+  func theStatusSaysWhetherTheCopyHasTheSourcesCAs(isRenewal: Bool) throws {
+    let path = try #require(sources[nodes])
+    try overwrite(nodes, with: isRenewal ? Authority("root").pair.certificate : other)
+    let state =
+      isRenewal
+      ? "still has a certificate that its source, \(path), lacks: `CN=root`"
+      : "is not replaced by its source, \(path): it lacks CAs"
+    // The first tick installs the renewal, and the second finds it there.
+    for _ in 1...2 {
+      #expect(try ticks(with: first) && host.refusals.lines.count == 1)
+      #expect(host.refusals.lines.first?.hasPrefix("\(copy(nodes)) \(state)") == true)
+    }
   }
 
   @Test func aNewIntermediateIsInstalledAfterTheOldOne() throws {
@@ -155,7 +206,7 @@ import Testing
   @Test(arguments: [true, false], [true, false])
   func setUpCopiesNoKey(isInCopy: Bool, isShared: Bool) throws {
     let path = try #require(sources[nodes])
-    if isShared { host.sharedSources = [path] }
+    if isShared { host.sourceWriters[path] = Self.aGroup }
     try overwrite(nodes, with: authority.pair.key, root)
     if isInCopy {
       try editCopy(to: authority.pair.key, root)

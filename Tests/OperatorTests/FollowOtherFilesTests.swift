@@ -41,7 +41,7 @@ import Testing
 
     try overwrite(copied, with: new.pair.certificate)
     #expect(try ticks(with: first) && !isEqual(copied))
-    #expect(host.refusals.lines.first?.contains("have not expired: `CN=old`") == true)
+    #expect(host.refusals.lines.first?.contains("lacks: `CN=old`") == true)
     #expect(setUp(with: sources, pair: source) == .success)
     #expect(isEqual(copied) && host.refusals.lines == [])
   }

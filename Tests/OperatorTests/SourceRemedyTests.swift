@@ -1,5 +1,6 @@
 import Configuration
 import Handover
+import Sys
 import TestSupport
 import Testing
 
@@ -11,6 +12,7 @@ import Testing
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let authority: Authority
   let first: Authority.Pair
+  let end = Self.date(20)
   let sources: [Copied: String]
 
   private var slot: CertificateSlot { host.layout.slots[0] }
@@ -18,7 +20,7 @@ import Testing
 
   init() throws {
     authority = try Authority("root")
-    first = try authority.issue("localhost", from: Self.date(-3), until: Self.date(20))
+    first = try authority.issue("localhost", from: Self.date(-3), until: end)
     sources = try Self.writeSources(trusting: authority)
     try overwrite(with: first)
     #expect(repeatSetUp() == .success)
@@ -53,13 +55,54 @@ import Testing
     #expect(isEqual(.vaultAuthorities) && host.variables["CONSUL_CACERT"] == copy)
   }
 
-  @Test func aMaskedSecretIsNamed() throws {
+  @Test func aRemedyKeepsASecretWithoutNamingIt() throws {
     let variables = ["CONSUL_HTTP_TOKEN_FILE": token, "CONSUL_HTTP_AUTH": "user:hunter2"]
     #expect(host.setUp("127.0.0.1:8500 -S --balancer nlb", environment: variables) == .success)
     host[file: token] = "second-secret\n"
-    let line = try firstLine()
-    #expect(line.contains("CONSUL_HTTP_AUTH=... ") && !line.contains("hunter2"))
-    #expect(line.hasSuffix("the secret value of CONSUL_HTTP_AUTH in place of the three dots"))
+    let command = try commands(in: firstLine())
+    #expect(command == ["vault-redirector-setup --update CONSUL_HTTP_TOKEN_FILE=\(token)"])
+    #expect(try run(command[0]) == .success && isEqual(.consulToken) && isAtRest())
+    #expect(host.variables["CONSUL_HTTP_AUTH"] == "user:hunter2")
+  }
+
+  @Test func aRemedyNamesTheVariableThatTheHostHas() throws {
+    let path = try #require(sources[.vaultAuthorities])
+    #expect(setUp(environment: ["BAO_CACERT": path]) == .success)
+    try overwrite(.vaultAuthorities, with: Authority("other").pair.certificate)
+    let command = try commands(in: firstLine())
+    #expect(command == ["vault-redirector-setup --update BAO_CACERT=\(path)"])
+    #expect(try run(command[0]) == .success && isEqual(.vaultAuthorities) && isAtRest())
+  }
+
+  @Test(arguments: [0, 1])
+  func theRemedyForOnePairKeepsTheOther(slot: Int) throws {
+    let rsa = try authority.issue("localhost", key: ["rsa:2048"])
+    #expect(setUp("-c \(rsa.certificate) -k \(rsa.key)") == .success)
+    let settings = host.variables
+    let renewed =
+      try slot == 0 ? authority.issue("localhost") : authority.issue("localhost", key: ["rsa:2048"])
+    try overwrite(slot == 0 ? source : rsa, with: renewed)
+    host.sourceDistrust = .everyoneMayWrite(directory: "/srv")
+    let command = try commands(in: firstLine())[0]
+    host.sourceDistrust = nil
+    #expect(try run(command) == .success && host.variables == settings)
+    #expect(try isLive(renewed, slot: slot) && isLive(slot == 0 ? rsa : first, slot: 1 - slot))
+  }
+
+  @Test func setUpsNoteOnTheTokenHasItsCommand() throws {
+    let note = host.output.joined().split(separator: "\n").first { $0.contains("copy of \(token)") }
+    host[file: token] = "second-secret\n"
+    #expect(try run(commands(in: note.map(String.init))[0]) == .success && isEqual(.consulToken))
+  }
+
+  @Test func theAdviceOnAMovedSourceHasItsCommand() throws {
+    let moved = Scratch.file("moved")
+    host[file: moved + "/consul-token"] = host[file: token]
+    host[file: token] = nil
+    let command = try commands(in: check().advice.first?.remedy)[0]
+    #expect(try run(command.replacing("/PATH/TO", with: moved)) == .success)
+    #expect(host.variables["REDIRECTOR_CONSUL_TOKEN_SOURCE"] == moved + "/consul-token")
+    #expect(try check().advice == [])
   }
 
   @Test func withoutTheFilesCommandNoCommandIsMadeUp() throws {
@@ -71,13 +114,15 @@ import Testing
   }
 
   @Test func aCommandThatALineCannotHoldIsLeftToTheDiagnosis() throws {
-    let targets = (1...60).map { "--allow-target node-\($0).example.com" }.joined(separator: " ")
-    let variables = ["CONSUL_HTTP_TOKEN_FILE": token]
-    #expect(
-      host.setUp("127.0.0.1:8500 -S --balancer nlb \(targets)", environment: variables) == .success)
-    host[file: token] = "second-secret\n"
+    let token =
+      Scratch.directory + String(repeating: "/../\(fileName(of: Scratch.directory))", count: 60)
+      + "/long"
+    try Scratch.write("first-secret\n", to: token)
+    #expect(host.setUp("--update CONSUL_HTTP_TOKEN_FILE=\(token)") == .success)
+    try Scratch.write("second-secret\n", to: token)
     #expect(try commands(in: firstLine()) == ["vault-redirector-diagnose"])
-    let command = try #require(try commands(in: diagnosis()[0].remedy).first)
+    let command = try #require(
+      try commands(in: diagnosis().first { $0.status == .fail }?.remedy).first)
     #expect(command.utf8.count > Refusals.lineBytesMax)
     #expect(try run(command) == .success && isAtRest())
   }
@@ -124,14 +169,15 @@ import Testing
     #expect(host.tick() == .success)
     let command = try commands(in: host.refusals.lines.last)[0]
     #expect(command.contains(#"cp \#(slot.chain) \#(slot.key) "$dir" && "#))
-    #expect(command.contains(#" --cert-path="$dir"/chain.pem "#))
-    #expect(command.contains(#" --key-path="$dir"/key.pem "#))
+    #expect(command.hasSuffix(#" --update --cert-path "$dir"/chain.pem --key-path "$dir"/key.pem"#))
   }
 
   // MARK: After an undo
 
-  @Test func aRotationThatWasUndoneIsAWarningAndNoRefusal() throws {
-    let second = try authority.issue("localhost", from: Self.date(-2))
+  @Test(arguments: [true, false])
+  func aRotationThatWasUndoneIsAWarningAndNoRefusal(keepsEnd: Bool) throws {
+    let second = try authority.issue(
+      "localhost", from: Self.date(-2), until: keepsEnd ? end : Self.date(30))
     try overwrite(with: second)
     #expect(try ticks(with: second) && host.renew(first) == .success)
     #expect(isAtRest() && host.output == [])
@@ -141,6 +187,16 @@ import Testing
     #expect(result.status == .warn)
     #expect(try run(commands(in: result.remedy)[0]) == .success && isLive(second))
     #expect(try Set(statuses()) == [.ok])
+  }
+
+  @Test func theInstallCommandSaysWhatItInstalls() throws {
+    let openssl = try Subprocess(["openssl", "x509", "-noout", "-serial", "-in", first.certificate])
+      .wait()
+    try host.renew(authority.issue("localhost"))
+    #expect(try host.renew(first) == .success)
+    let line = try #require(host.output.first { $0.hasPrefix("serial=") }).split(separator: ",")
+    #expect(line[0] == trimmed(openssl.output))
+    #expect(line[1].filter(\.isNumber) + "Z" == end)
   }
 
   enum Source: CaseIterable { case backdated, endsEarlier, unacceptable }

@@ -50,17 +50,32 @@ import Testing
     ("root:0:700 ..:0:755 file:1000:644", false), ("root:0:700 /:0:755 file:1000:644", false),
   ])
   func rootAloneDecidesBelowItsClosedDirectory(path: String, isRootsAlone: Bool) throws {
+    #expect(try (writers(of: path) == FileWriters()) == isRootsAlone)
+  }
+
+  @Test(arguments: [
+    ("opt:0:755 vault:998:755 tls:998:700 file:998:600", true),
+    ("tls:998:700 file:0:644", true), ("tls:998:700 file:1000:644", false),
+    ("tls:998:700 file:998:664", false), ("tls:998:770 file:998:600", false),
+    ("home:1000:755 tls:998:700 file:998:600", false),
+  ])
+  func everyOwnerOnThePathCounts(path: String, isTrusted: Bool) throws {
+    #expect(try writers(of: path)?.areAll { $0 == 998 } == isTrusted)
+  }
+
+  private func writers(of path: String) throws -> FileWriters? {
     var rootsPath = RootsPath()
     for entry in ("/:0:755 " + path).split(separator: " ") {
       let fields = entry.split(separator: ":")
       let owner = try #require(UInt32(fields[1]))
       let mode = try #require(UInt32(fields[2], radix: 8))
       if fields[0] == "file" {
-        #expect(rootsPath.protectsFile(owner: owner, mode: mode) == isRootsAlone)
+        return rootsPath.writers(ofFileOwnedBy: owner, mode: mode)
       } else {
         rootsPath.enter(String(fields[0]), owner: owner, mode: mode, isClosed: mode & 0o001 == 0)
       }
     }
+    return nil
   }
 
   @Test func aFileThatOthersMayReplaceComesWithItsRefusal() throws {
@@ -69,7 +84,8 @@ import Testing
     #expect(unsafe mkdir(directory, 0o777) == 0 && chmod(directory, 0o777) == 0)
     try Scratch.write("text", to: directory + "/file")
     let file = try PathWalk.read(directory + "/file", bytesMax: 10)
-    #expect(file.contents.text == "text" && file.refusal != nil && !file.isRootsAlone)
+    #expect(
+      file.contents.text == "text" && file.refusal != nil && !file.writers.areAll { _ in true })
   }
 
   @Test func aPathThroughProcIsNotFollowed() {

@@ -66,7 +66,7 @@ struct ConsulOptions: ParsableArguments {
         reason: "missing; give Consul's address, --vault-seed or --vault-addr (see -h)")
     }
     if selector == .tag, checkid != nil {
-      throw .invalid(option: "--select", reason: "tag cannot be used with --checkid")
+      throw .conflict(option: "--select", reason: "tag cannot be used with --checkid")
     }
     let mode: SelectionMode =
       switch selector {

@@ -48,9 +48,9 @@ struct RedirectOptions: ParsableArguments {
 
   func rule() throws(DiscoveryError) -> TargetRule {
     if targetTemplate != nil, target != nil || ip {
-      throw .invalid(option: "--target-template", reason: "cannot be used with --target or --ip")
+      throw .conflict(option: "--target-template", reason: "cannot be used with --target or --ip")
     }
-    if ip, target != nil { throw .invalid(option: "--target", reason: "cannot be used with --ip") }
+    if ip, target != nil { throw .conflict(option: "--target", reason: "cannot be used with --ip") }
     if let template = try template() { return .template(template) }
     return switch target?.value ?? (ip ? .ip : .node) {
     case .node: .node

@@ -22,7 +22,7 @@ enum OptionsFile {
   /// Errors do not quote the line: the wrong file may have been named, and hold secrets.
   static func tokens(in line: Substring) throws(CommandError) -> [Token] {
     func invalid(_ reason: String) -> CommandError { .init(exitCode: .usage, message: reason) }
-    guard var words = split(line)?[...] else { throw invalid("unterminated quote") }
+    guard var words = shellWords(in: line)?[...] else { throw invalid("unterminated quote") }
     guard let first = words.first else { return [] }
     if first.hasPrefix("@") { throw invalid("an options file cannot include another one") }
     if first == "--" { throw invalid("-- is valid only on the command line") }
@@ -39,29 +39,5 @@ enum OptionsFile {
       throw .usage(last.flag.name, "more text follows; write one option per line, and quote spaces")
     }
     return tokens
-  }
-
-  /// The words of a line without its comment; nil if a quote is not closed.
-  private static func split(_ line: Substring) -> [String]? {
-    var words: [String] = []
-    var word: String?
-    var quote: Character?
-    for character in line {
-      if let open = quote {
-        if character == open { quote = nil } else { word?.append(character) }
-      } else if character == "\"" || character == "'" {
-        quote = character
-        word = word ?? ""
-      } else if character.isWhitespace {
-        if let word { words.append(word) }
-        word = nil
-      } else if character == "#", word == nil {
-        break
-      } else {
-        word = (word ?? "") + String(character)
-      }
-    }
-    if let word { words.append(word) }
-    return quote == nil ? words : nil
   }
 }

@@ -98,6 +98,20 @@ package struct Settings {
   /// Whether a word of a command line is a flag, and so not the value of the one before it.
   package static func isFlag(_ word: String) -> Bool { Token.isOption(word) }
 
+  /// Whether this word of a command line is a flag that needs the next word as its value.
+  package static func needsValue(_ word: String) -> Bool {
+    var words: ArraySlice = [word]
+    guard let token = try? Token.removeFirst(from: &words).last, token.value == nil,
+      let type = token.flag.valueType
+    else { return false }
+    return type.implicitValue == nil
+  }
+
+  /// The option that this variable has set; nil if it is unknown, or a flag overrides it.
+  package func key(setBy variable: String) -> OptionKey? {
+    all.first { $0.origin == .variable(variable) }?.key
+  }
+
   /// The settings in one canonical spelling. The restart permit stores their digest.
   var arguments: [String] {
     let options = all.filter { !$0.isOff && $0.key != .consulHostPort }

@@ -38,7 +38,7 @@ struct CertificateSlot: Equatable {
       throw CommandError(
         exitCode: .configuration,
         message: "the service has \(slots.count) certificates, and none with a key of type "
-          + "\(keyType ?? ""); to change their types, run vault-redirector-setup")
+          + "\(keyType ?? ""); to change their types, give all pairs to `\(UpdateRemedy.command)`")
     }
     if settings == nil, let missing = [meant.chain, meant.key].first(where: { !host.exists($0) }) {
       throw CommandError(

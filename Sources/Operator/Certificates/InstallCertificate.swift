@@ -124,6 +124,10 @@ struct InstallCertificate {
         "\(link) was a symbolic link, and is now a file: later changes of its target no longer reach "
           + "the service")
     }
+    // The files may not be those that the operator means, as with the backups after a refusal.
+    if let leaf = CertificateFacts.ofLeaf(in: chain) {
+      host.say("serial=\(leaf.serial), valid until \(WallClock.text(leaf.notAfter))")
+    }
     host.say("\(installation.changes.isEmpty ? "already installed:" : "installed") \(slot.files)")
   }
 

@@ -84,7 +84,7 @@ struct Advice: Codable, Equatable {
     return Advice(
       check: "pause",
       message: "\(unit.name) \(fault), so its stop fails the calls that are just reaching it",
-      remedy: "run vault-redirector-setup with --pause, or make vault-redirector-pause the first "
-        + "ExecStop= as in pause-redirectors.conf, and run `systemctl daemon-reload`")
+      remedy: "run `\(UpdateRemedy.command) --pause NAME`, or make vault-redirector-pause the "
+        + "first ExecStop= as in pause-redirectors.conf, and run `systemctl daemon-reload`")
   }
 }

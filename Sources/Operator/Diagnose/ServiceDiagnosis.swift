@@ -78,7 +78,7 @@ struct ServiceDiagnosis {
     let ports = Set(socket.tcpPorts).sorted().map { "port \($0)" }
     if ports.isEmpty { return restart }
     return "after a restart, the socket will listen on \(ports.joined(separator: " and ")); if "
-      + "clients use another port, run vault-redirector-setup again in place of the restart, or first "
+      + "clients use another port, run `\(UpdateRemedy.command)` in place of the restart, or first "
       + "restore the socket's settings and run `systemctl daemon-reload`; to restart: \(restart)"
   }
 

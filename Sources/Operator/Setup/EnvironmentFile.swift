@@ -9,6 +9,12 @@ struct EnvironmentFile {
     var comment: String?
 
     var isSecret: Bool { DaemonConfiguration.secretVariables.contains(name) }
+
+    /// For a command of one line, which anybody may see.
+    var word: String {
+      let isShown = !isSecret && !value.contains(where: \.isNewline)
+      return "\(name)=\(isShown ? shellWord(value) : EnvironmentFile.mask)"
+    }
   }
 
   /// Stands in `command` for a value that is secret.
@@ -44,14 +50,14 @@ struct EnvironmentFile {
 
   /// Nil for a file that set-up has not written, or whose comments were removed.
   static func command(in text: String) -> String? {
-    let lines = text.split(whereSeparator: \.isNewline)
+    let lines = text.split { $0 == "\n" || $0 == "\r\n" }
     let line = lines.drop { $0 != heading }.dropFirst().first
     guard let line, line.hasPrefix(commandPrefix) else { return nil }
     return String(line.dropFirst(commandPrefix.count))
   }
 
   /// A line break would end the comment, and make a setting of the rest.
-  private static func oneLine(_ text: String) -> String {
+  static func oneLine(_ text: String) -> String {
     text.unicodeScalars.map { $0.value < 0x20 ? " " : String($0) }.joined()
   }
 

@@ -16,7 +16,7 @@ struct PauseSetup {
   private(set) var pausesHere = false
 
   init(_ request: SetupRequest, _ finding: ClusterFinding, host: any Host) throws(CommandError) {
-    let names = request.arguments.redirectors
+    let names = request.command.redirectors
     if names.isEmpty { return }
     guard let admin = request.configuration.endpoints.first(where: { $0.name == .admin }),
       admin.unixAddress == nil

@@ -136,14 +136,11 @@ struct ServiceSettings {
   }
 
   /// The command that gives the same files. The command names the installed files, so it works
-  /// without the originals.
+  /// without the originals. `StoredCommand` reads it.
   private var command: String {
-    var words = inheritedVariables.map { variable in
-      let isShown = !variable.isSecret && !variable.value.contains(where: \.isNewline)
-      return "\(variable.name)=\(isShown ? shellWord(variable.value) : EnvironmentFile.mask)"
-    }
-    words += ["vault-redirector-setup", "--balancer", request.arguments.balancer.rawValue]
-    words += request.arguments.redirectors.flatMap { ["--pause", shellWord($0.text)] }
+    var words = inheritedVariables.map(\.word)
+    words += [WholeCommand.program, "--balancer", request.command.balancer.rawValue]
+    words += request.command.redirectors.flatMap { ["--pause", shellWord($0.text)] }
     for (key, items) in values {
       let isDefault = request.defaults.contains { $0.key == key }
       if isDefault || key == .clusterId { continue }

@@ -11,6 +11,8 @@ final class Setup {
   private var wouldChange: Bool?
   /// The service's TCP ports before the transaction; nil if they cannot be compared afterwards.
   private var portsBefore: Set<UInt16>?
+  /// Reported also after an error, which such a variable may explain.
+  private var unusedVariables: [String] = []
 
   init(arguments: [String], environment: [String: String], host: any Host) {
     self.arguments = arguments
@@ -28,6 +30,9 @@ final class Setup {
       exitCode = error.exitCode
     }
     if transaction?.outcome == .rolledBack { warnOfClosedPorts() }
+    for name in unusedVariables {
+      host.say("note: your shell's \(name) was not used, since --update takes only its arguments")
+    }
     host.say(summary)
     return exitCode
   }
@@ -48,7 +53,8 @@ final class Setup {
   private func setUp(_ known: SetupPlan?) throws(CommandError) {
     let arguments = try SetupArguments(arguments)
     if !arguments.isDryRun { transaction = try Transaction(on: host) }
-    let plan = if let known { known } else { try SetupPlan(arguments, environment, host: host) }
+    // Only now is the stored command read: another run may have ended, or been rolled back.
+    let plan = if let known { known } else { try makePlan(arguments) }
     guard let transaction else {
       let isInterrupted = host.exists(Journal.Phase.applying.path(in: host.layout))
       if isInterrupted { host.say("would first roll back a run that has not finished") }
@@ -66,6 +72,16 @@ final class Setup {
     if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.filesInPlace)
     try report(plan)
+  }
+
+  func makePlan(_ arguments: SetupArguments) throws(CommandError) -> SetupPlan {
+    let invocation = try host.serviceInvocation()
+    let request = try SetupRequest(
+      arguments, environment: environment, pinned: invocation.settings[.clusterId]?.value,
+      host: host)
+    unusedVariables = request.unusedVariables
+    let directory = WorkingDirectory(environment: environment, on: host)
+    return try SetupPlan(request, replacing: invocation, in: directory, host: host)
   }
 
   /// Nil without a process, or if its ports cannot be read.

@@ -6,6 +6,7 @@ import Sys
 struct SetupArguments {
   static let help = """
     usage: vault-redirector-setup --balancer KIND [--pause NAME] [--dry-run] [--force] FLAGS...
+           vault-redirector-setup --update [--dry-run] [--force] [FLAGS...] [NAME=VALUE]...
 
     Configures, starts and checks the service on this host. FLAGS are those of vault-redirector:
 
@@ -16,25 +17,33 @@ struct SetupArguments {
       --balancer <kind>      The load balancer in front: nlb, classic-elb or haproxy
       --pause <name[:port]>  Names of all redirectors, which a Vault node pauses before it stops;
                              a list. Opens the admin port to other hosts
+      --update               Keep this host's settings, and change only the given ones
       --dry-run              Print the files and commands, and change nothing
       --force                Replace files that were edited, and keep each as FILE~. Also accept
                              settings that no longer trust a node
 
-    Give all flags in every run. Only the pinned --cluster-id is kept from the last one.
+    Without --update, a run states all settings, and keeps only the pinned --cluster-id.
+    With it, a run takes only the sources that it names, and ignores the shell's variables:
+
+      vault-redirector-setup --update --passthrough-listen :8082
+      vault-redirector-setup --update CONSUL_HTTP_TOKEN_FILE=/root/redirector/consul-token
+
     Each start and reload installs a renewal of the files of --cert-path and --key-path.
     The last line of output begins with `changed` or `unchanged`.
     Exit code 75: the service is installed, but has no target or no pin yet. Run this again.
     """
 
-  let balancer: Balancer
+  private(set) var balancer: Balancer?
   /// The values of `--pause`.
   private(set) var redirectors: [RedirectorName] = []
+  private(set) var isUpdate = false
   private(set) var isDryRun = false
   private(set) var isForced = false
   private(set) var daemonArguments: [String] = []
+  /// Each `NAME=VALUE`, which only `--update` takes.
+  private(set) var variables: [String: String] = [:]
 
   init(_ arguments: [String]) throws(CommandError) {
-    var balancer: Balancer?
     var words = arguments[...]
     while let word = words.popFirst() {
       let name = String(word.prefix { $0 != "=" })
@@ -47,13 +56,40 @@ struct SetupArguments {
         for item in listItems(try Self.value(of: word, from: &words)) {
           redirectors.append(try RedirectorName(item))
         }
+      case "--update" where word == name: isUpdate = true
       case "--dry-run" where word == name: isDryRun = true
       case "--force" where word == name: isForced = true
-      default: daemonArguments.append(word)
+      default: try add(word)
       }
     }
-    guard let balancer else { throw .usage("--balancer", "missing; \(Balancer.choices)") }
-    self.balancer = balancer
+    if isUpdate { return }
+    if let name = variables.keys.min() {
+      throw .usage(redacted(name), "write a variable in front of the command, or add --update")
+    }
+    // This error needs no lock.
+    _ = try requiredBalancer()
+  }
+
+  func requiredBalancer() throws(CommandError) -> Balancer {
+    if let balancer { return balancer }
+    throw .usage(
+      "--balancer", "missing; \(Balancer.choices). To keep this host's settings, add --update")
+  }
+
+  private mutating func add(_ word: String) throws(CommandError) {
+    guard let assignment = Assignment(word) else { return daemonArguments.append(word) }
+    if DaemonConfiguration.secretVariables.contains(assignment.name.uppercased()) {
+      throw .usage(
+        assignment.name,
+        "other users can read an argument; write a secret in front of the whole command, or give a "
+          + "token's file as CONSUL_HTTP_TOKEN_FILE")
+    }
+    // As in `--require-tag zone=a`.
+    if let last = daemonArguments.last, Settings.needsValue(last) {
+      daemonArguments.append(word)
+    } else {
+      variables[assignment.name] = assignment.value
+    }
   }
 
   private static func value(
@@ -64,6 +100,21 @@ struct SetupArguments {
     if name == word, let next = words.first, !Settings.isFlag(next) { value = words.removeFirst() }
     if listItems(value).isEmpty { throw .usage(String(name), "needs a value") }
     return trimmed(value)
+  }
+}
+
+/// A word of the form `NAME=VALUE`.
+struct Assignment {
+  let name: String
+  let value: String
+
+  init?(_ word: String) {
+    let bytes = word.utf8
+    guard let equals = bytes.firstIndex(of: UInt8(ascii: "=")) else { return nil }
+    name = String(decoding: bytes[..<equals], as: UTF8.self)
+    value = String(decoding: bytes[equals...].dropFirst(), as: UTF8.self)
+    let isName = name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_") }
+    if name.isEmpty || !isName { return nil }
   }
 }
 

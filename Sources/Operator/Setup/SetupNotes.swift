@@ -6,20 +6,23 @@ struct SetupNotes {
   private let target: String?
   private let cluster: [String]
   private let warnings: [String]
+  private let losses: [String]
 
   init(
     _ request: SetupRequest, _ settings: ServiceSettings, _ finding: ClusterFinding,
-    _ pause: PauseSetup, clusterID: String?
+    _ pause: PauseSetup, clusterID: String?, _ layout: Layout
   ) {
     let configuration = request.configuration
-    let balancer = request.arguments.balancer
+    let balancer = request.command.balancer
     let balancerProblems = [
       balancer.proxyProblem(with: configuration.proxyProtocol.mode),
       balancer.addressProblem(in: configuration),
     ]
     let instructions = balancer.instructions(for: configuration)
+    let file = settings.environmentFile(clusterID: clusterID).file(at: layout.environmentFile)
+    let next = StoredCommand(in: file.text, layout)
     paragraphs = [
-      Self.files(settings),
+      Self.files(settings, UpdateRemedy(stored: next, layout: layout), request.arguments),
       ["At the load balancer:"] + instructions.map { "  " + $0 },
       Self.pause(pause, adminPort: configuration.port(of: .admin) ?? 0),
     ]
@@ -27,6 +30,7 @@ struct SetupNotes {
     cluster = Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes)
     let problems = pause.warnings + balancerProblems.compactMap(\.self)
     warnings = problems.map { "warning: \($0)" }
+    losses = Self.losses(of: request, in: next)
   }
 
   /// - Parameter namesTarget: false if the service does not work. Set-up has found the target as
@@ -34,14 +38,28 @@ struct SetupNotes {
   func text(namesTarget: Bool) -> String {
     var state = cluster
     if namesTarget, let target { state.insert("Clients are redirected to \(target).", at: 0) }
-    let all = paragraphs + [state, warnings]
+    let all = paragraphs + [state, warnings + losses]
     return all.filter { !$0.isEmpty }.map { "\n" + $0.joined(separator: "\n") + "\n" }.joined()
   }
 
-  private static func files(_ settings: ServiceSettings) -> [String] {
-    var lines = settings.placement.notes
+  /// It offers no command that restores them, since none could restore a secret.
+  private static func losses(of request: SetupRequest, in next: StoredCommand?) -> [String] {
+    guard let stored = request.stored, let next else { return [] }
+    let parts = stored.parts(missingFrom: next).joined(separator: ", ")
+    if parts.isEmpty { return [] }
+    if request.arguments.isUpdate { return ["This replaces: \(parts)"] }
+    return [
+      "warning: this command replaces or drops: \(parts). With --update, set-up changes only what "
+        + "you give it"
+    ]
+  }
+
+  private static func files(
+    _ settings: ServiceSettings, _ update: UpdateRemedy, _ arguments: SetupArguments
+  ) -> [String] {
+    var lines = settings.placement.notes.map { $0.text(with: update) }
     let names = settings.inheritedNames
-    if !names.isEmpty {
+    if !names.isEmpty, !arguments.isUpdate {
       lines.append(
         "The service has these variables from your environment: \(names.joined(separator: ", "))")
     }
@@ -77,7 +95,8 @@ struct SetupNotes {
     }
     if let clusterID {
       lines.append("Only the cluster \(clusterID) gets clients.")
-      lines.append("If you replace it, run this again on each host, with --cluster-id NEW_ID.")
+      lines.append(
+        "If you replace it, run `\(UpdateRemedy.command) --cluster-id NEW_ID` on each host.")
     } else if finding.clusters.count > 1 {
       lines.append(
         "The nodes belong to several clusters: \(finding.clusters.joined(separator: ", ")).")

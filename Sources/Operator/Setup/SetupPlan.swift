@@ -26,18 +26,18 @@ struct SetupPlan {
   let stopSeconds: Int
   private let host: any Host
 
+  /// - Parameter invocation: the service's present one.
   init(
-    _ arguments: SetupArguments, _ environment: [String: String], host: any Host
+    _ request: SetupRequest, replacing invocation: Invocation, in directory: WorkingDirectory,
+    host: any Host
   ) throws(CommandError) {
+    self.request = request
     self.host = host
-    let invocation = try host.serviceInvocation()
     let present = invocation.settings
-    request = try SetupRequest(
-      arguments, environment: environment, pinned: present[.clusterId]?.value, host: host)
     let recorded = try SourceRecords(on: host)
     let unplaced = FilePlacement(
       recorded: recorded, sources: Source.all(in: invocation.environment, host.layout),
-      workingDirectory: WorkingDirectory(environment: environment, on: host), host: host)
+      workingDirectory: directory, host: host)
     let settings = try ServiceSettings(request, placement: unplaced)
     clientFiles = settings.placement.clientFiles
     let candidate = try settings.candidate()
@@ -50,12 +50,12 @@ struct SetupPlan {
     units = try host.units(SystemdUnit.managed)
     let clusterID = try finding.cluster(pinned: candidate.settings[.clusterId]?.value)
     remainingWork = finding.remainingWork(pin: clusterID, probesNodes: candidate.probesNodes)
-    if !arguments.isForced, let presentConfiguration {
+    if !request.arguments.isForced, let presentConfiguration {
       try Self.checkTrust(finding, replacing: presentConfiguration, on: host)
     }
     let pause = try PauseSetup(request, finding, host: host)
     environmentFile = settings.environmentFile(clusterID: clusterID)
-    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID)
+    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID, host.layout)
 
     let placement = settings.placement
     filesInPlace = placement.filesInPlace

@@ -17,19 +17,43 @@ struct SetupRequest {
   ]
 
   let arguments: SetupArguments
+  /// That of the last run; nil if there is none.
+  let stored: StoredCommand?
+  let command: WholeCommand
   let defaults: [Default]
   /// With the paths as they were given.
   let configuration: DaemonConfiguration
+  /// The names of the shell's variables that `--update` has left out.
+  let unusedVariables: [String]
 
   /// - Parameter pinned: the cluster that the service is pinned to now.
   init(
     _ arguments: SetupArguments, environment: [String: String], pinned: String?, host: any Host
   ) throws(CommandError) {
-    // Other variables describe this process, and not the service.
-    var environment = environment.filter { name, _ in
-      ["VAULT_", "BAO_", "CONSUL_"].contains(where: name.hasPrefix)
+    self.arguments = arguments
+    stored = try StoredCommand(on: host)
+    guard arguments.isUpdate else {
+      command = try WholeCommand(arguments, environment: environment)
+      (defaults, configuration) = try Self.complete(command, pinned: pinned, host: host)
+      unusedVariables = []
+      return
     }
-    let given = Settings(arguments: arguments.daemonArguments, environment: environment)
+    let update = try SetupUpdate(arguments, of: stored, host.layout)
+    command = update.command
+    do {
+      (defaults, configuration) = try Self.complete(command, pinned: pinned, host: host)
+      try update.checkVariables(against: configuration)
+    } catch {
+      throw update.explaining(error)
+    }
+    unusedVariables = update.unusedVariables(in: environment, beside: configuration)
+  }
+
+  private static func complete(_ command: WholeCommand, pinned: String?, host: any Host)
+    throws(CommandError) -> (defaults: [Default], configuration: DaemonConfiguration)
+  {
+    var environment = command.variables
+    let given = command.settings
     if let error = given.firstError { throw error }
     if let flag = Self.commandFlags.first(where: { given[$0] != nil }) {
       throw given.locate(.usage(flag, "is a command of vault-redirector, and no setting"))
@@ -41,21 +65,21 @@ struct SetupRequest {
         environment[client.key.variable] = source.key
       }
     }
-    self.arguments = arguments
-    defaults = Self.defaults(for: arguments, given, pinned: pinned).filter { candidate in
+    let defaults = Self.defaults(for: command, given, pinned: pinned).filter { candidate in
       given.values(of: candidate.key).isEmpty
     }
     let settings = Settings(
-      arguments: defaults.map { "\($0.key)=\($0.value)" } + arguments.daemonArguments,
+      arguments: defaults.map { "\($0.key)=\($0.value)" } + command.daemonArguments,
       environment: environment)
-    configuration = try DaemonConfiguration(settings)
+    let configuration = try DaemonConfiguration(settings)
     do { try Self.check(configuration) } catch { throw settings.locate(error) }
+    return (defaults, configuration)
   }
 
   private static func defaults(
-    for arguments: SetupArguments, _ given: Settings, pinned: String?
+    for command: WholeCommand, _ given: Settings, pinned: String?
   ) -> [Default] {
-    let balancer = arguments.balancer
+    let balancer = command.balancer
     var defaults: [Default] = []
     func add(_ key: OptionKey, _ value: String, _ reason: String) {
       defaults.append(Default(key: key, value: value, reason: reason))
@@ -73,7 +97,7 @@ struct SetupRequest {
         .healthStale, "0",
         "This load balancer serves nobody once all checks fail, so they pass while redirects work.")
     }
-    if arguments.redirectors.isEmpty {
+    if command.redirectors.isEmpty {
       add(.admin, "127.0.0.1:9090", "The status page and /metrics.")
     } else {
       add(.admin, ":9090", "The status page, /metrics and POST /pause.")

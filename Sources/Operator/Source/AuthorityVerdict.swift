@@ -1,3 +1,4 @@
+import Sys
 import TLS
 
 extension SourceVerdict {
@@ -10,18 +11,14 @@ extension SourceVerdict {
   init(authoritiesIn reading: SourceReading, of source: Source, live: [UInt8]?, at now: Int64)
     throws(TLSError)
   {
-    // Whoever adds a CA can pose as a node or a client. A pair is judged against the live pair, but
-    // nothing here can tell a wanted CA from another.
-    guard reading.isRootsAlone else {
-      self = .refused(SourceRefusal(source, .otherWriters))
-      return
-    }
     let replacement = try AuthorityReplacement(
       NamedBytes(name: source.paths[0], bytes: reading.content[0]), replacing: live,
       verifiesClients: source.copied == .clientAuthorities, at: now)
     // Only set-up removes a root, since it tries the nodes first.
     let lost = replacement.lostSubjects
-    let refusal = lost.isEmpty ? nil : SourceRefusal(source, .lostAuthorities(lost))
+    let cause: SourceRefusal.Cause =
+      replacement.trustsNewFile ? .keptAuthorities(lost) : .lostAuthorities(lost)
+    let refusal = lost.isEmpty ? nil : SourceRefusal(source, cause)
     if let content = replacement.content {
       self = .accepted(Contents(source: reading.content, copy: [content]), remainder: refusal)
     } else if let refusal {
@@ -29,5 +26,14 @@ extension SourceVerdict {
     } else {
       self = .ignored(.covered(reading.content))
     }
+  }
+}
+
+extension Host {
+  /// Whoever adds a CA can pose as a node or a client. A pair is judged against the live pair, but
+  /// nothing here can tell a wanted CA from another. So beside root, only the users who can already
+  /// respond as a node or as Consul's agent may write such a source.
+  func trustsAuthorities(from writers: FileWriters) -> Bool {
+    writers.areAll { user in ["vault", "openbao", "consul"].contains { userID(of: $0) == user } }
   }
 }

@@ -37,12 +37,6 @@ enum Copied: CaseIterable {
   static let pairs = [pair, otherPair]
   static let authorities = [vaultAuthorities, consulAuthorities, clientAuthorities]
 
-  /// Another flag or variable may have the copy's path too, and then reads that file in place.
-  func isNamed(by name: String) -> Bool {
-    guard Self.pairs.contains(self) else { return Copied(namedBy: name) == self }
-    return [OptionKey.certPath.name, OptionKey.keyPath.name].contains(name)
-  }
-
   /// What the copy gets of one of the source's files.
   func content(from file: NamedBytes) throws(TLSError) -> [UInt8] {
     Self.authorities.contains(self) ? try authoritiesWithoutKeys(in: file) : file.bytes

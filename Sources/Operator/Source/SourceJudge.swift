@@ -66,12 +66,13 @@ struct SourceJudge {
     return try? zip(source.paths, reading.content).map(NamedBytes.init).map(source.copied.content)
   }
 
-  /// Both dates must be later, since some CAs backdate a leaf.
+  /// A later beginning is not enough, since some CAs backdate a leaf. The end may be the same: a
+  /// reissue often keeps it.
   private func isHeldBack(_ source: Source, _ reading: SourceReading, live: [[UInt8]?]) -> Bool {
     guard reading.distrust == nil, let liveChain = live.first ?? nil,
       let old = CertificateFacts.ofLeaf(in: liveChain),
       let new = CertificateFacts.ofLeaf(in: reading.content[0]),
-      new.notBefore > old.notBefore, new.notAfter > old.notAfter,
+      new.notBefore > old.notBefore, new.notAfter >= old.notAfter,
       commandReplacesCopy(of: source, with: reading.content[0])
     else { return false }
     return verdictOnChange(of: source, reading, live: .success(live)).acceptedContent != nil
@@ -94,6 +95,9 @@ struct SourceJudge {
       switch source.copied {
       case .consulToken: return .refused(SourceRefusal(source, .changedToken))
       case .vaultAuthorities, .consulAuthorities, .clientAuthorities:
+        guard host.trustsAuthorities(from: reading.writers) else {
+          return .refused(SourceRefusal(source, .otherWriters))
+        }
         return try SourceVerdict(authoritiesIn: reading, of: source, live: live[0], at: now)
       case .pair, .otherPair: return try verdict(onPair: reading.content, of: source, live: live)
       }

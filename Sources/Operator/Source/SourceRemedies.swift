@@ -6,12 +6,12 @@ import Sys
 /// Another program may have come to use a source's path, so no remedy writes or deletes a source.
 struct SourceRemedies {
   private let refusals: [SourceRefusal]
-  private let setUp: SetupCommand
+  private let update: UpdateRemedy
 
   /// - Parameter refusals: all of them, so that one set-up ends all that need one.
   init(for refusals: [SourceRefusal], on host: any Host) {
     self.refusals = refusals
-    setUp = SetupCommand(on: host)
+    update = UpdateRemedy(on: host)
   }
 
   /// For `Refusals`.
@@ -38,8 +38,8 @@ struct SourceRemedies {
     case .unusable where isPair: return "correct the source. \(keepLivePair)"
     case .unusable, .unreadable: return "correct the source. \(anotherSource(for: source))"
     case .changedToken, .otherWriters: return "once that file is right, \(setUpWithSources)"
-    case .lostAuthorities:
-      return "add them to the source; or, once no node or client uses them, \(setUpWithSources)"
+    case .lostAuthorities, .keptAuthorities:
+      return "add each to the source; or, once no node or client uses it, \(setUpWithSources)"
     case .distrust:
       let remedy =
         "if the source is right, \(setUpWithSources). The service follows it again only if you give "
@@ -60,7 +60,7 @@ struct SourceRemedies {
 
   private var setUpWithSources: String {
     let sources = refusals.filter(\.cause.needsSetUp).map(\.source)
-    return setUp.instruction(replacing: sources.map { ($0, $0.paths.map(Source.word)) })
+    return update.instruction(naming: sources.map { .init($0.copied, at: $0.paths) })
   }
 
   private func anotherSource(for source: Source) -> String {
@@ -68,7 +68,7 @@ struct SourceRemedies {
       #"dir=$(mktemp -d /root/vault-redirector.XXXXXX) && cp \#(source.copies.joined(separator: " ")) "$dir""#
     let paths = source.copies.map { #""$dir"/\#(fileName(of: $0))"# }
     return "If another program now uses the source's path, "
-      + setUp.instruction(replacing: [(source, paths)], after: preparation)
+      + update.instruction(naming: [.init(copied: source.copied, words: paths)], after: preparation)
   }
 }
 
@@ -83,7 +83,7 @@ struct HeldBackPair {
 
 extension Refusals {
   func line(about source: Source) -> String? {
-    lines.first { $0.hasPrefix(SourceRefusal.heading(for: source)) }
+    lines.first { $0.hasPrefix(source.copies[0] + " ") }
   }
 }
 

@@ -11,3 +11,29 @@ package func shellWord(_ text: String) -> String {
   if !text.isEmpty, isPlainWord(text) { return text }
   return "'" + text.unicodeScalars.map { $0 == "'" ? #"'"'"'"# : String($0) }.joined() + "'"
 }
+
+/// The words of one line, which undoes `shellWord`. Quotes keep white space together and `#` begins a
+/// comment, as in a shell. No other character is special. Nil if a quote is not closed.
+package func shellWords(in line: some StringProtocol) -> [String]? {
+  var words: [String] = []
+  var word: String?
+  var quote: Unicode.Scalar?
+  for scalar in line.unicodeScalars {
+    if let open = quote {
+      if scalar == open { quote = nil } else { word?.unicodeScalars.append(scalar) }
+    } else if scalar == "\"" || scalar == "'" {
+      quote = scalar
+      word = word ?? ""
+    } else if scalar.properties.isWhitespace {
+      if let word { words.append(word) }
+      word = nil
+    } else if scalar == "#", word == nil {
+      break
+    } else {
+      word = word ?? ""
+      word?.unicodeScalars.append(scalar)
+    }
+  }
+  if let word { words.append(word) }
+  return quote == nil ? words : nil
+}

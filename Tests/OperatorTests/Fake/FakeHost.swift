@@ -46,8 +46,8 @@ final class FakeHost: Host {
   var sourceFailure: SourceFailure?
   /// Why root must not copy any source.
   var sourceDistrust: PathWriters.Refusal?
-  /// The paths of the sources that other users than root may write.
-  var sharedSources: Set<String> = []
+  /// Who beside root may write a source, by its path.
+  var sourceWriters: [String: FileWriters] = [:]
   /// What the last tick has started OpenSSL with.
   private(set) var openSSLVariables: [String: String] = [:]
   var refusals = Refusals()
@@ -140,8 +140,14 @@ final class FakeHost: Host {
   func setUp(_ line: String, environment: [String: String] = [:], plan: SetupPlan? = nil)
     -> ExitCode
   {
+    setUp(words: line.split(separator: " ").map(String.init), environment: environment, plan: plan)
+  }
+
+  @discardableResult
+  func setUp(words: [String], environment: [String: String] = [:], plan: SetupPlan? = nil)
+    -> ExitCode
+  {
     begin()
-    let words = line.split(separator: " ").map(String.init)
     return Setup(arguments: words, environment: environment, host: self).run(plan: plan)
   }
 
@@ -292,7 +298,7 @@ final class FakeHost: Host {
       return outcome.map { reading in
         SourceReading(
           content: reading.content, distrust: sourceDistrust,
-          isRootsAlone: sharedSources.isDisjoint(with: source.paths), lacksKey: reading.lacksKey)
+          writers: sourceWriters[source.paths[0]] ?? FileWriters(), lacksKey: reading.lacksKey)
       }
     }
   }

@@ -84,7 +84,7 @@ final class SetupHistory {
     story.append("set-up \(line)")
     // Parsing the options takes most of the time, and the same state gives the same plan.
     let arguments = try SetupArguments(line.split(separator: " ").map(String.init))
-    let plan = try? SetupPlan(arguments, [:], host: host)
+    let plan = try? Setup(arguments: [], environment: [:], host: host).makePlan(arguments)
     let exitCode = try runWithEveryFault { self.host.setUp(line, plan: $0 ? nil : plan) }
     guard exitCode == .success else { return }
     repeatable = line

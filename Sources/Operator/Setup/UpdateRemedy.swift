@@ -1,0 +1,88 @@
+import Configuration
+import Sys
+
+/// Words the `--update` that gives copies other sources, and keeps all else.
+struct UpdateRemedy {
+  /// The files that a copy is to be made from.
+  struct Files {
+    let copied: Copied
+    /// A word of the shell for each file.
+    let words: [String]
+  }
+
+  static let command = "\(WholeCommand.program) --update"
+
+  /// Nil if `--update` would find none.
+  let stored: StoredCommand?
+  let layout: Layout
+
+  /// A clause that begins with "run".
+  ///
+  /// - Parameter preparation: a command that must succeed first.
+  func instruction(naming files: [Files], after preparation: String? = nil) -> String {
+    guard let arguments = arguments(naming: files) else {
+      let first = preparation.map { "`\($0)`, and then " } ?? ""
+      let paths = files.flatMap(\.words).joined(separator: " and ")
+      return "run \(first)\(WholeCommand.program) with all flags of this host, and with \(paths)"
+    }
+    let update = ([Self.command] + arguments).joined(separator: " ")
+    return "run `\([preparation, update].compactMap(\.self).joined(separator: " && "))`"
+  }
+
+  /// The same for files whose paths only the operator knows.
+  func instruction(askingFor copies: [Copied]) -> String {
+    instruction(
+      naming: copies.map { copied in
+        Files(copied, at: copied.paths(in: layout).map { "/PATH/TO/\(fileName(of: $0))" })
+      })
+  }
+
+  /// Nil unless the stored command names each copy. It does not after an edit of the file.
+  private func arguments(naming files: [Files]) -> [String]? {
+    guard let command = stored?.command else { return nil }
+    let pairs = files.filter { Copied.pairs.contains($0.copied) }
+    var arguments: [String] = []
+    for file in files where !Copied.pairs.contains(file.copied) {
+      guard let argument = argument(naming: file, in: command) else { return nil }
+      arguments.append(argument)
+    }
+    if pairs.isEmpty { return arguments }
+    return self.arguments(namingPairs: pairs, in: command).map { arguments + $0 }
+  }
+
+  /// With the flag or the variable that the stored command has for this copy.
+  private func argument(naming file: Files, in command: WholeCommand) -> String? {
+    let copy = file.copied.paths(in: layout)[0]
+    let key = OptionKey.allCases.first { Copied(namedBy: $0.name) == file.copied }
+    if let key, command.daemonArguments.contains("\(key)=\(copy)") {
+      return "\(key) \(file.words[0])"
+    }
+    let variable = command.variables.first { name, value in
+      Copied(namedBy: name) == file.copied && value == copy
+    }
+    return variable.map { "\($0.key)=\(file.words[0])" }
+  }
+
+  /// A list replaces the whole list, so the other pairs are named too.
+  private func arguments(namingPairs pairs: [Files], in command: WholeCommand) -> [String]? {
+    let stored = command.settings.pairs.map(\.paths)
+    var words = stored.map { $0.map(Source.word) }
+    for pair in pairs {
+      guard let index = stored.firstIndex(of: pair.copied.paths(in: layout)) else { return nil }
+      words[index] = pair.words
+    }
+    return words.map { "\(OptionKey.certPath) \($0[0]) \(OptionKey.keyPath) \($0[1])" }
+  }
+}
+
+extension UpdateRemedy {
+  init(on host: any Host) {
+    self.init(stored: try? StoredCommand(on: host), layout: host.layout)
+  }
+}
+
+extension UpdateRemedy.Files {
+  init(_ copied: Copied, at paths: [String]) {
+    self.init(copied: copied, words: paths.map(Source.word))
+  }
+}

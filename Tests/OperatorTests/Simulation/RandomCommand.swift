@@ -1,0 +1,167 @@
+import Sys
+import TestSupport
+
+@testable import Configuration
+@testable import Operator
+
+/// The settings of a set-up command, apart from their spelling.
+struct RandomCommand {
+  var balancer: String?
+  var pause: [String] = []
+  var options: [OptionKey: [String]] = [:]
+  var variables: [String: String] = [:]
+
+  /// What `--update` should make of the two.
+  func changed(by change: RandomCommand) -> RandomCommand {
+    RandomCommand(
+      balancer: change.balancer ?? balancer, pause: change.pause.isEmpty ? pause : change.pause,
+      options: options.merging(change.options) { $1 },
+      variables: variables.merging(change.variables) { $1 })
+  }
+
+  /// Each option is a long flag, a short flag, a line of a file, or a variable.
+  func spelled(with random: inout SplitMix) throws -> (words: [String], variables: [String: String])
+  {
+    var words = balancer.map { ["--balancer", $0] } ?? []
+    if !pause.isEmpty { words.append("--pause=\(pause.joined(separator: ","))") }
+    var variables = variables
+    var lines: [String] = []
+    for key in OptionKey.allCases.shuffled(using: &random) {
+      guard let values = options[key] else { continue }
+      guard let variable = key.variable else {
+        words += values
+        continue
+      }
+      let letter = FlagSpec.letters.first { $0.value == key }?.key
+      let takesValue = key.flag.valueType != nil
+      switch random.below(5) {
+      case 0: variables[variable] = values.joined(separator: ",")
+      case 1: lines += values.map { shellWord("\(key)=\($0)") }
+      case 2 where takesValue: words += values.flatMap { [key.name, $0] }
+      case 3 where letter != nil: words += values.map { "-\(letter ?? "-")=\($0)" }
+      case 4 where values == ["true"]: words.append(letter.map { "-\($0)" } ?? key.name)
+      default: words += values.map { "\(key)=\($0)" }
+      }
+    }
+    if !lines.isEmpty {
+      words.append("@" + (try Scratch.write(lines.joined(separator: "\n"), "flags")))
+    }
+    return (words, variables)
+  }
+}
+
+/// Makes commands from the table of options, so a new option is tested without a change here.
+struct CommandMaker {
+  /// Those that a command stores. The pin is kept in another way.
+  static let keys = OptionKey.allCases.filter { key in
+    let commands: [OptionKey] = [
+      .checkConfig, .checkReplacement, .printTarget, .diagnose, .json, .version, .help,
+    ]
+    return !commands.contains(key) && key != .keyPath
+  }
+
+  private static let awkward = [
+    "a b", "it's", #"say "a""#, #"a\b\"#, "$HOME`id`", "a\tb", "A=b #c",
+  ]
+  private static let byType = [
+    "duration": ["7s", "1m9s"], "size": ["9000", "10k"], "number": ["7", "9"], "tag": awkward,
+    "cidr": ["192.0.2.0/24", "::1"], "name": ["one", "two"],
+  ]
+  private static let byKey: [OptionKey: [String]] = [
+    .port: ["8443", "9443"], .bind: ["127.0.0.1", "127.0.0.2"],
+    .admin: ["127.0.0.1:9091", "127.0.0.1:9092"], .healthListen: [":8083", ":8084"],
+    .passthroughListen: [":8085", ":8086"], .proxyProtocol: ["v2", "off"],
+    .passthroughProxyProtocol: ["v1", "off"], .tlsPolicy: ["modern", "intermediate"],
+    .tlsMin: ["1.2", "1.3"], .tlsCiphers: ["ECDHE+AESGCM"],
+    .tlsCiphersuites: ["TLS_AES_128_GCM_SHA256"], .tlsGroups: ["X25519:P-256", "P-256"],
+    .certWatch: ["on", "off"], .clientVerify: ["optional", "required"],
+    .consulHostPort: ["127.0.0.1:8500", "127.0.0.1:8500,127.0.0.2:8500"],
+    .select: ["auto", "check"], .target: ["service", "wan"], .clusterId: ["blue"],
+    .targetTemplate: ["https://{node}.example.com:8200"],
+    .vaultAddr: ["https://a:8200", "https://b:8200"],
+    .vaultSeed: ["https://a:8200", "https://b:8200"],
+    .allowTarget: ["vault-a", "*.example.com"], .accessLog: ["on", "off"], .logPath: ["off"],
+    .logFormat: ["json", "text"], .verbose: ["0", "2"], .maxConnections: ["700", "900"],
+    .stateFile: awkward.map { "/run/\($0)" }, .ticketKeyState: awkward.map { "/run/keys \($0)" },
+  ]
+
+  /// Two of each type of key.
+  private var pairs: [[Authority.Pair]] = []
+  private var files: [OptionKey: [String]] = [:]
+  private var variables: [String: [String]] = [
+    "CONSUL_HTTP_TOKEN": awkward.map { "hunter2 \($0)" }, "CONSUL_HTTP_AUTH": ["a:hunter2 $'"],
+    "VAULT_TLS_SERVER_NAME": ["one.example.com", "two.example.com"],
+  ]
+
+  init() throws {
+    let authority = try Authority("root")
+    func copy(_ path: String, _ name: String) throws -> String {
+      try Scratch.write(Scratch.read(path), name)
+    }
+    for type in [Authority.p256, ["rsa:2048"]] {
+      let pair = try authority.issue("localhost", key: type)
+      pairs.append(
+        try ["it's", #"a "$b\"#].map {
+          try Authority.Pair(
+            certificate: copy(pair.certificate, $0 + ".crt"), key: copy(pair.key, $0 + ".key"))
+        })
+    }
+    let roots = try ["ca.pem", "a b$.pem"].map { try copy(authority.pair.certificate, $0) }
+    let ticketKeys = ["a", "b", "c"].map { String(repeating: $0, count: 64) + "\n" }.joined()
+    files = [
+      .vaultCacert: roots, .clientCa: roots, .clientCrl: [try authority.revocationList()],
+      .ticketKeyFile: [try Scratch.write(ticketKeys, "ticket keys")],
+    ]
+    variables["CONSUL_HTTP_TOKEN_FILE"] = try ["a", "b 'c'"].map {
+      try Scratch.write("hunter2", $0)
+    }
+    variables["VAULT_CACERT_BYTES"] = [try Scratch.read(authority.pair.certificate)]
+  }
+
+  /// It may be invalid.
+  func wholeCommand(with random: inout SplitMix) -> RandomCommand {
+    let keys = (0..<random.below(12)).map { _ in random.pick(Self.keys) }
+    var command = change(of: keys + [.certPath], with: &random)
+    command.balancer = random.pick(["nlb", "classic-elb", "haproxy"])
+    command.options[.https] = ["true"]
+    if command.options[.vaultAddr] == nil, command.options[.vaultSeed] == nil {
+      set(
+        random.pick([.consulHostPort, .consulHostPort, .vaultSeed, .vaultAddr]), in: &command,
+        &random)
+    }
+    for (name, values) in variables.sorted(by: { $0.key < $1.key }) where random.once(in: 3) {
+      command.variables[name] = random.pick(values)
+    }
+    return command
+  }
+
+  func change(of keys: [OptionKey], with random: inout SplitMix) -> RandomCommand {
+    var command = RandomCommand()
+    for key in keys { set(key, in: &command, &random) }
+    if random.once(in: 4) { command.balancer = random.pick(["nlb", "haproxy"]) }
+    if random.once(in: 4) { command.pause = random.pick([["one"], ["one", "[::1]:9"]]) }
+    if command.options[.consulHostPort] != nil, random.once(in: 2) {
+      let name = "CONSUL_HTTP_TOKEN_FILE"
+      command.variables[name] = random.pick(variables[name] ?? [])
+    }
+    return command
+  }
+
+  private func set(_ key: OptionKey, in command: inout RandomCommand, _ random: inout SplitMix) {
+    if key == .certPath {
+      let chosen = pairs.prefix(1 + random.below(2)).map { random.pick($0) }
+      command.options[.certPath] = chosen.map(\.certificate)
+      command.options[.keyPath] = chosen.map(\.key)
+      return
+    }
+    let ofType = key.flag.valueType.map { Self.byType[$0.valueName] ?? [] } ?? ["true", "false"]
+    let choices = files[key] ?? Self.byKey[key] ?? ofType
+    precondition(!choices.isEmpty, "no value for \(key)")
+    command.options[key] = Array(
+      choices.shuffled(using: &random).prefix(key.isList ? 1 + random.below(2) : 1))
+    let needs: [OptionKey: OptionKey] = [
+      .proxyProtocolFrom: .proxyProtocol, .proxyProtocol: .proxyProtocolFrom, .clientCrl: .clientCa,
+    ]
+    if let other = needs[key], command.options[other] == nil { set(other, in: &command, &random) }
+  }
+}

@@ -1,0 +1,114 @@
+import Sys
+import TestSupport
+import Testing
+
+@testable import Configuration
+@testable import Operator
+
+/// Two hosts get one random command. Then one gets a change by `--update`, and the other by a whole
+/// command. The seeds share the table of options, so that each option is changed at least once.
+@Suite struct UpdatePropertyTests {
+  private static let seeds = 4
+
+  @Test(arguments: Seeds.sample(Array(0..<seeds)))
+  func anUpdateEqualsTheWholeCommand(seed: Int) throws {
+    var random = SplitMix(seed: UInt64(seed))
+    let maker = try CommandMaker()
+    var untested = CommandMaker.keys.enumerated().filter { $0.offset % Self.seeds == seed }.map(
+      \.element)
+    for _ in 1...100 where !untested.isEmpty {
+      let keys = Array(untested.shuffled(using: &random).prefix(1 + random.below(6)))
+      let command = maker.wholeCommand(with: &random)
+      if try compare(command, maker.change(of: keys, with: &random), &random) {
+        untested.removeAll(where: keys.contains)
+      }
+    }
+    #expect(untested == [], "no valid command has changed these")
+  }
+
+  /// - Returns: false if a command is invalid.
+  private func compare(_ command: RandomCommand, _ change: RandomCommand, _ random: inout SplitMix)
+    throws -> Bool
+  {
+    let updated = FakeHost()
+    let restated = FakeHost()
+    guard try updated.run(command, &random) == .success else { return false }
+    try #require(try restated.run(command, &random) == .success)
+    let story = Comment(rawValue: "\(command), then \(change)")
+
+    let before = updated.files
+    #expect(updated.setUp("--update") == .success && updated.steps == 0, story)
+    #expect(updated.files == before && updated.losses == nil, story)
+
+    let exitCode = try updated.run(change, isUpdate: true, &random)
+    let variables = restated.variables
+    #expect(try restated.run(command.changed(by: change), &random) == exitCode, story)
+    #expect(updated.comparableFiles == restated.comparableFiles, story)
+    guard exitCode == .success else { return false }
+    for host in [updated, restated] {
+      checkLosses(on: host, from: command, to: command.changed(by: change), variables)
+    }
+    #expect(try updated.run(change, isUpdate: true, &random) == .success, story)
+    #expect(updated.steps == 0 && updated.losses == nil, story)
+
+    // The first command takes the change away again.
+    let changed = restated.variables
+    try #require(try restated.run(command, &random) == .success, story)
+    checkLosses(on: restated, from: command.changed(by: change), to: command, changed)
+    #expect(try restated.run(command, &random) == .success && restated.losses == nil, story)
+    return true
+  }
+
+  /// - Parameter before: the environment file's variables before the last run.
+  private func checkLosses(
+    on host: FakeHost, from old: RandomCommand, to new: RandomCommand, _ before: [String: String]
+  ) {
+    var expected = old.pause.filter { !new.pause.contains($0) }.map { "--pause=\($0)" }
+    if old.balancer != new.balancer { expected.append("--balancer=\(old.balancer ?? "")") }
+    for (key, values) in old.options where key != .clusterId {
+      let isCopied = Copied(namedBy: key.name) != nil || key == .certPath || key == .keyPath
+      for value in values where !isCopied && new.options[key]?.contains(value) != true {
+        expected.append(key == .consulHostPort ? value : "\(key)=\(value)")
+      }
+    }
+    expected = expected.map { shellWord($0) }
+    for (name, value) in before where host.variables[name] != value {
+      if name.hasSuffix("_SOURCE") { expected.append(value) }
+      // A copy's path is not the same on both hosts.
+      if old.variables[name] != nil, host.variables[name] == nil || name != "CONSUL_HTTP_TOKEN_FILE"
+      {
+        expected.append("\(name)=")
+      }
+    }
+    for part in expected { #expect(host.losses?.contains(part) == true, "\(old), then \(new)") }
+    #expect(!host.hasPrinted("hunter2"))
+  }
+}
+
+extension FakeHost {
+  fileprivate func run(_ command: RandomCommand, isUpdate: Bool = false, _ random: inout SplitMix)
+    throws -> ExitCode
+  {
+    let (words, variables) = try command.spelled(with: &random)
+    guard isUpdate else { return setUp(words: words, environment: variables) }
+    return setUp(words: ["--update"] + words + variables.map { "\($0)=\($1)" })
+  }
+
+  /// The line on what the last run has taken away.
+  fileprivate var losses: Substring? {
+    output.flatMap { $0.split(separator: "\n") }.first {
+      $0.hasPrefix("This replaces: ") || $0.hasPrefix("warning: this command replaces")
+    }
+  }
+
+  /// Without this host's directory, and without the checksum of the text that has it.
+  fileprivate var comparableFiles: [String: [String]] {
+    let entries = files.map { path, text in
+      let lines = text.split(separator: "\n").filter {
+        !$0.hasSuffix("  " + layout.environmentFile)
+      }
+      return (String(path.dropFirst(root.count)), lines.map { $0.split(separator: root).joined() })
+    }
+    return Dictionary(uniqueKeysWithValues: entries)
+  }
+}
