@@ -35,7 +35,7 @@ def test_the_manual_page_has_every_option(binary, command):
     page = options.manual(command).replace("\\-", "-")
     assert re.findall(r"(?m)^(?:\\fB-\w\\fR, )?\\fB(--[a-z-]+)\\fR", page) == flags
     # A line that begins with a dot is an instruction to the formatter.
-    assert set(re.findall(r"(?m)^[.'][A-Z]*", page)) <= {".TH", ".SH", ".SS", ".TP", ".B"}
+    assert set(re.findall(r"(?m)^[.'][A-Z]*", page)) <= {".TH", ".SH", ".SS", ".TP", ".PP", ".B"}
 
 
 @pytest.mark.parametrize(("words", "offered"), [
