@@ -120,7 +120,7 @@ class Demo:
         say(f"\n5. A planned stop: {WRITES_PER_SECOND} new clients a second write once each, "
             "and never retry")
         say("   On a server, a drop-in for Vault's unit sends the pause at every stop or restart:")
-        say("   see docs/operations.md#upgrade-vault.")
+        say("   see docs/operations.md#stop-restart-or-upgrade-vault.")
         self.fail_over(
             self.pause_and_stop, "A write that outlasts the second before the stop can fail.")
 

@@ -79,7 +79,8 @@ struct SetupNotes {
         "No Vault on this host will pause: neither vault.service nor openbao.service is enabled or "
           + "active.",
         "On each Vault node that has no redirector, or whose unit has another name:",
-        "  Add the drop-in \(PauseDropIn.fileName) (see \"Upgrade Vault\" in operations.md), with",
+        "  Add the drop-in \(PauseDropIn.fileName)",
+        "  (see \"Stop, restart or upgrade Vault\" in operations.md), with",
         "  REDIRECTORS=\(pause.redirectors.joined(separator: " "))",
       ]
     }

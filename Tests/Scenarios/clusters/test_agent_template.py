@@ -119,7 +119,7 @@ def test_a_client_that_trusts_only_the_root_connects(
 @pytest.mark.vault
 @pytest.mark.parametrize("server", ["vault", "openbao"])
 def test_the_agent_issues_once_the_ec_parameters_are_removed(server, certificates, tmp_path):
-    [command] = handbook.commands("certificates", "Renew automatically")
+    _, command = handbook.commands("certificates", "Renew automatically")
     assert all(command in each.read_text() for each in TEMPLATES.glob("agent-template*.hcl"))
     chain, key = tmp_path / "chain.pem", tmp_path / "key.pem"
     subprocess.run(["openssl", "ecparam", "-genkey", "-name", "P-256", "-out", key], check=True)

@@ -1,6 +1,7 @@
 """The manual's checks around a rotation give the right result."""
 
 import os
+import re
 import shlex
 import shutil
 import ssl
@@ -30,25 +31,20 @@ def shell(binary, tmp_path):
     return run
 
 
-@pytest.mark.parametrize("is_leaf_first", [True, False])
-def test_confirm_matches_only_the_served_leaf(serving, shell, tmp_path, is_leaf_first):
+def test_confirm_compares_the_served_leaf_with_the_new_one(serving, shell, tmp_path):
     (confirm,) = handbook.blocks("certificates", "Confirm the rotation")
-    confirm = confirm.replace("/root/redirector", str(tmp_path))
+    (by_metric,) = handbook.blocks("renewals", "The served certificates")
     issuer = Authority(tmp_path / "issuer", "Issuer", Authority(tmp_path / "root"))
     served, renewed = issuer.issue(), issuer.issue()
-    live = join(tmp_path / "live.pem", served.certificate, issuer.certificate)
+    live = join(tmp_path / "live.pem", issuer.certificate, served.certificate)
     run = serving("-c", live, "-k", served.key, tls=False)
+    confirm = confirm.replace("/root/next", str(tmp_path)).replace(":8443", f":{run.port}")
 
-    def confirm_pair(leaf):
-        order = [leaf, issuer] if is_leaf_first else [issuer, leaf]
-        join(tmp_path / "chain.pem", *(each.certificate for each in order))
-        join(tmp_path / "key.pem", leaf.key)
-        return shell(confirm.replace(":9090", f":{run.admin_port}"))
-
-    assert confirm_pair(renewed) == (1, "")
-    code, printed = confirm_pair(served)
-    (line,) = printed.splitlines()
-    assert code == 0 and served.serial in line and 'role="leaf"' in line
+    for new in (served, renewed):
+        join(tmp_path / "chain.pem", new.certificate, issuer.certificate)
+        assert shell(confirm) == (0, f"serial={served.serial}\nserial={new.serial}\n")
+    assert shell(by_metric.replace(":9090", f":{run.admin_port}")) == (
+        0, f'serial="{served.serial}"\n')
 
 
 def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path, monkeypatch):
@@ -66,12 +62,11 @@ def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path
         assert shell(connect.replace("9443", str(run.port))) == result
 
 
-@pytest.mark.parametrize("step", [1, 2])
-@pytest.mark.parametrize(("content", "shown"), [
-    ("both CAs", None), ("junk", "FAIL"), ("the active node's CA", "is untrusted"),
-    ("the standby's CA", "is untrusted")])
-def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, content, shown):
-    check = handbook.blocks("certificates", "Change the nodes' CA")[step - 1].splitlines()[-1]
+@pytest.mark.parametrize(("content", "statuses"), [
+    ("both CAs", ["OK", "OK"]), ("junk", []), ("the active node's CA", ["OK", "WARN"]),
+    ("the standby's CA", ["OK", "WARN"])])
+def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, content, statuses):
+    _, check, _ = handbook.blocks("certificates", "Change the nodes' CA")
     other = Authority(tmp_path / "other")
     leaf = other.issue()
     first, second = certificates.ca.read_text(), other.certificate.read_text()
@@ -80,80 +75,93 @@ def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, step, conte
         "the standby's CA": second}[content])
     with StandInVault(types.SimpleNamespace(chain=leaf.certificate, key=leaf.key)) as standby:
         standby.status = 429
-        code, printed = shell(check.replace(
+        _, printed = shell(check.replace(
             "vault-redirector-diagnose",
             "vault-redirector --diagnose --bind 127.0.0.1 --vault-cacert ca.pem --probe-timeout 10"
             f" --vault-addr {vault.origin} --vault-addr {standby.origin}"))
-    if shown:
-        assert code == 1 and shown in printed
-    else:
-        assert (code, printed) == (0, "")
+    assert sorted(line.split()[0] for line in printed.splitlines()) == statuses
 
 
 @pytest.fixture
 def cas(certificates, tmp_path):
-    """The PEM text of each CA. As from Vault's PKI, neither has a final newline."""
-    new = Authority(tmp_path / "authority", "New").certificate
-    return {"old": certificates.ca.read_text().strip(), "new": new.read_text().strip()}
+    """The PEM text of each CA. As from Vault's PKI, none has a final newline."""
+    others = {name: Authority(tmp_path / name, name).certificate for name in ("new", "second")}
+    return {name: path.read_text().strip() for name, path in {"old": certificates.ca, **others}.items()}
 
 
 @pytest.fixture
 def ca_steps(shell, cas, tmp_path):
     """Runs a step of the change of the nodes' CA, and returns the CAs of `source/ca.pem`."""
-    for command in ("vault-redirector-diagnose", "systemctl"):
+    for command in ("vault-redirector-setup", "systemctl"):
         (tmp_path / "bin" / command).symlink_to(shutil.which("true"))
-    for directory in ("source", "new"):
-        (tmp_path / directory).mkdir()
+    (tmp_path / "source").mkdir()
     (tmp_path / "source/ca.pem").write_text(cas["old"])
     blocks = handbook.blocks("certificates", "Change the nodes' CA")
 
-    def run(step, directory):
-        block = blocks[step - 1].replace("/root/redirector", f"{tmp_path}/source")
-        code, _ = shell(f"cd {directory}\n{block}")
-        text = (tmp_path / "source/ca.pem").read_text()
-        for name, pem in cas.items():
-            text = text.replace(pem, name)
-        return code, set(text.split())
+    def run(step):
+        code, _ = shell(blocks[step - 1].replace("/root/redirector", f"{tmp_path}/source"))
+        return code, names_in(tmp_path / "source/ca.pem", cas)
 
     return run
 
 
-@pytest.mark.parametrize("directory", ["new", "source"])
-def test_step_1_undoes_step_3_in_any_directory(ca_steps, cas, tmp_path, directory):
-    (tmp_path / directory / "new-ca.pem").write_text(cas["new"])
-    for _ in range(2):
-        assert ca_steps(1, directory) == (0, {"old", "new"})
-        assert ca_steps(3, directory) == (0, {"new"})
-    assert (tmp_path / "source/ca.pem").read_text() == cas["new"]
+def names_in(path, cas):
+    """Only a block that has lines of its own counts."""
+    names = {pem: name for name, pem in cas.items()}
+    blocks = re.findall(r"(?ms)^-----BEGIN .*?^-----END CERTIFICATE-----$", path.read_text())
+    return {names.get(block, "unknown") for block in blocks}
 
 
-def test_curl_reads_the_joined_cas(ca_steps, cas, shell, vault, tmp_path):
-    (tmp_path / "source/new-ca.pem").write_text(cas["new"])
-    assert ca_steps(1, "source")[0] == 0
-    assert shell(f"curl -sS --cacert source/both-cas.pem {vault.origin}/v1/sys/health")[0] == 0
+@pytest.mark.parametrize("slip", ["no final newline", "CRLF", "two roots", "twice"])
+def test_a_harmless_slip_adds_the_new_cas(ca_steps, cas, shell, vault, tmp_path, slip):
+    (tmp_path / "new-ca.pem").write_bytes({
+        "CRLF": f"{cas['new']}\n".replace("\n", "\r\n"),
+        "two roots": f"{cas['new']}\n{cas['second']}\n"}.get(slip, cas["new"]).encode())
+    expected = {"old", "new", "second"} if slip == "two roots" else {"old", "new"}
+    for _ in range(2 if slip == "twice" else 1):
+        assert ca_steps(1) == (0, expected)
+    assert shell(f"curl -sS --cacert source/ca.pem {vault.origin}/v1/sys/health")[0] == 0
+    code, printed = shell(f"vault-redirector --print-target --vault-cacert source/ca.pem"
+                          f" --vault-addr {vault.origin} 2>&1")
+    assert code == 0 and "warning" not in printed, printed
 
 
 @pytest.mark.parametrize("damage", [
-    "truncated", "a lost line", "a truncated second CA", "empty", "DER", "altered",
-    "a second CA without BEGIN"])
+    "truncated", "a lost line", "a truncated second CA", "empty", "DER", "a wrong character",
+    "a leaf"])
 def test_a_damaged_new_ca_changes_nothing_and_can_be_corrected(ca_steps, cas, tmp_path, damage):
     lines = cas["new"].splitlines(keepends=True)
     der = ssl.PEM_cert_to_DER_cert(cas["new"])
-    (tmp_path / "new/new-ca.pem").write_text({
+    (tmp_path / "new-ca.pem").write_text({
         "DER": der.decode("latin-1"),
-        "altered": ssl.DER_cert_to_PEM_cert(der[:-1] + bytes([der[-1] ^ 1])),
-        "a second CA without BEGIN": cas["new"] + "\n" + "".join(lines[1:]),
+        "a wrong character": ssl.DER_cert_to_PEM_cert(der[:-1] + bytes([der[-1] ^ 1])),
+        "a leaf": Authority(tmp_path / "issuer").issue().certificate.read_text(),
         "truncated": "".join(lines[:-3]), "a lost line": "".join(lines[:2] + lines[3:]),
         "a truncated second CA": cas["new"] + "\n" + "".join(lines[:-3]), "empty": ""}[damage],
         encoding="latin-1")
-    code, trusted = ca_steps(1, "new")
+    code, trusted = ca_steps(1)
     assert code != 0 and trusted == {"old"}
 
-    (tmp_path / "new/new-ca.pem").write_text(cas["new"])
-    assert ca_steps(1, "new") == (0, {"old", "new"})
+    (tmp_path / "new-ca.pem").write_text(cas["new"])
+    assert ca_steps(1) == (0, {"old", "new"})
 
 
 @pytest.mark.parametrize("step", [1, 3])
 def test_without_the_new_ca_a_step_fails_and_changes_nothing(ca_steps, step):
-    code, trusted = ca_steps(step, "new")
+    code, trusted = ca_steps(step)
     assert code != 0 and trusted == {"old"}
+
+
+def test_a_repeated_step_3_keeps_the_backup_with_the_old_root(ca_steps, cas, tmp_path):
+    (tmp_path / "new-ca.pem").write_text(cas["new"])
+    ca_steps(1)
+    for _ in range(2):
+        assert ca_steps(3) == (0, {"new"})
+    assert names_in(tmp_path / "source/ca.pem.~1~", cas) == {"old", "new"}
+
+
+def test_the_table_has_the_sections_commands():
+    commands = " ".join(handbook.commands("certificates"))
+    typed = " ".join(row["What you type"] for row in handbook.table("certificates", "Certificates"))
+    quoted = re.findall(r"`((?:systemctl|vault-redirector)[^`]*)`", typed)
+    assert len(quoted) == 4 and all(command in commands for command in quoted)

@@ -45,6 +45,9 @@ README_ELB = re.search(
     r" with a timeout of (?P<timeout>\d+) s and both thresholds at (?P<threshold>\d+)",
     handbook.sections("deploy")[ELB_SECTION].replace("\n", " ")).groupdict()
 
+RELAY_LISTENER, RELAY_PORT = re.search(
+    r"listener from (\d+) to (\d+)", handbook.sections("deploy")["Add the passthrough port"]).groups()
+
 # There is a backend for each kind of check, so that the check can change without a reload. No
 # connection is retried. A host returns sooner than at an ELB, which only shortens the test.
 HAPROXY = """
@@ -70,6 +73,10 @@ backend http
   http-check expect status 200
   server vault-a.example.com 192.0.2.1:{port} port {check_port}
   server vault-b.example.com 192.0.2.2:{port} port {check_port}
+listen passthrough
+  bind :{relay_listener}
+  server vault-a.example.com 192.0.2.1:{relay_port} no-check track http/vault-a.example.com
+  server vault-b.example.com 192.0.2.2:{relay_port} no-check track http/vault-b.example.com
 """
 
 
@@ -177,7 +184,8 @@ class Elb:
         self._check = "tcp"
         self._map = directory / "backend.map"
         self._map.write_text(f"check {self._check}\n")
-        self._file.write_text(HAPROXY.format(map=self._map, **README_ELB))
+        self._file.write_text(HAPROXY.format(
+            map=self._map, relay_listener=RELAY_LISTENER, relay_port=RELAY_PORT, **README_ELB))
 
     def __enter__(self):
         with self._file.with_suffix(".log").open("w") as log:
@@ -251,10 +259,9 @@ class Clients:
             response = self._write(key, node.hostname, ADDRESSES[node.hostname], node.port)
             assert response.status == 204, response.body
 
-    def call_passthrough(self, host, port):
-        """Directly at that host, since the ELB has no listener for this port."""
+    def call_passthrough(self):
         with self._counted_call() as key:
-            response = self._write(key, ELB_NAME, host.address, port)
+            response = self._write(key, ELB_NAME, ELB_ADDRESS, int(RELAY_LISTENER))
             assert response.status == 204, response.body
 
     def lost_writes(self):

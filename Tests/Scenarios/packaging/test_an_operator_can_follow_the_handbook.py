@@ -271,7 +271,7 @@ def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
 def test_rotation_by_restart(terminal, key):
     (restart,) = steps("renewals")["Install a pair by hand"]
     (confirm,) = steps("certificates")["Confirm the rotation"]
-    confirm = confirm._replace(typed=confirm.typed.replace("/root/redirector", "/root"))
+    confirm = confirm.typed.replace("/root/next", "/root").replace("8443", "8080")
     undo, _ = steps("certificates")["Go back"]
     process = "systemctl show -p MainPID vault-redirector"
     before = terminal.type(process)
@@ -282,13 +282,16 @@ def test_rotation_by_restart(terminal, key):
         cat chain.pem >>/etc/vault-redirector/ca.pem""")
     try:
         if key == "key.pem":
-            terminal.follow([restart, confirm])
+            terminal.follow([restart])
+            served, new = terminal.type(confirm).split()
+            assert served == new
             assert terminal.type(process) != before
             terminal.follow([undo])
         else:
             assert "error:" in terminal.type(restart.typed, check=False)
             assert terminal.type(process) == before
-            assert terminal.type(confirm.typed, check=False) == ""
+            served, new = terminal.type(confirm).split()
+            assert served != new
             terminal.type("systemctl restart vault-redirector")
     finally:
         terminal.type("tar -xPf old.tar")

@@ -22,6 +22,7 @@ from harness.classic import (
     ELB_NAME,
     ELB_SECTION,
     README_ELB,
+    RELAY_LISTENER,
     Clients,
     Elb,
     Issuer,
@@ -33,6 +34,7 @@ from harness.http import Connection
 from harness.metrics import Metrics
 from harness.sources import LIVE
 from harness.systemd import FreshSystem, fill_apt_cache, obstacle
+from harness.tarball import ENVIRONMENT
 from harness.tls import client_context
 
 pytestmark = [pytest.mark.packaging, pytest.mark.timeout(900)]
@@ -41,10 +43,11 @@ PACKAGE = os.environ.get("REDIRECTOR_PACKAGE")
 SYSTEM = os.environ.get("REDIRECTOR_SYSTEM")
 
 CLIENT_ADDRESS = "192.0.2.30"
-SOURCES, NEXT, CA_CHANGE = "/root/redirector", "/root/next", "/root/new-ca"
+SOURCES, NEXT = "/root/redirector", "/root/next"
 RELOAD = "systemctl reload vault-redirector"
 INSTALL = "vault-redirector-install-certificate"
 CHANGED = "changed: the new settings are in effect"
+THIRD_NAME = {f"DNS:{ELB_NAME}": f"DNS:{ELB_NAME},DNS:third.example.com"}
 MONITOR = "Monitor with Prometheus"
 
 
@@ -54,11 +57,14 @@ def from_prose(pattern, text):
     return found.groups()
 
 
+def differences():
+    return {row["If"]: row["Then"] for row in handbook.table("deploy", "Run set-up")}
+
+
 def acl_instructions():
     """The policy, the token's path, and the prefix of the set-up command."""
-    rows = {row["If"]: row["Then"] for row in handbook.table("deploy", "Run set-up")}
     return from_prose(
-        r"policy `([^`]+)`.*?`(/root/[^`]+)`.*?`(CONSUL_[^`]+)`", rows["Consul has ACLs"])
+        r"policy `([^`]+)`.*?`(/root/[^`]+)`.*?`(CONSUL_[^`]+)`", differences()["Consul has ACLs"])
 
 
 def leaf_of(chain):
@@ -72,19 +78,15 @@ class Site:
         self.deploy, self.certificates = Page("deploy"), Page("certificates")
         self.cluster, self.hosts = cluster, cluster.nodes
         self.elb, self.directory = elb, directory
-        self.shells = {host: Shell(host.system) for host in self.hosts}
+        # An admin's own token for Consul must not become the service's.
+        self.shells = {
+            host: Shell(host.system, CONSUL_HTTP_TOKEN=CONSUL_MASTER_TOKEN) for host in self.hosts}
         self.client_system = client_system
         self.client_shell = Shell(client_system, VAULT_TOKEN=cluster.root_token)
         self.root = Authority(directory / "chain-root", "Public Root")
         self.intermediate = Authority(directory / "chain-ca", "Public Intermediate", self.root)
-        self.clients = Clients(cluster)
+        self.clients, self.relayed_clients = Clients(cluster), Clients(cluster)
         self.clients.trust(self.root.certificate)
-        # What the operator has changed in the page's set-up command.
-        self.setup_edits = {}
-
-    def set_up(self, host):
-        (setup,) = self.deploy["Run set-up"]
-        return setup.run(self.shells[host], self.setup_edits)
 
     def consul(self, method, path, body=None):
         """Calls the server's API with the master token."""
@@ -171,33 +173,56 @@ def source_findings(host):
             if each["check"] == "certificate_source" and each["status"] != "ok"]
 
 
-def deploy(site):
-    """Returns the token for Consul."""
+def install_package(site, host):
     (install,) = site.deploy["Install the package"]
+    assert host.shell("curl -sS http://127.0.0.1:8500/v1/health/service/vault").strip() == "[]"
+    host.system.put(PACKAGE, f"/root/{os.path.basename(PACKAGE)}")
+    install.run(
+        site.shells[host], {"apt install": "yes | apt install"}, "Setting up vault-redirector …")
+    assert host.system.show("ActiveState") == ["inactive"]
+
+
+def deploy(site, host):
+    """Returns the token for Consul."""
     (move_files,) = site.deploy["Put the files in place"]
-    (check_health,) = site.deploy[ELB_SECTION]
+    (setup,) = site.deploy["Run set-up"]
     policy, token_path, prefix = acl_instructions()
     site.consul("PUT", "acl/policy", {"Name": "redirector", "Rules": policy})
     token = site.create_token()
-    site.setup_edits["vault-redirector-setup"] = f"{prefix} vault-redirector-setup"
-    pair = site.intermediate.issue(
-        ELB_NAME, extensions=f"{NAMELESS}subjectAltName=DNS:{ELB_NAME}\n")
+    names = f"DNS:{ELB_NAME},DNS:secrets.example.com"
+    pair = site.intermediate.issue(ELB_NAME, extensions=f"{NAMELESS}subjectAltName={names}\n")
     chain = join(site.directory / "chain.pem", pair.certificate, site.intermediate.certificate)
-    active = site.cluster.active()
 
-    for host, shell in site.shells.items():
-        assert host.shell("curl -sS http://127.0.0.1:8500/v1/health/service/vault").strip() == "[]"
-        host.system.put(PACKAGE, f"/root/{os.path.basename(PACKAGE)}")
-        install.run(shell, {"apt install": "yes | apt install"}, "Setting up vault-redirector …")
-        assert host.system.show("ActiveState") == ["inactive"]
-        host.system.put(chain, "/root/chain.pem")
-        host.system.put(pair.key, "/root/key.pem")
-        move_files.run(shell)
-        host.write(token_path, f"{token['SecretID']}\n")
-        assert f"redirected to https://{active.name}:8200" in site.set_up(host)
+    shell = site.shells[host]
+    install_package(site, host)
+    host.system.put(chain, "/root/chain.pem")
+    host.system.put(pair.key, "/root/key.pem")
+    move_files.run(shell)
+    host.write(token_path, f"{token['SecretID']}\n")
+    printed = setup.run(shell, {"vault-redirector-setup": f"{prefix} vault-redirector-setup"})
+    assert f"redirected to https://{site.cluster.active().name}:8200" in printed
+    return token
+
+
+def add_a_host(site, working, new):
+    find_sources, pack, unpack = site.deploy["Add a host"]
+    find_sources.run(site.shells[working], shown=f"REDIRECTOR_CERT_SOURCE={SOURCES}/chain.pem")
+    pack.run(site.shells[working])
+    assert working.shell("stat -c %a host.tar").strip() == "600"
+    archive = site.directory / "host.tar"
+    shutil.move(f"/proc/{working.system.pid}/root/root/host.tar", archive)
+    new.system.put(archive, "/root/host.tar")
+    install_package(site, new)
+    unpack.run(site.shells[new], shown=CHANGED)
+    stored = f"cat {ENVIRONMENT}; stat -c '%n %U:%G %a' {LIVE}/* {SOURCES}/*"
+    assert new.shell(stored) == working.shell(stored)
+
+
+def configure_the_elb(site):
+    (check_health,) = site.deploy[ELB_SECTION]
+    for host in site.hosts:
         check_health.run(site.client_shell, {"HOST": host.address})
     site.elb.check_by("http")
-    return token
 
 
 def write_through_the_elb(site):
@@ -210,14 +235,28 @@ def write_through_the_elb(site):
     write_and_read.run(site.client_shell)
 
 
+def add_the_passthrough_port(site):
+    (update,) = site.deploy["Add the passthrough port"]
+    _, write_and_read = site.deploy["Test through the ELB"]
+    for _, shell in site.one_at_a_time():
+        update.run(shell, shown=CHANGED)
+    address = f"VAULT_ADDR=https://{ELB_NAME}"
+    write_and_read.run(site.client_shell, {address: f"{address}:{RELAY_LISTENER}"})
+
+
+def add_the_pause(site):
+    (row,) = [then for case, then in differences().items() if "planned stop" in case]
+    (command,) = from_prose(r"`(vault-redirector-setup [^`]+)`", row)
+    for _, shell in site.one_at_a_time():
+        assert CHANGED in shell.run(command.replace("NAME", ",".join(ADDRESSES)))
+
+
 def monitor(site):
-    flags, scrape = site.deploy[MONITOR]
-    site.setup_edits["--vault-cacert ca.pem"] = f"--vault-cacert ca.pem {flags.typed.strip()}"
-    for host, _ in site.one_at_a_time():
+    update, scrape = site.deploy[MONITOR]
+    for host, shell in site.one_at_a_time():
         assert site.client_shell.attempt(scrape.edited({"HOST": host.address})).status != 0
-        site.set_up(host)
+        update.run(shell, shown=CHANGED)
         scrape.run(site.client_shell, {"HOST": host.address})
-    flags.has_run = True
 
     (rules_path,) = from_prose(r"`(/usr/share/\S+\.yml)`", handbook.sections("deploy")[MONITOR])
     rules = site.hosts[0].shell(f"cat {rules_path}")
@@ -236,7 +275,9 @@ def prepare_pair(site, edits=None):
     """Makes a pair on the first host, copies it to the other, and returns its leaf."""
     make_request, join_chain = site.certificates["Prepare a new key and request"]
     first, other = site.hosts
-    make_request.run(site.shells[first], edits)
+    # What openssl prints while it makes a key depends on the key's type.
+    site.shells[first].run(make_request.edited(edits or {}))
+    make_request.has_run = True
     leaf = subprocess.run(
         ["openssl", "x509", "-req", "-days", "365", "-copy_extensions", "copy",
          "-CA", site.intermediate.certificate, "-CAkey", site.intermediate.pair.key],
@@ -252,22 +293,29 @@ def prepare_pair(site, edits=None):
     return leaf_of(leaf)
 
 
-def rotate(site, leaf):
-    (overwrite_and_restart,) = site.certificates["Rotate the certificate"]
+def is_confirmed(site, shell):
     (confirm,) = site.certificates["Confirm the rotation"]
-    for host, shell in site.one_at_a_time():
-        assert site.served(host) != leaf
-        overwrite_and_restart.run(shell)
-        confirm.run(shell)
+    served, new = confirm.run(shell).splitlines()
+    return served == new
+
+
+def rotate(site, leaf):
+    """On all hosts at once, as the page allows for a reload."""
+    (overwrite_and_reload,) = site.certificates["Rotate the certificate"]
+    processes = [host.invocation() for host in site.hosts]
+    for shell in site.shells.values():
+        assert not is_confirmed(site, shell)
+        overwrite_and_reload.run(shell)
+    for host, shell in site.shells.items():
+        wait("the new serial number", lambda shell=shell: is_confirmed(site, shell))
         assert site.served(host) == leaf
+    assert [host.invocation() for host in site.hosts] == processes
 
 
 def rotate_go_back_and_forward(site, adds_name):
-    (confirm,) = site.certificates["Confirm the rotation"]
     go_back, go_forward = site.certificates["Go back"]
-    name = f"DNS:{ELB_NAME}"
     previous = site.served(site.hosts[0])
-    renewed = prepare_pair(site, {name: f"{name},DNS:secrets.example.com"} if adds_name else None)
+    renewed = prepare_pair(site, THIRD_NAME if adds_name else None)
     rotate(site, renewed)
 
     for host, shell in site.one_at_a_time():
@@ -276,20 +324,19 @@ def rotate_go_back_and_forward(site, adds_name):
             assert status != 0 and "--force" in printed, printed
             assert site.served(host) == renewed
         go_back.run(shell, {INSTALL: f"{INSTALL} --force"} if adds_name else None)
-        assert site.served(host) == previous
-        assert shell.attempt(confirm.typed).printed == ""
+        assert site.served(host) == previous and not is_confirmed(site, shell)
         assert source_findings(host) == ["warn"]
 
     for host, shell in site.one_at_a_time():
         shell.run(RELOAD)
         assert site.served(host) == previous
-        go_forward.run(shell)
+        go_forward.run(shell, shown="installed …")
         assert site.served(host) == renewed
     site.assert_no_alarm()
 
 
 def correct_a_wrong_key(site):
-    diagnose, reload = site.certificates["If the reload fails"]
+    (diagnose,) = site.certificates["If the reload fails"]
     host = site.hosts[0]
     shell, before = site.shells[host], site.served(host)
     host.system.put(site.intermediate.issue().key, f"{SOURCES}/key.pem")
@@ -299,8 +346,7 @@ def correct_a_wrong_key(site):
     assert site.served(host) == before
     site.wait_until_both_serve()
 
-    shell.run(f"cp {NEXT}/key.pem {SOURCES}")
-    reload.run(shell)
+    shell.run(f"cp {NEXT}/key.pem {SOURCES} && {RELOAD}")
     site.assert_no_alarm()
 
 
@@ -324,19 +370,17 @@ def trusted_roots(host, directory=LIVE):
 
 
 def drop_the_old_root_too_early(site, host, needed_by):
-    """Set-up refuses, and step 1 restores both roots."""
-    trust_both, check, drop_old_root = site.certificates["Change the nodes' CA"]
-    (setup,) = site.deploy["Run set-up"]
+    """Set-up refuses, and the backup restores both roots."""
+    _, check, drop_old_root = site.certificates["Change the nodes' CA"]
     shell, both_roots = site.shells[host], trusted_roots(host)
-    drop_old_root.run(shell)
-    status, printed = shell.attempt(setup.edited(site.setup_edits))
+    status, printed = shell.attempt(drop_old_root.typed)
     assert status != 0 and re.search(f"{needed_by.node_name}.*untrusted", printed), printed
     assert trusted_roots(host) == both_roots
-    assert shell.attempt(check.typed).printed != ""
 
-    shell.run(f"cd {CA_CHANGE}")
-    trust_both.run(shell)
+    (backup,) = from_prose(r"\(backup: '([^']+)'\)", printed)
+    shell.run(f"cp {backup} {SOURCES}/ca.pem && {RELOAD}")
     assert trusted_roots(host, SOURCES) == trusted_roots(host) == both_roots
+    check.run(shell)
     site.assert_no_alarm()
 
 
@@ -347,20 +391,21 @@ def change_the_nodes_ca(site):
     active = site.cluster.active()
     (standby,) = [host for host in site.hosts if host is not active]
     site.clients.trust(renewed.ca)
+    site.relayed_clients.trust(renewed.ca)
 
-    for host, shell in site.one_at_a_time():
-        shell.run(f"mkdir {CA_CHANGE} && cd {CA_CHANGE}")
-        host.system.put(renewed.ca, f"{CA_CHANGE}/new-ca.pem")
-        trust_both.run(shell)
+    for host, shell in site.shells.items():
+        shell.run("cd")
+        host.write("/root/new-ca.pem", new_root)
+        assert trust_both.run(shell) == trust_both.shown
         assert trusted_roots(host) == {old_root, new_root}
 
     renew_vault(standby, renewed)
-    for _, shell in site.one_at_a_time():
+    for shell in site.shells.values():
         check.run(shell)
     drop_the_old_root_too_early(site, standby, needed_by=active)
 
     renew_vault(active, renewed)
-    for _, shell in site.one_at_a_time():
+    for shell in site.shells.values():
         check.run(shell)
 
     # As if the operator had forgotten the standby.
@@ -370,22 +415,18 @@ def change_the_nodes_ca(site):
 
     for host, shell in site.one_at_a_time():
         drop_old_root.run(shell)
-        assert_reload_fails(site, host)
-        assert site.set_up(host).splitlines()[-1] == CHANGED
         assert trusted_roots(host) == {new_root}
     site.assert_no_alarm()
 
 
 def rotate_the_token(site, old):
-    (overwrite,) = site.certificates["Rotate Consul's token"]
+    (overwrite_and_update,) = site.certificates["Rotate Consul's token"]
     new = site.create_token()
     for host, shell in site.one_at_a_time():
-        before = host.invocation()
         host.write(f"{NEXT}/consul-token", f"{new['SecretID']}\n")
-        overwrite.run(shell)
-        assert_reload_fails(site, host)
-        assert site.set_up(host).splitlines()[-1] == CHANGED
-        assert host.invocation() != before
+        printed = overwrite_and_update.run(shell, shown=CHANGED)
+        assert "your shell's CONSUL_HTTP_TOKEN was not used" in printed
+        assert CONSUL_MASTER_TOKEN not in printed + host.shell(f"cat {ENVIRONMENT}")
         assert host.shell(f"cat {LIVE}/consul-token").strip() == new["SecretID"]
 
     assert site.consul("DELETE", f"acl/token/{old['AccessorID']}") is True
@@ -400,7 +441,7 @@ def rotate_the_token(site, old):
 
 def remove_ec_parameters(site):
     """From a key such as `openssl ecparam -genkey` writes."""
-    (remove,) = site.certificates["Renew automatically"]
+    _, remove = site.certificates["Renew automatically"]
     ecparam = "openssl ecparam -genkey -name prime256v1 -out key.pem && openssl req -new"
     leaf = prepare_pair(site, {
         "openssl req -new": ecparam,
@@ -415,20 +456,42 @@ def remove_ec_parameters(site):
     site.assert_no_alarm()
 
 
+def follow_certbot(site):
+    """The files are where certbot would have them."""
+    update, _ = site.certificates["Renew automatically"]
+    chain, key = re.findall(r"/etc/letsencrypt/\S+", update.typed)
+    for host, shell in site.one_at_a_time():
+        shell.run(f"install -D {NEXT}/chain.pem {chain} && install -m 600 {NEXT}/key.pem {key}")
+        update.run(shell, shown=f"The service follows {chain} and {key}…\n{CHANGED}")
+        assert f"REDIRECTOR_CERT_SOURCE={chain}" in host.shell(f"cat {ENVIRONMENT}")
+
+
 def test_every_command_of_the_guide_works_and_fails_no_call(site):
-    token = deploy(site)
-    clients = site.clients
-    with repeating(clients.call, clients.call, pause=0.1):
+    first, second = site.hosts
+    token = deploy(site, first)
+    add_a_host(site, first, second)
+    configure_the_elb(site)
+    redirected, relayed = site.clients, site.relayed_clients
+    with repeating(redirected.call, redirected.call, pause=0.1):
         write_through_the_elb(site)
         monitor(site)
+        add_the_pause(site)
+        # Once there is a passthrough port, each restart drains for 20 s.
         rotate_go_back_and_forward(site, adds_name=False)
         remove_ec_parameters(site)
         rotate_go_back_and_forward(site, adds_name=True)
         correct_a_wrong_key(site)
-        change_the_nodes_ca(site)
-        rotate_the_token(site, token)
-    print(f"{len(clients.failures)} of {clients.calls} calls failed")
-    assert clients.failures == []
+        add_the_passthrough_port(site)
+        with repeating(relayed.call_passthrough, pause=0.1):
+            rotate(site, prepare_pair(site, THIRD_NAME))
+            change_the_nodes_ca(site)
+            rotate_the_token(site, token)
+            follow_certbot(site)
+    for name, clients in (("redirected", redirected), ("relayed", relayed)):
+        lost = clients.lost_writes()
+        print(f"{name}: {len(clients.failures)} of {clients.calls} calls failed, {len(lost)} lost")
+        assert clients.calls > 0
+        assert (clients.failures, lost) == ([], set())
     # `monitor` has given the only block `yaml` to promtool.
     assert [(block.section, block.language) for block in site.deploy.untested()] == [
         (MONITOR, "yaml")]

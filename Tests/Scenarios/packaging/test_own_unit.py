@@ -137,7 +137,8 @@ def test_runbook_metrics_and_reload_work(host):
     host.terminal.follow(runbook["Diagnose"])
     assert host.type(runbook["Read the status"][0].typed).split() == ["fine"]
     (confirm,) = steps("certificates")["Confirm the rotation"]
-    host.terminal.expect(confirm.typed.replace("/root/redirector", "/root"), confirm.shown)
+    served, new = host.type(confirm.typed.replace("/root/next", "/root")).split()
+    assert served == new
 
     process = host.system.show("MainPID")
     host.type("systemctl reload vault-redirector")

@@ -686,9 +686,9 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
                 systemctl kill -s HUP {site.variant.unit}""")
 
         def step(host, block):
+            if edited[host] != "/root/":
+                block = re.sub("vault-redirector-setup .*", "systemctl reload vault-redirector", block)
             output = host.shell(f"cd ca-change\n{block.replace('/root/redirector/', edited[host])}")
-            if block == trust_new and edited[host] == "/root/":
-                host.shell(site.variant.setup)
             # The timer may come after any step, and must neither undo nor refuse it.
             trusted = host.shell("cat /etc/vault-redirector/ca.pem")
             run_tick(host.system)
@@ -703,20 +703,18 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
         first, second = site.standbys()
         # Too early, which the check reveals.
         give_certificate(first)
-        wait("the check to fail", lambda: "untrusted" in second.shell(f"{check.strip()} || true"))
+        wait("the check to fail", lambda: "untrusted" in second.shell(check))
         for host in site.hosts:
-            assert step(host, trust_both) == ""
+            assert step(host, trust_both) == "new-ca.pem: OK"
             # The previous change has recorded the source, so set-up keeps both CAs.
             host.shell(site.variant.setup)
             assert new.ca.read_text().strip() in host.shell("cat /etc/vault-redirector/ca.pem")
         for node in (second, site.active()):
             give_certificate(node)
             for host in site.hosts:
-                assert host.shell(check).strip() == ""
+                assert {line.split()[0] for line in host.shell(check).splitlines()} == {"OK"}
         for host in site.hosts:
-            assert step(host, trust_new) == ""
-            # The reload saves the minute for which probes keep their connections.
-            host.shell("systemctl reload vault-redirector")
+            step(host, trust_new)
         for host in site.hosts:
             host.shell("cp ca-change/new-ca.pem ca.pem")
             process = host.system.show("MainPID")

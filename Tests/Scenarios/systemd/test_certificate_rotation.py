@@ -95,11 +95,15 @@ def is_installed(systemd, candidate):
 def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
     rotate = steps("renewals")["Install a pair by hand"][0].typed
     confirm = steps("certificates")["Confirm the rotation"][0].typed
-    confirm = confirm.replace("/root/redirector", ".")
+    confirm = confirm.replace("/root/next", ".").replace("8443", "8080")
     undo = steps("certificates")["Go back"][0].typed
     tls = client_context(candidates / "ca.pem")
     systemd.install(SOCKET)
-    systemd.add("[Service]\nEnvironment=VAULT_REDIRECTOR_ADMIN=127.0.0.1:9090\n")
+
+    def is_confirmed(name):
+        served, new = run(systemd, name, confirm)[1].split()
+        return served == new
+
     consul = StandInConsul()
     consul.port = 8500  # The unit's.
     with consul:
@@ -113,7 +117,7 @@ def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
             assert code == expected, (name, text)
             assert "error: chain.pem" in text or "error: key.pem" in text, (name, text)
             assert live_files(systemd) == before, name
-            assert run(systemd, name, confirm)[0] != 0, name
+            assert not is_confirmed(name), name
             clients.wait()
 
         code, text = run(systemd, "new-ca", rotate)
@@ -126,7 +130,7 @@ def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
             code, text = run(systemd, name, rotate)
             assert code == 0, (name, text)
             assert systemd.show("MainPID") != process, name
-            assert run(systemd, name, confirm)[0] == 0, name
+            assert is_confirmed(name), name
             assert leaf(systemd, tls) == leaf_of(candidates / name / "chain.pem"), name
             clients.wait()
 

@@ -1,4 +1,4 @@
-# For the configuration of a Vault agent that runs as root: it gets a certificate from
+# For the configuration of a Vault Agent 1.18 or later that runs as root: it gets a certificate from
 # the secrets engine `pki`, and a new one in time. Adapt the role and the name. A running
 # vault-redirector loads new files without a restart. OpenBao's agent needs
 # agent-template-openbao.hcl instead.
