@@ -31,7 +31,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
   package var remedy: String {
     switch self {
     case .otherClusters: "remove them, or set --cluster-id if theirs is the right one"
-    case .otherActiveNodes: "look for a clone, a restored copy, or one node under two names"
+    case .otherActiveNodes:
+      "look for a clone, such as a restored snapshot, or one node under two names"
     case .lastKnownNode: "use a DNS name for all nodes, or a load balancer, as the seed"
     case .activeNodeDeregistered:
       "start the Consul agent on that node's host; if that agent runs, Consul's ACLs may hide the "

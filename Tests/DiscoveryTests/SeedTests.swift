@@ -81,8 +81,8 @@ struct SeedTests {
     #expect(cluster.logged("target_refused").isEmpty)
   }
 
-  @Test("A restored copy keeps its clients if its first leader fails at once")
-  func restoredCopy() throws {
+  @Test("A clone keeps its clients if its first leader fails at once")
+  func restoredClone() throws {
     let cluster = try cluster()
     cluster.run()
     cluster.nodes.merge(["seed": .standby(of: "b"), "b": .active("b")]) { $1 }
@@ -94,7 +94,7 @@ struct SeedTests {
   }
 
   @Test(
-    "A standby that lags does not bring a restored copy's source back",
+    "A standby that lags does not bring a clone's source back",
     arguments: [false, true])
   func laggingStandby(restarts: Bool) throws {
     let seeds = ["a", "b", "c"]
@@ -102,7 +102,7 @@ struct SeedTests {
     cluster.nodes["source"] = .active("source")
     for host in seeds { cluster.nodes[host] = .standby(of: "source") }
     cluster.run()
-    // "c" has not heard of the copy's first election.
+    // "c" has not heard of the clone's first election.
     cluster.nodes.merge(["a": .active("a"), "b": .standby(of: "a")]) { $1 }
     cluster.run()
     #expect(cluster.target == "a")

@@ -124,40 +124,40 @@ def test_a_listed_stray_gets_no_request_during_a_reboot(probing, cluster, new_cl
 
 
 @pytest.mark.parametrize("is_one_late", [False, True], ids=["all-unsealed", "one-unsealed-late"])
-def test_a_restored_copy_keeps_its_clients_from_the_source(
+def test_a_clone_keeps_its_clients_from_the_source(
     probing, cluster, new_cluster, tmp_path, is_one_late
 ):
     cluster.wait_until_whole()
-    with new_cluster(3) as copy:
-        copy.serve()
-        seeds = ",".join(node.api for node in copy.nodes)
+    with new_cluster(3) as clone:
+        clone.serve()
+        seeds = ",".join(node.api for node in clone.nodes)
         saving = "--vault-seed", seeds, "--state-file", tmp_path / "state.json"
         first = probing(*saving)
-        follow(first, copy)
+        follow(first, clone)
         # No probe may arrive during the restore.
         first.close()
         first.run.stop()
-        copy.restore_from(cluster)
-        # Until its first election, the copy names the leader of the source.
-        copy.unseal(copy.nodes[0])
+        clone.restore_from(cluster)
+        # Until its first election, the clone names the leader of the source.
+        clone.unseal(clone.nodes[0])
         runs = restarted, cold = probing(*saving), probing("--vault-seed", seeds)
         for run in runs:
             source = follow(run, cluster)
-        copy.unseal(copy.nodes[1])
+        clone.unseal(clone.nodes[1])
         if not is_one_late:
-            copy.unseal(copy.nodes[2])
+            clone.unseal(clone.nodes[2])
         for run in runs:
-            old = follow(run, copy)
+            old = follow(run, clone)
             run.run.wait_for_event("multiple_active_nodes")
             wait_for_node(run, source.api, reason="may be a clone")
         assert logged(restarted, "cluster_changed") and not logged(cold, "cluster_changed")
         seen = [len(run.run.lines) for run in runs]
-        copy.kill(old)
+        clone.kill(old)
         if is_one_late:
             # It has missed the first election, and so still names the source's leader.
-            copy.unseal(copy.nodes[2])
+            clone.unseal(clone.nodes[2])
         for run, count in zip(runs, seen, strict=True):
-            follow(run, copy, other_than=old)
+            follow(run, clone, other_than=old)
             assert not any(f"to={source.api}" in line for line in run.run.lines[count:])
 
 

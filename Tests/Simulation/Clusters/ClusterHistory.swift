@@ -3,7 +3,7 @@
 /// Events in the life of a cluster whose right outcome is known. The pauses and the order of
 /// responses are random, and the redirector may restart between any two steps.
 enum ClusterHistory: CaseIterable {
-  case rebootBesideStray, crashBehindBalancer, coldStartBehindBalancer, restoredCopy, listedClone,
+  case rebootBesideStray, crashBehindBalancer, coldStartBehindBalancer, restoredClone, listedClone,
     forcedRestore, plannedReplacement, restartedDevServer, balancerAsAPIAddress
   case reusedAddress, unsealedAfterCutOver, survivorWithoutQuorum, blueGreen, recoveredNode
   case lostRegistration
@@ -35,8 +35,8 @@ enum ClusterHistory: CaseIterable {
     case .coldStartBehindBalancer:
       run.cluster([3], id: "stray", isWrong: true)
       try run.expect(0)
-    case .restoredCopy:
-      // Only the copy's nodes are seeds. Until its first election they name the source's leader.
+    case .restoredClone:
+      // Only the clone's nodes are seeds. Until its first election they name the source's leader.
       run.cluster([3, 0, 1, 2])
       world.balancer.pool = [0, 1, 2]
       try run.step {}

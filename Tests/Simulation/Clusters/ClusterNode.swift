@@ -36,7 +36,7 @@ struct ClusterNode {
   var state = State.standby
   var clusterID = Self.firstCluster
   /// It was restored from a snapshot of the first cluster, and elects only with other such nodes.
-  var isCopy = false
+  var isClone = false
   /// The name of the node that it takes for the leader while it is a standby. That node may be dead.
   var leader: String?
   /// The host in every `api_addr`, if that is not each node's own.
@@ -84,7 +84,7 @@ struct ClusterNode {
 
   /// The two nodes take part in the same elections.
   func isPeer(of other: ClusterNode) -> Bool {
-    clusterID == other.clusterID && isCopy == other.isCopy
+    clusterID == other.clusterID && isClone == other.isClone
   }
 
   /// Responds normally again, unless it has died.

@@ -34,7 +34,7 @@ struct ClusterRunner {
         switch seed % 4 {
         case 0: script.withMaintenance(seed: seed)
         case 2: script.withPartition(seed: seed)
-        default: script.withCopy(seed: seed)
+        default: script.withClone(seed: seed)
         }
       for script in [script, variant].compactMap(\.self) where failure(of: script) != nil {
         Main.say("FOUND after \(processorSeconds() - start) s, seed \(seed)\n")

@@ -8,7 +8,7 @@ struct ClusterScript: Equatable {
 
   init(seed: UInt64) {
     var random = SplitMix(seed: seed)
-    settings = ClusterSettings((0..<ClusterSettings.copyByte).map { _ in random.byte() })
+    settings = ClusterSettings((0..<ClusterSettings.cloneByte).map { _ in random.byte() })
     // Half of the events are about the same node as the last one. Otherwise a node hardly ever has
     // both of two rare faults.
     var node: UInt8 = 0
@@ -32,19 +32,19 @@ struct ClusterScript: Equatable {
 
   var bytes: [UInt8] { settings.encoded + events.flatMap { [$0.code, $0.a, $0.b] } }
 
-  /// The same history, in which a copy starts; nil in the modes that do not keep a copy out.
-  func withCopy(seed: UInt64) -> ClusterScript? {
+  /// The same history, in which a clone starts; nil in the modes that do not keep a clone out.
+  func withClone(seed: UInt64) -> ClusterScript? {
     var random = SplitMix(seed: ~seed)
     var script = self
-    script.settings = settings.withCopy(sharesAPIAddress: random.below(4) == 0)
-    guard script.settings.hasCopy else { return nil }
-    var start = [ClusterEvent(.startCopy, node: random.byte(), random.byte())]
+    script.settings = settings.withClone(sharesAPIAddress: random.below(4) == 0)
+    guard script.settings.hasClone else { return nil }
+    var start = [ClusterEvent(.startClone, node: random.byte(), random.byte())]
     if start[0].b & 1 == 1 {
       start += [
-        ClusterEvent(0, 4, random.byte()), ClusterEvent(.startCopy, node: random.byte(), 0),
+        ClusterEvent(0, 4, random.byte()), ClusterEvent(.startClone, node: random.byte(), 0),
       ]
     }
-    // Most copies start early and in a quiet time, or the source would hardly ever be well.
+    // Most clones start early and in a quiet time, or the source would hardly ever be well.
     if random.below(4) > 0 { start.insert(Self.fiveSeconds, at: 0) }
     if random.below(4) > 0 { start += [Self.fiveSeconds, Self.fiveSeconds] }
     let position = random.below(2) == 0 ? 0 : random.below(events.count)
@@ -85,8 +85,8 @@ struct ClusterScript: Equatable {
 
   /// Every search begins with these. A thousand random scripts need not have their order of events.
   static var fixed: [ClusterScript] {
-    failoversAfterSlowResponses + silences + silencesOfFive + silencesAfterADispute + copies
-      + copiesAfterABlip
+    failoversAfterSlowResponses + silences + silencesOfFive + silencesAfterADispute + clones
+      + clonesAfterABlip
   }
 
   private static let start = ClusterEvent(0, 0, 50)
@@ -127,37 +127,37 @@ struct ClusterScript: Equatable {
     ])
   }
 
-  /// A copy starts, whole or before its election. Then the source's leader is sealed, both clusters
+  /// A clone starts, whole or before its election. Then the source's leader is sealed, both clusters
   /// elect, and that node dies.
-  private static var copies: [ClusterScript] {
-    let copy = ClusterEvent(.startCopy, node: 0, 0)
+  private static var clones: [ClusterScript] {
+    let clone = ClusterEvent(.startClone, node: 0, 0)
     let later = [
       fiveSeconds, fiveSeconds, ClusterEvent(.seal, node: 0, 0), fiveSeconds,
       ClusterEvent(.elect, node: 4, 0), fiveSeconds, ClusterEvent(.elect, node: 1, 0),
       ClusterEvent(.die, node: 0, 0), fiveSeconds,
     ]
-    let scripts = [[copy], [ClusterEvent(.startCopy, node: 0, 1), fiveSeconds, copy]]
+    let scripts = [[clone], [ClusterEvent(.startClone, node: 0, 1), fiveSeconds, clone]]
       .flatMap { inEachModeWithProbes([fiveSeconds] + $0 + later) }
-    return [false, true].flatMap { allowingCopy(scripts, sharesAPIAddress: $0) }
+    return [false, true].flatMap { allowingClone(scripts, sharesAPIAddress: $0) }
   }
 
-  /// A copy is marked, and then no node responds for a while. The copy's nodes are back first.
-  private static var copiesAfterABlip: [ClusterScript] {
+  /// A clone is marked, and then no node responds for a while. The clone's nodes are back first.
+  private static var clonesAfterABlip: [ClusterScript] {
     let blip = [
-      fiveSeconds, ClusterEvent(.startCopy, node: 0, 0), fiveSeconds, fiveSeconds,
+      fiveSeconds, ClusterEvent(.startClone, node: 0, 0), fiveSeconds, fiveSeconds,
       ClusterEvent(.isolate, node: 0, 0), fiveSeconds,
     ]
     let events = blip + (3..<6).map { ClusterEvent(.revive, node: $0, 0) } + [fiveSeconds]
-    return allowingCopy(inEachModeWithProbes(events), sharesAPIAddress: false)
+    return allowingClone(inEachModeWithProbes(events), sharesAPIAddress: false)
   }
 
-  private static func allowingCopy(_ scripts: [ClusterScript], sharesAPIAddress: Bool)
+  private static func allowingClone(_ scripts: [ClusterScript], sharesAPIAddress: Bool)
     -> [ClusterScript]
   {
     scripts.compactMap { original in
       var script = original
-      script.settings = original.settings.withCopy(sharesAPIAddress: sharesAPIAddress)
-      return script.settings.hasCopy ? script : nil
+      script.settings = original.settings.withClone(sharesAPIAddress: sharesAPIAddress)
+      return script.settings.hasClone ? script : nil
     }
   }
 
@@ -177,8 +177,8 @@ struct ClusterScript: Equatable {
 /// The nodes, and the redirector's options, encoded in eight bytes.
 struct ClusterSettings: Equatable {
   static let bytes = 8
-  /// The index of the byte that describes the copy. Those before it are drawn at random.
-  static let copyByte = 7
+  /// The index of the byte that describes the clone. Those before it are drawn at random.
+  static let cloneByte = 7
   private static let staleLimits: [Int64] = [300, 0, 20, 5]
   let encoded: [UInt8]
   /// How many nodes `Seeds.first` stands for.
@@ -237,21 +237,21 @@ struct ClusterSettings: Equatable {
   /// `--cluster-id` names the first cluster.
   var pinsCluster: Bool { encoded[6] >> 3 & 3 == 3 && mode != .consul }
 
-  /// A copy of the first cluster may start. It registers in the same service, or `--vault-addr`
+  /// A clone of the first cluster may start. It registers in the same service, or `--vault-addr`
   /// has its names, which do not resolve until then.
-  var hasCopy: Bool { encoded[Self.copyByte] & 1 == 1 && (mode == .verified || mode == .direct) }
-  /// All nodes, the copy's too, have one `api_addr`.
-  var sharesAPIAddress: Bool { encoded[Self.copyByte] & 2 == 2 && hasCopy }
+  var hasClone: Bool { encoded[Self.cloneByte] & 1 == 1 && (mode == .verified || mode == .direct) }
+  /// All nodes, the clone's too, have one `api_addr`.
+  var sharesAPIAddress: Bool { encoded[Self.cloneByte] & 2 == 2 && hasClone }
 
-  /// The copy has a standby, and otherwise as many nodes as may vote in its source.
-  var copyNames: [String] {
-    guard hasCopy else { return [] }
+  /// The clone has a standby, and otherwise as many nodes as may vote in its source.
+  var cloneNames: [String] {
+    guard hasClone else { return [] }
     let voters = nodeCount - max(strayCount, forbidsLast ? 1 : 0) - (requiresTag ? 1 : 0)
-    return (0..<max(2, voters)).map { "vault-copy-\($0)" }
+    return (0..<max(2, voters)).map { "vault-clone-\($0)" }
   }
 
-  func withCopy(sharesAPIAddress: Bool) -> ClusterSettings {
-    ClusterSettings(encoded.prefix(Self.copyByte) + [sharesAPIAddress ? 3 : 1])
+  func withClone(sharesAPIAddress: Bool) -> ClusterSettings {
+    ClusterSettings(encoded.prefix(Self.cloneByte) + [sharesAPIAddress ? 3 : 1])
   }
 
   enum Seeds: String, CaseIterable {
@@ -270,7 +270,7 @@ extension ClusterSettings: CustomStringConvertible {
       + "\(startsWithOne ? "at first only the first one, " : "")"
       + "\(mode == .seed ? "seeded with \(seeds.rawValue), " : "")"
       + "\(hasSecondCluster ? "\(strayCount) in a second cluster, " : "")"
-      + "\(hasCopy ? "\(copyNames.count) in a copy, " : "")"
+      + "\(hasClone ? "\(cloneNames.count) in a clone, " : "")"
       + "\(sharesAPIAddress ? "with one api_addr, " : "")"
       + "\(pinsCluster ? "with --cluster-id, " : "")"
       + "\(usesTemplate ? "by a template, " : "")"
@@ -289,10 +289,10 @@ struct ClusterEvent: Equatable {
     case agentDown, agentHung, agentUp, loseLeader, findLeader, hide, show, rebuild, reload, move
     case failNames, fewNames, findNames, renumber
     case rateLimit, rejectCertificate, reinitialize, replace, isolate, jitter, restart
-    case startCopy, losePeers, regainPeers
+    case startClone, losePeers, regainPeers
 
     /// The kinds that only fixed scripts and the variants of a seed have, by their codes.
-    static let inserted: [UInt8: Kind] = [0xFE: .startCopy, 0xFC: .losePeers, 0xFA: .regainPeers]
+    static let inserted: [UInt8: Kind] = [0xFE: .startClone, 0xFC: .losePeers, 0xFA: .regainPeers]
     /// The kinds that odd codes stand for. One more would change the history of every seed.
     static let drawn = allCases.filter { !inserted.values.contains($0) }
 
@@ -303,7 +303,7 @@ struct ClusterEvent: Equatable {
         .rejectCertificate, .isolate, .jitter, .losePeers, .regainPeers:
         settings.mode != .consul
       case .reinitialize: settings.hasSecondCluster
-      case .startCopy: settings.hasCopy
+      case .startClone: settings.hasClone
       case .renumber: settings.mode != .verified
       case .replace: settings.mode == .seed
       case .syncTags, .deregister, .register, .failSerf, .failCheck, .passChecks, .maintain,

@@ -44,7 +44,7 @@ extension ClusterWorld {
     case .lose: loseLeadership(index, event)
     case .seal: nodes[index].state = event.b & 1 == 0 ? .sealed : .performanceStandby
     case .reinitialize: if event.kind.matters(with: settings) { reinitialize(index) }
-    case .startCopy: if event.kind.matters(with: settings) { startCopy(event) }
+    case .startClone: if event.kind.matters(with: settings) { startClone(event) }
     case .renumber, .replace: if event.kind.matters(with: settings) { renumber(index, event) }
     case .rateLimit, .rejectCertificate, .die, .hang, .revive, .isolate, .jitter, .breakTLS,
       .impersonate, .slow:
@@ -99,9 +99,9 @@ extension ClusterWorld {
     // The node joins the other cluster, and leads it if no other node does.
     let isFirst = nodes[index].clusterID == ClusterNode.firstCluster
     let id = isFirst ? ClusterNode.secondCluster : ClusterNode.firstCluster
-    let leader = nodes.first { $0.clusterID == id && !$0.isCopy && $0.state == .active }?.name
+    let leader = nodes.first { $0.clusterID == id && !$0.isClone && $0.state == .active }?.name
     electionCount += 1
-    nodes[index].isCopy = false
+    nodes[index].isClone = false
     nodes[index].clusterID = id
     nodes[index].leader = leader
     nodes[index].state = leader == nil ? .active : .standby
@@ -109,16 +109,16 @@ extension ClusterWorld {
     records.restartDeadlines()
   }
 
-  /// A copy of the first cluster starts, and elects. With an odd `b` its election is still to come,
+  /// A clone of the first cluster starts, and elects. With an odd `b` its election is still to come,
   /// and its nodes name the source's leader, as their snapshot does. If it runs, it only elects.
-  private func startCopy(_ event: ClusterEvent) {
+  private func startClone(_ event: ClusterEvent) {
     let isRunning = nodes.count > settings.nodeCount
     if !isRunning {
       let leader = nodes.first { $0.clusterID == ClusterNode.firstCluster && $0.state == .active }
-      for name in settings.copyNames {
+      for name in settings.cloneNames {
         let index = nodes.count
         var node = ClusterNode(name: name, isAllowed: true, address: Self.address(index, true, 0))
-        node.isCopy = true
+        node.isClone = true
         node.leader = leader?.name
         node.leaderAlias = nodes[0].leaderAlias
         nodes.append(node)
@@ -128,7 +128,7 @@ extension ClusterWorld {
       }
     }
     guard isRunning || event.b & 1 == 0 else { return }
-    let leader = settings.nodeCount + Int(event.a) % settings.copyNames.count
+    let leader = settings.nodeCount + Int(event.a) % settings.cloneNames.count
     elect(leader, ClusterEvent(.elect, node: 0, event.b >> 1))
   }
 

@@ -132,7 +132,7 @@ final class ClusterWorld {
         probes: probes)
     }
     if settings.mode == .direct {
-      let names = nodes.map(\.name) + settings.copyNames
+      let names = nodes.map(\.name) + settings.cloneNames
       source = .nodes(try urls(settings.sharesName ? [ClusterNames.shared] : names))
     } else if settings.mode == .seed {
       source = .seeds(try urls(seeds), requiresHTTPS: false)
@@ -217,7 +217,7 @@ final class ClusterWorld {
         try settle()
       }
     }
-    if nodes.contains(where: \.isCopy) { return try Liveness(world: self).checkSurvivor() }
+    if nodes.contains(where: \.isClone) { return try Liveness(world: self).checkSurvivor() }
     guard settings.checksLiveness else { return }
     stabilize()
     try Liveness(world: self).check()

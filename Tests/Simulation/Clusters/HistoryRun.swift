@@ -25,7 +25,7 @@ final class HistoryRun {
       switch history {
       case .rebootBesideStray, .listedClone, .plannedReplacement: (eitherMode, 4, .all)
       case .crashBehindBalancer, .coldStartBehindBalancer: (.seed, 4, .balancer)
-      case .restoredCopy: (.seed, 4, usesBalancer ? .balancer : .first)
+      case .restoredClone: (.seed, 4, usesBalancer ? .balancer : .first)
       case .forcedRestore: (eitherMode, 3, usesBalancer ? .balancer : .all)
       case .restartedDevServer: (eitherMode, 1, .all)
       case .balancerAsAPIAddress: (.seed, 3, .balancer)

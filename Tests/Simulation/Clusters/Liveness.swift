@@ -21,13 +21,13 @@ struct Liveness {
     try expect(target, from: SavedState(options: lateState.options), "a new one")
   }
 
-  /// Of a source and its copy, one stops for good. The other gets the clients, with no operator.
+  /// Of a source and its clone, one stops for good. The other gets the clients, with no operator.
   func checkSurvivor() throws {
     guard !world.settings.hasSecondCluster else { return }
     world.checksRecords = false
-    let copySurvives = world.settings.randomSeed & 1 == 1
+    let cloneSurvives = world.settings.randomSeed & 1 == 1
     for index in world.nodes.indices {
-      world.nodes[index].reach = world.nodes[index].isCopy == copySurvives ? .healthy : .refusing
+      world.nodes[index].reach = world.nodes[index].isClone == cloneSurvives ? .healthy : .refusing
       if world.nodes[index].state == .sealed { world.nodes[index].state = .standby }
     }
     world.stabilize()
@@ -40,7 +40,7 @@ struct Liveness {
       if world.publishedKey == world.key(of: leader) { return }
     }
     throw Violation(
-      "if a source or its copy stops, the other gets the clients",
+      "if a source or its clone stops, the other gets the clients",
       "\(leader.name), but published is \(world.publishedKey ?? "none")")
   }
 

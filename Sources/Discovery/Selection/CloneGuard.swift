@@ -1,24 +1,24 @@
 import Redirect
 import Sys
 
-/// Keeps clients from a copy of the cluster, such as a restored snapshot, which has the same
-/// `cluster_id` and may have as many votes. A copy is known by appearing beside a working cluster,
+/// Keeps clients from a clone of the cluster, such as a restored snapshot, which has the same
+/// `cluster_id` and may have as many votes. A clone is known by appearing beside a working cluster,
 /// with a leader that none of our nodes names. docs/design-discovery.md has the rules.
 ///
 /// Nothing here is saved, because a mark would outlive its reason.
-struct CopyGuard {
+struct CloneGuard {
   private static let markTime = LeaderVote.disownTime
   private static let familiarMax = 128
 
-  /// The nodes that cannot be a copy's, each with the time at which it last qualified.
+  /// The nodes that cannot be a clone's, each with the time at which it last qualified.
   private var familiar: [RedirectTarget: MonotonicTime] = [:]
   /// Until the source has given a list, and every probed node has a result.
   private var isStarting = true
-  /// The nodes that the last complete count found to be a copy's, and since when.
+  /// The nodes that the last complete count found to be a clone's, and since when.
   private var suspectedSince: [RedirectTarget: MonotonicTime] = [:]
   private(set) var marked: Set<RedirectTarget> = []
 
-  func isCopy(_ node: Node) -> Bool {
+  func isClone(_ node: Node) -> Bool {
     node.allTargets.contains { marked.contains($0) || suspectedSince[$0] != nil }
   }
 
@@ -33,7 +33,7 @@ struct CopyGuard {
     if let target { familiar[target] = now }
     if target == nil || isStarting {
       for node in nodes where node.isResponding && !node.isExcluded && !node.isForeign {
-        if isCopy(node) { continue }
+        if isClone(node) { continue }
         for url in node.allTargets { familiar[url] = now }
       }
     }
@@ -44,7 +44,7 @@ struct CopyGuard {
     }
   }
 
-  // MARK: Copies
+  // MARK: Clones
 
   mutating func count(_ nodes: [Node], target: RedirectTarget?, now: MonotonicTime) {
     forgetWhatIsGone(among: nodes)
@@ -52,7 +52,7 @@ struct CopyGuard {
     if voters.contains(where: \.awaitsLeader) { return }
 
     let active = nodes.filter { $0.health == .active && $0.mayBeTarget }
-    let suspects = copies(among: active, voters: voters, target: target).flatMap(\.allTargets)
+    let suspects = clones(among: active, voters: voters, target: target).flatMap(\.allTargets)
     let since = suspects.map { ($0, suspectedSince[$0] ?? now) }
     suspectedSince = Dictionary(since) { first, _ in first }
     let joined = voters.filter { isMarked($0) && hasJoined($0, active: active, voters: voters) }
@@ -60,20 +60,20 @@ struct CopyGuard {
     marked.subtract(joined.flatMap(\.allTargets))
   }
 
-  /// A copy is kept out only while our cluster is there.
+  /// A clone is kept out only while our cluster is there.
   private mutating func forgetWhatIsGone(among nodes: [Node]) {
     if marked.isEmpty, suspectedSince.isEmpty { return }
     let listed = nodes.filter(\.isListed)
     let isOursThere = listed.contains { node in
       if isFamiliar(node) { return node.isResponding || node.health == .unreachable }
-      return node.isStandby && node.mayVote && !isCopy(node)
+      return node.isStandby && node.mayVote && !isClone(node)
     }
     let remaining = isOursThere ? Set(listed.flatMap(\.allTargets)) : []
     marked.formIntersection(remaining)
     suspectedSince = suspectedSince.filter { remaining.contains($0.key) }
   }
 
-  private func copies(among active: [Node], voters: [Node], target: RedirectTarget?) -> [Node] {
+  private func clones(among active: [Node], voters: [Node], target: RedirectTarget?) -> [Node] {
     guard let ours = active.first(where: { $0.target == target }), ours.isBacked(by: voters) else {
       return []
     }
@@ -81,7 +81,7 @@ struct CopyGuard {
     return active.filter { $0.target != target }.flatMap { leader -> [Node] in
       let followers = voters.filter { $0.names(leader) }
       let isUnfamiliar = !isFamiliar(leader) && !followers.contains(where: isFamiliar)
-      // Once it is marked, a copy may grow.
+      // Once it is marked, a clone may grow.
       let isSmall = followers.count <= ourVotes || isMarked(leader)
       return isUnfamiliar && isSmall && !leader.names(ours) ? [leader] + followers : []
     }
@@ -91,7 +91,7 @@ struct CopyGuard {
   private func hasJoined(_ node: Node, active: [Node], voters: [Node]) -> Bool {
     if node.isStandby { return active.contains { isFamiliar($0) && node.names($0) } }
     guard node.health == .active else { return false }
-    let followers = voters.count { !isCopy($0) && $0.names(node) }
+    let followers = voters.count { !isClone($0) && $0.names(node) }
     let unmarked = voters.count { !isMarked($0) }
     return followers > 0 && 2 * (followers + 1) > unmarked + 1
   }

@@ -1,10 +1,10 @@
 @testable import Discovery
 
-/// Records how a restored copy appeared, and checks that it gets no client if the redirector could
+/// Records how a clone appeared, and checks that it gets no client if the redirector could
 /// tell it from its source. A restart forgets that.
-struct CopyRecords {
+struct CloneRecords {
   private enum Phase {
-    /// The copy has not started.
+    /// The clone has not started.
     case absent
     /// It has started beside this target, which has been well ever since.
     case beside(target: String)
@@ -26,10 +26,10 @@ struct CopyRecords {
   private var votes: [String: String] = [:]
   /// The target, while it is well, and since when.
   private var well: (target: String, since: Int64)?
-  /// Since when all of the copy's nodes have responded and named one leader, and its name.
+  /// Since when all of the clone's nodes have responded and named one leader, and its name.
   private var whole: (leader: String, since: Int64)?
 
-  /// The copy must get no client.
+  /// The clone must get no client.
   var isKeptOut: Bool {
     switch phase {
     case .beside, .marked: true
@@ -59,10 +59,10 @@ struct CopyRecords {
     _ target: String?, listed: [ClusterNode], present: [ClusterNode], standbys: [ClusterNode],
     prompt: [ClusterNode], _ world: ClusterWorld
   ) throws {
-    let copies = world.nodes.filter(\.isCopy)
-    let copyKeys = Set(copies.map(world.key(of:)))
+    let clones = world.nodes.filter(\.isClone)
+    let cloneKeys = Set(clones.map(world.key(of:)))
     switch phase {
-    case .absent where copies.isEmpty:
+    case .absent where clones.isEmpty:
       recordTarget(target, prompt: prompt, world)
     case .absent:
       phase = .unknown
@@ -72,21 +72,21 @@ struct CopyRecords {
     case .beside(let source) where Self.isWell(source, prompt: prompt, world):
       guard target == source else {
         throw Violation(
-          "a copy that starts beside a backed target changes nothing for clients",
+          "a clone that starts beside a backed target changes nothing for clients",
           "\(source), but published is \(target ?? "none")")
       }
-      recordLeader(of: copies, prompt: prompt, world)
-      if let whole, world.now - whole.since >= Self.markTime { phase = .marked(copyKeys) }
+      recordLeader(of: clones, prompt: prompt, world)
+      if let whole, world.now - whole.since >= Self.markTime { phase = .marked(cloneKeys) }
     case .marked(let keys):
       // While a second cluster is chosen, the source's standbys are excluded.
       let hasStandby = !world.settings.hasSecondCluster && standbys.contains(where: Self.isSource)
       let isSourceThere = hasStandby || present.contains { familiar.contains(world.key(of: $0)) }
-      guard isSourceThere, keys == copyKeys, keys.isSubset(of: listed.map(world.key(of:))) else {
+      guard isSourceThere, keys == cloneKeys, keys.isSubset(of: listed.map(world.key(of:))) else {
         phase = .unknown
         return
       }
       if let target, keys.contains(target) {
-        throw Violation("a marked copy gets no client while its source is there", target)
+        throw Violation("a marked clone gets no client while its source is there", target)
       }
     case .beside, .unknown:
       phase = .unknown
@@ -105,10 +105,10 @@ struct CopyRecords {
   }
 
   private mutating func recordLeader(
-    of copies: [ClusterNode], prompt: [ClusterNode], _ world: ClusterWorld
+    of clones: [ClusterNode], prompt: [ClusterNode], _ world: ClusterWorld
   ) {
-    guard let leader = copies.first(where: \.reportsActive)?.name,
-      prompt.count(where: { $0.isCopy && $0.knownLeader == leader }) == copies.count
+    guard let leader = clones.first(where: \.reportsActive)?.name,
+      prompt.count(where: { $0.isClone && $0.knownLeader == leader }) == clones.count
     else {
       whole = nil
       return
@@ -117,14 +117,15 @@ struct CopyRecords {
   }
 
   private static func isSource(_ node: ClusterNode) -> Bool {
-    !node.isCopy && node.clusterID == ClusterNode.firstCluster
+    !node.isClone && node.clusterID == ClusterNode.firstCluster
   }
 
-  /// The node is the source's only leader, and has as many votes as the copy has nodes.
+  /// The node is the source's only leader, and has as many votes as the clone has nodes.
   private static func isWell(_ key: String, prompt: [ClusterNode], _ world: ClusterWorld) -> Bool {
     let leaders = world.nodes.filter { isSource($0) && $0.state == .active }
     guard leaders.map(world.key(of:)) == [key] else { return false }
     let voters = prompt.filter { isSource($0) && $0.knownLeader == leaders[0].name }
-    return voters.contains(where: \.reportsActive) && voters.count >= world.settings.copyNames.count
+    return voters.contains(where: \.reportsActive)
+      && voters.count >= world.settings.cloneNames.count
   }
 }

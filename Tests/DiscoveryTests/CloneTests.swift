@@ -5,18 +5,19 @@ import Testing
 
 private let modes = [FakeCluster.Mode.consul, .direct]
 private let ours = ["a", "b", "c"]
-private let copy = ["x", "y", "z"]
+private let clone = ["x", "y", "z"]
 /// Hosts that only some stories start.
 private let spare = ["d", "e", "v", "w"]
 
-/// A copy has our cluster's ID, and a newer leader.
-@Suite struct RestoredCopyTests {
+/// A clone has our cluster's ID, and a newer leader.
+@Suite struct CloneTests {
   /// Our cluster has run for a while, and `a` leads it.
   private func site(
     _ mode: FakeCluster.Mode, hosts: [String] = ours, sharedAddress: String? = nil,
     targets: TargetGuard = TargetGuard()
   ) throws -> FakeCluster {
-    let cluster = try FakeCluster(ours + copy + spare, mode: mode, pinned: "ours", targets: targets)
+    let cluster = try FakeCluster(
+      ours + clone + spare, mode: mode, pinned: "ours", targets: targets)
     cluster.registered = []
     cluster.elect("a", among: hosts, sharedAddress: sharedAddress)
     cluster.run()
@@ -24,22 +25,22 @@ private let spare = ["d", "e", "v", "w"]
     return cluster
   }
 
-  private func siteWithMarkedCopy(_ mode: FakeCluster.Mode) throws -> FakeCluster {
+  private func siteWithMarkedClone(_ mode: FakeCluster.Mode) throws -> FakeCluster {
     let cluster = try site(mode)
-    cluster.elect("x", among: copy)
+    cluster.elect("x", among: clone)
     cluster.run(for: .seconds(5))
     return cluster
   }
 
   private func restart(_ old: FakeCluster, _ mode: FakeCluster.Mode) throws -> FakeCluster {
     let cluster = try FakeCluster(
-      ours + copy + spare, mode: mode, pinned: "ours", saved: old.fixture.machine.savedState)
+      ours + clone + spare, mode: mode, pinned: "ours", saved: old.fixture.machine.savedState)
     cluster.nodes = old.nodes
     cluster.registered = old.registered
     return cluster
   }
 
-  // MARK: The copy gets no client
+  // MARK: The clone gets no client
 
   enum Start: CaseIterable {
     case whole, standbysNameOurLeader, standbysNameNobody, nodeByNode
@@ -52,9 +53,9 @@ private let spare = ["d", "e", "v", "w"]
   @Test(
     arguments: modes.flatMap { mode in Start.allCases.map { (mode, $0) } },
     Seeds.sample(Variant.allCases))
-  func aCopyGetsNoClientAndCausesNoGap(story: (FakeCluster.Mode, Start), variant: Variant) throws {
+  func aCloneGetsNoClientAndCausesNoGap(story: (FakeCluster.Mode, Start), variant: Variant) throws {
     let shared = variant == .oneAPIAddress ? "https://vault:8200" : nil
-    let allowed = try (ours + copy + ["v", "w"]).map { try TargetPattern($0) }
+    let allowed = try (ours + clone + ["v", "w"]).map { try TargetPattern($0) }
     let cluster = try site(
       story.0, sharedAddress: shared,
       targets: variant == .forbiddenNode ? TargetGuard(allowed: allowed) : TargetGuard())
@@ -68,16 +69,16 @@ private let spare = ["d", "e", "v", "w"]
       cluster.elect("x", among: ["x"], sharedAddress: shared)
       cluster.run(for: .seconds(2))
     case .standbysNameNobody:
-      cluster.elect(nil, among: copy)
+      cluster.elect(nil, among: clone)
       cluster.run(for: .seconds(15))
     case .nodeByNode:
-      let all = copy + ["v", "w"]
+      let all = clone + ["v", "w"]
       for count in 1...all.count {
         cluster.elect("x", among: Array(all.prefix(count)), sharedAddress: shared)
         cluster.run(for: .seconds(6))
       }
     }
-    cluster.elect("x", among: copy, sharedAddress: shared)
+    cluster.elect("x", among: clone, sharedAddress: shared)
     cluster.run(for: .seconds(6))
     #expect(cluster.targets == ["a"] && cluster.gaps == 0)
     #expect(
@@ -91,11 +92,11 @@ private let spare = ["d", "e", "v", "w"]
 
   @Test(arguments: modes, Trouble.allCases)
   func ourNextLeaderGetsTheClients(mode: FakeCluster.Mode, trouble: Trouble) throws {
-    let cluster = try siteWithMarkedCopy(mode)
+    let cluster = try siteWithMarkedClone(mode)
     cluster.nodes["a"] = nil
     cluster.elect(nil, among: ["b", "c"])
     if trouble == .seal { for host in ours { cluster.nodes[host] = .sealed } }
-    if trouble == .bothElect { cluster.elect("y", among: copy) }
+    if trouble == .bothElect { cluster.elect("y", among: clone) }
     cluster.run(for: .seconds(4))
     #expect(cluster.target == nil)
     if trouble == .seal {
@@ -111,15 +112,15 @@ private let spare = ["d", "e", "v", "w"]
 
   @Test(arguments: modes, [Duration.zero, .milliseconds(300)])
   func ourLeaderKeepsTheClientsAfterARestart(mode: FakeCluster.Mode, distance: Duration) throws {
-    let cluster = try restart(siteWithMarkedCopy(mode), mode)
+    let cluster = try restart(siteWithMarkedClone(mode), mode)
     cluster.delay = { ours.contains($0.host) ? distance : .zero }
-    cluster.run(for: .seconds(6), order: copy + ours)
+    cluster.run(for: .seconds(6), order: clone + ours)
     #expect(cluster.targets == ["a"] && cluster.gaps == 0)
   }
 
   @Test(arguments: modes) func aClusterAtRestGetsNoLeaderQuery(mode: FakeCluster.Mode) throws {
-    let cluster = try siteWithMarkedCopy(mode)
-    cluster.stop(copy)
+    let cluster = try siteWithMarkedClone(mode)
+    cluster.stop(clone)
     cluster.run()
     cluster.run(for: .seconds(5))
     #expect(!cluster.requests.contains { $0.path == "/v1/sys/leader" })
@@ -140,20 +141,20 @@ private let spare = ["d", "e", "v", "w"]
       ours.contains($0.host) && $0.host != "a" && $0.path == "/v1/sys/leader"
         ? .milliseconds(300) : .zero
     }
-    cluster.elect("x", among: copy)
+    cluster.elect("x", among: clone)
     cluster.run(for: .seconds(6))
     #expect(cluster.targets == ["a", "b"] && cluster.target == "a")
     #expect(cluster.fixture.machine.savedState.disowned == ["https://x:8200"])
   }
 
   @Test(arguments: modes) func marksOutlastABlipOfOurNetwork(mode: FakeCluster.Mode) throws {
-    let cluster = try siteWithMarkedCopy(mode)
+    let cluster = try siteWithMarkedClone(mode)
     let healthy = cluster.nodes
-    cluster.lose(ours + copy)
+    cluster.lose(ours + clone)
     cluster.run(for: .seconds(5))
-    // Both clusters have elected meanwhile, and the copy's nodes respond first.
+    // Both clusters have elected meanwhile, and the clone's nodes respond first.
     cluster.nodes = healthy
-    cluster.elect("y", among: copy, notifiesConsul: false)
+    cluster.elect("y", among: clone, notifiesConsul: false)
     cluster.nodes["a"] = nil
     cluster.elect(nil, among: ["b", "c"], notifiesConsul: false)
     cluster.run(for: .seconds(5))
@@ -163,14 +164,14 @@ private let spare = ["d", "e", "v", "w"]
   }
 
   @Test(arguments: modes) func marksOutlastOurLastFamiliarNode(mode: FakeCluster.Mode) throws {
-    let cluster = try siteWithMarkedCopy(mode)
+    let cluster = try siteWithMarkedClone(mode)
     cluster.stop(["b", "c"])
     cluster.elect("a", among: ["a", "d", "e"])
-    cluster.elect("y", among: copy)
+    cluster.elect("y", among: clone)
     cluster.run(for: .seconds(2))
     cluster.nodes["a"] = nil
     cluster.elect(nil, among: ["d", "e"], notifiesConsul: false)
-    cluster.elect("z", among: copy, notifiesConsul: false)
+    cluster.elect("z", among: clone, notifiesConsul: false)
     cluster.run(for: .seconds(5))
     cluster.elect("d", among: ["d", "e"])
     cluster.run()
@@ -192,8 +193,8 @@ private let spare = ["d", "e", "v", "w"]
       cluster.delay = { $0.host == "a" ? .milliseconds(1500) : .zero }
       cluster.run(for: .milliseconds(500))
     }
-    cluster.elect("x", among: silence == .closedClusterPort ? ["x"] : copy)
-    if silence == .redacted { for host in ours + copy { cluster.nodes[host]?.isRedacted = true } }
+    cluster.elect("x", among: silence == .closedClusterPort ? ["x"] : clone)
+    if silence == .redacted { for host in ours + clone { cluster.nodes[host]?.isRedacted = true } }
     cluster.run(for: .seconds(1))
     cluster.delay = { _ in .zero }
     cluster.run(for: .seconds(6))
@@ -242,12 +243,12 @@ private let spare = ["d", "e", "v", "w"]
     #expect(cluster.target == "b")
   }
 
-  @Test(arguments: modes) func aLargerCopyDoesNotOutvoteALeaderWithoutAVote(mode: FakeCluster.Mode)
+  @Test(arguments: modes) func aLargerCloneDoesNotOutvoteALeaderWithoutAVote(mode: FakeCluster.Mode)
     throws
   {
     let cluster = try site(mode)
     cluster.nodes["a"]?.override = Self.noVote
-    cluster.elect("x", among: copy + ["v", "w"])
+    cluster.elect("x", among: clone + ["v", "w"])
     cluster.run(for: .seconds(6))
     #expect(cluster.targets == ["a"] && cluster.gaps == 0)
   }
@@ -255,9 +256,9 @@ private let spare = ["d", "e", "v", "w"]
   // MARK: No state needs an operator
 
   @Test(arguments: [(FakeCluster.Mode.consul, true), (.consul, false), (.direct, true)])
-  func theCopyGetsTheClientsOnceOursIsGone(mode: FakeCluster.Mode, stops: Bool) throws {
-    let cluster = try siteWithMarkedCopy(mode)
-    if stops { for host in ours { cluster.nodes[host] = nil } } else { cluster.registered = copy }
+  func theCloneGetsTheClientsOnceOursIsGone(mode: FakeCluster.Mode, stops: Bool) throws {
+    let cluster = try siteWithMarkedClone(mode)
+    if stops { for host in ours { cluster.nodes[host] = nil } } else { cluster.registered = clone }
     cluster.run(for: .seconds(15))
     #expect(cluster.target == "x")
   }
@@ -267,7 +268,7 @@ private let spare = ["d", "e", "v", "w"]
   }
 
   @Test(arguments: modes, Meeting.allCases)
-  func oursGetsTheClientsWhenTheCopyStops(mode: FakeCluster.Mode, meeting: Meeting) throws {
+  func oursGetsTheClientsWhenTheCloneStops(mode: FakeCluster.Mode, meeting: Meeting) throws {
     var cluster = try site(mode)
     switch meeting {
     case .atTheStart: break
@@ -277,19 +278,19 @@ private let spare = ["d", "e", "v", "w"]
     case .afterConsulsLoss: cluster.registered = []
     }
     cluster.run(for: .seconds(1.5))
-    cluster.elect("x", among: copy)
+    cluster.elect("x", among: clone)
     if meeting == .atTheStart { cluster = try restart(cluster, mode) }
     cluster.run(for: .seconds(5))
     cluster.elect("a", among: ours)
     cluster.run(for: .seconds(5))
-    cluster.stop(copy)
+    cluster.stop(clone)
     cluster.run()
     #expect(cluster.target == "a")
   }
 
   @Test(arguments: modes) func aTieGivesNoTargetAndSaysWhy(mode: FakeCluster.Mode) throws {
     let before = try site(mode)
-    before.elect("x", among: copy)
+    before.elect("x", among: clone)
     let cluster = try restart(before, mode)
     cluster.run(for: .seconds(5))
     #expect(cluster.target == nil)
@@ -305,22 +306,22 @@ private let spare = ["d", "e", "v", "w"]
 
   @Test(arguments: modes, [true, false])
   func wipedNodesThatJoinUsCanLead(mode: FakeCluster.Mode, isSeenAsStandby: Bool) throws {
-    let cluster = try siteWithMarkedCopy(mode)
-    for host in copy { cluster.nodes[host] = FakeCluster.Node(status: 501) }
+    let cluster = try siteWithMarkedClone(mode)
+    for host in clone { cluster.nodes[host] = FakeCluster.Node(status: 501) }
     cluster.run()
     if isSeenAsStandby {
-      cluster.elect("a", among: ours + copy)
+      cluster.elect("a", among: ours + clone)
       cluster.run()
     }
-    cluster.elect("y", among: ours + copy)
+    cluster.elect("y", among: ours + clone)
     cluster.run()
     #expect(cluster.target == "y")
-    cluster.elect("x", among: ours + copy)
+    cluster.elect("x", among: ours + clone)
     cluster.run()
     #expect(cluster.target == "x")
   }
 
-  // MARK: Ordinary failovers are not taken for a copy
+  // MARK: Ordinary failovers are not taken for a clone
 
   enum Complication: CaseIterable {
     case none, joinedLater, restart, emptyList
