@@ -230,7 +230,7 @@ struct ClusterAffinityTests {
       #expect(cluster.target == "10.0.0.1")
     }
     let saved = String(decoding: cluster.fixture.machine.savedState.json, as: UTF8.self)
-    #expect(saved.contains(#""addresses":[]"#) && saved.contains(#""single":true"#))
+    #expect(saved.contains(#""single":true"#))
   }
 
   @Test(

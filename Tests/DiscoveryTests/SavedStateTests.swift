@@ -8,6 +8,7 @@ import Testing
 struct SavedStateTests {
   private static let cluster =
     #""cluster":{"addresses":["192.0.2.1:8200"],"beside":["stray"],"id":"ours","single":false},"#
+  private static let presentCluster = #""cluster":{"beside":["stray"],"id":"ours","single":false},"#
   private let now = ManualClock().now
 
   /// Version 1, with all keys of release 1.2.0.
@@ -23,7 +24,20 @@ struct SavedStateTests {
 
   @Test("A file of release 1.2.0 opens whole")
   func released() throws {
-    #expect(try SavedState(json: file(), options: "digest").json == file())
+    // No release has read `addresses` since 2.0.0.
+    let present = file(cluster: Self.presentCluster)
+    #expect(try SavedState(json: file(), options: "digest").json == present)
+    #expect(try SavedState(json: present, options: "digest").json == present)
+  }
+
+  @Test("Each beginning of a file is known as ours", arguments: ["", cluster, presentCluster])
+  func truncated(cluster: String) throws {
+    let bytes = file(cluster: cluster)
+    let path = Scratch.file("state.json")
+    for count in 0...bytes.count {
+      try Scratch.write(String(decoding: bytes.prefix(count), as: UTF8.self), to: path)
+      #expect(try SavedState.replaceableFile(at: path)?.count == count)
+    }
   }
 
   @Test("Another version, other options and half a file are refused")

@@ -83,8 +83,9 @@ extension SavedState {
   private static func isOurs(_ file: FileContents) -> Bool {
     // An editor adds white space, and a power failure can leave zeros.
     let text = file.text.utf8.filter { $0 > 0x20 }
-    // A truncated file, even an empty one, begins like a whole one.
-    let openings = [#"{"cluster":{"addresses":["#, #"{"disowned":["#]
+    // A truncated file, even an empty one, begins like a whole one. Up to 3.1.0, a cluster had
+    // `addresses`.
+    let openings = [#"{"cluster":{"beside":["#, #"{"cluster":{"addresses":["#, #"{"disowned":["#]
     if openings.contains(where: { zip(text, $0.utf8).allSatisfy(==) }) { return true }
     return [#""leaders":["#, #""options":""#, #""version":"#].allSatisfy { text.contains($0.utf8) }
   }
