@@ -392,6 +392,8 @@ def change_the_nodes_ca(site):
     (standby,) = [host for host in site.hosts if host is not active]
     site.clients.trust(renewed.ca)
     site.relayed_clients.trust(renewed.ca)
+    site.cluster.certificates.ca.write_text(old_root + new_root)
+    site.cluster.reload_authorities()
 
     for host, shell in site.shells.items():
         shell.run("cd")
