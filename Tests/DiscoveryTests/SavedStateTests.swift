@@ -24,7 +24,7 @@ struct SavedStateTests {
 
   @Test("A file of release 1.2.0 opens whole")
   func released() throws {
-    // No release has read `addresses` since 2.0.0.
+    // Only the unused `addresses` is left out.
     let present = file(cluster: Self.presentCluster)
     #expect(try SavedState(json: file(), options: "digest").json == present)
     #expect(try SavedState(json: present, options: "digest").json == present)

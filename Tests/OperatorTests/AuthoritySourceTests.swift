@@ -1,5 +1,6 @@
 import Configuration
 import Glibc
+import Handover
 import Sys
 import TestSupport
 import Testing
@@ -144,6 +145,37 @@ import Testing
     #expect(try ticks(with: first) && isEqual(nodes))
     try overwrite(nodes, with: root)
     #expect(try ticks(with: first) && has(nodes, kept, root) && isAtRest())
+  }
+
+  @Test func aKeptCertificateIsJudgedAgainAlthoughTheSourceIsUnchanged() throws {
+    let kept = try authority.issue(
+      "kept", extensions: "basicConstraints=CA:TRUE", until: Self.date(1))
+    try overwrite(nodes, with: kept.certificate, root)
+    #expect(try ticks(with: first))
+    try overwrite(nodes, with: root)
+    #expect(try ticks(with: first) && has(nodes, kept.certificate, root) && isAtRest())
+
+    let invocation = try host.serviceInvocation()
+    let source = try #require(Source.all(in: invocation.environment, host.layout).first)
+    var judge = SourceJudge(
+      settings: invocation.settings, records: try SourceRecords(on: host), host: host,
+      now: WallClock.now() + 2 * 86_400)
+    let verdict = judge.verdict(on: source, host.read([source])[0])
+    #expect(try verdict.acceptedContent == [Array(Scratch.read(root).utf8)])
+  }
+
+  @Test func aCertificateOfClientsThatAnEarlierReleaseHasKeptIsReported() throws {
+    let clients = Copied.clientAuthorities
+    let extended = try extendedRoot()
+    try overwrite(clients, with: extended)
+    #expect(try ticks(with: first) && has(clients, root, extended))
+    // 3.1.0 recorded such a source as dealt with.
+    let recorded = try SourceRecords(on: host)
+    var records = recorded
+    records.markLatest([Array(try Scratch.read(extended).utf8)], for: [copy(clients)])
+    try Transaction(on: host).run(records.changes(since: recorded, in: host.layout))
+    host.refusals = Refusals()
+    #expect(try ticks(with: first) && host.refusals.lines.count == 1)
   }
 
   @Test(arguments: [true, false])

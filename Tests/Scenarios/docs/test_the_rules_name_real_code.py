@@ -1,4 +1,4 @@
-"""The symbols and tests that docs/design-discovery.md names for its rules and its failover exist.
+"""The symbols and tests that the design pages name for their rules, and for a failover, exist.
 
 This reads the sources as text, and relies on `swift format` for their indentation.
 """
@@ -9,18 +9,18 @@ import pytest
 
 from harness import handbook
 
-PAGE = "design-discovery"
-RULES = handbook.table(PAGE, "What each rule prevents")
-FAILOVER = handbook.sections(PAGE)["A failover, step by step"]
+RULES = [row for page in ("design-discovery", "design-following")
+         for row in handbook.table(page, "What each rule prevents")]
+FAILOVER = handbook.sections("design-discovery")["A failover, step by step"]
 
 
-def read(directory: str) -> str:
-    files = (handbook.REPOSITORY / directory).rglob("*.swift")
+def read(*directories: str) -> str:
+    files = [file for each in directories for file in (handbook.REPOSITORY / each).rglob("*.swift")]
     return "\n".join(file.read_text() for file in files)
 
 
-SOURCES = read("Sources/Discovery")
-TESTS = read("Tests/DiscoveryTests")
+SOURCES = read("Sources/Discovery", "Sources/Operator", "Sources/TLS/X509")
+TESTS = read("Tests/DiscoveryTests", "Tests/OperatorTests")
 
 
 def body(code: str, name: str) -> str:
