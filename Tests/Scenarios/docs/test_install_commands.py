@@ -14,7 +14,8 @@ FILES = {
 
 
 def selected_releases(section, file):
-    pattern = re.search(r"vault-redirector\S+", handbook.commands("install", section)[0])[0]
+    place = ("deploy", "Install the package") if section == "Debian package" else ("install", section)
+    pattern = re.search(r"vault-redirector\S+", handbook.commands(*place)[0])[0]
     return [each for each in releases.IN_CHANGELOG if fnmatch.fnmatch(file.format(each), pattern)]
 
 

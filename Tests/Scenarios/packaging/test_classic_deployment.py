@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from harness import handbook, real, releases
-from harness.alarms import assert_no_alarm, refusals
+from harness.alarms import assert_no_alarm, failed_units, refusals
 from harness.background import repeating
 from harness.classic import (
     DEPLOYMENT,
@@ -139,7 +139,7 @@ def health_port_responds(host):
 
 def install_package(host):
     host.system.put(PACKAGE, f"/root/{os.path.basename(PACKAGE)}")
-    host.shell(f"yes | {handbook.blocks('install', 'Debian package')[0]}")
+    host.shell(f"yes | {handbook.blocks('deploy', 'Install the package')[0]}")
 
 
 def compare_versions(host, active):
@@ -362,12 +362,27 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
             assert_serves(host, served)
             assert succeeds(host, "vault-redirector-diagnose")
             assert_no_alarm(host.system)
-            assert stored_state(host) == before
+            assert not failed_units(host.system)
+            wait("the saved state", lambda host=host, before=before: stored_state(host) == before)
             wait_until_both_serve(elb, clients)
 
     def upgrade(host):
         host.system.put(PACKAGE, f"/root/{os.path.basename(PACKAGE)}")
         host.shell(f"apt install -y ./{os.path.basename(PACKAGE)}")
+
+    def update(host):
+        host.shell("vault-redirector-setup --update --hold 50")
+        assert "VAULT_REDIRECTOR_HOLD=50" in host.shell(f"cat {ENVIRONMENT_FILE}")
+
+    def go_back(host):
+        host.shell(roll_back)
+        # 3.1.0 takes a state file without the key `addresses` for damaged.
+        assert host.log_of(host.invocation()).count("event=state_file_ignored ") == 1
+
+    def set_up_without_force(host):
+        host.shell(README_SETUP)
+        assert "HOLD" not in host.shell(f"cat {ENVIRONMENT_FILE}")
+        assert "state_file_ignored" not in host.log_of(host.invocation())
 
     def keep_the_root_beside_its_extension(host):
         extended = issuer.extended_root()
@@ -382,15 +397,19 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
             wait_until_both_serve(elb, clients)
             on_each_host(upgrade, is_new=True)
             on_each_host(lambda host: host.shell(README_SETUP), is_new=True)
+            on_each_host(update, is_new=True)
             served = issuer.issue("renewed")
             for host in hosts:
                 rotate(host, RESTART, served)
                 wait_until_both_serve(elb, clients)
             keep_the_root_beside_its_extension(hosts[0])
-            on_each_host(lambda host: host.shell(roll_back), is_new=False)
+            on_each_host(go_back, is_new=False)
+            # Otherwise set-up would drop the kept root.
+            hosts[0].write("/root/ca.pem", hosts[0].shell(f"cat {LIVE}/ca.pem"))
+            on_each_host(set_up_without_force, is_new=False)
             on_each_host(upgrade, is_new=True)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
-    assert clients.failures == []
+    assert (clients.failures, clients.lost_writes()) == ([], set())
 
 
 def test_the_old_renewal_job_works_after_the_migration(old_site, issuer, tmp_path):

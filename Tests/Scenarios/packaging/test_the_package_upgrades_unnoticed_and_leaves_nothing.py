@@ -106,7 +106,7 @@ def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
     system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.9.0-1.deb")
     # The container has no network, so apt cannot fetch what the package only recommends.
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
-    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Debian package")))
+    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("deploy", "Install the package")))
     version = system.run("vault-redirector", "--version").split()[1]
     assert name.startswith(f"vault-redirector_{version}-")
     assert states(system) == 2 * ["disabled", "inactive"]

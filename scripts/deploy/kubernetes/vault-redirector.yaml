@@ -34,7 +34,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: vault-redirector}
       containers:
         - name: vault-redirector
-          image: registry.example.com/vault-redirector:3.1.0
+          image: registry.example.com/vault-redirector:3.2.0
           args:
             - --verbose
             - --port=8080
