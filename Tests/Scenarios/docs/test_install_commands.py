@@ -14,7 +14,8 @@ FILES = {
 
 
 def selected_releases(section, file):
-    place = ("deploy", "Install the package") if section == "Debian package" else ("install", section)
+    is_in_guide = section == "Debian package"
+    place = ("deploy", "Install the package") if is_in_guide else ("install", section)
     pattern = re.search(r"vault-redirector\S+", handbook.commands(*place)[0])[0]
     return [each for each in releases.IN_CHANGELOG if fnmatch.fnmatch(file.format(each), pattern)]
 

@@ -86,7 +86,8 @@ def test_check_of_the_nodes_ca(shell, vault, certificates, tmp_path, content, st
 def cas(certificates, tmp_path):
     """The PEM text of each CA. As from Vault's PKI, none has a final newline."""
     others = {name: Authority(tmp_path / name, name).certificate for name in ("new", "second")}
-    return {name: path.read_text().strip() for name, path in {"old": certificates.ca, **others}.items()}
+    paths = {"old": certificates.ca, **others}
+    return {name: path.read_text().strip() for name, path in paths.items()}
 
 
 @pytest.fixture

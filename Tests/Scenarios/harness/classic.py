@@ -46,7 +46,8 @@ README_ELB = re.search(
     handbook.sections("deploy")[ELB_SECTION].replace("\n", " ")).groupdict()
 
 RELAY_LISTENER, RELAY_PORT = re.search(
-    r"listener from (\d+) to (\d+)", handbook.sections("deploy")["Add the passthrough port"]).groups()
+    r"listener from (\d+) to (\d+)",
+    handbook.sections("deploy")["Add the passthrough port"]).groups()
 
 # There is a backend for each kind of check, so that the check can change without a reload. No
 # connection is retried. A host returns sooner than at an ELB, which only shortens the test.

@@ -687,7 +687,8 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
 
         def step(host, block):
             if edited[host] != "/root/":
-                block = re.sub("vault-redirector-setup .*", "systemctl reload vault-redirector", block)
+                block = re.sub(
+                    "vault-redirector-setup .*", "systemctl reload vault-redirector", block)
             output = host.shell(f"cd ca-change\n{block.replace('/root/redirector/', edited[host])}")
             # The timer may come after any step, and must neither undo nor refuse it.
             trusted = host.shell("cat /etc/vault-redirector/ca.pem")
