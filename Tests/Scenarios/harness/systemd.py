@@ -178,8 +178,10 @@ class FreshSystem(Systemd):
 def fill_apt_cache(directory: str, packages: str):
     """Downloads these into a system before it boots: a `FreshSystem` has no network."""
     download = f"apt-get install --yes --download-only {packages}"
+    # Parallel tests share the system, and apt does not wait for its own locks.
     subprocess.run(
-        ["chroot", directory, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
+        ["flock", directory,
+         "chroot", directory, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
         env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
 
 

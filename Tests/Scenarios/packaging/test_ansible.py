@@ -13,9 +13,8 @@ from harness import handbook, releases
 from harness.alarms import assert_no_alarm, failed_units
 from harness.authority import Authority
 from harness.certs import Certificates
-from harness.environment import FOR_DOWNLOADS
 from harness.polling import wait_until
-from harness.systemd import FreshSystem, obstacle
+from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.vault import StandInVault
 
 pytestmark = pytest.mark.packaging
@@ -30,11 +29,8 @@ exec nsenter --target {pid} --all env -i HOME=/root PATH=/usr/sbin:/usr/bin sh -
 
 def test_playbook_changes_nothing_the_second_time(tmp_path):
     assert obstacle() is None
-    download = "apt-get install -y --download-only --no-install-recommends python3-apt curl"
-    download += " && apt-get install -y --download-only --reinstall ssl-cert"
-    subprocess.run(
-        ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
+    fill_apt_cache(SYSTEM, "--no-install-recommends python3-apt curl")
+    fill_apt_cache(SYSTEM, "--reinstall ssl-cert")
     certificates = Certificates.make(tmp_path / "files", "vault-nodes.example.com")
     shutil.copy(PACKAGE, tmp_path / "files/vault-redirector.deb")
     (playbook,) = handbook.blocks("setup", "Ansible", "yaml")

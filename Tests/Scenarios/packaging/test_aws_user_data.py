@@ -24,10 +24,9 @@ from harness.alarms import assert_no_alarm
 from harness.authority import Authority
 from harness.aws import CREDENTIALS, NODE, REGION, S3, SECRETS_MANAGER, Moto, Tofu, aws_tools
 from harness.consul import StandInConsul, entry
-from harness.environment import FOR_DOWNLOADS
 from harness.http import Connection
 from harness.polling import wait_until
-from harness.systemd import FreshSystem, obstacle
+from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.terminal import Terminal
 from harness.vault import StandInVault
 
@@ -61,12 +60,7 @@ class Instance:
 
     def __init__(self, stack: contextlib.ExitStack, directory: pathlib.Path):
         assert obstacle() is None
-        download = (
-            "apt-get install -y --download-only --no-install-recommends"
-            " awscli ca-certificates curl rpm")
-        subprocess.run(
-            ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-            env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
+        fill_apt_cache(SYSTEM, "--no-install-recommends awscli ca-certificates curl rpm")
         self.directory = directory
         self.system = stack.enter_context(FreshSystem(SYSTEM))
         self.type = Terminal(self.system).type

@@ -16,9 +16,8 @@ from harness import handbook
 from harness.alarms import run_tick, timer_state
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
-from harness.environment import FOR_DOWNLOADS
 from harness.polling import wait_until
-from harness.systemd import FreshSystem, obstacle
+from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.tls import fetch
 from test_a_real_systemd_runs_the_unit import UnitClients
 
@@ -390,10 +389,7 @@ def repacked(tmp_path_factory) -> pathlib.Path:
 @pytest.fixture(scope="module")
 def rpm_in_apt_s_cache():
     """The container has no network."""
-    download = "apt-get install -y --download-only --no-install-recommends rpm"
-    subprocess.run(
-        ["chroot", SYSTEM, "sh", "-c", f"{download} || {{ apt-get update && {download}; }}"],
-        env=FOR_DOWNLOADS, check=True, stdout=subprocess.DEVNULL)
+    fill_apt_cache(SYSTEM, "--no-install-recommends rpm")
 
 
 def test_the_rpm_is_installed_upgraded_and_erased(
