@@ -40,7 +40,9 @@ json.dump(getattr(boto3.client(service), action)(**arguments), sys.stdout, defau
 
 @pytest.fixture(scope="module")
 def aws_tools():
-    subprocess.run([REPOSITORY / "scripts/lib/aws.sh"], env=FOR_DOWNLOADS, check=True)
+    # Two files need these tools, and may run at the same time.
+    script = REPOSITORY / "scripts/lib/aws.sh"
+    subprocess.run(["flock", script, script], env=FOR_DOWNLOADS, check=True)
 
 
 class Moto:

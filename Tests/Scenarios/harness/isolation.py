@@ -15,8 +15,13 @@ from .network import private_network
 
 @pytest.fixture(scope="session", autouse=True)
 def network_of_the_worker(pytestconfig: pytest.Config) -> Iterator[None]:
-    """Without the right to create a namespace, the workers share the machine's network."""
+    """Without the right to create a namespace, the workers share the machine's network.
+
+    So do those of the tier packaging, whose tests download, and make networks of their own.
+    """
+    is_worker = hasattr(pytestconfig, "workerinput")
+    is_packaging = pytestconfig.getoption("markexpr") == "packaging"
     with contextlib.ExitStack() as stack:
-        if hasattr(pytestconfig, "workerinput") and rights.NETWORK_NAMESPACE.is_available:
+        if is_worker and not is_packaging and rights.NETWORK_NAMESPACE.is_available:
             stack.enter_context(private_network())
         yield
