@@ -128,23 +128,27 @@ def test_a_harmless_slip_adds_the_new_cas(ca_steps, cas, shell, vault, tmp_path,
 
 
 @pytest.mark.parametrize("damage", [
-    "truncated", "a lost line", "a truncated second CA", "empty", "DER", "a wrong character",
-    "a leaf"])
+    "truncated", "a lost line", "a truncated second CA", "empty", "a wrong character", "a leaf"])
 def test_a_damaged_new_ca_changes_nothing_and_can_be_corrected(ca_steps, cas, tmp_path, damage):
     lines = cas["new"].splitlines(keepends=True)
     der = ssl.PEM_cert_to_DER_cert(cas["new"])
     (tmp_path / "new-ca.pem").write_text({
-        "DER": der.decode("latin-1"),
         "a wrong character": ssl.DER_cert_to_PEM_cert(der[:-1] + bytes([der[-1] ^ 1])),
         "a leaf": Authority(tmp_path / "issuer").issue().certificate.read_text(),
         "truncated": "".join(lines[:-3]), "a lost line": "".join(lines[:2] + lines[3:]),
-        "a truncated second CA": cas["new"] + "\n" + "".join(lines[:-3]), "empty": ""}[damage],
-        encoding="latin-1")
+        "a truncated second CA": cas["new"] + "\n" + "".join(lines[:-3]), "empty": ""}[damage])
     code, trusted = ca_steps(1)
     assert code != 0 and trusted == {"old"}
 
     (tmp_path / "new-ca.pem").write_text(cas["new"])
     assert ca_steps(1) == (0, {"old", "new"})
+
+
+def test_a_ca_in_der_is_refused_or_added_as_pem(ca_steps, cas, tmp_path):
+    """OpenSSL 3.5 reads such a file, and 3.0 does not."""
+    (tmp_path / "new-ca.pem").write_bytes(ssl.PEM_cert_to_DER_cert(cas["new"]))
+    code, trusted = ca_steps(1)
+    assert trusted == ({"old", "new"} if code == 0 else {"old"})
 
 
 @pytest.mark.parametrize("step", [1, 3])
