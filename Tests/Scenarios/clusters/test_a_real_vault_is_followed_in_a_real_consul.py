@@ -107,5 +107,5 @@ def test_without_a_token_consul_hides_vault(watch, cluster, agent):
     wait_until("Vault to register", lambda: agent.instances("vault"))
     watching = watch(address=agent.address)
     assert "CONSUL_HTTP_TOKEN" in wait_until(
-        "a reason", lambda: watching.health()[1]["discovery"]["last_error"])
+        "a reason", lambda: watching.status()["discovery"]["last_error"])
     assert watching.origin() is None

@@ -58,8 +58,8 @@ def test_a_clone_in_the_same_service_gets_no_write(
 ):
     run = redirector(
         "--bind", "127.0.0.1", "-c", certificates.chain, "-k", certificates.key, "-S",
-        "--verify-target", "--vault-cacert", certificates.ca, agent.address,
-        environment={"CONSUL_HTTP_TOKEN": agent.master})
+        "--verify-target", "--vault-cacert", certificates.ca, "--admin", "127.0.0.1:0",
+        agent.address, environment={"CONSUL_HTTP_TOKEN": agent.master}, listeners=2)
     watching = Watching(run, None, tls=certificates.client_context())
     wait_for_target(watching, origin(source.wait_for_active()))
     # The snapshot has the writer's store and token, so the clone would accept its writes.

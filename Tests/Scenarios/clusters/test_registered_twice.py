@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from harness.certs import Certificates
-from harness.discovery import discovery, wait_for_target
+from harness.discovery import wait_for_target
 from harness.hosts import Hosts
 from harness.metrics import scrape
 from harness.polling import wait_until
@@ -84,4 +84,4 @@ def test_three_nodes_count_as_three(hosts, site, watch, binary):
     agents[first].leave()
     wait_for(second, standbys=1)
     for run in runs:
-        assert {node["name"] for node in discovery(run)["nodes"]} == set(NAMES) - {first.name}
+        assert {node["name"] for node in run.status()["nodes"]} == set(NAMES) - {first.name}

@@ -7,7 +7,7 @@ import urllib.parse
 import pytest
 
 from harness import real
-from harness.discovery import discovery, wait_for_target
+from harness.discovery import reasons, wait_for_target
 from harness.http import Connection
 from harness.openbao import Cluster
 from harness.polling import wait_until
@@ -59,7 +59,7 @@ def test_writes_are_held_until_storage_returns(probing, cluster, database):
     wait_until("the leader to notice", lambda: cluster.health(leader) == 500)
     print(f"Health was 500 after {time.monotonic() - stopped:.1f} s.")
     for run in runs.values():
-        wait_until("a probe to see it", lambda run=run: "status 500" in str(discovery(run)))
+        wait_until("a probe to see it", lambda run=run: "status 500" in reasons(run))
 
     writes = {mode: [] for mode in runs}
     with concurrent.futures.ThreadPoolExecutor(WRITES * len(runs)) as pool:
@@ -67,7 +67,7 @@ def test_writes_are_held_until_storage_returns(probing, cluster, database):
             for mode, run in runs.items():
                 writes[mode].append(pool.submit(write, run, cluster))
             time.sleep(0.5)  # The clients' pace.
-        reports = [str(discovery(run)) for run in runs.values()]
+        reports = [reasons(run) for run in runs.values()]
         database.start()
         started = time.monotonic()
         leader = cluster.wait_for_active()

@@ -56,7 +56,7 @@ def test_the_last_node_stays(watch, consul, name):
     status, document = watching.health()
     assert status == 200
     assert document["discovery"]["state"] == "silent"
-    assert words.lower() in document["discovery"]["last_error"].lower()
+    assert words.lower() in watching.status()["discovery"]["last_error"].lower()
     assert watching.metrics()("discovery_stale") == 1
 
     consul.set([entry("vault-b")])

@@ -37,7 +37,7 @@ def test_health_says_so_and_clients_are_still_redirected(watch, consul, hold):
     wait_until("503", lambda: watching.health()[0] == 503)
     document = watching.health()[1]
     assert document["stale"] is True
-    assert "discovery hangs" in document["discovery"]["last_error"]
+    assert "discovery hangs" in watching.status()["discovery"]["last_error"]
     assert watching.metrics()("discovery_stale") == 1
     assert watching.node() == "vault-a"
     wait_until("/livez to say so", lambda: ask(watching.run, "/livez").status == 503)

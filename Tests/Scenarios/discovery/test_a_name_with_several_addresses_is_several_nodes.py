@@ -95,7 +95,7 @@ def test_whoever_is_active_is_the_target_by_its_address(start, hosts, nodes):
     b.status = 200
     run = start()
     goes_to(run, b.origin)
-    assert {node["address"] for node in run.health()[1]["discovery"]["nodes"]} == {
+    assert {node["address"] for node in run.status()["nodes"]} == {
         each.origin.removeprefix("https://") for each in nodes}
     b.status, c.status = 429, 200
     goes_to(run, c.origin)
@@ -189,7 +189,7 @@ def test_an_address_of_each_family_is_one_node(start, hosts, nodes):
     hosts.say("::1", A)
     run = start()
     goes_to(run, f"https://{NAME}:{a.port}")
-    assert [node["state"] for node in run.health()[1]["discovery"]["nodes"]] == ["active"]
+    assert [node["state"] for node in run.status()["nodes"]] == ["active"]
 
 
 def test_an_address_without_a_route_does_not_keep_a_dead_node(start, hosts, nodes, named):
@@ -220,7 +220,7 @@ def test_a_template_sends_to_what_the_address_is_called(start, hosts, nodes):
 def test_and_says_which_node_has_no_name(start, hosts, nodes):
     run = start("--target-template", "https://{node}.example.com", address="https://127.0.1.4")
     nodes[2].status = 200
-    reasons = lambda: [node.get("reason") for node in run.health()[1]["discovery"]["nodes"]]
+    reasons = lambda: [node["reason"] for node in run.status()["nodes"]]
     wait_until("the reason", lambda: reasons() == [
         "its address has no name in reverse DNS, which {node} in --target-template needs"])
     assert run.origin() is None
@@ -232,10 +232,10 @@ def test_a_name_that_cannot_be_looked_up_is_looked_up_again(start, hosts, nodes)
     run = start()
     run.run.wait_for_event("dns_failed")
     assert run.origin() is None
-    # The line comes a moment before health says so.
-    states = lambda: [node["state"] for node in run.health()[1]["discovery"]["nodes"]]
-    wait_until("health", lambda: states() == ["unreachable"])
-    assert NAME in run.health()[1]["discovery"]["last_error"]
+    # The line comes a moment before /status says so.
+    states = lambda: [node["state"] for node in run.status()["nodes"]]
+    wait_until("/status", lambda: states() == ["unreachable"])
+    assert NAME in run.status()["discovery"]["last_error"]
     hosts.say(A, B)
     goes_to(run, b.origin)
     run.run.wait_for_event("dns_recovered")

@@ -41,7 +41,7 @@ def test_a_name_that_is_ours_by_its_address(watch, consul, hosts):
     hosts.say("127.0.0.1")
     watching.run.signal(signal.SIGHUP)
     watching.follow(None)
-    reason = watching.health()[1]["discovery"]["nodes"][0]["reason"]
+    reason = watching.status()["nodes"][0]["reason"]
     assert reason == f"{NAME}:{watching.run.port} is this redirector's own listener"
     hosts.say("127.0.1.9")
     watching.run.signal(signal.SIGHUP)

@@ -3,7 +3,6 @@
 import pytest
 
 from harness.consul import entry
-from harness.discovery import discovery
 from harness.http import Connection
 from harness.metrics import scrape
 from harness.polling import wait_until
@@ -19,7 +18,7 @@ def test_admin_endpoints_at_the_limit(watch, consul, certificates, domain):
         for number in range(1000)])
     run = watch("--verify-target", "--vault-cacert", certificates.ca,
                 "--allow-target", "vault.example.com")
-    wait_until("the list", lambda: discovery(run)["nodes"])
+    wait_until("the list", lambda: run.status()["nodes"])
     assert scrape(run.run)("vault_nodes", state="standby") == 1000
     for path, status in {
             "/": 200, "/status": 200, "/livez": 200, "/readyz": 503,

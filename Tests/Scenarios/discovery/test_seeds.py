@@ -7,7 +7,7 @@ import pytest
 
 from harness.certs import Certificates
 from harness.discovery import (
-    assert_target_stays, discovery, logged, wait_for_reason, wait_for_target, was_target)
+    assert_target_stays, logged, wait_for_reason, wait_for_target, was_target)
 from harness.metrics import wait_for_count
 from harness.polling import wait_until
 from harness.ports import Port
@@ -42,7 +42,7 @@ def test_a_standby_leads_to_each_new_leader(seeded, fake_node):
     elect(a, seed, b)
     run = seeded(seed)
     wait_for_target(run, a.origin)
-    assert discovery(run)["source"] == "seed"
+    assert run.health()[1]["discovery"]["source"] == "seed"
     assert b.requests == 0
     elect(b, seed, a)
     wait_for_target(run, b.origin)
@@ -167,7 +167,7 @@ def test_a_node_under_two_names_counts_once(seeded, fake_node):
     wait_for_target(run, a.leader)
     a.status = b.status = 503
     wait_until("two sealed nodes", lambda: [
-        node["state"] for node in discovery(run)["nodes"]] == 2 * ["sealed"])
+        node["state"] for node in run.status()["nodes"]] == 2 * ["sealed"])
     assert "2 nodes are sealed" in Page(run.run).text
     wait_for_count(run.run, "vault_nodes", 2, state="sealed")
 

@@ -138,7 +138,7 @@ def test_a_new_active_node_that_is_not_allowed_keeps_no_dead_one(watch, consul):
     watching.follow("vault-a")
     consul.set([entry("evil", modify_index=20), entry("vault-a", tags=STANDBY)])
     watching.follow(None)
-    node = watching.health()[1]["discovery"]["nodes"][0]
+    node = watching.status()["nodes"][0]
     assert node["reason"] == "evil:8200 is outside --allow-target"
 
 
@@ -161,11 +161,11 @@ def test_a_node_that_is_not_trusted_is_told_of(watch, consul, a, tmp_path):
     watching = watch("-I", "--verify-target", "--vault-cacert", other.ca)
     line = watching.run.wait_for_event("node_unusable")
     assert "node=vault-a" in line and "untrusted" in line
-    # The line comes a moment before health says so.
-    wait_until("health", lambda: watching.health()[1]["discovery"]["last_error"])
-    discovery = watching.health()[1]["discovery"]
-    assert discovery["last_error"].startswith("no node can be used: untrusted")
-    assert discovery["nodes"][0]["reason"].startswith("untrusted")
+    # The line comes a moment before /status says so.
+    wait_until("/status", lambda: watching.status()["discovery"]["last_error"])
+    shown = watching.status()
+    assert shown["discovery"]["last_error"].startswith("no node can be used: untrusted")
+    assert shown["nodes"][0]["reason"].startswith("untrusted")
     assert watching.metrics()("discovery_refusals_total", reason="tls") == 1
 
 
@@ -207,7 +207,7 @@ def test_a_required_tag_keeps_another_clusters_nodes_out(watch, consul):
     watching = watch("--require-tag", "primary")
     watching.follow("vault-a")
     assert "it has no tag primary" in [
-        node.get("reason") for node in watching.health()[1]["discovery"]["nodes"]]
+        node["reason"] for node in watching.status()["nodes"]]
 
 
 def test_by_default_a_request_waits_for_the_node(redirector, certificates, b):

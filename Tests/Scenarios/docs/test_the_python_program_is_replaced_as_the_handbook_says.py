@@ -221,7 +221,7 @@ def test_paths(start, consul, when):
     if when == "Consul fails":
         consul.status(500)
         runs[OLD].follow(None)
-        wait_until("the error", lambda: runs[NEW].health()["discovery"]["last_error"])
+        wait_until("the error", lambda: runs[NEW].health()["discovery"]["state"] == "silent")
     elif when == "none is active any more":
         consul.set([entry("vault-a", "192.0.2.1", tags=("standby",)), STANDBY])
         for run in runs.values():

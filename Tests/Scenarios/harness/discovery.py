@@ -26,32 +26,28 @@ def assert_target_stays(run: Watching, origin: str | None, *probed: StandInVault
     wait_until(f"{count} more probes", is_done)
 
 
-def discovery(run: Watching) -> dict:
-    """The `discovery` object of the health endpoint."""
-    return run.health()[1]["discovery"]
-
-
 def wait_for_node(run: Watching, origin: str, state: str | None = None, reason: str = "") -> dict:
-    """Waits until health lists the node in this state, with a reason that contains `reason`."""
+    """Waits until /status lists the node in this state, with a reason that contains `reason`."""
     address = origin.partition("://")[2]
 
     def find() -> dict | None:
         return next((
-            node for node in discovery(run)["nodes"]
+            node for node in run.status()["nodes"]
             if node["address"] == address and state in (None, node["state"])
-            and reason in (node.get("reason") or "")), None)
+            and reason in (node["reason"] or "")), None)
 
     return wait_until(f"{address} with state {state} and reason {reason!r}", find)
 
 
+def reasons(run: Watching) -> str:
+    """The last discovery error and each node's reason from /status, as one text."""
+    shown = run.status()
+    return str([shown["discovery"]["last_error"], *(node["reason"] for node in shown["nodes"])])
+
+
 def wait_for_reason(run: Watching, text: str):
-    """Waits until both the log and health give a reason that contains `text`."""
-
-    def reasons() -> str:
-        found = discovery(run)
-        return str([found["last_error"], *(node.get("reason") for node in found["nodes"])])
-
-    wait_until(f"{text!r} in health", lambda: text in reasons())
+    """Waits until both the log and /status give a reason that contains `text`."""
+    wait_until(f"{text!r} in /status", lambda: text in reasons(run))
     run.run.wait_for_line(lambda line: event_of(line) in REASON_EVENTS and text in line)
 
 

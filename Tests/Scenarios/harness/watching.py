@@ -7,6 +7,7 @@ from .http import Connection, Response
 from .metrics import Metrics, scrape
 from .polling import wait_until
 from .redirector import Redirector
+from .status import status
 
 
 class Watching:
@@ -47,6 +48,9 @@ class Watching:
     def health(self) -> tuple[int, dict]:
         response = self.get("/vault-redirector-health")
         return response.status, json.loads(response.body)
+
+    def status(self) -> dict:
+        return status(self.run)
 
     def metrics(self) -> Metrics:
         return scrape(self.run)

@@ -10,6 +10,7 @@ import pytest
 
 from harness.consul import StandInConsul, entry
 from harness.polling import wait_until
+from harness.status import status as admin_status
 
 PATH = "/vault-redirector-health"
 TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
@@ -35,7 +36,8 @@ def health(connection, query=""):
 
 
 def test_it_follows_consul(redirector, dial, consul):
-    run = redirector("--bind", "127.0.0.1", "-S", consul.address)
+    run = redirector(
+        "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "-S", consul.address, listeners=2)
     with dial(run) as connection:
         asked = lambda: json.loads(connection.request("GET", PATH).body)["last_consul_poll"]
         wait_until("an answer of Consul", asked)
@@ -54,7 +56,7 @@ def test_it_follows_consul(redirector, dial, consul):
         assert document["discovery"]["age_seconds"] >= 0
 
         consul.status(500, "No cluster leader")
-        failed = lambda: health(connection)[1]["discovery"]["last_error"]
+        failed = lambda: admin_status(run)["discovery"]["last_error"]
         assert "500" in wait_until("the error", failed)
         assert health(connection)[0] == 200  # The known node is kept.
 
@@ -89,7 +91,8 @@ def test_what_only_looks_like_it_is_redirected(serving, dial, vault):
 
 def test_no_error_is_left_once_a_node_is_active(redirector, dial, consul):
     consul.set([entry("vault-a"), entry("vault-b", "127.0.0.2", checks=(("disk", "critical"),))])
-    run = redirector("--bind", "127.0.0.1", "-S", consul.address)
+    run = redirector(
+        "--bind", "127.0.0.1", "--admin", "127.0.0.1:0", "-S", consul.address, listeners=2)
     with dial(run) as connection:
         wait_until("health", lambda: health(connection)[0] == 200)
-        assert health(connection)[1]["discovery"]["last_error"] is None
+        assert admin_status(run)["discovery"]["last_error"] is None
