@@ -1,7 +1,7 @@
 import Sys
 
 /// Writes a JSON object member by member (RFC 8259). Unlike `JSONEncoder`, it keeps the order of the
-/// keys, writes nil as null, and shows its size while it writes.
+/// keys, and writes nil as null.
 package struct JSONText {
   package private(set) var bytes: [UInt8] = []
   private var isFirst = true
@@ -14,23 +14,12 @@ package struct JSONText {
   }
 
   /// Writes an array with one object for each item.
-  ///
-  /// - Parameter bytesMax: the array ends before the first item that makes `bytes` longer.
-  /// - Returns: how many items were left out.
-  @discardableResult
   package mutating func list<Item>(
-    _ key: String, _ items: [Item], bytesMax: Int = .max, _ members: (inout JSONText, Item) -> Void
-  ) -> Int {
-    var leftOut = items.count
+    _ key: String, _ items: [Item], _ members: (inout JSONText, Item) -> Void
+  ) {
     nest(key, between: "[", "]") { json in
-      for item in items {
-        let start = json.bytes.count
-        json.object(nil) { members(&$0, item) }
-        if json.bytes.count > bytesMax { return json.bytes.removeSubrange(start...) }
-        leftOut -= 1
-      }
+      for item in items { json.object(nil) { members(&$0, item) } }
     }
-    return leftOut
   }
 
   package mutating func member(_ key: String, _ value: String?) {

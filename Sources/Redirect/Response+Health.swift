@@ -3,7 +3,8 @@ import Sys
 
 extension Response {
   /// The response to `GET /vault-redirector-health`: a JSON object with the keys of vault-redirector
-  /// 0.2.0, and how old the information is.
+  /// 0.2.0, and how old the information is. Every client can read it, so the other nodes and the
+  /// errors are only in the admin port's status.
   ///
   /// The status is 200 if the active node is known, or was lost for less than
   /// `RedirectSettings.healthGrace`, and this state was confirmed within `healthStale`. Otherwise,
@@ -21,7 +22,7 @@ extension Response {
       json.member("application", "vault-redirector")
       json.member("version", settings.version)
       json.member("source", settings.sourceURL)
-      json.member("consul_host_port", settings.consulHostPort.map { clipped($0) })
+      json.member("consul_host_port", settings.consulHostPort?.clipped(to: addressBytesMax))
       json.member("active_vault", snapshot.node?.target.authority)
       json.member(
         "last_consul_poll",
@@ -34,8 +35,6 @@ extension Response {
         json.member("source", status.source.rawValue)
         json.member("state", status.state.rawValue)
         json.member("age_seconds", age)
-        json.member("last_error", status.lastError.map { clipped($0) })
-        Self.append(status.nodes, to: &json)
       }
     }
     return Response(
@@ -43,20 +42,6 @@ extension Response {
       fields: readiness.isReady ? "" : "Retry-After: 1\r\n", body: json.bytes)
   }
 
-  /// The most bytes of the body, so that it fits into `responseBytesMax` with its head.
-  private static let healthBytesMax = 7 * 1024
-
-  private static func append(_ nodes: [NodeReport], to json: inout JSONText) {
-    // Reserve space for two closing braces, a bracket, and `nodes_left_out`.
-    let leftOut = json.list("nodes", nodes, bytesMax: healthBytesMax - 64) { json, node in
-      json.member("name", clipped(node.name))
-      json.member("address", clipped(node.address))
-      json.member("state", node.state.rawValue)
-      if let reason = node.reason { json.member("reason", clipped(reason)) }
-    }
-    if leftOut > 0 { json.member("nodes_left_out", leftOut) }
-  }
+  /// So that the body fits into `responseBytesMax`, even with an escaped list of agents.
+  private static let addressBytesMax = 256
 }
-
-/// Truncates external text, so that six such values fit into one document, even escaped.
-private func clipped(_ text: String) -> String { text.clipped(to: DiscoveryStatus.errorBytesMax) }

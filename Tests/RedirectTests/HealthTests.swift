@@ -24,8 +24,7 @@ struct HealthTests {
         "source":"https://example.com/source","consul_host_port":"127.0.0.1:8500",\
         "active_vault":"vault-a:8200","last_consul_poll":"2026-11-21T22:49:37Z",\
         "since":"2026-11-21T22:49:37Z","discovery":{"source":"consul","state":"current",\
-        "age_seconds":7,"last_error":null,"nodes":[{"name":"vault-a","address":"vault-a:8200",\
-        "state":"active"}]}}
+        "age_seconds":7}}
         """)
     #expect(response.text.contains("\r\nContent-Length: \(body.utf8.count)\r\n"))
   }
@@ -92,21 +91,17 @@ struct HealthTests {
     #expect(fixture.send(request).outcome == .responded(status: 503))
   }
 
-  @Test("Hostile names are escaped, and nodes that do not fit into the response are left out")
-  func hostile() {
+  @Test("Health names neither the other nodes nor an error, since every client can read it")
+  func noTopology() {
     let fixture = Fixture()
-    let hostile = String(repeating: "\u{1}\"\\", count: 400)
-    var status = DiscoveryStatus(source: .consul, state: .silent, lastError: hostile)
-    status.nodes = (0..<200).map { _ in
-      NodeReport(name: hostile, address: "a:1", state: .standby)
-    }
+    var status = DiscoveryStatus(source: .consul, state: .silent, lastError: "hidden error")
+    status.nodes = [
+      NodeReport(name: "hidden", address: "hidden:1", state: .sealed, reason: "hidden reason")
+    ]
     fixture.cell.report(status)
-    let response = fixture.send(.init(target: path))
-    #expect(response.outcome == .responded(status: 503))
-    #expect(response.text.utf8.count < fixture.responder.responseBytesMax)
-    #expect(response.text.contains(#"\u0001\"\\"#))
-    #expect(response.text.contains(#""nodes_left_out":"#))
-    #expect(!response.text.dropFirst(400).utf8.contains(1))
+    let text = fixture.send(.init(target: path)).text
+    #expect(text.contains(#""discovery":{"source":"consul","state":"silent","age_seconds":null}"#))
+    #expect(!text.contains("hidden"))
   }
 
   @Test(
@@ -150,18 +145,5 @@ struct HealthTests {
     #expect(fixture.send(.init(target: path)).outcome == .responded(status: 503))
     fixture.cell.publish(nil)
     #expect(fixture.send(.init(target: path)).outcome == .responded(status: 200))
-  }
-
-  @Test("Health has the rejection reason of each node")
-  func reasons() throws {
-    let fixture = Fixture()
-    var status = DiscoveryStatus(source: .consul, state: .current)
-    status.nodes = [
-      NodeReport(name: "a", address: "a:1", state: .unreachable, reason: "it \"hangs\"")
-    ]
-    fixture.cell.report(status)
-    #expect(
-      fixture.send(.init(target: path)).text.contains(
-        #""state":"unreachable","reason":"it \"hangs\""}]"#))
   }
 }
