@@ -144,6 +144,22 @@ import Testing
     if mode == 0o644 { #expect(expected.description.contains("(mode 0644)")) }
   }
 
+  @Test(arguments: [0o640, 0o644])
+  func `accepts the pair's own key in the chain's file, if it is private`(mode: Int) throws {
+    let chain = try Scratch.join(fixtures.ecdsaChain, fixtures.ecdsaKey)
+    let key = try Scratch.join(fixtures.ecdsaChain, fixtures.ecdsaKey)
+    #expect(unsafe chmod(chain, mode_t(mode)) == 0 && chmod(key, 0o600) == 0)
+    let open = TLSWarning.worldAccessibleSecret(
+      path: chain, mode: UInt32(mode), advice: restrictionAdvice(for: chain))
+    #expect(try warnings(chain, key) == (mode == 0o644 ? [open] : []))
+  }
+
+  @Test func `finds another key in the chain's file`() throws {
+    let chain = try Scratch.join(fixtures.ecdsaChain, fixtures.rsaKey)
+    let found = try warnings(chain, fixtures.ecdsaKey).map(\.description)
+    #expect(found.count == 1 && found[0].hasSuffix("skipped a private key"))
+  }
+
   @Test func `finds ciphers that Mozilla has dropped`() throws {
     var policy = TLSPolicy.intermediate
     // Without DHE, which the OpenSSL of some machines never offers.

@@ -16,7 +16,8 @@ final class TLSCredentials: Sendable {
   private let previousChain: CertificateChain?
   let roots: KnownRoots
   private let key: PrivateKey
-  private let keyMode: UInt32
+  /// The mode of each file that has the key, by its path.
+  private let keyModes: [String: UInt32]
   let skipped: [TLSWarning]
 
   /// Reads a chain, in any order, and a key. Both may be in one file.
@@ -52,8 +53,8 @@ final class TLSCredentials: Sendable {
     let isUnchanged = old?.chain.isSame(as: chain) ?? false
     previousChain = isUnchanged ? old?.previousChain : old?.chain
     facts = chain.leaf.facts
-    keyMode = keyFile.mode
     if isOneFile {
+      keyModes = [keyPath: keyFile.mode]
       skipped = file.skipped(reading: [.certificate, .privateKey])
       return
     }
@@ -63,7 +64,12 @@ final class TLSCredentials: Sendable {
     }
     let keyFileKinds: [PEMFile.Kind] =
       repeats == true ? [.privateKey, .certificate] : [.privateKey]
-    skipped = file.skipped(reading: [.certificate]) + keyFile.skipped(reading: keyFileKinds)
+    // HAProxy's file has both the chain and the key, and set-up makes both copies from that file.
+    let repeatsKey = (try? file.privateKey(for: chain.leaf)).map(key.isSame) ?? false
+    let chainFileKinds: [PEMFile.Kind] = repeatsKey ? [.certificate, .privateKey] : [.certificate]
+    skipped = file.skipped(reading: chainFileKinds) + keyFile.skipped(reading: keyFileKinds)
+    keyModes =
+      repeatsKey ? [certificatePath: file.mode, keyPath: keyFile.mode] : [keyPath: keyFile.mode]
   }
 
   /// The certificates that a server's clients need at `now`, in Unix time.
@@ -87,9 +93,8 @@ final class TLSCredentials: Sendable {
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {
-    var warnings = skipped + verdict(at: now).warnings
-    if let warning = TLSWarning.worldAccess(to: keyPath, mode: keyMode) { warnings.append(warning) }
-    return warnings
+    let openKeys = keyModes.sorted(by: <).compactMap(TLSWarning.worldAccess)
+    return skipped + verdict(at: now).warnings + openKeys
   }
 
   /// Sets the certificate, chain and key that `context` uses for this type of key.

@@ -13,6 +13,13 @@ final class PrivateKey: @unchecked Sendable {
     unsafe self.pointer = pointer
   }
 
+  func isSame(as other: PrivateKey) -> Bool {
+    // Keys of different types leave an error behind.
+    defer { ERR_clear_error() }
+    // OpenSSL only reads both keys, which their objects keep alive.
+    return unsafe EVP_PKEY_eq(pointer, other.pointer) == 1
+  }
+
   deinit {
     unsafe EVP_PKEY_free(pointer)
   }
