@@ -81,7 +81,9 @@ private func groupGrant(
 
   let isRootsGroup = isGroupVisible && status.st_gid == 0
   let groupHasAccess = status.st_mode & S_IRWXG != 0
-  if groupHasAccess, !isRootsGroup {
+  // A package such as Consul's gives its files back to its own user and group at each upgrade.
+  let isRootsFile = status.st_uid == 0
+  if !isRootsFile || (groupHasAccess && !isRootsGroup) {
     return Grant(
       commands: ["setfacl -m g:\(group):\(permission.letters) \(file)"],
       note: groupNote(identity) + "; setfacl is in the package acl, and a new file needs it again")
