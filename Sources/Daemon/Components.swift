@@ -37,7 +37,7 @@ final class Components {
   let redirects: WorkerPool
   let passthrough: PassthroughServer?
   let loopEnded: Wakeup
-  /// Nil without a TLS listener, an outbound client certificate, or CAs for Consul or the nodes.
+  /// Nil without a TLS listener, or a file for Consul or the nodes.
   let credentials: TLSReloader?
   let tlsStatus: Published<TLSStatus>
   /// Nil without `NOTIFY_SOCKET`.

@@ -149,9 +149,10 @@ final class Supervisor {
       parts.pauses.expire()
       for report in parts.cell.finishFailoverReports() { failoverLog.write(report, now: .now()) }
       if MonotonicTime.now() >= nextCheck { checkThreads() }
+      let tls = parts.tlsStatus.load()
       parts.systemd?.tick(
-        readiness, hasFailedReload: parts.tlsStatus.load().hasFailedReload,
-        refusal: refusals.lines.first,
+        readiness, hasFailedReload: tls.hasFailedReload,
+        problems: tls.startProblems + refusals.lines.prefix(1),
         connections: parts.traffic.connections, isAlive: parts.areLoopsAlive)
     }
   }
@@ -178,6 +179,7 @@ final class Supervisor {
     parts.processHealth.update {
       $0.certificateRejections = tls.rejections
       $0.refusedSources = refusals.lines
+      $0.startProblems = tls.startProblems
       $0.listenerProblems = parts.groups.compactMap(\.problem)
       $0.recordHeartbeat(
         areThreadsAlive: parts.areLoopsAlive && isDiscoveryAlive,

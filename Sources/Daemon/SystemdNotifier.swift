@@ -58,16 +58,17 @@ final class SystemdNotifier {
   /// Sends what is due. Call it at least once a second, and at `nextWatchdog`.
   ///
   /// - Parameters:
-  ///   - refusal: the first of the `Refusals`.
+  ///   - problems: with files, each as a sentence.
   ///   - isAlive: whether every worker's event loop is running.
   func tick(
-    _ readiness: Readiness, hasFailedReload: Bool, refusal: String?, connections: Int, isAlive: Bool
+    _ readiness: Readiness, hasFailedReload: Bool, problems: [String], connections: Int,
+    isAlive: Bool
   ) {
     let now = MonotonicTime.now()
     flush()
     var line = readiness.statusLine
     if hasFailedReload { line += "; \(TLSReloadResult.refusalText)" }
-    if let refusal { line += "; \(refusal)" }
+    for problem in problems { line += "; \(problem)" }
     if line != lastStatus || now >= nextStatus {
       if send(["STATUS=\(line); \(connections) connections"]) {
         lastStatus = line

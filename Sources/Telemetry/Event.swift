@@ -91,6 +91,7 @@ package enum Event: String, CaseIterable, Sendable {
   case tlsFileWarning = "tls_file_warning"
   case tlsReloadFailed = "tls_reload_failed"
   case sourceRefused = "source_refused"
+  case outboundFileUnusable = "outbound_file_unusable"
   case tlsReloadStuck = "tls_reload_stuck"
   case tlsReloadResumed = "tls_reload_resumed"
   case directoryWatchFailed = "directory_watch_failed"

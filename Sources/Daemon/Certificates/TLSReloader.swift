@@ -7,8 +7,9 @@ import Telemetry
 
 /// Keeps all TLS files up to date, on its own thread named `credentials`: reloads the listeners'
 /// files, rotates ticket keys, and warns before anything expires, including the client certificates
-/// and CAs for Consul and the nodes. Loading a long CRL takes seconds and a file system can hang, so
-/// on the main thread this would delay signals.
+/// and CAs for Consul and the nodes. It also reports each of their files that the next start could
+/// not read. Loading a long CRL takes seconds and a file system can hang, so on the main thread this
+/// would delay signals.
 ///
 /// It polls the files when inotify reports a change, and again every 400 ms until they settle. It
 /// also polls every 10 seconds, because some file systems report no changes.
@@ -23,7 +24,8 @@ final class TLSReloader: @unchecked Sendable {
   private static let waitMax = Duration.seconds(1)
   private static let settleTime = Duration.milliseconds(400)
   private static let pollInterval = Duration.seconds(10)
-  private static let expiryInterval = Duration.seconds(60)
+  /// For expiries, and for the files for Consul and the nodes.
+  private static let checkInterval = Duration.seconds(30)
   /// A ticket key file should be replaced daily, the lifetime of a ticket; this is twice that.
   private static let ticketKeyAgeSecondsMax: Int64 = 48 * 3600
 
@@ -34,6 +36,7 @@ final class TLSReloader: @unchecked Sendable {
   let reloaded: Wakeup
 
   private let configuration: TLSConfiguration?
+  private let outboundFiles: OutboundFiles
   private let outboundPaths: Set<String>
   private let serverAuthorities: [AuthoritySource]
   private let log: Log
@@ -50,10 +53,11 @@ final class TLSReloader: @unchecked Sendable {
   private var ticketKeys: TicketKeyRotation?
   /// Nil if the files are not watched.
   private var nextPoll: MonotonicTime?
-  private var nextExpiryCheck = MonotonicTime.now()
+  private var nextCheck = MonotonicTime.now()
   /// What the last reload found, kept while the log is off.
   private var unlogged: (errors: [TLSError], warnings: [TLSWarning]) = ([], [])
   private var loggedWarnings: Set<TLSWarning> = []
+  private var loggedOutboundErrors: [String] = []
   private var expiry = ExpiryWarnings()
   /// The modification time of the ticket key file, if it was stale at the last check.
   private var warnedTicketKeys: Int64?
@@ -65,9 +69,10 @@ final class TLSReloader: @unchecked Sendable {
     _ daemon: DaemonConfiguration, log: Log, logWriter: LogWriter, metrics: MetricsRegistry
   ) throws(CommandError) {
     configuration = daemon.tls
+    outboundFiles = OutboundFiles(of: daemon.discovery)
     outboundPaths = daemon.discovery.certificateFiles
     serverAuthorities = daemon.discovery.authoritiesInUse
-    if daemon.tls == nil, outboundPaths.isEmpty, serverAuthorities.isEmpty { return nil }
+    if daemon.tls == nil, outboundFiles.isEmpty { return nil }
     self.log = log
     self.logWriter = logWriter
     if let tls = daemon.tls {
@@ -139,7 +144,7 @@ final class TLSReloader: @unchecked Sendable {
       waitForEvents(poller)
       let requested = reloadsRequested.load(ordering: .acquiring)
       if requested != reloadsDone.load(ordering: .relaxed) {
-        readOutboundCertificates()
+        checkOutboundFiles()
         if let result = watch?.reload() { report(result, isRequested: true) } else { warn() }
         reloadsDone.store(requested, ordering: .releasing)
         reloaded.signal()
@@ -149,7 +154,7 @@ final class TLSReloader: @unchecked Sendable {
   }
 
   private func waitForEvents(_ poller: Poller) {
-    let timers = [nextPoll, ticketKeys?.nextDeadline, nextExpiryCheck].compactMap(\.self)
+    let timers = [nextPoll, ticketKeys?.nextDeadline, nextCheck].compactMap(\.self)
     do {
       for index in 0..<(try poller.wait(until: timers.reduce(.now() + Self.waitMax, min))) {
         if poller.event(index).token == Self.wakeupToken {
@@ -175,16 +180,22 @@ final class TLSReloader: @unchecked Sendable {
     }
     if nextPoll == nil, watch?.isRetryDue == true, let result = watch?.reload() { report(result) }
     if ticketKeys?.tick(now) == true { status.update { $0.ticketRotations += 1 } }
-    if now >= nextExpiryCheck {
-      nextExpiryCheck = now + Self.expiryInterval
-      readOutboundCertificates()
+    if now >= nextCheck {
+      nextCheck = now + Self.checkInterval
+      checkOutboundFiles()
       warn()
     }
     watch?.releaseRetired()
   }
 
-  /// Only for their dates: each outbound connection reads the files itself. Discovery logs why a file
-  /// is unusable, and its last known dates are kept.
+  private func checkOutboundFiles() {
+    readOutboundCertificates()
+    let errors = outboundFiles.errors()
+    status.update { $0.setOutboundErrors(errors) }
+  }
+
+  /// Only for their dates: each outbound connection reads the files itself. An unusable file keeps
+  /// its last known dates.
   private func readOutboundCertificates() {
     for path in outboundPaths {
       guard let found = try? Expiring.outbound(in: path) else { continue }
@@ -252,6 +263,7 @@ final class TLSReloader: @unchecked Sendable {
     }
     guard logWriter.isEnabled else { return }
     logErrors()
+    logOutboundErrors()
     for warning in unlogged.warnings + warnings where !warning.isExpiry {
       let isNew = loggedWarnings.insert(warning).inserted
       if isNew { log.warning(.tlsFileWarning, "\(warning)") }
@@ -269,6 +281,16 @@ final class TLSReloader: @unchecked Sendable {
         .tlsReloadFailed, "certificates not reloaded; keeping this file's previous content",
         metadata: ["reason": "\(error)"])
     }
+  }
+
+  private func logOutboundErrors() {
+    let errors = status.load().outboundErrors
+    for error in errors where !loggedOutboundErrors.contains(error) {
+      log.error(
+        .outboundFileUnusable, "a file is unusable, so the next start would fail",
+        metadata: ["reason": "\(error)"])
+    }
+    loggedOutboundErrors = errors
   }
 
   /// Anybody who obtains a key of the file can decrypt the sessions that were resumed with it.

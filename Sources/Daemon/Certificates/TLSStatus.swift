@@ -24,6 +24,10 @@ struct TLSStatus: Sendable {
   var ticketRotations = 0
   /// The number of `Refusals`; nil until there has been one.
   var refusedSources: Int?
+  /// A line for each file for Consul or the nodes with which the next start would fail.
+  private(set) var outboundErrors: [String] = []
+  /// Their gauge must then go back to 0, and not vanish, or its alert would go on.
+  private(set) var hasHadOutboundErrors = false
   private(set) var successes = 0
   private(set) var failures = 0
   private(set) var consecutiveFailures = 0
@@ -35,6 +39,14 @@ struct TLSStatus: Sendable {
 
   /// If so, a file's old content is in effect.
   var hasFailedReload: Bool { consecutiveFailures > 0 }
+
+  /// For the status page, and for `systemctl status`.
+  var startProblems: [String] { outboundErrors.map { "The next start would fail: \($0)" } }
+
+  mutating func setOutboundErrors(_ errors: [String]) {
+    outboundErrors = errors
+    if !errors.isEmpty { hasHadOutboundErrors = true }
+  }
 
   /// - Parameter isRequested: by SIGHUP, whose sender also expects set-up's sources to be served.
   mutating func countReload(failed: Bool, isRequested: Bool = false) {
@@ -50,14 +62,15 @@ struct TLSStatus: Sendable {
   private var failuresFamily: MetricFamily {
     MetricFamily(
       "tls_reload_consecutive_failures", .gauge,
-      help:
-        "Failed attempts to reload TLS files since the last successful one, plus refused sources.",
-      [MetricSample(Double(consecutiveFailures + (refusedSources ?? 0)))])
+      help: "Failed attempts to reload TLS files since the last successful one, plus refused "
+        + "sources, plus unusable files for Consul or the nodes.",
+      [MetricSample(Double(consecutiveFailures + (refusedSources ?? 0) + outboundErrors.count))])
   }
 
   var families: [MetricFamily] {
     guard let listener else {
-      return Self.certificateFamilies(expiring) + (refusedSources == nil ? [] : [failuresFamily])
+      let hasHadFailures = refusedSources != nil || hasHadOutboundErrors
+      return Self.certificateFamilies(expiring) + (hasHadFailures ? [failuresFamily] : [])
     }
     return Self.certificateFamilies(expiring) + Self.crlFamilies(listener) + [
       MetricFamily(

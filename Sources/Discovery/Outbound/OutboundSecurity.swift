@@ -21,6 +21,24 @@ package struct OutboundSecurity: Hashable, Sendable {
 
   /// Nil for the system's.
   package var authorities: ServerAuthorities? { authoritySource?.authorities }
+
+  var readsFiles: Bool { authoritySource != nil || certificateFile != nil }
+
+  /// Reads the files again, and says of each why a start would now fail.
+  ///
+  /// - Parameter usesTLS: as at the start.
+  func fileErrors(usesTLS: Bool = true) -> [String] {
+    var errors: [String] = []
+    if let source = authoritySource {
+      do { _ = try source.authorities.check(at: WallClock.now()) } catch {
+        errors.append("\(source.name): \(error)")
+      }
+    }
+    guard let certificateFile, let keyFile else { return errors }
+    let pair = TLSConfiguration(credentials: [.init(certificate: certificateFile, key: keyFile)])
+    let fatal = pair.fileErrors.filter { usesTLS || $0 != .encryptedKey(path: keyFile) }
+    return errors + fatal.map(\.description)
+  }
 }
 
 extension OutboundSecurity {

@@ -371,7 +371,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} cannot reload a TLS file, or refuses a changed source
+            {{ $labels.instance }} cannot read or reload a file, or refuses a changed source
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorreloadfails
 
       # Scanners cause the other reasons: no TLS, old versions and ciphers, broken messages.

@@ -1,0 +1,90 @@
+import Configuration
+import Glibc
+import Sys
+import Telemetry
+import TestSupport
+import Testing
+
+@testable import Daemon
+
+/// A file for Consul or the nodes that the next start could not read.
+struct OutboundFileTests {
+  private static let variables = [
+    "CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY", "CONSUL_HTTP_TOKEN_FILE",
+    "VAULT_CACERT", "VAULT_CLIENT_CERT", "VAULT_CLIENT_KEY",
+  ]
+
+  /// By variable.
+  private var paths: [String: String] = [:]
+
+  init() throws {
+    let authority = try Authority("Root")
+    let pair = try authority.issue("client")
+    for name in Self.variables {
+      let text =
+        switch name.suffix(6) {
+        case "CACERT": try Scratch.read(authority.pair.certificate)
+        case "T_CERT": try Scratch.read(pair.certificate)
+        case "NT_KEY": try Scratch.read(pair.key)
+        default: "token"
+        }
+      paths[name] = try Scratch.write(text, name)
+    }
+  }
+
+  private func configuration(_ line: String, _ variables: [String: String]) throws
+    -> DaemonConfiguration
+  {
+    let arguments = line.split(separator: " ").map(String.init)
+    return try DaemonConfiguration(Settings(arguments: arguments, environment: variables))
+  }
+
+  private func reloader(_ line: String, _ variables: [String: String]) throws -> TLSReloader {
+    let style = LogWriter.styleOfStandardError(journalStream: nil)
+    let writer = try LogWriter(descriptor: STDERR_FILENO, style: style, format: .logfmt)
+    let loaded = try TLSReloader(
+      configuration(line, variables), log: .silent, logWriter: writer, metrics: MetricsRegistry())
+    let reloader = try #require(loaded)
+    try reloader.start()
+    return reloader
+  }
+
+  private func failures(of reloader: TLSReloader) -> [Double]? {
+    let families = reloader.status.load().families
+    return families.first { $0.name.hasSuffix("consecutive_failures") }?.samples.map(\.value)
+  }
+
+  @Test(arguments: [
+    "https://127.0.0.1:8501 -S --verify-target", "127.0.0.1:8500 -S", "--vault-seed https://a:8200",
+  ])
+  func aFileIsReportedIfAndOnlyIfAStartFailsWithoutIt(line: String) throws {
+    let reloader = try reloader(line, paths)
+    for path in paths.values {
+      let text = try Scratch.read(path)
+      #expect(unsafe unlink(path) == 0)
+      let starts = (try? configuration(line, paths)) != nil
+      try reloader.reloadAndWait()
+      let problems = reloader.status.load().startProblems
+      #expect(problems.map { $0.contains(path) } == (starts ? [] : [true]), "\(path)")
+      #expect(starts || failures(of: reloader) == [1])
+      try Scratch.write(text, to: path)
+    }
+    try reloader.reloadAndWait()
+    #expect(reloader.status.load().startProblems == [] && failures(of: reloader) == [0])
+  }
+
+  @Test func eachFileIsNamed() throws {
+    let reloader = try reloader("https://127.0.0.1:8501 -S --verify-target", paths)
+    for path in paths.values { try Scratch.write("", to: path) }
+    try reloader.reloadAndWait()
+    #expect(failures(of: reloader) == [Double(paths.count)])
+  }
+
+  @Test func aTokenAloneIsWatched() throws {
+    let token = try #require(paths["CONSUL_HTTP_TOKEN_FILE"])
+    let reloader = try reloader("127.0.0.1:8500", ["CONSUL_HTTP_TOKEN_FILE": token])
+    #expect(unsafe unlink(token) == 0)
+    try reloader.reloadAndWait()
+    #expect(failures(of: reloader) == [1])
+  }
+}
