@@ -141,13 +141,21 @@ package struct DaemonConfiguration {
 
   /// Warnings about options, limits, and TLS towards Consul and Vault.
   package var warnings: [String] {
-    var warnings = settings.warnings + discovery.warnings
-    warnings += passthrough?.warnings(hasClientCA: hasClientCA) ?? []
-    if connections.exceedsMemory, let fitting = connections.byMemory {
-      warnings.append(
-        "--max-connections: \(connections.connections) connections can take "
-          + "more memory than there is; \(fitting) fit, at \(connections.bytesEach) bytes each")
-    }
-    return warnings
+    settings.warnings + discovery.warnings + passthroughTradeOffs.map(\.description)
+      + [memoryWarning].compactMap(\.self)
+  }
+
+  package var memoryWarning: String? {
+    guard connections.exceedsMemory, let fitting = connections.byMemory else { return nil }
+    return "--max-connections: \(connections.connections) connections can take "
+      + "more memory than there is; \(fitting) fit, at \(connections.bytesEach) bytes each"
+  }
+
+  package var passthroughTradeOffs: [PassthroughTradeOff] {
+    guard let passthrough else { return [] }
+    var tradeOffs: [PassthroughTradeOff] = []
+    if passthrough.outbound == nil { tradeOffs.append(.noProxyHeader) }
+    if hasClientCA { tradeOffs.append(.noClientCA) }
+    return tradeOffs
   }
 }

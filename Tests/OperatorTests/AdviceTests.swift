@@ -46,6 +46,17 @@ import Testing
     #expect(try advice(line, storage: storage).map(\.check) == usual + added)
   }
 
+  @Test func aPassthroughPortWithoutAHeaderIsAdviceThatBeginsWithVault() throws {
+    let line = "127.0.0.1:8500 --passthrough-listen 127.0.0.1:0 --passthrough-proxy-protocol off"
+    let settings = Settings(
+      arguments: line.split(separator: " ").map(String.init), environment: [:])
+    let configuration = try DaemonConfiguration(settings)
+    #expect(SettingsCheck(configuration: configuration).run().isEmpty)
+    let advice = configuration.passthroughTradeOffs.map(Advice.init)
+    #expect(advice.map(\.check) == ["passthrough_proxy_protocol"])
+    #expect(advice[0].remedy.contains(/allow_authorized.*restart.*--passthrough-proxy-protocol v2/))
+  }
+
   @Test func aHoldInAVariableCounts() throws {
     let advice = try advice(
       "127.0.0.1:8500", storage: .consul, environment: ["VAULT_REDIRECTOR_HOLD": "50"])

@@ -64,6 +64,20 @@ import Testing
     #expect(isEqual(copied) && isAtRest())
   }
 
+  @Test(arguments: Copied.authorities, [false, true])
+  func aSourceThatIsNamedAgainIsNotUsedInPlace(copied: Copied, everyoneMayWrite: Bool) throws {
+    let path = try #require(sources[copied])
+    host.readable.insert(path)
+    host.sourceWriters[path] = Self.aGroup
+    if everyoneMayWrite { host.sourceDistrust = .everyoneMayWrite(directory: "/srv") }
+    try overwrite(copied, with: root, other)
+    for _ in 1...2 {
+      #expect(repeatSetUp() == .success && isEqual(copied))
+      #expect(
+        copied.isRead(with: try host.serviceInvocation().settings, host.variables, host.layout))
+    }
+  }
+
   @Test(
     arguments: [
       ("vault", 0o600, true), ("openbao", 0o644, true), ("consul", 0o640, true),

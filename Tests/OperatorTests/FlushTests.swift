@@ -60,7 +60,7 @@ import Testing
     }
     host.setUp("\(simplest) --passthrough-listen :8082")
     #expect(linkOperations() == ["systemctl enable", syncfs])
-    host.setUp(simplest)
+    host.setUp("\(simplest) --unset passthrough-listen")
     #expect(linkOperations() == ["systemctl disable", syncfs])
     #expect(host.setUp("\(simplest) --hold 5") == .success)
     #expect(host.operations.contains(commit) && !host.operations.contains(syncfs))

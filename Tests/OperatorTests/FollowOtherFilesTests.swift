@@ -82,7 +82,7 @@ import Testing
     #expect(try host.renew(first) == .success && host.refusals.lines == [line])
     #expect(setUp(with: sources, pair: source) == .success)
     #expect(isEqual(.consulToken) && host.refusals.lines == [])
-    let steps = ["publish", "systemctl restart"]
+    let steps = ["publish", "systemctl kill"]
     #expect(host.operations.filter(steps.contains) == steps)
   }
 

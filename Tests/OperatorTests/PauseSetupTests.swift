@@ -71,8 +71,21 @@ import Testing
 
   @Test func itGoesWithTheFlag() {
     #expect(stopLines([:]) == [pause])
-    host.setUp(simplest)
+    host.setUp("\(simplest) --unset pause")
     #expect(host[file: dropIn()] == nil)
+  }
+
+  @Test(arguments: ["inactive", "active"]) func itStaysWhileTheUnitIsMasked(state: String) {
+    let lines = stopLines(["vault.service": "[Service]\nExecStop=/a"])
+    let text = host[file: dropIn()]
+    host.vaultUnits = SystemdUnit.all(
+      shown: "Id=vault.service\nLoadState=masked\nActiveState=\(state)")
+    #expect(host.setUp("--update") == .success && host[file: dropIn()] == text)
+
+    #expect(host.setUp("--update --pause b") == .success)
+    let renamed = lines.map { $0.replacing("a:9090 [::1]:7", with: "b:9090") }
+    #expect(Array(host.lines(in: dropIn()).suffix(3)) == renamed)
+    #expect(host.setUp("--update --unset pause") == .success && host[file: dropIn()] == nil)
   }
 
   @Test func itSaysWhoNeedsTheAdminPort() {

@@ -20,13 +20,13 @@ import Testing
         "[Unit]", "Wants=\(SystemdUnit.socket) \(relay)", "[Service]",
         "Environment=REDIRECTOR_SOCKET_ONLY=1",
       ])
-    host.setUp(simplest)
+    host.setUp("\(simplest) --unset passthrough-listen")
     #expect(host.lines(in: host.layout.socketsDropIn).contains("Wants=\(SystemdUnit.socket)"))
   }
 
   @Test func aRollbackReopensThePassthroughPortThatWasToBeRemoved() {
     host.setUp("\(simplest) --passthrough-listen :8082")
-    #expect(host.setUp("\(simplest) --health-listen :80") == .osError)
+    #expect(host.setUp("\(simplest) --unset passthrough-listen --health-listen :80") == .osError)
     #expect(host.systemd.process?.ports == [8080, 8082])
   }
 

@@ -30,7 +30,7 @@ import Testing
     #expect(host.hasPrinted("To replace it: vault-redirector-install-certificate"))
 
     let third = try authority.issue("localhost", from: "20240101000000Z")
-    host.setUp("\(simplest) \(flags(third))")
+    host.setUp("\(simplest) \(flags(third)) --hold 5")
     #expect(try live("key.pem") == Scratch.read(third.key))
     #expect(try live("key.pem~") == Scratch.read(second.key))
   }

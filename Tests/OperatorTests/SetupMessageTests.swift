@@ -37,6 +37,7 @@ import Testing
     ("classic-elb --passthrough-listen :8082", true),
     ("haproxy --passthrough-listen :8082 --passthrough-proxy-protocol v2", true),
     ("haproxy --passthrough-listen :8082 --proxy-protocol v2 --proxy-protocol-from ::1", false),
+    ("classic-elb --passthrough-listen :8082 --passthrough-proxy-protocol off", false),
     ("nlb --passthrough-listen :8082", false),
     ("classic-elb", false),
   ])

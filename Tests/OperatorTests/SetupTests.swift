@@ -133,7 +133,7 @@ private let unprobed = ClusterFinding(
     host.setUp("\(simplest) --passthrough-listen 127.0.0.1:8082")
     #expect(host.lines(in: host.layout.passthroughUnit).contains("ListenStream=127.0.0.1:8082"))
     #expect(host["PASSTHROUGH_LISTEN"] == nil)
-    host.setUp(simplest)
+    host.setUp("\(simplest) --unset passthrough-listen")
     #expect(
       host.systemctlCalls == [
         "disable \(relay)", "daemon-reload", "stop \(service) \(relay) \(socket)",

@@ -57,7 +57,8 @@ import Testing
 
   @Test func aRemedyKeepsASecretWithoutNamingIt() throws {
     let variables = ["CONSUL_HTTP_TOKEN_FILE": token, "CONSUL_HTTP_AUTH": "user:hunter2"]
-    #expect(host.setUp("127.0.0.1:8500 -S --balancer nlb", environment: variables) == .success)
+    let line = "127.0.0.1:8500 -S --balancer nlb --force"
+    #expect(host.setUp(line, environment: variables) == .success)
     host[file: token] = "second-secret\n"
     let command = try commands(in: firstLine())
     #expect(command == ["vault-redirector-setup --update CONSUL_HTTP_TOKEN_FILE=\(token)"])
@@ -67,7 +68,7 @@ import Testing
 
   @Test func aRemedyNamesTheVariableThatTheHostHas() throws {
     let path = try #require(sources[.vaultAuthorities])
-    #expect(setUp(environment: ["BAO_CACERT": path]) == .success)
+    #expect(setUp("--force", environment: ["BAO_CACERT": path]) == .success)
     try overwrite(.vaultAuthorities, with: Authority("other").pair.certificate)
     let command = try commands(in: firstLine())
     #expect(command == ["vault-redirector-setup --update BAO_CACERT=\(path)"])
@@ -77,7 +78,7 @@ import Testing
   @Test(arguments: [0, 1])
   func theRemedyForOnePairKeepsTheOther(slot: Int) throws {
     let rsa = try authority.issue("localhost", key: ["rsa:2048"])
-    #expect(setUp("-c \(rsa.certificate) -k \(rsa.key)") == .success)
+    #expect(setUp("-c \(rsa.certificate) -k \(rsa.key) --force") == .success)
     let settings = host.variables
     let renewed =
       try slot == 0 ? authority.issue("localhost") : authority.issue("localhost", key: ["rsa:2048"])

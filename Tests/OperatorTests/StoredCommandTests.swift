@@ -8,6 +8,7 @@ import Testing
 /// the same bytes.
 @Suite struct StoredCommandTests {
   let host = FakeHost()
+  let sources = Scratch.file("sources")
 
   /// With the copies that the file names, and in this host's directory.
   private func installFile() throws {
@@ -23,7 +24,7 @@ import Testing
     host[file: host.layout.environmentFile] =
       text
       .replacing(Layout().directory, with: host.layout.directory)
-      .replacing("/root/redirector", with: "\(host.root)/sources")
+      .replacing("/root/redirector", with: sources)
   }
 
   @Test func anUpdateKeepsAllThatAnEarlierReleaseHasStored() throws {
@@ -38,5 +39,30 @@ import Testing
     #expect(host.variables == settings.merging(["VAULT_REDIRECTOR_HOLD": "50"]) { $1 })
     #expect(host["REQUIRE_TAG"] == #"it's,a\b $c"#)
     #expect(host.variables["CONSUL_HTTP_AUTH"] == "user:a $b")
+  }
+
+  @Test func theCommandOfAnEarlierReleaseIsNotRefused() throws {
+    try installFile()
+    let text = host[file: host.layout.environmentFile]
+    let copies = host.layout.directory
+    let names = [
+      "chain.pem": "chain.pem", "key.pem": "key.pem", "other-chain.pem": "rsa chain.pem",
+      "other-key.pem": "rsa key.pem", "ca.pem": "ca.pem", "consul-token": "consul-token",
+    ]
+    for (copy, name) in names { host[file: "\(sources)/\(name)"] = host[file: "\(copies)/\(copy)"] }
+    let words = [
+      "--balancer", "classic-elb", "--pause", "localhost", "-S", "--target", "service",
+      "-c", "\(sources)/chain.pem", "-k", "\(sources)/key.pem",
+      "-c", "\(sources)/rsa chain.pem", "-k", "\(sources)/rsa key.pem",
+      "--vault-cacert", "\(sources)/ca.pem", "--passthrough-listen", ":8082", "-P", "8443",
+      "--require-tag", "it's", "--require-tag", #"a\b $c"#, "127.0.0.1:8500",
+    ]
+    let environment = [
+      "CONSUL_HTTP_AUTH": "user:a $b", "CONSUL_HTTP_TOKEN_FILE": "\(sources)/consul-token",
+    ]
+    #expect(host.setUp(words: words, environment: environment) == .success, "\(host.output)")
+    #expect(host[file: host.layout.environmentFile] == text && !host.hasPrinted("replaces"))
+    #expect(host.setUp(words: words) == .configuration)
+    #expect(host.hasPrinted("would drop CONSUL_HTTP_AUTH, CONSUL_HTTP_TOKEN_FILE. "))
   }
 }

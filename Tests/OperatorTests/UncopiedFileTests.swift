@@ -72,6 +72,23 @@ import Testing
     #expect(host.files.isEmpty)
   }
 
+  @Test func aRefusalNamesAnArgumentOrTheStoredSettings() {
+    let variables = "VAULT_CLIENT_CERT=\(pair.certificate) VAULT_CLIENT_KEY=\(pair.key)"
+    host.setUp(simplest)
+    host.openErrors = [pair.key: 13]
+    #expect(host.setUp("--update \(variables)") == .noInput)
+    #expect(host.hasPrinted("VAULT_CLIENT_KEY comes from this command's arguments;"))
+
+    host.openErrors = [:]
+    #expect(host.setUp("--update \(variables)") == .success)
+    host.openErrors = [pair.key: 13]
+    #expect(host.setUp("--update --hold 50") == .noInput)
+    #expect(host.hasPrinted("VAULT_CLIENT_KEY comes from this host's stored settings;"))
+    let remedy = host.output.joined().split(separator: "`")[1]
+    #expect(host.setUp("--update --hold 50 \(remedy)") == .success)
+    #expect(host.variables["VAULT_CLIENT_KEY"] == nil)
+  }
+
   @Test func settingsThatNameEarlierCopiesKeepWorking() throws {
     let names = [
       "VAULT_CLIENT_CERT": "vault-client.pem", "VAULT_CLIENT_KEY": "vault-client-key.pem",

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Operator
 
-/// The rules of `--update`, and what every run says that it takes away.
+/// The rules of `--update`.
 @Suite struct UpdateTests: SiteWithEverySource {
   let host = FakeHost()
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
@@ -13,7 +13,7 @@ import Testing
   let first: Authority.Pair
   let sources: [Copied: String]
 
-  private static let consul = "127.0.0.1:8500 -S --balancer nlb"
+  private static let consul = "127.0.0.1:8500 -S --balancer nlb --force"
   private var file: String { host.layout.environmentFile }
 
   init() throws {
@@ -58,11 +58,20 @@ import Testing
     #expect(host.variables["REDIRECTOR_KEY_SOURCE"] == combined)
   }
 
+  @Test(arguments: [
+    "--key-path FILE", "-k FILE", "VAULT_REDIRECTOR_KEY_PATH=FILE", "--unset key-path",
+  ])
+  func aKeyAloneIsRefused(words: String) {
+    let line = "--update " + words.replacing("FILE", with: source.key)
+    #expect(refuses(line, saying: "--key-path: a key changes only together with its chain"))
+    #expect(host.hasPrinted("give --cert-path too"))
+  }
+
   @Test func aListReplacesTheWholeList() {
     #expect(host.setUp("--update --require-tag a --require-tag b --pause one,two") == .success)
     #expect(host.setUp("--update --require-tag ZONE=b --pause two") == .success)
     #expect(host["REQUIRE_TAG"] == "ZONE=b")
-    #expect(host.hasPrinted("This replaces: --pause=one, --require-tag=a, --require-tag=b\n"))
+    #expect(host.hasPrinted("or removes: --pause=one, --require-tag=a, --require-tag=b"))
   }
 
   @Test func anotherBalancerBringsItsDefaults() {
@@ -167,7 +176,7 @@ import Testing
     ("\(consul) --proxy-protocol v2 --proxy-protocol-from ::1", "--proxy-protocol off"),
   ])
   func aConflictSaysWhereTheWholeCommandStands(stored: String, given: String) {
-    #expect(host.setUp(stored) == .success)
+    #expect(host.setUp(stored + " --force") == .success)
     #expect(refuses("--update \(given)", saying: "stands at the top of \(file)"))
     #expect(refuses("\(stored) \(given)", saying: ": "))
     #expect(!host.hasPrinted("--update"))
@@ -175,26 +184,9 @@ import Testing
 
   @Test func aSeedDoesNotRemoveConsulsVariables() {
     let variables = ["CONSUL_HTTP_ADDR": "127.0.0.1:8500", "CONSUL_HTTP_TOKEN": "service"]
-    #expect(host.setUp("-S --balancer nlb", environment: variables) == .success)
-    #expect(refuses("--update \(seed)", saying: "--update removes no setting"))
-  }
-
-  // MARK: What a run takes away
-
-  @Test func anEarlierCommandNamesWhatItDrops() throws {
-    let renewed = try authority.issue("localhost")
-    let flags = "--passthrough-listen :8082 -c \(renewed.certificate) -k \(renewed.key)"
-    #expect(host.setUp("--update \(flags)") == .success && !host.hasPrinted("replaces or drops"))
-    #expect(repeatSetUp() == .success)
-    let parts = "--passthrough-listen=:8082, the source \(renewed.certificate) and \(renewed.key)"
-    #expect(host.hasPrinted("warning: this command replaces or drops: \(parts). With --update"))
-    #expect(repeatSetUp() == .success && !host.hasPrinted("replaces"))
-  }
-
-  @Test func aSecretThatIsReplacedIsNamedAndMasked() {
-    for token in ["hunter2", "hunter3"] {
-      #expect(host.setUp(Self.consul, environment: ["CONSUL_HTTP_TOKEN": token]) == .success)
-    }
-    #expect(host.hasPrinted("or drops: CONSUL_HTTP_TOKEN=...") && !host.hasPrinted("hunter"))
+    #expect(host.setUp("-S --balancer nlb --force", environment: variables) == .success)
+    #expect(refuses("--update \(seed)", saying: "add --unset NAME"))
+    #expect(host.setUp("--update \(seed) --unset CONSUL_HTTP_ADDR") == .success)
+    #expect(host.hasPrinted("removes: CONSUL_HTTP_ADDR=127.0.0.1:8500, CONSUL_HTTP_TOKEN=..."))
   }
 }

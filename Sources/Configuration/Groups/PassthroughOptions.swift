@@ -35,18 +35,6 @@ extension PassthroughSettings {
     logsConnections = options.logging.accessLog.value
   }
 
-  func warnings(hasClientCA: Bool) -> [String] {
-    let address =
-      "--passthrough-proxy-protocol: is off, so Vault sees this host's address for all passthrough "
-      + "clients, in its audit log and in CIDR restrictions"
-    let certificates =
-      "--client-ca: does not apply to the passthrough port, where TLS ends at Vault"
-    var warnings: [String] = []
-    if outbound == nil { warnings.append(address) }
-    if hasClientCA { warnings.append(certificates) }
-    return warnings
-  }
-
   /// For `--check-config`.
   func summary(at endpoints: [Endpoint]) -> String {
     let addresses = endpoints.filter { $0.name == .passthrough }.map(\.address.description)

@@ -40,6 +40,14 @@ package enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable 
     return "--" + String(decoding: bytes, as: UTF8.self)
   }
 
+  /// - Parameter word: a flag's name or its letter, or `CONSUL_HOST_PORT`.
+  package init?(withoutDashes word: String) {
+    let byName = Self.allCases.first { $0.name == "--" + word || $0.name == word }
+    let byLetter = FlagSpec.letters.first { "\($0.key)" == word }?.value
+    guard let key = byName ?? byLetter else { return nil }
+    self = key
+  }
+
   package var description: String { name }
 
   var flag: FlagSpec { FlagSpec.all[name] ?? .consulAddress }

@@ -1,9 +1,9 @@
 import Configuration
 import Discovery
 
-/// A risk and its remedy: a setting of `vault-redirector-setup` that is missing, or a need of Vault's
-/// storage. Nothing is broken yet, so advice changes neither the status nor the exit code. Its
-/// properties are the JSON keys.
+/// A risk and its remedy: a setting of `vault-redirector-setup` that is missing, a setting that has a
+/// cost, or a need of Vault's storage. Nothing is broken yet, so advice changes neither the status
+/// nor the exit code. Its properties are the JSON keys.
 struct Advice: Codable, Equatable {
   /// A stable name for scripts.
   let check: String
@@ -86,5 +86,27 @@ struct Advice: Codable, Equatable {
       message: "\(unit.name) \(fault), so its stop fails the calls that are just reaching it",
       remedy: "run `\(UpdateRemedy.command) --pause NAME`, or make vault-redirector-pause the "
         + "first ExecStop= as in pause-redirectors.conf, and run `systemctl daemon-reload`")
+  }
+}
+
+extension Advice {
+  /// Each remedy begins with Vault: a change of our own setting alone would fail calls.
+  init(_ tradeOff: PassthroughTradeOff) {
+    switch tradeOff {
+    case .noProxyHeader:
+      self.init(
+        check: "passthrough_proxy_protocol", message: "\(tradeOff)",
+        remedy: "if Vault must see each client's address, first give every node's listener "
+          + "proxy_protocol_behavior = \"allow_authorized\", with all redirectors in "
+          + "proxy_protocol_authorized_addrs, and restart the nodes one at a time. Only then set "
+          + "--passthrough-proxy-protocol v2")
+    case .noClientCA:
+      self.init(
+        check: "passthrough_client_ca", message: "\(tradeOff)",
+        remedy: "if these clients need a certificate too, Vault must ask for it. Its "
+          + "tls_require_and_verify_client_cert applies to every client of a listener, so first "
+          + "give the redirectors VAULT_CLIENT_CERT and VAULT_CLIENT_KEY for their probes. Or admit "
+          + "only trusted hosts to the passthrough port")
+    }
   }
 }

@@ -14,13 +14,14 @@ package func diagnose(
   return report.exitCode
 }
 
-/// The report without advice, and what discovery has found.
+/// The report without the advice for a service, and what discovery has found.
 func runChecks(
   _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity
 ) -> (DiagnosticReport, NodeTable) {
   let table = discoverOnce(configuration)
   let nodeNameRemedy = NodeNameRemedy(for: configuration.discovery)
   let checks: [any DiagnosticCheck] = [
+    SettingsCheck(configuration: configuration),
     CertificateCheck(
       tls: configuration.tls, settings: configuration.settings, now: WallClock.now()),
     ClusterCheck(table: table, nodeNameRemedy: nodeNameRemedy),
@@ -37,12 +38,10 @@ func runChecks(
         $0.name == .passthrough && !$0.address.isLoopback
       }),
   ]
-  let host = HostCheck(configuration)
-  let remedy = "correct the setting"
-  let settings =
-    host.errors.map { CheckResult.fail("configuration", "\($0)", remedy: remedy) }
-    + (configuration.warnings + host.warnings).map { .warn("configuration", $0, remedy: remedy) }
-  return (DiagnosticReport(checks: settings + checks.flatMap { $0.run() }), table)
+  let report = DiagnosticReport(
+    checks: checks.flatMap { $0.run() }, advice: configuration.passthroughTradeOffs.map(Advice.init)
+  )
+  return (report, table)
 }
 
 /// One topic of `--diagnose`.

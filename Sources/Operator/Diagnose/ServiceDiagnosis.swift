@@ -49,7 +49,8 @@ struct ServiceDiagnosis {
     }
     let (report, table) = runChecks(configuration, vaultSecurity: security)
     let storage = StorageQuery(table, security: security, version: Version.number)?.perform()
-    let advice = Advice.all(for: configuration, cluster: table.cluster, storage: storage)
+    let advice =
+      report.advice + Advice.all(for: configuration, cluster: table.cluster, storage: storage)
     try Console.print(jsonLine(DiagnosticReport(checks: report.checks, advice: advice)))
     return report.exitCode
   }

@@ -25,7 +25,10 @@ struct Layout {
   /// Whether set-up can have written this unit or drop-in. A renewal's user can add any path to
   /// set-up's record. The Debian package's `postrm` has the same list.
   func isManagedUnitFile(_ path: String) -> Bool {
-    if [portDropIn, socketsDropIn, consulDropIn, passthroughUnit].contains(path) { return true }
+    [portDropIn, socketsDropIn, consulDropIn, passthroughUnit].contains(path) || isPauseDropIn(path)
+  }
+
+  func isPauseDropIn(_ path: String) -> Bool {
     let unit = String(fileName(of: parentDirectory(of: path)).dropLast(".d".count))
     // As in systemd.unit(5).
     let isUnitName = unit.allSatisfy {

@@ -41,9 +41,10 @@ enum Balancer: String, CaseIterable {
   }
 
   /// Nil unless the load balancer hides the addresses of the passthrough port's clients. An NLB can
-  /// preserve them without a PROXY header.
+  /// preserve them without a PROXY header. If we send Vault no header, it sees this host's address
+  /// whatever the load balancer does.
   func addressProblem(in configuration: DaemonConfiguration) -> String? {
-    guard self != .nlb, configuration.port(of: .passthrough) != nil,
+    guard self != .nlb, configuration.passthrough?.outbound != nil,
       configuration.proxyProtocol.mode == .off
     else { return nil }
     return "without --proxy-protocol, passthrough clients have the load balancer's address, so a "

@@ -1,12 +1,27 @@
 /// A file of the client certificate for Vault or Consul. Its variable may have been meant for the
 /// operator's own CLI.
 struct ClientFile {
+  /// Where set-up has the variable from.
+  enum Origin { case environment, argument, storedCommand }
+
   let variable: String
   let path: String
+  var origin = Origin.environment
 
   func refusal(_ reason: String) -> String {
-    "\(variable) comes from your environment; if the redirector needs no client certificate, "
-      + "unset it. As it is, \(reason)"
+    let program = variable.prefix { $0 != "_" }
+    let (source, remedy) =
+      switch origin {
+      case .environment: ("your environment", "unset it")
+      case .argument: ("this command's arguments", "leave it out")
+      case .storedCommand:
+        (
+          "this host's stored settings",
+          "add `--unset \(program)_CLIENT_CERT,\(program)_CLIENT_KEY`"
+        )
+      }
+    return "\(variable) comes from \(source); if the redirector needs no client certificate, "
+      + "\(remedy). As it is, \(reason)"
   }
 }
 

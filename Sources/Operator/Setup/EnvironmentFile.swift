@@ -19,6 +19,8 @@ struct EnvironmentFile {
 
   /// Stands in `command` for a value that is secret.
   static let mask = "..."
+  /// Has the service's command line.
+  static let optionsVariable = "OPTIONS"
   private static let heading =
     "# Written by vault-redirector-setup. To change a setting, run it again:"
   private static let commandPrefix = "#   "

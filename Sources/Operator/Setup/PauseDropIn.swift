@@ -14,7 +14,6 @@ struct PauseDropIn {
 
   /// - Parameter redirectors: each as `NAME:PORT`.
   init(for unit: SystemdUnit, redirectors: [String], host: any Host) throws(CommandError) {
-    let path = host.layout.pauseDropIn(ofUnit: unit.name)
     var ownCommands: [String] = []
     let unitFile = unit["FragmentPath"]
     for file in unit.words("FragmentPath") + host.dropIns(of: unit) {
@@ -30,9 +29,21 @@ struct PauseDropIn {
             + "that it sorts before \(Self.fileName), and run `systemctl daemon-reload`")
       }
     }
-    let resetsList = !ownCommands.isEmpty
-    ownCommands.removeAll { $0.contains(Self.program) }
+    self.init(
+      at: host.layout.pauseDropIn(ofUnit: unit.name), redirectors: redirectors,
+      resetsList: !ownCommands.isEmpty, repeating: ownCommands)
+  }
 
+  /// Takes the unit's own commands from the `text` of the present drop-in.
+  init(updating text: String, at path: String, redirectors: [String]) {
+    let values = UnitFile(text).values(of: "ExecStop")
+    self.init(
+      at: path, redirectors: redirectors, resetsList: values.contains(""),
+      repeating: values.filter { !$0.isEmpty })
+  }
+
+  private init(at path: String, redirectors: [String], resetsList: Bool, repeating: [String]) {
+    let ownCommands = repeating.filter { !$0.contains(Self.program) }
     var lines = [
       "# Written by vault-redirector-setup. Run it again after a change to the unit's ExecStop=.",
       "[Unit]",

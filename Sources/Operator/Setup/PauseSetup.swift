@@ -15,7 +15,9 @@ struct PauseSetup {
   /// the unit, so an unused unit is common.
   private(set) var pausesHere = false
 
-  init(_ request: SetupRequest, _ finding: ClusterFinding, host: any Host) throws(CommandError) {
+  init(_ request: SetupRequest, _ finding: ClusterFinding, recorded: Checksums, host: any Host)
+    throws(CommandError)
+  {
     let names = request.command.redirectors
     if names.isEmpty { return }
     guard let admin = request.configuration.endpoints.first(where: { $0.name == .admin }),
@@ -28,14 +30,24 @@ struct PauseSetup {
     }
 
     let units = try host.units(SystemdUnit.vaultServices)
-    pausesHere = units.contains { $0.isStarted || $0.isEnabled }
     guard units.isEmpty || host.hasProgram("curl") else {
       throw CommandError(exitCode: .configuration, message: "--pause: needs curl; install it")
     }
-    dropIns = try units.map { [redirectors] unit throws(CommandError) in
-      try PauseDropIn(for: unit, redirectors: redirectors, host: host).file
+    for unit in units where unit.isLoaded {
+      dropIns.append(try PauseDropIn(for: unit, redirectors: redirectors, host: host).file)
+    }
+    // systemd does not show the files of a unit that is masked or gone, but that unit may come back.
+    for path in recorded.byPath.keys.filter(host.layout.isPauseDropIn).sorted() {
+      guard !hasDropIn(at: path), let text = try host.text(path) else { continue }
+      dropIns.append(PauseDropIn(updating: text, at: path, redirectors: redirectors).file)
+    }
+    pausesHere = units.contains { unit in
+      (unit.isStarted || unit.isEnabled)
+        && hasDropIn(at: host.layout.pauseDropIn(ofUnit: unit.name))
     }
   }
+
+  private func hasDropIn(at path: String) -> Bool { dropIns.contains { $0.path == path } }
 
   private mutating func check(
     _ name: RedirectorName, port: UInt16, admin: SocketAddress, _ finding: ClusterFinding,

@@ -14,11 +14,16 @@ struct ServiceSettings {
   private var values: [(key: OptionKey, items: [Placed])] = []
   private let request: SetupRequest
 
-  init(_ request: SetupRequest, placement unplaced: FilePlacement) throws(CommandError) {
+  init(_ request: SetupRequest, placement unplaced: FilePlacement, host: any Host)
+    throws(CommandError)
+  {
     self.request = request
     placement = unplaced
     let settings = request.configuration.settings
-    let pairs = try placePairs(settings)
+    let given = settings.pairs.ordered(like: placement.presentPairs, on: host)
+    let pairs = try given.enumerated().map { number, pair throws(CommandError) in
+      try placement.place(chain: pair.chain, key: pair.key, number: number)
+    }
     for key in OptionKey.allCases.sorted(by: { $0.name < $1.name }) {
       let items: [Placed]
       switch key {
@@ -34,32 +39,25 @@ struct ServiceSettings {
       if !items.isEmpty { values.append((key, items)) }
     }
     let variables = request.configuration.clientVariables
-    let served = servedClientFiles(among: Dictionary(variables) { first, _ in first }, pairs)
+    let served = servedClientFiles(
+      among: Dictionary(variables) { first, _ in first }, given: given, placed: pairs)
     for (name, value) in variables {
       let placed = if let file = served[name] { file } else { try placement.place(value, of: name) }
       inherited.append((name, placed))
     }
   }
 
-  private mutating func placePairs(_ settings: Settings) throws(CommandError) -> [FilePlacement
-    .Pair]
-  {
-    try settings.pairs.enumerated().map { number, pair throws(CommandError) in
-      try placement.place(chain: pair.chain, key: pair.key, number: number)
-    }
-  }
-
   /// A client pair that is also served uses the live files, which every renewal replaces.
   ///
   /// - Returns: by variable.
-  private func servedClientFiles(among variables: [String: String], _ pairs: [FilePlacement.Pair])
-    -> [String: Placed]
-  {
+  private func servedClientFiles(
+    among variables: [String: String], given: [CertificateSlot], placed: [FilePlacement.Pair]
+  ) -> [String: Placed] {
     func absolute(_ path: String) -> String {
       (try? placement.workingDirectory.absolute(path)) ?? path
     }
     var files: [String: Placed] = [:]
-    for (given, placed) in zip(request.configuration.settings.pairs, pairs) {
+    for (given, placed) in zip(given, placed) {
       let live = CertificateSlot(chain: placed.chain.installed, key: placed.key.installed)
       for client in ClientPair.all(in: variables)
       where client.isEither(given, or: live, normalized: absolute) {
@@ -111,7 +109,7 @@ struct ServiceSettings {
     let consul = listItems(addresses).joined(separator: ",")
     var variables = [
       EnvironmentFile.Variable(
-        name: "OPTIONS", value: consul.isEmpty ? "" : shellWord(consul),
+        name: EnvironmentFile.optionsVariable, value: consul.isEmpty ? "" : shellWord(consul),
         comment: "Replaces the unit's command line. Only Consul's address has no variable.")
     ]
     var commented: [EnvironmentFile.Variable] = []

@@ -55,6 +55,7 @@ final class Setup {
     if !arguments.isDryRun { transaction = try Transaction(on: host) }
     // Only now is the stored command read: another run may have ended, or been rolled back.
     let plan = if let known { known } else { try makePlan(arguments) }
+    if let line = plan.losses.line { host.say(line) }
     guard let transaction else {
       let isInterrupted = host.exists(Journal.Phase.applying.path(in: host.layout))
       if isInterrupted { host.say("would first roll back a run that has not finished") }
@@ -65,7 +66,7 @@ final class Setup {
     let change = plan.service.map { wanted in
       Transaction.ServiceChange(
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
-        stopSeconds: plan.stopSeconds)
+        reloadCommands: plan.reloadCommands, stopSeconds: plan.stopSeconds)
     }
     // Without the socket unit, a process that a rollback has just started may not have bound yet.
     let hasSocket = plan.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
@@ -111,7 +112,7 @@ final class Setup {
   /// new files are tried as the service, while the old process still serves.
   private func tryService(_ plan: SetupPlan) throws(CommandError) {
     _ = try checkSockets(plan)
-    guard plan.startsProcess else { return }
+    guard plan.appliesSettings else { return }
     host.say("trying the new settings as the service: up to 5 s")
     let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
     // The next process must not report what these files have corrected.

@@ -5,8 +5,10 @@ import Sys
 /// The command line of `vault-redirector-setup`: its own flags, and the rest for the daemon.
 struct SetupArguments {
   static let help = """
-    usage: vault-redirector-setup --balancer KIND [--pause NAME] [--dry-run] [--force] FLAGS...
-           vault-redirector-setup --update [--dry-run] [--force] [FLAGS...] [NAME=VALUE]...
+    usage: vault-redirector-setup --balancer KIND [--pause NAME] [--unset NAMES]
+                                  [--dry-run] [--force] FLAGS...
+           vault-redirector-setup --update [--unset NAMES] [--dry-run] [--force]
+                                  [FLAGS...] [NAME=VALUE]...
 
     Configures, starts and checks the service on this host. FLAGS are those of vault-redirector:
 
@@ -18,14 +20,19 @@ struct SetupArguments {
       --pause <name[:port]>  Names of all redirectors, which a Vault node pauses before it stops;
                              a list. Opens the admin port to other hosts
       --update               Keep this host's settings, and change only the given ones
+      --unset <name>         Return a flag or a variable to its default; a list
       --dry-run              Print the files and commands, and change nothing
       --force                Replace files that were edited, and keep each as FILE~. Also accept
-                             settings that no longer trust a node
+                             a dropped setting, and settings that no longer trust a node
 
     Without --update, a run states all settings, and keeps only the pinned --cluster-id.
-    With it, a run takes only the sources that it names, and ignores the shell's variables:
+    If it leaves out a setting that the host has, it exits with 78 and changes nothing.
+    To remove that setting, add --unset for one run. Do not leave --unset in a playbook.
+
+    With --update, a run takes only the sources that it names, and ignores the shell's variables:
 
       vault-redirector-setup --update --passthrough-listen :8082
+      vault-redirector-setup --update --unset passthrough-listen
       vault-redirector-setup --update CONSUL_HTTP_TOKEN_FILE=/root/redirector/consul-token
 
     Each start and reload installs a renewal of the files of --cert-path and --key-path.
@@ -36,6 +43,7 @@ struct SetupArguments {
   private(set) var balancer: Balancer?
   /// The values of `--pause`.
   private(set) var redirectors: [RedirectorName] = []
+  private(set) var unset: Set<SettingName> = []
   private(set) var isUpdate = false
   private(set) var isDryRun = false
   private(set) var isForced = false
@@ -56,6 +64,11 @@ struct SetupArguments {
         for item in listItems(try Self.value(of: word, from: &words)) {
           redirectors.append(try RedirectorName(item))
         }
+      case "--unset":
+        // The value may be written as a flag.
+        let list = name == word ? words.popFirst() ?? "" : String(word.dropFirst(name.count + 1))
+        if listItems(list).isEmpty { throw .usage(name, "needs a value") }
+        for item in listItems(list) { unset.insert(try SettingName(toUnset: item)) }
       case "--update" where word == name: isUpdate = true
       case "--dry-run" where word == name: isDryRun = true
       case "--force" where word == name: isForced = true

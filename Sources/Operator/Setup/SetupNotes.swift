@@ -6,7 +6,6 @@ struct SetupNotes {
   private let target: String?
   private let cluster: [String]
   private let warnings: [String]
-  private let losses: [String]
 
   init(
     _ request: SetupRequest, _ settings: ServiceSettings, _ finding: ClusterFinding,
@@ -30,7 +29,6 @@ struct SetupNotes {
     cluster = Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes)
     let problems = pause.warnings + balancerProblems.compactMap(\.self)
     warnings = problems.map { "warning: \($0)" }
-    losses = Self.losses(of: request, in: next)
   }
 
   /// - Parameter namesTarget: false if the service does not work. Set-up has found the target as
@@ -38,20 +36,8 @@ struct SetupNotes {
   func text(namesTarget: Bool) -> String {
     var state = cluster
     if namesTarget, let target { state.insert("Clients are redirected to \(target).", at: 0) }
-    let all = paragraphs + [state, warnings + losses]
+    let all = paragraphs + [state, warnings]
     return all.filter { !$0.isEmpty }.map { "\n" + $0.joined(separator: "\n") + "\n" }.joined()
-  }
-
-  /// It offers no command that restores them, since none could restore a secret.
-  private static func losses(of request: SetupRequest, in next: StoredCommand?) -> [String] {
-    guard let stored = request.stored, let next else { return [] }
-    let parts = stored.parts(missingFrom: next).joined(separator: ", ")
-    if parts.isEmpty { return [] }
-    if request.arguments.isUpdate { return ["This replaces: \(parts)"] }
-    return [
-      "warning: this command replaces or drops: \(parts). With --update, set-up changes only what "
-        + "you give it"
-    ]
   }
 
   private static func files(

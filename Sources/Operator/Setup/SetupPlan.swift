@@ -16,6 +16,9 @@ struct SetupPlan {
   let environmentFile: EnvironmentFile
   /// What the operator should know, and has left to do.
   let notes: SetupNotes
+  let losses: SettingLosses
+  /// Whether the running process stays, and only has to read Consul's token again.
+  private(set) var reloadsToken = false
   /// The managed units before the change.
   let units: [SystemdUnit]
   let request: SetupRequest
@@ -36,10 +39,15 @@ struct SetupPlan {
     let present = invocation.settings
     let recorded = try SourceRecords(on: host)
     let unplaced = FilePlacement(
-      recorded: recorded, sources: Source.all(in: invocation.environment, host.layout),
-      workingDirectory: directory, host: host)
-    let settings = try ServiceSettings(request, placement: unplaced)
+      for: request, replacing: invocation, recorded: recorded, workingDirectory: directory,
+      host: host)
+    let settings = try ServiceSettings(request, placement: unplaced, host: host)
     clientFiles = settings.placement.clientFiles
+    let pin = request.configuration.settings[.clusterId]?.value
+    losses = try SettingLosses(
+      of: request, next: settings.environmentFile(clusterID: pin), recorded: recorded.copied,
+      on: host)
+    try losses.refuseDrops()
     let candidate = try settings.candidate()
     let presentConfiguration = try? DaemonConfiguration(present)
     stopSeconds = Self.stopSeconds(of: presentConfiguration ?? candidate)
@@ -48,12 +56,12 @@ struct SetupPlan {
     let finding = host.discover(candidate, timeLimit: Self.discoveryTimeLimit)
     findsTarget = finding.target != nil
     units = try host.units(SystemdUnit.managed)
-    let clusterID = try finding.cluster(pinned: candidate.settings[.clusterId]?.value)
+    let clusterID = try finding.cluster(pinned: pin)
     remainingWork = finding.remainingWork(pin: clusterID, probesNodes: candidate.probesNodes)
     if !request.arguments.isForced, let presentConfiguration {
       try Self.checkTrust(finding, replacing: presentConfiguration, on: host)
     }
-    let pause = try PauseSetup(request, finding, host: host)
+    let pause = try PauseSetup(request, finding, recorded: recorded.copied, host: host)
     environmentFile = settings.environmentFile(clusterID: clusterID)
     notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID, host.layout)
 
@@ -74,15 +82,24 @@ struct SetupPlan {
     let replacesUnit = try host.read(localUnit) != nil
 
     let edited = placement.edited + texts.edited + (replacesUnit ? [localUnit] : [])
-    for path in edited { files += try FileChange.backups(of: path, on: host) }
+    var backedUp = Set(edited)
+    if !losses.dropped.isEmpty { backedUp.insert(host.layout.environmentFile) }
+    for path in backedUp.sorted() { files += try FileChange.backups(of: path, on: host) }
     files += placement.changes + texts.changes + (replacesUnit ? [.remove(localUnit)] : [])
     var records = placement.records
     records.copied = texts.checksums
     files += records.changes(since: recorded, in: host.layout)
 
-    let restarts = !placement.changes.isEmpty || texts.scopes.contains(.service)
+    // A SIGHUP makes the process read its token again, and a restart could drain. The prefix also
+    // covers the token's backups.
+    let token = Copied.consulToken.paths(in: host.layout)[0]
+    let changesToken = placement.changes.contains { $0.path == token }
+    let changesOthers = placement.changes.contains { !$0.path.hasPrefix(token) }
+    let restarts = changesOthers || texts.scopes.contains(.service)
     let reopensSockets = try !hasOpenPorts() || texts.scopes.contains(.sockets)
-    planService(restarts: restarts, reopensSockets: reopensSockets, replacesUnit: replacesUnit)
+    planService(
+      restarts: restarts, changesToken: changesToken, reopensSockets: reopensSockets,
+      replacesUnit: replacesUnit)
     if disturbsTarget, !findsTarget {
       throw CommandError(
         exitCode: .unavailable,
@@ -109,9 +126,17 @@ struct SetupPlan {
 
   var startsProcess: Bool { service?.commandsToRun(units).isEmpty == false }
 
-  /// Whether the plan replaces a process that has a target. A baked image boots with a service that
-  /// has no target yet.
-  var disturbsTarget: Bool { startsProcess && runningService?.mayHaveTarget == true }
+  /// Whether a process gets new settings, by a start or a signal.
+  var appliesSettings: Bool { startsProcess || reloadsToken }
+
+  /// Whether the plan changes the settings of a process that has a target. A baked image boots with
+  /// a service that has no target yet.
+  var disturbsTarget: Bool { appliesSettings && runningService?.mayHaveTarget == true }
+
+  /// `systemctl reload` would wait for set-up's own lock.
+  var reloadCommands: [[String]] {
+    reloadsToken ? [["kill", "--kill-who=main", "--signal=HUP", SystemdUnit.service]] : []
+  }
 
   private var wantedTexts: [ManagedFile] {
     let layout = host.layout
@@ -127,7 +152,9 @@ struct SetupPlan {
     return texts
   }
 
-  private mutating func planService(restarts: Bool, reopensSockets: Bool, replacesUnit: Bool) {
+  private mutating func planService(
+    restarts: Bool, changesToken: Bool, reopensSockets: Bool, replacesUnit: Bool
+  ) {
     let present = ServiceState(of: units)
     // A passthrough socket that the operator has added is not set-up's to close.
     let relay = SystemdUnit.passthroughSocket
@@ -145,9 +172,9 @@ struct SetupPlan {
       target: state, reopensSockets: reopensSockets || replacesUnit, replacesUnit: replacesUnit)
 
     let changesUnits = files.contains { $0.path.hasPrefix(host.layout.unitDirectory + "/") }
-    if changesUnits || state != present || !transition.commandsToRun(units).isEmpty {
-      service = transition
-    }
+    let keepsProcess = transition.commandsToRun(units).isEmpty
+    reloadsToken = changesToken && keepsProcess
+    if changesUnits || state != present || !keepsProcess || reloadsToken { service = transition }
   }
 
   // MARK: Checks
@@ -221,10 +248,13 @@ struct SetupPlan {
 
   private func checkEdits(_ paths: [String]) throws(CommandError) {
     if paths.isEmpty || request.arguments.isForced { return }
-    throw CommandError(
-      exitCode: .configuration,
-      message: "written or edited by hand: \(paths.joined(separator: ", ")). Give what you still "
-        + "need from there as flags, and add --force, which keeps each file as FILE~")
+    var message = "written or edited by hand: \(paths.joined(separator: ", ")). "
+    if paths.contains(host.layout.environmentFile), !losses.variables.isEmpty {
+      message += "This run would replace or drop \(losses.variables.joined(separator: ", ")). "
+    }
+    message +=
+      "Give what you still need from there as flags, and add --force, which keeps each file as FILE~"
+    throw CommandError(exitCode: .configuration, message: message)
   }
 
   /// For `--dry-run`.
@@ -239,6 +269,7 @@ struct SetupPlan {
       lines += file.shownText.split(separator: "\n").map { "    \($0)" }
     }
     lines += runs(service?.commandsAfterFiles(units)) + runs(service?.commandsToRun(units))
+    lines += runs(reloadCommands)
     return changesHost ? lines : lines + ["nothing to change"]
   }
 

@@ -12,7 +12,7 @@ struct SetupRequest {
     let reason: String
   }
 
-  private static let commandFlags: [OptionKey] = [
+  static let commandFlags: [OptionKey] = [
     .checkConfig, .checkReplacement, .printTarget, .diagnose, .json, .version,
   ]
 
@@ -36,6 +36,7 @@ struct SetupRequest {
       command = try WholeCommand(arguments, environment: environment)
       (defaults, configuration) = try Self.complete(command, pinned: pinned, host: host)
       unusedVariables = []
+      try checkUnset()
       return
     }
     let update = try SetupUpdate(arguments, of: stored, host.layout)
@@ -47,6 +48,22 @@ struct SetupRequest {
       throw update.explaining(error)
     }
     unusedVariables = update.unusedVariables(in: environment, beside: configuration)
+    try checkUnset()
+  }
+
+  func origin(of variable: String) -> ClientFile.Origin {
+    if !arguments.isUpdate { return .environment }
+    return arguments.variables[variable] == nil ? .storedCommand : .argument
+  }
+
+  /// Otherwise an `--unset` that was left in a playbook would silently undo a later setting.
+  private func checkUnset() throws(CommandError) {
+    var given = command.settings.all.map { SettingName.option($0.key) }
+    given += configuration.clientVariables.map { .clientVariable($0.name) }
+    if !command.redirectors.isEmpty { given.append(.pause) }
+    guard let name = given.first(where: arguments.unset.contains) else { return }
+    let place = arguments.isUpdate ? "this command" : "this command, or its environment,"
+    throw .usage("--unset", "\(place) also sets \(name); leave one of the two out")
   }
 
   private static func complete(_ command: WholeCommand, pinned: String?, host: any Host)

@@ -14,20 +14,29 @@ struct SetupUpdate {
     throws(CommandError)
   {
     environmentFile = layout.environmentFile
-    guard var command = stored?.command else {
+    guard let stored else {
       throw .usage(
         "--update", "\(environmentFile) has no set-up command; give all flags, without --update")
     }
+    var command = stored.command
     givenVariables = arguments.variables
     for (name, value) in givenVariables.sorted(by: <) where trimmed(value).isEmpty {
       throw .usage(redacted(name), "is empty. \(Self.howToRemove(environmentFile))")
     }
 
     let given = Settings(arguments: arguments.daemonArguments, environment: givenVariables)
-    var replaced = Set(given.all.map(\.key))
+    var replaced = arguments.unset.intersection(stored.names)
+    replaced.formUnion(given.all.map { .option($0.key) })
     // The stored key belongs to the stored chain. A new chain without a key has it in its own file.
-    if replaced.contains(.certPath) { replaced.insert(.keyPath) }
-    command.daemonArguments.removeAll { replaced.contains(StoredCommand.key(of: $0)) }
+    if replaced.contains(.option(.certPath)) {
+      replaced.insert(.option(.keyPath))
+    } else if replaced.contains(.option(.keyPath)) {
+      throw given.firstError
+        ?? .usage(.keyPath, "a key changes only together with its chain; give --cert-path too")
+    }
+    command.daemonArguments.removeAll { replaced.contains(.option(StoredCommand.key(of: $0))) }
+    command.variables = command.variables.filter { !replaced.contains(.clientVariable($0.key)) }
+    if replaced.contains(.pause) { command.redirectors = [] }
     command.daemonArguments += arguments.daemonArguments
     command.variables.merge(givenVariables) { _, given in given }
     if let balancer = arguments.balancer { command.balancer = balancer }
@@ -36,7 +45,7 @@ struct SetupUpdate {
   }
 
   private static func howToRemove(_ environmentFile: String) -> String {
-    "--update removes no setting; the whole command does, and stands at the top of \(environmentFile)"
+    "To remove a setting, add --unset NAME; this host's command stands at the top of \(environmentFile)"
   }
 
   /// For an error in the settings of `command`.

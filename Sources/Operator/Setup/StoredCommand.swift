@@ -4,6 +4,14 @@ import Sys
 /// The command at the top of the environment file, which `ServiceSettings` writes. It names the
 /// copies, and lacks set-up's defaults. This is a stored format.
 struct StoredCommand {
+  /// A word or a source.
+  struct Part {
+    /// For a message. Secrets are masked.
+    let text: String
+    /// Those of the environment file that it becomes.
+    let variables: [String]
+  }
+
   /// With the values that the file's comment masks. Each flag is one word.
   let command: WholeCommand
   private let sources: [Source]
@@ -36,21 +44,36 @@ struct StoredCommand {
     OptionKey.allCases.first { word.utf8.starts(with: "\($0)=".utf8) } ?? .consulHostPort
   }
 
-  /// For a message: each word and each source of this command that `next` lacks. Secrets are masked.
-  func parts(missingFrom next: StoredCommand) -> [String] {
-    let variables = command.variables.filter { next.command.variables[$0.key] != $0.value }
-    let assignments = variables.sorted(by: <).map { name, value in
-      EnvironmentFile.Variable(name: name, value: value).word
-    }
-    let flags = flags.filter { !next.flags.contains($0) }
-    let sources = sources.filter { !next.sources.contains($0) }
-    return assignments + flags.map(shellWord) + sources.map { "the source \($0.files)" }
+  var names: Set<SettingName> {
+    var names = Set(command.daemonArguments.map { SettingName.option(Self.key(of: $0)) })
+    names.formUnion(command.variables.keys.compactMap(SettingName.init(variable:)))
+    if !command.redirectors.isEmpty { names.insert(.pause) }
+    return names
   }
 
-  /// Each item of a list has a word of its own.
-  private var flags: [String] {
+  /// Each word and each source of this command that `next` lacks.
+  func parts(missingFrom next: StoredCommand) -> [Part] {
+    let variables = command.variables.filter { next.command.variables[$0.key] != $0.value }
+    var parts = variables.sorted(by: <).map { name, value in
+      Part(text: EnvironmentFile.Variable(name: name, value: value).word, variables: [name])
+    }
+    for word in ownFlags where !next.ownFlags.contains(word) {
+      parts.append(Part(text: shellWord(word), variables: []))
+    }
+    for word in command.daemonArguments where !next.command.daemonArguments.contains(word) {
+      let variable = Self.key(of: word).variable ?? EnvironmentFile.optionsVariable
+      parts.append(Part(text: shellWord(word), variables: [variable]))
+    }
+    for source in sources where !next.sources.contains(source) {
+      parts.append(
+        Part(text: "the source \(source.files)", variables: source.copied.sourceVariables))
+    }
+    return parts
+  }
+
+  /// Those that are not the daemon's. Each item of a list has a word of its own.
+  private var ownFlags: [String] {
     ["--balancer=\(command.balancer.rawValue)"] + command.redirectors.map { "--pause=\($0.text)" }
-      + command.daemonArguments
   }
 }
 

@@ -53,8 +53,10 @@ struct SystemdUnit: Equatable {
   }
 
   var name: String { self["Id"] }
+  /// False for a unit that is masked, or whose file is gone.
+  var isLoaded: Bool { self["LoadState"] == "loaded" }
   /// A unit whose file has been removed goes on until it is stopped.
-  var exists: Bool { self["LoadState"] == "loaded" || isStarted }
+  var exists: Bool { isLoaded || isStarted }
   var isActive: Bool { ["active", "reloading"].contains(self["ActiveState"]) }
   /// Its files differ from what systemd has loaded. Other changes of units can cause this too.
   var needsDaemonReload: Bool { self["NeedDaemonReload"] == "yes" }

@@ -18,6 +18,9 @@ final class Transaction {
     let wanted: ServiceTransition
     /// Runs when systemd has the new files, and the old process still serves.
     let check: () throws(CommandError) -> Void
+    /// Make a process that stays read its files again. They run before the commit, so that the
+    /// repetition of an interrupted run has them too.
+    var reloadCommands: [[String]] = []
     /// The longest that the running process takes to drain and stop.
     let stopSeconds: Int
   }
@@ -136,6 +139,7 @@ final class Transaction {
     guard let service else { return }
     try host.runCommands(service.wanted.commandsAfterFiles(units))
     try service.check()
+    try host.runCommands(service.reloadCommands)
 
     let commands = service.wanted.commandsToRun(units)
     let running = units.first { $0.name == SystemdUnit.service && $0.isActive }

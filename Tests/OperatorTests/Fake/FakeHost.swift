@@ -4,6 +4,7 @@ import Glibc
 import Handover
 import Redirect
 import Sys
+import TLS
 import TestSupport
 
 @testable import Operator
@@ -107,6 +108,8 @@ final class FakeHost: Host {
   private(set) var triedFiles: [String: String] = [:]
   private(set) var output: [String] = []
   private(set) var discoveredWith: [DaemonConfiguration] = []
+  /// The settings and files that last loaded. The simulation tries the same ones many times.
+  private var loadedInput: [String]?
   private let disk = Disk(group: getegid(), isDurable: false)
 
   init() {
@@ -417,7 +420,24 @@ final class FakeHost: Host {
       return CommandResult(status: 66, errors: "cannot be read")
     }
     let isForbidden = lines(in: layout.environmentFile).contains(Self.forbiddenSetting)
-    return isForbidden ? CommandResult(status: 71, errors: "Permission denied") : CommandResult()
+    return isForbidden ? CommandResult(status: 71, errors: "Permission denied") : loadSettings()
+  }
+
+  /// As a start does, with the files as they are now.
+  private func loadSettings() -> CommandResult {
+    let variables = variables
+    let paths = variables.values.flatMap { listItems($0, splitsWords: false) }.sorted()
+    let input = lines(in: layout.environmentFile) + paths.map { self[file: $0] ?? "" }
+    if input == loadedInput { return CommandResult() }
+    let arguments = shellWords(in: variables["OPTIONS"] ?? "") ?? []
+    do {
+      let settings = Settings(arguments: arguments, environment: variables)
+      _ = try DaemonConfiguration(settings).tls?.load(tickets: TicketKeyRing())
+    } catch {
+      return CommandResult(status: 78, errors: "\(error)")
+    }
+    loadedInput = input
+    return CommandResult()
   }
 
   func jobs() throws(CommandError) -> Jobs {
@@ -440,6 +460,8 @@ final class FakeHost: Host {
     // Set-up tries the new settings first.
     var finding = discoveredWith.isEmpty ? finding : presentFinding ?? finding
     discoveredWith.append(configuration)
+    // Only a probe shows a node's cluster.
+    if !configuration.probesNodes { finding.clusters = [] }
     finding.seeds = configuration.settings.values(of: .vaultSeed)
     return finding
   }

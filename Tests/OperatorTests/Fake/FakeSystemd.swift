@@ -75,6 +75,10 @@ struct FakeSystemd: Equatable {
 
   mutating func run(_ words: [String], on host: FakeHost) throws(CommandError) {
     if words == ["daemon-reload"] { return reload(from: host) }
+    if words[0] == "kill" {
+      if process == nil { throw FakeHost.failure("no main process to kill") }
+      return
+    }
     let waits = !words.contains("--no-block")
     for name in words.dropFirst() where name != "--no-block" {
       let exists =

@@ -19,6 +19,28 @@ struct RandomCommand {
       variables: variables.merging(change.variables) { $1 })
   }
 
+  /// Also the names that `--unset` takes for what is gone, each in one of its spellings.
+  func withoutSomeSettings(_ random: inout SplitMix) -> (command: RandomCommand, names: [String]) {
+    var smaller = self
+    var names: [String] = []
+    for key in CommandMaker.keys where options[key] != nil && key != .clusterId {
+      guard random.once(in: 4) else { continue }
+      smaller.options[key] = nil
+      if key == .certPath { smaller.options[.keyPath] = nil }
+      let spellings = [key.name, String(key.name.drop { $0 == "-" }), key.variable ?? key.name]
+      names.append(random.pick(spellings))
+    }
+    for name in variables.keys.sorted() where random.once(in: 3) {
+      smaller.variables[name] = nil
+      names.append(name)
+    }
+    if !pause.isEmpty, random.once(in: 2) {
+      smaller.pause = []
+      names.append("pause")
+    }
+    return (smaller, names)
+  }
+
   /// Each option is a long flag, a short flag, a line of a file, or a variable.
   func spelled(with random: inout SplitMix) throws -> (words: [String], variables: [String: String])
   {

@@ -53,7 +53,7 @@ final class SetupHistory {
     self.material = material
     random = SplitMix(seed: seed)
     story = ["seed \(seed)"]
-    host.vaultUnits = [SystemdUnit(properties: ["Id": ["vault.service"]])]
+    host.vaultUnits = [SystemdUnit(properties: ["Id": ["vault.service"], "LoadState": ["loaded"]])]
   }
 
   func run(length: Int) throws {
@@ -80,6 +80,11 @@ final class SetupHistory {
     words += ["--vault-cacert", random.pick(material.authorities)]
     words += Self.variations.filter { _ in random.once(in: 3) }
     if random.once(in: 4) { words.append(random.pick(Self.mistakes)) }
+    // Otherwise most commands would be refused for what they drop.
+    let omitted = ["--hold", "--port", "--passthrough-listen", "--pause"].filter { flag in
+      !words.contains { $0.hasPrefix(flag) }
+    }
+    if !random.once(in: 4) { words += omitted.map { "--unset \($0)" } }
     let line = words.joined(separator: " ")
     story.append("set-up \(line)")
     // Parsing the options takes most of the time, and the same state gives the same plan.

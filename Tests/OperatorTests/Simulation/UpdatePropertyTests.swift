@@ -6,7 +6,7 @@ import Testing
 @testable import Operator
 
 /// Two hosts get one random command. Then one gets a change by `--update`, and the other by a whole
-/// command. The seeds share the table of options, so that each option is changed at least once.
+/// command. Then both lose some settings by `--unset`. The seeds share the table of options, so that each option is changed at least once.
 @Suite struct UpdatePropertyTests {
   private static let seeds = 4
 
@@ -42,7 +42,13 @@ import Testing
 
     let exitCode = try updated.run(change, isUpdate: true, &random)
     let variables = restated.variables
-    #expect(try restated.run(command.changed(by: change), &random) == exitCode, story)
+    var restatedCode = try restated.run(command.changed(by: change), &random)
+    // A new setting may outrank a stored variable, which the whole command then drops.
+    if let names = restated.output.joined().firstMatch(of: /`--unset ([A-Z_,]+)`/)?.output.1 {
+      restatedCode = try restated.run(
+        command.changed(by: change), adding: ["--unset", String(names)], &random)
+    }
+    #expect(restatedCode == exitCode, story)
     #expect(updated.comparableFiles == restated.comparableFiles, story)
     guard exitCode == .success else { return false }
     for host in [updated, restated] {
@@ -51,12 +57,37 @@ import Testing
     #expect(try updated.run(change, isUpdate: true, &random) == .success, story)
     #expect(updated.steps == 0 && updated.losses == nil, story)
 
-    // The first command takes the change away again.
-    let changed = restated.variables
-    try #require(try restated.run(command, &random) == .success, story)
-    checkLosses(on: restated, from: command.changed(by: change), to: command, changed)
-    #expect(try restated.run(command, &random) == .success && restated.losses == nil, story)
+    try compareRemoval(from: command.changed(by: change), updated, restated, &random)
     return true
+  }
+
+  /// Both hosts have `command`.
+  private func compareRemoval(
+    from command: RandomCommand, _ updated: FakeHost, _ restated: FakeHost, _ random: inout SplitMix
+  ) throws {
+    let repetition = try restated.run(command, &random)
+    #expect(repetition == .success && restated.steps == 0 && restated.losses == nil, "\(command)")
+
+    // Not a variable that another one outranks, which was never stored.
+    var command = command
+    command.variables = command.variables.filter { updated.variables[$0.key] != nil }
+    let (smaller, names) = command.withoutSomeSettings(&random)
+    if names.isEmpty { return }
+    let story = Comment(rawValue: "\(command), without \(names)")
+    let unset = ["--unset", names.joined(separator: ",")]
+    let before = restated.variables
+    let exitCode = updated.setUp(words: ["--update"] + unset)
+    if exitCode == .success {
+      #expect(try restated.run(smaller, &random) == .configuration && restated.steps == 0, story)
+    }
+    #expect(try restated.run(smaller, adding: unset, &random) == exitCode, story)
+    #expect(updated.comparableFiles == restated.comparableFiles, story)
+    guard exitCode == .success else { return }
+    for host in [updated, restated] {
+      checkLosses(on: host, from: command, to: smaller, before)
+      #expect(!host.hasPrinted("warning: this command"), story)
+    }
+    #expect(try updated.run(smaller, &random) == .success && updated.steps == 0, story)
   }
 
   /// - Parameter before: the environment file's variables before the last run.
@@ -86,18 +117,19 @@ import Testing
 }
 
 extension FakeHost {
-  fileprivate func run(_ command: RandomCommand, isUpdate: Bool = false, _ random: inout SplitMix)
-    throws -> ExitCode
-  {
+  fileprivate func run(
+    _ command: RandomCommand, isUpdate: Bool = false, adding extra: [String] = [],
+    _ random: inout SplitMix
+  ) throws -> ExitCode {
     let (words, variables) = try command.spelled(with: &random)
-    guard isUpdate else { return setUp(words: words, environment: variables) }
+    guard isUpdate else { return setUp(words: extra + words, environment: variables) }
     return setUp(words: ["--update"] + words + variables.map { "\($0)=\($1)" })
   }
 
   /// The line on what the last run has taken away.
   fileprivate var losses: Substring? {
     output.flatMap { $0.split(separator: "\n") }.first {
-      $0.hasPrefix("This replaces: ") || $0.hasPrefix("warning: this command replaces")
+      $0.hasPrefix("This replaces or removes: ") || $0.hasPrefix("warning: this command replaces")
     }
   }
 

@@ -1,0 +1,55 @@
+import Configuration
+import Sys
+
+/// One setting of a command, however it is spelled. `--unset` takes these.
+enum SettingName: Hashable, CustomStringConvertible {
+  /// A flag of the daemon, or its `VAULT_REDIRECTOR_` variable.
+  case option(OptionKey)
+  case pause
+  /// A variable of the Consul and Vault CLIs.
+  case clientVariable(String)
+
+  /// Nil for a variable that the daemon does not read.
+  init?(variable name: String) {
+    if DaemonConfiguration.clientVariableNames.contains(name) {
+      self = .clientVariable(name)
+    } else if let key = OptionKey.allCases.first(where: { $0.variable == name }) {
+      self = .option(key)
+    } else {
+      return nil
+    }
+  }
+
+  /// - Parameter word: a flag, with or without its dashes, or a variable.
+  init(toUnset word: String) throws(CommandError) {
+    let bare = String(word.drop { $0 == "-" })
+    if bare == "balancer" {
+      throw .usage("--unset", "--balancer has no default; give another kind instead")
+    }
+    let option = OptionKey(withoutDashes: bare).map(Self.option)
+    guard let name = bare == "pause" ? .pause : option ?? Self(variable: word), name.isSetting
+    else {
+      throw .usage(
+        "--unset",
+        "\(quoted(word)) is no setting; give the name of a flag or a variable, without a value")
+    }
+    if name == .option(.clusterId) {
+      throw .usage("--unset", "set-up always pins a cluster; give --cluster-id NEW_ID instead")
+    }
+    self = name
+  }
+
+  private var isSetting: Bool {
+    !(SetupRequest.commandFlags + [.help]).map(Self.option).contains(self)
+  }
+
+  var description: String {
+    switch self {
+    case .option(let key): key.name
+    case .pause: "--pause"
+    case .clientVariable(let name): name
+    }
+  }
+
+  var withoutDashes: String { String(description.drop { $0 == "-" }) }
+}

@@ -1,0 +1,55 @@
+import Configuration
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// The order of two pairs in a command does not decide which copy is overwritten.
+@Suite struct PairOrderTests: FollowedSite {
+  let host = FakeHost()
+  let source: Authority.Pair
+  let rsa: Authority.Pair
+  let authority: Authority
+
+  init() throws {
+    authority = try Authority("root")
+    source = try authority.issue("localhost", from: Self.date(-1))
+    rsa = try authority.issue("localhost", key: ["rsa:2048"], from: Self.date(-1))
+    #expect(setUp(flags(rsa)) == .success)
+  }
+
+  private func flags(_ pairs: Authority.Pair...) -> String {
+    pairs.map { "-c \($0.certificate) -k \($0.key)" }.joined(separator: " ")
+  }
+
+  private func copy(_ number: Int) -> Authority.Pair {
+    let slot = host.layout.slots[number]
+    return Authority.Pair(certificate: slot.chain, key: slot.key)
+  }
+
+  @Test func aRenewedPairMayComeBeforeTheCopyThatStays() throws {
+    let renewed = try authority.issue("localhost", existingKey: rsa.key)
+    #expect(host.setUp("--update \(flags(renewed, copy(0)))") == .success)
+    #expect(try isLive(source) && isLive(renewed, slot: 1))
+    #expect(host.variables["REDIRECTOR_CERT_SOURCE"] == source.certificate)
+  }
+
+  @Test func aRenewedPairMayComeAfterTheCopyThatStays() throws {
+    let renewed = try authority.issue("localhost")
+    #expect(host.setUp("--update \(flags(copy(1), renewed))") == .success)
+    #expect(try isLive(renewed) && isLive(rsa, slot: 1))
+  }
+
+  @Test func swappedSourcesChangeNothingAndKeepARenewal() throws {
+    let renewed = try authority.issue("localhost")
+    #expect(try host.renew(renewed) == .success)
+    #expect(host.setUp("\(simplest) \(flags(rsa, source))") == .success && host.steps == 0)
+    #expect(try isLive(renewed))
+  }
+
+  @Test func aPairThatIsAddedLeavesTheSecondCopy() throws {
+    #expect(host.setUp("--update \(flags(copy(1)))") == .success)
+    #expect(host.setUp("--update \(flags(copy(1), source))") == .success)
+    #expect(try isLive(source) && isLive(rsa, slot: 1))
+  }
+}

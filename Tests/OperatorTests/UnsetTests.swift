@@ -1,0 +1,184 @@
+import Configuration
+import Sys
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// Set-up removes a setting only when it is told to, and every run says what it takes away.
+@Suite struct UnsetTests: FollowedSite {
+  let host = FakeHost()
+  let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
+  let authority: Authority
+
+  private static let consul = "127.0.0.1:8500 -S --balancer nlb"
+  private var file: String { host.layout.environmentFile }
+
+  init() throws { authority = try Authority("root") }
+
+  /// Whether the run exits with this code, says this, and changes nothing.
+  private func refuses(
+    _ line: String, environment: [String: String] = [:], with code: ExitCode, saying text: String
+  ) -> Bool {
+    let files = host.files
+    let systemd = host.systemd
+    return host.setUp(line, environment: environment) == code && host.hasPrinted(text)
+      && host.files == files && host.systemd == systemd
+  }
+
+  /// What the last run has printed between its first two backticks.
+  private var printedRemedy: String {
+    String(host.output.joined().split(separator: "`").dropFirst().first ?? "")
+  }
+
+  // MARK: The refusal
+
+  @Test(arguments: ["", " --dry-run"])
+  func aCommandThatDropsASettingIsRefused(mode: String) {
+    host.setUp(simplest)
+    #expect(host.setUp("--update --passthrough-listen :8082 --pause a") == .success)
+    let text = "this command would drop --passthrough-listen, --pause. "
+    #expect(refuses(simplest + mode, with: .configuration, saying: text))
+    #expect(!host.hasPrinted("--update") && host.discoveredWith.isEmpty)
+
+    #expect(printedRemedy == "--unset passthrough-listen,pause")
+    #expect(host.setUp("\(simplest) \(printedRemedy)") == .success && host.warnings.isEmpty)
+    #expect(host.systemd.process?.ports == [8080] && host[file: file + "~"] == nil)
+    #expect(host.setUp(simplest) == .success && host.steps == 0)
+  }
+
+  @Test func theRefusalAlsoNamesWhatWouldBeReplaced() {
+    let variables = ["CONSUL_CACERT": authority.pair.certificate, "CONSUL_HTTP_TOKEN": "hunter2"]
+    host.setUp("https://127.0.0.1:8501 -S --balancer nlb", environment: variables)
+    let copy = Copied.consulAuthorities.paths(in: host.layout)[0]
+    let text =
+      "would drop CONSUL_CACERT. In all, it would replace or drop: CONSUL_CACERT=\(copy), "
+      + "CONSUL_HTTP_TOKEN=..., https://127.0.0.1:8501, the source \(authority.pair.certificate). "
+    let next = ["CONSUL_HTTP_TOKEN": "hunter3"]
+    #expect(refuses(Self.consul, environment: next, with: .configuration, saying: text))
+    #expect(!host.hasPrinted("hunter"))
+  }
+
+  @Test func aDroppedAddressOfConsulCanBeUnset() {
+    host.setUp(Self.consul)
+    #expect(host.setUp(simplest) == .configuration)
+    #expect(host.setUp("\(simplest) \(printedRemedy)") == .success)
+    #expect(host.variables["OPTIONS"] == "")
+  }
+
+  @Test func anotherValueIsNoDrop() {
+    host.setUp("\(simplest) --hold 50")
+    #expect(host.setUp(simplest, environment: ["VAULT_REDIRECTOR_HOLD": "40"]) == .success)
+    #expect(host.warnings == ["warning: this command replaces or drops: --hold=50"])
+  }
+
+  @Test func aKeyMayMoveIntoTheFileOfItsChain() throws {
+    try overwrite(with: authority.issue("localhost"))
+    setUp()
+    let combined = "\(host.layout.directory)/both.pem"
+    host[file: combined] = try Scratch.read(source.certificate) + Scratch.read(source.key)
+    #expect(host.setUp("\(simplest) -c \(combined)") == .success && host["KEY_PATH"] == nil)
+  }
+
+  @Test func forceAcceptsTheDropAndKeepsTheOldFile() throws {
+    host.setUp(Self.consul, environment: ["CONSUL_HTTP_TOKEN": "hunter2"])
+    let old = host[file: file]
+    #expect(host.setUp("\(Self.consul) --force") == .success)
+    #expect(host.warnings == ["warning: this command replaces or drops: CONSUL_HTTP_TOKEN=..."])
+    #expect(host.variables["CONSUL_HTTP_TOKEN"] == nil && host[file: file + "~"] == old)
+    #expect(try host.file(at: file + "~")?.permissions?.mode == 0o600)
+  }
+
+  // MARK: Names
+
+  @Test(arguments: [
+    "--unset hold,log-disable", "--unset --hold --unset -l", "--unset=--hold,l,",
+    "--unset VAULT_REDIRECTOR_HOLD,--log-disable,workers,BAO_CACERT",
+  ])
+  func aNameIsAFlagOrAVariable(words: String) {
+    host.setUp(simplest)
+    let files = host.files
+    host.setUp("--update --hold 50 -l")
+    #expect(host.setUp("--update \(words)") == .success && host.files == files)
+    #expect(host.output.first == "looking for the active node: up to 15 s")
+    #expect(host.output[1] == "This replaces or removes: --hold=50, --log-disable=true")
+    #expect(host.setUp("--update \(words)") == .success && host.steps == 0)
+  }
+
+  @Test(arguments: [
+    ("holdd", "is no setting"), ("CONSUL_HTTP_TOKN", "is no setting"),
+    ("VAULT_TOKEN", "is no setting"), ("VAULT_REDIRECTOR_HOLDD", "is no setting"),
+    ("version", "is no setting"), ("--force", "is no setting"), ("hold=50", "without a value"),
+    ("balancer", "has no default"), ("cluster-id", "give --cluster-id NEW_ID"),
+    (",", "needs a value"), ("", "needs a value"), ("hold --hold 5", "also sets --hold"),
+    ("hold VAULT_REDIRECTOR_HOLD=5", "also sets --hold"), ("pause --pause a", "also sets --pause"),
+    ("CONSUL_NAMESPACE CONSUL_NAMESPACE=a", "also sets CONSUL_NAMESPACE"),
+  ])
+  func anInvalidNameIsRefused(words: String, reason: String) {
+    host.setUp(Self.consul)
+    #expect(refuses("--update --unset \(words)", with: .usage, saying: reason))
+  }
+
+  @Test(arguments: ["CONSUL_HTTP_TOKEN", "VAULT_REDIRECTOR_HOLD"])
+  func aWholeCommandNeverIgnoresItsOwnVariable(name: String) {
+    let line = "\(Self.consul) --unset \(name)"
+    #expect(refuses(line, environment: [name: "50"], with: .usage, saying: "its environment"))
+  }
+
+  @Test func aSecretGivenAsANameIsNotShown() {
+    #expect(host.setUp("--update --unset CONSUL_HTTP_TOKEN=hunter2") == .usage)
+    #expect(!host.hasPrinted("hunter2"))
+  }
+
+  @Test(arguments: DaemonConfiguration.clientVariableNames)
+  func eachVariableThatCanBeUnsetIsRead(name: String) throws {
+    let address = ["CONSUL_HTTP_ADDR": "127.0.0.1:8500"]
+    let settings = Settings(arguments: ["-S", "--verify-target"], environment: address)
+    let read = try DaemonConfiguration(settings).clientVariables(among: [name: "1"])
+    #expect(read.map(\.name) == [name])
+  }
+
+  // MARK: What a run takes away
+
+  @Test func theLossesAreNamedBeforeAnyChange() throws {
+    try overwrite(with: authority.issue("localhost"))
+    setUp()
+    let renewed = try authority.issue("localhost")
+    #expect(host.setUp("--update -c \(renewed.certificate) -k \(renewed.key)") == .success)
+    #expect(host.warnings.isEmpty)
+    host.fault = (.error, 1)
+    #expect(setUp() == .osError)
+    let parts = "the source \(renewed.certificate) and \(renewed.key)"
+    #expect(host.warnings == ["warning: this command replaces or drops: \(parts)"])
+    host.fault = nil
+    #expect(setUp() == .success && setUp() == .success && !host.hasPrinted("replaces"))
+  }
+
+  @Test func aLostPinIsNamed() {
+    host.setUp(Self.consul)
+    #expect(host.setUp("--update --verify-target=false") == .success)
+    #expect(host.hasPrinted("This replaces or removes: VAULT_REDIRECTOR_CLUSTER_ID"))
+  }
+
+  @Test(arguments: ["\n", "\r\n"])
+  func variablesThatWereEditedByHandAreNamedWithoutTheirValues(lineEnd: String) {
+    host.setUp(simplest)
+    let lines = [
+      "HTTPS_PROXY=http://a:hunter2@b", "export VAULT_TOKEN=hunter2",
+      "VAULT_REDIRECTOR_DRAIN_DELAY=77", "hunter2AbCd==",
+    ]
+    host[file: file]? += lines.map { $0 + lineEnd }.joined()
+    let names = "HTTPS_PROXY, VAULT_REDIRECTOR_DRAIN_DELAY, VAULT_TOKEN, [redacted: may be a key]"
+    #expect(refuses("--update", with: .configuration, saying: "would replace or drop \(names). "))
+    #expect(!host.hasPrinted("hunter2"))
+    #expect(host.setUp("--update --force") == .success)
+    #expect(host.hasPrinted("This replaces or removes: \(names)") && !host.hasPrinted("hunter2"))
+  }
+
+  @Test func aSecretThatIsReplacedIsNamedAndMasked() {
+    for token in ["hunter2", "hunter3"] {
+      #expect(host.setUp(Self.consul, environment: ["CONSUL_HTTP_TOKEN": token]) == .success)
+    }
+    #expect(host.hasPrinted("or drops: CONSUL_HTTP_TOKEN=...") && !host.hasPrinted("hunter"))
+  }
+}
