@@ -32,7 +32,7 @@ struct SetupArguments {
     With --update, a run takes only the sources that it names, and ignores the shell's variables:
 
       vault-redirector-setup --update --passthrough-listen :8082
-      vault-redirector-setup --update --unset passthrough-listen
+      vault-redirector-setup --update --unset passthrough-listen,passthrough-proxy-protocol
       vault-redirector-setup --update CONSUL_HTTP_TOKEN_FILE=/root/redirector/consul-token
 
     Each start and reload installs a renewal of the files of --cert-path and --key-path.
