@@ -8,6 +8,7 @@ from .systemd import FILES, UNIT, Systemd
 from .vault import StandInVault
 
 ENVIRONMENT = "/etc/default/vault-redirector"
+RELAY = "--passthrough-listen 127.0.0.1:8082 --passthrough-proxy-protocol off"
 VAULT_UNIT = """[Service]
 ExecStart=/bin/sleep infinity
 ExecStop=/bin/sh -c 'echo stopping >/run/own-stop; exit 1'
@@ -60,3 +61,11 @@ def shell(host, script):
     output = host.run("sh", "-c", f"cd /root\n{script}\necho $?")
     text, _, code = output.rstrip().rpartition("\n")
     return text, int(code)
+
+
+def contents(host):
+    return host.run("sh", "-c", "find /etc -type l -o -type f -exec sha256sum {} + | sort")
+
+
+def snapshot(host):
+    return host.run("find", "/etc", "-printf", "%p %i %C@\\n"), host.show("MainPID")

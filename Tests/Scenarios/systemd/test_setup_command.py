@@ -17,24 +17,14 @@ from harness.polling import wait_until
 from harness.service import serves
 from harness.sources import command_after
 from harness.systemd import UNIT, obstacle
-from harness.tarball import ENVIRONMENT, command, set_up, shell
+from harness.tarball import ENVIRONMENT, RELAY, command, contents, set_up, shell, snapshot
 from harness.tls import fetch
 from harness.vault import StandInVault
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-RELAY = "--passthrough-listen 127.0.0.1:8082 --passthrough-proxy-protocol off"
-
 host, vault = tarball.host, tarball.vault
-
-
-def contents(host):
-    return host.run("sh", "-c", "find /etc -type l -o -type f -exec sha256sum {} + | sort")
-
-
-def snapshot(host):
-    return host.run("find", "/etc", "-printf", "%p %i %C@\\n"), host.show("MainPID")
 
 
 def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, certificates):
@@ -64,9 +54,7 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
     assert fetch(host, certificates.client_context())[0].status == 307
 
 
-def test_update_keeps_a_port_that_the_first_command_closes_with_a_warning(
-    host, vault, certificates
-):
+def test_port_that_an_update_has_added_stays_until_it_is_unset(host, vault, certificates):
     assert set_up(host, vault)[1] == 0
     for flags in (RELAY, "--hold 7"):
         text, code = shell(host, f"vault-redirector-setup --update {flags}")
@@ -78,11 +66,20 @@ def test_update_keeps_a_port_that_the_first_command_closes_with_a_warning(
     assert code == 0 and text.splitlines()[-1].startswith("unchanged"), text
     assert snapshot(host) == before
 
-    text, code = set_up(host, vault)
-    assert code == 0, text
-    assert re.search("(?m)^warning: this command replaces or drops: .*--passthrough-listen", text)
+    for flags in ("--dry-run", ""):
+        text, code = set_up(host, vault, flags)
+        assert code == 78 and "--passthrough-listen" in text and "--hold" in text, text
+        assert "--update" not in text, text
+    assert snapshot(host) == before
+    assert fetch(host, certificates.client_context())[0].status == 200
+
+    text, code = set_up(host, vault, command_after("To remove", text))
+    assert code == 0 and "warning" not in text, text
     with pytest.raises(ConnectionRefusedError):
         fetch(host, certificates.client_context())
+    assert serves(host, certificates)
+    text, code = set_up(host, vault)
+    assert code == 0 and text.splitlines()[-1].startswith("unchanged"), text
 
 
 def test_printed_command_pins_a_cluster_that_replaces_the_first(host, vault, certificates):
@@ -492,7 +489,8 @@ def test_a_node_that_takes_no_proxy_header_gets_both_remedies(host, vault):
 
 def test_rollback_reopens_the_passthrough_port_that_was_to_be_removed(host, vault, certificates):
     assert set_up(host, vault, RELAY)[1] == 0
-    text, code = set_up(host, vault, "--health-listen :80")
+    unset = "--unset passthrough-listen,passthrough-proxy-protocol"
+    text, code = set_up(host, vault, f"{unset} --health-listen :80")
     assert code == 71 and "rolled back" in text, text
     host.port = 8082
     assert fetch(host, certificates.client_context())[0].status == 200
