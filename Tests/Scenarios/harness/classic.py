@@ -17,7 +17,7 @@ import subprocess
 import urllib.parse
 import uuid
 
-from . import handbook, openbao
+from . import handbook, openbao, real
 from .authority import NAMELESS, P256, Authority, join
 from .certs import Certificates
 from .http import Connection
@@ -217,6 +217,14 @@ class Elb:
 
         wait("the ELB's checks", lambda: all(map(is_healthy, self._servers().values())))
 
+    def wait_until_both_serve(self, clients):
+        """What an operator waits for before the next host."""
+        self.wait_until_healthy()
+        before = self.connections()
+        wait("calls to both hosts", lambda: clients.failures or all(
+            count > before[name] + 2 for name, count in self.connections().items()))
+        assert clients.failures == [], clients.failures
+
     def connections(self):
         """How many each host has got from the present backend."""
         return {name: int(server["stot"]) for name, server in self._servers().items()}
@@ -271,6 +279,13 @@ class Clients:
         listing = self._cluster.call(self._cluster.wait_for_active(), "LIST", "kv")
         return acknowledged - set(listing.body["data"]["keys"])
 
+    def assert_all_stored(self, name):
+        """No call has failed, and no write is lost. Prints the counts."""
+        lost = self.lost_writes()
+        print(f"{name}: {len(self.failures)} of {self.calls} calls failed, {len(lost)} lost")
+        assert self.calls > 0
+        assert (self.failures, lost) == ([], set()), (self.failures, lost)
+
     @contextlib.contextmanager
     def _counted_call(self):
         """Yields a new key. An error in the block is recorded, and not raised."""
@@ -324,6 +339,18 @@ def self_signed(directory, key=None):
          "-out", certificates.chain], check=True, capture_output=True)
     shutil.copy(certificates.chain, certificates.ca)
     return certificates
+
+
+@contextlib.contextmanager
+def server_layer(layer):
+    """Makes that directory a layer with Vault and Consul, which the hosts share."""
+    (layer / "usr/bin").mkdir(parents=True)
+    for name in ("vault", "consul"):
+        shutil.copy(real.program(name), layer / "usr/bin" / name)
+    try:
+        yield layer
+    finally:
+        shutil.rmtree(layer)
 
 
 @contextlib.contextmanager

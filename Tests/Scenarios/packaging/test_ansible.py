@@ -1,30 +1,41 @@
-"""The manual's playbook sets a fresh host up, and then changes nothing, whatever is renewed."""
+"""The manual's playbook sets fresh hosts up, changes nothing later, and drops no setting."""
 
 import concurrent.futures
+import json
 import os
 import re
 import shutil
-import subprocess
-import sys
 
 import pytest
 
 from harness import handbook, releases
 from harness.alarms import assert_no_alarm, failed_units
 from harness.authority import Authority
+from harness.background import repeating
 from harness.certs import Certificates
+from harness.classic import (
+    DEPLOYMENT,
+    RELAY_PORT,
+    Clients,
+    Elb,
+    Issuer,
+    running_cluster,
+    server_layer,
+)
+from harness.http import Connection
+from harness.playbook import Playbook
 from harness.polling import wait_until
+from harness.sources import LIVE
 from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.vault import StandInVault
 
 pytestmark = pytest.mark.packaging
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
-TOOLS = handbook.REPOSITORY / ".tools/ansible"
-# Takes the place of ssh, whose last argument is the command.
-SSH = """#!/bin/bash
-exec nsenter --target {pid} --all env -i HOME=/root PATH=/usr/sbin:/usr/bin sh -c "${{@: -1}}"
-"""
+README_SETUP, _ = handbook.commands("../README", DEPLOYMENT)
+(ADD_PASSTHROUGH,) = handbook.commands("deploy", "Add the passthrough port")
+(CLOSE_PASSTHROUGH,) = re.findall(
+    r"`(vault-redirector-setup [^`]*--unset[^`]+)`", handbook.sections("setup")["The ports"])
 
 
 def test_playbook_changes_nothing_the_second_time(tmp_path):
@@ -33,7 +44,6 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
     fill_apt_cache(SYSTEM, "--reinstall ssl-cert")
     certificates = Certificates.make(tmp_path / "files", "vault-nodes.example.com")
     shutil.copy(PACKAGE, tmp_path / "files/vault-redirector.deb")
-    (playbook,) = handbook.blocks("setup", "Ansible", "yaml")
 
     with FreshSystem(SYSTEM) as host, StandInVault(certificates) as vault:
         vault.leader = f"https://vault-nodes.example.com:{vault.port}"
@@ -51,21 +61,9 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
             echo 'deb [trusted=yes] file:/srv/mirror ./' >/etc/apt/sources.list
             rm -r /var/lib/apt/lists/*
             echo 127.0.0.1 localhost vault-nodes.example.com >/etc/hosts""")
-        (tmp_path / "site.yml").write_text(playbook.replace(":8200", f":{vault.port}"))
-        (tmp_path / "hosts").write_text("[redirectors]\nvault-a\n")
-        (tmp_path / "ssh").write_text(SSH.format(pid=host.pid))
-        (tmp_path / "ssh").chmod(0o755)
-
-        def changes(*options):
-            done = subprocess.run(
-                [sys.executable, "-m", "ansible", "playbook", "-i", "hosts", "site.yml", *options],
-                cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
-                env={"PATH": os.environ["PATH"], "PYTHONPATH": TOOLS, "HOME": tmp_path,
-                     "LANG": "C.UTF-8", "ANSIBLE_SSH_EXECUTABLE": tmp_path / "ssh",
-                     "ANSIBLE_SSH_TRANSFER_METHOD": "piped", "ANSIBLE_REMOTE_USER": "root"})
-            assert done.returncode == 0, done.stdout + done.stderr
-            assert "PRIVATE KEY" not in done.stdout
-            return int(re.search(r"changed=(\d+)", done.stdout)[1])
+        playbook = Playbook(tmp_path, {"vault-a": host})
+        playbook.edit(":8200", f":{vault.port}")
+        changes = playbook.changes
 
         assert changes("--check", "--diff") == 2
         vault.status = 503
@@ -81,10 +79,9 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         assert changes() == changes("--check") == 0
         assert_no_alarm(host, has_one_node=True)
 
-        original = (tmp_path / "site.yml").read_text()
-        (tmp_path / "site.yml").write_text(original.replace("--balancer nlb", "--balancer haproxy"))
+        playbook.edit("--balancer nlb", "--balancer haproxy")
         assert changes("--check") == 1
-        (tmp_path / "site.yml").write_text(original)
+        playbook.edit("--balancer haproxy", "--balancer nlb")
 
         names = "DNS:localhost,IP:127.0.0.1,IP:::1,DNS:vault-nodes.example.com"
         pair = Authority(tmp_path / "next").issue(extensions=f"subjectAltName={names}\n")
@@ -102,3 +99,103 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         assert changes() == 2
         assert host.run("vault-redirector", "--version").split()[1] == releases.PREVIOUS
         assert failed_units(host) == []
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """The hosts of deploy.md, with Vault and Consul, and with what Ansible needs."""
+    assert obstacle() is None
+    fill_apt_cache(SYSTEM, "--no-install-recommends python3-apt curl")
+    certificates = Issuer(tmp_path / "ca").issue("nodes")
+    with (
+        server_layer(tmp_path / "layer") as layer,
+        running_cluster(
+            tmp_path, certificates, SYSTEM, layer, short_names=True, has_registration_block=True,
+        ) as cluster,
+    ):
+        for host in cluster.nodes:
+            # The hosts reach no mirror.
+            host.shell("""
+                apt-get install -y --no-install-recommends python3-apt
+                echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf
+                : >/etc/apt/sources.list""")
+        yield cluster
+
+
+@pytest.fixture
+def playbook(cluster, tmp_path):
+    """It has the set-up command for Consul and a Classic ELB in place of its own."""
+    shutil.copytree(cluster.certificates.directory, tmp_path / "files")
+    shutil.copy(PACKAGE, tmp_path / "files/vault-redirector.deb")
+    playbook = Playbook(tmp_path, {host.name: host.system for host in cluster.nodes})
+    playbook.edit(re.search(r"vault-redirector-setup [^{]+", playbook.text)[0], f"{README_SETUP} ")
+    return playbook
+
+
+def has_passthrough_port(host):
+    try:
+        with Connection(int(RELAY_PORT), host.address):
+            return True
+    except ConnectionRefusedError:
+        return False
+
+
+def settings(host):
+    """The content of the files that set-up may write, and the enabled units."""
+    return host.shell(f"""
+        find {LIVE} /etc/default /etc/systemd -type l -print -o -type f -exec sha256sum {{}} + |
+          sort""")
+
+
+def refused_play(playbook, hosts, *options):
+    """Returns the `--unset` that set-up advises, from what Ansible shows."""
+    before = [(settings(host), host.invocation()) for host in hosts]
+    play = playbook.attempt(*options)
+    assert play.status != 0, play.printed
+    assert (play.recap("failed"), play.recap("changed")) == ([1, 1], [0, 0]), play.printed
+    assert [(settings(host), host.invocation()) for host in hosts] == before
+    assert all(map(has_passthrough_port, hosts))
+
+    results = [json.loads(each) for each in re.findall(r"FAILED! => (.*)", play.printed)]
+    assert [result["rc"] for result in results] == [78, 78], play.printed
+    (message,) = {result["stderr"] for result in results}
+    assert "--passthrough-listen" in message
+    return re.search(r"--unset [a-z,-]*[a-z]", message)[0]
+
+
+@pytest.mark.timeout(900)
+def test_playbook_keeps_a_port_that_an_update_added_until_it_is_unset(cluster, playbook, tmp_path):
+    hosts = first, _ = cluster.nodes
+    assert playbook.changes() == 2 * 4
+    original = [settings(host) for host in hosts]
+    redirected, relayed = Clients(cluster), Clients(cluster)
+
+    with Elb(tmp_path) as elb:
+        elb.check_by("http")
+        with repeating(redirected.call, redirected.call, pause=0.1):
+            for host in hosts:
+                host.shell(ADD_PASSTHROUGH)
+                elb.wait_until_both_serve(redirected)
+            with repeating(relayed.call_passthrough, pause=0.1):
+                refused_play(playbook, hosts, "--check")
+                unset = refused_play(playbook, hosts)
+
+            # One host's port is closed by hand, and the other's by the playbook.
+            first.shell(CLOSE_PASSTHROUGH)
+            assert not has_passthrough_port(first)
+            elb.wait_until_both_serve(redirected)
+            playbook.edit(README_SETUP, f"{README_SETUP} {unset}")
+            for host in hosts:
+                playbook.changes("--limit", host.name)
+                elb.wait_until_both_serve(redirected)
+            playbook.edit(f" {unset}", "")
+            assert not any(map(has_passthrough_port, hosts))
+
+            processes = [host.invocation() for host in hosts]
+            assert playbook.changes() == 0
+            assert [host.invocation() for host in hosts] == processes
+            assert [settings(host) for host in hosts] == original
+            for host in hosts:
+                assert_no_alarm(host.system)
+    redirected.assert_all_stored("redirected")
+    relayed.assert_all_stored("relayed")
