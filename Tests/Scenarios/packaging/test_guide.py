@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 
-from harness import handbook, real
+from harness import handbook
 from harness.alarms import assert_no_alarm
 from harness.authority import NAMELESS, Authority, join
 from harness.background import repeating
@@ -27,6 +27,7 @@ from harness.classic import (
     Elb,
     Issuer,
     running_cluster,
+    server_layer,
     wait,
 )
 from harness.guide import Page, Shell
@@ -105,12 +106,7 @@ class Site:
             return connection.socket.getpeercert(binary_form=True)
 
     def wait_until_both_serve(self):
-        """What an operator waits for before the next host."""
-        self.elb.wait_until_healthy()
-        before = self.elb.connections()
-        wait("calls to both hosts", lambda: self.clients.failures or all(
-            count > before[name] + 2 for name, count in self.elb.connections().items()))
-        assert self.clients.failures == []
+        self.elb.wait_until_both_serve(self.clients)
 
     def one_at_a_time(self):
         """Yields each host and its shell."""
@@ -126,14 +122,9 @@ class Site:
 
 @pytest.fixture
 def layer(tmp_path):
-    """Vault and Consul, which the hosts share."""
     fill_apt_cache(SYSTEM, "--no-install-recommends python3 curl")
-    layer = tmp_path / "layer"
-    (layer / "usr/bin").mkdir(parents=True)
-    for name in ("vault", "consul"):
-        shutil.copy(real.program(name), layer / "usr/bin" / name)
-    yield layer
-    shutil.rmtree(layer)
+    with server_layer(tmp_path / "layer") as layer:
+        yield layer
 
 
 @pytest.fixture
@@ -239,7 +230,10 @@ def add_the_passthrough_port(site):
     (update,) = site.deploy["Add the passthrough port"]
     _, write_and_read = site.deploy["Test through the ELB"]
     for _, shell in site.one_at_a_time():
-        update.run(shell, shown=CHANGED)
+        printed = update.run(shell, shown=CHANGED)
+        for report in (printed, shell.run("vault-redirector-diagnose")):
+            assert re.search(r"(?m)^ADVICE .*--passthrough-proxy-protocol", report), report
+            assert not re.search(r"(?m)^WARN ", report), report
     address = f"VAULT_ADDR=https://{ELB_NAME}"
     write_and_read.run(site.client_shell, {address: f"{address}:{RELAY_LISTENER}"})
 
@@ -424,6 +418,7 @@ def change_the_nodes_ca(site):
 def rotate_the_token(site, old):
     (overwrite_and_update,) = site.certificates["Rotate Consul's token"]
     new = site.create_token()
+    processes = [host.invocation() for host in site.hosts]
     for host, shell in site.one_at_a_time():
         host.write(f"{NEXT}/consul-token", f"{new['SecretID']}\n")
         printed = overwrite_and_update.run(shell, shown=CHANGED)
@@ -439,6 +434,7 @@ def rotate_the_token(site, old):
         wait("the old token's end", lambda h=host, r=request: "ACL not found" in h.shell(r))
         assert re.search(r"(?m)^OK +consul", shell.run("vault-redirector-diagnose"))
     site.assert_no_alarm()
+    assert [host.invocation() for host in site.hosts] == processes
 
 
 def remove_ec_parameters(site):
@@ -489,11 +485,8 @@ def test_every_command_of_the_guide_works_and_fails_no_call(site):
             change_the_nodes_ca(site)
             rotate_the_token(site, token)
             follow_certbot(site)
-    for name, clients in (("redirected", redirected), ("relayed", relayed)):
-        lost = clients.lost_writes()
-        print(f"{name}: {len(clients.failures)} of {clients.calls} calls failed, {len(lost)} lost")
-        assert clients.calls > 0
-        assert (clients.failures, lost) == ([], set())
+    redirected.assert_all_stored("redirected")
+    relayed.assert_all_stored("relayed")
     # `monitor` has given the only block `yaml` to promtool.
     assert [(block.section, block.language) for block in site.deploy.untested()] == [
         (MONITOR, "yaml")]
