@@ -120,7 +120,7 @@ def test_cut_in_the_removal_of_the_passthrough_port_keeps_that_port(host):
     host.install(PACKAGE)
     host.set_up(CHANGE_PORTS)
     old = host.state()
-    assert host.is_cut(SET_UP, 4)
+    assert host.is_cut(f"{SET_UP} --unset port,passthrough-listen", 4)
     host.boot()
     assert host.state() == old
 

@@ -676,6 +676,8 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
     both = certificates.ca.read_text() + new.ca.read_text()
     # The first host changes the copy, as cluster-changes.md has it for a host without a source.
     edited = dict.fromkeys(site.hosts, "/root/") | {site.hosts[0]: "/etc/vault-redirector/"}
+    # An earlier test may have added that flag.
+    setup = f"{site.variant.setup} --unset hold-max"
 
     def change(old, new):
         def give_certificate(host):
@@ -708,7 +710,7 @@ def test_change_of_the_nodes_ca_fails_no_call(site, certificates, tmp_path):
         for host in site.hosts:
             assert step(host, trust_both) == "new-ca.pem: OK"
             # The previous change has recorded the source, so set-up keeps both CAs.
-            host.shell(site.variant.setup)
+            host.shell(setup)
             assert new.ca.read_text().strip() in host.shell("cat /etc/vault-redirector/ca.pem")
         for node in (second, site.active()):
             give_certificate(node)
