@@ -39,7 +39,7 @@ package enum DiscoveryWarning: Equatable, Sendable {
         + "node: this redirector then needs a token with service:read and node:read, in "
         + "CONSUL_HTTP_TOKEN_FILE; only if Consul has no ACLs, or a management token does not see the "
         + "node either, Vault needs a complete service_registration block: follow \"Add a registration "
-        + "block\" in discovery.md"
+        + "block\" in prepare.md"
     case .activeNodeInMaintenance:
       "to move the clients, step that node down; or end the maintenance"
     case .unresolvedTarget: "check that clients can resolve it"

@@ -204,7 +204,7 @@ extension OutboundResponse {
   var rateLimitText: String? {
     guard status == 429, let errorText else { return nil }
     return errorText
-      + "; extend rate_limit_exempt_paths with the command of \"Rate-limit quotas\" in discovery.md"
+      + "; extend rate_limit_exempt_paths with the command of \"Rate-limit quotas\" in prepare.md"
   }
 
   /// Vault's own explanation of an error; nil if the body is not Vault's.

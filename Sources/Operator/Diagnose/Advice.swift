@@ -50,7 +50,7 @@ struct Advice: Codable, Equatable {
           message: "Vault stores its data in DynamoDB, where the probes can use up a provisioned "
             + "table's reads, and an election then fails",
           remedy: "give the table on-demand capacity (PAY_PER_REQUEST); see \"DynamoDB storage\" "
-            + "in discovery.md. The diagnosis cannot see the table's mode, so this line stays"))
+            + "in prepare.md. The diagnosis cannot see the table's mode, so this line stays"))
     }
     if storage == .consul, configuration.hold == .standard {
       advice.append(
@@ -68,7 +68,7 @@ struct Advice: Codable, Equatable {
             + "database's connections, and a new leader then seals itself",
           remedy: "keep the number of nodes times max_parallel below the connections that the "
             + "database has free, and give OpenBao transaction_max_parallel too; see "
-            + "\"PostgreSQL storage\" in discovery.md. The diagnosis cannot see the nodes' "
+            + "\"PostgreSQL storage\" in prepare.md. The diagnosis cannot see the nodes' "
             + "settings, so this line stays"))
     }
     return advice

@@ -9,7 +9,7 @@ struct ClusterCheck: DiagnosticCheck {
   static let expiryRemedy =
     "renew what has expired: the node's certificate, its intermediate, or the CA in --vault-cacert; "
     + "Vault reads a renewed file at a SIGHUP, but with Consul, first make sure that the node stays "
-    + "registered: see \"A node that leaves Consul\" in discovery.md"
+    + "registered: see \"A node that leaves Consul\" in prepare.md"
 
   let table: NodeTable
   let nodeNameRemedy: NodeNameRemedy?
@@ -47,7 +47,7 @@ struct ClusterCheck: DiagnosticCheck {
     return "check Consul's address and --service; with ACLs, the token in CONSUL_HTTP_TOKEN or "
       + "CONSUL_HTTP_TOKEN_FILE needs service:read and node:read; start the Consul agents on Vault's "
       + "hosts; if Vault has left Consul at a SIGHUP, follow \"Add a registration block\" in "
-      + "discovery.md"
+      + "prepare.md"
   }
 
   private var memberChecks: [MemberCheck] {

@@ -69,7 +69,7 @@ struct MemberCheck {
       "Consul lacks the tag \(tag) for this node; if it is yours, add that tag or correct --require-tag"
     case .missingRegistration:
       "Consul lacks Vault's own registration at this target, and so would not show it as active; see "
-        + "\"Add a registration block\" and \"A node that is registered twice\" in discovery.md"
+        + "\"Add a registration block\" and \"A node that is registered twice\" in prepare.md"
     case _ where table.status.isVerified:
       Self.reachRemedy
     default:
@@ -97,7 +97,7 @@ struct MemberCheck {
     case .unauthorized:
       "set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY to a certificate that it accepts"
     case .rateLimited:
-      "exempt sys/health and sys/leader with the command of \"Rate-limit quotas\" in discovery.md; a "
+      "exempt sys/health and sys/leader with the command of \"Rate-limit quotas\" in prepare.md; a "
         + "plain write of rate_limit_exempt_paths resets the other settings"
     default: Self.reachRemedy
     }
