@@ -2,6 +2,11 @@ import Sys
 
 /// All that a relay knows about its traffic: when bytes last moved, who sent them, and whether the
 /// stream is TLS. It cannot see where a request or a response ends.
+///
+/// So three things look quiet although a call is under way: a response with silent gaps, such as
+/// that of `vault monitor`; a slow first request over TLS, which a session ticket follows; and a
+/// slow request over TLS within `acknowledgementTime` of the previous response. A stop may close
+/// such a relay and still exit with 0, and a full port may evict it.
 struct Activity {
   /// What a node sends this early on a TLS connection may be its handshake, a session ticket or
   /// HTTP/2 SETTINGS. The last two can follow the first request without being its response.

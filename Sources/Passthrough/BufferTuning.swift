@@ -5,6 +5,8 @@ import Sys
 /// Full speed on a long path takes megabytes, which the budget has only for a few. So a flow that is
 /// fast or blocked reserves the largest buffers, and if it cannot, its buffers stop growing. They
 /// also do after a slow second. The receive buffer then keeps its size, and is charged for that.
+/// Shrinking it below the advertised window would make the kernel drop segments. Before Linux 5.14,
+/// a buffer that was fixed stays fixed.
 struct BufferTuning {
   enum Mode { case initial, fixed, autotuned }
 

@@ -6,6 +6,11 @@ import Sys
 import Telemetry
 
 /// Gets one client a connection to the active node, and holds the client while none is possible.
+///
+/// A route has the address at which the node is probed, or else those of the target's name, and
+/// then the IP address registered in Consul. `--allow-target` must permit the address, or the name
+/// that it was resolved from, and our own listeners are left out. A client goes to a suspect node
+/// only once its hold has expired, or if no more clients can be held.
 struct Dialer {
   enum Progress {
     case connecting, held

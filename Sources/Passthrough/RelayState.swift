@@ -10,7 +10,9 @@ final class RelayState: Sendable {
   let limits: SharedLimits
   let bufferBudget: BufferBudget
   /// Counts, by their first bytes, the connections to which the node has not sent anything yet. If
-  /// the node's address leads back here, one client makes such connections without end.
+  /// the node's address leads back here, one client makes such connections without end. With our
+  /// PROXY header, the first one to return is closed. Without it, this limit ends a loop of TLS,
+  /// and only the connection limit bounds a loop of plain HTTP.
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<(address: SocketAddress, route: Route?)?>(nil)

@@ -2,6 +2,16 @@ import Serving
 import Sys
 
 /// Decides when a failover or a stop closes a relay that neither side has closed.
+///
+/// A drain closes nothing. A stop waits for the open relays, and keeps serving redirects meanwhile.
+/// A client that polls over one connection makes it last almost until the deadline.
+///
+/// | when, with the default timeout of 20 s | what happens |
+/// |---|---|
+/// | throughout | a relay that has been quiet for half of the timeout is closed |
+/// | 7 s before the deadline | with the socket unit, new clients wait there for the next process |
+/// | 1 s before the deadline | nothing is accepted; a relay closes once its node has responded |
+/// | at the deadline | relays that await a response are reset, and the exit code is 1 |
 struct Retirement {
   /// Nil while its node may be active.
   var failover: Failover?

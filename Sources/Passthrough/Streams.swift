@@ -90,7 +90,10 @@ final class Streams {
   }
 
   /// Whoever sends the first FIN keeps its port for a minute, in TIME_WAIT. If that were the relay,
-  /// a client that connects for each request would use up the local ports.
+  /// a client that connects for each request would use up the local ports. So a client's half-close
+  /// after the node has sent last reaches the node as a reset, which loses any rest of the
+  /// response. A TLS client's other half-closes are passed on late, so that the node can close
+  /// first.
   private func handleClientFIN() -> End? {
     let isDrained = !isBlocked && node.socket.unreadBytes == 0 && node.socket.isFlushed
     if activity.lastSender == .node, isDrained {

@@ -1,6 +1,9 @@
 package import Sys
 
 /// Whether connections begin with a PROXY header, and who may send one.
+///
+/// An NLB that preserves client addresses connects from those addresses, so `sources` rejects every
+/// client, while the NLB's own health checks pass.
 package struct ProxyPolicy: Sendable {
   package let mode: ProxyProtocolMode
   /// Nil where no header is expected.

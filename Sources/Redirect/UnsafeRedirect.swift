@@ -4,18 +4,26 @@ package import Sys
 /// A kind of request that its client is known to mishandle after a 307, often while it reports
 /// success. It gets 421 instead: Vault's clients print that error and do not retry it.
 ///
-/// The raw value is the `reason` in metrics and in the log.
+/// docs/clients.md lists the clients that cannot be recognised, such as Vault Agent before 1.14,
+/// which does not name itself in `User-Agent`.
+///
+/// The raw value is the `reason` in metrics and in the log. Each reason gets one log line in 10 s,
+/// with one client's address and a count of the other requests.
 package enum UnsafeRedirect: String, CaseIterable, Sendable {
   /// Vault Agent and Vault Proxy replace the body of a relayed request with `null` on the second
   /// hop. Vault then applies its defaults: `token create -policy=app` returns a root token.
   /// OpenBao's keep the body, but nothing in a request distinguishes them reliably.
+  /// An agent with a `cache` block relays its own templates' writes, so a template that issues a
+  /// certificate fails, and one with a leased secret loops on 421 at its renewal.
   case agentBody = "agent_body"
   /// The Go client reads the snapshot from the 307, which has no body (vault#15258).
+  /// OpenBao's saves it from 2.7.3 on.
   case snapshotSave = "snapshot_save"
-  /// The Go client cannot rewind the file, and OpenBao's reports success all the same.
+  /// The Go client cannot rewind the file, and before 2.7.3 OpenBao's reports success all the same.
   case snapshotRestore = "snapshot_restore"
   /// HashiCorp's vault-client-go cannot rewind a reader, and sends the second request without a body.
-  /// Only such a request is chunked: objects and bytes have a length.
+  /// Only such a request is chunked: objects and bytes have a length. The exception is
+  /// `WriteFromBytes` with no bytes, which is refused too.
   case streamedBody = "streamed_body"
 
   /// Nil if the request can be redirected.

@@ -2,7 +2,8 @@ import Passthrough
 import Serving
 import Sys
 
-/// What docs/passthrough.md promises. Its times are repeated here on purpose.
+/// What docs/passthrough.md and the comments of `Activity`, `Failover` and `Retirement` promise.
+/// Their times are repeated here on purpose.
 extension RelayWorld {
   static let inOrderAndOnce = "bytes arrive in order, and once"
   private static let responseTime = Duration.seconds(5)
