@@ -3,6 +3,10 @@ import Sys
 import TLS
 
 /// The files of one pair that the service reads. Chain and key may share a file.
+///
+/// A renewal takes the paths from the first of these that has any: the unit with its drop-ins, as
+/// systemd has loaded them; the environment file; set-up's names. A relative path begins in the
+/// unit's `WorkingDirectory=`, or in `/` without one.
 struct CertificateSlot: Equatable {
   let chain: String
   let key: String

@@ -3,6 +3,19 @@ import Sys
 import TLS
 
 /// `vault-redirector-install-certificate`: checks a new pair, and only then gives it to the service.
+///
+/// In these cases it can succeed without a warning, although the service keeps its old certificate
+/// or cannot start again:
+///
+/// - The unit is not named `vault-redirector.service`, as with a template's instance.
+/// - A wrapper script is itself named `vault-redirector`.
+/// - `RootDirectory=` or a bind mount gives the service another `/etc/vault-redirector`.
+/// - An `ExecStartPre=` copies a pair in, and so overwrites the new one.
+/// - The service is root without `CAP_DAC_OVERRIDE`, and another user renews, who then owns the new
+///   files.
+///
+/// A user other than root can get exit code 71 if a live file has a group that this user lacks.
+/// Without D-Bus, such a user sees neither the service's user nor its drop-ins.
 struct InstallCertificate {
   /// The running process keeps its user, groups and environment, so it may not see the new pair.
   static let stepsAfterUnitChange =

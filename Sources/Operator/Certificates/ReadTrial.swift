@@ -4,6 +4,14 @@ import Sys
 
 /// Lets a copy of the service's unit open a staged pair. Owners, modes, ACLs, capabilities and the
 /// sandbox all have a part in that, so only the kernel can tell whether a restart will work.
+///
+/// The copy has the service's user, groups and capabilities, and most of its sandbox. It lacks the
+/// mounts of `StateDirectory=` and its like, the credentials, the AppArmor profile and
+/// `ExecStartPre=`, and cannot see a wrapper that changes the user. So a unit that runs `chown` on
+/// the pair before its start can be denied falsely, and needs `--force`.
+///
+/// Where no copy can run, each file whose access changes gets a warning. Without root and without
+/// D-Bus there is not even that, because the unit cannot be queried.
 struct ReadTrial {
   /// It is neither root nor in the key's group.
   let service: SystemdUnit

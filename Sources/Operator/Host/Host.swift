@@ -4,7 +4,18 @@ import Sys
 import TLS
 
 /// The only way in which set-up, a renewal, the diagnosis and the stop commands reach files, systemd
-/// and the network. Tests have a fake host; docs/architecture.md lists what goes around it.
+/// and the network. Tests have a fake host. Three things go around it:
+///
+/// - `Disk`, `SourceReader`, `HostLock`, `TCPListeners`, `UserDatabase`, `Subprocess` and
+///   `TemporaryUnit` are parts of `LinuxHost`.
+/// - The daemon's own loaders judge the settings, and so read the files that those name:
+///   `Settings`, `DaemonConfiguration`, `HostCheck` and the TLS loader. OpenSSL reads the trusted
+///   CAs.
+/// - `--diagnose`, `--print-target` and the other checks run in a process of their own, and change
+///   nothing.
+///
+/// The refusals and a restart's markers are written outside any `Transaction`, since they are in
+/// /run, and a boot discards them.
 protocol Host: AnyObject {
   var layout: Layout { get }
 

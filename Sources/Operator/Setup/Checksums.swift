@@ -3,6 +3,8 @@ import Configuration
 /// A file with a checksum for each of some paths.
 ///
 /// This is a stored format: a line with the version, and then the lines of sha256sum(1).
+/// A text that setup.sha256 does not list counts as edited, and a copy with another checksum has
+/// been renewed. A line for a file that set-up cannot write is ignored.
 struct Checksums: Equatable {
   /// The raw value is the file's name.
   enum Record: String {

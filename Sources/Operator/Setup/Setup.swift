@@ -1,6 +1,20 @@
 import Configuration
 
 /// `vault-redirector-setup`: plans, runs the transaction, and reports.
+///
+/// Beside invalid input, these end a run with 69 and leave the host as it was:
+///
+/// - Vault or Consul responds, but no node would get clients, or the nodes are not of the pinned
+///   cluster.
+/// - A name of `--pause` does not resolve although Vault is up, or Consul's address is Vault's.
+/// - There is no token and Consul lists no Vault, which ACLs may hide. If the agent reports the
+///   default policy `allow`, the run goes on and ends with 75.
+/// - The service has a target, and the new settings find none. Stopping the service overrides that.
+/// - The new settings reject a node's certificate that the present ones accept, unless forced.
+///
+/// A failed final diagnosis (69), or a failure of systemd during it (71), comes after the commit.
+/// If the rollback fails too, the exit code is that of the first error. Without root, systemd or
+/// the key's group, the run ends before it begins, and prints no last line.
 final class Setup {
   private let arguments: [String]
   private let environment: [String: String]

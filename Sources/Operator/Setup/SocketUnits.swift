@@ -52,6 +52,10 @@ enum SocketUnits {
 
   /// systemd refuses to start a socket while its service runs, so a restart of both would leave the
   /// port closed. `Requires=` would let one socket stop everything, and can leave the service down.
+  ///
+  /// If the socket's port.conf was deleted and is restored by hand, `daemon-reload` is not enough:
+  /// systemd has closed its own descriptor, so the socket and the service must both be restarted.
+  /// Until then the diagnosis passes, although the next start would get no socket.
   private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
     let lines = [
       "# Written by vault-redirector-setup.",

@@ -3,6 +3,15 @@ import Sys
 
 /// The command at the top of the environment file, which `ServiceSettings` writes. It names the
 /// copies, and lacks set-up's defaults. This is a stored format.
+///
+/// Version 1 is the line after `EnvironmentFile.heading`: `#`, three spaces, and shell words that
+/// are quoted without backslashes, in this order:
+///
+/// - `NAME=VALUE` for each variable of the Consul and Vault CLIs. `...` stands for a secret or a
+///   value of several lines, which the file's variable of that name has.
+/// - `vault-redirector-setup --balancer KIND`, and each `--pause NAME`.
+/// - `--FLAG=VALUE`, one word for each item of a list, and Consul's address. A pinned cluster ID is
+///   left out.
 struct StoredCommand {
   /// A word or a source.
   struct Part {

@@ -2,8 +2,14 @@ import Configuration
 import FoundationEssentials
 import Sys
 
-/// What a transaction needs to undo itself, also in a later process. This is a stored format; see
-/// docs/architecture.md.
+/// What a transaction needs to undo itself, also in a later process.
+///
+/// This is a stored format: JSON, in `/etc/vault-redirector/transaction.PHASE`.
+///
+/// - `version`: 1.
+/// - `files`: each with `path`, and the SHA-256 `old` and `new`, absent where there is no file.
+/// - `service`: the units that were `enabled` and `started`, the invocation ID of the `process`,
+///   and whether the change `reopensSockets` or `replacesUnit`. It is absent for a renewal.
 struct Journal: Codable, Equatable {
   /// The journal's file is named for its phase, so that one rename(2) changes the phase.
   enum Phase: String {

@@ -27,6 +27,9 @@ final class ClientVerifier {
   }
 
   /// See `TLSSession.isClientTrusted`.
+  ///
+  /// After a change of CA, a connection survives if its client sent a cross-certificate of the new
+  /// CA. A resumed session has no chain, so its client gets one `403` and must reconnect.
   func isTrusted(_ ssl: OpaquePointer, at now: MonotonicTime) -> Bool {
     // Read before verifying, so that a reload in between is noticed the next time.
     let generation = store.generation

@@ -6,6 +6,7 @@ import COpenSSL
 /// OpenSSL's own check consults one CRL per certificate. It prefers an old valid CRL to a newer
 /// invalid one, and misses the several CRLs of one CA that Vault has with performance replication.
 /// It also stops at the first trusted CA, and so misses a revoked CA above that one.
+/// Here, any CRL of the file revokes a certificate, even an expired CRL.
 struct RevocationPolicy: Sendable {
   let crls: [RevocationList]
   /// The client CAs that descend from a revoked one. Such a CA may have a second certificate that

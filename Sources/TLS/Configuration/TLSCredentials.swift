@@ -121,6 +121,10 @@ final class TLSCredentials: Sendable {
 
   /// Names the certificate that the context's security level rejects, which OpenSSL's error does not.
   /// OpenSSL checks the leaf, and then the others in their order.
+  ///
+  /// OpenSSL 3.0.20 applies the level to signatures too, and 3.5.9 does not. With the former, a
+  /// SHA-1 signature on any certificate but a root fails a start. With the latter,
+  /// `CertificateVerdict` decides.
   private func weakness(_ error: OpenSSLError, in context: OpaquePointer) throws(TLSError)
     -> TLSError
   {

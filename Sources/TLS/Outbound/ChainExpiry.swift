@@ -2,6 +2,8 @@ import COpenSSL
 
 /// The two certificates of a verified chain at whose end the server is rejected. With only the
 /// earlier one, a leaf that is renewed every day would hide the end of its CA.
+///
+/// A probed node's chain is verified on each new connection, so about once a minute.
 package struct ChainExpiry: Equatable, Sendable {
   /// Each one costs a verification, during a handshake.
   private static let successorsMax = 4

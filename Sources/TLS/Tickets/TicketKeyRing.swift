@@ -9,6 +9,9 @@ import Sys
 /// from a file: the second to last encrypts, and the last three decrypt. The whole fleet
 /// therefore knows a key before any server makes tickets with it (HAProxy's `tls-ticket-keys`). A
 /// ticket of any other key than the encrypting one is still resumed, and then replaced.
+///
+/// A reload still ends the sessions if it changes the certificate's DNS names or the client CAs;
+/// see `setSessionIDContext`.
 package final class TicketKeyRing: Sendable {
   /// The interval at which the owner must call `rotate`. Because the two previous keys still
   /// decrypt, a ticket is valid for at least twice as long.

@@ -4,9 +4,15 @@ import Sys
 /// The random session ticket keys of a process, in a file for the next process, so that clients
 /// resume their sessions after a restart.
 ///
-/// ```
-/// magic, version │ rotated: 8 bytes, big-endian │ 1 to 3 keys, newest first │ SHA-256 of it all
-/// ```
+/// This is a stored format:
+///
+/// | Bytes | Content |
+/// |---|---|
+/// | 29 | ASCII `vault-redirector ticket keys`, and a space |
+/// | 1 | the version, ASCII `1` |
+/// | 8 | the time of the last rotation: Unix seconds, big-endian |
+/// | 80 each | one to three keys, newest first: name (16), AES-256 key (32), HMAC key (32) |
+/// | 32 | SHA-256 of all preceding bytes |
 ///
 /// The keys need no dates. One key is made in each interval, so its position gives its age. The
 /// digest detects corruption, not tampering.
@@ -72,8 +78,8 @@ package struct TicketKeyState: Sendable {
     Int((now - rotated) / TicketKeyRing.rotationInterval.components.seconds)
   }
 
-  /// Writes the file. This can block indefinitely: do not call it on a worker's
-  /// thread.
+  /// Writes the file atomically, with mode 0600. The daemon does so at its start and at each
+  /// rotation. This can block indefinitely: do not call it on a worker's thread.
   ///
   /// - Throws: why the file cannot be written.
   package func write(to path: String) throws(TLSError) {

@@ -2,6 +2,23 @@ import COpenSSL
 
 /// The certificates of one PEM file, in its order; at least one. Each pointer that is passed to
 /// OpenSSL below is safe, because `certificates` owns it and OpenSSL does not keep it.
+///
+/// After one root rotation with one cross-certificate, OpenSSL, Go, GnuTLS and Java accept the
+/// chain that is `sent` with either root. No order suits every library in these cases:
+///
+/// - Two rotations between roots of different names: GnuTLS rejects the chain if it has only the
+///   newest root. Removing the older cross-certificate and the oldest root from the file fixes
+///   that, but locks out clients that have only the oldest root.
+/// - A certificate names the new root's serial number, as easy-rsa's do: OpenSSL does not take the
+///   cross-certificate for its issuer, so curl and Python need the new root.
+/// - The file has two issues of the old root: GnuTLS rejects the chain if it has only the new root.
+///   Removing one issue fixes that.
+/// - The chain exceeds the cross-certificate's path length: every client with only the old root
+///   rejects it, and GnuTLS and Java do even with both roots.
+/// - Vault's `sign-self-issued` links two roots of one name: only Go follows that link.
+/// - Several older roots cross-sign the new one: curl and GnuTLS can reject the chain unless their
+///   root is that of the file's first cross-certificate. Only the longest-lived cross-certificate
+///   has an expiry alarm.
 struct CertificateChain: Sendable {
   let certificates: [Certificate]
 

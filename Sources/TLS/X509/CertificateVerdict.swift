@@ -6,6 +6,21 @@ import COpenSSL
 /// The clients' trust anchors are unknown here. So the path is verified as far as the file has it,
 /// by OpenSSL and by Go's rules. It must not have lost a link, or the system's trust, that the previous
 /// chain had.
+///
+/// The verdict is known to differ from that of clients in these cases:
+///
+/// - Accepted, but clients reject it: a CA that they do not trust, in a reload or the hook; or a CA
+///   with the previous CA's name, unless `--vault-cacert` has the previous root.
+/// - At most a warning, but clients reject it: a chain from a new private CA that ends before its
+///   root, or any such chain at a start.
+/// - A warning and an expiry alarm, but clients reject it: the same with an expired intermediate
+///   above the leaf's own.
+/// - Refused, but clients with that root accept it: a private root's cross-certificate is dropped
+///   while it is valid, or breaks a rule. One that is kept after its expiry raises an alarm.
+/// - Refused, but clients with that root accept it: a public root that is newer than this host's
+///   `ca-certificates` package.
+/// - Refused, but curl accepts it, unlike Go: a leaf with only a common name.
+/// - Accepted, but Python 3.13 rejects it: a root that fails strict mode and is not in the file.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
@@ -232,6 +247,7 @@ package struct CertificateVerdict: Sendable {
     if !leaf.maySign, !leaf.hasInvalidExtension {
       traits.append("no digitalSignature in the leaf's key usage")
     }
+    // GnuTLS's clients, such as Debian's wget, enforce Must-Staple.
     if CertificateFields(leaf)?.mustStaple == true {
       traits.append("OCSP Must-Staple, since the redirector never staples")
     }

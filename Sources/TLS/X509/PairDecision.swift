@@ -1,8 +1,25 @@
-/// Whether a new pair replaces the live one. Every caller gets its decision here; docs/renewals.md has
-/// the same rules as a table.
+/// Whether a new pair replaces the live one. Every caller gets its decision here.
 ///
 /// A person can correct any fault. Where nobody watches, a false refusal lets the live certificate
 /// expire, so only a pair that is worse is refused.
+///
+/// | The new pair | Command, set-up | Reload, hook, AWS module | Following |
+/// |---|---|---|---|
+/// | shares no name | 65 | skip (the hook exits with 0) | refuse |
+/// | lacks some names | 65 | install, with a warning | refuse until the last day |
+/// | is rejected by clients | 69 | refuse, unless the live pair has that fault | the same |
+/// | loses the system's trust | 69 | refuse until the last sixth | refuse until the last day |
+/// | ends at an unknown CA | 69 | install | refuse until the last day |
+/// | loses a needed clientAuth | 69 | refuse, but a reload installs | refuse |
+/// | is older | 0; see `Caller.setUp` | install | refuse, unless live came from this source |
+/// | is valid within an hour | 69 | wait | refuse until then |
+///
+/// The last sixth and the last day are those of the live leaf's lifetime, and the last day is at
+/// most a sixth. Once that leaf has expired, the last two columns object only to a pair that shares
+/// no name or, for following, is older. To wait, the hook installs the pair and the daemon serves
+/// it once it is valid. An earlier restart would serve it too early, so the AWS module keeps the
+/// old pair instead. A pair that cannot be loaded never gets here: the commands exit with 64, 66 or
+/// 78.
 package struct PairDecision: Sendable {
   package enum Caller: Equatable, Sendable {
     /// The daemon, for files that are already in place.

@@ -24,6 +24,8 @@ final class CRL {
 /// once, when it is loaded. After that, checking the signature means comparing keys, and finding a
 /// serial number is a binary search.
 ///
+/// A CRL takes about 8 times its file's size in memory, and 16 times during a reload.
+///
 /// `@unchecked` is safe because the CRL does not change after `init`, except that OpenSSL sorts an
 /// unverified one at its first use, under the CRL's lock. OpenSSL counts its references
 /// atomically.
