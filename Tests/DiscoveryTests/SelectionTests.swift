@@ -5,7 +5,7 @@ import Testing
 
 @Suite("The choice of the active node")
 struct SelectionTests {
-  /// The selection table in docs/design-discovery.md. The first letter is for the published node,
+  /// The table that `Selection.verdict` implements. The first letter is for the published node,
   /// the second for any other. C: may be chosen, K: stays, R: refused, U: unknown yet.
   private static let table = """
                  probesOff notProbed active overdue notActive unreachable down unexpected

@@ -1,7 +1,18 @@
 import Redirect
 
 /// Finds the instances in Consul that are one Vault node, such as Vault's own registration and a
-/// hand-written service definition. docs/design-discovery.md has the rule and its reasons.
+/// hand-written service definition.
+///
+/// Instances are grouped by Consul node, port and target, and one of each group is kept. Selection,
+/// the status, the metrics and the diagnosis see only that one. These limits are deliberate:
+///
+/// - Instances with different targets are not merged. The node then counts twice, which can hide a
+///   missing node from the alerts.
+/// - Nothing is merged if checks decide and `-C` names none. So without probes, `--select check`
+///   can choose a standby unless `-C` names the definition's check.
+/// - Different nodes that share a target are each listed and counted.
+/// - Tags and checks are not combined. The maintenance of a single service counts only on the kept
+///   instance. Without probes, `--require-tag` with a tag that only the definition has needs `-C`.
 enum Duplicates {
   private struct GroupKey: Hashable {
     let nodeName: String

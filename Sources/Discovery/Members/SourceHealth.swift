@@ -2,6 +2,11 @@ import Redirect
 import Sys
 
 /// Whether discovery gets responses, and when the target was last confirmed.
+///
+/// An unconfirmed target is kept because Vault may work while Consul is down, but only until
+/// `--stale-limit`, because an old address is a risk to tokens. A leaderless Consul that still
+/// lists the node as active extends this. Health fails sooner, after `--health-stale`, since other
+/// redirectors may know better; its default outlasts an election in Consul.
 struct SourceHealth {
   enum Failure {
     case noResponse, partial, stale

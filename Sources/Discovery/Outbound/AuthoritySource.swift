@@ -2,6 +2,8 @@ package import TLS
 
 /// The option or variable that names the trusted CAs. The first one that is set wins, in the order
 /// of the Vault and Consul CLIs.
+///
+/// A `_CAPATH` is a file, or a directory whose files and subdirectories are all read.
 package struct AuthoritySource: Hashable, Sendable {
   package let name: String
   package let authorities: ServerAuthorities

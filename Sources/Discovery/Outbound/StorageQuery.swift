@@ -1,6 +1,8 @@
 import Sys
 
 /// A kind of Vault's storage for which there is advice. The raw value is its `storage_type`.
+///
+/// An `ha_storage` is not reported.
 package enum Storage: String, Decodable, Sendable {
   case consul, dynamodb, postgresql
 }

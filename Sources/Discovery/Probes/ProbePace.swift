@@ -3,6 +3,8 @@ import Sys
 /// The pause between two probes of the active node. A fault costs the calls that are redirected until
 /// the next probe, so the node is probed as often as clients have arrived in the last second. That is
 /// never more than one extra probe for each of them.
+///
+/// After a node has rate-limited a probe, the pause stays at its longest until SIGHUP or a restart.
 struct ProbePace {
   static let longestPause = Duration.milliseconds(100)
   private static let shortestPause = Duration.milliseconds(20)

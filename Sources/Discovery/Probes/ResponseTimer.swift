@@ -4,6 +4,11 @@ import Sys
 /// of TCP's retransmission timer: `srtt + max(5 ms, 4 × rttvar)` (RFC 6298 §2).
 ///
 /// That timeout is often wrong, so the stages that follow it cost more only as they become surer.
+///
+/// A lost packet delays new clients until TCP has retransmitted it. No stage changes health, the
+/// reported active node or relayed connections. After the probe's own timeout, the node stays
+/// suspect until it is down, this host is cut off, or no node has responded for
+/// `Prober.silenceMax`.
 struct ResponseTimer {
   enum Stage: Comparable {
     case onTime

@@ -3,7 +3,15 @@ import Redirect
 package import Sys
 package import Telemetry
 
-/// What discovery keeps for the next process. Its stored format is in docs/architecture.md.
+/// What discovery keeps for the next process. It is stored as JSON, and holds no secret.
+///
+/// The file is replaced atomically on a change, once a minute and at a stop. If that fails, as on a
+/// full disk, a former target is removed in place, or else the file is emptied. Only a file that is
+/// empty or recognizably ours is written. One that is damaged, of another version or from other
+/// discovery options only causes a warning.
+///
+/// `--print-target`, `--diagnose`, the setup command and the restart's trial never write the file.
+/// They read all but the target, so that a token which Consul rejects cannot pass.
 package struct SavedState: Codable, Equatable, Sendable {
   struct Target: Codable, Equatable, Sendable {
     let url: String
@@ -92,6 +100,14 @@ extension SavedState {
 }
 
 /// The last process's target.
+///
+/// It is used if the first query to Consul fails or, in the other modes, if the first probes fail.
+/// If Consul has not responded within a second, a process with probes also probes it. Without
+/// probes the node may be dead, so clients wait for Consul's response or failure, for up to 8 s.
+///
+/// `--stale-limit` keeps running, and `--allow-target` and `--cluster-id` are checked again. But
+/// the target is only a URL: if its name has moved to a host that rejects probes, that host gets
+/// clients without a check of its cluster, until a node reports itself active.
 struct RestoredTarget {
   let member: Member
   let confirmed: Moment

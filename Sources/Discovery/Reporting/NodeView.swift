@@ -23,8 +23,15 @@ struct NodeView {
       certificates: node?.watchedCertificates ?? [])
   }
 
-  /// The first cause for which it would get no client as the leader. docs/design-discovery.md has
-  /// the rule and its reasons.
+  /// The first cause for which it would get no client as the leader.
+  ///
+  /// This is a forecast for the gauge `excluded_nodes` and the diagnosis, and changes no selection.
+  /// The alerts do not count such a node. Instances that merely share a target are not excluded,
+  /// nor is a node in maintenance, which the alerts leave out as `critical`.
+  ///
+  /// The diagnosis warns of a standby only for its address. Healthy sites have a missing tag for a
+  /// secondary cluster and a missing check for a second registration, and another cluster has its
+  /// own warning.
   private func exclusion(areProbesOn: Bool) -> NodeExclusion? {
     if let tag = entry?.missingTag { return .missingTag(tag) }
     if let targetRejection {

@@ -3,6 +3,11 @@ import Sys
 
 /// `--vault-seed`: the members are the seeds, and the nodes that members have named as leader. Only
 /// the latter can become the target. Past leaders stay members, so every seed can be replaced.
+///
+/// Standbys that never led are unknown. A leader's address is excluded while it looks like a load
+/// balancer's: its name has several addresses, or `PastLeader.isBalancer`, whose count SIGHUP
+/// resets. A load balancer that routes only to the active node looks like a node. An http leader is
+/// refused if the seed is https, with `-S`, or on a TLS port without `--allow-downgrade`.
 struct SeedSource: MemberSource {
   static let leadersMax = 16
   /// A past leader is forgotten if it has not responded for this time, while others do. That of

@@ -1,6 +1,10 @@
 import Redirect
 
 /// Merges the members that lead to one node, such as a seed's IP address and the node's `api_addr`.
+///
+/// The node is shown and counted once, but still probed under each name, which adds to its load.
+/// The rule of `supersedes` costs one more change of the target when a service definition's check
+/// is briefly critical.
 enum Aliases {
   /// - Parameter target: the current one. A node keeps that URL as long as it can.
   static func merge(_ nodes: [Node], target: RedirectTarget?) -> [Node] {

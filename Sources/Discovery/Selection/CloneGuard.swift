@@ -3,9 +3,30 @@ import Sys
 
 /// Keeps clients from a clone of the cluster, such as a restored snapshot, which has the same
 /// `cluster_id` and may have as many votes. A clone is known by appearing beside a working cluster,
-/// with a leader that none of our nodes names. docs/design-discovery.md has the rules.
+/// with a leader that none of our nodes names.
 ///
 /// Nothing here is saved, because a mark would outlive its reason.
+///
+/// These rules apply with probes, but not with seeds:
+///
+/// 1. A node is familiar once it was the target, or has responded during the start or while there
+///    was no target. No unfamiliar node replaces an unchallenged target; see `Selection`.
+/// 2. Another leader and its voters are a clone if none of them is familiar, a standby names the
+///    active target, and they have no more votes than the target or their leader is marked. They
+///    get no client and no vote. After `markTime` they are marked, which has the same effect.
+/// 3. Marks last while a listed familiar node responds or is not yet down, or a listed standby is
+///    neither a clone's nor excluded. A mark ends when its node leaves the list, is a familiar
+///    leader's standby, or leads a majority of itself and the unmarked nodes.
+///
+/// Simply keeping the target would lock in a clone that came first. Naming our leader proves
+/// nothing, since a clone's standbys do so until they elect their own. A restored Consul also lists
+/// the original nodes for a minute. These limits remain:
+///
+/// - A clone can get clients with more votes, beside a cluster of one node, or while ours is
+///   stopped. Consul's maintenance mode does not take them away again.
+/// - A clone that has become familiar, even while sealed, can cause 503 until one cluster stops.
+/// - With redacted addresses, a clone can get clients during our election, and a deposed leader
+///   that stays active keeps them against an unfamiliar node.
 struct CloneGuard {
   private static let markTime = LeaderVote.disownTime
   private static let familiarMax = 128

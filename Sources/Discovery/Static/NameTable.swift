@@ -3,6 +3,11 @@ import Sys
 
 /// Turns URLs into members. A name with several addresses (a headless service, Consul's DNS) stands
 /// for a node at each address, and any other name for one node.
+///
+/// This host's own name is one node even with several addresses; see `OwnAddresses`. After a failed
+/// lookup, a name's known addresses stay in use, but introduce no cluster. Link-local addresses are
+/// ignored if the name has others. For an IP address, a template's `{node}` comes from reverse DNS,
+/// which must be trustworthy and return exactly one name.
 struct NameTable {
   let urls: [RedirectTarget]
   let template: TargetTemplate?

@@ -57,7 +57,7 @@ struct Liveness {
       "the long-running one has \(target ?? "none"), \(label) \(world.publishedKey ?? "none")")
   }
 
-  // MARK: The exceptions in docs/design-discovery.md
+  // MARK: The exceptions that the comment of ClusterAffinity lists
 
   /// The configured addresses show exactly one cluster that may get clients.
   private var isConfigurationDecisive: Bool {
