@@ -1,16 +1,20 @@
 """The commands of the README and the trial run, and the setup pages name only flags that exist."""
 
+import contextlib
 import os
 import pathlib
 import re
 import shlex
 import shutil
+import signal
+import socket
 import subprocess
 
 import pytest
 
-from harness import handbook
-from harness.consul import entry
+from harness import handbook, openbao
+from harness.network import private_network
+from harness.polling import wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 README = (ROOT / "README.md").read_text()
@@ -38,7 +42,10 @@ def flags(text: str) -> set[str]:
 
 @pytest.fixture(scope="module")
 def help_text(binary: str) -> str:
-    return subprocess.run([binary, "--help"], capture_output=True, text=True, check=True).stdout
+    """That of the daemon, and that of the setup command."""
+    return "".join(
+        subprocess.check_output([binary, *command, "--help"], text=True)
+        for command in ([], ["--operator", "setup"]))
 
 
 def test_there_are_commands():
@@ -84,7 +91,6 @@ def test_flags_and_variables_exist(help_text, page):
     named -= {"--connect-to", "--data-binary", "--fail", "--retry"}  # curl's
     for name in re.findall(r"VAULT_REDIRECTOR_(\w+)", handbook.text(page)):
         named.add("--" + name.lower().replace("_", "-"))
-    named -= {"--balancer", "--pause", "--update"}  # vault-redirector-setup's
     assert named - {"--force-confold", "--follow"} <= flags(help_text)
 
 
@@ -103,31 +109,58 @@ def test_only_one_page_has_a_whole_unit():
     assert found == ["own-unit.md"]
 
 
-def test_the_first_commands_work_without_certificates(
-    redirector, consul, help_text, tmp_path, monkeypatch
-):
+@pytest.fixture
+def checkout(binary, tmp_path):
+    """What the quick start uses. OpenBao is `vault`, and `swift` installs the binary under test."""
     shutil.copytree(ROOT / "scripts/lib", tmp_path / "scripts/lib")
     shutil.copy(ROOT / "scripts/make-certs", tmp_path / "scripts")
-    monkeypatch.chdir(tmp_path)
-    _, start, curl = handbook.blocks("../README", "vault-redirector")
-    [expected] = handbook.blocks("../README", "vault-redirector", language="text")
-    *_, prepare, serve = start.splitlines()
-    subprocess.run(prepare, shell=True, check=True)
-    program, *words = shlex.split(serve.replace("127.0.0.1:8500", consul.address))
-    assert program == "vault-redirector"
-    run = redirector(*words)
-    port = re.search(r"on port (\d+)", README)[1]
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/vault").symlink_to(openbao.binary())
+    (tmp_path / "bin/swift").write_text(
+        '#!/bin/sh -e\n[ "$*" = "package experimental-install" ]\nmkdir -p ~/.swiftpm/bin\n'
+        f"ln -s {shlex.quote(binary)} ~/.swiftpm/bin/vault-redirector\n")
+    (tmp_path / "bin/swift").chmod(0o755)
+    return tmp_path
 
-    def response() -> list[str]:
-        command = curl.replace(f":{port}/", f":{run.port}/")
-        return subprocess.check_output(command, shell=True, text=True).splitlines()
 
-    assert response()[0].startswith("HTTP/1.1 503 ")
+@contextlib.contextmanager
+def terminal(checkout, typed):
+    """Runs commands in a shell whose home is the checkout, and ends them afterwards."""
+    path = f"{checkout / 'bin'}:{os.environ['PATH']}"
+    shell = subprocess.Popen(
+        ["bash", "-ec", typed], cwd=checkout, stdin=subprocess.DEVNULL, start_new_session=True,
+        env={**os.environ, "HOME": str(checkout), "PATH": path})
+    try:
+        yield shell
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+        shell.wait()
 
-    consul.set([entry("vault-a")])
-    run.wait_for_event("active_node_changed")
-    assert set(expected.splitlines()) <= set(response())
-    assert re.search(rf"--port <[^(]*\(default:\s+{port}\)", help_text)
+
+def wait_until_listening(shell, port):
+    def is_listening():
+        assert shell.poll() is None, f"{shell.args[-1]} has ended"
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", port)) == 0
+
+    wait_until(f"a listener on port {port}", is_listening)
+
+
+def test_the_quick_start_gives_a_redirect_as_typed(checkout):
+    section = handbook.sections("../README")["Quick start"]
+    start_vault = re.search(r"`(vault server [^`]+)`", section)[1]
+    (install_and_run,) = handbook.blocks("../README", "Quick start")
+    (session,) = handbook.blocks("../README", "Quick start", language="console")
+    request, *expected = session.removeprefix("$ ").splitlines()
+
+    with private_network(), terminal(checkout, start_vault) as vault:
+        wait_until_listening(vault, 8200)
+        with terminal(checkout, install_and_run) as redirector:
+            wait_until_listening(redirector, 8080)
+            response = subprocess.check_output(request, shell=True, cwd=checkout, text=True)
+    assert expected[0].startswith("HTTP/1.1 307 ")
+    assert set(expected) <= set(response.splitlines())
 
 
 def test_the_check_shows_a_redirect(serving, certificates, tmp_path):
