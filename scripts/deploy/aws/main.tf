@@ -51,6 +51,8 @@ resource "aws_lb_target_group" "this" {
   protocol = "TCP"
   port     = each.value.target
   # With preserved addresses, a client on a Vault node cannot reach that node's redirector.
+  # Together with cross-zone balancing, as for new_group, a reused source port can also collide,
+  # which delays or fails that connection: see AWS's troubleshooting guide for NLBs.
   preserve_client_ip = !local.attached
   proxy_protocol_v2  = local.attached
   # Auto Scaling waits this long before it terminates. New connections end after about 120 s.
@@ -119,11 +121,14 @@ data "aws_autoscaling_group" "existing" {
 }
 
 # A group that sets target_group_arns itself removes these again, unless it has ignore_changes.
+# Later edits of that list then have no effect, so attach other target groups as this does. After
+# the first apply, check that a plan shows no changes.
 resource "aws_autoscaling_attachment" "existing" {
   for_each               = { for name, listener in local.listeners : name => listener if local.attached }
   autoscaling_group_name = var.existing_group
   lb_target_group_arn    = aws_lb_target_group.this[each.key].arn
   lifecycle {
+    # This notices a later change of the health check type only at the next plan.
     precondition {
       condition     = !strcontains(data.aws_autoscaling_group.existing[0].health_check_type, "ELB")
       error_message = "The Auto Scaling group uses ELB health checks, so it would terminate its instances while Vault is sealed or a redirector drains. Change its health check type to EC2 first."

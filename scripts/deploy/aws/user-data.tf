@@ -1,3 +1,10 @@
+# EC2 limits user data to 16 KB. This script takes about half, plus vault_ca_pem. If your own parts
+# do not fit beside it, compress them all with `gzip = true` in cloudinit_config. Comments in the
+# two shell scripts count towards the limit.
+#
+# The user data succeeds if the setup command exits with 75, as it does before Vault is up.
+# vault-redirector-aws.service then repeats that command until it succeeds and pins the cluster's
+# ID, and so also starts a service that was stopped in the meantime.
 locals {
   settings = merge(
     {

@@ -1,3 +1,13 @@
+# The user data supports these images, and installs the AWS CLI unless the image has it:
+#
+#   Debian 12 and 13, Ubuntu 22.04   .deb   the CLI is the package awscli
+#   Ubuntu 24.04                     .deb   the CLI is a snap: instances must reach the Snap Store
+#   Amazon Linux 2023                .rpm   the image has the CLI
+#   RHEL 9                           .rpm   the CLI is the package awscli2, or add it to the image
+#
+# Instances must reach Secrets Manager, package_url and their distribution's repositories. If your
+# own KMS key encrypts the secret or the package, their role also needs kms:Decrypt.
+
 variable "name" {
   description = "Name of the load balancer, and prefix of the other resources."
   type        = string
@@ -32,6 +42,8 @@ variable "internal" {
   default     = true
 }
 
+# To send no header, add VAULT_REDIRECTOR_PASSTHROUGH_PROXY_PROTOCOL = "off" to settings. Vault then
+# sees the redirector's address.
 variable "passthrough" {
   description = "Whether to serve the passthrough port on 8200, besides redirects on 443. Vault must accept its PROXY header."
   type        = bool
@@ -97,6 +109,9 @@ variable "vault_ca_pem" {
   }
 }
 
+# If the setup command refuses these, the user data fails, and a running service keeps its previous
+# settings. Variables that are not Vault's, OpenBao's or Consul's reach the service through
+# /etc/vault-redirector/aws.env.
 variable "settings" {
   description = "The service's environment variables, such as VAULT_REDIRECTOR_VAULT_SEED. They are not secret."
   type        = map(string)

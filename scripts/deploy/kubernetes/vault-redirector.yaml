@@ -1,5 +1,16 @@
 # Redirectors for a Vault in the namespace `vault`, whose headless service is `vault-internal`.
-# docs/fleet.md says what to change, and which secrets to create.
+# docs/fleet.md says what to change, and which secrets to create. This needs Kubernetes 1.27 or
+# later, and works on IPv4, IPv6-only and dual-stack pods. A changed Secret is served in about a
+# minute.
+#
+# In the Helm chart's apiAddr, do not use $(HOSTNAME), which the charts define too late for
+# Kubernetes to expand it. A certificate for *.vault-internal.vault.svc.cluster.local covers the
+# pods, but not the seed's own name. OpenSSL and curl do not match the short *.vault-internal. The
+# redirector's own certificate needs the client Service's name, vault-redirector.vault.svc.
+#
+# For clients outside the cluster, add the passthrough port, or expose each Vault pod and add a flag
+# such as --target-template=https://{node}.vault.example.com:443. Without a port, the template means
+# 8200. The ingress must route by TCP or SNI.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -34,7 +45,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: vault-redirector}
       containers:
         - name: vault-redirector
-          image: registry.example.com/vault-redirector:3.2.0
+          image: registry.example.com/vault-redirector:4.0.0
           args:
             - --verbose
             - --port=8080
@@ -47,6 +58,7 @@ spec:
             - --vault-cacert=/etc/vault-redirector/ca.crt
             # Without a host, these listen on both IPv4 and IPv6.
             - --health-listen=:8081
+            # Guard this port with a NetworkPolicy: a flood there can fail the liveness probe.
             - --admin=:9090
             - --admin-allow-remote
             # A service without a ready pod sends clients nowhere: stay ready while there is a node.

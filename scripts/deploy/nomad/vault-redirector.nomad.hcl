@@ -1,5 +1,8 @@
 # Redirectors on separate hosts, behind a TCP load balancer. docs/fleet.md says what the hosts need,
 # and how to store and rotate the certificate.
+#
+# The ACL that lets `nobody` enter Nomad's data_dir survives the chown that HashiCorp's package runs
+# at each upgrade, but a later `chmod 700` disables it. setfacl is in the package acl.
 
 variable "vault_seed" {
   description = "A name for all Vault nodes, or a load balancer before them. Not the redirectors' own."
@@ -17,6 +20,8 @@ variable "binary" {
   default     = "/usr/bin/vault-redirector"
 }
 
+# Never reuse a number: running replicas would load its new files at once, without a rollout.
+# Nomad's health checks pass a certificate that clients reject, so run --check-replacement first.
 variable "certificate" {
   description = "Selects the items chain_N and key_N of the job's Nomad variable."
   default     = "1"
@@ -28,6 +33,7 @@ variable "drain_delay" {
   default     = 60
 }
 
+# The default suits an NLB.
 variable "min_healthy_time" {
   description = "Longer than the load balancer takes to use a target that has become healthy."
   default     = "60s"
@@ -100,6 +106,7 @@ job "vault-redirector" {
           "--verbose",
           "--vault-seed=${var.vault_seed}",
           "--cluster-id=${var.cluster_id}",
+          # The state survives a restart of the task, but not its replacement.
           "--state-file=${NOMAD_TASK_DIR}/state.json",
           "--vault-cacert=${NOMAD_SECRETS_DIR}/ca.pem",
           "--cert-path=${NOMAD_SECRETS_DIR}/chain.pem",
