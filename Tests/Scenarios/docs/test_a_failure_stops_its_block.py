@@ -9,9 +9,9 @@ from harness import handbook
 
 SHELL = shutil.which("bash")
 FAKES = (
-    "aws", "cat", "install", "mkdir", "nomad", "scripts/image", "sed", "skopeo", "sudo",
-    "systemctl", "vault-redirector", "vault-redirector-diagnose",
-    "vault-redirector-install-certificate")
+    "aws", "cat", "cp", "install", "mkdir", "nomad", "scripts/image", "sed", "setfacl", "skopeo",
+    "sudo", "systemctl", "vault-redirector", "vault-redirector-diagnose",
+    "vault-redirector-install-certificate", "vault-redirector-setup")
 
 
 @pytest.fixture
@@ -37,10 +37,13 @@ def calls_of(tmp_path):
 
 @pytest.mark.parametrize(("page", "section", "failing", "harmful"), [
     ("aws", "The secret", "cat", "aws secretsmanager"),
+    ("certificates", "Change the nodes' CA", "cp -vf", "cp new-ca.pem"),
+    ("certificates", "Change the nodes' CA", "cp new-ca.pem", "vault-redirector-setup"),
     ("fleet", "Container image", "scripts/image", "skopeo copy"),
     ("fleet", "Nomad", "nomad var put", "nomad job run"),
     ("fleet", "Rotate the certificate", "nomad var put", "nomad job run"),
     ("fleet", "Rotate the certificate", "vault-redirector --check", "nomad var put"),
+    ("operations", "Move Consul to HTTPS", "setfacl", "vault-redirector-setup"),
     ("operations", "The drop-in by hand", "install", "systemctl daemon-reload"),
     ("own-unit", "Install the unit", "vault-redirector-install-certificate", "systemctl enable"),
     ("setup", "By hand", "vault-redirector-install-certificate", "install -g"),

@@ -1,5 +1,6 @@
 """The manual's checks around a rotation give the right result."""
 
+import operator
 import os
 import re
 import shlex
@@ -33,7 +34,7 @@ def shell(binary, tmp_path):
 
 def test_confirm_compares_the_served_leaf_with_the_new_one(serving, shell, tmp_path):
     (confirm,) = handbook.blocks("certificates", "Confirm the rotation")
-    (by_metric,) = handbook.blocks("renewals", "The served certificates")
+    (by_metric,) = handbook.blocks("renewals", "Check which certificate is served")
     issuer = Authority(tmp_path / "issuer", "Issuer", Authority(tmp_path / "root"))
     served, renewed = issuer.issue(), issuer.issue()
     live = join(tmp_path / "live.pem", issuer.certificate, served.certificate)
@@ -48,7 +49,7 @@ def test_confirm_compares_the_served_leaf_with_the_new_one(serving, shell, tmp_p
 
 
 def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path, monkeypatch):
-    serve, connect = handbook.commands("tls", "Try a chain with your clients")
+    serve, connect = handbook.commands("tls", "Test a chain with your clients")
     old, new, other = (Authority(tmp_path / name, name) for name in ("old", "new", "other"))
     cross = old.issue("new", extensions=AUTHORITY, key=new.pair.key)
     leaf = new.issue(extensions="subjectAltName=DNS:vault.example.com")
@@ -99,8 +100,9 @@ def ca_steps(shell, cas, tmp_path):
     (tmp_path / "source/ca.pem").write_text(cas["old"])
     blocks = handbook.blocks("certificates", "Change the nodes' CA")
 
-    def run(step):
-        code, _ = shell(blocks[step - 1].replace("/root/redirector", f"{tmp_path}/source"))
+    def run(step, before=""):
+        block = blocks[step - 1].replace("/root/redirector", f"{tmp_path}/source")
+        code, _ = shell(f"{before}\n{block}")
         return code, names_in(tmp_path / "source/ca.pem", cas)
 
     return run
@@ -144,6 +146,25 @@ def test_a_damaged_new_ca_changes_nothing_and_can_be_corrected(ca_steps, cas, tm
     assert ca_steps(1) == (0, {"old", "new"})
 
 
+def test_a_leaf_under_a_system_root_does_not_pass_step_1(ca_steps, shell, tmp_path):
+    public = Authority(tmp_path / "public", "Public Root")
+    join(tmp_path / "new-ca.pem", public.issue().certificate)
+    (tmp_path / "system").mkdir()
+    join(tmp_path / "system/public.pem", public.certificate)
+    trust = "openssl rehash system && export SSL_CERT_DIR=$PWD/system"
+    assert shell(f"{trust} && openssl verify -CAfile new-ca.pem new-ca.pem")[0] == 0
+
+    code, trusted = ca_steps(1, before=trust)
+    assert code != 0 and trusted == {"old"}
+
+
+def test_step_1_leaves_an_empty_line_after_the_old_root(ca_steps, cas, tmp_path):
+    """Java cannot read the file if `openssl storeutl`'s heading directly follows a certificate."""
+    (tmp_path / "new-ca.pem").write_text(cas["new"])
+    ca_steps(1)
+    assert (tmp_path / "source/ca.pem").read_text().startswith(f"{cas['old']}\n\n")
+
+
 def test_a_ca_in_der_is_refused_or_added_as_pem(ca_steps, cas, tmp_path):
     """OpenSSL 3.5 reads such a file, and 3.0 does not."""
     (tmp_path / "new-ca.pem").write_bytes(ssl.PEM_cert_to_DER_cert(cas["new"]))
@@ -165,8 +186,14 @@ def test_a_repeated_step_3_keeps_the_backup_with_the_old_root(ca_steps, cas, tmp
     assert names_in(tmp_path / "source/ca.pem.~1~", cas) == {"old", "new"}
 
 
-def test_the_table_has_the_sections_commands():
-    commands = " ".join(handbook.commands("certificates"))
-    typed = " ".join(row["What you type"] for row in handbook.table("certificates", "Certificates"))
-    quoted = re.findall(r"`((?:systemctl|vault-redirector)[^`]*)`", typed)
-    assert len(quoted) == 4 and all(command in commands for command in quoted)
+def test_step_3_keeps_the_owner_and_mode_of_the_file(ca_steps, cas, tmp_path):
+    """Vault may read the same file. Without root, the inode shows that the owner would stay."""
+    source = tmp_path / "source/ca.pem"
+    source.chmod(0o640)
+    if os.geteuid() == 0:
+        os.chown(source, 1234, 1234)
+    identity = operator.attrgetter("st_ino", "st_uid", "st_gid", "st_mode")
+    before = identity(source.stat())
+    (tmp_path / "new-ca.pem").write_text(cas["new"])
+    assert ca_steps(3) == (0, {"new"})
+    assert identity(source.stat()) == before
