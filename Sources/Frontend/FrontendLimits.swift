@@ -57,6 +57,7 @@ package struct FrontendLimits: Sendable {
     package var handshakesPerClient = 0
     /// 0: no limit.
     package var requestsPerConnection = 0
+    /// To hold every client, this must be the requests per second times the longest election.
     package var heldRequests = 4096
     /// The kernel caps this at net.core.somaxconn.
     package var backlog = Int32.max

@@ -3,7 +3,9 @@ import Sys
 /// The changed sources that root's commands have not installed. The daemon cannot read a source, so
 /// it reports these lines, and the unit fails a reload while the file exists.
 ///
-/// This is a stored format: a line with the version, and then one line of text for each source.
+/// This is a stored format: the line `# vault-redirector refusals, version 1`, and then one line of
+/// text for each refused source. The file belongs to root, has mode 644, and is absent while
+/// nothing is refused. It is written outside any transaction, because a boot discards it.
 package struct Refusals: Equatable, Sendable {
   package static let path = "/run/vault-redirector.refusals"
   private static let versionLine = "# vault-redirector refusals, version 1"

@@ -12,6 +12,18 @@ package import Telemetry
 ///
 /// `--print-target`, `--diagnose`, the setup command and the restart's trial never write the file.
 /// They read all but the target, so that a token which Consul rejects cannot pass.
+///
+/// This is a stored format, a JSON object with these keys:
+///
+/// - `version`: 1.
+/// - `options`: the digest of the options that find the nodes and form their URLs.
+/// - `target`, if there is one: its `url` and `name`, its registered `address` if any, when it was
+///   last `confirmed` in Unix time, and whether a probe has `verified` it. Without that last key,
+///   the target counts as verified if there is a `cluster`.
+/// - `cluster`, once one is chosen: its `id`, whether it has only ever been a `single` listed node,
+///   and the IDs seen `beside` it. The key `addresses` of older files is ignored.
+/// - `leaders`: the URLs of past leaders.
+/// - `disowned`: the URLs of nodes that are excluded as clones.
 package struct SavedState: Codable, Equatable, Sendable {
   struct Target: Codable, Equatable, Sendable {
     let url: String

@@ -14,6 +14,9 @@ enum ClientClass {
 ///
 /// Clients are hashed into a fixed table, so that memory does not depend on their number. `Hasher`
 /// is seeded for each process, so an attacker cannot target another client's bucket.
+///
+/// Anyone can pose as a health checker on a client port, so a load balancer should check
+/// `--health-listen` instead.
 final class ClientRate: Sendable {
   /// A light client opens at most two connections a second, after a burst of four.
   private static let interval: Duration = .milliseconds(500)

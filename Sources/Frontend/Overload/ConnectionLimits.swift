@@ -2,6 +2,9 @@ import Serving
 import Sys
 
 /// What the workers of one listener have in use, counted against `FrontendLimits.Capacity`.
+///
+/// Clients behind one NAT gateway, or in one IPv6 /64, share the limits for each address. That is
+/// why those limits are off by default.
 final class ConnectionLimits: Sendable {
   let slots: ConnectionSlots
   let holds: Semaphore
