@@ -1,6 +1,10 @@
 package import Sys
 
 /// How many connections the process has file descriptors and memory for.
+///
+/// Each connection is budgeted at its worst case, because an attacker's connections are not
+/// typical. With the default limits that is 208 KiB, 224 KiB with `--client-ca`, or 492 KiB with a
+/// passthrough port. The `connection_limit` event says which resource has set the limit.
 package struct ConnectionBudget: Equatable, Sendable {
   /// A host without memory for this many has none for the program either.
   private static let connectionsMin = 64

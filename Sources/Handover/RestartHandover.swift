@@ -12,6 +12,8 @@ package import Sys
 ///
 /// Without a permit the daemon drains, so whatever fails on the way leaves the safe behaviour. The
 /// files are in the runtime directory, and their names have systemd's ID of the running process.
+///
+/// The markers are written outside any transaction, because a boot discards them.
 package struct RestartHandover {
   package enum Marker: String {
     case request, verified, permit

@@ -15,6 +15,9 @@ package protocol ConnectionSink: AnyObject {
 /// Loops share each listening socket, and the kernel wakes one of them (EPOLLEXCLUSIVE). If no slot
 /// can be freed, or accept(2) fails, the loop stops polling the listener until one of its
 /// connections closes or a back-off is over. New connections wait in the kernel's backlog.
+///
+/// SO_REUSEPORT would give each loop its own backlog. Connections would then wait behind a busy
+/// loop, and a drain would lose some.
 package final class Acceptor {
   enum Count: CaseIterable { case limitReached, pause, error }
 

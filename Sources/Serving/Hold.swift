@@ -2,6 +2,10 @@ package import Sys
 
 /// One client's wait for an active node, on either port: its share of `--hold-max`, and whether the
 /// metrics and the failover report count it.
+///
+/// Held clients are released together, without pacing, because the redirector cannot know a
+/// leader's capacity. A plain load balancer can also overload a new leader on PostgreSQL until it
+/// seals itself, at twice the load. Vault's `max_parallel` prevents that.
 package struct Hold {
   /// When the client was first held; nil if it never was.
   package private(set) var since: MonotonicTime?

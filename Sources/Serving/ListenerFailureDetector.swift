@@ -2,6 +2,9 @@ import Sys
 import Telemetry
 
 /// Detects a failing listener from the connections of the last seconds, and at least five.
+///
+/// A failing listener is Critical from one failure in five seconds on (`isCritical`). Below that
+/// rate, and on the admin port, it is a warning. It never fails the health check.
 struct ListenerFailureDetector {
   /// Short enough that an outage, and its end, show within ten seconds.
   static let window = Duration.seconds(6)

@@ -4,6 +4,9 @@ import Sys
 package import TLS
 
 /// The environment, `@FILE`s and the command line, merged into settings that know their origin.
+///
+/// This is the only parser of options. Each value's type validates it, and `Options` then takes the
+/// values. ArgumentParser supplies only the defaults, the help and the completions.
 package struct Settings {
   /// The only I/O of the merge.
   struct Files {

@@ -4,6 +4,10 @@ import Serving
 import Sys
 
 /// The requests and responses of one connection: its input buffer, parser, body and hold.
+///
+/// Connections are kept alive by default. One request per connection would end the hang when a
+/// redirector's host dies, but only behind a load balancer that tries another host. Behind any
+/// other, more calls would fail.
 struct HTTPExchange {
   /// This much of a body counts as progress. Otherwise a few slow clients could keep every slot.
   private static let bodyProgressBytes = 16 << 10

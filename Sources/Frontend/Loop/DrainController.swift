@@ -6,6 +6,15 @@ import Sys
 /// Clients reconnect at once, and come back here until their load balancer has noticed. If every
 /// response closed its connection, every request would cost a TLS handshake. So connections are
 /// closed at a pace at which their handshakes take half of the worker's time.
+///
+/// A quick restart is prepared at the same pace, so that a client with a pool reconnects instead of
+/// sending its next request into a closed connection. This delays the restart, and busy clients pay
+/// a handshake for each call meanwhile. Connections beyond that pace are still closed while idle,
+/// and a request can still cross such a close.
+///
+/// Health checks pass throughout a quick restart. The health port is then closed until the next
+/// process has started, so at most one check fails. A client that stalls in its request can keep
+/// new clients waiting in the socket unit for ten seconds.
 final class DrainController {
   /// How far closes may run ahead of their pace, so that a few connections close at once.
   private static let burst: Duration = .milliseconds(100)

@@ -10,6 +10,9 @@ import Sys
 /// a ClientHello has waited for the delay target, then newest first until the queue is empty. Under
 /// overload, FIFO would serve only clients that have already timed out. Nothing is dropped, so a
 /// burst that can be served is served whole.
+///
+/// Strict arrival order is not the default, because under overload every client would wait for
+/// seconds and health checks would fail, as with nginx and HAProxy.
 struct HandshakeQueue {
   /// Six handshakes of light clients run for each heavy one. Heavy ones must not starve: one
   /// address may be a NAT gateway or a load balancer.

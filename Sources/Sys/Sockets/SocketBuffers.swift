@@ -4,6 +4,9 @@ import Glibc
 /// What the kernel may buffer for one connection, in bytes as the kernel counts them, with its own
 /// overhead (socket(7)). It doubles the values of SO_SNDBUF and SO_RCVBUF, and does not tune
 /// buffers that were set.
+///
+/// Buffers normally have fixed sizes. With autotuning, a client that never reads would pin
+/// megabytes of kernel memory.
 package struct SocketBuffers: Sendable, Equatable {
   package var sendBytes: Int
   package var receiveBytes: Int
