@@ -2,7 +2,8 @@ import Redirect
 import Sys
 import Telemetry
 
-/// Logs one line for each failover. It is rate-limited, because nodes can flap.
+/// Logs one line for each failover, within two seconds of its end. It is rate-limited, because
+/// nodes can flap. Without probes, the gap leaves out the time until Consul reports the loss.
 struct FailoverLog {
   private let log: Log
   private var limiter = LogLimiter(burst: 20, interval: .seconds(10))

@@ -4,8 +4,12 @@ import TLS
 import Telemetry
 
 extension StatusReport {
-  /// The report as JSON; docs/endpoints.md lists its keys. Long lists are truncated to fit
-  /// `bytesMax`.
+  /// The report as JSON; docs/endpoints.md lists the main keys. Every key is always present, except
+  /// `passthrough`, which needs that port, and a change's `failover`. Long lists are truncated to
+  /// fit `bytesMax`, and `…_left_out` counts the omitted items.
+  ///
+  /// `verified` says whether the nodes are probed. A node's `certificate_not_after` is the earlier
+  /// expiry of its leaf and its CA, or null if the node is not watched.
   package func json(bytesMax: Int) -> [UInt8] { fitting(bytesMax) { $0.json } }
 
   private var json: [UInt8] {

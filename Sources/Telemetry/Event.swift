@@ -4,23 +4,30 @@ package enum Event: String, CaseIterable, Sendable {
   // Process
   case starting
   case listening
+  /// `from` says where the limit comes from.
   case connectionLimit = "connection_limit"
   case configWarning = "config_warning"
   case drainStarted = "drain_started"
   case drainEnded = "drain_ended"
+  /// Shutdown began, or a restart's preparation ended. `reason` says why a restart drains.
   case stopping
   case stopped
+  /// A stop has closed this many quiet passthrough `connections`.
   case quietRelaysClosed = "quiet_relays_closed"
   case shutdownTimeout = "shutdown_timeout"
+  /// The process exits with unfinished requests.
   case requestsDropped = "requests_dropped"
   case forcedExit = "forced_exit"
+  /// The process exits without waiting for a stuck thread.
   case threadAbandoned = "thread_abandoned"
+  /// A worker or relay thread missed its heartbeats. The remedy is a restart.
   case workerStuck = "worker_stuck"
   case workerRecovered = "worker_recovered"
   case sdNotifyFailed = "sd_notify_failed"
   case loggingEnabled = "logging_enabled"
   case loggingDisabled = "logging_disabled"
   case logLinesDropped = "log_lines_dropped"
+  /// Nodes change too often: after a burst of 200 lines, one per second is logged.
   case logRateLimited = "log_rate_limited"
 
   // Clients
@@ -35,13 +42,19 @@ package enum Event: String, CaseIterable, Sendable {
   case redirectLoop = "redirect_loop"
   case proxyHeaderRefused = "proxy_header_refused"
   case proxySourceRefused = "proxy_source_refused"
+  /// Out of file descriptors or memory: raise `LimitNOFILE=`, or lower `--max-connections`.
   case acceptFailed = "accept_failed"
+  /// No connection can be evicted. Logged at most once a minute per thread.
   case connectionLimitReached = "connection_limit_reached"
+  /// A connection cannot be set up.
   case connectionFailed = "connection_failed"
+  /// A listener cannot be polled.
   case listenerFailed = "listener_failed"
+  /// Repeated each minute.
   case listenerFailing = "listener_failing"
   case listenerRecovered = "listener_recovered"
   case overloadStarted = "overload_started"
+  /// No handshake has been delayed or shed for ten seconds.
   case overloadEnded = "overload_ended"
   case internalError = "internal_error"
 
@@ -53,27 +66,36 @@ package enum Event: String, CaseIterable, Sendable {
   case pauseStarted = "pause_started"
   case pauseExpired = "pause_expired"
   case failoverCompleted = "failover_completed"
+  /// The last target, `node`, may be active beyond a partition, or dead. `failover_completed` does
+  /// not count its clients as `refused`.
   case fallbackStarted = "fallback_started"
+  /// Logged at startup, and for each new `reason`.
   case noActiveNode = "no_active_node"
+  /// With Consul, this is normal for a minute after an election.
   case multipleActiveNodes = "multiple_active_nodes"
   case multipleClusters = "multiple_clusters"
   case lastKnownNode = "last_known_node"
+  /// The file is unusable at startup, as after a change of discovery options. `path` names it.
   case stateFileIgnored = "state_file_ignored"
   case stateFileFailed = "state_file_failed"
   case targetUnresolved = "target_unresolved"
   case clusterChanged = "cluster_changed"
   case nodeStateChanged = "node_state_changed"
   case nodeUnusable = "node_unusable"
+  /// Logged once for each certificate and stage, with the first `node` that has it.
   case nodeCertificateExpiring = "node_certificate_expiring"
   case targetRefused = "target_refused"
   case discoveryFailed = "discovery_failed"
   case discoveryRecovered = "discovery_recovered"
   case discoveryWarning = "discovery_warning"
   case discoveryExpired = "discovery_expired"
+  /// The thread is blocked, as by a hung file system under the token or CA files.
   case discoveryStuck = "discovery_stuck"
   case discoveryResumed = "discovery_resumed"
+  /// libcurl lacks memory or file descriptors.
   case discoveryPollFailed = "discovery_poll_failed"
   case consulResponsePartial = "consul_response_partial"
+  /// The Consul server has lost its leader.
   case consulResponseStale = "consul_response_stale"
   case consulTokenReloadFailed = "consul_token_reload_failed"
   case dnsFailed = "dns_failed"
@@ -91,12 +113,16 @@ package enum Event: String, CaseIterable, Sendable {
   case tlsFileWarning = "tls_file_warning"
   case tlsReloadFailed = "tls_reload_failed"
   case sourceRefused = "source_refused"
+  /// The next start could not use a CA file, a client certificate or key, or Consul's token file.
+  /// These are checked every 30 s, and at SIGHUP.
   case outboundFileUnusable = "outbound_file_unusable"
   case tlsReloadStuck = "tls_reload_stuck"
   case tlsReloadResumed = "tls_reload_resumed"
+  /// inotify cannot watch a directory. Logged at debug level.
   case directoryWatchFailed = "directory_watch_failed"
   case ticketKeysRestored = "ticket_keys_restored"
   case ticketKeysStale = "ticket_keys_stale"
+  /// OpenSSL cannot generate a key.
   case ticketRotationFailed = "ticket_rotation_failed"
   case ticketStateFailed = "ticket_state_failed"
 }

@@ -15,6 +15,9 @@ struct TLSStatus: Sendable {
   /// The outbound client certificates by path, as they could last be read.
   var outbound: [String: [Expiring]] = [:]
   /// For Consul and for the nodes, the CA that expires last, by the option that names it.
+  /// There is none for the system's CAs, with skipped verification, without probes, if every
+  /// `--vault-addr` or `--vault-seed` is `http://`, or for Consul without TLS. A replaced file is
+  /// noticed within a minute, or at once on SIGHUP.
   var serverAuthorities: [String: Expiring] = [:]
   /// Warnings about the files in effect, without expiries.
   var warnings: [TLSWarning] = []

@@ -26,11 +26,13 @@ def tables() -> list[tuple[str, list[list[str]]]]:
 
 
 def described() -> dict[str, dict[str, set[str]]]:
-    """The labels of each metric, and the values that its row lists."""
-    return {
-        CODE.findall(row[0])[0]: {
-            label: set(CODE.findall(values)) for label, values in LABEL.findall(row[1])}
-        for _, table in tables() if table[0][0] == "Metric" for row in table[1:]}
+    """The labels of each metric, and the values that its row lists. Metrics may share a row."""
+    found = [
+        (name, {label: set(CODE.findall(values)) for label, values in LABEL.findall(row[1])})
+        for _, table in tables() if table[0][0] == "Metric" for row in table[1:]
+        for name in CODE.findall(row[0])]
+    assert len(dict(found)) == len(found), "a metric is there twice"
+    return dict(found)
 
 
 def real(metrics) -> dict[str, dict[str, set[str]]]:

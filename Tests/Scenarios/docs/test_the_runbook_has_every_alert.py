@@ -58,5 +58,5 @@ def test_the_states_and_reasons_exist(every_metric):
     "page", ["configuration", "endpoints", "load-balancers", "metrics", "runbook"])
 def test_the_options_exist(binary, page):
     real = quoted(r"--[\w-]+", subprocess.check_output([binary, "--help"], text=True))
-    real |= {"--balancer", "--pause", "--update"}  # Of vault-redirector-setup.
+    real |= {"--balancer", "--pause", "--unset", "--update"}  # Of vault-redirector-setup.
     assert quoted(r"`(--[\w-]+)", handbook.text(page)) <= real

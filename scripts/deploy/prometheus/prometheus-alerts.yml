@@ -2,9 +2,9 @@
 #
 # SET YOUR NUMBER OF VAULT NODES in the first rule, VaultRedirectorNodeMissing. It assumes three.
 #
-# Each alert has a one-sentence summary and a runbook_url. Effects and remedies are only in the
-# runbook. The links point to the copy that the Debian package installs: replace their prefix if you
-# publish the manual elsewhere.
+# Each alert has a one-sentence summary and a runbook_url. The runbook has the effects and the
+# likely causes, and the comments here have the rarer ones. The links point to the copy that the
+# Debian package installs: replace their prefix if you publish the manual elsewhere.
 #
 # `severity: critical` should page; `warning` can wait until the morning. Where an alert has both,
 # let Alertmanager inhibit the warning. The thresholds suit the default options.
@@ -25,6 +25,25 @@ groups:
       #
       # A redirector with seeds need not know every node, so it is exempt until it lists a faulty node
       # or seed. If your seed lists every node, you can delete the exemption, here and in the next rule.
+      #
+      # The exemption is the marked line and the three lines after it.
+      #
+      # This rule and the next have these limits:
+      # - They see a blocked path only with probes.
+      # - They can fire falsely if a tag of your own in --require-tag follows the leader, or,
+      #   without probes, if only some nodes register themselves and a script tags the others.
+      # - If checks decide without probes, they notice a standby without a check only if -C names
+      #   it.
+      # - A node that is registered twice may count twice, and hide a missing node.
+      # - With seeds, they miss an api_addr outside --allow-target, nodes that have left the seed's
+      #   DNS name, and excluded nodes in a healthy state.
+      # - With a load balancer as the seed, they see only present and past leaders, and count the
+      #   seed once for each of its addresses. A dead seed raises them although the cluster is
+      #   healthy: repair it, or remove it from --vault-seed or from its DNS name.
+      #
+      # After a host is rebuilt, its Consul agent may log "Node name ... is reserved". Stop the old
+      # host's agent, and restart the new one. Choose another node_name only if clients are not sent
+      # to that name, which is the default target.
       - alert: VaultRedirectorNodeMissing
         expr: |-
           last_over_time(sum without (state) (
@@ -46,7 +65,9 @@ groups:
             {{ $labels.instance }} sees only {{ $value }} usable Vault nodes
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornodemissing
 
-      # Remove this rule if your redirectors never see a standby; the runbook lists such sites.
+      # Remove this rule if your redirectors never see a usable standby. That is so with one Vault
+      # node, with one --vault-addr that follows the leader, with a tag of your own in --require-tag
+      # that only the leader has, or without probes if a Consul check is critical on every standby.
       - alert: VaultRedirectorNoStandby
         expr: |-
           last_over_time(vault_redirector_active_node_known[5m]) == 1
@@ -66,6 +87,18 @@ groups:
 
       # The value is 1 if discovery gets no response, and 0 if it finds no active node. With
       # separate alerts, a cluster that alternates between the two would fire neither.
+      #
+      # Rarer causes, by the nodes' state:
+      # - standby: without probes, no node may have the check that -C names.
+      # - unreachable: IPAddressAllow=, or a node that needs a longer --probe-timeout.
+      # - unauthorized: the node requires VAULT_CLIENT_CERT and VAULT_CLIENT_KEY.
+      # - rate-limited: a quota covers the probes.
+      # - unreachable or standby-without-active, with DynamoDB: the table's reads are used up if the
+      #   new leader logs "acquired lock" and nothing more. Stopping the redirectors is no reliable
+      #   remedy.
+      # - sealed, with PostgreSQL: the node logs "error restoring leases", with "too many clients"
+      #   or "remaining connection slots are reserved". Limit the connections, then restart and
+      #   unseal the nodes one at a time, the sealed ones first.
       - alert: VaultRedirectorNoActiveNode
         expr: >-
           (last_over_time(vault_redirector_active_node_known[5m]) == 0)
@@ -80,6 +113,8 @@ groups:
             response from Consul or any Vault node{{ end }}
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornoactivenode
 
+      # While only the warning fires, --verify-target still follows the active node among the known
+      # nodes, but new nodes are not discovered.
       - alert: VaultRedirectorDiscoveryStale
         expr: last_over_time(vault_redirector_discovery_stale[5m]) == 1
         for: 2m
@@ -114,6 +149,11 @@ groups:
 
       # Standbys get new certificates first, so this comes before the active node is affected.
       # The series ends with the fault, so last_over_time would prolong it.
+      #
+      # With Consul, if no node is trusted, --stale-limit starts only at the next election. An
+      # earlier node_certificate_expiring in the log names the certificate that has expired. Rarer
+      # causes are a wrong clock, a second registration under the node's IP address, and a node that
+      # allows only ML-KEM.
       - alert: VaultRedirectorNodeUntrusted
         expr: vault_redirector_vault_nodes{state="untrusted"} > 0
         for: 1m
@@ -125,6 +165,13 @@ groups:
 
       # Other tools renew the nodes' certificates, Vault Agent as late as at 95 % of the lifetime.
       # The status page and the log have the same two steps.
+      #
+      # Because of `for`, a certificate that lives for two hours or less expires before the warning
+      # fires, and one that lives for eight hours or less before the critical alert.
+      #
+      # Vault ignores a changed path in tls_cert_file until it restarts. OpenBao needs a SIGHUP too,
+      # unless tls_auto_reload is set. An intermediate with a new key needs new leaves. The metric
+      # has the new date after about a minute, or at once after a reload of the redirector.
       - alert: VaultRedirectorNodeCertificateExpires
         expr: >-
           last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
@@ -150,6 +197,9 @@ groups:
 
       # Names are resolved every ten seconds. The threshold catches a missing record,
       # but not an occasional resolver failure.
+      #
+      # If the name is a node's former api_addr, run `consul services deregister -id ID` on that
+      # node. Its agent would undo a removal from the catalog.
       - alert: VaultRedirectorNameNotFound
         expr: rate(vault_redirector_discovery_lookups_total{result="error"}[5m]) > 0.02
         for: 5m
@@ -180,6 +230,9 @@ groups:
       # On a port without clients, a scanner alone can set the gauge. It lasts for a minute after the
       # last connection, so `for` ignores a short scan. As on the status page, `admin` is no outage.
       # Below one failure in five seconds, the cause may be a single stray client of a quiet port.
+      #
+      # On the passthrough port, unexpected_proxy_header can also be a loop. HAProxy's ssl-hello-chk
+      # causes handshake_failed, because it offers no TLS 1.2.
       - alert: VaultRedirectorListenerFailing
         expr: >-
           last_over_time(vault_redirector_listener_failing[5m]) == 1
@@ -203,6 +256,8 @@ groups:
 
       # In a real loop every 307 is followed by a 508. Anyone can provoke a 508 by sending the
       # node's name as Host, so this must not page.
+      #
+      # VictoriaMetrics causes such a loop: it repeats the request on the same connection.
       - alert: VaultRedirectorRedirectsLoop
         expr: >-
           (sum without (code, method) (rate(vault_redirector_http_requests_total{code="508"}[5m]))
@@ -224,6 +279,9 @@ groups:
             {{ $labels.instance }} has been draining for an hour
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordrains
 
+      # The cause is a second cluster under the same name, a clone, a stale registration, or a node
+      # with two addresses. A running node registers again within 60 s after you deregister it.
+      # --require-tag also separates clusters, and --verify-target skips dead nodes.
       - alert: VaultRedirectorSeveralActiveNodes
         expr: last_over_time(vault_redirector_active_candidates[5m]) > 1
         for: 3m # Vault's tags in Consul can lag by a minute after an election.
