@@ -95,7 +95,7 @@ def test_flags_and_variables_exist(help_text, page):
 
 
 def test_the_guide_the_readme_and_the_example_show_one_setup_command():
-    (typed,) = handbook.commands("deploy", "Run set-up")
+    (typed,) = handbook.commands("deploy", "Run the setup command")
     command = typed.removeprefix("cd /root/redirector && ")
     assert command.startswith("vault-redirector-setup ") and command in commands()
     example = (ROOT / "scripts/deploy/systemd/vault-redirector.env").read_text()

@@ -59,7 +59,7 @@ def from_prose(pattern, text):
 
 
 def differences():
-    return {row["If"]: row["Then"] for row in handbook.table("deploy", "Run set-up")}
+    return {row["If"]: row["Then"] for row in handbook.table("deploy", "Run the setup command")}
 
 
 def acl_instructions():
@@ -176,7 +176,7 @@ def install_package(site, host):
 def deploy(site, host):
     """Returns the token for Consul."""
     (move_files,) = site.deploy["Put the files in place"]
-    (setup,) = site.deploy["Run set-up"]
+    (setup,) = site.deploy["Run the setup command"]
     policy, token_path, prefix = acl_instructions()
     site.consul("PUT", "acl/policy", {"Name": "redirector", "Rules": policy})
     token = site.create_token()
