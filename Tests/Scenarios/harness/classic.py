@@ -47,7 +47,7 @@ README_ELB = re.search(
 
 RELAY_LISTENER, RELAY_PORT = re.search(
     r"listener from (\d+) to (\d+)",
-    handbook.sections("deploy")["Add the passthrough port"]).groups()
+    handbook.sections("passthrough")["Open the port"].replace("\n", " ")).groups()
 
 # There is a backend for each kind of check, so that the check can change without a reload. No
 # connection is retried. A host returns sooner than at an ELB, which only shortens the test.

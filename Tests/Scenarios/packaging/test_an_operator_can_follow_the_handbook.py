@@ -212,7 +212,8 @@ def test_the_socket_moves_to_port_443(terminal):
     request = f"{CLIENT} {STATUS} {URL}/v1/sys/health --connect-to vault.example.com:443:192.0.2.10"
     try:
         terminal.type(f"rm {SETTINGS}")
-        terminal.type(set_up_with(*steps("install")["Serve on port 443"]))
+        terminal.follow(steps("install")["Without Consul"][:1])
+        terminal.follow(steps("install")["Change the client port"])
         terminal.expect(f"{request}:443", "200")
         terminal.expect(f"{request}:8080", "curl: (7) …")
         terminal.type("vault-redirector-diagnose")
@@ -269,7 +270,7 @@ def test_the_journal_says_why_it_does_not_start(terminal, status, setting):
 
 @pytest.mark.parametrize("key", ["key.pem", "unused.pem"], ids=["matching", "old key"])
 def test_rotation_by_restart(terminal, key):
-    (restart,) = steps("renewals")["Install a pair by hand"]
+    (restart,) = steps("renewals")["Install a certificate by hand"]
     (confirm,) = steps("certificates")["Confirm the rotation"]
     confirm = confirm.typed.replace("/root/next", "/root").replace("8443", "8080")
     undo, _ = steps("certificates")["Go back"]

@@ -33,9 +33,8 @@ pytestmark = pytest.mark.packaging
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
 README_SETUP, _ = handbook.commands("../README", DEPLOYMENT)
-(ADD_PASSTHROUGH,) = handbook.commands("deploy", "Add the passthrough port")
-(CLOSE_PASSTHROUGH,) = re.findall(
-    r"`(vault-redirector-setup [^`]*--unset[^`]+)`", handbook.sections("setup")["The ports"])
+(ADD_PASSTHROUGH,) = handbook.commands("passthrough", "Open the port")
+(CLOSE_PASSTHROUGH,) = handbook.commands("passthrough", "Close the port")
 
 
 def test_playbook_changes_nothing_the_second_time(tmp_path):

@@ -40,11 +40,11 @@ README_SETUP, README_ROTATION = handbook.blocks("../README", DEPLOYMENT)
 (OWN_UNIT,) = handbook.blocks("own-unit", language="ini")
 (OWN_START,) = handbook.blocks("own-unit")
 OPTIONS, *CHECKS = handbook.commands("migration", "Before you switch")
-(SETUP,) = handbook.commands("migration", "With set-up")
+(SETUP,) = handbook.commands("migration", "With the setup command")
 CHECK_HOST, CHECK_HEALTH_PORT = handbook.commands("migration", "Switch")
 REMOVE_NEW, START_OLD = handbook.blocks("migration", "Roll back")
 RESTART = "systemctl restart vault-redirector"
-ROTATION_BY_HAND = handbook.blocks("renewals", "Install a pair by hand")[0]
+ROTATION_BY_HAND = handbook.blocks("renewals", "Install a certificate by hand")[0]
 
 CERTBOT = "REQUESTS_CA_BUNDLE=/root/acme-ca.pem certbot --non-interactive"
 LINEAGE = f"/etc/letsencrypt/live/{ELB_NAME}"
@@ -376,8 +376,7 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
 
     def go_back(host):
         host.shell(roll_back)
-        # 3.1.0 takes a state file without the key `addresses` for damaged.
-        assert host.log_of(host.invocation()).count("event=state_file_ignored ") == 1
+        assert "state_file_ignored" not in host.log_of(host.invocation())
 
     def set_up_without_force(host):
         host.shell(README_SETUP)

@@ -64,8 +64,9 @@ def differences():
 
 def acl_instructions():
     """The policy, the token's path, and the prefix of the set-up command."""
-    return from_prose(
-        r"policy `([^`]+)`.*?`(/root/[^`]+)`.*?`(CONSUL_[^`]+)`", differences()["Consul has ACLs"])
+    (create,) = handbook.blocks("prepare", "Create Consul's token")
+    return from_prose(r"-rules '([^']+)'", create) + from_prose(
+        r"`(/root/[^`]+)`.*?`(CONSUL_[^`]+)`", differences()["Consul has ACLs"])
 
 
 def leaf_of(chain):
@@ -77,6 +78,7 @@ class Site:
 
     def __init__(self, cluster, client_system, elb, directory):
         self.deploy, self.certificates = Page("deploy"), Page("certificates")
+        self.passthrough = Page("passthrough")
         self.cluster, self.hosts = cluster, cluster.nodes
         self.elb, self.directory = elb, directory
         # An admin's own token for Consul must not become the service's.
@@ -227,7 +229,7 @@ def write_through_the_elb(site):
 
 
 def add_the_passthrough_port(site):
-    (update,) = site.deploy["Add the passthrough port"]
+    (update,) = site.passthrough["Open the port"]
     _, write_and_read = site.deploy["Test through the ELB"]
     for _, shell in site.one_at_a_time():
         printed = update.run(shell, shown=CHANGED)
@@ -371,7 +373,7 @@ def drop_the_old_root_too_early(site, host, needed_by):
     assert status != 0 and re.search(f"{needed_by.node_name}.*untrusted", printed), printed
     assert trusted_roots(host) == both_roots
 
-    (backup,) = from_prose(r"\(backup: '([^']+)'\)", printed)
+    (backup,) = from_prose(r"-> '([^']+)'", printed)
     shell.run(f"cp {backup} {SOURCES}/ca.pem && {RELOAD}")
     assert trusted_roots(host, SOURCES) == trusted_roots(host) == both_roots
     check.run(shell)

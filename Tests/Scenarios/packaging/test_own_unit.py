@@ -22,7 +22,7 @@ PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECT
 (UNFILLED_UNIT,) = handbook.blocks("own-unit", language="ini")
 OWN_UNIT = UNFILLED_UNIT.replace("--cluster-id=", "--cluster-id=blue")
 (START,) = handbook.blocks("own-unit")
-(ROTATION,) = handbook.blocks("renewals", "Install a pair by hand")
+(ROTATION,) = handbook.blocks("renewals", "Install a certificate by hand")
 README_SETUP, _ = handbook.blocks("../README", "Deploy with systemd, Consul and an ELB")
 (BY_HAND,) = handbook.blocks("setup", "By hand")
 LIVE = "/etc/vault-redirector"
