@@ -155,6 +155,7 @@ package enum ExitCode: Int32, Sendable {
   case temporaryFailure = 75
   /// A command that changes the host does not run as root.
   case noPermission = 77
-  /// A file can be read but not used, or options do not fit together.
+  /// A file can be read but not used, or the settings are refused, as for a TLS port that redirects
+  /// to http. Options that conflict give `usage`.
   case configuration = 78
 }

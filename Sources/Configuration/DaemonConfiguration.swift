@@ -125,6 +125,9 @@ package struct DaemonConfiguration {
 
   /// Set-up sets this variable if only systemd knows the client port. The name lacks the prefix
   /// `VAULT_REDIRECTOR_`, which is for options: an unknown variable with it is refused.
+  ///
+  /// With the variable, a daemon that gets no client socket exits with 71, instead of listening on
+  /// port 8080.
   package static let socketOnlyVariable = "REDIRECTOR_SOCKET_ONLY"
 
   /// Only the daemon calls this check, because no other command gets the sockets.

@@ -12,10 +12,18 @@ import Sys
 /// ```
 ///
 /// `preparingRestart` and `finishingRelays` are skipped if they have nothing to do.
+///
+/// The preparation comes before the decision to restart, and is no part of the stop. A stop cannot
+/// turn back into a drain, so a failover in those seconds would give held requests 503, and a pause
+/// would be forgotten.
+///
+/// Relays are not handed to the next process. With systemd's descriptor store, a host with a
+/// passthrough port would restart in under 2 s. But that needs about 600 lines and a stored format,
+/// and lets a relay outlive the settings that admitted it.
 struct ShutdownSequence {
   /// How long responses close their connections before a quick restart. The stop then closes only
   /// connections that have been idle for this long, and clients check those before they use them:
-  /// Apache HttpClient does so after two seconds.
+  /// Apache HttpClient does so after two seconds, and does not repeat a failed POST.
   static let preparationTime = Duration.seconds(3)
 
   let drainDelay: Duration

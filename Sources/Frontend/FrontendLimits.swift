@@ -4,7 +4,8 @@ package import Sys
 /// Every limit of the front end, with its default. The flags take their defaults from here.
 package struct FrontendLimits: Sendable {
   package var message = MessageLimits()
-  /// The longest request body that is read and discarded. A longer one closes the connection.
+  /// The longest request body that is read and discarded. A longer one still gets its redirect,
+  /// and the connection is then closed.
   package var bodyBytesMax: UInt64 = 1 << 20
   package var timeouts = Timeouts()
   package var capacity = Capacity()
@@ -56,6 +57,9 @@ package struct FrontendLimits: Sendable {
     /// Unfinished TLS handshakes; 0: no limit.
     package var handshakesPerClient = 0
     /// 0: no limit.
+    ///
+    /// A value of 1 avoids hung kept connections only behind a load balancer that retries on
+    /// another host. Behind any other, more calls fail. Each call also pays for a handshake.
     package var requestsPerConnection = 0
     /// To hold every client, this must be the requests per second times the longest election.
     package var heldRequests = 4096

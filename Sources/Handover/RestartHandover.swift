@@ -11,7 +11,9 @@ package import Sys
 /// ```
 ///
 /// Without a permit the daemon drains, so whatever fails on the way leaves the safe behaviour. The
-/// files are in the runtime directory, and their names have systemd's ID of the running process.
+/// files are in the runtime directory, and their names have systemd's ID of the running process:
+/// `restart-request-ID`, `restart-verified-ID` and `restart-permit-ID`. After an upgrade, the next
+/// release writes them for this one, so the names are part of the stored format.
 ///
 /// The markers are written outside any transaction, because a boot discards them.
 package struct RestartHandover {

@@ -5,6 +5,8 @@ package import Telemetry
 
 /// Relays TCP connections to the active node, for clients that cannot follow a redirect. It does
 /// not terminate TLS.
+///
+/// Relays have their own loops, so that they never wait behind TLS handshakes.
 package final class PassthroughServer: Server {
   private let shared: RelayState
   private let counts: [RelayCounts]

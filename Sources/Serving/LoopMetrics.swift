@@ -49,6 +49,8 @@ extension MetricFamily {
 }
 
 extension [LoopGroup] {
+  /// The reason `limit`, the `accept_` metrics and `listen_drops_total` include the passthrough
+  /// port. The kernel counts late resets as drops too, so compare that metric with its usual rate.
   package var metrics: [MetricFamily] {
     let accepts = flatMap(\.controls).map(\.accepts)
     return [

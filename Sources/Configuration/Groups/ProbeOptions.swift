@@ -10,6 +10,7 @@ struct ProbeOptions: ParsableArguments {
       """)
   var verifyTarget = false
 
+  /// These should be the nodes' own listeners: an agent or a proxy can hide a seal for 5 s.
   @Option(
     "Probe these Vault nodes instead of querying Consul; a list. A name with several addresses, "
       + "such as a headless service, is one node per address.", valueName: "url")

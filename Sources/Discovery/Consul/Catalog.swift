@@ -4,6 +4,13 @@ import Sys
 extension MemberList {
   /// The members in one response of Consul's: by their `Liveness`, then those registered as active,
   /// then by the newest registration, and then by name, so that all redirectors agree.
+  ///
+  /// Two passing `active` entries are no error: they are normal after a failover
+  /// (hashicorp/vault#18061).
+  ///
+  /// The catalog is not checked against `/v1/agent/members`. That would end the 50 s in which a
+  /// restored Consul lists the original nodes. But an agent sees only its own network segment, so a
+  /// healthy site could lose every node. This is untested with segments.
   init(_ response: [ServiceEntry], rules: SelectionRules) {
     let rules = rules.resolvingAuto(for: response)
     let instances = Duplicates.removed(from: response, rules: rules)

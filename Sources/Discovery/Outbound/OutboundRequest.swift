@@ -10,6 +10,9 @@ struct OutboundRequest: Sendable {
   var host: String
   var port: UInt16
   /// The addresses of `host`; empty if that is an address.
+  ///
+  /// libcurl resolves no names: before version 7.87, a hanging lookup stops all of its transfers.
+  /// Pinned addresses also identify the node that sent a 200.
   var addresses: [String] = []
   /// The Unix socket to connect to instead of the host.
   var unixSocket: String?

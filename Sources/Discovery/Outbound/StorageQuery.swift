@@ -9,6 +9,9 @@ package enum Storage: String, Decodable, Sendable {
 
 /// Asks the target for its storage, at the address and with the TLS settings of a probe. It sends no
 /// token, and blocks.
+///
+/// Only `vault-redirector-diagnose` and the setup command's final diagnosis send this request, once
+/// each. The daemon never does.
 package struct StorageQuery {
   private struct SealStatus: Decodable {
     let storage: Storage

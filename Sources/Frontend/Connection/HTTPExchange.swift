@@ -195,6 +195,8 @@ struct HTTPExchange {
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
     // Another redirector may know the active node, and only a new connection can reach that one.
+    // In return, once a Classic ELB has dropped all hosts, clients that had a pooled connection
+    // also come back only when its health checks pass.
     if hasHoldExpired { return hasMore(after: head) }
     guard context.drain.closesConnections, !hasMore(after: head) else { return true }
     return !context.drain.closesAfterResponse(

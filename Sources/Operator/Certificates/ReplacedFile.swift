@@ -57,6 +57,7 @@ struct ReplacedFile {
     obstacle = isKept ? nil : obstacle ?? reason
   }
 
+  /// The backup of a link's target has the key's group and mode 640, whatever the target's mode.
   var backup: FileChange? {
     guard let old else { return nil }
     let access = backupPermissions.map(FileContent.Access.exactly) ?? .keyGroupOnly

@@ -4,6 +4,9 @@ import Discovery
 /// A risk and its remedy: a setting of `vault-redirector-setup` that is missing, a setting that has a
 /// cost, or a need of Vault's storage. Nothing is broken yet, so advice changes neither the status
 /// nor the exit code. Its properties are the JSON keys.
+///
+/// The setup command prints advice too, but not in a dry run. A plain `--diagnose` gives only the
+/// advice on the passthrough port.
 struct Advice: Codable, Equatable {
   /// A stable name for scripts.
   let check: String

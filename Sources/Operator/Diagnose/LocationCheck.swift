@@ -3,6 +3,9 @@ import Redirect
 import Sys
 
 /// The redirect's `Location`, as an ordinary client on this host sees it.
+///
+/// Without a configured CA, an unknown CA is only a warning. So is a certificate for another name,
+/// if `VAULT_TLS_SERVER_NAME` is set and clients can use the passthrough port.
 struct LocationCheck: DiagnosticCheck {
   /// No proxy has a route for this name (RFC 6761), and Vault accepts any name.
   private static let foreignHost = "vault-redirector.invalid"

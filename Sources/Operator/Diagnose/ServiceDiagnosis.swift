@@ -4,6 +4,11 @@ import FoundationEssentials
 import Sys
 
 /// `vault-redirector-diagnose`: runs the checks as the service, and adds what only systemd knows.
+///
+/// The service's `ExecStartPre=` is not run, and a port that is in use shows only once a start has
+/// failed. Each socket unit that is active, enabled or a dependency gets a temporary copy, so a
+/// flag that conflicts with that socket fails as it would at a start. This command adds
+/// `--diagnose` itself, so that flag must not be in `OPTIONS=`.
 struct ServiceDiagnosis {
   let host: any Host
 

@@ -6,6 +6,8 @@ import Sys
 /// flock(2) needs only a readable file, so a renewal can take the lock where /run is read-only, or as
 /// a member of the service's group. No other user can open the file and keep a renewal waiting. The
 /// packages create the file at boot, through tmpfiles.d(5).
+///
+/// A member of that group can also hold the lock, and so delay the setup command or a renewal.
 struct HostLock: ~Copyable {
   static let path = "/run/vault-redirector.lock"
   private static let mode: mode_t = 0o640

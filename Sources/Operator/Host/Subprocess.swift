@@ -2,6 +2,9 @@ import Glibc
 import Sys
 
 /// Runs a program to its end, without input.
+///
+/// It uses posix_spawn(3), because swift-subprocess would add 0.85 MB and two dependencies for one
+/// blocking call.
 struct Subprocess {
   /// The exit code, or 128 and the number of the signal that ended it.
   let status: Int32

@@ -28,6 +28,8 @@ enum Balancer: String, CaseIterable {
   var failsOpen: Bool { self == .nlb }
 
   /// Whether its health checks begin with a PROXY header too, which the health port does not accept.
+  /// The client port is then checked over HTTPS. With `--client-ca`, that check needs
+  /// `--client-verify optional`, which gives anyone a redirect.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// Nil if the load balancer can send a PROXY header that this mode accepts.
@@ -53,6 +55,22 @@ enum Balancer: String, CaseIterable {
   }
 
   /// What is left to do at the load balancer.
+  ///
+  /// The reasons for an NLB's settings:
+  ///
+  /// - The default timeouts do not fit an interval of 5 s.
+  /// - New connections arrive for 30 to 40 s after the unhealthy threshold, and for about 120 s
+  ///   after a deregistration.
+  /// - The default healthy threshold of 5 prolongs each restart.
+  /// - The default range of success codes includes 307.
+  /// - With the default draining interval of 0, a drain may lose connections.
+  ///
+  /// Both AWS load balancers need cross-zone balancing, because a zone's only redirector may be
+  /// draining. It is off in a Classic ELB that was made by the API or the CLI. By user reports, a
+  /// Classic ELB's HTTPS and SSL checks offer no ECDHE cipher, and so fail.
+  ///
+  /// HAProxy's `option ssl-hello-chk` counts as a failed handshake, so with few clients the status
+  /// reports a failing listener. HAProxy 2.6 ignores `tcp-ut` in `default-server`.
   func instructions(for configuration: DaemonConfiguration) -> [String] {
     let port = configuration.port(of: .public) ?? 0
     let healthPort = configuration.port(of: .health)

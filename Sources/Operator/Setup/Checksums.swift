@@ -2,9 +2,15 @@ import Configuration
 
 /// A file with a checksum for each of some paths.
 ///
-/// This is a stored format: a line with the version, and then the lines of sha256sum(1).
+/// This is a stored format, in /etc/vault-redirector: the record's `versionLine`, and then the
+/// lines of sha256sum(1). Each has the path of an installed file, also in superseded.sha256.
+///
 /// A text that setup.sha256 does not list counts as edited, and a copy with another checksum has
 /// been renewed. A line for a file that set-up cannot write is ignored.
+///
+/// A user who may write the directory can forge these files. The setup command and the purge still
+/// remove only the settings and units that the setup command writes, but a forged checksum can make
+/// them discard an edit there.
 struct Checksums: Equatable {
   /// The raw value is the file's name.
   enum Record: String {
@@ -14,6 +20,7 @@ struct Checksums: Equatable {
     case setup = "setup.sha256"
     /// What the source of each copy had when `vault-redirector-install-certificate` last ran, or when
     /// it was last seen equal to its copy, or when a copy was made that differs from it.
+    /// A source of CAs is also recorded when all of its CAs were last found in the copy.
     case superseded = "superseded.sha256"
 
     func path(in layout: Layout) -> String { "\(layout.directory)/\(rawValue)" }

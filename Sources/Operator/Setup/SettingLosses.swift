@@ -67,7 +67,7 @@ struct SettingLosses {
   }
 
   /// Nil if nothing is lost. It offers no command that restores them, since none could restore a
-  /// secret.
+  /// secret: it would store the secret's mask instead, and would lose the sources too.
   var line: String? {
     if list.isEmpty { return nil }
     let isAskedFor = arguments.isUpdate || (!arguments.unset.isEmpty && dropped.isEmpty)

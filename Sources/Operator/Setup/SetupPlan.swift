@@ -143,6 +143,8 @@ struct SetupPlan {
     var texts = [environmentFile.file(at: layout.environmentFile)]
     texts += SocketUnits.files(for: request.configuration, on: host)
     if request.configuration.consulHostPort != nil {
+      // This order also delays the start. If the agent has `Type=notify` and Consul's servers are
+      // down, a boot or a restart waits for the agent's `TimeoutStartSec=`, by default 90 s.
       let lines = [
         "# Written by vault-redirector-setup. At a reboot, the agent runs until the drain has ended.",
         "[Unit]", "After=consul.service",

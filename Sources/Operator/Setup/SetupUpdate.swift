@@ -3,6 +3,8 @@ import Sys
 
 /// `--update`: the stored command, with only the given flags and variables changed. It takes nothing
 /// from the shell, where an admin's own `CONSUL_HTTP_TOKEN` would replace the service's.
+///
+/// A whole command cannot ignore the shell, which is its only safe way to get a secret.
 struct SetupUpdate {
   private static let consulAddress = "CONSUL_HTTP_ADDR"
 

@@ -24,6 +24,8 @@ enum SocketUnits {
         lines.append("BindIPv6Only=ipv6-only")
       } else if host.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
         // Not on other hosts: a changed file reopens the sockets, so a repeated set-up would drain.
+        // So if `net.ipv6.bindv6only` is set later, the passthrough port refuses IPv4 until
+        // `vault-redirector-setup --update` has run.
         lines.append("BindIPv6Only=both")
       }
       return lines

@@ -13,6 +13,9 @@ struct UnitCopy {
 
   /// The drop-in of every copy, also of a socket. A failed copy must not reboot the host, whatever the
   /// unit or a drop-in for all units says.
+  ///
+  /// A drop-in for all services or sockets can still start its `OnFailure=` or `OnSuccess=` unit
+  /// for a copy.
   static let withoutActions = [
     "[Unit]", "FailureAction=none", "SuccessAction=none", "StartLimitAction=none",
     "JobTimeoutAction=none",
@@ -67,6 +70,10 @@ struct UnitCopy {
   ///
   /// When a unit ends, systemd removes its user and group from their sets, even if another unit still
   /// runs with them. While the service runs, they are in those sets without the copy's entries.
+  ///
+  /// Two cases remain. If the service starts while a copy has the `user:` and `group:` entries, the
+  /// copy's end takes the service out of those sets until its next restart. If `User=` has changed
+  /// since the service's start, a copy cannot pass the firewall until the service restarts.
   private var firewallEntries: [String] {
     let lines = original.values(of: "NFTSet")
     let reset = lines.lastIndex(of: "") ?? lines.startIndex

@@ -3,6 +3,7 @@ import Configuration
 /// Undoes what a command has left that was killed, or lost power. The caller holds the host's lock.
 struct Recovery {
   /// Runs this at boot, before the sockets and the service start.
+  /// They are ordered after this unit, so it can only queue systemd's jobs, and not wait for them.
   static let unit = "vault-redirector-recover.service"
 
   let host: any Host

@@ -17,6 +17,7 @@ package struct HoldTally: Equatable, Sendable {
   /// Held clients that closed their connection.
   package private(set) var abandoned = 0
   /// Clients that got 503 or were disconnected, with or without a hold.
+  /// Clients that were sent to the fallback are not counted.
   package private(set) var refused = 0
   package private(set) var longestWait = Duration.zero
 

@@ -7,6 +7,10 @@ import Synchronization
 /// Whoever may write a directory can put a link in place of any entry, at any moment, and can rename
 /// root's own links. So below such a directory, root opens one name at a time and follows no link. A
 /// path with a link is opened with a group's rights instead, and the kernel decides.
+///
+/// Hard links are left to `fs.protected_hardlinks=1`, the default of Debian and RHEL. Files in the
+/// directory itself are not protected: its writer can read any of them, whatever its mode, by
+/// renaming the file to one that root backs up.
 package struct LinkGuard: Sendable {
   package typealias Failure = FileContents.Failure
 

@@ -34,6 +34,8 @@ private func strings(_ list: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?
 /// program needs (`statm`, `cgroup`), but without root not `environ` or `mem`. Call it before any
 /// secret is read.
 ///
+/// So gdb, perf and /proc/PID/fd need root, however the process was started.
+///
 /// - Throws: the error of prctl(2), which only a sandbox can cause.
 package func forbidDumps() throws(SystemError) {
   _ = try systemCall("prctl") { clinux_forbid_dumps() }

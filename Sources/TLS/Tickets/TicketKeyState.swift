@@ -16,6 +16,8 @@ import Sys
 ///
 /// The keys need no dates. One key is made in each interval, so its position gives its age. The
 /// digest detects corruption, not tampering.
+///
+/// The file is not fsynced, because losing it costs only full handshakes.
 package struct TicketKeyState: Sendable {
   private static let magic = Array("vault-redirector ticket keys ".utf8)
   private static let version = UInt8(ascii: "1")

@@ -11,6 +11,10 @@
 #
 # last_over_time carries a value over failed scrapes: otherwise each would resolve the alert or
 # restart its `for`.
+#
+# A target label must not have the name of one of the redirector's labels, because Prometheus would
+# rename the redirector's. With honor_labels and a target label `state`, VaultRedirectorNodeMissing
+# cannot fire.
 groups:
   - name: vault-redirector
     rules:
@@ -172,6 +176,7 @@ groups:
       # Vault ignores a changed path in tls_cert_file until it restarts. OpenBao needs a SIGHUP too,
       # unless tls_auto_reload is set. An intermediate with a new key needs new leaves. The metric
       # has the new date after about a minute, or at once after a reload of the redirector.
+      # If ca.pem has the old intermediate, replace that with its root.
       - alert: VaultRedirectorNodeCertificateExpires
         expr: >-
           last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
@@ -342,6 +347,7 @@ groups:
             Prometheus finds no redirector{{ with $labels.job }} in {{ . }}{{ end }}
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorabsent
 
+      # systemd's result `watchdog` is a bug to report, unless the host is overloaded.
       - alert: VaultRedirectorRestartsOften
         expr: changes(vault_redirector_start_time_seconds[1h]) > 2
         for: 1m
@@ -364,6 +370,8 @@ groups:
       # Vault Agent waits until a tenth is left, unless lease_renewal_threshold is lower: set that
       # to 0.6, or change these fractions. A CA lives for years, so the thresholds are capped at
       # 180 and 60 days.
+      #
+      # For a CA under LoadCredential=, change the file that systemd loads, and restart.
       - alert: VaultRedirectorCertificateExpires
         expr: >-
           last_over_time(vault_redirector_tls_certificate_not_after_timestamp_seconds[5m]) - time()
@@ -480,6 +488,8 @@ groups:
             {{ $labels.instance }} sheds {{ $value | humanizePercentage }} of its TLS handshakes
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorhandshakesshed
 
+      # The event connection_limit_reached names the port. --max-connections-per-ip helps unless the
+      # load balancer hides the clients' addresses.
       - alert: VaultRedirectorConnectionsFull
         expr: increase(vault_redirector_accept_pauses_total[5m]) > 0
         for: 6m # Outlasts the range plus an election, in which held clients take up slots.
