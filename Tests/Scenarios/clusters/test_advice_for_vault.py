@@ -14,7 +14,7 @@ from harness.real import ConsulAgent, program
 
 pytestmark = pytest.mark.vault
 
-REGISTRATION = ("discovery", "Add a registration block")
+REGISTRATION = ("prepare", "Add a registration block")
 
 
 def shell(command, **variables):
@@ -129,7 +129,8 @@ def test_a_vault_that_never_registered_needs_a_restart(tmp_path, certificates, a
 def test_exempting_the_probes_keeps_the_other_settings(tmp_path, certificates, name):
     path = program("vault") if name == "vault" else openbao.binary()
     settings = "disable_mlock = true\n" if name == "vault" else ""
-    [command] = handbook.blocks("discovery", "Rate-limit quotas")
+    # The command sends JSON, because `vault write` would store `a,b` as one path.
+    [command] = handbook.blocks("prepare", "Rate-limit quotas")
     with openbao.Cluster(tmp_path, certificates, 1, program=path, settings=settings) as cluster:
         node = cluster.serve()
 
@@ -143,7 +144,7 @@ def test_exempting_the_probes_keeps_the_other_settings(tmp_path, certificates, n
 
         defaults = read()["rate_limit_exempt_paths"]
         assert len(defaults) == 7
-        assert all(f"`{each}`" in handbook.text("discovery") for each in defaults), defaults
+        assert all(f"`{each}`" in handbook.text("prepare") for each in defaults), defaults
         own = {
             "rate_limit_exempt_paths": [*defaults, "sys/metrics"],
             "enable_rate_limit_audit_logging": True, "enable_rate_limit_response_headers": True}

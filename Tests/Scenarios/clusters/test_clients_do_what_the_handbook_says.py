@@ -1,4 +1,18 @@
-"""Real clients send the examples of docs/clients.md to a real OpenBao, and behave as it says."""
+"""Real clients send the examples of docs/clients.md to a real OpenBao, and behave as it says.
+
+These details of the clients are not on that page:
+
+- The CLIs and Terraform's provider time out after 60 s, and hvac after 30 s. The provider tries
+  three times.
+- For 8 MB at 200 kB/s, hvac needs `--body-timeout 60 --linger-timeout 60`.
+- Node.js 20.20 fails after a redirect with a `Buffer` as the body, as it does with a stream.
+- `curl -T -` exits with 65 after a hold. Without `--fail`, `curl --retry` prints each 503's body.
+- vault-ruby's `with_retries` repeats the whole call.
+- Squid's default `SSL_ports` refuses port 8200 with 403.
+- If a leader loses power and is elected again, hvac and Apache HttpClient fail one call each on
+  their kept connections, even after a pause.
+- At a standby's address, the snapshot commands fail with 429.
+"""
 
 import concurrent.futures
 import contextlib

@@ -26,6 +26,9 @@ WRITES_PER_SECOND = 25
 # response, and the likelier the node knows its successor by then.
 OTHER_WRITES_PER_SECOND = 125
 [STEP_DOWN] = handbook.blocks("operations", "Step down the active node")
+# The value must be absolute, with a space in its host: a relative one might make another client
+# write to the wrong path (untested). With this block, curl's snapshot and sys/metrics also fail at
+# a Vault standby's own address. A second 307 can also come from another redirector.
 [INVALID_LOCATION] = handbook.blocks("clients", "Make a second redirect fail", language="hcl")
 HEALTH_CHECK = """\
   option httpchk GET /v1/sys/health
@@ -43,7 +46,7 @@ def agent(tmp_path):
 @pytest.fixture
 def serve(tmp_path, certificates, agent):
     """Starts three nodes with default timing, which register in Consul."""
-    [example] = handbook.blocks("discovery", "Add a registration block", language="hcl")
+    [example] = handbook.blocks("prepare", "Add a registration block", language="hcl")
     example = example.replace("127.0.0.1:8500", agent.address).replace("TOKEN", agent.master)
     consul_storage, registration = example.split("\n\n")
     with Cluster(
@@ -233,6 +236,6 @@ def test_without_probes_and_forwarding_a_stale_target_loses_every_write(serve, s
         assert vault("write cubbyhole/x a=probed", probing.port) == (0, "Success!")
         assert stored() == {"a": "probed"}
 
-        # The runbook says that such a standby can still take over.
+        # With Consul storage, such a standby can still take over.
         cluster.step_down()
         cluster.wait_for_active(other_than=leader)

@@ -17,7 +17,7 @@ pytestmark = [
     pytest.mark.slow, pytest.mark.alone,
     pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-FOR_BOTH, FOR_OPENBAO = handbook.blocks("discovery", "PostgreSQL storage", "hcl")
+FOR_BOTH, FOR_OPENBAO = handbook.blocks("prepare", "PostgreSQL storage", "hcl")
 SETTINGS = {"vault": FOR_BOTH, "openbao": FOR_BOTH + FOR_OPENBAO}
 LEASES = 1000
 REDIRECTORS = 3

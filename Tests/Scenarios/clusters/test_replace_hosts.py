@@ -96,7 +96,7 @@ def test_replacing_every_host_keeps_the_failure_tolerance(tmp_path, certificates
         operator.add()
         operator.wait_for_state(1, cluster.nodes)
         operator.stop(stopped)
-        operator.wait_for_state(0, [*cluster.nodes, stopped])  # This is why step 7 is needed.
+        operator.wait_for_state(0, [*cluster.nodes, stopped])  # This is why step 6 is needed.
         operator.remove_peer(stopped)
         operator.wait_for_state(1, cluster.nodes)
 

@@ -1,6 +1,6 @@
 """Consul and the nodes disagree, or one of them is silent: which node is chosen.
 
-The cases are those that operators meet of "Selection" in docs/design-discovery.md.
+These are the cases of `Selection.verdict` that operators meet.
 """
 
 import contextlib

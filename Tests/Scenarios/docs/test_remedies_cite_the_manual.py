@@ -11,5 +11,5 @@ def test_each_cited_section_exists():
         source = re.sub(r'"\s+\+ "', "", path.read_text())
         for titles, page in re.findall(r'((?:\\"[^"\n]+\\"(?: and )?)+) in ([\w-]+)\.md', source):
             cited |= {(page, title) for title in re.findall(r'\\"([^"]+)\\"', titles)}
-    assert ("discovery", "Add a registration block") in cited
+    assert ("prepare", "Add a registration block") in cited
     assert [(page, title) for page, title in cited if title not in handbook.sections(page)] == []

@@ -1,4 +1,26 @@
-"""The real 0.2.0 and this program, side by side, do what docs/migration.md says."""
+"""The real 0.2.0 and this program, side by side, do what docs/migration.md says.
+
+That page leaves out these smaller differences:
+
+| Case                                | 0.2.0                | Now                            |
+|-------------------------------------|----------------------|--------------------------------|
+| A new active node is seen           | within -p seconds    | at once                        |
+| Health without an active node       | 503                  | 503 after --health-grace       |
+| Health without Consul               | 503                  | 503 after --health-stale       |
+| The health path with a query        | 307                  | the health response            |
+| Health keys `since` and `discovery` | absent               | present                        |
+| Exit code of a usage error          | 2 or 1               | 64                             |
+| Exit code for a missing file        | 1                    | 66                             |
+| SIGTERM                             | exits                | first finishes requests        |
+| Certificates                        | read once            | reloaded; a chain in any order |
+| Request sizes and timeouts          | Twisted's            | limited                        |
+
+TLS 1.2 or newer is now required. `-C service:vault` falls back to the tag.
+
+0.2.0 does not pin its dependencies; scripts/lib/install.sh lists versions that work. The page's
+rollback removes sockets.conf, or the package's socket would take 0.2.0's port at the next
+installation.
+"""
 
 import contextlib
 import json

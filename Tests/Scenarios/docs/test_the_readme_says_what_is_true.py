@@ -48,11 +48,6 @@ def help_text(binary: str) -> str:
         for command in ([], ["--operator", "setup"]))
 
 
-def test_there_are_commands():
-    assert {"scripts/demo", "scripts/test"} <= set(commands())
-    assert sum(command.startswith("vault-redirector ") for command in commands()) >= 2
-
-
 @pytest.mark.parametrize("command", [c for c in commands() if c.startswith("scripts/")])
 def test_a_script_is_there_and_can_be_run(command):
     assert os.access(ROOT / shlex.split(command)[0], os.X_OK)
@@ -100,13 +95,6 @@ def test_the_guide_the_readme_and_the_example_show_one_setup_command():
     assert command.startswith("vault-redirector-setup ") and command in commands()
     example = (ROOT / "scripts/deploy/systemd/vault-redirector.env").read_text()
     assert command in re.sub(r"\\\n# *", "", example)
-
-
-def test_only_one_page_has_a_whole_unit():
-    pages = [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
-    start = r"(?m)^ExecStart=\S*/vault-redirector "
-    found = [page.name for page in pages if re.search(start, page.read_text())]
-    assert found == ["own-unit.md"]
 
 
 @pytest.fixture

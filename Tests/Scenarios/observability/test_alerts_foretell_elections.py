@@ -105,7 +105,7 @@ SITES = [
     Site("no own registration", "consul", n3=by_definition, unknown_nodes=1, status="warn",
          text="by Vault itself); Consul lacks Vault's own registration", **ANNOUNCED),
 
-    # The limits that the runbook names.
+    # The limits that the rules' comments name.
     Site("not allowed", "seed", WITHOUT_N3, is_served=False),
     Site("a definition without a check", "consul", "", by_definition, without_check,
          is_served=False),

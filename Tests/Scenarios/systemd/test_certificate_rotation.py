@@ -93,7 +93,7 @@ def is_installed(systemd, candidate):
 
 
 def test_rotation_by_the_manual_fails_no_call(systemd, candidates):
-    rotate = steps("renewals")["Install a pair by hand"][0].typed
+    rotate = steps("renewals")["Install a certificate by hand"][0].typed
     confirm = steps("certificates")["Confirm the rotation"][0].typed
     confirm = confirm.replace("/root/next", ".").replace("8443", "8080")
     undo = steps("certificates")["Go back"][0].typed

@@ -16,7 +16,7 @@ from harness.terminal import Terminal
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-ROTATION = handbook.blocks("renewals", "Install a pair by hand")[0]
+ROTATION = handbook.blocks("renewals", "Install a certificate by hand")[0]
 PROGRAM = "/usr/local/bin/vault-redirector -S 127.0.0.1:8500"
 PAIR = f"-c {LIVE}/chain.pem -k {LIVE}/key.pem"
 SITE_PAIR = f"-c {LIVE}/site.crt -k {LIVE}/site.key"

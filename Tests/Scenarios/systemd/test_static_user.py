@@ -13,7 +13,7 @@ from harness.terminal import Terminal
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
-(ROTATION,) = handbook.blocks("renewals", "Install a pair by hand")
+(ROTATION,) = handbook.blocks("renewals", "Install a certificate by hand")
 RESTORE, _ = handbook.blocks("certificates", "Go back")
 # With the settings that 0.2.0 publishes, and the new program's command line.
 OLD_UNIT = f"""
