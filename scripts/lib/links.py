@@ -72,7 +72,8 @@ def faults(page: pathlib.Path, fetches: bool):
 def main() -> int:
     root = pathlib.Path(sys.argv[1]).resolve()
     readmes = [
-        "README.md", "certs/README.md", "Tests/README.md", "Tests/Scenarios/harness/README.md"]
+        "README.md", "certs/README.md", "Tests/README.md", "Tests/Scenarios/harness/README.md",
+        "scripts/benchmarks/README.md"]
     pages = [*(root / name for name in readmes), *sorted((root / CATALOG).glob("*.md"))]
     found = [
         f"{page.relative_to(root)}:{number}: {link} {fault}"

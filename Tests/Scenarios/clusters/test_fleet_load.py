@@ -1,4 +1,4 @@
-"""What idle redirectors cost a real cluster. With `-s`, it prints the figures of performance.md."""
+"""What idle redirectors cost a real cluster. With `-s`, it prints the figures."""
 
 import pathlib
 import time

@@ -74,23 +74,23 @@ def test_a_standby_that_forwards_health_checks_is_not_taken_for_active(cluster, 
     assert "no: standby" in found.stdout
 
 
-def lost_in(section: str, *options: str) -> dict[str, str]:
+def lost_in(page: str, section: str, *options: str) -> dict[str, str]:
     """Runs the section's command with few increments; returns what each row has lost."""
-    command, = handbook.commands("performance", section)
+    command, = handbook.commands(page, section)
     output = subprocess.check_output(
         [*command.split(), "--increments", "32", *options], cwd=handbook.REPOSITORY, text=True)
     return dict(re.findall(r"(?m)^(r.*?)  +\d+ +(\d+)", output))
 
 
 def test_the_page_s_command_counts():
-    lost = lost_in("Standby reads")
+    lost = lost_in("performance", "Standby reads")
     assert "round robin" in lost and lost["redirector"] == "0"
 
 
 def test_the_page_s_remedies_work():
-    section = "Other remedies"
-    lost = lost_in(section, "--failovers", "1")
+    page, section = "../scripts/benchmarks/README", "Remedies for stale reads"
+    lost = lost_in(page, section, "--failovers", "1")
     assert "redirector, failovers: 1" in lost
-    for row in handbook.table("performance", section):
+    for row in handbook.table(page, section):
         if row["loses updates"] == "no":
             assert lost["round robin, " + row["round robin with"].replace("`", "")] == "0"
