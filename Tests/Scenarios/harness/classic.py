@@ -33,8 +33,9 @@ CONSUL_SERVER = "192.0.2.1"
 CONSUL_MASTER_TOKEN = "5f0c7a52-8d1e-4b39-9c64-2e7b1a3d8f90"
 ELB_NAME = "vault.example.com"
 ELB_ADDRESS = "192.0.2.21"
+SEED_NAME = "vault-nodes.example.com"
 ALL_NAMES = "subjectAltName=" + ",".join(
-    [f"DNS:{host}" for host in (ELB_NAME, *ADDRESSES)]
+    [f"DNS:{host}" for host in (ELB_NAME, SEED_NAME, *ADDRESSES)]
     + [f"IP:{address}" for address in ADDRESSES.values()])
 
 DEPLOYMENT = "Deploy with systemd, Consul and an ELB"
@@ -93,6 +94,7 @@ class Host(openbao.Node):
         super().__init__(name, 8200, directory)
         self.node_name = node_name  # In Consul.
         self._has_acls = has_acls
+        self._consul_https = {}
         directory.mkdir()
         self.address = ADDRESSES[name]
         self.system = system
@@ -111,6 +113,22 @@ class Host(openbao.Node):
         for file in (certificates.ca, certificates.chain, certificates.key):
             self.system.put(file, f"/root/{file.name}")
 
+    def give_consul_https(self, authority):
+        """Before `start_servers`. The agent then also listens on port 8501."""
+        pair = authority.issue()
+        files = {"ca": authority.certificate, "cert": pair.certificate, "key": pair.key}
+        self._consul_https = {"ports": {"https": 8501}}
+        for name, file in files.items():
+            self.system.put(file, f"/etc/consul-{name}.pem")
+            self._consul_https[f"{name}_file"] = f"/etc/consul-{name}.pem"
+
+    def require_client_certificate_for_consul(self):
+        settings = json.loads(self.shell("cat /etc/consul.json"))
+        self.write("/etc/consul.json", json.dumps({**settings, "verify_incoming_https": True}))
+        self.shell("systemctl kill --signal HUP consul")
+        request = "curl -sS --cacert /etc/consul-ca.pem https://127.0.0.1:8501/v1/status/leader"
+        wait("Consul's refusal", lambda: "curl: (" in self.shell(request, check=False))
+
     def start_servers(self, has_registration_block):
         names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
@@ -121,7 +139,7 @@ class Host(openbao.Node):
         self.write("/etc/consul.json", json.dumps({
             "server": is_server, "bootstrap": is_server, "node_name": self.node_name,
             "retry_join": [CONSUL_SERVER], "retry_interval": "1s", "bind_addr": self.address,
-            "data_dir": "/opt/consul", "disable_update_check": True,
+            "data_dir": "/opt/consul", "disable_update_check": True, **self._consul_https,
             "performance": {"raft_multiplier": 1}, **(acls if self._has_acls else {})}))
         token = {"token": CONSUL_MASTER_TOKEN} if self._has_acls else {}
         consul = {"consul": {"address": "127.0.0.1:8500", **token}}
@@ -356,14 +374,15 @@ def server_layer(layer):
 @contextlib.contextmanager
 def running_cluster(
     directory, certificates, system, layer, short_names, has_registration_block=False,
-    has_acls=False, other_hosts=None,
+    has_acls=False, other_hosts=None, consul_authority=None,
 ):
     """Both hosts with an unsealed Vault, but without a redirector or the ELB.
 
     With `short_names`, Consul knows each node by the first label of its name, which no certificate
     has, and no host resolves. With `has_registration_block`, a node stays in Consul at a SIGHUP.
     With `has_acls`, Consul denies by default, and Vault has `CONSUL_MASTER_TOKEN`. `other_hosts`
-    are running systems, by address, that join the network.
+    are running systems, by address, that join the network. With `consul_authority`, Consul's agents
+    serve HTTPS as well as HTTP.
     """
     cluster = openbao.Cluster(directory, certificates, size=0)
     hosts = cluster.nodes
@@ -378,6 +397,8 @@ def running_cluster(
         for host in hosts:
             lan.connect(host.address, host.system.pid)
             host.upload(certificates)
+            if consul_authority:
+                host.give_consul_https(consul_authority)
         for address, other in (other_hosts or {}).items():
             lan.connect(address, other.pid)
         with concurrent.futures.ThreadPoolExecutor() as pool:

@@ -1,10 +1,9 @@
-"""An operator follows deploy.md and certificates.md, while clients write through the ELB."""
+"""An operator follows the guide and its procedures, while clients write through the ELB."""
 
 import contextlib
 import json
 import os
 import re
-import shlex
 import shutil
 import ssl
 import subprocess
@@ -13,7 +12,7 @@ import pytest
 
 from harness import handbook
 from harness.alarms import assert_no_alarm
-from harness.authority import NAMELESS, Authority, join
+from harness.authority import CLIENT, NAMELESS, Authority, join
 from harness.background import repeating
 from harness.classic import (
     ADDRESSES,
@@ -23,6 +22,8 @@ from harness.classic import (
     ELB_SECTION,
     README_ELB,
     RELAY_LISTENER,
+    RELAY_PORT,
+    SEED_NAME,
     Clients,
     Elb,
     Issuer,
@@ -38,7 +39,7 @@ from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.tarball import ENVIRONMENT
 from harness.tls import client_context
 
-pytestmark = [pytest.mark.packaging, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.packaging, pytest.mark.timeout(1500)]
 
 PACKAGE = os.environ.get("REDIRECTOR_PACKAGE")
 SYSTEM = os.environ.get("REDIRECTOR_SYSTEM")
@@ -50,6 +51,9 @@ INSTALL = "vault-redirector-install-certificate"
 CHANGED = "changed: the new settings are in effect"
 THIRD_NAME = {f"DNS:{ELB_NAME}": f"DNS:{ELB_NAME},DNS:third.example.com"}
 MONITOR = "Monitor with Prometheus"
+LEAK, CONSUL_HTTPS = "If the key has leaked", "Move Consul to HTTPS"
+CONSUL_URL = "https://127.0.0.1:8501"
+CLIENT_PORT = int(README_ELB["port"])
 
 
 def from_prose(pattern, text):
@@ -63,10 +67,8 @@ def differences():
 
 
 def acl_instructions():
-    """The policy, the token's path, and the prefix of the set-up command."""
-    (create,) = handbook.blocks("prepare", "Create Consul's token")
-    return from_prose(r"-rules '([^']+)'", create) + from_prose(
-        r"`(/root/[^`]+)`.*?`(CONSUL_[^`]+)`", differences()["Consul has ACLs"])
+    """The token's path, and the prefix of the setup command."""
+    return from_prose(r"`(/root/[^`]+)`.*?`(CONSUL_[^`]+)`", differences()["Consul has ACLs"])
 
 
 def leaf_of(chain):
@@ -76,9 +78,12 @@ def leaf_of(chain):
 class Site:
     """Two hosts, a client's host and the ELB. The redirectors' CA is not the nodes' CA."""
 
-    def __init__(self, cluster, client_system, elb, directory):
+    def __init__(self, cluster, client_system, elb, consul_authority, directory):
         self.deploy, self.certificates = Page("deploy"), Page("certificates")
-        self.passthrough = Page("passthrough")
+        self.prepare, self.install = Page("prepare"), Page("install")
+        self.passthrough, self.operations = Page("passthrough"), Page("operations")
+        self.cluster_changes = Page("cluster-changes")
+        self.consul_authority = consul_authority
         self.cluster, self.hosts = cluster, cluster.nodes
         self.elb, self.directory = elb, directory
         # An admin's own token for Consul must not become the service's.
@@ -91,19 +96,24 @@ class Site:
         self.clients, self.relayed_clients = Clients(cluster), Clients(cluster)
         self.clients.trust(self.root.certificate)
 
-    def consul(self, method, path, body=None):
-        """Calls the server's API with the master token."""
-        data = f"-d {shlex.quote(json.dumps(body))}" if body else ""
+    def consul(self, method, path, token=CONSUL_MASTER_TOKEN):
+        """Calls the server's API."""
         return json.loads(self.hosts[0].shell(
-            f"curl -sSf -X {method} -H 'X-Consul-Token: {CONSUL_MASTER_TOKEN}' {data}"
+            f"curl -sSf -X {method} -H 'X-Consul-Token: {token}'"
             f" http://127.0.0.1:8500/v1/{path}"))
 
     def create_token(self):
-        return self.consul("PUT", "acl/token", {"Policies": [{"Name": "redirector"}]})
+        """From the second time on, the block's first command fails, because the policy exists."""
+        (create,) = self.prepare["Create Consul's token"]
+        shell = self.shells[self.hosts[0]]
+        shell.run("cd")
+        shell.run(create.typed)
+        assert shell.run("stat -c %a consul-token").strip() == "600"
+        secret = shell.run("cat consul-token && rm consul-token").strip()
+        return self.consul("GET", "acl/token/self", secret)
 
-    def served(self, host):
+    def served(self, host, port=CLIENT_PORT):
         tls = client_context(self.root.certificate)
-        port = int(README_ELB["port"])
         with Connection(port, host.address, tls, server_hostname=ELB_NAME) as connection:
             return connection.socket.getpeercert(binary_form=True)
 
@@ -124,7 +134,7 @@ class Site:
 
 @pytest.fixture
 def layer(tmp_path):
-    fill_apt_cache(SYSTEM, "--no-install-recommends python3 curl")
+    fill_apt_cache(SYSTEM, "--no-install-recommends python3 curl jq acl")
     with server_layer(tmp_path / "layer") as layer:
         yield layer
 
@@ -132,15 +142,19 @@ def layer(tmp_path):
 @pytest.fixture
 def site(layer, tmp_path):
     assert obstacle() is None
+    consul_authority = Authority(tmp_path / "consul-ca", "Consul's Root")
     with (
         FreshSystem(SYSTEM, layer) as client_system,
         running_cluster(
             tmp_path, Issuer(tmp_path / "old-ca").issue("nodes"), SYSTEM, layer, short_names=True,
             has_registration_block=True, has_acls=True, other_hosts={CLIENT_ADDRESS: client_system},
+            consul_authority=consul_authority,
         ) as cluster,
         Elb(tmp_path) as elb,
     ):
-        site = Site(cluster, client_system, elb, tmp_path)
+        site = Site(cluster, client_system, elb, consul_authority, tmp_path)
+        for host in site.hosts:
+            host.shell("apt-get install --yes --no-install-recommends jq acl")
         names = {ELB_NAME: ELB_ADDRESS, **ADDRESSES}
         for name, address in names.items():
             site.client_shell.run(f"echo {address} {name} >>/etc/hosts")
@@ -157,6 +171,17 @@ def reload_failures(host):
 def assert_reload_fails(site, host):
     assert site.shells[host].attempt(RELOAD).status != 0
     wait("the alert's condition", lambda: reload_failures(host))
+
+
+def is_listening(host, port):
+    with contextlib.suppress(ConnectionRefusedError), Connection(port, host.address):
+        return True
+    return False
+
+
+def assert_consul_responds(shell):
+    report = shell.run("vault-redirector-diagnose")
+    assert re.search(r"(?m)^OK +consul", report), report
 
 
 def source_findings(host):
@@ -179,8 +204,7 @@ def deploy(site, host):
     """Returns the token for Consul."""
     (move_files,) = site.deploy["Put the files in place"]
     (setup,) = site.deploy["Run the setup command"]
-    policy, token_path, prefix = acl_instructions()
-    site.consul("PUT", "acl/policy", {"Name": "redirector", "Rules": policy})
+    token_path, prefix = acl_instructions()
     token = site.create_token()
     names = f"DNS:{ELB_NAME},DNS:secrets.example.com"
     pair = site.intermediate.issue(ELB_NAME, extensions=f"{NAMELESS}subjectAltName={names}\n")
@@ -197,9 +221,13 @@ def deploy(site, host):
     return token
 
 
-def add_a_host(site, working, new):
+def add_a_host(site, working, new, has_certbot=False):
     find_sources, pack, unpack = site.deploy["Add a host"]
-    find_sources.run(site.shells[working], shown=f"REDIRECTOR_CERT_SOURCE={SOURCES}/chain.pem")
+    source = f"{SOURCES}/chain.pem"
+    if has_certbot:
+        (pack,) = site.deploy["Add a host, with certbot"]
+        source, _ = certbot_files(site)
+    find_sources.run(site.shells[working], shown=f"REDIRECTOR_CERT_SOURCE={source}")
     pack.run(site.shells[working])
     assert working.shell("stat -c %a host.tar").strip() == "600"
     archive = site.directory / "host.tar"
@@ -207,7 +235,7 @@ def add_a_host(site, working, new):
     new.system.put(archive, "/root/host.tar")
     install_package(site, new)
     unpack.run(site.shells[new], shown=CHANGED)
-    stored = f"cat {ENVIRONMENT}; stat -c '%n %U:%G %a' {LIVE}/* {SOURCES}/*"
+    stored = f"cat {ENVIRONMENT} {source}; stat -c '%n %U:%G %a' {LIVE}/* {SOURCES}/*"
     assert new.shell(stored) == working.shell(stored)
 
 
@@ -238,6 +266,14 @@ def add_the_passthrough_port(site):
             assert not re.search(r"(?m)^WARN ", report), report
     address = f"VAULT_ADDR=https://{ELB_NAME}"
     write_and_read.run(site.client_shell, {address: f"{address}:{RELAY_LISTENER}"})
+
+
+def close_the_passthrough_port(site):
+    (update,) = site.passthrough["Close the port"]
+    for host, shell in site.one_at_a_time():
+        assert is_listening(host, int(RELAY_PORT))
+        update.run(shell, shown=CHANGED)
+        assert not is_listening(host, int(RELAY_PORT))
 
 
 def add_the_pause(site):
@@ -295,9 +331,9 @@ def is_confirmed(site, shell):
     return served == new
 
 
-def rotate(site, leaf):
+def rotate(site, leaf, section="Rotate the certificate"):
     """On all hosts at once, as the page allows for a reload."""
-    (overwrite_and_reload,) = site.certificates["Rotate the certificate"]
+    overwrite_and_reload = site.certificates[section][0]
     processes = [host.invocation() for host in site.hosts]
     for shell in site.shells.values():
         assert not is_confirmed(site, shell)
@@ -343,6 +379,47 @@ def correct_a_wrong_key(site):
     site.wait_until_both_serve()
 
     shell.run(f"cp {NEXT}/key.pem {SOURCES} && {RELOAD}")
+    site.assert_no_alarm()
+
+
+class Session:
+    """A client's TLS session with one host."""
+
+    def __init__(self, site, host):
+        self._host, self._tls = host, client_context(site.root.certificate)
+        self._session, _ = self._request(None)
+
+    def resumes(self):
+        _, is_resumed = self._request(self._session)
+        return is_resumed
+
+    def _request(self, session):
+        """With TLS 1.3, the ticket arrives with the first response."""
+        with Connection(CLIENT_PORT, self._host.address) as connection:
+            connection.socket = self._tls.wrap_socket(
+                connection.socket, server_hostname=ELB_NAME, session=session)
+            assert connection.request("GET", "/v1/sys/health").status == 307
+            return connection.socket.session, connection.socket.session_reused
+
+
+def replace_a_leaked_key(site):
+    _, delete_stop_and_start = site.certificates[LEAK]
+    # The line before this one is almost the same in all P-256 keys.
+    secret = site.hosts[0].shell(f"cat {LIVE}/key.pem").splitlines()[2]
+    sessions = {host: Session(site, host) for host in site.hosts}
+
+    def copies(host):
+        return host.shell(f"grep -rlF '{secret}' /etc /root", check=False).split()
+
+    leaf = prepare_pair(site, THIRD_NAME)
+    rotate(site, leaf, LEAK)
+    for host, shell in site.one_at_a_time():
+        assert sessions[host].resumes()
+        assert f"{LIVE}/key.pem~" in copies(host)
+        delete_stop_and_start.run(shell)
+        assert not sessions[host].resumes()
+        assert copies(host) == []
+        assert site.served(host) == leaf
     site.assert_no_alarm()
 
 
@@ -434,7 +511,7 @@ def rotate_the_token(site, old):
         request = (f"curl -sS -H 'X-Consul-Token: {old['SecretID']}'"
                    " http://127.0.0.1:8500/v1/health/service/vault")
         wait("the old token's end", lambda h=host, r=request: "ACL not found" in h.shell(r))
-        assert re.search(r"(?m)^OK +consul", shell.run("vault-redirector-diagnose"))
+        assert_consul_responds(shell)
     site.assert_no_alarm()
     assert [host.invocation() for host in site.hosts] == processes
 
@@ -456,14 +533,131 @@ def remove_ec_parameters(site):
     site.assert_no_alarm()
 
 
-def follow_certbot(site):
-    """The files are where certbot would have them."""
+def certbot_files(site):
+    """The paths of the chain and the key."""
     update, _ = site.certificates["Renew automatically"]
-    chain, key = re.findall(r"/etc/letsencrypt/\S+", update.typed)
+    return re.findall(r"/etc/letsencrypt/\S+", update.typed)
+
+
+def follow_certbot(site):
+    """The files are where certbot would have them, as links into its archive."""
+    update, _ = site.certificates["Renew automatically"]
+    chain, key = certbot_files(site)
+    archive = f"/etc/letsencrypt/archive/{ELB_NAME}"
     for host, shell in site.one_at_a_time():
-        shell.run(f"install -D {NEXT}/chain.pem {chain} && install -m 600 {NEXT}/key.pem {key}")
+        host.shell(f"""
+            install -d -m 700 {archive} {os.path.dirname(chain)}
+            install -m 644 {NEXT}/chain.pem {archive}/fullchain1.pem
+            install -m 600 {NEXT}/key.pem {archive}/privkey1.pem
+            ln -sr {archive}/fullchain1.pem {chain}
+            ln -sr {archive}/privkey1.pem {key}""")
         update.run(shell, shown=f"The service follows {chain} and {key}…\n{CHANGED}")
         assert f"REDIRECTOR_CERT_SOURCE={chain}" in host.shell(f"cat {ENVIRONMENT}")
+
+
+def retire(site, host):
+    disable, uninstall, delete = site.operations["Retire a host"]
+    shell = site.shells[host]
+    token = host.shell(f"cat {LIVE}/consul-token").strip()
+    shell.run("cd")
+    disable.run(shell, shown="Removed …")
+    for port in (CLIENT_PORT, int(RELAY_PORT), int(README_ELB["check_port"])):
+        assert not is_listening(host, port), port
+    uninstall.run(shell, {"apt purge": "yes | apt purge"}, "Purging configuration files …")
+    assert token in host.shell(f"cat {LIVE}/consul-token")
+    delete.run(shell)
+    assert host.shell(f"grep -rlF {token} /etc /root", check=False) == ""
+    assert host.shell("find /etc -name '*redirector*'") == ""
+
+
+def retire_and_add_again(site, working, host):
+    (drain,) = from_prose(
+        r"`(systemctl kill [^`]+)`", handbook.sections("operations")["Drain a host"])
+    site.shells[host].run(drain)
+    with site.elb.out_of_rotation(host):
+        retire(site, host)
+        host.shell("rm -r /etc/letsencrypt")
+        add_a_host(site, working, host, has_certbot=True)
+    site.wait_until_both_serve()
+    site.assert_no_alarm()
+
+
+def change_and_remove_a_setting(site):
+    (change,) = site.operations["Change a setting"]
+    (remove,) = site.operations["Remove a setting"]
+    before = {host: host.shell(f"cat {ENVIRONMENT}") for host in site.hosts}
+    for host, shell in site.one_at_a_time():
+        change.run(shell, shown=CHANGED)
+        assert "VAULT_REDIRECTOR_HOLD=50" in host.shell(f"cat {ENVIRONMENT}")
+    for host, shell in site.one_at_a_time():
+        remove.run(shell)
+        assert host.shell(f"cat {ENVIRONMENT}") == before[host]
+
+
+def issue_client_certificate_for_consul(site, host):
+    """New files that only their owner, another user, can read."""
+    pair = site.consul_authority.issue("client", extensions=CLIENT)
+    host.system.put(pair.certificate, "/root/client.pem")
+    host.system.put(pair.key, "/root/client-key.pem")
+    host.shell("""
+        install -d -o daemon -g daemon /etc/consul.d
+        chown daemon: client.pem client-key.pem
+        chmod 600 client.pem client-key.pem
+        mv client.pem client-key.pem /etc/consul.d""")
+
+
+def move_consul_to_https(site):
+    """The second host goes straight from HTTP to a client certificate."""
+    with_ca, with_client_certificate = site.operations[CONSUL_HTTPS]
+    first, _ = site.hosts
+    for host in site.hosts:
+        host.system.put(site.consul_authority.certificate, f"{SOURCES}/consul-ca.pem")
+    with_ca.run(site.shells[first])
+    assert CONSUL_URL in first.shell(f"cat {ENVIRONMENT}")
+    assert_consul_responds(site.shells[first])
+    site.wait_until_both_serve()
+
+    for host, shell in site.one_at_a_time():
+        issue_client_certificate_for_consul(site, host)
+        host.require_client_certificate_for_consul()
+        with_client_certificate.run(shell)
+        assert CONSUL_URL in host.shell(f"cat {ENVIRONMENT}")
+        assert_consul_responds(shell)
+    site.assert_no_alarm()
+
+
+def renew_the_client_certificate_for_consul(site, host):
+    _, with_client_certificate = site.operations[CONSUL_HTTPS]
+    setfacl, _ = with_client_certificate.typed.split("&&")
+    shell = site.shells[host]
+    issue_client_certificate_for_consul(site, host)
+    wait("the alert's condition", lambda: reload_failures(host))
+    shell.run(setfacl)
+    wait("the alert's end", lambda: not reload_failures(host))
+    shell.run("systemctl restart vault-redirector")
+    site.wait_until_both_serve()
+    assert_consul_responds(shell)
+    site.assert_no_alarm()
+
+
+def leave_consul_for_a_seed(site):
+    (update,) = site.cluster_changes["Move to OpenBao"]
+    for host, shell in site.one_at_a_time():
+        for address in ADDRESSES.values():
+            host.shell(f"echo {address} {SEED_NAME} >>/etc/hosts")
+        update.run(shell, shown=CHANGED)
+        assert CONSUL_URL not in host.shell(f"cat {ENVIRONMENT}")
+    site.assert_no_alarm()
+
+
+def change_the_client_port(site, host):
+    (update,) = site.install["Change the client port"]
+    leaf = site.served(host)
+    update.run(site.shells[host], shown=CHANGED)
+    assert site.served(host, 443) == leaf
+    # That is why calls fail until the ELB's listener matches.
+    site.elb.wait_until_healthy()
+    assert not is_listening(host, CLIENT_PORT)
 
 
 def test_every_command_of_the_guide_works_and_fails_no_call(site):
@@ -483,12 +677,19 @@ def test_every_command_of_the_guide_works_and_fails_no_call(site):
         correct_a_wrong_key(site)
         add_the_passthrough_port(site)
         with repeating(relayed.call_passthrough, pause=0.1):
-            rotate(site, prepare_pair(site, THIRD_NAME))
+            replace_a_leaked_key(site)
             change_the_nodes_ca(site)
             rotate_the_token(site, token)
             follow_certbot(site)
+            retire_and_add_again(site, first, second)
+        close_the_passthrough_port(site)
+        change_and_remove_a_setting(site)
+        move_consul_to_https(site)
+        renew_the_client_certificate_for_consul(site, second)
+        leave_consul_for_a_seed(site)
     redirected.assert_all_stored("redirected")
     relayed.assert_all_stored("relayed")
+    change_the_client_port(site, first)
     # `monitor` has given the only block `yaml` to promtool.
     assert [(block.section, block.language) for block in site.deploy.untested()] == [
         (MONITOR, "yaml")]
