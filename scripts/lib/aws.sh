@@ -4,7 +4,7 @@ set -euo pipefail
 # shellcheck source=scripts/lib/install.sh
 . "$(dirname "$0")/install.sh"
 
-install_conda aws opentofu=1.11.5 terraform-provider-aws=6.46.0
+install_conda aws
 # moto brings many packages, which must not replace those that the scenarios use.
 python_tools=$root/.tools/moto
 PYTHONPATH=$python_tools install_python 'moto[server]==5.2.7'

@@ -185,22 +185,44 @@ unpack_myhostname() {
   rm -rf "$directory"
 }
 
-# install_conda NAME PACKAGE...: installs programs that Debian does not have in .tools/NAME.
+# conda_packages NAME: prints what .tools/NAME gets from conda-forge. Each version is pinned, because
+# some tests wait for a fault of that version. docs/platforms.md names the servers' versions.
+conda_packages() {
+  case $1 in
+    hashicorp) echo consul=1.7.3 vault=2.0.1 ;;
+    nomad) echo nomad=1.11.3 ;;
+    postgresql) echo postgresql=18.6 ;;
+    opentofu) echo opentofu=1.11.5 terraform-provider-vault=5.9.0 ;;
+    aws) echo opentofu=1.11.5 terraform-provider-aws=6.46.0 ;;
+    kubernetes) echo kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 ;;
+    actionlint) echo actionlint=1.7.12 ;;
+    glibc-2.34) echo "sysroot_linux-$(uname -m | sed s/x86_64/64/)=2.34" ;;
+    libcurl-7) echo libcurl=7.79.1 openssl=3.0.20 ;;
+    libcurl-8) echo libcurl=8.23.0 openssl=3.6.5 ;;
+    openssl-4) echo openssl=4.0.1 ;;
+  esac
+}
+
+# install_conda NAME: installs programs that Debian does not have in .tools/NAME, in place of any
+# other versions there.
 install_conda() {
-  local directory=$root/.tools/$1
-  shift
-  [ -d "$directory" ] && return
-  command -v micromamba >/dev/null || die "please install micromamba, for conda-forge's $*"
-  echo "installing $* (conda-forge, in .tools)" >&2
+  local directory=$root/.tools/$1 packages
+  packages=$(conda_packages "$1")
+  [ "$(cat "$directory/pinned" 2>/dev/null)" != "$packages" ] || return 0
+  command -v micromamba >/dev/null || die "please install micromamba, for conda-forge's $packages"
+  echo "installing $packages (conda-forge, in .tools)" >&2
   rm -rf "$directory.new"
   # Some programs, such as PostgreSQL, find their files by a path that is set during installation.
   quietly micromamba create -y -q -p "$directory.new" --relocate-prefix "$directory" \
-    -c conda-forge "$@"
+    -c conda-forge $packages
+  echo "$packages" >"$directory.new/pinned"
+  rm -rf "$directory"
   mv "$directory.new" "$directory"
 }
 
+# A Vault or Consul in PATH may have any version, so the tests use another one only if it is named.
 install_hashicorp() {
-  { command -v consul && command -v vault; } >/dev/null || install_conda hashicorp consul vault
+  [[ -n ${CONSUL_BIN:-} && -n ${VAULT_BIN:-} ]] || install_conda hashicorp
 }
 
 # fresh_system VERSION CODENAME PACKAGE: makes a small Debian in .tools, with systemd and with all
@@ -453,15 +475,15 @@ need_tiers() {
         ;;
       clients)
         install_hashicorp
-        install_conda opentofu opentofu terraform-provider-vault
+        install_conda opentofu
         # The Twisted of 0.2.0 imports cgi, which Python has only up to 3.12.
         ! python3 -c 'import cgi' 2>/dev/null || need_seed
         ;;
       slow)
         need_program wrk
         install_hashicorp
-        install_conda nomad nomad
-        install_conda postgresql postgresql
+        install_conda nomad
+        install_conda postgresql
         ;;
       packaging)
         install_hashicorp
@@ -469,11 +491,11 @@ need_tiers() {
         need_program pebble
         need_ansible
         need_seed
-        install_conda kubernetes kubernetes-server kubernetes-client etcd
-        install_conda glibc-2.34 "sysroot_linux-$(uname -m | sed s/x86_64/64/)=2.34"
-        install_conda libcurl-7 libcurl=7.79.1 openssl=3.0
-        install_conda libcurl-8 'libcurl>=8.17,<9' openssl=3
-        install_conda openssl-4 openssl=4
+        install_conda kubernetes
+        install_conda glibc-2.34
+        install_conda libcurl-7
+        install_conda libcurl-8
+        install_conda openssl-4
         ;;
       rivals) [ -d "$root/.tools/rivals" ] || unpack_rivals ;;
     esac
@@ -511,7 +533,7 @@ need_release_test() {
   need_certificates
   need_repack
   install_packages skopeo rpmlint iproute2:ip
-  install_conda actionlint actionlint
+  install_conda actionlint
   need_program docker-registry
   need_pytest
   # These bring some fifty packages, which must not replace those that the scenarios use.

@@ -1,6 +1,6 @@
 """A real Consul agent, and a real Vault whose nodes register themselves with it.
 
-`CONSUL_BIN` and `VAULT_BIN` name the programs. Otherwise they are looked for in PATH and in .tools,
+`CONSUL_BIN` and `VAULT_BIN` name the programs. Otherwise they are the pinned ones in .tools,
 where scripts/test installs them.
 """
 
@@ -19,7 +19,7 @@ from .ports import Port
 
 TOOLS = pathlib.Path(__file__).parents[3] / ".tools/hashicorp/bin"
 PROGRAMS = {
-    name: os.environ.get(f"{name.upper()}_BIN") or shutil.which(name) or shutil.which(TOOLS / name)
+    name: os.environ.get(f"{name.upper()}_BIN") or shutil.which(TOOLS / name)
     for name in ("consul", "vault")}
 
 

@@ -114,7 +114,7 @@ def test_a_node_with_an_unknown_ca_is_rejected(loader, redirector, fake_node, tm
 def test_the_newer_libcurl_is_one_that_verifies_after_the_handshake():
     """With an older one, the next two tests could not fail."""
     [record] = tool("libcurl-8").glob("conda-meta/libcurl-8.*.json")
-    assert int(record.name.split(".")[1]) >= 17, "delete .tools/libcurl-8, to get a newer one"
+    assert int(record.name.split(".")[1]) >= 17
 
 
 @pytest.fixture
