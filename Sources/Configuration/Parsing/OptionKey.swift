@@ -31,14 +31,17 @@ package enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable 
   // CommandOptions
   case checkConfig, checkReplacement, printTarget, diagnose, json, version, help
 
-  /// `--max-head` for `maxHead`. By bytes, since Unicode's tables are slow to load at startup.
-  package var name: String {
-    if self == .consulHostPort { return "CONSUL_HOST_PORT" }
-    let bytes = rawValue.utf8.flatMap { byte in
-      (0x41...0x5A).contains(byte) ? [UInt8(ascii: "-"), byte | 0x20] : [byte]
-    }
-    return "--" + String(decoding: bytes, as: UTF8.self)
-  }
+  /// `--max-head` for `maxHead`.
+  package var name: String { Self.names[self] ?? "CONSUL_HOST_PORT" }
+
+  /// By bytes, since Unicode's tables are slow to load at startup.
+  private static let names = Dictionary(
+    uniqueKeysWithValues: allCases.filter { $0 != .consulHostPort }.map { key in
+      let bytes = key.rawValue.utf8.flatMap { byte in
+        (0x41...0x5A).contains(byte) ? [UInt8(ascii: "-"), byte | 0x20] : [byte]
+      }
+      return (key, "--" + String(decoding: bytes, as: UTF8.self))
+    })
 
   /// - Parameter word: a flag's name or its letter, or `CONSUL_HOST_PORT`.
   package init?(withoutDashes word: String) {

@@ -2,7 +2,10 @@ import FoundationEssentials
 
 extension FileContents {
   /// Unlike the file's own bytes, neither this copy nor the texts below are wiped.
-  package var copiedBytes: [UInt8] { withBytes { bytes in bytes.indices.map { bytes[$0] } } }
+  package var copiedBytes: [UInt8] {
+    // The array copies the bytes during the call.
+    withBytes { unsafe $0.withUnsafeBufferPointer { unsafe Array($0) } }
+  }
 
   /// For a file that a program writes.
   package var text: String { String(decoding: copiedBytes, as: UTF8.self) }
