@@ -21,6 +21,12 @@ var safety: [SwiftSetting] = [
 if Context.environment["REDIRECTOR_WARNINGS_AS_ERRORS", default: ""] != "" {
   safety.append(.treatAllWarnings(as: .error))
 }
+// Set by `scripts/test --ci`. The seeded tests spend most of their time in the modules that get these
+// settings. Unoptimized generic code allocates at each step, which a sanitizer makes very slow.
+var simulated = safety
+if Context.environment["REDIRECTOR_OPTIMIZE_TESTS"] != nil {
+  simulated.append(.unsafeFlags(["-O", "-assert-config", "Debug"]))
+}
 
 let package = Package(
   name: "vault-redirector",
@@ -38,7 +44,7 @@ let package = Package(
     .target(name: "CBuild", cSettings: [.define("SOURCE_URL", to: sourceURL.debugDescription)]),
 
     // Layer 1
-    .target(name: "Sys", dependencies: ["CLinux"], swiftSettings: safety),
+    .target(name: "Sys", dependencies: ["CLinux"], swiftSettings: simulated),
     .target(name: "HTTP1", swiftSettings: safety),
     .target(
       name: "Telemetry", dependencies: ["Sys", .product(name: "Logging", package: "swift-log")],
@@ -62,7 +68,7 @@ let package = Package(
       swiftSettings: safety),
     .target(
       name: "Discovery", dependencies: ["CCurl", "TLS", "Redirect", "Telemetry", "Sys"],
-      swiftSettings: safety),
+      swiftSettings: simulated),
     .target(
       name: "Status", dependencies: ["Redirect", "Serving", "TLS", "Telemetry", "Sys"],
       swiftSettings: safety),
@@ -75,7 +81,7 @@ let package = Package(
         "Telemetry", "CBuild",
         .product(name: "ArgumentParser", package: "swift-argument-parser"),
       ],
-      swiftSettings: safety),
+      swiftSettings: simulated),
     .target(
       name: "Daemon",
       dependencies: [
