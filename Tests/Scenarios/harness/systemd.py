@@ -53,6 +53,10 @@ class Systemd:
         (etc / "group").write_text(f"root:x:0:\nssl-cert:x:{KEY_GROUP}:\n")
         (etc / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")
         (etc / "machine-id").write_text(32 * "1")
+        # Each daemon-reload would run the machine's generators, which find nothing to do here.
+        (etc / "systemd/system-generators").mkdir()
+        for generator in pathlib.Path("/usr/lib/systemd/system-generators").glob("*"):
+            (etc / "systemd/system-generators" / generator.name).symlink_to(os.devnull)
         self.replace(chain=certificates.chain, key=certificates.key)
 
     def install(self, name: str):
