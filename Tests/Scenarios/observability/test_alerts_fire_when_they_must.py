@@ -60,6 +60,19 @@ def node_certificate(role: str, left: float, lifetime: float) -> dict[str, list[
             for name, parts in certificate(role, left, lifetime).items()}
 
 
+def ending(minutes: float, changes: dict[str, list[Part]]) -> dict[str, list[Part]]:
+    """The series end after these minutes, as those of a certificate that is replaced."""
+    return {name: [Part(minutes, part.value), *always(None)] for name, [part] in changes.items()}
+
+
+def unscraped(changes: dict[str, list[Part]]) -> dict[str, list[Part]]:
+    """The scrapes of the third minute fail."""
+    def with_gap(value):
+        return [Part(2, value), Part(1, None), Part(60, value)]
+
+    return {"*": with_gap(0), **{name: with_gap(part.value) for name, [part] in changes.items()}}
+
+
 def standbys_become(state: str) -> dict[str, list[Part]]:
     """After five minutes."""
     return {STANDBYS: GONE, f'vault_nodes{{state="{state}"}}': after(5, 2, before=None)}
@@ -205,9 +218,14 @@ CASES = {
         node_certificate("ca", 8, 3650), {5: "NodeCertificateExpires warning"}),
     "a node's root with 6 days left": (node_certificate("ca", 6, 3650), {5: BOTH_NODE_STEPS}),
     "a node near its leaf's end misses a probe, and later dies": (
-        {name: [Part(2, part.value), Part(0.5, None), Part(3.5, part.value), *always(None)]
+        {name: [Part(6, part.value), Part(0.5, None), Part(3.5, part.value), *always(None)]
          for name, [part] in node_certificate("leaf", 3, 100).items()},
-        {5: "NodeCertificateExpires warning", 11: ""}),
+        {5: "NodeCertificateExpires warning", 6.25: "NodeCertificateExpires warning",
+         7: "NodeCertificateExpires warning", 15: ""}),
+    "a node's expired leaf is gone after a minute": (
+        ending(1, node_certificate("leaf", 0, 100)), {5: "", 5.5: ""}),
+    "a node's expired leaf, and failed scrapes": (
+        unscraped(node_certificate("leaf", 0, 100)), {5: BOTH_NODE_STEPS}),
     # test_missing_node_alerts.py has more histories of these two alerts.
     "one standby leaves Consul": (
         {STANDBYS: after(5, 1, before=2)}, {34: "", 35: "NodeMissing warning"}),
@@ -265,6 +283,12 @@ CASES = {
         certificate("leaf", 6.9, 90), {4: "", 5: "CertificateExpires critical"}),
     "a certificate of the chain that has expired": (
         certificate("chain", -1, 90), {5: "CertificateExpires critical"}),
+    "an expired leaf is replaced after a minute": (
+        ending(1, certificate("leaf", -1, 90)), {5: "", 5.5: ""}),
+    "an expired leaf is replaced after its alert": (
+        ending(6, certificate("leaf", -1, 90)), {5.75: "CertificateExpires critical", 6: ""}),
+    "an expired leaf, and failed scrapes": (
+        unscraped(certificate("leaf", -1, 90)), {5: "CertificateExpires critical"}),
     "the nodes' CA in its last 60 days": (
         certificate("server_ca", 59, 3650), {5: "CertificateExpires critical"}),
     "a CA with a quarter of ten years left": (certificate("client_ca", 900, 3650), {1440: ""}),
@@ -281,6 +305,16 @@ CASES = {
     "a revocation list that has expired": (
         revocation_list(-2),
         {5: "RevocationListExpires critical, RevocationListExpires warning"}),
+    "an expired revocation list is removed after a minute": (
+        ending(1, revocation_list(-2)), {5: "", 5.5: ""}),
+    "an expired revocation list, and failed scrapes": (
+        unscraped(revocation_list(8.9)), {5: "RevocationListExpires warning"}),
+    "old ticket keys are no longer used": (
+        ending(58, {"tls_ticket_keys_modified_timestamp_seconds": always(-3 * DAY)}), {61: ""}),
+    "a plain redirector restarts after a file was unusable": (
+        ending(1, {"tls_reload_consecutive_failures": always(1)}), {5: "", 5.5: ""}),
+    "a reload that fails, and failed scrapes": (
+        unscraped({"tls_reload_consecutive_failures": always(1)}), {5: "ReloadFails warning"}),
     "ticket keys of two days": (
         {"tls_ticket_keys_modified_timestamp_seconds": always(600 - 2 * DAY)},
         {69: "", 72: "TicketKeysOld warning"}),

@@ -10,7 +10,9 @@
 # let Alertmanager inhibit the warning. The thresholds suit the default options.
 #
 # last_over_time carries a value over failed scrapes: otherwise each would resolve the alert or
-# restart its `for`.
+# restart its `for`. But it also carries a series that has ended, such as that of a replaced
+# certificate. So the rules for such series look for vault_redirector_start_time_seconds, which every
+# successful scrape has.
 #
 # A target label must not have the name of one of the redirector's labels, because Prometheus would
 # rename the redirector's. With honor_labels and a target label `state`, VaultRedirectorNodeMissing
@@ -167,6 +169,16 @@ groups:
             {{ $labels.instance }} rejects the certificate of {{ $value }} of the Vault nodes
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornodeuntrusted
 
+      # A node's series also ends while the node misses a probe. That resolves no firing alert.
+      - record: vault_redirector:node_certificate_left:seconds
+        expr: >-
+          (vault_redirector_node_certificate_not_after_timestamp_seconds
+          or (last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m])
+          unless ignoring (node, role, cn) vault_redirector_start_time_seconds)
+          or (last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m])
+          and on (instance, node, role, cn)
+          ALERTS{alertname="VaultRedirectorNodeCertificateExpires", alertstate="firing"})) - time()
+
       # Other tools renew the nodes' certificates, Vault Agent as late as at 95 % of the lifetime.
       # The status page and the log have the same two steps.
       #
@@ -179,7 +191,7 @@ groups:
       # If ca.pem has the old intermediate, replace that with its root.
       - alert: VaultRedirectorNodeCertificateExpires
         expr: >-
-          last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
+          vault_redirector:node_certificate_left:seconds
           <= clamp_max(last_over_time(vault_redirector_node_certificate_lifetime_seconds[5m]) * 0.04,
           60 * 86400)
         for: 5m
@@ -193,7 +205,7 @@ groups:
 
       - alert: VaultRedirectorNodeCertificateExpires
         expr: >-
-          last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
+          vault_redirector:node_certificate_left:seconds
           <= clamp_max(last_over_time(vault_redirector_node_certificate_lifetime_seconds[5m]) * 0.01,
           7 * 86400)
         for: 5m
@@ -366,6 +378,12 @@ groups:
             {{ $labels.instance }} has had internal errors
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorinternalerrors
 
+      - record: vault_redirector:tls_certificate_left:seconds
+        expr: >-
+          (vault_redirector_tls_certificate_not_after_timestamp_seconds
+          or (last_over_time(vault_redirector_tls_certificate_not_after_timestamp_seconds[5m])
+          unless ignoring (cn, serial, key, role) vault_redirector_start_time_seconds)) - time()
+
       # Automatic renewal replaces a certificate when a third of its lifetime is left, within a day.
       # Vault Agent waits until a tenth is left, unless lease_renewal_threshold is lower: set that
       # to 0.6, or change these fractions. A CA lives for years, so the thresholds are capped at
@@ -374,7 +392,7 @@ groups:
       # For a CA under LoadCredential=, change the file that systemd loads, and restart.
       - alert: VaultRedirectorCertificateExpires
         expr: >-
-          last_over_time(vault_redirector_tls_certificate_not_after_timestamp_seconds[5m]) - time()
+          vault_redirector:tls_certificate_left:seconds
           < clamp_max(last_over_time(vault_redirector_tls_certificate_lifetime_seconds[5m]) / 3,
           180 * 86400)
         for: 1d
@@ -387,21 +405,25 @@ groups:
 
       - alert: VaultRedirectorCertificateExpires
         expr: >-
-          last_over_time(vault_redirector_tls_certificate_not_after_timestamp_seconds[5m]) - time()
+          vault_redirector:tls_certificate_left:seconds
           < clamp_max(last_over_time(vault_redirector_tls_certificate_lifetime_seconds[5m]) / 6,
           60 * 86400)
-          unless last_over_time(
-          vault_redirector_tls_certificate_not_after_timestamp_seconds{role="leaf"}[5m]) - time()
-          >= 7 * 86400
+          unless vault_redirector:tls_certificate_left:seconds{role="leaf"} >= 7 * 86400
         for: 5m
         labels: {severity: critical}
         annotations: *certificate
+
+      - record: vault_redirector:tls_crl_left:seconds
+        expr: >-
+          (vault_redirector_tls_crl_next_update_timestamp_seconds
+          or (last_over_time(vault_redirector_tls_crl_next_update_timestamp_seconds[5m])
+          unless ignoring (issuer) vault_redirector_start_time_seconds)) - time()
 
       # CRLs are renewed later than certificates, hence the smaller fractions. Vault rebuilds one
       # when a sixth is left: 12 of 72 hours.
       - alert: VaultRedirectorRevocationListExpires
         expr: >-
-          last_over_time(vault_redirector_tls_crl_next_update_timestamp_seconds[5m]) - time()
+          vault_redirector:tls_crl_left:seconds
           < last_over_time(vault_redirector_tls_crl_lifetime_seconds[5m]) / 8
         for: 5m
         labels: {severity: warning}
@@ -413,7 +435,7 @@ groups:
 
       - alert: VaultRedirectorRevocationListExpires
         expr: >-
-          last_over_time(vault_redirector_tls_crl_next_update_timestamp_seconds[5m]) - time()
+          vault_redirector:tls_crl_left:seconds
           < last_over_time(vault_redirector_tls_crl_lifetime_seconds[5m]) / 16
         for: 5m
         labels: {severity: critical}
@@ -423,6 +445,8 @@ groups:
         expr: >-
           time() - last_over_time(vault_redirector_tls_ticket_keys_modified_timestamp_seconds[5m])
           > 2 * 86400
+          unless (vault_redirector_start_time_seconds
+          unless vault_redirector_tls_ticket_keys_modified_timestamp_seconds)
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -432,7 +456,10 @@ groups:
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectorticketkeysold
 
       - alert: VaultRedirectorReloadFails
-        expr: last_over_time(vault_redirector_tls_reload_consecutive_failures[5m]) > 0
+        expr: >-
+          last_over_time(vault_redirector_tls_reload_consecutive_failures[5m]) > 0
+          unless (vault_redirector_start_time_seconds
+          unless vault_redirector_tls_reload_consecutive_failures)
         for: 5m # Some tools write the key well after the certificate.
         labels: {severity: warning}
         annotations:
