@@ -228,6 +228,14 @@ def test_policy_allows_only_the_package_in_s3(planning):
         "Resource": "arn:aws-us-gov:s3:::bucket/a b/c~1.deb"}]
 
 
+def test_a_package_url_may_have_another_query(planning):
+    moto, tofu = planning
+    url = "https://host/a.deb?versionId=1"
+    tofu.set(**moto.inputs(existing_group="EC2", package_url=url))
+    tofu.run("plan", "-out=plan")
+    assert json.loads(tofu.run("show", "-json", "plan"))["variables"]["package_url"]["value"] == url
+
+
 SEED = {"VAULT_REDIRECTOR_VAULT_SEED": "https://vault-nodes.example.com:8200"}
 
 
@@ -240,6 +248,8 @@ SEED = {"VAULT_REDIRECTOR_VAULT_SEED": "https://vault-nodes.example.com:8200"}
     ({"client_cidrs": ["10.0.0.1"]}, "IPv4 CIDR block"),
     ({"package_url": "ftp://host/a.deb"}, "http or https URL"),
     ({"package_url": "s3://bucket/*.deb"}, "s3://BUCKET/KEY"),
+    ({"package_url": "https://host/a.deb?X-Amz-Expires=60&X-Amz-Signature=0a"}, "presigned URL"),
+    ({"package_url": "https://host/a.rpm?AWSAccessKeyId=A&Signature=0a"}, "A presigned"),
     ({"package_sha256": 64 * "a" + "  a.deb"}, "without a file name"),
     ({"secret_arn": "vault/redirector"}, "complete ARN"),
     ({"vault_ca_pem": "BEGIN CERTIFICATE BEGIN PRIVATE KEY"}, "no private key"),

@@ -49,7 +49,7 @@ if [[ $package_url == s3://* ]]; then
     die "cannot download package_url; check that it exists, and that the role has iam_policy"
 else
   curl -fsSL --globoff --retry 8 --retry-connrefused -o "$package" "$package_url" ||
-    die "cannot download package_url; if it is a presigned URL, which expires, use s3:// instead"
+    die "cannot download package_url; check that it exists, needs no credentials, and has not expired"
 fi
 sha256sum --check --status <<<"$package_sha256  $package" ||
   die "the download does not match package_sha256, and was not installed"

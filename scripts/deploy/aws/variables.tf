@@ -79,6 +79,10 @@ variable "package_url" {
     ])
     error_message = "Expected the http or https URL of a .deb or .rpm file, or its s3://BUCKET/KEY without *, ? or $."
   }
+  validation {
+    condition     = !can(regex("[?&](X-Amz-Signature|AWSAccessKeyId)=", var.package_url))
+    error_message = "A presigned URL expires, and later instances would start without a redirector. For a private bucket, use s3://BUCKET/KEY."
+  }
 }
 
 variable "package_sha256" {
