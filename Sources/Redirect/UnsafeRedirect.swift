@@ -21,9 +21,10 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
   case snapshotSave = "snapshot_save"
   /// The Go client cannot rewind the file, and before 2.7.3 OpenBao's reports success all the same.
   case snapshotRestore = "snapshot_restore"
-  /// HashiCorp's vault-client-go cannot rewind a reader, and sends the second request without a body.
-  /// Only such a request is chunked: objects and bytes have a length. The exception is
-  /// `WriteFromBytes` with no bytes, which is refused too.
+  /// vault-client-go cannot rewind a reader, nor can requests (which hvac uses) and aiohttp rewind a
+  /// generator. They send the second request without a body. Objects, bytes and regular files have a
+  /// length, so a chunked request stands for a stream. The guess also refuses `WriteFromBytes` with
+  /// no bytes, aiohttp's `chunked=True`, and requests' empty files and reusable iterables.
   case streamedBody = "streamed_body"
 
   /// Nil if the request can be redirected.
@@ -33,7 +34,7 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       self = head.method == .get ? .snapshotSave : .snapshotRestore
     } else if Self.hasParameters(head), Self.isRelayedByVault(head, bytes) {
       self = .agentBody
-    } else if head.framing == .chunked, Self.isVaultClientGo(head, bytes) {
+    } else if head.framing == .chunked, Self.losesStreams(head, bytes) {
       self = .streamedBody
     } else {
       return nil
@@ -64,16 +65,21 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       """
     case .streamedBody:
       """
-      vault-redirector refused this request, and nothing has reached Vault: vault-client-go loses a \
+      vault-redirector refused this request, and nothing has reached Vault: this client loses a \
       streamed request body when it follows a redirect, so Vault would ignore your parameters. \
-      Call Write or WriteFromBytes in place of WriteFromReader.
+      With requests, hvac or aiohttp, pass json= or bytes, without chunked=True. With \
+      vault-client-go, call Write or WriteFromBytes in place of WriteFromReader.
       """
     }
   }
 
-  private static func isVaultClientGo(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
+  /// aiohttp's `User-Agent` reads `Python/3.11 aiohttp/3.9.1`.
+  private static func losesStreams(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
     guard let agent = head.field("user-agent", in: bytes) else { return false }
-    return bytes.hasPrefix(agent, "vault-client-go/")
+    if bytes.hasPrefix(agent, "Python/") {
+      return agent.contains { bytes.hasPrefix($0..<agent.upperBound, " aiohttp/") }
+    }
+    return bytes.hasPrefix(agent, "vault-client-go/") || bytes.hasPrefix(agent, "python-requests/")
   }
 
   /// A namespace may precede these paths. Go's own `net/http` follows the redirect correctly;

@@ -476,6 +476,7 @@ need_tiers() {
       clients)
         install_hashicorp
         install_conda opentofu
+        install_python aiohttp==3.14.5
         # The Twisted of 0.2.0 imports cgi, which Python has only up to 3.12.
         ! python3 -c 'import cgi' 2>/dev/null || need_seed
         ;;

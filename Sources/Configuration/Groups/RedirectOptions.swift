@@ -36,8 +36,8 @@ struct RedirectOptions: ParsableArguments {
 
   @Flag(
     help: """
-      Redirect writes relayed by Vault Agent or Proxy, CLI snapshots, and streamed writes of vault-client-go, although these clients \
-      mishandle a redirect. (default: they get 421)
+      Redirect writes relayed by Vault Agent or Proxy, CLI snapshots, and streamed writes of \
+      requests, aiohttp and vault-client-go, although these clients mishandle a redirect. (default: they get 421)
       """)
   var allowUnsafeRedirects = false
 

@@ -1,10 +1,13 @@
 """Through the redirector, a client's command has its effect in Vault, or fails with our error."""
 
+import asyncio
 import contextlib
 import io
 import json
 import os
+import ssl
 import subprocess
+import types
 import uuid
 
 import hvac
@@ -21,6 +24,7 @@ from harness.status import Page, status
 pytestmark = pytest.mark.vault
 
 OURS = "vault-redirector refused this request"
+CREATE = "/v1/auth/token/create"
 SNAPSHOT = "/v1/sys/storage/raft/snapshot"
 CLI = {"User_Agent": "Go-http-client/1.1", "X_Vault_Request": "true"}
 RELAYS = [(name, mode) for name in ("vault", "bao") for mode in ("agent", "proxy")]
@@ -180,6 +184,45 @@ def test_hvac_saves_and_restores_a_snapshot(run, api, cluster, certificates):
     api("POST", "kv/later", {"a": "b"})
     client.sys.restore_raft_snapshot(io.BytesIO(snapshot))
     wait_until("the later secret to be gone", lambda: api("GET", "kv/later").status == 404)
+
+
+def post_with_hvac(address, token, ca, **options):
+    try:
+        return hvac.Client(address, token, verify=str(ca)).adapter.post(CREATE, **options)
+    except hvac.exceptions.UnexpectedError as error:
+        return {"errors": error.errors}
+
+
+def post_with_aiohttp(address, token, ca, **options):
+    import aiohttp  # Only the tier clients installs it.
+
+    async def stream(parts):
+        for part in parts:
+            yield part
+
+    async def post():
+        tls = ssl.create_default_context(cafile=ca)
+        async with aiohttp.ClientSession(headers={"X-Vault-Token": token}) as session:
+            return await (await session.post(address + CREATE, ssl=tls, **options)).json()
+
+    if isinstance(options.get("data"), types.GeneratorType):
+        options["data"] = stream(options["data"])
+    return asyncio.run(post())
+
+
+@pytest.mark.parametrize(
+    "post", [post_with_hvac, pytest.param(post_with_aiohttp, marks=pytest.mark.clients)])
+def test_a_generator_is_refused_and_other_bodies_arrive(run, cluster, certificates, post):
+    def create(**options):
+        return post(run.address, cluster.root_token, certificates.ca, **options)
+
+    parameters = {"policies": ["app"], "no_default_policy": True}
+    body = json.dumps(parameters).encode()
+    refused = create(data=(part for part in [body]))
+    assert "auth" not in refused and OURS in refused["errors"][0]
+    for options in ({"json": parameters}, {"data": body}):
+        assert create(**options)["auth"]["policies"] == ["app"]
+    assert refusals(run) == {"streamed_body": 1}
 
 
 def test_a_refusal_is_not_held_and_is_reported(redirector):
