@@ -46,7 +46,10 @@ extension DaemonConfiguration {
           proxyProtocol: proxyProtocol, makeResponder: makeResponder,
           reportRejection: unsafeRedirects.report)
       case .admin, .health:
-        Listener(name: isAdmin ? .admin : .health, socket: socket, security: .plain) {
+        Listener(
+          name: isAdmin ? .admin : .health, socket: socket, security: .plain,
+          proxyProtocol: isAdmin ? .off : proxyProtocol.forHealthChecks
+        ) {
           AdminResponder(isAdmin ? sources : nil, at: address, health: makeResponder())
         }
       case .passthrough: nil

@@ -165,6 +165,9 @@ package enum ProxyHeaderError: String, Error, Sendable, CaseIterable {
   case wrongChecksum = "wrong_checksum"
   case invalidEndpointID = "invalid_endpoint_id"
 
+  /// Whether the connection does not even begin like a header.
+  package var isAbsence: Bool { [.looksLikeTLS, .looksLikeHTTP, .notProxyHeader].contains(self) }
+
   package var message: StaticString {
     switch self {
     case .looksLikeTLS: "no PROXY header: the connection begins with TLS"

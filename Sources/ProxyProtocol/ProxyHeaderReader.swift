@@ -36,7 +36,8 @@ package struct ProxyHeaderReader {
     case .complete(_, let consumed):
       setLowWater(1, of: socket)
       guard case .bytes(consumed) = socket.discard(consumed) else { return (.endOfStream, nil) }
-    case .failed: break
+    // The health port goes on to read a request.
+    case .failed: setLowWater(1, of: socket)
     }
     return (peeked, parsed)
   }

@@ -66,22 +66,30 @@ struct HandshakeStage {
       peer.failure = .untrustedProxySource
       return .close(.proxyHeader)
     }
+    let skipsHeader = service.listener.proxyProtocol.skipsHeader
     switch transport.readProxyHeader(parser) {
     case (.endOfStream, nil): return .close(.noData)
     case (.failed, nil): return .close(.reset)
     case (_, nil): return .wait
     case (_, .incomplete?): return hasPeerFinished ? .close(.endOfStream) : .wait
+    case (_, .complete?) where skipsHeader: return proceedAfterProxyHeader()
+    case (_, .failed(let error)?) where skipsHeader && error.isAbsence:
+      return proceedAfterProxyHeader()
     case (_, .complete(let header, _)?):
       context.counts.proxyHeaders.add(ProxyHeaderKind(header))
       peer.proxiedClient = header.source
       peer.vpcEndpointID = header.vpcEndpointID
-      guard admit() else { return .close(.addressLimit) }
-      return .enter(service.listener.isTLS ? .handshaking : .readingHead(.due))
+      return proceedAfterProxyHeader()
     case (_, .failed(let error)?):
       context.counts.proxyErrors.add(error)
       context.log.proxyHeaderRefused(error, peer, now: context.now)
       return .close(.proxyHeader)
     }
+  }
+
+  private mutating func proceedAfterProxyHeader() -> Step {
+    guard admit() else { return .close(.addressLimit) }
+    return .enter(service.listener.isTLS ? .handshaking : .readingHead(.due))
   }
 
   // MARK: TLS

@@ -27,9 +27,8 @@ enum Balancer: String, CaseIterable {
   /// Whether the load balancer still sends connections when all targets are unhealthy.
   var failsOpen: Bool { self == .nlb }
 
-  /// Whether its health checks begin with a PROXY header too, which the health port does not accept.
-  /// The client port is then checked over HTTPS. With `--client-ca`, that check needs
-  /// `--client-verify optional`, which gives anyone a redirect.
+  /// Whether its health checks begin with a PROXY header too. By default, such a load balancer checks
+  /// the client port over HTTPS, since a health port before 4.1.0 accepts no header.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// Nil if the load balancer can send a PROXY header that this mode accepts.
