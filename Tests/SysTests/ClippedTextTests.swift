@@ -3,8 +3,8 @@ import Testing
 
 struct ClippedTextTests {
   @Test(arguments: [
-    ("123456", "123456"), ("1234567", "123…"), ("12é4567", "12…"), ("1é34567", "1é…"),
-    ("日本語", "日…"), ("🔑🔑", "…"), ("", ""),
+    ("123456", "123456"), ("1234567", "123..."), ("12é4567", "12..."), ("1é34567", "1é..."),
+    ("日本語", "日..."), ("🔑🔑", "..."), ("", ""),
   ])
   func aLongTextIsTruncatedBetweenScalars(text: String, clipped: String) {
     #expect(text.clipped(to: 6) == clipped)
@@ -19,6 +19,6 @@ struct ClippedTextTests {
   @Test func aCommandIsWholeOrLeftOut() {
     let text = "run `true`, and `rm /a/b`"
     #expect(text.clippedOutsideCommands(to: 25) == text)
-    #expect(text.clippedOutsideCommands(to: 24) == "run `true`, and…")
+    #expect(text.clippedOutsideCommands(to: 24) == "run `true`, and...")
   }
 }

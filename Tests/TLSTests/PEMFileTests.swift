@@ -222,12 +222,12 @@ import Testing
   @Test func `names what a directory of CAs lacks`() throws {
     let directory = Scratch.file("authorities")
     try Subprocess.run("mkdir", directory)
-    let tree = ServerAuthorities.tree(directory)
-    #expect(try tree.check(at: now) == [.noAuthorities(path: directory)])
+    let tree = OutboundCredentials(authorities: .tree(directory))
+    #expect(tree.checkAuthorities(at: now).warnings == [.noAuthorities(path: directory)])
     try Scratch.write(issuer, to: directory + "/ca")
     try Scratch.write("text", to: directory + "/README")
     try Subprocess.run("ln", "-s", ".", directory + "/loop")
-    let warnings = try tree.check(at: now)
+    let warnings = tree.checkAuthorities(at: now).warnings
     guard warnings.count == 1, case .skippedFile(let reason) = warnings[0] else {
       Issue.record("expected one skipped file, got \(warnings)")
       return

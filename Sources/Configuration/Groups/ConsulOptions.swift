@@ -13,7 +13,7 @@ struct ConsulOptions: ParsableArguments {
 
   @Argument(
     help: ArgumentHelp(
-      "Consul's address: host:port, http://…, https://… or unix://…; separate several by commas.",
+      "Consul's address: host:port, http://..., https://... or unix://...; separate several by commas.",
       valueName: "CONSUL_HOST_PORT"))
   var consulHostPort: String?
 

@@ -203,7 +203,7 @@ package struct ConsulEndpoint: Hashable, Sendable {
   var pathMistake: String? {
     let segments = pathPrefix.split(separator: "/")
     return (["v1", "ui"] as [Substring]).first { $0 == segments.first || $0 == segments.last }.map {
-      "the address has the path /\($0), and /v1/… is appended to it: remove the path"
+      "the address has the path /\($0), and /v1/... is appended to it: remove the path"
     }
   }
 

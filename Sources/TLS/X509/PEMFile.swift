@@ -185,11 +185,11 @@ extension PEMItem {
     if case .stray(let what) = content { return what }
     if isMisplaced {
       return "a block with text before its BEGIN line: from JSON or a table, extract the field "
-        + "with `jq -r` or `vault … -field=`"
+        + "with `jq -r` or `vault ... -field=`"
     }
     if let kind { return "a \(kind.rawValue)" }
     return switch label {
-    case "PKCS12": "PKCS#12: convert it with `openssl pkcs12 -in … -nodes`"
+    case "PKCS12": "PKCS#12: convert it with `openssl pkcs12 -in FILE -nodes`"
     case "PKCS7", "CMS": "PKCS#7: convert it with `openssl pkcs7 -print_certs [-inform DER]`"
     case "CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST":
       "a certificate signing request (CSR): use the certificate that the CA issues for it"

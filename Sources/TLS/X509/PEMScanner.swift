@@ -77,7 +77,7 @@ struct PEMScanner {
     if bytes.isJavaKeystore {
       return reportStray(
         "a Java keystore: convert it with `keytool -importkeystore -deststoretype PKCS12`, "
-          + "then `openssl pkcs12 -in … -nodes`")
+          + "then `openssl pkcs12 -in FILE -nodes`")
     }
     var rest = bytes
     while rest.beginsWithDER, items.count <= Self.itemsMax, let object = rest.element(at: 0) {
