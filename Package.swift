@@ -138,7 +138,7 @@ let package = Package(
       swiftSettings: safety),
     .testTarget(
       name: "DiscoveryTests",
-      dependencies: ["CCurl", "Discovery", "Redirect", "Sys", "Telemetry", "TestSupport"],
+      dependencies: ["CCurl", "Discovery", "Redirect", "Sys", "TLS", "Telemetry", "TestSupport"],
       exclude: ["Fixtures"], swiftSettings: safety),
     .testTarget(
       name: "StatusTests",

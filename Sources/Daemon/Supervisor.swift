@@ -152,7 +152,7 @@ final class Supervisor {
       let tls = parts.tlsStatus.load()
       parts.systemd?.tick(
         readiness, hasFailedReload: tls.hasFailedReload,
-        problems: tls.startProblems + refusals.lines.prefix(1),
+        problems: tls.fileProblems + refusals.lines.prefix(1),
         connections: parts.traffic.connections, isAlive: parts.areLoopsAlive)
     }
   }
@@ -179,7 +179,7 @@ final class Supervisor {
     parts.processHealth.update {
       $0.certificateRejections = tls.rejections
       $0.refusedSources = refusals.lines
-      $0.startProblems = tls.startProblems
+      $0.fileProblems = tls.fileProblems
       $0.listenerProblems = parts.groups.compactMap(\.problem)
       $0.recordHeartbeat(
         areThreadsAlive: parts.areLoopsAlive && isDiscoveryAlive,

@@ -117,7 +117,7 @@ extension Readiness {
   /// The line for `systemctl status`.
   var statusLine: String {
     let status = snapshot.status
-    let drain = isDraining ? "draining: " : ""
+    let drain = isDraining ? Self.drainText : ""
     let time = snapshot.since.map { " since \(WallClock.text($0.epochSeconds))" } ?? ""
     guard let node = snapshot.node else {
       return "\(drain)\(Self.noTargetText)\(knowsNone ? "" : " is known")\(time)"

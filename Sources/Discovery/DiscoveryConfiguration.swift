@@ -122,12 +122,13 @@ package struct DiscoveryConfiguration: Sendable {
 
   /// The configured CAs that verify the nodes, and those that verify Consul.
   package var authoritiesInUse: [AuthoritySource] {
-    // With Consul, only https nodes are probed.
-    let probesUseTLS = urls?.addresses.contains { $0.target.scheme == .https } ?? true
     let nodeSecurity = probesUseTLS ? probeSettings?.security : nil
     let verifying = [nodeSecurity, consulSecurity].compactMap(\.self).filter(\.verifies)
     return verifying.compactMap(\.authoritySource)
   }
+
+  /// With Consul, only https nodes are probed.
+  var probesUseTLS: Bool { urls?.addresses.contains { $0.target.scheme == .https } ?? true }
 
   /// Nil unless Consul is queried over TLS.
   private var consulSecurity: OutboundSecurity? {

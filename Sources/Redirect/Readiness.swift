@@ -4,6 +4,8 @@ package import Sys
 package struct Readiness: Sendable {
   /// In the status for systemd, where set-up looks for it, also in the process that it replaces.
   package static let noTargetText = "no active node"
+  /// Begins that status during a drain.
+  package static let drainText = "draining: "
 
   package let snapshot: ActiveNodeSnapshot
   /// The time from which ages are measured.

@@ -16,8 +16,8 @@ package struct ProcessHealth: Sendable {
   package var certificateRejections: [CertificateVerdict.Rejection] = []
   /// For each changed source of set-up that is not installed, a line with the cause and the remedy.
   package var refusedSources: [String] = []
-  /// For each file for Consul or the nodes that the next start could not use, a line with the cause.
-  package var startProblems: [String] = []
+  /// A line for each unusable file for Consul or the nodes, and one while reading a file is blocked.
+  package var fileProblems: [String] = []
   package var listenerProblems: [ListenerProblem] = []
   /// Client traffic over the last minute.
   private(set) var traffic: TrafficHistory

@@ -44,7 +44,7 @@ extension StatusReport {
     if process.hasFailedReload {
       found.append(.warning("TLS reload failed: the previous content is still in use; see the log"))
     }
-    found += (process.startProblems + process.refusedSources).map(Problem.warning)
+    found += (process.fileProblems + process.refusedSources).map(Problem.warning)
     if process.traffic.perSecond({ $0.loops }) > 0 {
       found.append(
         .warning(
@@ -168,7 +168,7 @@ extension StatusReport {
       let request =
         switch tally.reason {
         case .agentBody: "A write through Vault Agent or Vault Proxy"
-        case .streamedBody: "A streamed write of vault-client-go"
+        case .streamedBody: "A streamed write of requests, aiohttp or vault-client-go"
         case .snapshotSave: "A snapshot save"
         case .snapshotRestore: "A snapshot restore"
         }

@@ -7,7 +7,7 @@ import Testing
 
 @testable import Daemon
 
-/// A file for Consul or the nodes that the next start could not read.
+/// A file for Consul or the nodes that becomes unusable.
 struct OutboundFileTests {
   private static let variables = [
     "CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY", "CONSUL_HTTP_TOKEN_FILE",
@@ -64,13 +64,13 @@ struct OutboundFileTests {
       #expect(unsafe unlink(path) == 0)
       let starts = (try? configuration(line, paths)) != nil
       try reloader.reloadAndWait()
-      let problems = reloader.status.load().startProblems
+      let problems = reloader.status.load().fileProblems
       #expect(problems.map { $0.contains(path) } == (starts ? [] : [true]), "\(path)")
       #expect(starts || failures(of: reloader) == [1])
       try Scratch.write(text, to: path)
     }
     try reloader.reloadAndWait()
-    #expect(reloader.status.load().startProblems == [] && failures(of: reloader) == [0])
+    #expect(reloader.status.load().fileProblems == [] && failures(of: reloader) == [0])
   }
 
   @Test func eachFileIsNamed() throws {
@@ -78,6 +78,24 @@ struct OutboundFileTests {
     for path in paths.values { try Scratch.write("", to: path) }
     try reloader.reloadAndWait()
     #expect(failures(of: reloader) == [Double(paths.count)])
+  }
+
+  @Test(arguments: [
+    ("https://127.0.0.1:8501 -S", "CONSUL", true), ("127.0.0.1:8500 -S", "CONSUL", false),
+    ("--vault-addr https://a:8200", "VAULT", true), ("a:8500 --verify-target", "VAULT", false),
+  ])
+  func aKeyOfAnotherCertificateIsReportedIfAnAddressUsesTLS(
+    line: String, program: String, isReported: Bool
+  ) throws {
+    let reloader = try reloader(line, paths)
+    let key = try #require(paths["\(program)_CLIENT_KEY"])
+    try Scratch.write(Scratch.read(Authority("Other").pair.key), to: key)
+    try reloader.reloadAndWait()
+    let problems = reloader.status.load().fileProblems
+    let expected = "A file is unusable: \(program)_CLIENT_KEY: \(key): is not the key of"
+    #expect(problems.map { $0.hasPrefix(expected) } == (isReported ? [true] : []))
+    #expect(failures(of: reloader) == (isReported ? [1] : nil))
+    #expect(try configuration(line, paths).warnings.contains { $0.contains("is not the key of") })
   }
 
   @Test func aTokenAloneIsWatched() throws {

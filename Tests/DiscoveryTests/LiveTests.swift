@@ -294,7 +294,7 @@ struct LiveTests {
   func ownFailure() throws {
     let node = try FakeServer([.hang])
     var broken = OutboundSecurity()
-    broken.authoritySource = AuthoritySource(name: "CA", authorities: .file("/no/such/file"))
+    broken.credentials = .init(authorities: .file("/no/such/file"))
     let request = OutboundRequest(
       usesTLS: true, host: "127.0.0.1", port: node.port, path: "/", timeout: .seconds(60),
       connectTimeout: .seconds(60), bodyBytesMax: 100, security: broken)

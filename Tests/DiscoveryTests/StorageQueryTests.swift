@@ -71,8 +71,7 @@ struct StorageQueryTests {
     fixture.probes(["vault-a": 429, "vault-b": 200])
     var security = OutboundSecurity()
     security.serverName = "vault.example.com"
-    security.certificateFile = "client.pem"
-    security.keyFile = "client-key.pem"
+    security.credentials = .init(client: .init(certificate: "client.pem", key: "client-key.pem"))
     let request = try #require(query(fixture, security: security)).request
     #expect(request.url == "https://vault-b:8200/v1/sys/seal-status")
     #expect(request.addresses == ["192.0.2.2"])

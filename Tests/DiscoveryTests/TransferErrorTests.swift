@@ -1,6 +1,7 @@
 import CCurl
 @testable import Discovery
 import Glibc
+import TLS
 import Testing
 
 @Suite struct TransferErrorTests {
@@ -37,6 +38,25 @@ import Testing
     ] {
       #expect(cause(code, message) == cause(code, ""))
     }
+  }
+
+  /// As libcurl before 7.87 reports them.
+  @Test(
+    arguments: [
+      ("Connection reset by peer, errno 104", .proceeding, .reset),
+      ("Connection reset by peer, errno 104", .certificateSent, .clientCertificate),
+      ("Connection timed out, errno 110", .proceeding, .broken),
+    ] as [(String, OutboundHandshake.Stage, OutboundFailure.Kind)])
+  func anErrnoIsAlsoFoundInTheMessage(
+    text: String, stage: OutboundHandshake.Stage, kind: OutboundFailure.Kind
+  ) {
+    let error = TransferError(
+      code: CURLE_RECV_ERROR, systemError: 0, message: "OpenSSL SSL_read: \(text)", handshake: stage
+    )
+    let request = OutboundRequest(
+      usesTLS: true, host: "a", port: 1, path: "/", timeout: .zero, connectTimeout: .zero,
+      bodyBytesMax: 0, security: OutboundSecurity())
+    #expect(error.failure(of: request).kind == kind)
   }
 
   @Test func aMessageThatFitsItsCodeIsKept() {

@@ -22,7 +22,7 @@ struct StatusReportTests {
     droppedLogLines: UInt64 = 0, shed: UInt64 = 0, unreachableFor: Int64? = nil,
     confirmed: Int64 = 0,
     isVerified: Bool = true, otherClusters: [String] = [], hasFallback: Bool = false,
-    refusedSources: [String] = [], startProblems: [String] = []
+    refusedSources: [String] = [], fileProblems: [String] = []
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
     let now = moment(seconds)
@@ -45,7 +45,7 @@ struct StatusReportTests {
       healthStale: .seconds(30))
     var process = ProcessHealth(since: start.monotonic)
     process.refusedSources = refusedSources
-    process.startProblems = startProblems
+    process.fileProblems = fileProblems
     var traffic = Traffic()
     traffic.loops = loops
     traffic.shed = shed
@@ -241,7 +241,7 @@ struct StatusReportTests {
   @Test("A failed TLS reload, redirect loops and dropped log lines are warnings")
   func warnings() throws {
     #expect(try report(hasFailedReload: true).problems.map(\.severity) == [.warning])
-    #expect(try report(startProblems: ["a", "b"]).problems == [.warning("a"), .warning("b")])
+    #expect(try report(fileProblems: ["a", "b"]).problems == [.warning("a"), .warning("b")])
     #expect(try report(loops: 1).problems.map(\.severity) == [.warning])
     #expect(try report(droppedLogLines: 1).problems.map(\.severity) == [.warning])
   }

@@ -90,7 +90,7 @@ import Testing
     let expected = TLSWarning.severalLeaves(
       path: chain, serial: alone.serial, notAfter: alone.notAfter)
     #expect(try warnings(chain, old.key) == [expected])
-    #expect(try pair.checkForClient(at: now) == [expected])
+    #expect(OutboundCredentials(client: pair).checkClient(at: now).warnings == [expected])
   }
 
   @Test func `takes a repeated chain neither for several leaves nor for a missing root`() throws {

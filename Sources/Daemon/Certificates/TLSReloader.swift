@@ -7,15 +7,14 @@ import Telemetry
 
 /// Keeps all TLS files up to date, on its own thread named `credentials`: reloads the listeners'
 /// files, rotates ticket keys, and warns before anything expires, including the client certificates
-/// and CAs for Consul and the nodes. It also reports each of their files that the next start could
-/// not read. Loading a long CRL takes seconds and a file system can hang, so on the main thread this
+/// and CAs for Consul and the nodes. It also reports each of their files that has become
+/// unusable. Loading a long CRL takes seconds and a file system can hang, so on the main thread this
 /// would delay signals.
 ///
 /// It polls the files when inotify reports a change, and again every 400 ms until they settle. It
 /// also polls every 10 seconds, because some file systems report no changes.
 ///
-/// `@unchecked` is safe because after `start` only that thread uses the variables, except
-/// `isStuck`, which only `check` uses.
+/// `@unchecked` is safe because after `start` only that thread uses the variables.
 final class TLSReloader: @unchecked Sendable {
   private static let wakeupToken: UInt64 = 1
   private static let directoriesToken: UInt64 = 2
@@ -46,7 +45,6 @@ final class TLSReloader: @unchecked Sendable {
   private let reloadsRequested = Atomic(0)
   private let reloadsDone = Atomic(0)
   private let heartbeat = Heartbeat(missedMax: 10)
-  private var isStuck = false
 
   // Both are nil without a TLS listener.
   private var watch: CredentialWatch?
@@ -57,7 +55,7 @@ final class TLSReloader: @unchecked Sendable {
   /// What the last reload found, kept while the log is off.
   private var unlogged: (errors: [TLSError], warnings: [TLSWarning]) = ([], [])
   private var loggedWarnings: Set<TLSWarning> = []
-  private var loggedOutboundErrors: [String] = []
+  private var loggedOutboundFaults: [FileFault] = []
   private var expiry = ExpiryWarnings()
   /// The modification time of the ticket key file, if it was stale at the last check.
   private var warnedTicketKeys: Int64?
@@ -125,8 +123,9 @@ final class TLSReloader: @unchecked Sendable {
 
   /// Notices when the thread hangs. Call it once a second, always on the same thread.
   func check() {
-    guard heartbeat.check() != isStuck else { return }
-    isStuck.toggle()
+    let isStuck = heartbeat.check()
+    guard isStuck != status.load().isStuck else { return }
+    status.update { $0.isStuck = isStuck }
     if isStuck {
       log.error(.tlsReloadStuck, "reading the TLS files is blocked; keeping their previous content")
     } else {
@@ -190,8 +189,8 @@ final class TLSReloader: @unchecked Sendable {
 
   private func checkOutboundFiles() {
     readOutboundCertificates()
-    let errors = outboundFiles.errors()
-    status.update { $0.setOutboundErrors(errors) }
+    let faults = outboundFiles.check()
+    status.update { $0.outboundFaults = faults }
   }
 
   /// Only for their dates: each outbound connection reads the files itself. An unusable file keeps
@@ -263,7 +262,7 @@ final class TLSReloader: @unchecked Sendable {
     }
     guard logWriter.isEnabled else { return }
     logErrors()
-    logOutboundErrors()
+    logOutboundFaults()
     for warning in unlogged.warnings + warnings where !warning.isExpiry {
       let isNew = loggedWarnings.insert(warning).inserted
       if isNew { log.warning(.tlsFileWarning, "\(warning)") }
@@ -283,14 +282,17 @@ final class TLSReloader: @unchecked Sendable {
     }
   }
 
-  private func logOutboundErrors() {
-    let errors = status.load().outboundErrors
-    for error in errors where !loggedOutboundErrors.contains(error) {
+  private func logOutboundFaults() {
+    let faults = status.load().outboundFaults
+    for fault in faults where !loggedOutboundFaults.contains(fault) {
       log.error(
-        .outboundFileUnusable, "a file is unusable, so the next start would fail",
-        metadata: ["reason": "\(error)"])
+        .outboundFileUnusable,
+        fault.failsStart
+          ? "a file is unusable, so the next start would fail"
+          : "a file is unusable, so the next process would have to do without it",
+        metadata: ["reason": "\(fault.error.message)"])
     }
-    loggedOutboundErrors = errors
+    loggedOutboundFaults = faults
   }
 
   /// Anybody who obtains a key of the file can decrypt the sessions that were resumed with it.

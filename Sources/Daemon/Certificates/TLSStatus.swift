@@ -1,3 +1,4 @@
+import Discovery
 import Sys
 import TLS
 import Telemetry
@@ -27,10 +28,12 @@ struct TLSStatus: Sendable {
   var ticketRotations = 0
   /// The number of `Refusals`; nil until there has been one.
   var refusedSources: Int?
-  /// A line for each file for Consul or the nodes with which the next start would fail.
-  private(set) var outboundErrors: [String] = []
-  /// Their gauge must then go back to 0, and not vanish, or its alert would go on.
-  private(set) var hasHadOutboundErrors = false
+  /// The unusable files for Consul or the nodes.
+  var outboundFaults: [FileFault] = [] { didSet { noteFileProblems() } }
+  /// The thread that reads all files hangs.
+  var isStuck = false { didSet { noteFileProblems() } }
+  /// Their gauge must then go back to 0, and not vanish.
+  private(set) var hasHadFileProblems = false
   private(set) var successes = 0
   private(set) var failures = 0
   private(set) var consecutiveFailures = 0
@@ -44,11 +47,17 @@ struct TLSStatus: Sendable {
   var hasFailedReload: Bool { consecutiveFailures > 0 }
 
   /// For the status page, and for `systemctl status`.
-  var startProblems: [String] { outboundErrors.map { "The next start would fail: \($0)" } }
+  var fileProblems: [String] {
+    let stuck = "Reading a file is blocked, so no certificate is reloaded: look for a hung mount"
+    let faults = outboundFaults.map { fault in
+      let effect = fault.failsStart ? "The next start would fail" : "A file is unusable"
+      return "\(effect): \(fault.error.message)"
+    }
+    return (isStuck ? [stuck] : []) + faults
+  }
 
-  mutating func setOutboundErrors(_ errors: [String]) {
-    outboundErrors = errors
-    if !errors.isEmpty { hasHadOutboundErrors = true }
+  private mutating func noteFileProblems() {
+    if !fileProblems.isEmpty { hasHadFileProblems = true }
   }
 
   /// - Parameter isRequested: by SIGHUP, whose sender also expects set-up's sources to be served.
@@ -66,13 +75,13 @@ struct TLSStatus: Sendable {
     MetricFamily(
       "tls_reload_consecutive_failures", .gauge,
       help: "Failed attempts to reload TLS files since the last successful one, plus refused "
-        + "sources, plus unusable files for Consul or the nodes.",
-      [MetricSample(Double(consecutiveFailures + (refusedSources ?? 0) + outboundErrors.count))])
+        + "sources, plus unusable files for Consul or the nodes, plus 1 while a read is blocked.",
+      [MetricSample(Double(consecutiveFailures + (refusedSources ?? 0) + fileProblems.count))])
   }
 
   var families: [MetricFamily] {
     guard let listener else {
-      let hasHadFailures = refusedSources != nil || hasHadOutboundErrors
+      let hasHadFailures = refusedSources != nil || hasHadFileProblems
       return Self.certificateFamilies(expiring) + (hasHadFailures ? [failuresFamily] : [])
     }
     return Self.certificateFamilies(expiring) + Self.crlFamilies(listener) + [

@@ -3,12 +3,12 @@ package import TLS
 
 /// TLS of an outgoing connection: how to check the server, and which certificate to present.
 package struct OutboundSecurity: Hashable, Sendable {
-  /// The trusted CAs, and the option that names them; nil for the system's.
-  var authoritySource: AuthoritySource?
-  /// The PEM file with our certificate; set together with `keyFile`.
-  package var certificateFile: String?
-  /// The PEM file with the certificate's private key.
-  package var keyFile: String?
+  /// The trusted CAs and our certificate. All copies of this value share their last good content.
+  var credentials = OutboundCredentials()
+  /// The option that names the CAs; nil for the system's.
+  private var authorityOption: String?
+  /// The variables that name our certificate and its key, in that order.
+  private var clientVariables: [String] = []
   /// The name to request (SNI) and to verify, if it is not the URL's host.
   package var serverName: String?
   /// False accepts any certificate. It is set only if the operator explicitly requests it.
@@ -20,24 +20,47 @@ package struct OutboundSecurity: Hashable, Sendable {
   package init() {}
 
   /// Nil for the system's.
-  package var authorities: ServerAuthorities? { authoritySource?.authorities }
+  package var authorities: ServerAuthorities? { credentials.authorities }
 
-  var readsFiles: Bool { authoritySource != nil || certificateFile != nil }
+  var authoritySource: AuthoritySource? {
+    guard let authorityOption, let authorities else { return nil }
+    return AuthoritySource(name: authorityOption, authorities: authorities)
+  }
 
-  /// Reads the files again, and says of each why a start would now fail.
+  /// The PEM file with our certificate.
+  var certificateFile: String? { credentials.client?.certificate }
+
+  var readsFiles: Bool { authorities != nil || certificateFile != nil }
+
+  /// Reads the files, at the start and periodically, and keeps what is good.
   ///
-  /// - Parameter usesTLS: as at the start.
-  func fileErrors(usesTLS: Bool = true) -> [String] {
-    var errors: [String] = []
-    if let source = authoritySource {
-      do { _ = try source.authorities.check(at: WallClock.now()) } catch {
-        errors.append("\(source.name): \(error)")
+  /// - Parameter usesTLS: false if no address uses TLS: an encrypted key then fails no start.
+  func checkFiles(usesTLS: Bool = true) -> (warnings: [String], faults: [FileFault]) {
+    let now = WallClock.now()
+    var warnings: [String] = []
+    var faults: [FileFault] = []
+    func add(_ findings: OutboundCredentials.Findings, of options: (TLSError?) -> String) {
+      warnings += findings.warnings.map { "\(options(nil)): \($0)" }
+      for error in findings.errors + findings.lesserErrors {
+        var failsStart = findings.errors.contains(error)
+        if case .encryptedKey = error, !usesTLS { failsStart = false }
+        faults.append(
+          FileFault(.credentials(options: options(error), error), failsStart: failsStart))
       }
     }
-    guard let certificateFile, let keyFile else { return errors }
-    let pair = TLSConfiguration(credentials: [.init(certificate: certificateFile, key: keyFile)])
-    let fatal = pair.fileErrors.filter { usesTLS || $0 != .encryptedKey(path: keyFile) }
-    return errors + fatal.map(\.description)
+    if let authorityOption {
+      add(credentials.checkAuthorities(at: now)) { _ in authorityOption }
+      if !verifies { warnings = [] }
+    }
+    if let client = credentials.client {
+      add(credentials.checkClient(at: now)) { error in
+        guard let error else { return clientVariables[0] }
+        let files = zip(clientVariables, [client.certificate, client.key])
+        let affected = files.filter { _, path in error.path == nil || error.path == path }
+        return affected.map(\.0).joined(separator: ", ")
+      }
+    }
+    return (warnings, faults)
   }
 }
 
@@ -84,19 +107,12 @@ extension OutboundSecurity {
   ) throws(DiscoveryError) {
     self.init()
     verifies = verification.isOn
-    if let source {
-      let name = source.name
-      if name.hasPrefix("--"), !verifies {
+    if let name = source?.name, !verifies {
+      guard !name.hasPrefix("--") else {
         throw .invalid(
           option: name, reason: "has no effect with \(verification.variable): unset one of them")
       }
-      do {
-        warnings = try source.authorities.check(at: WallClock.now()).map { "\(name): \($0)" }
-      } catch {
-        throw .credentials(options: name, error)
-      }
-      authoritySource = source
-      if !verifies { warnings = ["\(name): has no effect with \(verification.variable)"] }
+      warnings = ["\(name): has no effect with \(verification.variable)"]
     }
     if let name = environment[variable("TLS_SERVER_NAME")] {
       guard let (host, _) = hostAndPort(name) else {
@@ -105,44 +121,32 @@ extension OutboundSecurity {
       }
       serverName = host
     }
-    try setCertificate(
-      environment, certificate: variable("CLIENT_CERT"), key: variable("CLIENT_KEY"),
-      usesTLS: usesTLS)
+    authorityOption = source?.name
+    clientVariables = [variable("CLIENT_CERT"), variable("CLIENT_KEY")]
+    credentials = OutboundCredentials(
+      authorities: source?.authorities,
+      client: try Self.clientFiles(
+        in: environment, certificate: clientVariables[0], key: clientVariables[1]))
+
+    let checked = checkFiles(usesTLS: usesTLS)
+    if let fault = checked.faults.first(where: \.failsStart) { throw fault.error }
+    warnings += checked.warnings + checked.faults.map(\.error.message)
   }
 
   /// - Parameters:
   ///   - certificate: the name of the variable with the certificate's file.
   ///   - key: the name of the variable with the private key's file.
-  private mutating func setCertificate(
-    _ environment: Environment, certificate: String, key: String, usesTLS: Bool
-  ) throws(DiscoveryError) {
+  private static func clientFiles(in environment: Environment, certificate: String, key: String)
+    throws(DiscoveryError) -> TLSConfiguration.CredentialPaths?
+  {
     switch (try environment.path(certificate), try environment.path(key)) {
-    case (nil, nil): return
+    case (nil, nil): return nil
     case (.some, nil):
       throw .invalid(option: key, reason: "missing, while \(certificate) is set")
     case (nil, .some):
       throw .invalid(option: certificate, reason: "missing, while \(key) is set")
     case (.some(let certificatePath), .some(let keyPath)):
-      let pair = TLSConfiguration.CredentialPaths(certificate: certificatePath, key: keyPath)
-      do {
-        warnings += try pair.checkForClient(at: WallClock.now()).map { "\(certificate): \($0)" }
-      } catch {
-        let files = [
-          (variable: certificate, path: certificatePath), (variable: key, path: keyPath),
-        ]
-        let affected = files.filter { error.path == nil || error.path == $0.path }
-        let variables = affected.map(\.variable).joined(separator: ", ")
-        let failure = DiscoveryError.credentials(options: variables, error)
-        switch error {
-        // Somebody may be replacing the files one after the other. Both are read again for each
-        // connection.
-        case .keyMismatch: warnings.append(failure.message)
-        case .encryptedKey where !usesTLS: warnings.append(failure.message)
-        default: throw failure
-        }
-      }
-      certificateFile = certificatePath
-      keyFile = keyPath
+      return TLSConfiguration.CredentialPaths(certificate: certificatePath, key: keyPath)
     }
   }
 }

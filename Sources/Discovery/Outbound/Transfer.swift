@@ -133,7 +133,7 @@ final class Transfer {
     }
   }
 
-  /// Sets up the `SSL_CTX` of a new connection, with the files as they are now. Unlike libcurl's
+  /// Sets up the `SSL_CTX` of a new connection, with the files' last good content. Unlike libcurl's
   /// blob options, this reads nothing for a request on an open connection, and leaves no copy of
   /// the key in memory that is not wiped.
   private func prepare(_ tls: UnsafeMutableRawPointer) -> CURLcode {
@@ -145,11 +145,8 @@ final class Transfer {
     let verifiesNode = request.service == .vault && security.verifies
     handshake = unsafe OutboundHandshake(observing: tls, recordsExpiry: verifiesNode)
     do {
-      if security.verifies { try unsafe security.authorities?.install(in: tls) }
-      if let certificate = security.certificateFile, let key = security.keyFile {
-        try unsafe TLSConfiguration.CredentialPaths(certificate: certificate, key: key).install(
-          in: tls)
-      }
+      if security.verifies { try unsafe security.credentials.installAuthorities(in: tls) }
+      try unsafe security.credentials.installClient(in: tls)
       return CURLE_OK
     } catch {
       fileError = error

@@ -140,7 +140,10 @@ struct TransferError {
   }
 
   private var isClosed: Bool {
-    let isReset = systemError == ECONNRESET || systemError == EPIPE
+    // Before 7.87, libcurl has the errno of a TLS connection only in its message.
+    let isReset = [ECONNRESET, EPIPE].contains { cause in
+      systemError == 0 ? message.contains(SystemError.text(of: cause)) : systemError == cause
+    }
     return switch code {
     case CURLE_GOT_NOTHING: true
     case CURLE_COULDNT_CONNECT, CURLE_RECV_ERROR, CURLE_SEND_ERROR: isReset

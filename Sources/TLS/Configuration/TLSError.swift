@@ -72,7 +72,7 @@ extension TLSError: CustomStringConvertible {
       "\(path): contains no PEM \(expected)" + (found.map { ", but \($0)" } ?? "")
     case .damaged(let path, let reason): "\(path): is damaged: \(reason)"
     case .encryptedKey(let path):
-      "\(path): the key is encrypted: decrypt it with `openssl pkey -in … -out …`"
+      "\(path): the key is encrypted: decrypt it with `openssl pkey -in FILE -out NEW_FILE`"
     case .keyMismatch(let certificate, let key, _, hasNoLeaf: true):
       "\(key): has no certificate in \(certificate): that file has no leaf, only CAs; use the full "
         + "chain, which certbot calls fullchain.pem"

@@ -2,145 +2,169 @@ import COpenSSL
 import Synchronization
 import Sys
 
-/// The CAs by which this program verifies Consul or Vault. Files are read again for each
-/// connection, so that a rotated CA takes effect without a reload, and parsed if they have changed.
-package enum ServerAuthorities: Hashable, Sendable {
-  case file(String)
-  /// All files in and below a directory, whatever their names, as the Vault CLI reads
-  /// `VAULT_CAPATH`; or one file.
-  case tree(String)
-  case pem(String)
-  /// A file that is about to be installed.
-  case pending(NamedBytes)
-
-  private static let entriesMax = 4096
-
-  /// Parsing a directory of public CAs takes 40 ms, and reading it 2 ms.
-  private static let stores = Mutex<[ServerAuthorities: (digest: Int, store: CertificateStore)]>([:]
-  )
-
-  /// - Parameter now: Unix time.
-  /// - Returns: warnings about what is skipped, and about each CA if all of them have expired. Old
-  ///   ones beside a valid one do no harm.
-  /// - Throws: why the CAs cannot be read or used.
-  package func check(at now: Int64) throws(TLSError) -> [TLSWarning] {
-    let (certificates, warnings) = try read()
-    let facts = certificates.map(\.facts)
-    if facts.isEmpty { return warnings + [.noAuthorities(path: name)] }
-    guard facts.allSatisfy({ $0.notAfter < now }) else { return warnings }
-    return warnings + facts.compactMap { $0.invalidity(at: now, path: name) }
+/// The CAs and the client certificate for Consul, or those for the nodes.
+///
+/// Each new connection reads the files, so a rotation needs no reload. While a file is unusable,
+/// connections get its last good content. No file is read under the lock, since a mount can hang.
+package final class OutboundCredentials: Sendable {
+  /// What a check has found in the CAs, or in the client certificate and its key.
+  package struct Findings: Equatable {
+    package var warnings: [TLSWarning] = []
+    /// With these, no process can start.
+    package var errors: [TLSError] = []
+    /// With these, a process starts, but lacks what the file should give it.
+    package var lesserErrors: [TLSError] = []
   }
 
-  /// The CA that expires last, after which no server is verified; nil if there is none. A server's own
-  /// CA may expire earlier, but the files do not show which one that is.
+  private struct Trust {
+    let byFile: [(path: String, certificates: [Certificate])]
+    let store: CertificateStore
+  }
+
+  private struct LastGood {
+    var trust: Trust?
+    /// Of the CAs' files when they were last parsed; nil if that has failed.
+    var digest: Int?
+    var client: TLSCredentials?
+  }
+
+  /// Nil for the system's.
+  package let authorities: ServerAuthorities?
+  package let client: TLSConfiguration.CredentialPaths?
+  private let lastGood = Mutex(LastGood())
+
+  /// Reads nothing yet.
+  package init(
+    authorities: ServerAuthorities? = nil, client: TLSConfiguration.CredentialPaths? = nil
+  ) {
+    self.authorities = authorities
+    self.client = client
+  }
+
+  // MARK: The CAs
+
+  /// Reads the CAs, and keeps what is good. It warns of each CA if all of them have expired: old ones
+  /// beside a valid one do no harm.
   ///
-  /// - Parameter option: the flag or variable that names these CAs.
-  package func lastToExpire(option: String) throws(TLSError) -> Expiring? {
-    let (certificates, _) = try read()
-    let last = certificates.map(\.facts).max { $0.notAfter < $1.notAfter }
-    return last.map { .serverAuthority(option: option, path: path, $0) }
+  /// - Parameter now: Unix time.
+  package func checkAuthorities(at now: Int64) -> Findings {
+    guard let authorities else { return Findings() }
+    let digest = authorities.digest
+    let previous = lastGood.withLock { $0.trust?.byFile } ?? []
+    do {
+      let contents = try authorities.read()
+      var findings = Findings(warnings: Self.warnings(about: contents, in: authorities, at: now))
+      // To remove a CA from a directory, delete its file. A damaged file is no removal.
+      var byFile = contents.byFile
+      for (path, error) in contents.skipped {
+        guard let kept = previous.first(where: { $0.path == path }) else { continue }
+        byFile.append(kept)
+        findings.lesserErrors.append(error)
+      }
+      if byFile.isEmpty, !previous.isEmpty {
+        byFile = previous
+        findings.lesserErrors.append(.notPEM(path: authorities.name, expected: "certificate"))
+      }
+      // As with libcurl's own store, an intermediate CA is a trust anchor too.
+      let store = try CertificateStore(
+        trusting: byFile.flatMap(\.certificates), flags: X509_V_FLAG_PARTIAL_CHAIN)
+      let trust = Trust(byFile: byFile, store: store)
+      lastGood.withLock {
+        $0.trust = trust
+        $0.digest = digest
+      }
+      return findings
+    } catch {
+      lastGood.withLock { $0.digest = nil }
+      return Findings(errors: [error])
+    }
+  }
+
+  private static func warnings(
+    about contents: ServerAuthorities.Contents, in authorities: ServerAuthorities, at now: Int64
+  ) -> [TLSWarning] {
+    let warnings = contents.warnings + contents.skipped.map { .skippedFile("\($0.error)") }
+    let facts = contents.certificates.map(\.facts)
+    if facts.isEmpty { return warnings + [.noAuthorities(path: authorities.name)] }
+    guard facts.allSatisfy({ $0.notAfter < now }) else { return warnings }
+    return warnings + facts.compactMap { $0.invalidity(at: now, path: authorities.name) }
   }
 
   /// Makes `context`, an `SSL_CTX` for clients, trust these CAs and no others.
   ///
   /// They go into a store of their own. libcurl fills the context's default store, before or after
   /// this call, and some versions add the system's CAs to it whatever their options say.
-  package func install(in context: UnsafeMutableRawPointer) throws(TLSError) {
-    let store = try store()
+  ///
+  /// - Throws: why the CAs are unusable, if they have never been good.
+  package func installAuthorities(in context: UnsafeMutableRawPointer) throws(TLSError) {
+    guard let digest = authorities?.digest else { return }
+    let hasChanged = lastGood.withLock { $0.digest != digest }
+    let errors = hasChanged ? checkAuthorities(at: WallClock.now()).errors : []
+    guard let store = lastGood.withLock({ $0.trust?.store }) else {
+      throw errors.first ?? .library(reason: "no CA is loaded")
+    }
     // The caller's context is valid.
     try unsafe store.install(in: OpaquePointer(context))
   }
 
-  func store() throws(TLSError) -> CertificateStore {
-    var hasher = Hasher()
-    for path in try paths() {
-      hasher.combine(path)
-      let file = try? FileContents(path: path, bytesMax: PEMFile.bytesMax)
-      hasher.combine(file?.count)
-      // The hasher only reads the bytes, during the call.
-      file?.withBytes { unsafe $0.withUnsafeBytes { unsafe hasher.combine(bytes: $0) } }
+  // MARK: The client certificate
+
+  /// Reads the certificate and its key, and keeps them if they are good.
+  ///
+  /// - Parameter now: Unix time.
+  package func checkClient(at now: Int64) -> Findings {
+    guard let client else { return Findings() }
+    let credentials: TLSCredentials
+    do {
+      credentials = try TLSCredentials(certificatePath: client.certificate, keyPath: client.key)
+    } catch {
+      // Somebody may be replacing the files one after the other.
+      if case .keyMismatch = error { return Findings(lesserErrors: [error]) }
+      let others = TLSConfiguration(credentials: [client]).fileErrors.filter { $0 != error }
+      return Findings(errors: [error] + others)
     }
-    let digest = hasher.finalize()
-    if let known = Self.stores.withLock({ $0[self] }), known.digest == digest { return known.store }
-    // As with libcurl's own store, an intermediate CA is a trust anchor too.
-    let store = try CertificateStore(trusting: read().0, flags: X509_V_FLAG_PARTIAL_CHAIN)
-    Self.stores.withLock { $0[self] = (digest, store) }
-    return store
+    do { try Self.tryInstalling(credentials) } catch { return Findings(lesserErrors: [error]) }
+    lastGood.withLock { $0.client = credentials }
+
+    var warnings = credentials.skipped
+    if let warning = credentials.chain.severalLeaves(path: client.certificate) {
+      warnings.append(warning)
+    }
+    let expiring = credentials.chain.facts.map {
+      Expiring.certificate(.outbound, path: client.certificate, $0)
+    }
+    return Findings(warnings: warnings + expiring.compactMap { $0.warning(at: now) })
   }
 
-  private func paths() throws(TLSError) -> [String] {
-    switch self {
-    case .pem, .pending: return []
-    case .tree(let root) where FileContents.isSpecial(root):
-      do { return try files(below: root, entriesMax: Self.entriesMax) } catch {
-        throw .file(path: root, .unreadable(error.code))
-      }
-    case .file(let path), .tree(let path): return [path]
-    }
+  /// Only a context applies OpenSSL's security level.
+  private static func tryInstalling(_ credentials: TLSCredentials) throws(TLSError) {
+    // The context is created and freed here.
+    guard let context = unsafe SSL_CTX_new(TLS_client_method()) else { throw .fromErrorQueue() }
+    defer { unsafe SSL_CTX_free(context) }
+    try unsafe credentials.install(in: context)
   }
 
-  private var path: String? {
-    switch self {
-    case .file(let path), .tree(let path): path
-    case .pem, .pending: nil
+  /// Makes `context`, an `SSL_CTX` for clients, present the certificate, if there is one.
+  ///
+  /// - Throws: why the files are unusable, if they have never been good.
+  package func installClient(in context: UnsafeMutableRawPointer) throws(TLSError) {
+    let findings = checkClient(at: WallClock.now())
+    if let credentials = lastGood.withLock({ $0.client }) {
+      // The caller's context is valid.
+      try unsafe credentials.install(in: OpaquePointer(context))
+    } else if let error = (findings.errors + findings.lesserErrors).first {
+      throw error
     }
-  }
-
-  private var name: String { path ?? "the value" }
-
-  /// Empty if they cannot be read.
-  var certificates: [Certificate] { (try? read().0) ?? [] }
-
-  /// OpenSSL takes no certificate with an invalid extension for self-signed.
-  var roots: [Certificate] { certificates.filter { $0.isSelfSigned || $0.hasSigned($0) } }
-
-  private func read() throws(TLSError) -> ([Certificate], [TLSWarning]) {
-    var certificates = [Certificate]()
-    var warnings = [TLSWarning]()
-    func add(_ file: PEMFile) throws(TLSError) {
-      certificates += try file.certificates(skipsMisplaced: true).certificates
-      warnings += file.skipped(reading: [.certificate])
-    }
-    switch self {
-    case .pem(let text):
-      var scanner = PEMScanner()
-      let bytes = Array(text.utf8)
-      scanner.scan(text: bytes.span)
-      try add(PEMFile(path: name, scanner))
-    case .pending(let file): try add(PEMFile(file))
-    case .tree(let root) where FileContents.isSpecial(root):
-      for path in try paths() {
-        do { try add(PEMFile(path: path)) } catch { warnings.append(.skippedFile("\(error)")) }
-      }
-    case .file(let path), .tree(let path): try add(PEMFile(path: path))
-    }
-    return (certificates, warnings)
   }
 }
 
-extension TLSConfiguration.CredentialPaths {
-  /// Checks the files of an outbound client certificate.
-  ///
-  /// - Parameter now: Unix time.
-  /// - Returns: warnings about what is skipped, about a second leaf, and about each certificate that
-  ///   has expired.
-  /// - Throws: why a file cannot be read or used, or that the key does not belong to the leaf.
-  package func checkForClient(at now: Int64) throws(TLSError) -> [TLSWarning] {
-    let credentials = try TLSCredentials(certificatePath: certificate, keyPath: key)
-    let expiring = credentials.chain.facts.map {
-      Expiring.certificate(.outbound, path: certificate, $0)
-    }
-    var warnings = credentials.skipped
-    if let warning = credentials.chain.severalLeaves(path: certificate) { warnings.append(warning) }
-    return warnings + expiring.compactMap { $0.warning(at: now) }
+/// By the files that they name.
+extension OutboundCredentials: Hashable {
+  package static func == (left: OutboundCredentials, right: OutboundCredentials) -> Bool {
+    left.authorities == right.authorities && left.client == right.client
   }
 
-  /// Reads the files, and makes `context`, an `SSL_CTX` for clients, present this certificate.
-  package func install(in context: UnsafeMutableRawPointer) throws(TLSError) {
-    // The caller's context is valid.
-    try unsafe TLSCredentials(certificatePath: certificate, keyPath: key)
-      .install(in: OpaquePointer(context))
-  }
+  package func hash(into hasher: inout Hasher) { hasher.combine(authorities) }
 }
 
 extension Expiring {

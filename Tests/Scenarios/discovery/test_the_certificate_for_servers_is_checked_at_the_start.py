@@ -12,6 +12,7 @@ import pytest
 
 from harness.authority import Authority
 from harness.metrics import scrape
+from harness.polling import wait_until
 from harness.preload import preload
 from harness.vault import StandInVault
 
@@ -31,6 +32,15 @@ def encrypted(key):
         ["openssl", "pkcs8", "-topk8", "-in", key, "-out", path, "-passout", "pass:secret"],
         check=True)
     return path
+
+
+def reconnect(run, vault):
+    """A reload closes all connections. Returns once the node was probed over a new one."""
+    connections = vault.connections
+    run.signal(signal.SIGHUP)
+    wait_until("a new connection", lambda: vault.connections > connections)
+    requests = vault.requests
+    wait_until("more probes", lambda: vault.requests > requests + 1)
 
 
 def run(binary, variables, certificate, key, *words, servers=()):
@@ -89,7 +99,7 @@ def test_a_key_that_is_replaced_by_an_encrypted_one_stops_nothing(
 ):
     """Standard input stays open and silent, so that a question for the password would wait."""
     pair = root.issue()
-    plain, bad = pair.key.read_bytes(), encrypted(pair.key)
+    bad = encrypted(pair.key)
     silent = tmp_path / "silent"
     os.mkfifo(silent)
     with StandInVault(certificates, client_ca=root.certificate) as vault:
@@ -99,11 +109,8 @@ def test_a_key_that_is_replaced_by_an_encrypted_one_stops_nothing(
                 "VAULT_CLIENT_CERT": str(pair.certificate), "VAULT_CLIENT_KEY": str(pair.key)})
         run.wait_for_event("active_node_changed")
         os.replace(bad, pair.key)
-        run.signal(signal.SIGHUP)
-        run.wait_for_event("discovery_failed")
-        pair.key.write_bytes(plain)
-        run.signal(signal.SIGHUP)
-        run.wait_for_event("discovery_recovered")
+        reconnect(run, vault)
+        assert "the key is encrypted" in run.wait_for_event("outbound_file_unusable")
 
 
 @pytest.mark.parametrize("variable", ["VAULT_CACERT", "VAULT_CLIENT_CERT", "VAULT_CLIENT_KEY"])
@@ -122,11 +129,9 @@ def test_a_file_that_is_replaced_by_a_fifo_stops_nothing(
         run.wait_for_event("active_node_changed")
         os.replace(files[variable], aside)
         os.mkfifo(files[variable])
-        run.signal(signal.SIGHUP)
-        run.wait_for_event("discovery_failed")
+        reconnect(run, vault)
+        assert "a FIFO" in run.wait_for_event("outbound_file_unusable")
         assert scrape(run)("tls_certificate_lifetime_seconds", role="shown") > 0
-        os.replace(aside, files[variable])
-        run.wait_for_event("discovery_recovered")
 
 
 def test_a_certificate_that_no_connection_needs_has_no_alert(watch, root):

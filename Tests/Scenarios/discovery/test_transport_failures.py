@@ -13,21 +13,27 @@ import threading
 import pytest
 
 from harness.authority import Authority
+from harness.loader import prefix_with
 from harness.openbao import Cluster
 
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
 CLIENT = "basicConstraints = CA:FALSE\nextendedKeyUsage = clientAuth\n"
 
 
+@pytest.fixture(params=["own", pytest.param("libcurl-7", marks=pytest.mark.packaging)])
+def loader(request, binary):
+    return () if request.param == "own" else prefix_with(request.param, binary)
+
+
 @pytest.fixture
-def reason(binary, certificates):
+def reason(binary, loader, certificates):
     """Why --print-target finds no target at a port, which it takes for Vault's or Consul's."""
 
     def run(port: int, peer: str = "VAULT", **variables) -> str:
         words = ["--vault-addr"] if peer == "VAULT" else []
         variables = {f"{peer}_{name}": str(value) for name, value in variables.items()}
         result = subprocess.run(
-            [binary, "--print-target", "--json", *words, f"https://127.0.0.1:{port}"],
+            [*loader, binary, "--print-target", "--json", *words, f"https://127.0.0.1:{port}"],
             env={**os.environ, f"{peer}_CACERT": str(certificates.ca), **variables},
             capture_output=True, text=True, check=False)
         assert result.returncode == 69, result
@@ -151,4 +157,4 @@ def test_a_reset_after_an_optional_certificate_is_no_rejection(reason, certifica
             session.recv(65536)
 
     with server(handle) as port:
-        assert "closed by the peer" in reason(port)
+        assert " refusing: closed by the peer" in reason(port)

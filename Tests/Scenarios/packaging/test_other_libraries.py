@@ -1,8 +1,6 @@
 """The program with conda-forge's glibc, libcurl and OpenSSL in place of Debian's."""
 
 import datetime
-import pathlib
-import re
 import shutil
 import socket
 import ssl
@@ -14,6 +12,7 @@ from harness.authority import CLIENT, Authority
 from harness.consul import entry
 from harness.handbook import REPOSITORY
 from harness.http import Connection
+from harness.loader import prefix_with, tool
 from harness.log import event
 from harness.polling import wait_until
 
@@ -42,24 +41,10 @@ let package = Package(
 """
 
 
-def tool(name):
-    path = (REPOSITORY / ".tools" / name).resolve()
-    assert path.is_dir(), f"no {path}: run scripts/test --tier packaging"
-    return path
-
-
 # 7.79 is the oldest build on OpenSSL 3. Like RHEL 9's 7.76, it lacks options that our headers have.
 @pytest.fixture(params=["libcurl-7", "libcurl-8"])
 def loader(request, binary):
-    """The command prefix that runs a program with glibc 2.34, and with none of this host's."""
-    [glibc] = tool("glibc-2.34").glob("*/sysroot/lib64")
-    [program] = glibc.glob("ld-linux*")
-    directories = (glibc, tool(request.param) / "lib")
-    prefix = (str(program), "--inhibit-cache", "--library-path", ":".join(map(str, directories)))
-    listed = subprocess.check_output([*prefix, "--list", binary], text=True)
-    loaded = {pathlib.Path(path).resolve().parent for path in re.findall(r"=> (/\S+)", listed)}
-    assert loaded == {directory.resolve() for directory in directories}
-    return prefix
+    return prefix_with(request.param, binary)
 
 
 def test_redirect_and_passthrough_follow_a_failover(

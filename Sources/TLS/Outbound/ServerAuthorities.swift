@@ -1,0 +1,97 @@
+import Sys
+
+/// Where the CAs are by which this program verifies Consul or Vault.
+package enum ServerAuthorities: Hashable, Sendable {
+  case file(String)
+  /// All files in and below a directory, whatever their names, as the Vault CLI reads
+  /// `VAULT_CAPATH`; or one file.
+  case tree(String)
+  case pem(String)
+  /// A file that is about to be installed.
+  case pending(NamedBytes)
+
+  /// What the files had at one moment.
+  struct Contents {
+    var byFile: [(path: String, certificates: [Certificate])] = []
+    /// The files of a directory that have no usable CA.
+    var skipped: [(path: String, error: TLSError)] = []
+    var warnings: [TLSWarning] = []
+
+    var certificates: [Certificate] { byFile.flatMap(\.certificates) }
+
+    fileprivate mutating func add(_ file: PEMFile) throws(TLSError) {
+      byFile.append((file.path, try file.certificates(skipsMisplaced: true).certificates))
+      warnings += file.skipped(reading: [.certificate])
+    }
+  }
+
+  private static let entriesMax = 4096
+
+  /// The CA that expires last, after which no server is verified; nil if there is none. A server's own
+  /// CA may expire earlier, but the files do not show which one that is.
+  ///
+  /// - Parameter option: the flag or variable that names these CAs.
+  package func lastToExpire(option: String) throws(TLSError) -> Expiring? {
+    let last = try read().certificates.map(\.facts).max { $0.notAfter < $1.notAfter }
+    return last.map { .serverAuthority(option: option, path: path, $0) }
+  }
+
+  /// Changes with the files. Parsing a directory of public CAs takes 40 ms, and this 2 ms.
+  var digest: Int {
+    var hasher = Hasher()
+    for path in (try? paths()) ?? [] {
+      hasher.combine(path)
+      let file = try? FileContents(path: path, bytesMax: PEMFile.bytesMax)
+      hasher.combine(file?.count)
+      // The hasher only reads the bytes, during the call.
+      file?.withBytes { unsafe $0.withUnsafeBytes { unsafe hasher.combine(bytes: $0) } }
+    }
+    return hasher.finalize()
+  }
+
+  private func paths() throws(TLSError) -> [String] {
+    switch self {
+    case .pem, .pending: return []
+    case .tree(let root) where FileContents.isSpecial(root):
+      do { return try files(below: root, entriesMax: Self.entriesMax) } catch {
+        throw .file(path: root, .unreadable(error.code))
+      }
+    case .file(let path), .tree(let path): return [path]
+    }
+  }
+
+  private var path: String? {
+    switch self {
+    case .file(let path), .tree(let path): path
+    case .pem, .pending: nil
+    }
+  }
+
+  var name: String { path ?? "the value" }
+
+  /// Empty if they cannot be read.
+  var certificates: [Certificate] { (try? read().certificates) ?? [] }
+
+  /// OpenSSL takes no certificate with an invalid extension for self-signed.
+  var roots: [Certificate] { certificates.filter { $0.isSelfSigned || $0.hasSigned($0) } }
+
+  func read() throws(TLSError) -> Contents {
+    var contents = Contents()
+    switch self {
+    case .pem(let text):
+      var scanner = PEMScanner()
+      let bytes = Array(text.utf8)
+      scanner.scan(text: bytes.span)
+      try contents.add(PEMFile(path: name, scanner))
+    case .pending(let file): try contents.add(PEMFile(file))
+    case .tree(let root) where FileContents.isSpecial(root):
+      for path in try paths() {
+        do { try contents.add(PEMFile(path: path)) } catch {
+          contents.skipped.append((path, error))
+        }
+      }
+    case .file(let path), .tree(let path): try contents.add(PEMFile(path: path))
+    }
+    return contents
+  }
+}

@@ -1,0 +1,104 @@
+"""While a CA file or a client certificate is unusable, new connections use its last good form."""
+
+import shutil
+import signal
+
+import pytest
+
+from harness.authority import CLIENT, Authority
+from harness.metrics import scrape
+from harness.polling import wait_until
+from harness.status import status
+from harness.vault import StandInVault
+
+
+class Site:
+    """Two nodes that require a client certificate, and close the connection after each probe."""
+
+    def __init__(self, directory, certificates):
+        self.clients = Authority(directory / "clients")
+        self.pair = self.clients.issue(extensions=CLIENT)
+        self.ca = directory / "cas/ca.pem"
+        self.ca.parent.mkdir()
+        shutil.copy(certificates.ca, self.ca)
+        self.other_ca = self.ca.with_name("other.pem")
+        shutil.copy(self.clients.certificate, self.other_ca)
+        self.nodes = [
+            StandInVault(certificates, code, client_ca=self.clients.certificate, keeps_alive=False)
+            for code in (200, 429)]
+
+
+@pytest.fixture
+def site(tmp_path, certificates):
+    site = Site(tmp_path, certificates)
+    with site.nodes[0], site.nodes[1]:
+        yield site
+
+
+def empty_the_directory(site):
+    site.ca.unlink()
+    site.other_ca.unlink()
+
+
+def weaken(site):
+    weak = site.clients.issue("weak", extensions=CLIENT, kind=("rsa:512",))
+    shutil.copy(weak.certificate, site.pair.certificate)
+    shutil.copy(weak.key, site.pair.key)
+
+
+FAILS, STARTS = "The next start would fail: ", "A file is unusable: "
+DAMAGES = {
+    "deleted CA": ("VAULT_CACERT", lambda site: site.ca.unlink(), FAILS),
+    "empty CA": ("VAULT_CACERT", lambda site: site.ca.write_text(""), FAILS),
+    "deleted directory": ("VAULT_CAPATH", lambda site: shutil.rmtree(site.ca.parent), FAILS),
+    "empty directory": ("VAULT_CAPATH", empty_the_directory, STARTS),
+    "empty file in a directory": ("VAULT_CAPATH", lambda site: site.ca.write_text(""), STARTS),
+    "deleted key": ("VAULT_CACERT", lambda site: site.pair.key.unlink(), FAILS),
+    "empty certificate": ("VAULT_CACERT", lambda site: site.pair.certificate.write_text(""), FAILS),
+    "another key": (
+        "VAULT_CACERT", lambda site: shutil.copy(site.clients.pair.key, site.pair.key), STARTS),
+    "weak key": ("VAULT_CACERT", weaken, STARTS),
+}
+
+
+def file_problems(run):
+    return [each["text"] for each in status(run)["problems"]
+            if each["text"].startswith((FAILS, STARTS))]
+
+
+@pytest.mark.parametrize(("variable", "damage", "effect"), DAMAGES.values(), ids=DAMAGES)
+def test_a_failover_is_followed_and_the_file_is_named(probing, site, variable, damage, effect):
+    old, new = site.nodes
+    files = {path: path.read_bytes()
+             for path in (site.ca, site.other_ca, site.pair.certificate, site.pair.key)}
+    watching = probing("--vault-addr", f"{old.origin},{new.origin}", environment={
+        "VAULT_CACERT": "", variable: str(site.ca.parent if "PATH" in variable else site.ca),
+        "VAULT_CLIENT_CERT": str(site.pair.certificate), "VAULT_CLIENT_KEY": str(site.pair.key)})
+    run = watching.run
+    wait_until("the first node", lambda: watching.origin() == old.origin)
+
+    damage(site)
+    old.status, new.status = 429, 200
+    wait_until("the second node", lambda: watching.origin() == new.origin)
+    run.signal(signal.SIGHUP)  # Otherwise the files are checked twice a minute.
+    (problem,) = wait_until("the problem", lambda: file_problems(run))
+    assert problem.startswith(effect)
+    assert scrape(run)("tls_reload_consecutive_failures") == 1
+
+    site.ca.parent.mkdir(exist_ok=True)
+    for path, content in files.items():
+        path.write_bytes(content)
+    run.signal(signal.SIGHUP)
+    wait_until("the problem's end", lambda: not file_problems(run))
+    assert scrape(run)("tls_reload_consecutive_failures") == 0
+
+
+def test_a_ca_whose_file_leaves_the_directory_is_no_longer_trusted(probing, site):
+    node, _ = site.nodes
+    run = probing("--vault-addr", node.origin, environment={
+        "VAULT_CACERT": "", "VAULT_CAPATH": str(site.ca.parent),
+        "VAULT_CLIENT_CERT": str(site.pair.certificate), "VAULT_CLIENT_KEY": str(site.pair.key),
+    }).run
+    run.wait_for_event("active_node_changed")
+    site.ca.unlink()
+    assert "untrusted" in run.wait_for_event("discovery_failed")
