@@ -26,6 +26,13 @@ struct MaintenanceDiagnosisTests {
     #expect(try activeNodeResult(of: table).message == table.reason)
   }
 
+  @Test func theRemedySaysWhyEachNodeIsNotChosen() throws {
+    let remedy = try #require(
+      activeNodeResult(of: discover(criticalCheck: "_node_maintenance")).remedy)
+    #expect(remedy.contains("vault-a is not chosen: ") && remedy.contains("maintenance"))
+    #expect(!remedy.contains("--print-target"))
+  }
+
   private func activeNodeResult(of table: NodeTable) throws -> CheckResult {
     let results = ClusterCheck(table: table, nodeNameRemedy: nil).run()
     return try #require(results.first { $0.check == ClusterCheck.activeNodeCheck })

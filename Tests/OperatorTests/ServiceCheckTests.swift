@@ -37,6 +37,12 @@ private let service = SystemdUnit.service
     #expect(try result("FAIL", exitCode: .unavailable).contains("refuses its changed TLS files"))
   }
 
+  @Test func aDrainIsAWarningThatNamesItsEnd() throws {
+    host.systemd.serviceProperties = ["StatusText": ["draining: redirecting to a node"]]
+    #expect(try warning().contains("run `systemctl kill -s RTMIN+2 \(service)`"))
+    #expect(host.setUp("--update") == .success && host.hasPrinted("is draining"))
+  }
+
   @Test func aStoppedServiceIsAFaultOnlyWithoutItsSocket() throws {
     host.systemd.stop(service)
     #expect(try warning() == "")

@@ -72,7 +72,15 @@ struct ClusterCheck: DiagnosticCheck {
     }
     let message = "\(node.name), at \(node.target.origin)"
     guard let warning = table.status.lastError else { return .ok(name, message) }
-    return .warn(name, "\(message), but: \(warning)", remedy: "see --print-target")
+    return .warn(name, "\(message), but: \(warning)", remedy: "correct that cause; \(verdicts)")
+  }
+
+  /// The last column of `--print-target`, which the service's commands do not have.
+  private var verdicts: String {
+    let verdicts = table.rows.map { row in
+      "\(row.name) is \(row.verdict.replacing("no: ", with: "not chosen: ", maxReplacements: 1))"
+    }
+    return verdicts.isEmpty ? "no node is known" : verdicts.joined(separator: "; ")
   }
 
   /// The diagnosis starts without a target, so it probes no node in maintenance, and cannot tell
@@ -88,17 +96,18 @@ struct ClusterCheck: DiagnosticCheck {
     if table.status.nodes.contains(where: { $0.state == .active && $0.fault == .notAllowed }) {
       return MemberCheck.allowRemedy
     }
-    let details = "--print-target shows why each node is not selected"
     // Probes find the active node without that check.
     if let check = table.missingCheck, !table.status.isVerified {
       return
         "no listed instance has the check \(check) that -C (--checkid) names, so even the leader "
         + "counts as a standby; remove -C, or give it the ID of a check that passes only on the leader"
     }
-    if memberChecks.contains(where: \.isUnhealthy) { return "fix the members above; \(details)" }
-    if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(details)" }
+    if memberChecks.contains(where: \.isUnhealthy) { return "fix the members above; \(verdicts)" }
+    if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(verdicts)" }
     // The reason for a downgrade has its own remedy, which a general one would contradict.
-    guard table.status.source == .seed, !table.faults.contains(.downgrade) else { return details }
+    guard table.status.source == .seed, !table.faults.contains(.downgrade) else {
+      return "correct what excludes the leader; \(verdicts)"
+    }
     return "check that the seed serves /v1/sys/leader, and that api_addr is each node's own URL"
       + issuerCaution
   }

@@ -11,13 +11,28 @@ struct ServiceCheck {
 
   let host: any Host
 
-  /// Nil if nothing is wrong.
+  /// Empty if nothing is wrong.
   ///
   /// - Parameter expectsTarget: whether the diagnosis has found an active node.
-  func run(expectsTarget: Bool) throws(CommandError) -> CheckResult? {
+  func run(expectsTarget: Bool) throws(CommandError) -> [CheckResult] {
     if expectsTarget { try wait(while: \.reportsNoTarget, seconds: Self.targetWaitSeconds) }
     try wait(while: \.refusesFiles, seconds: Self.reloadWaitSeconds)
-    guard let service = try host.unit(SystemdUnit.service) else { return nil }
+    guard let service = try host.unit(SystemdUnit.service) else { return [] }
+    return [try check(service, expectsTarget: expectsTarget), drain(of: service)].compactMap(\.self)
+  }
+
+  /// A drain by a signal lasts until the process ends.
+  private func drain(of service: SystemdUnit) -> CheckResult? {
+    guard service.isDraining else { return nil }
+    return warning(
+      "is draining, so it fails the load balancer's health check",
+      remedy: "to end the drain, run `systemctl kill -s RTMIN+2 \(service.name)`; if the log has "
+        + "worker_stuck, restart the service instead")
+  }
+
+  private func check(_ service: SystemdUnit, expectsTarget: Bool) throws(CommandError)
+    -> CheckResult?
+  {
     if service.refusesFiles {
       return .fail(
         "service",

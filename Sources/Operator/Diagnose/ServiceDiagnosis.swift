@@ -18,17 +18,16 @@ struct ServiceDiagnosis {
     for line in result.errorLines { host.complain(line) }
     var exitCode = result.exitCode
     let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
-    var hostChecks = try interruptedTransaction() + socketChecks(of: service)
+    let invocation = try? host.serviceInvocation()
+    let missingFiles = invocation.flatMap { try? MissingFiles(of: $0, on: host).results } ?? []
+    var hostChecks = try interruptedTransaction() + missingFiles + socketChecks(of: service)
     hostChecks += orderingCycle(through: service)
-    let sources = SourceCheck(service: service, host: host)
+    let sources = SourceCheck(service: service, invocation: invocation, host: host)
     hostChecks += sources.results
     // Invalid options give no report.
     let json = Data(result.output.utf8)
     let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json)
-    if let warning = try ServiceCheck(host: host).run(expectsTarget: inner?.hasFoundTarget ?? false)
-    {
-      hostChecks.append(warning)
-    }
+    hostChecks += try ServiceCheck(host: host).run(expectsTarget: inner?.hasFoundTarget ?? false)
     if let inner {
       let vaults = try host.units(SystemdUnit.vaultServices)
       let report = DiagnosticReport(
@@ -36,8 +35,14 @@ struct ServiceDiagnosis {
         advice: inner.advice + sources.advice + vaults.compactMap(Advice.pause))
       host.say(trimmed(asJSON ? jsonLine(report) : report.text))
       exitCode = report.exitCode
+    } else if !missingFiles.isEmpty {
+      let report = DiagnosticReport(checks: hostChecks)
+      host.say(trimmed(asJSON ? jsonLine(report) : report.text))
+      exitCode = report.exitCode
     } else {
-      for check in hostChecks { host.complain("\(check.message); \(check.remedy ?? "")") }
+      for check in hostChecks {
+        if let remedy = check.remedy { host.complain("\(check.message); \(remedy)") }
+      }
     }
     let exports = ignoredExports(of: service)
     for line in exports { host.complain(line) }

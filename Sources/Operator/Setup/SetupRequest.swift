@@ -75,8 +75,9 @@ struct SetupRequest {
     if let flag = Self.commandFlags.first(where: { given[$0] != nil }) {
       throw given.locate(.usage(flag, "is a command of vault-redirector, and no setting"))
     }
-    for (slot, source) in zip(host.layout.slots, given.pairs) where !host.exists(slot.chain) {
-      // Until the first copy, only the source of these files can be validated.
+    for (slot, source) in zip(host.layout.slots, given.pairs)
+    where !slot.paths.allSatisfy(host.exists) {
+      // Without both copies, only the source of these files can be validated.
       for client in ClientPair.all(in: environment) where client.isEither(slot, or: source) {
         environment[client.chain.variable] = source.chain
         environment[client.key.variable] = source.key

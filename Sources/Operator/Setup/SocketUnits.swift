@@ -57,7 +57,8 @@ enum SocketUnits {
   ///
   /// If the socket's port.conf was deleted and is restored by hand, `daemon-reload` is not enough:
   /// systemd has closed its own descriptor, so the socket and the service must both be restarted.
-  /// Until then the diagnosis passes, although the next start would get no socket.
+  /// Until then the diagnosis passes, although the next start would get no socket. `--update` does
+  /// all of that.
   private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
     let lines = [
       "# Written by vault-redirector-setup.",

@@ -23,7 +23,8 @@ struct UpdateRemedy {
     guard let arguments = arguments(naming: files) else {
       let first = preparation.map { "`\($0)`, and then " } ?? ""
       let paths = files.flatMap(\.words).joined(separator: " and ")
-      return "run \(first)\(WholeCommand.program) with all flags of this host, and with \(paths)"
+      return "run \(first)\(WholeCommand.program) with all flags of this host"
+        + (files.isEmpty ? "" : ", and with \(paths)")
     }
     let update = ([Self.command] + arguments).joined(separator: " ")
     return "run `\([preparation, update].compactMap(\.self).joined(separator: " && "))`"
@@ -31,10 +32,7 @@ struct UpdateRemedy {
 
   /// The same for files whose paths only the operator knows.
   func instruction(askingFor copies: [Copied]) -> String {
-    instruction(
-      naming: copies.map { copied in
-        Files(copied, at: copied.paths(in: layout).map { "/PATH/TO/\(fileName(of: $0))" })
-      })
+    instruction(naming: copies.map { Files(askingFor: $0, in: layout) })
   }
 
   /// Nil unless the stored command names each copy. It does not after an edit of the file.
@@ -84,5 +82,10 @@ extension UpdateRemedy {
 extension UpdateRemedy.Files {
   init(_ copied: Copied, at paths: [String]) {
     self.init(copied: copied, words: paths.map(Source.word))
+  }
+
+  /// With placeholders for paths that only the operator knows.
+  init(askingFor copied: Copied, in layout: Layout) {
+    self.init(copied, at: copied.paths(in: layout).map { "/PATH/TO/\(fileName(of: $0))" })
   }
 }

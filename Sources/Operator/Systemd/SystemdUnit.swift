@@ -79,6 +79,7 @@ struct SystemdUnit: Equatable {
 
   /// False for a unit without `Type=notify`, whose status text is empty.
   var reportsNoTarget: Bool { isActive && self["StatusText"].contains(Readiness.noTargetText) }
+  var isDraining: Bool { isActive && self["StatusText"].hasPrefix(Readiness.drainText) }
   var refusesFiles: Bool { isActive && self["StatusText"].contains(TLSReloadResult.refusalText) }
 
   /// Whether the service runs, and has not reported that it lacks a target.

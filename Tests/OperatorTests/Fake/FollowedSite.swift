@@ -69,7 +69,9 @@ extension FollowedSite {
   }
 
   func check() throws -> SourceCheck {
-    SourceCheck(service: try #require(try host.unit(SystemdUnit.service)), host: host)
+    SourceCheck(
+      service: try #require(try host.unit(SystemdUnit.service)),
+      invocation: try host.serviceInvocation(), host: host)
   }
 
   func diagnosis() throws -> [CheckResult] { try check().results }

@@ -7,6 +7,7 @@ import re
 import shutil
 import ssl
 import subprocess
+import time
 
 import pytest
 
@@ -34,7 +35,7 @@ from harness.classic import (
 from harness.guide import Page, Shell
 from harness.http import Connection
 from harness.metrics import Metrics
-from harness.sources import LIVE
+from harness.sources import LIVE, command_after
 from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.tarball import ENVIRONMENT
 from harness.tls import client_context
@@ -301,6 +302,28 @@ def monitor(site):
         capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
     assert f"SUCCESS: {rules.count('- alert:') + rules.count('- record:')} rules" in checked.stdout
+
+
+def survive_a_deleted_ca_file(site):
+    """The step-down comes after every connection to a node has been replaced."""
+    (step_down,) = site.operations["Step down the active node"]
+    active = site.cluster.active()
+    for host in site.hosts:
+        host.shell(f"rm {LIVE}/ca.pem")
+    time.sleep(120)
+    assert all(map(reload_failures, site.hosts))
+    names = {SEED_NAME: " ".join(ADDRESSES), "//vault-a.example.com": f"//{active.name}"}
+    site.shells[active].run(
+        f"export VAULT_CACERT={SOURCES}/ca.pem VAULT_TOKEN={site.cluster.root_token}\n"
+        + step_down.edited(names))
+    wait("another leader", lambda: site.cluster.active() not in (None, active))
+    site.wait_until_both_serve()
+    for host, shell in site.one_at_a_time():
+        report = shell.attempt("vault-redirector-diagnose").printed
+        remedy = command_after(f"FAIL  installed_file: {LIVE}/ca.pem is missing", report)
+        assert CHANGED in shell.run(remedy)
+        assert trusted_roots(host) == trusted_roots(host, SOURCES)
+    site.assert_no_alarm()
 
 
 def prepare_pair(site, edits=None):
@@ -670,6 +693,7 @@ def test_every_command_of_the_guide_works_and_fails_no_call(site):
         write_through_the_elb(site)
         monitor(site)
         add_the_pause(site)
+        survive_a_deleted_ca_file(site)
         # Once there is a passthrough port, each restart drains for 20 s.
         rotate_go_back_and_forward(site, adds_name=False)
         remove_ec_parameters(site)

@@ -1,6 +1,7 @@
 """The files for Consul and the nodes change, or become unreadable, while the service runs."""
 
 import contextlib
+import json
 import re
 import ssl
 
@@ -24,6 +25,7 @@ host, vault = tarball.host, tarball.vault
 CONSUL_ID = 980
 CONSUL_FILES = "/etc/consul.d"
 KEY = f"{CONSUL_FILES}/key.pem"
+PORT_DROP_IN = "/etc/systemd/system/vault-redirector.socket.d/port.conf"
 
 
 class GuardedConsul(StandInConsul):
@@ -158,3 +160,36 @@ def test_new_token_is_tried_and_then_loaded_without_a_restart(site, host, consul
     assert "event=drain_started " not in host.journal()
     wait_until("a query", lambda: consul.requests[-1].fields["x-consul-token"] == "second-secret")
     site.assert_nothing_to_report()
+
+
+def failures(host):
+    text, code = shell(host, "vault-redirector-diagnose --json 2>/dev/null")
+    found = [each for each in json.loads(text)["checks"] if each["status"] == "fail"]
+    assert code == (69 if found else 0), text
+    return found
+
+
+@pytest.mark.parametrize("paths", [
+    [f"{LIVE}/ca.pem", f"{LIVE}/consul-token"], [f"{LIVE}/key.pem"], [PORT_DROP_IN],
+    ["/etc/systemd/system/vault-redirector-passthrough.socket", f"{LIVE}/consul-ca.pem"],
+], ids=lambda paths: paths[0].rpartition("/")[2])
+def test_the_printed_command_restores_deleted_files(site, host, consul, certificates, paths):
+    before = site.run(f"cat {' '.join(paths)}")
+    site.run(f"rm {' '.join(paths)}; systemctl daemon-reload")
+    missing = [each for each in failures(host) if each["check"] == "installed_file"]
+    assert {each["message"] for each in missing} == {f"{path} is missing" for path in paths}
+    (remedy,) = {each["remedy"] for each in missing}
+    site.run(command_after("run", remedy))
+    assert site.run(f"cat {' '.join(paths)}") == before
+    assert failures(host) == []
+    host.systemctl("restart")
+    wait_until("health", lambda: health_status(certificates) == 200)
+
+
+def test_a_drain_that_outlasts_a_new_token_is_named_with_its_end(site, host, consul, certificates):
+    site.run("systemctl kill -s RTMIN+1 vault-redirector")
+    wait_until("the drain", lambda: health_status(certificates) == 503)
+    site.put("token", "second-secret")
+    printed = site.run("vault-redirector-setup --update CONSUL_HTTP_TOKEN_FILE=/root/token")
+    site.run(command_after("WARN  service: vault-redirector.service is draining", printed))
+    wait_until("health", lambda: health_status(certificates) == 200)

@@ -1,0 +1,120 @@
+import Configuration
+import FoundationEssentials
+import Sys
+import TestSupport
+import Testing
+
+@testable import Operator
+
+/// The diagnosis of a deleted copy or unit file, and its remedy.
+@Suite struct MissingFileTests: SiteWithEverySource {
+  let host = FakeHost()
+  let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
+  let authority: Authority
+  let sources: [Copied: String]
+
+  init() throws {
+    authority = try Authority("root")
+    sources = try Self.writeSources(trusting: authority)
+    try overwrite(with: authority.issue("localhost", from: Self.date(-1)))
+    host.vaultUnits = [SystemdUnit(properties: ["Id": ["vault.service"], "LoadState": ["loaded"]])]
+    #expect(repeatSetUp() == .success)
+    #expect(host.setUp("--update --passthrough-listen :8082 --pause a") == .success)
+  }
+
+  /// Deletes the files whose paths end like this.
+  @discardableResult
+  private func delete(_ names: String...) -> [String] {
+    let paths = host.files.keys.filter { path in names.contains { path.hasSuffix("/" + $0) } }
+    for path in paths { host[file: path] = nil }
+    return paths.sorted()
+  }
+
+  private func failures() throws -> [CheckResult] {
+    host.begin()
+    let exitCode = try ServiceDiagnosis(host: host).run(asJSON: true)
+    let json = Data(try #require(host.output.last).utf8)
+    let checks = try JSONDecoder().decode(DiagnosticReport.self, from: json).checks
+    let failures = checks.filter { $0.status == .fail }
+    #expect(exitCode == (failures.isEmpty ? .success : .unavailable))
+    return failures
+  }
+
+  private func onlyRemedy() throws -> String {
+    let remedies = Set(try failures().compactMap(\.remedy))
+    try #require(remedies.count == 1)
+    return try #require(remedies.first)
+  }
+
+  @Test(arguments: [
+    ["ca.pem"], ["consul-ca.pem"], ["client-ca.pem"], ["consul-token"], ["chain.pem"], ["key.pem"],
+    ["port.conf"], ["sockets.conf"], ["consul.conf"], ["pause-redirectors.conf"],
+    [SystemdUnit.passthroughSocket], ["ca.pem", "consul-token", "key.pem", "port.conf"],
+  ])
+  func oneCommandRestoresAllThatIsMissing(names: [String]) throws {
+    let files = host.files
+    let paths = names.flatMap { delete($0) }
+    #expect(paths.count == names.count)
+    #expect(try Set(failures().map(\.message)) == Set(paths.map { "\($0) is missing" }))
+    let remedy = try onlyRemedy()
+    #expect(remedy.hasSuffix("`"))
+    #expect(try run(commands(in: remedy)[0]) == .success)
+    #expect(host.files.filter { !$0.key.hasSuffix("~") } == files)
+    #expect(try failures().isEmpty)
+  }
+
+  @Test func theSourceOfAMissingCopyIsNotCalledFine() throws {
+    delete("ca.pem")
+    #expect(try !diagnosis().contains { $0.message.hasPrefix(sources[.vaultAuthorities] ?? "") })
+  }
+
+  @Test func backupsAndUnusedFilesAreNotMissed() throws {
+    #expect(try host.renew(authority.issue("localhost")) == .success)
+    #expect(host.setUp("--update --unset client-ca") == .success)
+    host.vaultUnits = []
+    #expect(delete("chain.pem~", "key.pem~", "client-ca.pem", "pause-redirectors.conf").count == 4)
+    #expect(try failures().isEmpty)
+  }
+
+  @Test func aCopyWithoutItsSourceIsAskedFor() throws {
+    host[file: try #require(sources[.vaultAuthorities])] = nil
+    delete("ca.pem", "consul-token")
+    let command = try commands(in: onlyRemedy())[0]
+    #expect(command.contains("--vault-cacert /PATH/TO/ca.pem"))
+    #expect(
+      try run(command.replacing("/PATH/TO/ca.pem", with: authority.pair.certificate)) == .success)
+    #expect(try failures().isEmpty)
+  }
+
+  @Test(arguments: ["chain.pem", "key.pem"], [true, false])
+  func theRemedySaysThatARenewalIsLost(name: String, keepsKey: Bool) throws {
+    let renewed = try authority.issue("localhost", existingKey: keepsKey ? source.key : nil)
+    #expect(try host.renew(renewed) == .success)
+    delete(name)
+    let remedy = try onlyRemedy()
+    #expect(remedy.contains("its source, \(source.certificate) and \(source.key), is older"))
+    #expect(try run(commands(in: remedy)[0]) == .success && isLive(source))
+  }
+
+  @Test func aServedPairThatIsAlsoTheClientsIsRestored() throws {
+    let slot = host.layout.slots[0]
+    let variables = "CONSUL_CLIENT_CERT=\(slot.chain) CONSUL_CLIENT_KEY=\(slot.key)"
+    #expect(host.setUp("--update \(variables)") == .success)
+    delete("key.pem")
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isLive(source))
+  }
+
+  @Test func aMissingEnvironmentFileNeedsTheWholeCommand() throws {
+    host[file: host.layout.environmentFile] = nil
+    #expect(try onlyRemedy() == "run vault-redirector-setup with all flags of this host")
+  }
+
+  @Test func withoutAReportOnlyFaultsArePrintedAsErrors() throws {
+    let file = host.layout.environmentFile
+    host[file: file] = host.lines(in: file).joined(separator: "\n")
+    delete("ca.pem")
+    host.begin()
+    #expect(try ServiceDiagnosis(host: host).run(asJSON: false) == .noInput)
+    #expect(!host.hasPrinted("equal to the service's copy"))
+  }
+}
