@@ -43,6 +43,12 @@ package enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable 
       return (key, "--" + String(decoding: bytes, as: UTF8.self))
     })
 
+  /// - Parameter name: a long name with its dashes.
+  package init?(named name: String) {
+    guard let key = FlagSpec.all[name]?.key else { return nil }
+    self = key
+  }
+
   /// - Parameter word: a flag's name or its letter, or `CONSUL_HOST_PORT`.
   package init?(withoutDashes word: String) {
     let byName = Self.allCases.first { $0.name == "--" + word || $0.name == word }

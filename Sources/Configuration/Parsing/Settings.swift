@@ -22,7 +22,7 @@ package struct Settings {
   /// `--check-config`.
   private(set) var environmentError: CommandError?
   package private(set) var warnings: [String] = []
-  let environment: [String: String]
+  package let environment: [String: String]
   /// Settings whose value seems to have swallowed further options.
   private var joined: [(setting: Setting, argument: JoinedArgument)] = []
   private let files: Files

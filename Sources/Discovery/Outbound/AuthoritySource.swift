@@ -8,6 +8,12 @@ package struct AuthoritySource: Hashable, Sendable {
   package let name: String
   package let authorities: ServerAuthorities
 
+  /// An empty one counts as unset: an empty BAO_CACERT must not widen the trust to the system's CAs.
+  package static let vaultVariables = ["CACERT", "CACERT_BYTES", "CAPATH"].flatMap {
+    ["BAO_" + $0, "VAULT_" + $0]
+  }
+  package static let consulVariables = ["CONSUL_CACERT", "CONSUL_CAPATH"]
+
   /// The CAs of the Vault nodes, for probes and for the verdict on our own certificate. Nil for the
   /// system's.
   ///
@@ -16,34 +22,29 @@ package struct AuthoritySource: Hashable, Sendable {
     _ environment: Environment, file: String?
   ) throws(DiscoveryError) -> AuthoritySource? {
     if let file { return AuthoritySource(name: "--vault-cacert", authorities: .file(file)) }
-    return try first(
-      in: environment, file: environment.vaultVariable("CACERT"),
-      text: environment.vaultVariable("CACERT_BYTES"),
-      directory: environment.vaultVariable("CAPATH"))
+    return try first(of: vaultVariables, in: environment)
   }
 
   static func consul(_ environment: Environment) throws(DiscoveryError) -> AuthoritySource? {
-    try first(in: environment, file: "CONSUL_CACERT", text: nil, directory: "CONSUL_CAPATH")
+    try first(of: consulVariables, in: environment)
   }
 
-  private static func first(
-    in environment: Environment, file: String, text: String?, directory: String
-  ) throws(DiscoveryError) -> AuthoritySource? {
-    if let path = try environment.path(file) {
-      return AuthoritySource(name: file, authorities: .file(path))
+  private static func first(of names: [String], in environment: Environment)
+    throws(DiscoveryError) -> AuthoritySource?
+  {
+    guard let name = names.first(where: { environment[$0] != nil }) else { return nil }
+    if name.hasSuffix("_BYTES") {
+      return environment[name].map { AuthoritySource(name: name, authorities: .pem($0)) }
     }
-    if let text, let pem = environment[text] {
-      return AuthoritySource(name: text, authorities: .pem(pem))
-    }
-    return try environment.path(directory).map {
-      AuthoritySource(name: directory, authorities: .tree($0))
+    return try environment.path(name).map { path in
+      AuthoritySource(
+        name: name, authorities: name.hasSuffix("_CAPATH") ? .tree(path) : .file(path))
     }
   }
 }
 
 extension Environment {
-  /// OpenBao's name for a variable, such as `BAO_CACERT`, if that is set, and otherwise Vault's. An
-  /// empty BAO_CACERT must not widen the trust to the system's CAs.
+  /// OpenBao's name for a variable, such as `BAO_CLIENT_CERT`, if that is set, and otherwise Vault's.
   func vaultVariable(_ end: String) -> String {
     self["BAO_" + end] != nil ? "BAO_" + end : "VAULT_" + end
   }

@@ -14,6 +14,9 @@ enum Balancer: String, CaseIterable {
     + "other TCP load balancer with an HTTP health check, or for none. An ALB terminates TLS, so "
     + "use an NLB"
 
+  static let missing = CommandError.usage(
+    "--balancer", "missing; \(choices). To keep this host's settings, add --update")
+
   /// Longer than the load balancer takes to stop sending connections to a target whose health check
   /// fails, with the health check of `instructions`.
   var drainSeconds: Int {

@@ -9,16 +9,8 @@ struct EnvironmentFile {
     var comment: String?
 
     var isSecret: Bool { DaemonConfiguration.secretVariables.contains(name) }
-
-    /// For a command of one line, which anybody may see.
-    var word: String {
-      let isShown = !isSecret && !value.contains(where: \.isNewline)
-      return "\(name)=\(isShown ? shellWord(value) : EnvironmentFile.mask)"
-    }
   }
 
-  /// Stands in `command` for a value that is secret.
-  static let mask = "..."
   /// Has the service's command line.
   static let optionsVariable = "OPTIONS"
   private static let heading =
@@ -75,5 +67,33 @@ struct EnvironmentFile {
   static func assignments(in text: String) -> [String] {
     let lines = text.split(whereSeparator: \.isNewline).map(trimmed)
     return lines.filter { !$0.isEmpty && !$0.hasPrefix("#") && !$0.hasPrefix(";") }
+  }
+}
+
+extension EnvironmentFile {
+  /// The given settings come first, then the defaults with their reasons, the sources and the pin.
+  init(_ settings: HostSettings, clusterID: String?) {
+    let consul = settings[.option(.consulHostPort)].flatMap { listItems($0) }.joined(separator: ",")
+    var given = [
+      Variable(
+        name: Self.optionsVariable, value: consul.isEmpty ? "" : shellWord(consul),
+        comment: "Replaces the unit's command line. Only Consul's address has no variable.")
+    ]
+    var implied: [Variable] = []
+    let elsewhere = (SocketUnits.flags + [.consulHostPort, .clusterId]).map(SettingName.option)
+    for name in settings.optionsFirst where !elsewhere.contains(name) {
+      guard let variable = name.variable else { continue }
+      let value = settings[name].joined(separator: ",")
+      if case .implied(let cause) = settings.entries[name]?.origin {
+        implied.append(Variable(name: variable, value: value, comment: cause.reason))
+      } else {
+        given.append(Variable(name: variable, value: value))
+      }
+    }
+    var variables = given + implied + settings.sources.flatMap(\.variables)
+    if let clusterID, let name = OptionKey.clusterId.variable {
+      variables.append(Variable(name: name, value: clusterID, comment: SetupDefault.pinReason))
+    }
+    self.init(command: StoredCommand.line(for: settings), variables: variables)
   }
 }

@@ -18,7 +18,7 @@ struct PauseSetup {
   init(_ request: SetupRequest, _ finding: ClusterFinding, recorded: Checksums, host: any Host)
     throws(CommandError)
   {
-    let names = request.command.redirectors
+    let names = try request.settings[.pause].map(RedirectorName.init)
     if names.isEmpty { return }
     guard let admin = request.configuration.endpoints.first(where: { $0.name == .admin }),
       admin.unixAddress == nil

@@ -12,30 +12,37 @@ struct SettingLosses {
   private var parts: [String] = []
   private let arguments: SetupArguments
 
-  /// - Parameter next: the environment file that the run will write.
-  init(
-    of request: SetupRequest, next: EnvironmentFile, recorded: Checksums, on host: any Host
-  ) throws(CommandError) {
+  /// - Parameter next: the settings that the run will store.
+  init(of request: SetupRequest, next: HostSettings, recorded: Checksums, on host: any Host)
+    throws(CommandError)
+  {
     arguments = request.arguments
-    let path = host.layout.environmentFile
-    let nextText = next.file(at: path).text
-    var named: Set<String> = []
-    if let stored = request.stored, let command = StoredCommand(in: nextText, host.layout) {
-      let missing = stored.parts(missingFrom: command)
-      parts = missing.map(\.text)
-      named = Set(missing.flatMap(\.variables))
-      if !arguments.isUpdate {
-        // A key may move into its certificate's file.
-        let accepted = arguments.unset.union([.option(.keyPath)])
-        let names = stored.names.subtracting(command.names).subtracting(accepted)
-        dropped = names.sorted { $0.description < $1.description }
-      }
+    let stored = request.stored ?? HostSettings()
+    let stated = next.stated
+    var named: [String?] = []
+    for name in stored.names {
+      let kept = stated[name].map(EnvironmentFile.oneLine)
+      let lost = stored[name].filter { !kept.contains(EnvironmentFile.oneLine($0)) }
+      parts += lost.map(name.word)
+      if !lost.isEmpty { named.append(name.variable) }
+      // A key may move into its certificate's file.
+      let isAskedFor =
+        arguments.isUpdate || arguments.unset.contains(name) || name == .option(.keyPath)
+      if kept.isEmpty, !isAskedFor { dropped.append(name) }
+    }
+    dropped.sort { $0.description < $1.description }
+    for source in stored.sources where !next.sources.contains(source) {
+      parts.append("the source \(source.files)")
+      named += source.copied.sourceVariables
     }
 
+    let path = host.layout.environmentFile
     let isEdited = try host.checksum(path) != recorded.byPath[path]
-    let nextValues = environmentVariables(in: nextText)
+    let nextFile = EnvironmentFile(next, clusterID: next[.option(.clusterId)].first)
     let lost = environmentVariables(in: try host.text(path) ?? "").filter { name, value in
-      guard let nextValue = nextValues[name] else { return true }
+      guard let nextValue = nextFile.variables.first(where: { $0.name == name })?.value else {
+        return true
+      }
       // Otherwise the old value is one of set-up's defaults.
       let isChosen = isEdited || name == OptionKey.clusterId.variable
       return isChosen && !value.isEmpty && value != nextValue

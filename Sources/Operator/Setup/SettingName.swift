@@ -1,11 +1,11 @@
 import Configuration
 import Sys
 
-/// One setting of a command, however it is spelled. `--unset` takes these.
-enum SettingName: Hashable, CustomStringConvertible {
+/// One spelling of a setting. `--unset` takes these.
+enum SettingName: Hashable, Comparable, CustomStringConvertible {
   /// A flag of the daemon, or its `VAULT_REDIRECTOR_` variable.
   case option(OptionKey)
-  case pause
+  case balancer, pause
   /// A variable of the Consul and Vault CLIs.
   case clientVariable(String)
 
@@ -46,10 +46,47 @@ enum SettingName: Hashable, CustomStringConvertible {
   var description: String {
     switch self {
     case .option(let key): key.name
+    case .balancer: "--balancer"
     case .pause: "--pause"
     case .clientVariable(let name): name
     }
   }
 
   var withoutDashes: String { String(description.drop { $0 == "-" }) }
+
+  var isClientVariable: Bool { if case .clientVariable = self { true } else { false } }
+
+  /// The environment file's variable that has the value; nil for set-up's own flags.
+  var variable: String? {
+    switch self {
+    case .option(let key): key.variable ?? EnvironmentFile.optionsVariable
+    case .balancer, .pause: nil
+    case .clientVariable(let name): name
+    }
+  }
+
+  func argument(_ value: String) -> String {
+    self == .option(.consulHostPort) ? value : "\(self)=\(value)"
+  }
+
+  /// The same for a command of one line, which anybody may see.
+  func word(_ value: String) -> String {
+    guard case .clientVariable(let name) = self else { return shellWord(argument(value)) }
+    let isSecret = DaemonConfiguration.secretVariables.contains(name)
+    return argument(
+      isSecret || value.contains(where: \.isNewline) ? StoredCommand.mask : shellWord(value))
+  }
+
+  /// Variables come before the program's name, and its own flags before the daemon's.
+  static func < (left: SettingName, right: SettingName) -> Bool {
+    (left.rank, left.description) < (right.rank, right.description)
+  }
+
+  private var rank: Int {
+    switch self {
+    case .clientVariable: 0
+    case .balancer, .pause: 1
+    case .option: 2
+    }
+  }
 }

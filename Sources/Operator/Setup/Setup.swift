@@ -92,9 +92,11 @@ final class Setup {
   func makePlan(_ arguments: SetupArguments) throws(CommandError) -> SetupPlan {
     let invocation = try host.serviceInvocation()
     let request = try SetupRequest(
-      arguments, environment: environment, pinned: invocation.settings[.clusterId]?.value,
+      arguments, shell: environment, pinned: invocation.settings[.clusterId]?.value,
       host: host)
-    unusedVariables = request.unusedVariables
+    if arguments.isUpdate {
+      unusedVariables = SetupUpdate.unusedVariables(in: environment, beside: request)
+    }
     let directory = WorkingDirectory(environment: environment, on: host)
     return try SetupPlan(request, replacing: invocation, in: directory, host: host)
   }

@@ -40,9 +40,9 @@ struct SetupArguments {
     Exit code 75: the service is installed, but has no target or no pin yet. Run this again.
     """
 
-  private(set) var balancer: Balancer?
+  private var balancer: Balancer?
   /// The values of `--pause`.
-  private(set) var redirectors: [RedirectorName] = []
+  private var redirectors: [RedirectorName] = []
   private(set) var unset: Set<SettingName> = []
   private(set) var isUpdate = false
   private(set) var isDryRun = false
@@ -79,14 +79,15 @@ struct SetupArguments {
     if let name = variables.keys.min() {
       throw .usage(redacted(name), "write a variable in front of the command, or add --update")
     }
-    // This error needs no lock.
-    _ = try requiredBalancer()
+    if balancer == nil { throw Balancer.missing }
   }
 
-  func requiredBalancer() throws(CommandError) -> Balancer {
-    if let balancer { return balancer }
-    throw .usage(
-      "--balancer", "missing; \(Balancer.choices). To keep this host's settings, add --update")
+  /// Those that are not the daemon's.
+  func ownSettings(origin: HostSettings.Origin) -> HostSettings {
+    var settings = HostSettings()
+    if let balancer { settings.append(balancer.rawValue, to: .balancer, origin: origin) }
+    for name in redirectors { settings.append(name.text, to: .pause, origin: origin) }
+    return settings
   }
 
   private mutating func add(_ word: String) throws(CommandError) {

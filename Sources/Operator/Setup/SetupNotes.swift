@@ -12,16 +12,15 @@ struct SetupNotes {
     _ pause: PauseSetup, clusterID: String?, _ layout: Layout
   ) {
     let configuration = request.configuration
-    let balancer = request.command.balancer
+    let balancer = request.balancer
     let balancerProblems = [
       balancer.proxyProblem(with: configuration.proxyProtocol.mode),
       balancer.addressProblem(in: configuration),
     ]
     let instructions = balancer.instructions(for: configuration)
-    let file = settings.environmentFile(clusterID: clusterID).file(at: layout.environmentFile)
-    let next = StoredCommand(in: file.text, layout)
     paragraphs = [
-      Self.files(settings, UpdateRemedy(stored: next, layout: layout), request.arguments),
+      Self.files(
+        settings, UpdateRemedy(stored: settings.installed, layout: layout), request.arguments),
       ["At the load balancer:"] + instructions.map { "  " + $0 },
       Self.pause(pause, adminPort: configuration.port(of: .admin) ?? 0),
     ]
@@ -44,7 +43,7 @@ struct SetupNotes {
     _ settings: ServiceSettings, _ update: UpdateRemedy, _ arguments: SetupArguments
   ) -> [String] {
     var lines = settings.placement.notes.map { $0.text(with: update) }
-    let names = settings.inheritedNames
+    let names = settings.installed.names.filter(\.isClientVariable).map(\.description)
     if !names.isEmpty, !arguments.isUpdate {
       lines.append(
         "The service has these variables from your environment: \(names.joined(separator: ", "))")

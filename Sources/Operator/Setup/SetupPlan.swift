@@ -41,11 +41,11 @@ struct SetupPlan {
     let unplaced = FilePlacement(
       for: request, replacing: invocation, recorded: recorded, workingDirectory: directory,
       host: host)
-    let settings = try ServiceSettings(request, placement: unplaced, host: host)
+    let settings = try ServiceSettings(request.settings, placement: unplaced)
     clientFiles = settings.placement.clientFiles
     let pin = request.configuration.settings[.clusterId]?.value
     losses = try SettingLosses(
-      of: request, next: settings.environmentFile(clusterID: pin), recorded: recorded.copied,
+      of: request, next: settings.installed, recorded: recorded.copied,
       on: host)
     try losses.refuseDrops()
     let candidate = try settings.candidate()
@@ -62,7 +62,7 @@ struct SetupPlan {
       try Self.checkTrust(finding, replacing: presentConfiguration, on: host)
     }
     let pause = try PauseSetup(request, finding, recorded: recorded.copied, host: host)
-    environmentFile = settings.environmentFile(clusterID: clusterID)
+    environmentFile = EnvironmentFile(settings.installed, clusterID: clusterID)
     notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID, host.layout)
 
     let placement = settings.placement
@@ -71,7 +71,7 @@ struct SetupPlan {
       var service = candidate.settings.requirements(
         ofPairAt: pair.slot.chain, resolve: host.resolvedPath)
       // The candidate still names the new pair's source.
-      service.isClientCertificate = settings.installed.presentsPair(
+      service.isClientCertificate = settings.installed.forDaemon().presentsPair(
         at: pair.slot.chain, resolve: host.resolvedPath)
       try Self.check(pair, for: service, on: host)
     }

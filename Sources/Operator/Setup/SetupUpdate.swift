@@ -1,94 +1,78 @@
 import Configuration
 import Sys
 
-/// `--update`: the stored command, with only the given flags and variables changed. It takes nothing
+/// `--update`: the stored settings, with only the given flags and variables changed. It takes nothing
 /// from the shell, where an admin's own `CONSUL_HTTP_TOKEN` would replace the service's.
 ///
 /// A whole command cannot ignore the shell, which is its only safe way to get a secret.
 struct SetupUpdate {
-  private static let consulAddress = "CONSUL_HTTP_ADDR"
+  private let arguments: SetupArguments
+  private let stored: HostSettings
+  private let howToRemove: String
 
-  let command: WholeCommand
-  private let givenVariables: [String: String]
-  private let environmentFile: String
-
-  init(_ arguments: SetupArguments, of stored: StoredCommand?, _ layout: Layout)
-    throws(CommandError)
+  init(_ arguments: SetupArguments, of stored: HostSettings?, _ layout: Layout) throws(CommandError)
   {
-    environmentFile = layout.environmentFile
+    let file = layout.environmentFile
     guard let stored else {
-      throw .usage(
-        "--update", "\(environmentFile) has no set-up command; give all flags, without --update")
+      throw .usage("--update", "\(file) has no set-up command; give all flags, without --update")
     }
-    var command = stored.command
-    givenVariables = arguments.variables
-    for (name, value) in givenVariables.sorted(by: <) where trimmed(value).isEmpty {
-      throw .usage(redacted(name), "is empty. \(Self.howToRemove(environmentFile))")
+    self.arguments = arguments
+    self.stored = stored
+    howToRemove =
+      "To remove a setting, add --unset NAME; this host's command stands at the top of \(file)"
+    for (name, value) in arguments.variables.sorted(by: <) where trimmed(value).isEmpty {
+      throw .usage(redacted(name), "is empty. \(howToRemove)")
     }
+  }
 
-    let given = Settings(arguments: arguments.daemonArguments, environment: givenVariables)
-    var replaced = arguments.unset.intersection(stored.names)
-    replaced.formUnion(given.all.map { .option($0.key) })
+  func applying(_ changes: HostSettings) throws(CommandError) -> HostSettings {
+    var removed = arguments.unset.intersection(stored.names)
+    let touched = removed.union(changes.names)
     // The stored key belongs to the stored chain. A new chain without a key has it in its own file.
-    if replaced.contains(.option(.certPath)) {
-      replaced.insert(.option(.keyPath))
-    } else if replaced.contains(.option(.keyPath)) {
-      throw given.firstError
-        ?? .usage(.keyPath, "a key changes only together with its chain; give --cert-path too")
+    if touched.contains(.option(.certPath)) {
+      removed.insert(.option(.keyPath))
+    } else if touched.contains(.option(.keyPath)) {
+      throw .usage(.keyPath, "a key changes only together with its chain; give --cert-path too")
     }
-    command.daemonArguments.removeAll { replaced.contains(.option(StoredCommand.key(of: $0))) }
-    command.variables = command.variables.filter { !replaced.contains(.clientVariable($0.key)) }
-    if replaced.contains(.pause) { command.redirectors = [] }
-    command.daemonArguments += arguments.daemonArguments
-    command.variables.merge(givenVariables) { _, given in given }
-    if let balancer = arguments.balancer { command.balancer = balancer }
-    if !arguments.redirectors.isEmpty { command.redirectors = arguments.redirectors }
-    self.command = command
+    return stored.filter { name, _ in !removed.contains(name) }.merging(changes)
   }
 
-  private static func howToRemove(_ environmentFile: String) -> String {
-    "To remove a setting, add --unset NAME; this host's command stands at the top of \(environmentFile)"
-  }
-
-  /// For an error in the settings of `command`.
+  /// For an error in the changed settings.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
-    if error.isConflict { explained.message += ". \(Self.howToRemove(environmentFile))" }
+    if error.isConflict { explained.message += ". \(howToRemove)" }
     return explained
   }
 
   /// A whole command ignores the variables that it does not need, since they are the shell's.
-  ///
-  /// - Parameter configuration: that of `command`.
-  func checkVariables(against configuration: DaemonConfiguration) throws(CommandError) {
+  func checkVariables(in given: HostSettings, against configuration: DaemonConfiguration)
+    throws(CommandError)
+  {
     let inEffect = configuration.clientVariables.map(\.name)
-    for name in givenVariables.keys.sorted() where !inEffect.contains(name) {
+    for name in arguments.variables.keys.sorted() where !inEffect.contains(name) {
       if configuration.settings.key(setBy: name) != nil { continue }
       throw .usage(
         redacted(name),
         "would have no effect: it is misspelt, or this host does not use it, or another setting "
-          + "outranks it. \(Self.howToRemove(environmentFile))")
+          + "outranks it. \(howToRemove)")
     }
     // Otherwise a seed would take Consul's address away, and its token too.
-    if command.variables[Self.consulAddress] != nil, configuration.consulHostPort == nil {
-      throw .conflict(Self.consulAddress, "cannot be used with --vault-seed or --vault-addr")
+    let address = "CONSUL_HTTP_ADDR"
+    if !given[.clientVariable(address)].isEmpty, configuration.consulHostPort == nil {
+      throw .conflict(address, "cannot be used with --vault-seed or --vault-addr")
     }
   }
 
   /// The names of the shell's variables that a whole command would take, and that differ from the
-  /// host's settings.
-  ///
-  /// - Parameter configuration: that of `command`.
-  func unusedVariables(in shell: [String: String], beside configuration: DaemonConfiguration)
-    -> [String]
+  /// request's settings.
+  static func unusedVariables(in shell: [String: String], beside request: SetupRequest) -> [String]
   {
-    let ofClients = configuration.clientVariables(among: shell).filter { name, value in
-      command.variables[name] != value
+    let variables = Dictionary(
+      uniqueKeysWithValues: request.configuration.clientVariables(among: shell))
+    let unused = HostSettings(Settings(arguments: [], environment: shell), variables: variables) {
+      _ in .typed
     }
-    let options = Settings(arguments: [], environment: shell)
-    let ofOptions = Set(options.all.map(\.key)).filter { key in
-      options.values(of: key) != configuration.settings.values(of: key)
-    }
-    return (ofClients.map(\.name) + ofOptions.compactMap(\.variable)).sorted()
+    return unused.names.filter { unused[$0] != request.settings[$0] }.compactMap(\.variable)
+      .sorted()
   }
 }

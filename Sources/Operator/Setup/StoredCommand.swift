@@ -1,8 +1,8 @@
 import Configuration
 import Sys
 
-/// The command at the top of the environment file, which `ServiceSettings` writes. It names the
-/// copies, and lacks set-up's defaults. This is a stored format.
+/// The command at the top of the environment file, which gives the same files. It names the
+/// copies, so it works without the originals, and lacks set-up's defaults. This is a stored format.
 ///
 /// Version 1 is the line after `EnvironmentFile.heading`: `#`, three spaces, and shell words that
 /// are quoted without backslashes, in this order:
@@ -12,101 +12,53 @@ import Sys
 /// - `vault-redirector-setup --balancer KIND`, and each `--pause NAME`.
 /// - `--FLAG=VALUE`, one word for each item of a list, and Consul's address. A pinned cluster ID is
 ///   left out.
-struct StoredCommand {
-  /// A word or a source.
-  struct Part {
-    /// For a message. Secrets are masked.
-    let text: String
-    /// Those of the environment file that it becomes.
-    let variables: [String]
+enum StoredCommand {
+  static let program = "vault-redirector-setup"
+  static let mask = "..."
+
+  static func line(for settings: HostSettings) -> String {
+    let stated = settings.stated
+    let words = stated.names.flatMap { name in
+      switch name {
+      case .balancer: [program, "\(name)"] + stated[name]
+      case .pause: stated[name].flatMap { ["\(name)", shellWord($0)] }
+      case .option, .clientVariable: stated[name].map(name.word)
+      }
+    }
+    return words.joined(separator: " ")
   }
 
-  /// With the values that the file's comment masks. Each flag is one word.
-  let command: WholeCommand
-  private let sources: [Source]
-
-  /// Nil if set-up has not written this file, or its command is gone.
-  init?(in text: String, _ layout: Layout) {
+  /// Nil if set-up has not written the environment file, or its command is gone.
+  static func read(on host: any Host) throws(CommandError) -> HostSettings? {
+    let text = try host.text(host.layout.environmentFile) ?? ""
     guard let words = EnvironmentFile.command(in: text).flatMap(shellWords),
-      let start = words.firstIndex(of: WholeCommand.program)
+      let start = words.firstIndex(of: program),
+      let arguments = try? SetupArguments(Array(words[(start + 1)...]))
     else { return nil }
-    let values = environmentVariables(in: text)
-    var variables: [String: String] = [:]
+    let variables = environmentVariables(in: text)
+    var settings = arguments.ownSettings(origin: .stored)
     for assignment in words[..<start].compactMap(Assignment.init) {
-      let isMasked = assignment.value == EnvironmentFile.mask
-      variables[assignment.name] = isMasked ? values[assignment.name] : assignment.value
+      guard let value = assignment.value == mask ? variables[assignment.name] : assignment.value
+      else { continue }
+      settings.append(value, to: .clientVariable(assignment.name), origin: .stored)
     }
-    guard let arguments = try? SetupArguments(Array(words[(start + 1)...])),
-      var command = try? WholeCommand(arguments, environment: variables)
-    else { return nil }
-    command.restoreControlCharacters(from: values)
-    self.command = command
-    sources = Source.all(in: values, layout)
-  }
-
-  init?(on host: any Host) throws(CommandError) {
-    self.init(in: try host.text(host.layout.environmentFile) ?? "", host.layout)
-  }
-
-  /// The option that a word of `command.daemonArguments` sets.
-  static func key(of word: String) -> OptionKey {
-    OptionKey.allCases.first { word.utf8.starts(with: "\($0)=".utf8) } ?? .consulHostPort
-  }
-
-  var names: Set<SettingName> {
-    var names = Set(command.daemonArguments.map { SettingName.option(Self.key(of: $0)) })
-    names.formUnion(command.variables.keys.compactMap(SettingName.init(variable:)))
-    if !command.redirectors.isEmpty { names.insert(.pause) }
-    return names
-  }
-
-  /// Each word and each source of this command that `next` lacks.
-  func parts(missingFrom next: StoredCommand) -> [Part] {
-    let variables = command.variables.filter { next.command.variables[$0.key] != $0.value }
-    var parts = variables.sorted(by: <).map { name, value in
-      Part(text: EnvironmentFile.Variable(name: name, value: value).word, variables: [name])
+    for word in arguments.daemonArguments {
+      let flag = String(word.prefix { $0 != "=" })
+      let key = flag == word ? nil : OptionKey(named: flag)
+      let value =
+        key == nil
+        ? word : String(decoding: word.utf8.dropFirst(flag.utf8.count + 1), as: UTF8.self)
+      settings.append(value, to: .option(key ?? .consulHostPort), origin: .stored)
     }
-    for word in ownFlags where !next.ownFlags.contains(word) {
-      parts.append(Part(text: shellWord(word), variables: []))
-    }
-    for word in command.daemonArguments where !next.command.daemonArguments.contains(word) {
-      let variable = Self.key(of: word).variable ?? EnvironmentFile.optionsVariable
-      parts.append(Part(text: shellWord(word), variables: [variable]))
-    }
-    for source in sources where !next.sources.contains(source) {
-      parts.append(
-        Part(text: "the source \(source.files)", variables: source.copied.sourceVariables))
-    }
-    return parts
-  }
-
-  /// Those that are not the daemon's. Each item of a list has a word of its own.
-  private var ownFlags: [String] {
-    ["--balancer=\(command.balancer.rawValue)"] + command.redirectors.map { "--pause=\($0.text)" }
-  }
-}
-
-extension WholeCommand {
-  /// The comment has a space in place of a tab. The file's variables have the values as they were.
-  fileprivate mutating func restoreControlCharacters(from values: [String: String]) {
-    for (name, shown) in variables {
-      if let value = values[name], EnvironmentFile.oneLine(value) == shown {
-        variables[name] = value
+    // The comment has a space in place of a tab. The file's variables have the values as they were.
+    for name in settings.names {
+      guard let value = name.variable.flatMap({ variables[$0] }) else { continue }
+      let exact = settings[name].count > 1 ? value.split(separator: ",").map(String.init) : [value]
+      if exact.map(EnvironmentFile.oneLine) == settings[name] {
+        settings.entries[name]?.values = exact
       }
     }
-    var exact: [OptionKey: [String]] = [:]
-    for key in Set(daemonArguments.map(StoredCommand.key)) {
-      guard let value = key.variable.flatMap({ values[$0] }) else { continue }
-      let items = key.isList ? value.split(separator: ",").map(String.init) : [value]
-      exact[key] = items.map { "\(key)=\($0)" }
-    }
-    daemonArguments = daemonArguments.map { shown in
-      let key = StoredCommand.key(of: shown)
-      guard let word = exact[key]?.first, EnvironmentFile.oneLine(word) == shown else {
-        return shown
-      }
-      exact[key]?.removeFirst()
-      return word
-    }
+    settings.sources = Source.all(in: variables, host.layout)
+    return settings
   }
 }

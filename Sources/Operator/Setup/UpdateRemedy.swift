@@ -10,10 +10,10 @@ struct UpdateRemedy {
     let words: [String]
   }
 
-  static let command = "\(WholeCommand.program) --update"
+  static let command = "\(StoredCommand.program) --update"
 
   /// Nil if `--update` would find none.
-  let stored: StoredCommand?
+  let stored: HostSettings?
   let layout: Layout
 
   /// A clause that begins with "run".
@@ -23,7 +23,7 @@ struct UpdateRemedy {
     guard let arguments = arguments(naming: files) else {
       let first = preparation.map { "`\($0)`, and then " } ?? ""
       let paths = files.flatMap(\.words).joined(separator: " and ")
-      return "run \(first)\(WholeCommand.program) with all flags of this host"
+      return "run \(first)\(StoredCommand.program) with all flags of this host"
         + (files.isEmpty ? "" : ", and with \(paths)")
     }
     let update = ([Self.command] + arguments).joined(separator: " ")
@@ -37,33 +37,28 @@ struct UpdateRemedy {
 
   /// Nil unless the stored command names each copy. It does not after an edit of the file.
   private func arguments(naming files: [Files]) -> [String]? {
-    guard let command = stored?.command else { return nil }
+    guard let stored else { return nil }
     let pairs = files.filter { Copied.pairs.contains($0.copied) }
     var arguments: [String] = []
     for file in files where !Copied.pairs.contains(file.copied) {
-      guard let argument = argument(naming: file, in: command) else { return nil }
+      guard let argument = argument(naming: file, in: stored) else { return nil }
       arguments.append(argument)
     }
     if pairs.isEmpty { return arguments }
-    return self.arguments(namingPairs: pairs, in: command).map { arguments + $0 }
+    return self.arguments(namingPairs: pairs, in: stored).map { arguments + $0 }
   }
 
   /// With the flag or the variable that the stored command has for this copy.
-  private func argument(naming file: Files, in command: WholeCommand) -> String? {
-    let copy = file.copied.paths(in: layout)[0]
-    let key = OptionKey.allCases.first { Copied(namedBy: $0.name) == file.copied }
-    if let key, command.daemonArguments.contains("\(key)=\(copy)") {
-      return "\(key) \(file.words[0])"
+  private func argument(naming file: Files, in stored: HostSettings) -> String? {
+    let name = stored.names.first { name in
+      Copied(namedBy: "\(name)") == file.copied && stored[name] == file.copied.paths(in: layout)
     }
-    let variable = command.variables.first { name, value in
-      Copied(namedBy: name) == file.copied && value == copy
-    }
-    return variable.map { "\($0.key)=\(file.words[0])" }
+    return name.map { "\($0)\($0.isClientVariable ? "=" : " ")\(file.words[0])" }
   }
 
   /// A list replaces the whole list, so the other pairs are named too.
-  private func arguments(namingPairs pairs: [Files], in command: WholeCommand) -> [String]? {
-    let stored = command.settings.pairs.map(\.paths)
+  private func arguments(namingPairs pairs: [Files], in settings: HostSettings) -> [String]? {
+    let stored = settings.forDaemon().pairs.map(\.paths)
     var words = stored.map { $0.map(Source.word) }
     for pair in pairs {
       guard let index = stored.firstIndex(of: pair.copied.paths(in: layout)) else { return nil }
@@ -75,7 +70,7 @@ struct UpdateRemedy {
 
 extension UpdateRemedy {
   init(on host: any Host) {
-    self.init(stored: try? StoredCommand(on: host), layout: host.layout)
+    self.init(stored: try? StoredCommand.read(on: host), layout: host.layout)
   }
 }
 
