@@ -18,6 +18,11 @@ struct Layout {
   var consulDropIn: String { "\(unitDirectory)/\(SystemdUnit.service).d/consul.conf" }
   var passthroughUnit: String { "\(unitDirectory)/\(SystemdUnit.passthroughSocket)" }
 
+  /// Those that set-up writes for its own units.
+  var unitFiles: [String] { [portDropIn, socketsDropIn, consulDropIn, passthroughUnit] }
+  /// An older unit here, such as the Python program's, would override the packaged unit.
+  var localUnit: String { "\(unitDirectory)/\(SystemdUnit.service)" }
+
   func pauseDropIn(ofUnit name: String) -> String {
     "\(unitDirectory)/\(name).d/\(PauseDropIn.fileName)"
   }
@@ -25,7 +30,7 @@ struct Layout {
   /// Whether set-up can have written this unit or drop-in. A renewal's user can add any path to
   /// set-up's record. The Debian package's `postrm` has the same list.
   func isManagedUnitFile(_ path: String) -> Bool {
-    [portDropIn, socketsDropIn, consulDropIn, passthroughUnit].contains(path) || isPauseDropIn(path)
+    unitFiles.contains(path) || isPauseDropIn(path)
   }
 
   func isPauseDropIn(_ path: String) -> Bool {

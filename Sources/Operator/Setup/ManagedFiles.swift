@@ -1,5 +1,3 @@
-import Configuration
-
 /// A text that set-up writes.
 struct ManagedFile: Equatable {
   /// What has to start again after a change.
@@ -37,30 +35,30 @@ struct TextChanges {
   private(set) var scopes: Set<ManagedFile.Scope> = []
   private(set) var checksums: Checksums
 
-  init(wanted: [ManagedFile], recorded: Checksums, host: any Host) throws(CommandError) {
+  init(wanted: [ManagedFile], recorded: Checksums, facts: HostFacts) {
     checksums = recorded
-    for file in wanted { try write(file, host) }
+    for file in wanted { write(file, over: facts.contents[file.path], facts.layout) }
     // A copied file stays: the settings may name it now.
-    let units = recorded.byPath.keys.filter(host.layout.isManagedUnitFile)
+    let units = recorded.byPath.keys.filter(facts.layout.isManagedUnitFile)
     for path in units.sorted() where !wanted.contains(where: { $0.path == path }) {
-      try remove(path, host)
+      remove(path, facts.contents[path])
     }
   }
 
-  private mutating func write(_ file: ManagedFile, _ host: any Host) throws(CommandError) {
+  private mutating func write(_ file: ManagedFile, over old: [UInt8]?, _ layout: Layout) {
     let new = Array(file.text.utf8).checksum
-    let present = try host.checksum(file.path)
+    let present = old?.checksum
     let recorded = checksums.byPath.updateValue(new, forKey: file.path)
     if present != new { changes.append(file.change) }
 
-    let lines = EnvironmentFile.assignments(in: try host.text(file.path) ?? "")
+    let lines = EnvironmentFile.assignments(in: String(decoding: old ?? [], as: UTF8.self))
     // A comment needs no restart. A file that is not the recorded one may never have been loaded.
     let wanted = EnvironmentFile.assignments(in: file.text)
     if present != recorded || Self.forDaemon(lines) != Self.forDaemon(wanted) {
       scopes.insert(file.affects)
     }
     // The packages' environment file has only comments.
-    let isExample = file.path == host.layout.environmentFile && lines.isEmpty
+    let isExample = file.path == layout.environmentFile && lines.isEmpty
     if ![nil, new, recorded].contains(present), !isExample { edited.append(file.path) }
   }
 
@@ -70,9 +68,9 @@ struct TextChanges {
     return assignments.filter { line in !names.contains { line.hasPrefix($0 + "=") } }
   }
 
-  private mutating func remove(_ path: String, _ host: any Host) throws(CommandError) {
+  private mutating func remove(_ path: String, _ old: [UInt8]?) {
     let recorded = checksums.byPath.removeValue(forKey: path)
-    guard let present = try host.checksum(path) else { return }
+    guard let present = old?.checksum else { return }
     changes.append(.remove(path))
     scopes.insert(path.hasSuffix(".socket") ? .sockets : .nothing)
     if present != recorded { edited.append(path) }

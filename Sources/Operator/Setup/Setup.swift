@@ -80,12 +80,12 @@ final class Setup {
     let change = plan.service.map { wanted in
       Transaction.ServiceChange(
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
-        reloadCommands: plan.reloadCommands, stopSeconds: plan.stopSeconds)
+        reloadCommands: plan.reloadCommands, stopSeconds: plan.facts.stopSeconds)
     }
     // Without the socket unit, a process that a rollback has just started may not have bound yet.
-    let hasSocket = plan.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
+    let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
-    try transaction.run(plan.files, service: change, filesInPlace: plan.filesInPlace)
+    try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace)
     try report(plan)
   }
 
@@ -97,8 +97,14 @@ final class Setup {
     if arguments.isUpdate {
       unusedVariables = SetupUpdate.unusedVariables(in: environment, beside: request)
     }
-    let directory = WorkingDirectory(environment: environment, on: host)
-    return try SetupPlan(request, replacing: invocation, in: directory, host: host)
+    let placement = try FilePlacement(
+      for: request, replacing: invocation,
+      workingDirectory: WorkingDirectory(environment: environment, on: host), host: host)
+    let settings = try ServiceSettings(request.settings, placement: placement)
+    let losses = try SettingLosses(
+      of: request, next: settings.installed, recorded: placement.recorded.copied, on: host)
+    try losses.refuseDrops()
+    return try SetupPlan(request, settings, losses, HostFacts(for: request, settings, on: host))
   }
 
   /// Nil without a process, or if its ports cannot be read.
@@ -136,7 +142,9 @@ final class Setup {
       return host.endRefusals(of: try? Invocation(estimatedOn: host))
     }
     var message = "the service would not work: \(result.errorLines.joined(separator: "; "))"
-    if let file = plan.clientFiles.firstUnreadable(on: host) { message = file.refusal(message) }
+    if let file = plan.placement.clientFiles.firstUnreadable(on: host) {
+      message = file.refusal(message)
+    }
     throw CommandError(exitCode: result.exitCode, message: message)
   }
 
@@ -150,13 +158,17 @@ final class Setup {
     let mayHaveTarget = service?.mayHaveTarget ?? false
     host.say(plan.notes.text(namesTarget: diagnosis == .success && mayHaveTarget))
     for warning in warnings { host.say("warning: \(warning)") }
+    let finding = plan.facts.finding
     // Without a target, a failed diagnosis is no surprise.
-    if diagnosis != .success, plan.findsTarget {
+    if diagnosis != .success, finding.target != nil {
       throw CommandError(
         exitCode: .unavailable,
         message: "the service is installed, but its diagnosis failed; see FAIL above")
     }
-    if let work = plan.remainingWork { throw incomplete(work) }
+    let probesNodes = plan.request.configuration.probesNodes
+    if let work = finding.remainingWork(pin: plan.facts.clusterID, probesNodes: probesNodes) {
+      throw incomplete(work)
+    }
     if service?.reportsNoTarget == true {
       throw incomplete("it has no target; follow the diagnosis above, and run this again")
     }

@@ -7,10 +7,7 @@ struct SetupNotes {
   private let cluster: [String]
   private let warnings: [String]
 
-  init(
-    _ request: SetupRequest, _ settings: ServiceSettings, _ finding: ClusterFinding,
-    _ pause: PauseSetup, clusterID: String?, _ layout: Layout
-  ) {
+  init(_ request: SetupRequest, _ settings: ServiceSettings, _ facts: HostFacts) {
     let configuration = request.configuration
     let balancer = request.balancer
     let balancerProblems = [
@@ -20,13 +17,14 @@ struct SetupNotes {
     let instructions = balancer.instructions(for: configuration)
     paragraphs = [
       Self.files(
-        settings, UpdateRemedy(stored: settings.installed, layout: layout), request.arguments),
+        settings, UpdateRemedy(stored: settings.installed, layout: facts.layout), request.arguments),
       ["At the load balancer:"] + instructions.map { "  " + $0 },
-      Self.pause(pause, adminPort: configuration.port(of: .admin) ?? 0),
+      Self.pause(facts.pause, adminPort: configuration.port(of: .admin) ?? 0),
     ]
-    target = finding.target
-    cluster = Self.cluster(finding, clusterID: clusterID, probes: configuration.probesNodes)
-    let problems = pause.warnings + balancerProblems.compactMap(\.self)
+    target = facts.finding.target
+    cluster = Self.cluster(
+      facts.finding, clusterID: facts.clusterID, probes: configuration.probesNodes)
+    let problems = facts.pause.warnings + balancerProblems.compactMap(\.self)
     warnings = problems.map { "warning: \($0)" }
   }
 

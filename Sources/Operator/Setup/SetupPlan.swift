@@ -1,128 +1,58 @@
 import Configuration
-import Frontend
-import Sys
-import TLS
 
-/// Decides what set-up does, from the flags, the host and one run of discovery. A plan only reads.
+/// What set-up does for a request, given the facts. It does no I/O.
 struct SetupPlan {
-  private static let discoveryTimeLimit = Duration.seconds(15)
-
-  private(set) var files: [FileChange] = []
-  /// The files that the settings name, and that set-up does not write.
-  let filesInPlace: [String]
-  let clientFiles: [ClientFile]
-  /// Nil if systemd has nothing to do.
-  private(set) var service: ServiceTransition?
+  let request: SetupRequest
+  let placement: FilePlacement
+  let losses: SettingLosses
+  let facts: HostFacts
   let environmentFile: EnvironmentFile
   /// What the operator should know, and has left to do.
   let notes: SetupNotes
-  let losses: SettingLosses
+  private(set) var files: [FileChange] = []
+  /// Nil if systemd has nothing to do.
+  private(set) var service: ServiceTransition?
   /// Whether the running process stays, and only has to read Consul's token again.
   private(set) var reloadsToken = false
-  /// The managed units before the change.
-  let units: [SystemdUnit]
-  let request: SetupRequest
-  let findsTarget: Bool
-  /// Why set-up must be run again; nil if it need not.
-  let remainingWork: String?
-  /// The longest that the running process takes to drain and stop.
-  let stopSeconds: Int
-  private let host: any Host
 
-  /// - Parameter invocation: the service's present one.
   init(
-    _ request: SetupRequest, replacing invocation: Invocation, in directory: WorkingDirectory,
-    host: any Host
-  ) throws(CommandError) {
+    _ request: SetupRequest, _ settings: ServiceSettings, _ losses: SettingLosses,
+    _ facts: HostFacts
+  )
+    throws(CommandError)
+  {
     self.request = request
-    self.host = host
-    let present = invocation.settings
-    let recorded = try SourceRecords(on: host)
-    let unplaced = FilePlacement(
-      for: request, replacing: invocation, recorded: recorded, workingDirectory: directory,
-      host: host)
-    let settings = try ServiceSettings(request.settings, placement: unplaced)
-    clientFiles = settings.placement.clientFiles
-    let pin = request.configuration.settings[.clusterId]?.value
-    losses = try SettingLosses(
-      of: request, next: settings.installed, recorded: recorded.copied,
-      on: host)
-    try losses.refuseDrops()
-    let candidate = try settings.candidate()
-    let presentConfiguration = try? DaemonConfiguration(present)
-    stopSeconds = Self.stopSeconds(of: presentConfiguration ?? candidate)
+    self.losses = losses
+    self.facts = facts
+    placement = settings.placement
+    environmentFile = EnvironmentFile(settings.installed, clusterID: facts.clusterID)
+    notes = SetupNotes(request, settings, facts)
 
-    host.say("looking for the active node: up to 15 s")
-    let finding = host.discover(candidate, timeLimit: Self.discoveryTimeLimit)
-    findsTarget = finding.target != nil
-    units = try host.units(SystemdUnit.managed)
-    let clusterID = try finding.cluster(pinned: pin)
-    remainingWork = finding.remainingWork(pin: clusterID, probesNodes: candidate.probesNodes)
-    if !request.arguments.isForced, let presentConfiguration {
-      try Self.checkTrust(finding, replacing: presentConfiguration, on: host)
-    }
-    let pause = try PauseSetup(request, finding, recorded: recorded.copied, host: host)
-    environmentFile = EnvironmentFile(settings.installed, clusterID: clusterID)
-    notes = SetupNotes(request, settings, finding, pause, clusterID: clusterID, host.layout)
-
-    let placement = settings.placement
-    filesInPlace = placement.filesInPlace
-    for pair in placement.newPairs {
-      var service = candidate.settings.requirements(
-        ofPairAt: pair.slot.chain, resolve: host.resolvedPath)
-      // The candidate still names the new pair's source.
-      service.isClientCertificate = settings.installed.forDaemon().presentsPair(
-        at: pair.slot.chain, resolve: host.resolvedPath)
-      try Self.check(pair, for: service, on: host)
-    }
-    let texts = try TextChanges(
-      wanted: wantedTexts + pause.dropIns, recorded: placement.records.copied, host: host)
-    // An older unit here, such as the Python program's, would override the packaged unit.
-    let localUnit = "\(host.layout.unitDirectory)/\(SystemdUnit.service)"
-    let replacesUnit = try host.read(localUnit) != nil
-
-    let edited = placement.edited + texts.edited + (replacesUnit ? [localUnit] : [])
+    let texts = TextChanges(wanted: wantedTexts, recorded: placement.records.copied, facts: facts)
+    let replacesUnit = facts.contents[layout.localUnit] != nil
+    let edited = placement.edited + texts.edited + (replacesUnit ? [layout.localUnit] : [])
     var backedUp = Set(edited)
-    if !losses.dropped.isEmpty { backedUp.insert(host.layout.environmentFile) }
-    for path in backedUp.sorted() { files += try FileChange.backups(of: path, on: host) }
-    files += placement.changes + texts.changes + (replacesUnit ? [.remove(localUnit)] : [])
+    if !losses.dropped.isEmpty { backedUp.insert(layout.environmentFile) }
+    for path in backedUp.sorted() { files += try facts.backups[path]?.get() ?? [] }
+    files += placement.changes + texts.changes + (replacesUnit ? [.remove(layout.localUnit)] : [])
     var records = placement.records
     records.copied = texts.checksums
-    files += records.changes(since: recorded, in: host.layout)
+    files += records.changes(since: placement.recorded, in: layout)
+    planService(changing: texts.scopes, replacesUnit: replacesUnit)
 
-    // A SIGHUP makes the process read its token again, and a restart could drain. The prefix also
-    // covers the token's backups.
-    let token = Copied.consulToken.paths(in: host.layout)[0]
-    let changesToken = placement.changes.contains { $0.path == token }
-    let changesOthers = placement.changes.contains { !$0.path.hasPrefix(token) }
-    let restarts = changesOthers || texts.scopes.contains(.service)
-    let reopensSockets = try !hasOpenPorts() || texts.scopes.contains(.sockets)
-    planService(
-      restarts: restarts, changesToken: changesToken, reopensSockets: reopensSockets,
-      replacesUnit: replacesUnit)
-    if disturbsTarget, !findsTarget {
+    if disturbsTarget, facts.finding.target == nil {
       throw CommandError(
         exitCode: .unavailable,
         message: "the service is running, and the new settings find no active node: "
-          + "\(finding.reason ?? "no response"). To apply them anyway, stop the service first")
+          + "\(facts.finding.reason ?? "no response"). To apply them anyway, stop the service first"
+      )
     }
-    try checkPorts()
+    if let conflict = facts.portConflict { throw conflict }
     try checkEdits(edited)
   }
 
-  private static func stopSeconds(of configuration: DaemonConfiguration) -> Int {
-    let timeout = Duration.nanoseconds(configuration.limits.timeouts.shutdown.nanoseconds)
-    return Int((configuration.drainDelay + timeout).components.seconds)
-  }
-
-  private var runningService: SystemdUnit? { units.first { $0.name == SystemdUnit.service } }
-
-  /// Only a running process shows that the sockets work. An active socket unit may have lost its port.
-  private func hasOpenPorts() throws(CommandError) -> Bool {
-    guard let service = runningService, service.isActive else { return false }
-    let missing = try MissingPort.all(of: service, on: host)
-    return !missing.contains { SystemdUnit.managed.contains($0.socket) }
-  }
+  private var layout: Layout { facts.layout }
+  private var units: [SystemdUnit] { facts.units }
 
   var startsProcess: Bool { service?.commandsToRun(units).isEmpty == false }
 
@@ -131,7 +61,7 @@ struct SetupPlan {
 
   /// Whether the plan changes the settings of a process that has a target. A baked image boots with
   /// a service that has no target yet.
-  var disturbsTarget: Bool { appliesSettings && runningService?.mayHaveTarget == true }
+  var disturbsTarget: Bool { appliesSettings && units.service?.mayHaveTarget == true }
 
   /// `systemctl reload` would wait for set-up's own lock.
   var reloadCommands: [[String]] {
@@ -139,9 +69,8 @@ struct SetupPlan {
   }
 
   private var wantedTexts: [ManagedFile] {
-    let layout = host.layout
     var texts = [environmentFile.file(at: layout.environmentFile)]
-    texts += SocketUnits.files(for: request.configuration, on: host)
+    texts += SocketUnits.files(for: request.configuration, facts)
     if request.configuration.consulHostPort != nil {
       // This order also delays the start. If the agent has `Type=notify` and Consul's servers are
       // down, a boot or a restart waits for the agent's `TimeoutStartSec=`, by default 90 s.
@@ -151,16 +80,19 @@ struct SetupPlan {
       ]
       texts.append(ManagedFile(layout.consulDropIn, lines: lines, affects: .nothing))
     }
-    return texts
+    return texts + facts.pause.dropIns
   }
 
-  private mutating func planService(
-    restarts: Bool, changesToken: Bool, reopensSockets: Bool, replacesUnit: Bool
-  ) {
+  private mutating func planService(changing scopes: Set<ManagedFile.Scope>, replacesUnit: Bool) {
+    // A SIGHUP makes the process read its token again, and a restart could drain. The prefix also
+    // covers the token's backups.
+    let token = Copied.consulToken.paths(in: layout)[0]
+    let changesToken = placement.changes.contains { $0.path == token }
+    let changesOthers = placement.changes.contains { !$0.path.hasPrefix(token) }
     let present = ServiceState(of: units)
     // A passthrough socket that the operator has added is not set-up's to close.
     let relay = SystemdUnit.passthroughSocket
-    let removesRelay = files.contains(.remove(host.layout.passthroughUnit))
+    let removesRelay = files.contains(.remove(layout.passthroughUnit))
     func wanted(_ present: [String]) -> [String] {
       let relays =
         request.configuration.passthrough != nil || (present.contains(relay) && !removesRelay)
@@ -169,89 +101,21 @@ struct SetupPlan {
     var state = present
     state.enabled = wanted(present.enabled)
     state.started = wanted(present.started)
-    if restarts { state.process = nil }
+    if changesOthers || scopes.contains(.service) { state.process = nil }
+    let reopensSockets = !facts.hasOpenPorts || scopes.contains(.sockets) || replacesUnit
     let transition = ServiceTransition(
-      target: state, reopensSockets: reopensSockets || replacesUnit, replacesUnit: replacesUnit)
+      target: state, reopensSockets: reopensSockets, replacesUnit: replacesUnit)
 
-    let changesUnits = files.contains { $0.path.hasPrefix(host.layout.unitDirectory + "/") }
+    let changesUnits = files.contains { $0.path.hasPrefix(layout.unitDirectory + "/") }
     let keepsProcess = transition.commandsToRun(units).isEmpty
     reloadsToken = changesToken && keepsProcess
     if changesUnits || state != present || !keepsProcess || reloadsToken { service = transition }
   }
 
-  // MARK: Checks
-
-  /// The verdict of a rotation, with the CAs that the service will have.
-  private static func check(
-    _ pair: FilePlacement.NewPair, for service: PairRequirements, on host: any Host
-  ) throws(CommandError) {
-    let check = ReplacementCheck(
-      chain: pair.chain, key: pair.key, replacing: try host.read(pair.slot.chain),
-      for: service,
-      by: .setUp(hasRecord: true))
-    if check.exitCode == .success { return }
-    let override = [
-      "vault-redirector-install-certificate", "--force", pair.chain.name, pair.key.name,
-    ].map(shellWord)
-    let lines = check.lines + ["to use it anyway, first run: \(override.joined(separator: " "))"]
-    throw CommandError(
-      exitCode: check.exitCode,
-      message: "--cert-path: the certificate is refused\n" + lines.joined(separator: "\n"))
-  }
-
-  /// A node that is no longer trusted costs nothing until it becomes active, and then every call.
-  private static func checkTrust(
-    _ finding: ClusterFinding, replacing present: DaemonConfiguration, on host: any Host
-  ) throws(CommandError) {
-    let rejected = finding.nodes.filter { $0.state == .untrusted }
-    guard !rejected.isEmpty, present.probesNodes else { return }
-    let accepted = host.discover(present, timeLimit: discoveryTimeLimit).nodes.filter(
-      \.state.hasResponded
-    ).map(\.name)
-    let lost = rejected.filter { accepted.contains($0.name) }
-    guard let first = lost.first else { return }
-    throw CommandError(
-      exitCode: .unavailable,
-      message:
-        "the new settings reject the certificate of \(lost.map(\.name).joined(separator: ", ")), "
-        + "which the present ones accept (\(first.reason ?? "untrusted")). After a failover there, "
-        + "clients would get 503. Keep its CA in --vault-cacert until the node has a new "
-        + "certificate, or add --force")
-  }
-
-  /// A trial cannot tell whether a port is free, because the trial runs beside the process that has
-  /// the ports.
-  private func checkPorts() throws(CommandError) {
-    let socketAddresses = units.filter(\.isActive).flatMap(\.listenAddresses)
-    // A socket from systemd belongs to root, and stays with the process when its unit drops the port.
-    var processPorts = runningService.flatMap { host.listeningPorts(of: $0) } ?? []
-    // Set-up does not stop these units, so their ports stay taken when the process ends.
-    let unmanagedSockets = try host.units(runningService?.socketNames ?? []).filter {
-      $0.isActive && !SystemdUnit.managed.contains($0.name)
-    }
-    processPorts.subtract(unmanagedSockets.flatMap(\.tcpPorts))
-    for endpoint in request.configuration.endpoints where endpoint.unixAddress == nil {
-      let port = endpoint.address.port
-      if processPorts.contains(port) { continue }
-      guard let users = host.listeners(on: endpoint.address) else { continue }
-      let isOwn = runningService?.user.map(users.contains) ?? false
-      if isOwn || socketAddresses.contains(where: { $0.hasSuffix(":\(port)") }) { continue }
-      let flag = endpoint.flags.last ?? "--port"
-      let conflict =
-        if let socket = unmanagedSockets.first(where: { $0.tcpPorts.contains(port) }) {
-          "\(socket.name) listens on port \(port); stop and disable it"
-        } else {
-          "another program listens on port \(port); stop it"
-        }
-      throw CommandError(
-        exitCode: .osError, message: "\(flag): \(conflict), or choose another port with \(flag)")
-    }
-  }
-
   private func checkEdits(_ paths: [String]) throws(CommandError) {
     if paths.isEmpty || request.arguments.isForced { return }
     var message = "written or edited by hand: \(paths.joined(separator: ", ")). "
-    if paths.contains(host.layout.environmentFile), !losses.variables.isEmpty {
+    if paths.contains(layout.environmentFile), !losses.variables.isEmpty {
       message += "This run would replace or drop \(losses.variables.joined(separator: ", ")). "
     }
     message +=

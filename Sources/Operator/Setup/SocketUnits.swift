@@ -6,8 +6,8 @@ enum SocketUnits {
   /// The flags that these files take the place of.
   static let flags: [OptionKey] = [.port, .bind, .passthroughListen]
 
-  static func files(for configuration: DaemonConfiguration, on host: any Host) -> [ManagedFile] {
-    let layout = host.layout
+  static func files(for configuration: DaemonConfiguration, _ facts: HostFacts) -> [ManagedFile] {
+    let layout = facts.layout
     func listenLines(_ name: Endpoint.Name) -> [String] {
       var lines: [String] = []
       var hasIPv6Wildcard = false
@@ -22,7 +22,7 @@ enum SocketUnits {
       if hasIPv6Wildcard {
         // For the daemon, `::` has no IPv4 clients. For systemd, it has them by default.
         lines.append("BindIPv6Only=ipv6-only")
-      } else if host.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
+      } else if facts.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
         // Not on other hosts: a changed file reopens the sockets, so a repeated set-up would drain.
         // So if `net.ipv6.bindv6only` is set later, the passthrough port refuses IPv4 until
         // `vault-redirector-setup --update` has run.
