@@ -93,6 +93,40 @@ import Testing
     #expect(isAtRest(refusals: isFollowed ? 0 : 1))
   }
 
+  @Test(arguments: Copied.authorities, [false, true])
+  func aNamedFileIsUsedInPlaceOnlyIfNoOtherUserMayWriteIt(copied: Copied, isShared: Bool) throws {
+    let path = try Scratch.write(Scratch.read(root), "shared.pem")
+    host.readable.insert(path)
+    if isShared { host.sourceWriters[path] = Self.aGroup }
+    for _ in 1...2 {
+      #expect(setUp(with: sources.merging([copied: path]) { $1 }, pair: source) == .success)
+      #expect(host.variables.values.contains(copy(copied)) == isShared)
+    }
+    #expect(host.steps == 0)
+  }
+
+  @Test(arguments: Copied.authorities)
+  func anUpdateLeavesASharedFileInPlaceAndTheDiagnosisWarns(copied: Copied) throws {
+    let path = try Scratch.write(Scratch.read(root), "shared.pem")
+    host.readable.insert(path)
+    #expect(setUp(with: sources.merging([copied: path]) { $1 }, pair: source) == .success)
+    host.sourceWriters[path] = Self.aGroup
+    #expect(host.setUp("--update") == .success && host.steps == 0)
+    let warning = try #require(try diagnosis().first { $0.status == .warn })
+    #expect(warning.message.hasPrefix("\(path) is used in place"))
+    #expect(try run(commands(in: warning.remedy)[0]) == .success)
+    #expect(try host.variables.values.contains(copy(copied)) && Set(statuses()) == [.ok])
+  }
+
+  @Test func aFileInTheServicesDirectoryIsUsedInPlaceWhoeverWritesIt() throws {
+    let path = "\(host.layout.directory)/roots.pem"
+    host[file: path] = try Scratch.read(root)
+    host.sourceWriters[path] = Self.aGroup
+    #expect(
+      host.setUp("--update --vault-cacert \(path)") == .success && host["VAULT_CACERT"] == path)
+    #expect(try Set(statuses()) == [.ok])
+  }
+
   // MARK: A renewed CA
 
   @Test(arguments: [Copied.vaultAuthorities, .consulAuthorities])

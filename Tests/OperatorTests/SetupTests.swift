@@ -73,10 +73,13 @@ private let unprobed = ClusterFinding(
     ("nlb", "v1", true), ("nlb", "any", false), ("classic-elb", "v2", true),
     ("haproxy", "v1", false),
   ])
-  func aPROXYVersionThatTheBalancerLacksIsAWarning(kind: String, version: String, warns: Bool) {
+  func aPROXYVersionThatTheBalancerLacksNeedsForce(kind: String, version: String, isWrong: Bool) {
     let flags = "--proxy-protocol \(version) --proxy-protocol-from 192.0.2.0/24"
-    #expect(host.setUp("--balancer \(kind) \(seed) \(flags)") == .success)
-    #expect(host.hasPrinted("warning: --proxy-protocol") == warns)
+    #expect(
+      host.setUp("--balancer \(kind) \(seed) \(flags)") == (isWrong ? .configuration : .success))
+    #expect(host.files.isEmpty == isWrong)
+    #expect(host.setUp("--balancer \(kind) \(seed) \(flags) --force") == .success)
+    #expect(host.hasPrinted("warning: --proxy-protocol") == isWrong)
   }
 
   @Test(arguments: ["nlb", "classic-elb"])

@@ -72,6 +72,66 @@ import Testing
     #expect(host.warnings == ["warning: this command replaces or drops: --hold=50"])
   }
 
+  @Test(arguments: ["VAULT_CACERT", "BAO_CACERT", "VAULT_CAPATH"])
+  func anotherSpellingIsNoLoss(variable: String) {
+    let authorities = authority.pair.certificate
+    if variable == "VAULT_CAPATH" { host.readable = [authorities] }
+    #expect(host.setUp(simplest, environment: [variable: authorities]) == .success)
+    let files = host.files
+    #expect(host.setUp("--update --vault-cacert \(authorities)") == .success)
+    #expect(host.setUp(simplest, environment: [variable: authorities]) == .success)
+    #expect(host.files == files && host.warnings.isEmpty)
+  }
+
+  @Test func consulsAddressHasTwoSpellingsAndItsTokenTwoSettings() throws {
+    let file = ["CONSUL_HTTP_TOKEN_FILE": try Scratch.write("service", "token")]
+    host.setUp(Self.consul, environment: file)
+    let address = ["CONSUL_HTTP_ADDR": "127.0.0.1:8500"]
+    #expect(host.setUp("-S --balancer nlb", environment: file.merging(address) { $1 }) == .success)
+    let text = "would drop CONSUL_HTTP_TOKEN_FILE. "
+    #expect(
+      refuses(
+        Self.consul, environment: ["CONSUL_HTTP_TOKEN": "admin"], with: .configuration, saying: text
+      ))
+  }
+
+  @Test(arguments: [
+    ("--port 8080", true), ("--port 8443", false), ("--drain-delay 1m", true),
+    ("--drain-delay 0", false), ("--access-log off --ip=false", true), ("-v", true),
+    ("--verbose=0", false), ("--verify-target", true), ("--verify-target=false", false),
+    ("--health-listen :8081 --admin localhost:9090", true), ("--admin 127.0.0.1:9091", false),
+    ("--target node --select auto", true), ("--ip", false), ("--hold 28", false),
+    ("VAULT_SKIP_VERIFY=false", true), ("BAO_SKIP_VERIFY=0", true), ("CONSUL_HTTP_SSL=false", true),
+    ("CONSUL_HTTP_SSL=true", false), ("CONSUL_HTTP_SSL_VERIFY=1", true),
+    ("CONSUL_HTTP_SSL_VERIFY=false", false), ("CONSUL_NAMESPACE=0", false),
+  ])
+  func aSettingMayBeLeftOutIfItsValueStays(words: String, isHarmless: Bool) {
+    host.setUp(Self.consul)
+    #expect(host.setUp("--update \(words)") == .success)
+    #expect(host.setUp(Self.consul) == (isHarmless ? .success : .configuration))
+    #expect(host.warnings.isEmpty)
+  }
+
+  @Test(arguments: [
+    ("127.0.0.1,127.0.0.2", "localhost", true),
+    ("127.0.0.1,127.0.0.2", "127.0.0.2,127.0.0.1", false),
+    ("127.0.0.1,127.0.0.2", "127.0.0.3", false), ("0.0.0.0,::1", "0.0.0.0", false),
+  ])
+  func aShorterListOfAddressesNeedsAnUpdate(old: String, new: String, isRefused: Bool) throws {
+    #expect(host.setUp("\(simplest) --bind \(old)") == .success)
+    let line = "\(simplest) --bind \(new)"
+    if isRefused {
+      #expect(refuses(line, with: .configuration, saying: "--bind=127.0.0.2"))
+      #expect(try run(printedRemedy) == .success)
+    }
+    #expect(host.setUp(line) == .success && (host.steps == 0) == isRefused)
+  }
+
+  @Test func otherListsFollowTheCommand() {
+    host.setUp("\(simplest) --allow-target a,b --pause a,b")
+    #expect(host.setUp("\(simplest) --allow-target a --pause a") == .success)
+  }
+
   @Test func aKeyMayMoveIntoTheFileOfItsChain() throws {
     try overwrite(with: authority.issue("localhost"))
     setUp()
@@ -136,6 +196,37 @@ import Testing
     let settings = Settings(arguments: ["-S", "--verify-target"], environment: address)
     let read = try DaemonConfiguration(settings).clientVariables(among: [name: "1"])
     #expect(read.map(\.name) == [name])
+  }
+
+  @Test(arguments: [
+    ("admin-allow-remote", "--admin-allow-remote=true stays, because --pause implies it"),
+    ("verify-target", "--verify-target=true stays, because --https implies it"),
+    ("drain-delay", "--drain-delay=60 stays, because --balancer nlb implies it"),
+    ("verbose", "--verbose=1 stays, because the setup command implies it"),
+  ])
+  func anImpliedSettingIsSaidToStay(name: String, text: String) throws {
+    host.setUp("\(Self.consul) --pause a")
+    let variable = name.uppercased().replacing("-", with: "_")
+    #expect(host.setUp("--update --unset \(name)") == .success && host.steps == 0)
+    #expect(host.hasPrinted("note: \(text); to turn it off"))
+    #expect(host.setUp("--update \(printedRemedy)") == .success)
+    #expect([nil, "0", "false"].contains(host[variable]))
+  }
+
+  @Test func theHealthPortCannotBeTurnedOff() {
+    host.setUp("\(Self.consul) --health-listen :9000")
+    #expect(host.setUp("--update --unset health-listen") == .success)
+    #expect(
+      host.hasPrinted("--health-listen=:8081 stays, because --balancer nlb implies it; nothing"))
+  }
+
+  @Test func unsetRemovesOnlyTheSpellingThatItNames() {
+    host.setUp("\(simplest) --vault-cacert \(authority.pair.certificate)")
+    #expect(host.setUp("--update --unset VAULT_CACERT") == .success && host.steps == 0)
+    #expect(
+      host.hasPrinted("note: the setting of VAULT_CACERT stays, because --vault-cacert gives"))
+    let line = "\(simplest) --unset VAULT_CACERT"
+    #expect(refuses(line, with: .configuration, saying: "would drop --vault-cacert. "))
   }
 
   // MARK: What a run takes away

@@ -48,13 +48,15 @@ struct RedirectOptions: ParsableArguments {
       scheme.lowercased() + url[scheme.endIndex...].dropLast(url.hasSuffix("/") ? 1 : 0))
   }
 
+  var chosenTarget: Target { target?.value ?? (ip ? .ip : .node) }
+
   func rule() throws(DiscoveryError) -> TargetRule {
     if targetTemplate != nil, target != nil || ip {
       throw .conflict(option: "--target-template", reason: "cannot be used with --target or --ip")
     }
     if ip, target != nil { throw .conflict(option: "--target", reason: "cannot be used with --ip") }
     if let template = try template() { return .template(template) }
-    return switch target?.value ?? (ip ? .ip : .node) {
+    return switch chosenTarget {
     case .node: .node
     case .ip: .ip
     case .service: .service

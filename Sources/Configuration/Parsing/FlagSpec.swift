@@ -69,28 +69,44 @@ func suggestion(for name: String, among candidates: some Sequence<String>) -> St
 /// A type from which the shape of a flag's value follows.
 protocol Declarable {
   static var kind: FlagSpec.Kind { get }
+  /// Equal values have equal texts.
+  var canonicalTexts: [String] { get }
 }
 
 extension Optional: Declarable where Wrapped: OptionValue {
   static var kind: FlagSpec.Kind { .single(Wrapped.self) }
+  var canonicalTexts: [String] { self?.canonicalTexts ?? [] }
 }
 
 extension Array: Declarable where Element: OptionValue {
   static var kind: FlagSpec.Kind { .list(Element.self) }
+  var canonicalTexts: [String] { flatMap(\.canonicalTexts) }
 }
 
 extension Option: Declarable where Value: Declarable {
   static var kind: FlagSpec.Kind { Value.kind }
+  var canonicalTexts: [String] { wrappedValue.canonicalTexts }
 }
 
 extension Flag: Declarable {
   static var kind: FlagSpec.Kind { Value.self == Int.self ? .counter : .boolean }
+  var canonicalTexts: [String] { ["\(wrappedValue)"] }
+}
+
+extension Options {
+  func canonicalTexts(of key: OptionKey) -> [String] {
+    let groups = Mirror(reflecting: self).children.compactMap { $0.value as? any Group }
+    let member = groups.flatMap { $0.parsedMembers }.first { $0.label == "_" + key.rawValue }
+    return (member?.value as? any Declarable)?.canonicalTexts ?? []
+  }
 }
 
 private protocol Group {
   var members: Mirror.Children { get }
+  var parsedMembers: Mirror.Children { get }
 }
 
 extension OptionGroup: Group {
   fileprivate var members: Mirror.Children { Mirror(reflecting: Value()).children }
+  fileprivate var parsedMembers: Mirror.Children { Mirror(reflecting: wrappedValue).children }
 }

@@ -25,6 +25,7 @@ protocol OptionValue: ExpressibleByArgument, Declarable, Sendable {
 
 extension OptionValue {
   static var kind: FlagSpec.Kind { .single(Self.self) }
+  var canonicalTexts: [String] { [defaultValueDescription] }
   static var implicitValue: String? { nil }
   static var mayContainSpaces: Bool { false }
   static var mayContainCommas: Bool { false }

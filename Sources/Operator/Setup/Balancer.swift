@@ -1,6 +1,7 @@
 import Configuration
 import ProxyProtocol
 import Sys
+import TLS
 
 /// The kind of load balancer in front of the redirectors, and what follows from it.
 enum Balancer: String, CaseIterable {
@@ -42,6 +43,20 @@ enum Balancer: String, CaseIterable {
       "--proxy-protocol: a Classic ELB sends only v1, so every client would be rejected"
     default: nil
     }
+  }
+
+  /// Nil unless the health check of `instructions` can never pass: an NLB's has no client certificate,
+  /// and no TLS 1.3.
+  func checkProblem(with settings: Settings) -> String? {
+    guard sendsProxyHeaderInChecks, settings.usesProxyProtocol, settings[.healthListen] == nil,
+      let tls = try? settings.tlsConfiguration(),
+      tls.clients?.mode == .required || tls.policy.minimumVersion == .tls13
+    else { return nil }
+    return
+      "an NLB's HTTPS check of the client port cannot pass with required client certificates, or "
+      + "with TLS 1.3 alone. First run `\(UpdateRemedy.command) --health-listen :8081` on every host, "
+      + "open that port to the NLB, and move the NLB's check to HTTP on that port. Then repeat this "
+      + "command, with that flag. A rollback must first undo these steps"
   }
 
   /// Nil unless the load balancer hides the addresses of the passthrough port's clients. An NLB can

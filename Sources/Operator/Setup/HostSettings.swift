@@ -21,12 +21,19 @@ struct HostSettings {
 
   subscript(name: SettingName) -> [String] { entries[name]?.values ?? [] }
 
+  var balancer: Balancer? { self[.balancer].first.flatMap(Balancer.init) }
+
   /// In the order of the stored command.
   var names: [SettingName] { entries.keys.sorted() }
 
   /// In the order of the environment file.
   var optionsFirst: [SettingName] {
     names.filter { !$0.isClientVariable } + names.filter(\.isClientVariable)
+  }
+
+  /// The name under which these settings have the setting of `name`, if they have it.
+  func spelling(of name: SettingName) -> SettingName? {
+    name.spellings.first { entries[$0] != nil }
   }
 
   func merging(_ changes: HostSettings) -> HostSettings {

@@ -54,6 +54,14 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
 
   var withoutDashes: String { String(description.drop { $0 == "-" }) }
 
+  /// All spellings of this setting.
+  var spellings: [SettingName] {
+    let settings = ClientSetting.all.map { setting in
+      (setting.flag.map { [Self.option($0)] } ?? []) + setting.variables.map(Self.clientVariable)
+    }
+    return settings.first { $0.contains(self) } ?? [self]
+  }
+
   var isClientVariable: Bool { if case .clientVariable = self { true } else { false } }
 
   /// The environment file's variable that has the value; nil for set-up's own flags.

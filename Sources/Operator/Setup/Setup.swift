@@ -70,6 +70,7 @@ final class Setup {
     // Only now is the stored command read: another run may have ended, or been rolled back.
     let plan = if let known { known } else { try makePlan(arguments) }
     if let line = plan.losses.line { host.say(line) }
+    for line in plan.request.settingsThatStay { host.say("note: \(line)") }
     guard let transaction else {
       let isInterrupted = host.exists(Journal.Phase.applying.path(in: host.layout))
       if isInterrupted { host.say("would first roll back a run that has not finished") }
@@ -101,9 +102,9 @@ final class Setup {
       for: request, replacing: invocation,
       workingDirectory: WorkingDirectory(environment: environment, on: host), host: host)
     let settings = try ServiceSettings(request.settings, placement: placement)
-    let losses = try SettingLosses(
-      of: request, next: settings.installed, recorded: placement.recorded.copied, on: host)
+    let losses = try SettingLosses(of: request, by: settings, on: host)
     try losses.refuseDrops()
+    try request.refuseBalancerConflicts()
     return try SetupPlan(request, settings, losses, HostFacts(for: request, settings, on: host))
   }
 

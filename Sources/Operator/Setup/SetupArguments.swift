@@ -23,11 +23,13 @@ struct SetupArguments {
       --unset <name>         Return a flag or a variable to its default; a list
       --dry-run              Print the files and commands, and change nothing
       --force                Replace files that were edited, and keep each as FILE~. Also accept
-                             a dropped setting, and settings that no longer trust a node
+                             a dropped setting, settings that no longer trust a node, and
+                             settings that the load balancer cannot work with
 
     Without --update, a run states all settings, and keeps only the pinned --cluster-id.
     If it leaves out a setting that the host has, it exits with 78 and changes nothing.
     To remove that setting, add --unset for one run. Do not leave --unset in a playbook.
+    It also exits with 78 if it leaves out a certificate or a --bind address: use --update.
 
     With --update, a run takes only the sources that it names, and ignores the shell's variables:
 

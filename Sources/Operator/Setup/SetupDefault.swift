@@ -5,6 +5,10 @@ struct SetupDefault: Equatable {
   static let pinReason =
     "Only this cluster gets clients. If you replace it, run set-up with --cluster-id NEW_ID."
 
+  /// What implies the value.
+  let option: String
+  /// The flags that turn the setting off; nil if there are none.
+  let offSwitch: String?
   /// Becomes a comment in the environment file.
   let reason: String
 
@@ -13,36 +17,50 @@ struct SetupDefault: Equatable {
     -> HostSettings
   {
     var defaults = HostSettings()
-    func add(_ key: OptionKey, _ value: String, _ reason: String) {
-      defaults.append(value, to: .option(key), origin: .implied(SetupDefault(reason: reason)))
+    func add(
+      _ key: OptionKey, _ value: String, by option: String, off: String? = nil, _ reason: String
+    ) {
+      let cause = SetupDefault(option: option, offSwitch: off, reason: reason)
+      defaults.append(value, to: .option(key), origin: .implied(cause))
     }
 
-    add(.verbose, "1", "Log info messages too, and not only warnings and errors.")
+    let command = "the setup command"
+    let kind = "--balancer \(balancer.rawValue)"
     add(
-      .drainDelay, "\(balancer.drainSeconds)",
+      .verbose, "1", by: command, off: "--verbose=0",
+      "Log info messages too, and not only warnings and errors.")
+    add(
+      .drainDelay, "\(balancer.drainSeconds)", by: kind, off: "--drain-delay 0",
       "A stop keeps serving until the load balancer (\(balancer.rawValue)) has moved on.")
     if !(given.usesProxyProtocol && balancer.sendsProxyHeaderInChecks) {
-      add(.healthListen, ":8081", "Health checks on this port never queue behind clients.")
+      add(
+        .healthListen, ":8081", by: kind, "Health checks on this port never queue behind clients.")
     }
     if !balancer.failsOpen {
       add(
-        .healthStale, "0",
+        .healthStale, "0", by: kind,
         "This load balancer serves nobody once all checks fail, so they pass while redirects work.")
     }
-    if !pauses {
-      add(.admin, "127.0.0.1:9090", "The status page and /metrics.")
+    if pauses {
+      let off = "--unset pause"
+      add(.admin, ":9090", by: "--pause", off: off, "The status page, /metrics and POST /pause.")
+      add(
+        .adminAllowRemote, "true", by: "--pause", off: off,
+        "For --pause. The port has no authentication.")
     } else {
-      add(.admin, ":9090", "The status page, /metrics and POST /pause.")
-      add(.adminAllowRemote, "true", "For --pause. The port has no authentication.")
+      add(.admin, "127.0.0.1:9090", by: command, "The status page and /metrics.")
     }
     if given[.certPath] != nil, given[.ticketKeyFile] == nil {
       add(
-        .ticketKeyState, "/run/vault-redirector/ticket-keys",
+        .ticketKeyState, "/run/vault-redirector/ticket-keys", by: "--cert-path",
         "Clients resume their TLS sessions after a restart.")
     }
     if given[.passthroughListen] != nil {
       // Written although it is the default, so that a rollback keeps it.
-      add(.passthroughProxyProtocol, "v2", "Vault sees the address of each passthrough client.")
+      add(
+        .passthroughProxyProtocol, "v2", by: "--passthrough-listen",
+        off: "--passthrough-proxy-protocol off",
+        "Vault sees the address of each passthrough client.")
     }
 
     var probesNodes = given[.vaultAddr] != nil || given[.vaultSeed] != nil
@@ -52,13 +70,15 @@ struct SetupDefault: Equatable {
       let canVerify = template?.hasPrefix("https:") ?? (given[.https] != nil)
       if canVerify {
         add(
-          .verifyTarget, "true", "Probes notice a failover before Consul does, and without it.")
+          .verifyTarget, "true", by: template == nil ? "--https" : "--target-template",
+          off: "--verify-target=false",
+          "Probes notice a failover before Consul does, and without it.")
       }
       let explicit = given.all.first { $0.key == .verifyTarget }
       probesNodes = explicit.map { !$0.isOff } ?? canVerify
     }
     // A later run must not follow the addresses to another cluster, or forget it while it is down.
-    if probesNodes, let pinned { add(.clusterId, pinned, pinReason) }
+    if probesNodes, let pinned { add(.clusterId, pinned, by: command, pinReason) }
     return defaults
   }
 }

@@ -32,7 +32,7 @@ struct SetupPlan {
     let replacesUnit = facts.contents[layout.localUnit] != nil
     let edited = placement.edited + texts.edited + (replacesUnit ? [layout.localUnit] : [])
     var backedUp = Set(edited)
-    if !losses.dropped.isEmpty { backedUp.insert(layout.environmentFile) }
+    if losses.needsForce { backedUp.insert(layout.environmentFile) }
     for path in backedUp.sorted() { files += try facts.backups[path]?.get() ?? [] }
     files += placement.changes + texts.changes + (replacesUnit ? [.remove(layout.localUnit)] : [])
     var records = placement.records

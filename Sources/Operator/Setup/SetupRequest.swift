@@ -33,9 +33,7 @@ struct SetupRequest {
       .merging(arguments.ownSettings(origin: .typed))
     let given = try update?.applying(changes) ?? changes
 
-    guard let balancer = given[.balancer].first.flatMap(Balancer.init) else {
-      throw Balancer.missing
-    }
+    guard let balancer = given.balancer else { throw Balancer.missing }
     self.balancer = balancer
     let flags = given.forDaemon(typed: typed)
     let defaults = SetupDefault.all(
@@ -61,6 +59,33 @@ struct SetupRequest {
     guard let name = settings.stated.names.first(where: arguments.unset.contains) else { return }
     let place = arguments.isUpdate ? "this command" : "this command, or its environment,"
     throw .usage("--unset", "\(place) also sets \(name); leave one of the two out")
+  }
+
+  /// A sentence for each name of `--unset` whose setting the service will still have.
+  var settingsThatStay: [String] {
+    arguments.unset.sorted().compactMap { name in
+      guard let spelling = settings.spelling(of: name) else { return nil }
+      guard case .implied(let cause) = settings.entries[spelling]?.origin else {
+        return
+          "the setting of \(name) stays, because \(spelling) gives it too; to remove it, unset that"
+      }
+      let remedy = cause.offSwitch.map { "to turn it off, give `\($0)`" } ?? "nothing turns it off"
+      return
+        "\(name.word(settings[name].joined())) stays, because \(cause.option) implies it; \(remedy)"
+    }
+  }
+
+  /// With these, the load balancer would fail every client or every health check.
+  func refuseBalancerConflicts() throws(CommandError) {
+    if arguments.isForced { return }
+    var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
+    // A host that has the second kind has found a way, such as a TCP check.
+    let isKnown = stored.flatMap { $0.balancer?.checkProblem(with: $0.forDaemon()) } != nil
+    if !isKnown { problem = problem ?? balancer.checkProblem(with: configuration.settings) }
+    if let problem {
+      throw CommandError(
+        exitCode: .configuration, message: "\(problem). To apply it anyway, add --force")
+    }
   }
 
   /// A client pair may name the copies of a served pair. Without both copies, only their source can

@@ -35,7 +35,7 @@ struct UpdateRemedy {
     instruction(naming: copies.map { Files(askingFor: $0, in: layout) })
   }
 
-  /// Nil unless the stored command names each copy. It does not after an edit of the file.
+  /// Nil unless the stored command has each of these files. It may not after an edit of the file.
   private func arguments(naming files: [Files]) -> [String]? {
     guard let stored else { return nil }
     let pairs = files.filter { Copied.pairs.contains($0.copied) }
@@ -50,9 +50,7 @@ struct UpdateRemedy {
 
   /// With the flag or the variable that the stored command has for this copy.
   private func argument(naming file: Files, in stored: HostSettings) -> String? {
-    let name = stored.names.first { name in
-      Copied(namedBy: "\(name)") == file.copied && stored[name] == file.copied.paths(in: layout)
-    }
+    let name = stored.names.first { Copied(namedBy: "\($0)") == file.copied }
     return name.map { "\($0)\($0.isClientVariable ? "=" : " ")\(file.words[0])" }
   }
 

@@ -36,4 +36,16 @@ extension Host {
   func trustsAuthorities(from writers: FileWriters) -> Bool {
     writers.areAll { user in ["vault", "openbao", "consul"].contains { userID(of: $0) == user } }
   }
+
+  /// Whether the service may read this file of CAs where it is. Whoever may write the service's own
+  /// directory could replace a copy too.
+  func trustsInPlace(_ file: Source) -> Bool {
+    if let directory = resolvedPath(layout.directory),
+      resolvedPath(file.paths[0])?.hasPrefix(directory + "/") == true
+    {
+      return true
+    }
+    guard let reading = try? read([file])[0].get() else { return false }
+    return trustsAuthorities(from: reading.writers)
+  }
 }

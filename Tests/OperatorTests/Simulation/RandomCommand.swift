@@ -19,6 +19,28 @@ struct RandomCommand {
       variables: variables.merging(change.variables) { $1 })
   }
 
+  func shortensAList(of old: RandomCommand) -> Bool {
+    let addresses = Set(options[.bind] ?? [])
+    return options[.certPath, default: []].count < old.options[.certPath, default: []].count
+      || (!addresses.isEmpty && addresses.isStrictSubset(of: old.options[.bind] ?? []))
+  }
+
+  /// With variables in place of flags, and OpenBao's names in place of Vault's.
+  var respelled: RandomCommand {
+    var other = self
+    other.variables = Dictionary(
+      uniqueKeysWithValues: variables.map { ($0.replacing("VAULT_", with: "BAO_"), $1) })
+    let names: [OptionKey: String] = [
+      .vaultCacert: "BAO_CACERT", .consulHostPort: "CONSUL_HTTP_ADDR",
+      .namespace: "CONSUL_NAMESPACE", .partition: "CONSUL_PARTITION",
+    ]
+    // With a seed, Consul's flags are kept without effect, and its variables are ignored.
+    for (key, name) in names where key == .vaultCacert || options[.consulHostPort] != nil {
+      if let value = other.options.removeValue(forKey: key)?.first { other.variables[name] = value }
+    }
+    return other
+  }
+
   /// Also the names that `--unset` takes for what is gone, each in one of its spellings.
   func withoutSomeSettings(_ random: inout SplitMix) -> (command: RandomCommand, names: [String]) {
     var smaller = self

@@ -42,22 +42,28 @@ import Testing
 
     let exitCode = try updated.run(change, isUpdate: true, &random)
     let variables = restated.variables
-    var restatedCode = try restated.run(command.changed(by: change), &random)
-    // A new setting may outrank a stored variable, which the whole command then drops.
-    if let names = restated.output.joined().firstMatch(of: /`--unset ([A-Z_,]+)`/)?.output.1 {
-      restatedCode = try restated.run(
-        command.changed(by: change), adding: ["--unset", String(names)], &random)
+    let whole = command.changed(by: change)
+    // A new setting may outrank a stored variable, and the whole command may have shorter lists.
+    let gone = command.variables.keys.filter {
+      variables[$0] != nil && updated.variables[$0] == nil
     }
+    var extra = gone.flatMap { ["--unset", $0] }
+    if exitCode == .success, whole.shortensAList(of: command) {
+      #expect(try restated.run(whole, adding: extra, &random) == .configuration, story)
+      extra.append("--force")
+    }
+    let restatedCode = try restated.run(whole, adding: extra, &random)
     #expect(restatedCode == exitCode, story)
     #expect(updated.comparableFiles == restated.comparableFiles, story)
     guard exitCode == .success else { return false }
     for host in [updated, restated] {
-      checkLosses(on: host, from: command, to: command.changed(by: change), variables)
+      checkLosses(on: host, from: command, to: whole, variables)
     }
     #expect(try updated.run(change, isUpdate: true, &random) == .success, story)
     #expect(updated.steps == 0 && updated.losses == nil, story)
 
-    try compareRemoval(from: command.changed(by: change), updated, restated, &random)
+    try compareRemoval(from: whole, updated, restated, &random)
+    try checkSpellings(of: whole, &random)
     return true
   }
 
@@ -78,7 +84,15 @@ import Testing
     let before = restated.variables
     let exitCode = updated.setUp(words: ["--update"] + unset)
     if exitCode == .success {
-      #expect(try restated.run(smaller, &random) == .configuration && restated.steps == 0, story)
+      // Without `--unset`, the command passes only if the service would not notice.
+      let code = try restated.run(smaller, adding: ["--dry-run"], &random)
+      let isUnnoticed =
+        try updated.effectiveValues(of: command) == restated.effectiveValues(of: command)
+      #expect(
+        code
+          == (isUnnoticed && smaller.variables == command.variables
+            && smaller.pause == command.pause ? .success : .configuration),
+        story)
     }
     #expect(try restated.run(smaller, adding: unset, &random) == exitCode, story)
     #expect(updated.comparableFiles == restated.comparableFiles, story)
@@ -88,6 +102,14 @@ import Testing
       #expect(!host.hasPrinted("warning: this command"), story)
     }
     #expect(try updated.run(smaller, &random) == .success && updated.steps == 0, story)
+  }
+
+  /// A command is never refused for a spelling alone.
+  private func checkSpellings(of command: RandomCommand, _ random: inout SplitMix) throws {
+    let host = FakeHost()
+    for spelling in [command, command.respelled, command] {
+      #expect(try host.run(spelling, &random) == .success, "\(spelling): \(host.output)")
+    }
   }
 
   /// - Parameter before: the environment file's variables before the last run.
@@ -126,6 +148,24 @@ extension FakeHost {
     return setUp(words: ["--update"] + words + variables.map { "\($0)=\($1)" })
   }
 
+  /// Of the flags that this command has.
+  fileprivate func effectiveValues(of command: RandomCommand) throws -> [OptionKey: [String]] {
+    let stored = try #require(try StoredCommand.read(on: self))
+    let request = try SetupRequest(
+      SetupArguments(["--update"]), shell: [:], pinned: nil, host: self)
+    let keys = command.options.keys.filter { $0 != .clusterId && $0 != .keyPath }
+    return Dictionary(
+      uniqueKeysWithValues: keys.map { key in
+        let isFile = Copied(namedBy: key.name) != nil || key == .certPath
+        return (
+          key,
+          isFile
+            ? stored[.option(key)].map(fileName)
+            : request.configuration.settings.effectiveValues(of: key)
+        )
+      })
+  }
+
   /// The line on what the last run has taken away.
   fileprivate var losses: Substring? {
     output.flatMap { $0.split(separator: "\n") }.first {
@@ -133,9 +173,10 @@ extension FakeHost {
     }
   }
 
-  /// Without this host's directory, and without the checksum of the text that has it.
+  /// Without this host's directory, the checksum of the text that has it, and the backup of `--force`.
   fileprivate var comparableFiles: [String: [String]] {
-    let entries = files.map { path, text in
+    let entries = files.filter { !$0.key.hasPrefix(layout.environmentFile + "~") }.map {
+      path, text in
       let lines = text.split(separator: "\n").filter {
         !$0.hasSuffix("  " + layout.environmentFile)
       }

@@ -329,9 +329,9 @@ class Issuer:
         self._root = Authority(directory / "root")
         self._intermediate = Authority(directory / "intermediate", "Intermediate", self._root)
 
-    def issue(self, name):
+    def issue(self, name, kind=P256):
         """One certificate for the ELB's name and all nodes, in a directory with this name."""
-        pair = self._intermediate.issue(ELB_NAME, extensions=f"{NAMELESS}{ALL_NAMES}\n")
+        pair = self._intermediate.issue(ELB_NAME, kind, extensions=f"{NAMELESS}{ALL_NAMES}\n")
         certificates = Certificates(self._directory / name)
         certificates.directory.mkdir()
         join(certificates.chain, pair.certificate, self._intermediate.certificate)

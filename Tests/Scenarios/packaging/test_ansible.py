@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shutil
+import ssl
 
 import pytest
 
@@ -15,6 +16,8 @@ from harness.background import repeating
 from harness.certs import Certificates
 from harness.classic import (
     DEPLOYMENT,
+    ELB_ADDRESS,
+    ELB_NAME,
     RELAY_PORT,
     Clients,
     Elb,
@@ -101,11 +104,16 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
 
 
 @pytest.fixture
-def cluster(tmp_path):
+def issuer(tmp_path):
+    return Issuer(tmp_path / "ca")
+
+
+@pytest.fixture
+def cluster(issuer, tmp_path):
     """The hosts of deploy.md, with Vault and Consul, and with what Ansible needs."""
     assert obstacle() is None
     fill_apt_cache(SYSTEM, "--no-install-recommends python3-apt curl")
-    certificates = Issuer(tmp_path / "ca").issue("nodes")
+    certificates = issuer.issue("nodes")
     with (
         server_layer(tmp_path / "layer") as layer,
         running_cluster(
@@ -198,3 +206,43 @@ def test_playbook_keeps_a_port_that_an_update_added_until_it_is_unset(cluster, p
                 assert_no_alarm(host.system)
     redirected.assert_all_stored("redirected")
     relayed.assert_all_stored("relayed")
+
+
+def serves_a_client_that_needs_rsa(cluster):
+    tls = cluster.certificates.client_context()
+    tls.maximum_version = ssl.TLSVersion.TLSv1_2
+    tls.set_ciphers("ECDHE+aRSA+AESGCM")
+    tls.set_ecdh_curve("prime256v1")
+    with Connection(443, ELB_ADDRESS, tls, server_hostname=ELB_NAME) as connection:
+        return connection.request("GET", "/v1/sys/health").status == 307
+
+
+@pytest.mark.timeout(900)
+def test_playbook_keeps_a_certificate_that_an_update_added(cluster, playbook, issuer, tmp_path):
+    hosts = cluster.nodes
+    assert playbook.changes() == 2 * 4
+    rsa = issuer.issue("rsa", kind=("rsa:2048",))
+    redirected, results = Clients(cluster), []
+
+    with Elb(tmp_path) as elb:
+        elb.check_by("http")
+        with repeating(redirected.call, pause=0.1):
+            for host in hosts:
+                host.system.put(rsa.chain, "/root/redirector/rsa-chain.pem")
+                host.system.put(rsa.key, "/root/redirector/rsa-key.pem")
+                host.shell(f"""
+                    cd /root/redirector
+                    vault-redirector-setup --update -c {LIVE}/chain.pem -k {LIVE}/key.pem \\
+                      -c rsa-chain.pem -k rsa-key.pem""")
+                elb.wait_until_both_serve(redirected)
+            before = [(settings(host), host.invocation()) for host in hosts]
+            with repeating(
+                lambda: results.append(serves_a_client_that_needs_rsa(cluster)), pause=0.1
+            ):
+                play = playbook.attempt()
+            assert (play.recap("failed"), play.recap("changed")) == ([1, 1], [0, 0]), play.printed
+            assert "--update --cert-path /root/redirector/chain.pem" in play.printed
+            assert [(settings(host), host.invocation()) for host in hosts] == before
+    print(f"RSA: {results.count(True)} of {len(results)} requests served")
+    assert results and all(results)
+    redirected.assert_all_stored("redirected")
