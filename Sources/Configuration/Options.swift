@@ -33,7 +33,9 @@ struct Options: ParsableCommand {
       true alone. Consul's ACL token comes from CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE. \
       SIGTERM and SIGINT shut down gracefully, and a second one exits immediately; SIGHUP reloads \
       the files that the options name, but not the originals of set-up's copies; SIGUSR1 and SIGUSR2 \
-      turn logging on and off.
+      turn logging on and off. As a service, a timer installs changed originals about once a \
+      minute. So do `systemctl reload`, which fails if it rejects one, and `systemctl restart`, \
+      which succeeds all the same.
       """)
 
   /// What `-h` prints. It fits a terminal of 80 by 24.

@@ -5,8 +5,8 @@ import Sys
 ///
 /// Fixed buffers allow about 100 KiB per round trip. A direction that autotunes reserves the maxima
 /// of `tcp_rmem` and `tcp_wmem` as they were at the start, or 36 MiB if the unit hides `/proc/sys`.
-/// So large maxima leave room for few directions: with 64 MiB each and seven stalled readers, a
-/// download over a path of 40 ms ran at 2.7 MB/s.
+/// So large maxima leave room for few directions, and a few stalled readers can confine all other
+/// transfers to their fixed buffers.
 final class BufferBudget: Sendable {
   /// The sizes to which the kernel may grow the buffers of one direction.
   let autotuningMax: SocketBuffers

@@ -18,7 +18,8 @@ struct SetupArguments {
 
       --balancer <kind>      The load balancer in front: nlb, classic-elb or haproxy
       --pause <name[:port]>  Names of all redirectors, which a Vault node pauses before it stops;
-                             a list. Opens the admin port to other hosts
+                             a list. Opens the admin port, which has no authentication, to other
+                             hosts
       --update               Keep this host's settings, and change only the given ones
       --unset <name>         Return a flag or a variable to its default; a list
       --dry-run              Print the files and commands, and change nothing
@@ -37,7 +38,8 @@ struct SetupArguments {
       vault-redirector-setup --update --unset passthrough-listen,passthrough-proxy-protocol
       vault-redirector-setup --update CONSUL_HTTP_TOKEN_FILE=/root/redirector/consul-token
 
-    Each start and reload installs a renewal of the files of --cert-path and --key-path.
+    A timer installs a renewal of the files of --cert-path and --key-path within about a minute.
+    So do a reload, which fails if it rejects them, and a restart, which succeeds all the same.
     The last line of output begins with `changed` or `unchanged`.
     Exit code 75: the service is installed, but has no target or no pin yet. Run this again.
     """

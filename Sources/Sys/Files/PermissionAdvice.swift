@@ -86,7 +86,8 @@ private func groupGrant(
   if !isRootsFile || (groupHasAccess && !isRootsGroup) {
     return Grant(
       commands: ["setfacl -m g:\(group):\(permission.letters) \(file)"],
-      note: groupNote(identity) + "; setfacl is in the package acl, and a new file needs it again")
+      note: groupNote(identity) + "; setfacl is in the package acl. A new file lacks the ACL, and "
+        + "`chmod 600` disables it, so automation must set mode 0640 and the ACL")
   }
   return Grant(commands: ["chgrp \(group) \(file)"] + chmod, note: groupNote(identity))
 }
