@@ -11,7 +11,7 @@ from harness.polling import wait_until
 
 pytestmark = pytest.mark.slow
 
-STATE, LIST_PEERS, REMOVE_PEER = handbook.commands("cluster-changes", "Replace a host")
+STATE, LIST_PEERS, _, REMOVE_PEER = handbook.commands("cluster-changes", "Replace a host")
 OLD_NODE_FIRST = handbook.sections("cluster-changes")["Replace a dead host, or reuse an address"]
 
 
@@ -96,7 +96,7 @@ def test_replacing_every_host_keeps_the_failure_tolerance(tmp_path, certificates
         operator.add()
         operator.wait_for_state(1, cluster.nodes)
         operator.stop(stopped)
-        operator.wait_for_state(0, [*cluster.nodes, stopped])  # This is why step 6 is needed.
+        operator.wait_for_state(0, [*cluster.nodes, stopped])  # This is why step 8 is needed.
         operator.remove_peer(stopped)
         operator.wait_for_state(1, cluster.nodes)
 

@@ -48,7 +48,7 @@ class Site:
         body = self._call("GET", "kv/secret")
         return body and body["data"]["value"]
 
-    def run(self, step, at="the redirect port", suffix=""):
+    def run(self, step, at="the client port", suffix=""):
         """The exit code of the block `save` or `restore`, with `suffix` after VAULT_ADDR."""
         save, restore = handbook.blocks("clients", "Snapshots")
         block = {"save": save, "restore": restore}[step]
@@ -109,7 +109,7 @@ def site(cli, keys, redirector, certificates, tmp_path):
             "--vault-addr", cluster.nodes[0].api, "--vault-cacert", certificates.ca,
             "--passthrough-listen", "127.0.0.1:0", "--passthrough-proxy-protocol", "off",
             holds=True, listeners=2)
-        site.ports["the redirect port"] = run.port
+        site.ports["the client port"] = run.port
         site.ports["the passthrough port"] = run.passthrough_port
         yield site
 

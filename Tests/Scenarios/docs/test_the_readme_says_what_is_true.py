@@ -95,6 +95,13 @@ def test_the_guide_the_readme_and_the_example_show_one_setup_command():
     assert command.startswith("vault-redirector-setup ") and command in commands()
     example = (ROOT / "scripts/deploy/systemd/vault-redirector.env").read_text()
     assert command in re.sub(r"\\\n# *", "", example)
+    (playbook,) = handbook.blocks("setup", "Ansible", "yaml")
+    assert command in " ".join(playbook.split())
+
+
+def test_the_guide_and_the_readme_show_one_rotation():
+    (rotation,) = handbook.commands("certificates", "Rotate the certificate")
+    assert rotation in commands()
 
 
 @pytest.fixture

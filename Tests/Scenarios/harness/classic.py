@@ -50,6 +50,9 @@ RELAY_LISTENER, RELAY_PORT = re.search(
     r"listener from (\d+) to (\d+)",
     handbook.sections("passthrough")["Open the port"].replace("\n", " ")).groups()
 
+# It has another port in place of another address.
+NLB_LISTENER = 444
+
 # There is a backend for each kind of check, so that the check can change without a reload. No
 # connection is retried. A host returns sooner than at an ELB, which only shortens the test.
 HAPROXY = """
@@ -79,6 +82,13 @@ listen passthrough
   bind :{relay_listener}
   server vault-a.example.com 192.0.2.1:{relay_port} no-check track http/vault-a.example.com
   server vault-b.example.com 192.0.2.2:{relay_port} no-check track http/vault-b.example.com
+listen nlb
+  bind :{nlb_listener}
+  option httpchk GET {path}
+  http-check expect status 200
+  default-server disabled send-proxy-v2 check-send-proxy check-ssl verify none
+  server vault-a.example.com 192.0.2.1:{port} check
+  server vault-b.example.com 192.0.2.2:{port} check
 """
 
 
@@ -195,6 +205,10 @@ class Host(openbao.Node):
         return Connection(int(README_ELB["port"]), self.address, tls, server_hostname=ELB_NAME)
 
 
+def _is_healthy(server):
+    return server["status"].startswith("UP") and server["check_status"].endswith("OK")
+
+
 class Elb:
     """Has one check for all hosts, and serves nobody when all of them fail that check."""
 
@@ -204,7 +218,8 @@ class Elb:
         self._map = directory / "backend.map"
         self._map.write_text(f"check {self._check}\n")
         self._file.write_text(HAPROXY.format(
-            map=self._map, relay_listener=RELAY_LISTENER, relay_port=RELAY_PORT, **README_ELB))
+            map=self._map, relay_listener=RELAY_LISTENER, relay_port=RELAY_PORT,
+            nlb_listener=NLB_LISTENER, **README_ELB))
 
     def __enter__(self):
         with self._file.with_suffix(".log").open("w") as log:
@@ -223,17 +238,22 @@ class Elb:
 
     @contextlib.contextmanager
     def out_of_rotation(self, host):
-        """Lets open connections finish first, as connection draining does."""
-        self._command(f"set server {self._check}/{host.name} state maint")
-        wait("connections to finish", lambda: self._servers()[host.name]["scur"] == "0")
+        self.deregister(host)
         yield
         self._command(f"set server {self._check}/{host.name} state ready")
 
-    def wait_until_healthy(self):
-        def is_healthy(server):
-            return server["status"].startswith("UP") and server["check_status"].endswith("OK")
+    def deregister(self, host):
+        """Lets open connections finish first, as connection draining does."""
+        self._command(f"set server {self._check}/{host.name} state maint")
+        wait("connections to finish", lambda: self._servers()[host.name]["scur"] == "0")
 
-        wait("the ELB's checks", lambda: all(map(is_healthy, self._servers().values())))
+    def register_with_nlb(self, host):
+        """Returns when the host is healthy at the NLB, which sends PROXY protocol v2."""
+        self._command(f"set server nlb/{host.name} state ready")
+        wait("the NLB's check", lambda: _is_healthy(self._servers("nlb")[host.name]))
+
+    def wait_until_healthy(self):
+        wait("the ELB's checks", lambda: all(map(_is_healthy, self._servers().values())))
 
     def wait_until_both_serve(self, clients):
         """What an operator waits for before the next host."""
@@ -243,14 +263,14 @@ class Elb:
             count > before[name] + 2 for name, count in self.connections().items()))
         assert clients.failures == [], clients.failures
 
-    def connections(self):
-        """How many each host has got from the present backend."""
-        return {name: int(server["stot"]) for name, server in self._servers().items()}
+    def connections(self, backend=None):
+        """How many each host has got, by default from the ELB's present backend."""
+        return {name: int(server["stot"]) for name, server in self._servers(backend).items()}
 
-    def _servers(self):
+    def _servers(self, backend=None):
         rows = csv.DictReader(self._command("show stat").splitlines())
         return {row["svname"]: row for row in rows
-                if row["# pxname"] == self._check and row["svname"] in ADDRESSES}
+                if row["# pxname"] == (backend or self._check) and row["svname"] in ADDRESSES}
 
     def _command(self, line):
         with socket.socket(socket.AF_UNIX) as connection:
@@ -270,6 +290,7 @@ class Clients:
         self._token = cluster.root_token
         self._tls = cluster.certificates.client_context()
         self._tls.set_ecdh_curve("prime256v1")
+        self.listener = int(README_ELB["listener"])
         self.calls = 0
         self.failures = []
 
@@ -280,7 +301,7 @@ class Clients:
 
     def call(self):
         with self._counted_call() as key:
-            redirect = self._write(key, ELB_NAME, ELB_ADDRESS, int(README_ELB["listener"]))
+            redirect = self._write(key, ELB_NAME, ELB_ADDRESS, self.listener)
             assert redirect.status == 307, redirect.body
             node = urllib.parse.urlsplit(redirect["Location"])
             response = self._write(key, node.hostname, ADDRESSES[node.hostname], node.port)

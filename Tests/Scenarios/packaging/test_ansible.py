@@ -15,7 +15,7 @@ from harness.authority import Authority
 from harness.background import repeating
 from harness.certs import Certificates
 from harness.classic import (
-    DEPLOYMENT,
+    CONSUL_MASTER_TOKEN,
     ELB_ADDRESS,
     ELB_NAME,
     RELAY_PORT,
@@ -35,7 +35,7 @@ from harness.vault import StandInVault
 pytestmark = pytest.mark.packaging
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
-README_SETUP, _ = handbook.commands("../README", DEPLOYMENT)
+SETUP_WITHOUT_CONSUL, _ = handbook.commands("install", "Without Consul")
 (ADD_PASSTHROUGH,) = handbook.commands("passthrough", "Open the port")
 (CLOSE_PASSTHROUGH,) = handbook.commands("passthrough", "Close the port")
 
@@ -64,7 +64,12 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
             rm -r /var/lib/apt/lists/*
             echo 127.0.0.1 localhost vault-nodes.example.com >/etc/hosts""")
         playbook = Playbook(tmp_path, {"vault-a": host})
-        playbook.edit(":8200", f":{vault.port}")
+        # This site has no Consul.
+        playbook.edit(", consul-token]", "]")
+        playbook.edit("environment: {CONSUL_HTTP_TOKEN_FILE: consul-token}", "")
+        playbook.edit(
+            re.search(r"vault-redirector-setup [^{]+", playbook.text)[0],
+            f"{SETUP_WITHOUT_CONSUL.replace(':8200', f':{vault.port}')} ")
         changes = playbook.changes
 
         assert changes("--check", "--diff") == 2
@@ -112,18 +117,19 @@ def issuer(tmp_path):
 def cluster(issuer, tmp_path):
     """The hosts of deploy.md, with Vault and Consul, and with what Ansible needs."""
     assert obstacle() is None
-    fill_apt_cache(SYSTEM, "--no-install-recommends python3-apt curl")
+    fill_apt_cache(SYSTEM, "--no-install-recommends python3-apt curl jq")
     certificates = issuer.issue("nodes")
     with (
         server_layer(tmp_path / "layer") as layer,
         running_cluster(
             tmp_path, certificates, SYSTEM, layer, short_names=True, has_registration_block=True,
+            has_acls=True,
         ) as cluster,
     ):
         for host in cluster.nodes:
             # The hosts reach no mirror.
             host.shell("""
-                apt-get install -y --no-install-recommends python3-apt
+                apt-get install -y --no-install-recommends python3-apt jq
                 echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf
                 : >/etc/apt/sources.list""")
         yield cluster
@@ -131,12 +137,13 @@ def cluster(issuer, tmp_path):
 
 @pytest.fixture
 def playbook(cluster, tmp_path):
-    """It has the set-up command for Consul and a Classic ELB in place of its own."""
     shutil.copytree(cluster.certificates.directory, tmp_path / "files")
     shutil.copy(PACKAGE, tmp_path / "files/vault-redirector.deb")
-    playbook = Playbook(tmp_path, {host.name: host.system for host in cluster.nodes})
-    playbook.edit(re.search(r"vault-redirector-setup [^{]+", playbook.text)[0], f"{README_SETUP} ")
-    return playbook
+    create_token = "".join(handbook.blocks("prepare", "Create Consul's token"))
+    host = cluster.nodes[0]
+    host.shell(f"export CONSUL_HTTP_TOKEN={CONSUL_MASTER_TOKEN}\n{create_token}")
+    (tmp_path / "files/consul-token").write_text(host.shell("cat consul-token"))
+    return Playbook(tmp_path, {host.name: host.system for host in cluster.nodes})
 
 
 def has_passthrough_port(host):
@@ -191,7 +198,7 @@ def test_playbook_keeps_a_port_that_an_update_added_until_it_is_unset(cluster, p
             first.shell(CLOSE_PASSTHROUGH)
             assert not has_passthrough_port(first)
             elb.wait_until_both_serve(redirected)
-            playbook.edit(README_SETUP, f"{README_SETUP} {unset}")
+            playbook.edit("--port 8443", f"--port 8443 {unset}")
             for host in hosts:
                 playbook.changes("--limit", host.name)
                 elb.wait_until_both_serve(redirected)

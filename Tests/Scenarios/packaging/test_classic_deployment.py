@@ -17,6 +17,7 @@ from harness.classic import (
     DEPLOYMENT,
     ELB_ADDRESS,
     ELB_NAME,
+    NLB_LISTENER,
     README_ELB,
     Clients,
     Elb,
@@ -36,7 +37,7 @@ PACKAGE = os.environ.get("REDIRECTOR_PACKAGE")
 SYSTEM = os.environ.get("REDIRECTOR_SYSTEM")
 UNIT_FILE = f"/etc/systemd/system/{UNIT}"
 
-README_SETUP, README_ROTATION = handbook.blocks("../README", DEPLOYMENT)
+README_SETUP, _ = handbook.blocks("../README", DEPLOYMENT)
 (OWN_UNIT,) = handbook.blocks("own-unit", language="ini")
 (OWN_START,) = handbook.blocks("own-unit")
 OPTIONS, *CHECKS = handbook.commands("migration", "Before you switch")
@@ -204,7 +205,7 @@ def switch(site, elb, clients):
     elb.check_by("http")
 
 
-def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, tmp_path):
+def test_readme_s_deployment_rotates_by_restart_without_a_drain(new_site, issuer, tmp_path):
     hosts = new_site.nodes
     assert set(hosts[0].listed("vault")) == {"vault-a", "vault-b"}
     cluster_id = cluster_id_of(new_site)
@@ -215,8 +216,7 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
         assert "ADVICE  hold: " in output  # This site's storage is Consul.
 
     clients = Clients(new_site)
-    rotations = [
-        ("second", README_ROTATION), ("third", ROTATION_BY_HAND), ("fourth", README_ROTATION)]
+    rotations = [("second", RESTART), ("third", ROTATION_BY_HAND), ("fourth", RESTART)]
     with Elb(tmp_path) as elb:
         elb.check_by("http")
         with repeating(clients.call, clients.call, pause=0.1):
@@ -230,6 +230,42 @@ def test_readme_s_commands_deploy_and_rotate_without_a_drain(new_site, issuer, t
                     wait_until_both_serve(elb, clients)
     print(f"{len(clients.failures)} of {clients.calls} calls failed")
     assert clients.failures == []
+
+
+def test_the_move_to_an_nlb_fails_no_call(new_site, tmp_path):
+    (update,) = handbook.blocks("load-balancers", "Move from a Classic ELB to an NLB")
+    hosts = first, second = new_site.nodes
+    for host in hosts:
+        install_package(host)
+        host.shell(README_SETUP)
+
+    def convert(host):
+        elb.deregister(host)
+        assert "changed: " in host.shell(update)
+        elb.register_with_nlb(host)
+
+    def wait_for_calls(host, backend):
+        before = elb.connections(backend)[host.name]
+        wait("more calls", lambda: elb.connections(backend)[host.name] > before + 10)
+
+    prompt, late = Clients(new_site), Clients(new_site)
+    with Elb(tmp_path) as elb:
+        elb.check_by("http")
+        with repeating(prompt.call, late.call, pause=0.1):
+            wait_until_both_serve(elb, prompt)
+            convert(first)
+            # The DNS name moves, but some clients keep the old address for a while.
+            prompt.listener = NLB_LISTENER
+            wait_for_calls(first, "nlb")
+            wait_for_calls(second, "http")
+            late.listener = NLB_LISTENER
+            wait_for_calls(first, "nlb")
+            convert(second)
+            wait_for_calls(second, "nlb")
+    prompt.assert_all_stored("prompt clients")
+    late.assert_all_stored("late clients")
+    for host in hosts:
+        assert_no_alarm(host.system)
 
 
 def renew_vault(host, renewed):
@@ -264,7 +300,7 @@ def test_a_shared_self_signed_certificate_is_renewed_host_by_host(self_signed_si
         with repeating(clients.call, clients.call, pause=0.1):
             wait_until_both_serve(elb, clients)
             for host in standby_first:
-                rotate(host, README_ROTATION, renewed)
+                rotate(host, RESTART, renewed)
                 wait_until_both_serve(elb, clients)
                 renew_vault(host, renewed)
                 wait_until_both_serve(elb, clients)
@@ -379,7 +415,7 @@ def test_readme_s_deployment_is_upgraded_and_rolled_back(
         assert "state_file_ignored" not in host.log_of(host.invocation())
 
     def set_up_without_force(host):
-        host.shell(README_SETUP)
+        host.shell(f"{README_SETUP.strip()} --unset hold")
         assert "HOLD" not in host.shell(f"cat {ENVIRONMENT_FILE}")
         assert "state_file_ignored" not in host.log_of(host.invocation())
 
@@ -442,7 +478,7 @@ def test_migration_rotations_and_a_sighup_to_vault_fail_no_call(old_site, issuer
     clients = Clients(old_site)
 
     def rotate_one_at_a_time(renewed):
-        rotate(with_setup, README_ROTATION, renewed)
+        rotate(with_setup, RESTART, renewed)
         wait_until_both_serve(elb, clients)
         has_drained = rotate(with_own_unit, ROTATION_BY_HAND, renewed)
         assert has_drained
@@ -522,7 +558,7 @@ def test_a_rollback_and_a_second_migration_fail_no_call(old_site, issuer, tmp_pa
                 host.shell(f"mkdir saved; cp {UNIT_FILE} {ENVIRONMENT_FILE} saved")
                 install_package(host)
             switch(old_site, elb, clients)
-            for host, rotation in zip(hosts, (README_ROTATION, ROTATION_BY_HAND), strict=True):
+            for host, rotation in zip(hosts, (RESTART, ROTATION_BY_HAND), strict=True):
                 rotate(host, rotation, renewed)
                 wait_until_both_serve(elb, clients)
 

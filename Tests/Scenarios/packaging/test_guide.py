@@ -83,7 +83,7 @@ class Site:
         self.deploy, self.certificates = Page("deploy"), Page("certificates")
         self.prepare, self.install = Page("prepare"), Page("install")
         self.passthrough, self.operations = Page("passthrough"), Page("operations")
-        self.cluster_changes = Page("cluster-changes")
+        self.cluster_changes, self.tls = Page("cluster-changes"), Page("tls")
         self.consul_authority = consul_authority
         self.cluster, self.hosts = cluster, cluster.nodes
         self.elb, self.directory = elb, directory
@@ -103,12 +103,13 @@ class Site:
             f"curl -sSf -X {method} -H 'X-Consul-Token: {token}'"
             f" http://127.0.0.1:8500/v1/{path}"))
 
-    def create_token(self):
-        """From the second time on, the block's first command fails, because the policy exists."""
-        (create,) = self.prepare["Create Consul's token"]
+    def create_token(self, is_first):
+        create_policy, create = self.prepare["Create Consul's token"]
         shell = self.shells[self.hosts[0]]
         shell.run("cd")
-        shell.run(create.typed)
+        if is_first:
+            create_policy.run(shell, shown="Name: …vault-redirector")
+        create.run(shell)
         assert shell.run("stat -c %a consul-token").strip() == "600"
         secret = shell.run("cat consul-token && rm consul-token").strip()
         return self.consul("GET", "acl/token/self", secret)
@@ -206,7 +207,7 @@ def deploy(site, host):
     (move_files,) = site.deploy["Put the files in place"]
     (setup,) = site.deploy["Run the setup command"]
     token_path, prefix = acl_instructions()
-    token = site.create_token()
+    token = site.create_token(is_first=True)
     names = f"DNS:{ELB_NAME},DNS:secrets.example.com"
     pair = site.intermediate.issue(ELB_NAME, extensions=f"{NAMELESS}subjectAltName={names}\n")
     chain = join(site.directory / "chain.pem", pair.certificate, site.intermediate.certificate)
@@ -238,6 +239,7 @@ def add_a_host(site, working, new, has_certbot=False):
     unpack.run(site.shells[new], shown=CHANGED)
     stored = f"cat {ENVIRONMENT} {source}; stat -c '%n %U:%G %a' {LIVE}/* {SOURCES}/*"
     assert new.shell(stored) == working.shell(stored)
+    assert new.shell("find /etc -path '*/archive/node'") == ""
 
 
 def configure_the_elb(site):
@@ -519,11 +521,14 @@ def change_the_nodes_ca(site):
 
 def rotate_the_token(site, old):
     (overwrite_and_update,) = site.certificates["Rotate Consul's token"]
-    new = site.create_token()
+    new = site.create_token(is_first=False)
     processes = [host.invocation() for host in site.hosts]
     for host, shell in site.one_at_a_time():
-        host.write(f"{NEXT}/consul-token", f"{new['SecretID']}\n")
+        shell.run("cd")
+        host.write("/root/consul-token", f"{new['SecretID']}\n")
         printed = overwrite_and_update.run(shell, shown=CHANGED)
+        copies = host.shell(f"grep -rlF {new['SecretID']} /root")
+        assert copies.split() == [f"{SOURCES}/consul-token"]
         assert "your shell's CONSUL_HTTP_TOKEN was not used" in printed
         assert CONSUL_MASTER_TOKEN not in printed + host.shell(f"cat {ENVIRONMENT}")
         assert host.shell(f"cat {LIVE}/consul-token").strip() == new["SecretID"]
@@ -573,7 +578,10 @@ def follow_certbot(site):
             install -m 644 {NEXT}/chain.pem {archive}/fullchain1.pem
             install -m 600 {NEXT}/key.pem {archive}/privkey1.pem
             ln -sr {archive}/fullchain1.pem {chain}
-            ln -sr {archive}/privkey1.pem {key}""")
+            ln -sr {archive}/privkey1.pem {key}
+            cd /etc/letsencrypt
+            mkdir accounts renewal archive/node
+            touch renewal/{ELB_NAME}.conf archive/node/privkey1.pem""")
         update.run(shell, shown=f"The service follows {chain} and {key}…\n{CHANGED}")
         assert f"REDIRECTOR_CERT_SOURCE={chain}" in host.shell(f"cat {ENVIRONMENT}")
 
@@ -657,10 +665,28 @@ def renew_the_client_certificate_for_consul(site, host):
     wait("the alert's condition", lambda: reload_failures(host))
     shell.run(setfacl)
     wait("the alert's end", lambda: not reload_failures(host))
+    shell.run("chmod 600 /etc/consul.d/client-key.pem")
+    assert "mode 0640 and the ACL" in shell.attempt("vault-redirector-diagnose").printed
+    shell.run("chmod 640 /etc/consul.d/client-key.pem")
+    wait("the alert's end", lambda: not reload_failures(host))
     shell.run("systemctl restart vault-redirector")
     site.wait_until_both_serve()
     assert_consul_responds(shell)
     site.assert_no_alarm()
+
+
+def check_revocation_lists(site, host):
+    """The clients have no certificate, so theirs is optional."""
+    (trust,), (install,) = site.tls["Client certificates"], site.tls["Revocation lists"]
+    authority, shell = Authority(site.directory / "client-ca", "Clients' Root"), site.shells[host]
+    host.system.put(authority.certificate, f"{SOURCES}/client-ca.pem")
+    host.system.put(authority.revocation_list(), "/root/crl.pem")
+    trust.run(shell, {"--update": "--update --client-verify optional"}, CHANGED)
+    site.wait_until_both_serve()
+    shell.run("cd")
+    install.run(shell, shown=CHANGED)
+    site.wait_until_both_serve()
+    assert "tls_crl_next_update" in host.shell("curl -sS http://127.0.0.1:9090/metrics")
 
 
 def leave_consul_for_a_seed(site):
@@ -708,6 +734,7 @@ def test_every_command_of_the_guide_works_and_fails_no_call(site):
             retire_and_add_again(site, first, second)
         close_the_passthrough_port(site)
         change_and_remove_a_setting(site)
+        check_revocation_lists(site, first)
         move_consul_to_https(site)
         renew_the_client_certificate_for_consul(site, second)
         leave_consul_for_a_seed(site)

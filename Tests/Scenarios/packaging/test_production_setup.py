@@ -5,8 +5,8 @@ variant, a Consul server. HAProxy is in front of them. The tests of a variant sh
 its hosts, and each leaves them healthy.
 
 The tier runs every event in the first variant, and in another variant only the events in which
-that variant differs. Naming this file runs every event in every variant. A further site, with
-Consul storage, has only the power loss.
+that variant differs. Naming this file runs every event in every variant. Two further sites have
+one event each: a power loss with Consul storage, and the replacement of a host.
 """
 
 import concurrent.futures
@@ -47,9 +47,12 @@ ADDRESSES = {
     "vault-a.example.com": "192.0.2.1",
     "vault-b.example.com": "192.0.2.2",
     "vault-c.example.com": "192.0.2.3"}
+SPARE = "vault-d.example.com"
+EVERY_ADDRESS = ADDRESSES | {SPARE: "192.0.2.4"}
 ALL_NODES = "vault-nodes.example.com"
 BALANCER_NAME = "vault.example.com"
 BALANCER = "192.0.2.21"
+CERTIFIED_NAMES = (BALANCER_NAME, ALL_NODES, *EVERY_ADDRESS, *EVERY_ADDRESS.values())
 CLIENTS_PER_SECOND = 10
 POOLED_CLIENTS = 6
 
@@ -116,6 +119,7 @@ class Variant:
     port: int = 8080
     # Vault then listens only on its interface, and reads the PROXY header there.
     relays: bool = False
+    has_spare: bool = False
 
 
 VARIANTS = {
@@ -127,7 +131,10 @@ WHOLE_VARIANT = "vault-seed"
 README_SETUP, _ = handbook.commands("../README", DEPLOYMENT)
 CONSUL_STORAGE = Variant(
     has_consul=True, has_raft=False, setup=f"{README_SETUP} --hold 50", port=8443)
-SITES = VARIANTS | {"consul-storage": CONSUL_STORAGE}
+WITH_SPARE = Variant(
+    has_spare=True,
+    setup=f"install -D -m 600 -t redirector *.pem; cd redirector; {SETUP_WITH_SEED}")
+SITES = VARIANTS | {"consul-storage": CONSUL_STORAGE, "spare": WITH_SPARE}
 
 
 def differs_in(*variants):
@@ -161,7 +168,7 @@ class Host(openbao.Node):
     def __init__(self, name, system, directory):
         super().__init__(name, 8200, directory)
         directory.mkdir()
-        self.address = ADDRESSES[name]
+        self.address = EVERY_ADDRESS[name]
         self.system = system
 
     @property
@@ -229,10 +236,12 @@ class Balancer:
         self._socket = f"haproxy-{port}"  # An abstract one, private to this network namespace.
         self._file = directory / "haproxy.cfg"
         servers = "".join(f"  server {name} {each}:{port}\n" for name, each in ADDRESSES.items())
+        servers += f"  server {SPARE} {EVERY_ADDRESS[SPARE]}:{port} disabled\n"
         manual = handbook.blocks("load-balancers", "HAProxy", "haproxy")[0]
         text, count = re.subn(r"(?m)(^ *server .*\n)+", servers, manual)
         assert count == 1
-        self._file.write_text(f"global\n  maxconn 2000\n  stats socket abns@{self._socket}\n{text}")
+        self._file.write_text(
+            f"global\n  maxconn 2000\n  stats socket abns@{self._socket} level admin\n{text}")
 
     def __enter__(self):
         with self._file.with_suffix(".log").open("w") as log:
@@ -245,14 +254,24 @@ class Balancer:
 
     def healthy(self):
         """The names of the servers that get clients, and have passed their last check."""
+        return {row["svname"] for row in csv.DictReader(self._command("show stat").splitlines())
+                if row["status"] == "UP" and row["check_status"].endswith("L7OK")}
+
+    def register(self, host):
+        assert self._command(f"set server vault/{host.name} state ready").strip() == ""
+
+    def deregister(self, host):
+        assert self._command(f"set server vault/{host.name} state maint").strip() == ""
+
+    def _command(self, line):
+        """The response is empty until HAProxy listens."""
         with socket.socket(socket.AF_UNIX) as connection:
             # HAProxy pads an abstract name to the full size of sun_path.
             if connection.connect_ex(f"\0{self._socket}".ljust(108, "\0")) != 0:
-                return set()
-            connection.sendall(b"show stat\n")
-            with connection.makefile() as report:
-                return {row["svname"] for row in csv.DictReader(report)
-                        if row["status"] == "UP" and row["check_status"].endswith("L7OK")}
+                return ""
+            connection.sendall(f"{line}\n".encode())
+            with connection.makefile() as response:
+                return response.read()
 
 
 @dataclasses.dataclass
@@ -261,6 +280,7 @@ class Site:
     lan: Lan
     cluster: openbao.Cluster
     balancer: Balancer
+    spare: Host | None = None  # It has booted, but has neither a network nor a server.
 
     @property
     def hosts(self):
@@ -323,13 +343,12 @@ class Site:
         wait("Vault's autopilot", self.is_vault_healthy)
         if self.variant.has_consul:
             wait("Consul's autopilot", self.consul_leader)
-        wait("HAProxy's checks", lambda: self.balancer.healthy() == set(ADDRESSES))
+        wait("HAProxy's checks", lambda: self.balancer.healthy() == {h.name for h in self.hosts})
 
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory):
-    return Certificates.make(
-        tmp_path_factory.mktemp("certs"), BALANCER_NAME, ALL_NODES, *ADDRESSES, *ADDRESSES.values())
+    return Certificates.make(tmp_path_factory.mktemp("certs"), *CERTIFIED_NAMES)
 
 
 @pytest.fixture(scope="module")
@@ -339,7 +358,7 @@ def renewed(certificates, tmp_path_factory):
     shutil.copytree(certificates.directory, directory, dirs_exist_ok=True)
     (directory / certificates.chain.name).unlink()
     (directory / certificates.key.name).unlink()
-    return Certificates.make(directory, BALANCER_NAME, ALL_NODES, *ADDRESSES, *ADDRESSES.values())
+    return Certificates.make(directory, *CERTIFIED_NAMES)
 
 
 @contextlib.contextmanager
@@ -357,17 +376,31 @@ def server_programs(variant, layer):
         shutil.rmtree(layer)
 
 
+def write_names(host, nodes):
+    """`ALL_NODES` resolves to these hosts."""
+    # The host's own name is as Debian's installer and cloud-init leave it.
+    names = EVERY_ADDRESS | {"localhost": "127.0.0.1", BALANCER_NAME: BALANCER}
+    lines = [f"{address} {name}\n" for name, address in (names | {host.name: "127.0.1.1"}).items()]
+    host.write("/etc/hosts", "".join(lines + [f"{node.address} {ALL_NODES}\n" for node in nodes]))
+
+
+def prepare_host(site, host, certificates):
+    write_names(host, site.hosts)
+    host.write("/etc/host.conf", "multi on\n")
+    host.write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n")
+    host.upload(certificates)
+    site.boot(host)
+
+
+def install_package(host):
+    host.system.put(PACKAGE, "/root/package.deb")
+    host.shell("apt install --yes ./package.deb")
+
+
 def start_servers(site, certificates):
     """All that the hosts have before the redirector comes."""
-    names = "".join(f"{each} {name}\n{each} {ALL_NODES}\n" for name, each in ADDRESSES.items())
     for host in site.hosts:
-        # As Debian's installer and cloud-init leave it.
-        own = names.replace(f"{host.address} {host.name}", f"127.0.1.1 {host.name}")
-        host.write("/etc/hosts", f"127.0.0.1 localhost\n{own}")
-        host.write("/etc/host.conf", "multi on\n")
-        host.write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n")
-        host.upload(certificates)
-        site.boot(host)
+        prepare_host(site, host, certificates)
         if site.variant.has_consul:
             host.install_consul()
     if site.variant.has_consul:
@@ -398,13 +431,15 @@ def site(request, certificates, tmp_path_factory):
         for name in ADDRESSES:
             system = stack.enter_context(FreshSystem(SYSTEM, layer))
             cluster.nodes.append(Host(name, system, directory / name))
+        spare = None
+        if variant.has_spare:
+            spare = Host(SPARE, stack.enter_context(FreshSystem(SYSTEM, layer)), directory / SPARE)
         stack.enter_context(private_network())
-        site = Site(variant, Lan(BALANCER), cluster, Balancer(directory, variant.port))
+        site = Site(variant, Lan(BALANCER), cluster, Balancer(directory, variant.port), spare)
         stack.callback(save_journals, site, directory)
         start_servers(site, certificates)
         for host in site.hosts:
-            host.system.put(PACKAGE, "/root/package.deb")
-            host.shell("apt install --yes ./package.deb")
+            install_package(host)
             print(host.shell(variant.setup))
         stack.enter_context(site.balancer)
         yield site
@@ -512,7 +547,7 @@ class Load:
                 delay = 1
 
     def _connect(self, name, port):
-        address = BALANCER if name == BALANCER_NAME else ADDRESSES.get(name, name)
+        address = BALANCER if name == BALANCER_NAME else EVERY_ADDRESS.get(name, name)
         return Connection(port, address, self._tls, server_hostname=name)
 
     def _call(self, connect, is_write, tally):
@@ -797,3 +832,64 @@ def test_power_loss_that_stalls_the_storage_sends_at_most_five_calls_to_the_dead
     at_dead_node = sum(f" at {dead.name}: " in failure for failure in failures)
     print(f"{at_dead_node} of them went to the dead node.")
     assert at_dead_node <= 5
+
+
+def add_host(site, working, new, certificates):
+    """Step 3 of "Replace a host"."""
+    _, pack, unpack = handbook.blocks("deploy", "Add a host")
+    prepare_host(site, new, certificates)
+    new.install_vault(site.variant)
+    working.shell(pack)
+    new.system.put(f"/proc/{working.system.pid}/root/root/host.tar", "/root/host.tar")
+    install_package(new)
+    new.shell(unpack)
+    leader = {"leader_api_addr": site.active().api, "leader_ca_cert": certificates.ca.read_text()}
+    assert site.cluster.call(new, "POST", "sys/storage/raft/join", leader).status == 200
+    site.cluster.unseal(new)
+    site.hosts.append(new)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("site", ["spare"], indirect=True, scope="module")
+def test_replacing_the_leader_s_host_fails_no_call(site, certificates):
+    state, list_peers, stop, remove_peer = handbook.commands("cluster-changes", "Replace a host")
+    drain = re.search(r"`(systemctl kill [^`]+)`", handbook.sections("operations")["Drain a host"])
+    disable, uninstall, delete = handbook.blocks("operations", "Retire a host")
+    new, desk = site.spare, site.standbys()[0]
+
+    def vault(command):
+        return desk.shell(
+            f"export VAULT_ADDR=https://{BALANCER_NAME} VAULT_CACERT=ca.pem"
+            f" VAULT_TOKEN={site.cluster.root_token}\n{command}")
+
+    def wait_for_tolerance():
+        wait("the tolerance", lambda: re.search(r"Failure Tolerance: +1", vault(state)))
+
+    with Load(site, "replacement") as load:
+        old = site.active()
+        wait_for_tolerance()
+        add_host(site, desk, new, certificates)
+        for host in site.hosts:
+            write_names(host, site.hosts)
+        site.balancer.register(new)
+        wait("the new voter", lambda: re.search(rf"(?m)^{SPARE} .* true$", vault(list_peers)))
+        load.wait_for_recovery()
+
+        wait_for_tolerance()
+        old.shell(drain[1])
+        site.balancer.deregister(old)
+        load.wait_for_more()
+        old.shell(disable)
+        assert site.active() is old
+        old.shell(stop)
+        assert old.shell("journalctl -u vault -o cat").count(":9090: paused") == 3
+        site.hosts.remove(old)
+        vault(remove_peer.replace("OLD_NODE_ID", old.name))
+
+        wait_for_tolerance()
+        for host in site.hosts:
+            write_names(host, site.hosts)
+        old.shell(f"yes | {uninstall}{delete}")
+        load.wait_for_recovery()
+    assert load.failures == []
+    assert old.name not in vault(list_peers)

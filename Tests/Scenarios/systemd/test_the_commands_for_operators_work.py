@@ -57,12 +57,13 @@ def test_the_state_survives_a_restart_until_it_is_removed(systemd, tls):
     assert fetch(systemd, tls)[0].status == 503
 
 
-def test_the_file_of_options_is_read(systemd):
+def test_the_file_of_options_is_read(systemd, certificates):
     (options,) = handbook.blocks("configuration", "Options file", language="")
     (systemd.files / "options").write_text(options)
     (systemd.files / "options").chmod(0o644)
+    systemd.replace(ca=certificates.ca)
     start(systemd, quoted("OPTIONS=@", "configuration"))
     systemd.wait_for_event("starting")
     assert "my tag" in systemd.journal()
-    with Connection(8443) as connection:  # No node has that tag.
+    with Connection(8443, tls=certificates.client_context()) as connection:  # No node has that tag.
         assert connection.request("GET", "/vault-redirector-health").status == 503

@@ -1,4 +1,4 @@
-"""With the drop-in, a rolling `systemctl restart vault` fails no call on the redirect port.
+"""With the drop-in, a rolling `systemctl restart vault` fails no call on the client port.
 
 Each of the three nodes and two redirectors is a host with its own systemd and address. The
 election is forced to outlast the pause, so discovery must keep clients off the stopped node.

@@ -120,7 +120,8 @@ data "aws_autoscaling_group" "existing" {
   }
 }
 
-# A group that sets target_group_arns itself removes these again, unless it has ignore_changes.
+# A group that sets target_group_arns or traffic_source removes these again, unless it ignores
+# changes to both.
 # Later edits of that list then have no effect, so attach other target groups as this does. After
 # the first apply, check that a plan shows no changes.
 resource "aws_autoscaling_attachment" "existing" {
