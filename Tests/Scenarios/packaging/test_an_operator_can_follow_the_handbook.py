@@ -88,7 +88,8 @@ SETUP = """#!/bin/sh
 export VAULT_REDIRECTOR_DRAIN_DELAY=0 VAULT_REDIRECTOR_ACCESS_LOG=on
 exec /usr/bin/vault-redirector-setup "$@"
 """
-(PROXY_V2,), (CLASSIC,) = BALANCERS["PROXY protocol"], BALANCERS["AWS Classic Load Balancer"]
+(PROXY_V2,) = BALANCERS["PROXY protocol"]
+CLASSIC = PROXY_V2._replace(typed=PROXY_V2.typed.replace("v2", "v1"))
 
 
 def set_up_with(difference, balancer: str = "nlb") -> str:
