@@ -29,11 +29,16 @@ package func restrictionAdvice(for path: String) -> String {
 
 /// As chmod(1) writes it, and as the owner's, the group's and the others' bits of a mode.
 private struct Permission {
-  static let read = Permission(letters: "r", bits: 0o444)
-  static let search = Permission(letters: "rx", bits: 0o111)
+  static let read = Permission(
+    letters: "r", bits: 0o444,
+    aclCaution: ". A new file lacks the ACL, and mode 0600 disables it, so automation must set "
+      + "mode 0640 and the ACL")
+  static let search = Permission(letters: "rx", bits: 0o111, aclCaution: "")
 
   let letters: String
   let bits: mode_t
+  /// Follows the advice to grant it by an ACL.
+  let aclCaution: String
 }
 
 /// Commands that give access, and what their reader must know.
@@ -86,8 +91,7 @@ private func groupGrant(
   if !isRootsFile || (groupHasAccess && !isRootsGroup) {
     return Grant(
       commands: ["setfacl -m g:\(group):\(permission.letters) \(file)"],
-      note: groupNote(identity) + "; setfacl is in the package acl. A new file lacks the ACL, and "
-        + "`chmod 600` disables it, so automation must set mode 0640 and the ACL")
+      note: groupNote(identity) + "; setfacl is in the package acl" + permission.aclCaution)
   }
   return Grant(commands: ["chgrp \(group) \(file)"] + chmod, note: groupNote(identity))
 }
