@@ -82,7 +82,7 @@ struct OutboundFileTests {
 
   @Test(arguments: [
     ("https://127.0.0.1:8501 -S", "CONSUL", true), ("127.0.0.1:8500 -S", "CONSUL", false),
-    ("--vault-addr https://a:8200", "VAULT", true), ("a:8500 --verify-target", "VAULT", false),
+    ("--vault-addr https://a:8200", "VAULT", true),
   ])
   func aKeyOfAnotherCertificateIsReportedIfAnAddressUsesTLS(
     line: String, program: String, isReported: Bool

@@ -225,6 +225,8 @@ install_hashicorp() {
   [[ -n ${CONSUL_BIN:-} && -n ${VAULT_BIN:-} ]] || install_conda hashicorp
 }
 
+install_aiohttp() { install_python aiohttp==3.14.5; }
+
 # fresh_system VERSION CODENAME PACKAGE: makes a small Debian in .tools, with systemd and with all
 # that this package depends on, but without the package. Prints its path. VERSION only names the
 # directory. What the package recommends is only in apt's cache, for an offline `apt install`.
@@ -466,6 +468,7 @@ need_tiers() {
     case $tier in
       vault)
         install_hashicorp
+        install_aiohttp
         need_program jq
         [ -d "$root/.tools/myhostname" ] || unpack_myhostname
         ;;
@@ -476,7 +479,7 @@ need_tiers() {
       clients)
         install_hashicorp
         install_conda opentofu
-        install_python aiohttp==3.14.5
+        install_aiohttp
         # The Twisted of 0.2.0 imports cgi, which Python has only up to 3.12.
         ! python3 -c 'import cgi' 2>/dev/null || need_seed
         ;;

@@ -194,7 +194,7 @@ def post_with_hvac(address, token, ca, **options):
 
 
 def post_with_aiohttp(address, token, ca, **options):
-    import aiohttp  # Only the tier clients installs it.
+    import aiohttp  # The default scenarios collect this file without it.
 
     async def stream(parts):
         for part in parts:
@@ -210,8 +210,8 @@ def post_with_aiohttp(address, token, ca, **options):
     return asyncio.run(post())
 
 
-@pytest.mark.parametrize(
-    "post", [post_with_hvac, pytest.param(post_with_aiohttp, marks=pytest.mark.clients)])
+@pytest.mark.clients
+@pytest.mark.parametrize("post", [post_with_hvac, post_with_aiohttp])
 def test_a_generator_is_refused_and_other_bodies_arrive(run, cluster, certificates, post):
     def create(**options):
         return post(run.address, cluster.root_token, certificates.ca, **options)

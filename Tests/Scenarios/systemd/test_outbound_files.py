@@ -174,13 +174,13 @@ def failures(host):
     ["/etc/systemd/system/vault-redirector-passthrough.socket", f"{LIVE}/consul-ca.pem"],
 ], ids=lambda paths: paths[0].rpartition("/")[2])
 def test_the_printed_command_restores_deleted_files(site, host, consul, certificates, paths):
-    before = site.run(f"cat {' '.join(paths)}")
+    before = site.run(f"sha256sum {' '.join(paths)}")
     site.run(f"rm {' '.join(paths)}; systemctl daemon-reload")
     missing = [each for each in failures(host) if each["check"] == "installed_file"]
     assert {each["message"] for each in missing} == {f"{path} is missing" for path in paths}
     (remedy,) = {each["remedy"] for each in missing}
     site.run(command_after("run", remedy))
-    assert site.run(f"cat {' '.join(paths)}") == before
+    assert site.run(f"sha256sum {' '.join(paths)}") == before
     assert failures(host) == []
     host.systemctl("restart")
     wait_until("health", lambda: health_status(certificates) == 200)
