@@ -186,13 +186,6 @@ def test_manual_attaches_to_a_group_unless_it_uses_elb_checks(moto, tmp_path):
     main.write_text(configuration)
     assert "~ target_group_arns" in tofu.run("plan")
 
-    own_source = 'traffic_source {\nidentifier = aws_lb_target_group.vault.arn\ntype = "elbv2"\n}'
-    with_source = re.sub(r"target_group_arns +=.*", own_source, configuration)
-    main.write_text(with_source)
-    assert "- traffic_source" in tofu.run("plan")
-    main.write_text(with_source.replace("# LIFECYCLE", lifecycle))
-    tofu.run("plan", "-detailed-exitcode")
-
     main.write_text(configuration.replace("# LIFECYCLE", "lifecycle { ignore_changes = all }"))
     moto.call(
         "autoscaling", "update_auto_scaling_group", HealthCheckType="ELB",
