@@ -4,16 +4,17 @@ import Sys
 /// it reports these lines, and the unit fails a reload while the file exists.
 ///
 /// This is a stored format: the line `# vault-redirector refusals, version 1`, and then one line of
-/// text for each refused source. The file belongs to root, has mode 644, and is absent while
-/// nothing is refused. It is written outside any transaction, because a boot discards it.
+/// text for each refused source, or for a state of the host in which none is installed. The file
+/// belongs to root, has mode 644, and is absent while nothing is refused. It is written outside any
+/// transaction, because a boot discards it.
 package struct Refusals: Equatable, Sendable {
   package static let path = "/run/vault-redirector.refusals"
   private static let versionLine = "# vault-redirector refusals, version 1"
-  /// More than there are sources. The status page has a size limit.
+  /// Six sources, a journal and the environment file. The status page has a size limit.
   private static let linesMax = 8
   package static let lineBytesMax = 1500
 
-  /// Each names a copy, its source, the cause and a remedy.
+  /// Each names a file, the cause and a remedy.
   package let lines: [String]
 
   package init(_ lines: [String] = []) {

@@ -408,17 +408,12 @@ import Testing
     #expect(host.refusals.lines.count == 1)
   }
 
-  @Test(arguments: [nil, Journal.Phase.staged, .applying])
-  func aSetUpIsNeitherAwaitedNorRepaired(journal: Journal.Phase?) throws {
+  @Test func aRunningSetUpIsNotAwaited() throws {
     try overwrite(with: second)
-    host.isLocked = journal == nil
-    if let journal {
-      let service = ServiceTransition(target: ServiceState(of: []))
-      host[file: journal.path(in: host.layout)] = jsonLine(Journal(files: [], service: service))
-    }
+    host.isLocked = true
     #expect(try ticks(with: first) && host.output == [] && host.refusals.lines == [])
     #expect(try starts(with: first) && host.steps == 0)
-    #expect(host.hasPrinted("a set-up or renewal is running, or was interrupted"))
+    #expect(host.hasPrinted("a set-up or renewal is running"))
   }
 
   @Test(arguments: [true, false])

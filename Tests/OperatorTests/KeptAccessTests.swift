@@ -159,7 +159,7 @@ import Testing
   @Test func aChainsFileThatBecomesTheKeysFileIsClosedToOthers() throws {
     site.setOptions("-c \(chain)")
     #expect(try host.renew(second) == .success)
-    #expect(try [chain, chain + "~"].map(access) == [kept("640"), kept("644")])
+    #expect(try [chain, chain + "~.~1~"].map(access) == [kept("640"), kept("644")])
     #expect(warnedFiles == [chain])
   }
 

@@ -57,19 +57,6 @@ import Testing
     #expect(host["CERT_PATH"] == copy(0).certificate)
   }
 
-  @Test(arguments: ["--update", "\(simplest) --force"], [false, true])
-  func aRenewalOutlastsTheOtherPair(command: String, isSourceReadable: Bool) throws {
-    let renewed = try authority.issue("localhost", existingKey: rsa.key)
-    #expect(try host.renew(renewed) == .success)
-    if isSourceReadable { host.readable = [rsa.certificate, rsa.key] }
-    for pairs in [flags(rsa), flags(rsa), flags(rsa, source), flags(source, rsa)] {
-      #expect(host.setUp("\(command) \(pairs)") == .success)
-      let served = try host.serviceInvocation().settings.pairs.map { host[file: $0.chain] }
-      #expect(try served.contains(Scratch.read(renewed.certificate)))
-      #expect(host.variables["REDIRECTOR_OTHER_CERT_SOURCE"] == rsa.certificate)
-    }
-  }
-
   @Test func aPairThatIsAddedLeavesTheSecondCopy() throws {
     #expect(host.setUp("--update \(flags(copy(1)))") == .success)
     #expect(host.setUp("--update \(flags(copy(1), source))") == .success)

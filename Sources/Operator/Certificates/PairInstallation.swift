@@ -1,6 +1,7 @@
 import Configuration
 
-/// The changes that put a new pair into a slot, and keep the previous pair as `FILE~`.
+/// The changes that put a new pair into a slot, and keep the previous pair as `FILE~`. Half a pair,
+/// or a damaged one, is nothing to go back to, so its files get numbered backups instead.
 ///
 /// The files usually go to root and the key's group. A service outside that group could not read
 /// them, so each of its files keeps its permissions, wherever that gives a key no new reader.
@@ -50,8 +51,14 @@ struct PairInstallation {
       // The key's group is no repair for a service that lacks it.
       files.removeAll { $0.keepsAccess || $0.newPermissions != nil }
       if files.allSatisfy({ host.isReadableByService($0.path) }) { return }
+    } else if host.canLoad(slot) {
+      changes += files.compactMap { $0.backup(at: $0.path + "~") }
     } else {
-      changes += files.compactMap(\.backup)
+      // What remains may be an agent's only key.
+      for file in files where file.old?.bytes != file.newBytes {
+        let path = try FileChange.numberedBackupPath(of: file.path, on: host)
+        if let backup = file.backup(at: path) { changes.append(backup) }
+      }
     }
     changes += files.map(\.replacement)
     changedAccess = files.compactMap(\.changedAccess)

@@ -58,10 +58,10 @@ struct ReplacedFile {
   }
 
   /// The backup of a link's target has the key's group and mode 640, whatever the target's mode.
-  var backup: FileChange? {
+  func backup(at backupPath: String) -> FileChange? {
     guard let old else { return nil }
     let access = backupPermissions.map(FileContent.Access.exactly) ?? .keyGroupOnly
-    return .copy(old.bytes, to: path + "~", access: access, "keep \(path) as \(path)~")
+    return .copy(old.bytes, to: backupPath, access: access, "keep \(path) as \(backupPath)")
   }
 
   var replacement: FileChange {

@@ -19,8 +19,9 @@ struct ServiceDiagnosis {
     var exitCode = result.exitCode
     let service = try host.unit(SystemdUnit.service) ?? SystemdUnit(properties: [:])
     let invocation = try? host.serviceInvocation()
-    let missingFiles = invocation.flatMap { try? MissingFiles(of: $0, on: host).results } ?? []
-    var hostChecks = try interruptedTransaction() + missingFiles + socketChecks(of: service)
+    let damagedFiles =
+      invocation.flatMap { try? InstalledFileCheck(of: $0, on: host).results } ?? []
+    var hostChecks = try interruptedTransaction() + damagedFiles + socketChecks(of: service)
     hostChecks += orderingCycle(through: service)
     let sources = SourceCheck(service: service, invocation: invocation, host: host)
     hostChecks += sources.results
@@ -35,7 +36,7 @@ struct ServiceDiagnosis {
         advice: inner.advice + sources.advice + vaults.compactMap(Advice.pause))
       host.say(trimmed(asJSON ? jsonLine(report) : report.text))
       exitCode = report.exitCode
-    } else if !missingFiles.isEmpty {
+    } else if !damagedFiles.isEmpty {
       let report = DiagnosticReport(checks: hostChecks)
       host.say(trimmed(asJSON ? jsonLine(report) : report.text))
       exitCode = report.exitCode

@@ -123,6 +123,19 @@ extension Host {
     (try? read(path)).flatMap(CertificateFacts.ofLeaf)?.keyType
   }
 
+  /// Nil if there is no such file, or it cannot be read.
+  func namedBytes(at path: String) -> NamedBytes? {
+    (try? read(path)).map { NamedBytes(name: path, bytes: $0) }
+  }
+
+  /// Whether both files exist, are intact, and belong together.
+  func canLoad(_ slot: CertificateSlot) -> Bool {
+    guard let chain = namedBytes(at: slot.chain), let key = namedBytes(at: slot.key) else {
+      return false
+    }
+    return loadErrors(chain: chain, key: key).isEmpty
+  }
+
   func unit(_ name: String) throws(CommandError) -> SystemdUnit? { try units([name]).first }
 
   /// The TCP ports of a service's main process; nil without one, or if the kernel does not show them.

@@ -45,11 +45,9 @@ struct ClientPair {
   /// Whether each of its files is that of one of these pairs.
   ///
   /// - Parameter normalized: applied to each path before the comparison.
-  func isEither(
-    _ first: CertificateSlot, or second: CertificateSlot, normalized: (String) -> String = { $0 }
-  ) -> Bool {
-    [first.chain, second.chain].map(normalized).contains(normalized(chain.path))
-      && [first.key, second.key].map(normalized).contains(normalized(key.path))
+  func isAny(of pairs: [CertificateSlot], normalized: (String) -> String = { $0 }) -> Bool {
+    pairs.map(\.chain).map(normalized).contains(normalized(chain.path))
+      && pairs.map(\.key).map(normalized).contains(normalized(key.path))
   }
 }
 

@@ -51,7 +51,7 @@ struct HostFacts {
       // The candidate still names the new pair's source.
       service.isClientCertificate = settings.installed.forDaemon().presentsPair(
         at: pair.slot.chain, resolve: host.resolvedPath)
-      try Self.check(pair, for: service, on: host)
+      try pair.check(for: service, after: placement.present.settings, on: host)
     }
     portConflict = try Self.portConflict(
       of: request.configuration.endpoints, beside: units, on: host)
@@ -69,24 +69,6 @@ struct HostFacts {
       backups[path] = Result { () throws(CommandError) in try FileChange.backups(of: path, on: host)
       }
     }
-  }
-
-  /// The verdict of a rotation, with the CAs that the service will have.
-  private static func check(
-    _ pair: FilePlacement.NewPair, for service: PairRequirements, on host: any Host
-  ) throws(CommandError) {
-    let check = ReplacementCheck(
-      chain: pair.chain, key: pair.key, replacing: try host.read(pair.slot.chain),
-      for: service,
-      by: .setUp(hasRecord: true))
-    if check.exitCode == .success { return }
-    let override = [
-      "vault-redirector-install-certificate", "--force", pair.chain.name, pair.key.name,
-    ].map(shellWord)
-    let lines = check.lines + ["to use it anyway, first run: \(override.joined(separator: " "))"]
-    throw CommandError(
-      exitCode: check.exitCode,
-      message: "--cert-path: the certificate is refused\n" + lines.joined(separator: "\n"))
   }
 
   /// A node that is no longer trusted costs nothing until it becomes active, and then every call.

@@ -58,9 +58,8 @@ struct ServiceSettings {
     }
     var files: [String: FilePlacement.Placed] = [:]
     for pair in pairs {
-      let live = CertificateSlot(chain: pair.chain.installed, key: pair.key.installed)
       for client in ClientPair.all(in: variables)
-      where client.isEither(pair.given, or: live, normalized: absolute) {
+      where client.isAny(of: pair.names, normalized: absolute) {
         files[client.chain.variable] = pair.chain
         files[client.key.variable] = pair.key
       }

@@ -42,7 +42,9 @@ struct SettingLosses {
       shortening = try Self.shortening(of: stored, by: request, in: directory)
     }
     for source in stored.sources where !next.sources.contains(source) {
-      parts.append("the source \(source.files)")
+      // When the first certificate is retired, the second one's source gets the first copy.
+      let isFollowed = next.sources.contains { $0.copied == .pair && $0.paths == source.paths }
+      if !isFollowed { parts.append("the source \(source.files)") }
       named += source.copied.sourceVariables
     }
 

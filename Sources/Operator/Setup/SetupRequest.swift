@@ -39,7 +39,7 @@ struct SetupRequest {
     let defaults = SetupDefault.all(
       for: flags, behind: balancer, pauses: !given[.pause].isEmpty, pinned: pinned)
     let all = defaults.merging(given)
-    let substitutes = Self.clientSources(in: flags, host: host)
+    let substitutes = Self.clientSubstitutes(in: flags, host: host)
     do {
       configuration = try Self.validate(
         all.forDaemon(typed: (typed.arguments, typed.variables.merging(substitutes) { $1 })))
@@ -47,7 +47,10 @@ struct SetupRequest {
     } catch {
       throw update?.explaining(error) ?? error
     }
-    let inEffect = Dictionary(uniqueKeysWithValues: configuration.clientVariables)
+    var inEffect = Dictionary(uniqueKeysWithValues: configuration.clientVariables)
+    for name in substitutes.keys where inEffect[name] != nil {
+      inEffect[name] = flags.environment[name]
+    }
     settings = HostSettings(configuration.settings, variables: inEffect) {
       all.entries[$0]?.origin ?? .stored
     }.merging(given.filter { name, _ in name.variable == nil })
@@ -88,18 +91,20 @@ struct SetupRequest {
     }
   }
 
-  /// A client pair may name the copies of a served pair. Without both copies, only their source can
-  /// be validated.
+  /// A client pair may name a copy that this run restores. Any served pair can stand in for that copy
+  /// here, since `ServiceSettings.candidate` validates what the service will get.
   ///
   /// - Returns: by variable.
-  private static func clientSources(in given: Settings, host: any Host) -> [String: String] {
+  private static func clientSubstitutes(in given: Settings, host: any Host) -> [String: String] {
+    guard let served = given.pairs.first else { return [:] }
     var paths: [String: String] = [:]
-    for (slot, source) in zip(host.layout.slots, given.pairs)
-    where !slot.paths.allSatisfy(host.exists) {
-      for client in ClientPair.all(in: given.environment) where client.isEither(slot, or: source) {
-        paths[client.chain.variable] = source.chain
-        paths[client.key.variable] = source.key
+    for client in ClientPair.all(in: given.environment) {
+      let named = host.layout.slots.filter {
+        $0.chain == client.chain.path || $0.key == client.key.path
       }
+      if named.allSatisfy(host.canLoad) { continue }
+      paths[client.chain.variable] = served.chain
+      paths[client.key.variable] = served.key
     }
     return paths
   }

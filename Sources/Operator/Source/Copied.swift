@@ -1,4 +1,5 @@
 import Configuration
+import Sys
 import TLS
 
 /// What set-up can copy into the service's directory. The CAs come before the pairs, so that one
@@ -40,6 +41,17 @@ enum Copied: CaseIterable {
   /// What the copy gets of one of the source's files.
   func content(from file: NamedBytes) throws(TLSError) -> [UInt8] {
     Self.authorities.contains(self) ? try authoritiesWithoutKeys(in: file) : file.bytes
+  }
+
+  /// Why the service could not load this content.
+  ///
+  /// - Parameter files: nil for a missing file, which gives no error.
+  func loadErrors(in files: [NamedBytes?]) -> [TLSError] {
+    if Self.pairs.contains(self) { return TLS.loadErrors(chain: files[0], key: files[1]) }
+    guard let file = files[0] else { return [] }
+    if Self.authorities.contains(self) { return TLS.loadErrors(authorities: file) }
+    let token = trimmed(String(decoding: file.bytes, as: UTF8.self))
+    return token.isEmpty ? [.empty(path: file.name)] : []
   }
 
   var sourceVariables: [String] { files.map(\.variable) }

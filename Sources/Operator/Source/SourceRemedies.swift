@@ -80,28 +80,3 @@ struct HeldBackPair {
   var problem: String { "\(source.files): newer than the live pair, which was installed after it" }
   var remedy: String { "to serve it, run `vault-redirector-install-certificate \(source.words)`" }
 }
-
-extension Refusals {
-  func line(about source: Source) -> String? {
-    lines.first { $0.hasPrefix(source.copies[0] + " ") }
-  }
-}
-
-extension Host {
-  /// What to publish in place of `refusals`.
-  ///
-  /// - Parameter adds: false only ends or updates the published refusals.
-  func refusals(updatedTo found: [SourceRefusal], adds: Bool) -> Refusals {
-    let published = refusals
-    let shown = found.filter { adds || published.line(about: $0.source) != nil }
-    return Refusals(shown.map(SourceRemedies(for: found, on: self).line))
-  }
-
-  /// A failure must not stop a start, a set-up or a renewal. The next tick tries again.
-  func publishIfPossible(_ next: Refusals) {
-    if next == refusals { return }
-    do { try publish(next) } catch {
-      complain("warning: the service's status may be outdated for a minute: \(error)")
-    }
-  }
-}

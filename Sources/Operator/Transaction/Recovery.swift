@@ -12,6 +12,13 @@ struct Recovery {
 
   /// - Returns: whether a transaction has been rolled back.
   func run() throws(CommandError) -> Bool {
+    let hasRolledBack = try clearJournal()
+    // Now, because the caller's own journal will have the same path.
+    host.endRefusalOfJournal()
+    return hasRolledBack
+  }
+
+  private func clearJournal() throws(CommandError) -> Bool {
     if let journal = try journal(.applying) {
       try rollBack(Rollback(of: journal, on: host))
       return true
@@ -24,10 +31,8 @@ struct Recovery {
     return false
   }
 
-  func involvesUnits() throws(CommandError) -> Bool {
-    let left = try journal(.applying) ?? (try? journal(.staged))
-    return left?.service != nil
-  }
+  /// Whether the rollback needs systemd. A journal that is only staged needs no rollback.
+  func involvesUnits() throws(CommandError) -> Bool { try journal(.applying)?.service != nil }
 
   private func rollBack(_ rollback: Rollback) throws(CommandError) {
     host.ignoreSignals()

@@ -40,11 +40,23 @@ struct Rollback {
     // An image may be built without systemd.
     if units.isEmpty { return }
     if waits {
-      return try host.runCommands(old.commandsAfterFiles(units) + old.commandsToRun(units))
+      try host.runCommands(old.commandsAfterFiles(units))
+      return try run(old.commandsToRun(units), toReach: old.target)
     }
     // After the reload, systemd would refuse to stop a unit whose file is gone.
     let jobs = old.commandsToQueue(units)
     try host.runCommands(jobs.stop + old.commandsAfterFiles(units) + jobs.start)
+  }
+
+  /// A service that had no process, as in a restart loop, may be unable to start with any settings.
+  private func run(_ commands: [[String]], toReach old: ServiceState) throws(CommandError) {
+    let service = SystemdUnit.service
+    guard old.process == nil, old.started.contains(service), let start = commands.last else {
+      return try host.runCommands(commands)
+    }
+    let withoutService = start.filter { $0 != service }
+    try host.runCommands(commands.dropLast() + (withoutService.count > 1 ? [withoutService] : []))
+    do { try host.runCommands([[start[0], service]]) } catch { host.complain("warning: \(error)") }
   }
 
   func finish() throws(CommandError) {

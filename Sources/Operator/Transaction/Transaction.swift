@@ -51,11 +51,17 @@ final class Transaction {
     hasRepaired = try Recovery(host: host, waitsForUnits: false).run()
   }
 
-  /// For a command that must queue no job. Nil if another command has the lock, or has left a journal
-  /// that names a unit.
+  /// For a command that must queue no job. Nil if another command has the lock.
+  ///
+  /// - Throws: also that an interrupted set-up has left units to roll back.
   init?(leavingUnitsAloneOn host: any Host) throws(CommandError) {
+    guard try host.lock(waits: false) else { return nil }
     let recovery = Recovery(host: host, waitsForUnits: false)
-    guard try host.lock(waits: false), try !recovery.involvesUnits() else { return nil }
+    if try recovery.involvesUnits() {
+      throw CommandError(
+        exitCode: .configuration,
+        message: "repeat that run, or roll it back with `systemctl start \(Recovery.unit)`")
+    }
     self.host = host
     hasRepaired = try recovery.run()
   }

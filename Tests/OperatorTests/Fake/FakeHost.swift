@@ -1,5 +1,6 @@
 import Configuration
 import Discovery
+import FoundationEssentials
 import Glibc
 import Handover
 import Redirect
@@ -23,6 +24,13 @@ final class FakeHost: Host {
 
   enum RenewalMode { case byHand, forced, hook }
 
+  /// All that a command can change.
+  struct Snapshot {
+    let files: [String: String]
+    let systemd: FakeSystemd
+    let refusals: Refusals
+  }
+
   /// A trial finds the first, and only a start the second.
   static let forbiddenSetting = "VAULT_REDIRECTOR_HEALTH_LISTEN=:80"
   static let fatalSetting = "VAULT_REDIRECTOR_HOLD=13"
@@ -33,6 +41,8 @@ final class FakeHost: Host {
   let root = Scratch.file("host")
   let layout: Layout
   var systemd = FakeSystemd()
+  /// The unit's own variables, which the environment file overrides.
+  var unitVariables: [String: String] = [:]
   var vaultUnits: [SystemdUnit] = []
   var unitWhoseQueryFails: String?
   /// What another drop-in of the socket makes of its addresses.
@@ -108,8 +118,8 @@ final class FakeHost: Host {
   private(set) var triedFiles: [String: String] = [:]
   private(set) var output: [String] = []
   private(set) var discoveredWith: [DaemonConfiguration] = []
-  /// The settings and files that last loaded. The simulation tries the same ones many times.
-  private var loadedInput: [String]?
+  /// By settings and files. The simulation tries the same ones many times.
+  private var loadResults: [[String]: CommandResult] = [:]
   private let disk = Disk(group: getegid(), isDurable: false)
 
   init() {
@@ -187,6 +197,41 @@ final class FakeHost: Host {
     run { () throws(CommandError) in try FollowSource(tickOn: self).run() }
   }
 
+  /// The unit's `ExecReload=` lines.
+  ///
+  /// - Returns: whether `systemctl reload` succeeds.
+  func reload() -> Bool {
+    guard systemd.process != nil else { return false }
+    followSource()
+    return refusals.lines.isEmpty
+  }
+
+  /// With the unit's `ExecStop=` and `ExecStartPre=`.
+  ///
+  /// - Returns: whether `systemctl restart` succeeds.
+  @discardableResult
+  func restart() -> Bool {
+    if systemd.process != nil { followSource() }
+    followSource()
+    return (try? systemctl(["restart", SystemdUnit.service])) != nil
+  }
+
+  /// `systemctl start vault-redirector-recover`
+  @discardableResult
+  func recover() -> ExitCode {
+    defer { changeSystemd { $0.runQueuedJobs(self) } }
+    return run { () throws(CommandError) in _ = try Transaction(withoutWaitingOn: self) }
+  }
+
+  /// The checks of `vault-redirector-diagnose` that fail.
+  func failedChecks() throws -> [CheckResult] {
+    begin()
+    _ = try ServiceDiagnosis(host: self).run(asJSON: true)
+    let report = try? JSONDecoder().decode(
+      DiagnosticReport.self, from: Data((output.last ?? "").utf8))
+    return report?.checks.filter { $0.status == .fail } ?? []
+  }
+
   private func run(_ command: () throws(CommandError) -> Void) -> ExitCode {
     begin()
     do { try command() } catch {
@@ -208,10 +253,9 @@ final class FakeHost: Host {
 
   /// A power loss, and the boot with the packages' recovery unit.
   func powerCycle() {
-    begin()
+    refusals = Refusals()
     changeSystemd { $0.beginBoot(self) }
-    do { _ = try Transaction(withoutWaitingOn: self) } catch { complain("\(error)") }
-    changeSystemd { $0.runQueuedJobs(self) }
+    recover()
   }
 
   /// `change` may read this host.
@@ -249,14 +293,38 @@ final class FakeHost: Host {
     }
   }
 
+  var snapshot: Snapshot {
+    get { Snapshot(files: files, systemd: systemd, refusals: refusals) }
+    set {
+      files = newValue.files
+      systemd = newValue.systemd
+      refusals = newValue.refusals
+    }
+  }
+
   /// Those that are no comments.
   func lines(in path: String) -> [String] {
     EnvironmentFile.assignments(in: self[file: path] ?? "")
   }
 
   var variables: [String: String] {
-    environmentVariables(in: self[file: layout.environmentFile] ?? "")
+    unitVariables.merging(environmentVariables(in: self[file: layout.environmentFile] ?? "")) { $1 }
   }
+
+  /// The paths of each chain and its key, for the next start.
+  var configuredPairs: [[String]] {
+    let variables = variables
+    let options = (variables["OPTIONS"] ?? "").split(separator: " ")
+    func paths(of flag: String, or variable: String) -> [String] {
+      let given = zip(options, options.dropFirst()).filter { $0.0 == flag }.map(\.1)
+      let listed = (variables["VAULT_REDIRECTOR_" + variable] ?? "").split(separator: ",")
+      return (given.isEmpty ? listed : given).map(String.init)
+    }
+    return zip(paths(of: "-c", or: "CERT_PATH"), paths(of: "-k", or: "KEY_PATH")).map { [$0, $1] }
+  }
+
+  /// What the running process's paths lead to: the text of each chain and its key.
+  var served: [[String?]] { (systemd.process?.pairs ?? []).map { $0.map { self[file: $0] } } }
 
   /// The variable of a flag, such as `DRAIN_DELAY`.
   subscript(name: String) -> String? { variables["VAULT_REDIRECTOR_" + name] }
@@ -431,20 +499,22 @@ final class FakeHost: Host {
   }
 
   /// As a start does, with the files as they are now.
-  private func loadSettings() -> CommandResult {
+  func loadSettings() -> CommandResult {
     let variables = variables
-    let paths = variables.values.flatMap { listItems($0, splitsWords: false) }.sorted()
-    let input = lines(in: layout.environmentFile) + paths.map { self[file: $0] ?? "" }
-    if input == loadedInput { return CommandResult() }
+    let values = variables.values.flatMap { listItems($0, splitsWords: false) }
+    let paths = Set(values + configuredPairs.joined()).filter { $0.hasPrefix("/") }.sorted()
+    let input = lines(in: layout.environmentFile) + paths.map { self[file: $0] ?? "missing" }
+    if let known = loadResults[input] { return known }
+    var result = CommandResult()
     let arguments = shellWords(in: variables["OPTIONS"] ?? "") ?? []
     do {
       let settings = Settings(arguments: arguments, environment: variables)
       _ = try DaemonConfiguration(settings).tls?.load(tickets: TicketKeyRing())
     } catch {
-      return CommandResult(status: 78, errors: "\(error)")
+      result = CommandResult(status: 78, errors: "\(error)")
     }
-    loadedInput = input
-    return CommandResult()
+    loadResults[input] = result
+    return result
   }
 
   func jobs() throws(CommandError) -> Jobs {

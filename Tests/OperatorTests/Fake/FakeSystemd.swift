@@ -14,6 +14,8 @@ struct FakeSystemd: Equatable {
     /// Of the service, as last loaded.
     var wants: [String] = []
     var isSocketOnly = false
+    /// The service's start has failed, and systemd will try again.
+    var isInRestartLoop = false
   }
 
   /// A running service.
@@ -22,6 +24,8 @@ struct FakeSystemd: Equatable {
     /// The environment file's lines at its start.
     let settings: [String]
     let ports: Set<UInt16>
+    /// The paths of each chain and its key.
+    let pairs: [[String]]
   }
 
   private static let sockets = [SystemdUnit.socket, SystemdUnit.passthroughSocket]
@@ -31,6 +35,8 @@ struct FakeSystemd: Equatable {
   ]
   private(set) var process: Process?
   var hasTarget = true
+  /// False for a cause that no trial finds, such as a failing `ExecStartPre=` in a drop-in.
+  var canStart = true
   var environmentFile = ""
   /// While the service runs.
   var isTimerActive = true
@@ -64,6 +70,10 @@ struct FakeSystemd: Equatable {
     properties["TriggeredBy"] = [Self.sockets.filter { units[$0] != nil }.joined(separator: " ")]
     properties["Wants"] = [unit.wants.joined(separator: " ")]
     properties["EnvironmentFiles"] = ["\(environmentFile) (ignore_errors=yes)"]
+    if unit.isInRestartLoop {
+      properties["ActiveState"] = ["activating"]
+      properties["SubState"] = ["auto-restart"]
+    }
     if let process {
       properties["InvocationID"] = ["\(process.invocation)"]
       properties["MainPID"] = ["\(100 + process.invocation)"]
@@ -119,6 +129,7 @@ struct FakeSystemd: Equatable {
   mutating func stop(_ name: String) {
     units[name]?.isActive = false
     units[name]?.isDead = false
+    units[name]?.isInRestartLoop = false
     if name == SystemdUnit.service {
       process = nil
     } else if units[name]?.addresses == [] {
@@ -134,12 +145,16 @@ struct FakeSystemd: Equatable {
       let settings = host.lines(in: host.layout.environmentFile)
       let passed = Self.sockets.filter { units[$0]?.isActive == true && units[$0]?.isDead == false }
       let lacksSocket = !passed.contains(SystemdUnit.socket)
-      if settings.contains(FakeHost.fatalSetting) || (lacksSocket && unit.isSocketOnly) {
-        throw FakeHost.failure("the start has failed")
-      }
+      let isFatal = settings.contains(FakeHost.fatalSetting) || (lacksSocket && unit.isSocketOnly)
+      // Without options, this is another unit than the packaged one.
+      let failsToLoad = host.variables["OPTIONS"] != nil && host.loadSettings().status != 0
+      let fails = isFatal || !canStart || failsToLoad
+      units[name]?.isInRestartLoop = fails
+      if fails { throw FakeHost.failure("the start has failed") }
       starts += 1
       let ports = passed.compactMap(show).flatMap(\.tcpPorts) + (lacksSocket ? [8080] : [])
-      process = Process(invocation: starts, settings: settings, ports: Set(ports))
+      process = Process(
+        invocation: starts, settings: settings, ports: Set(ports), pairs: host.configuredPairs)
     } else if process != nil {
       throw FakeHost.failure("the service is already active, refusing")
     }

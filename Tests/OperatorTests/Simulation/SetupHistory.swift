@@ -27,10 +27,7 @@ final class SetupHistory {
     }
   }
 
-  private struct State {
-    let files: [String: String]
-    let systemd: FakeSystemd
-  }
+  private typealias State = FakeHost.Snapshot
 
   private static let variations = [
     "--hold 5", "--port 443", "--passthrough-listen :8082", "--pause a", "--force",
@@ -162,11 +159,8 @@ final class SetupHistory {
   private typealias Command = (_ isRepetition: Bool) throws -> ExitCode
 
   private var state: State {
-    get { State(files: host.files, systemd: host.systemd) }
-    set {
-      host.files = newValue.files
-      host.systemd = newValue.systemd
-    }
+    get { host.snapshot }
+    set { host.snapshot = newValue }
   }
 
   private func runWithEveryFault(_ command: Command) throws -> ExitCode {

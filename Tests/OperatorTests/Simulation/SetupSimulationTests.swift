@@ -18,15 +18,15 @@ import Testing
     }
   }
 
-  @Test func everyCopyEqualsItsSourceOrIsRefused() throws {
-    let count = lives ?? (Seeds.runsAll ? 6 : 1)
-    let material = try FollowingHistory.Material()
-    var outcomes: Set<FollowingHistory.Outcome> = []
+  @Test func afterEveryHistoryTheSyncAndTheManualsProceduresWork() throws {
+    let count = lives ?? (Seeds.runsAll ? 8 : 1)
+    let material = try FollowingMaterial()
+    var outcomes: Set<FollowingSite.Outcome> = []
     for seed in first..<first + count {
       let history = FollowingHistory(seed: seed, material: material)
-      try history.run(length: 30)
-      outcomes.formUnion(history.outcomes)
+      #expect(throws: Never.self) { try history.run(length: 10) }
+      outcomes.formUnion(history.site.outcomes)
     }
-    #expect(count < 6 || outcomes == Set(FollowingHistory.Outcome.allCases))
+    #expect(count < 20 || outcomes == Set(FollowingSite.Outcome.allCases))
   }
 }

@@ -6,8 +6,8 @@ import Testing
 
 @testable import Operator
 
-/// The diagnosis of a deleted copy or unit file, and its remedy.
-@Suite struct MissingFileTests: SiteWithEverySource {
+/// The diagnosis of a deleted or damaged file, and its remedy.
+@Suite struct InstalledFileTests: SiteWithEverySource {
   let host = FakeHost()
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let authority: Authority
@@ -57,7 +57,7 @@ import Testing
     #expect(paths.count == names.count)
     #expect(try Set(failures().map(\.message)) == Set(paths.map { "\($0) is missing" }))
     let remedy = try onlyRemedy()
-    #expect(remedy.hasSuffix("`"))
+    #expect(remedy.hasSuffix("`") == !names.contains("chain.pem"))
     #expect(try run(commands(in: remedy)[0]) == .success)
     #expect(host.files.filter { !$0.key.hasSuffix("~") } == files)
     #expect(try failures().isEmpty)
@@ -92,8 +92,68 @@ import Testing
     #expect(try host.renew(renewed) == .success)
     delete(name)
     let remedy = try onlyRemedy()
-    #expect(remedy.contains("its source, \(source.certificate) and \(source.key), is older"))
+    #expect(remedy.contains("\(source.key), may not be the certificate that was installed"))
     #expect(try run(commands(in: remedy)[0]) == .success && isLive(source))
+  }
+
+  @Test func theRemedySaysThatItMayUndoGoingBack() throws {
+    let slot = host.layout.slots[0]
+    try overwrite(with: authority.issue("localhost"))
+    #expect(host.reload())
+    #expect(try host.renew(.init(certificate: slot.chain + "~", key: slot.key + "~")) == .success)
+    delete("key.pem")
+    #expect(try onlyRemedy().contains("may not be the certificate that was installed"))
+  }
+
+  @Test(arguments: [
+    "ca.pem", "consul-ca.pem", "client-ca.pem", "consul-token", "chain.pem", "key.pem",
+  ])
+  func aCopyThatIsCutShortIsRestored(name: String) throws {
+    let slot = host.layout.slots[0]
+    let variables = "CONSUL_CLIENT_CERT=\(slot.chain) CONSUL_CLIENT_KEY=\(slot.key)"
+    #expect(host.setUp("--update \(variables)") == .success)
+    let files = host.files
+    let path = "\(host.layout.directory)/\(name)"
+    host[file: path] = files[path].map { String($0.dropLast(40)) }
+    #expect(try failures().map { $0.message.hasPrefix(path) } == [true])
+    #expect(try !diagnosis().contains { $0.message.contains("unchanged") })
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success)
+    #expect(host.files.filter { !$0.key.hasSuffix("~") } == files)
+  }
+
+  @Test func aDamagedSourceIsNotNamed() throws {
+    try Scratch.write("", to: source.key)
+    delete("key.pem")
+    let failure = try #require(try failures().first { $0.check == "installed_file" })
+    #expect(failure.remedy?.contains("--key-path /PATH/TO/key.pem") == true)
+  }
+
+  @Test func theRemedyKeepsThePairToGoBackTo() throws {
+    let slot = host.layout.slots[0]
+    let previous = slot.paths.map { host[file: $0] }
+    try overwrite(with: authority.issue("localhost"))
+    #expect(host.reload())
+    delete("key.pem")
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success)
+    #expect(slot.paths.map { host[file: $0 + "~"] } == previous)
+    #expect(!host.exists(slot.chain + "~.~1~"))
+  }
+
+  @Test func anAgentsOnlyKeyIsKept() throws {
+    let slot = host.layout.slots[0]
+    let key = try Scratch.read(authority.issue("localhost").key)
+    host[file: slot.key] = key
+    delete("chain.pem")
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isLive(source))
+    #expect(host[file: slot.key + "~.~1~"] == key && !host.exists(slot.key + "~"))
+    #expect(try Disk.file(at: slot.key + "~.~1~")?.permissions?.mode == 0o640)
+  }
+
+  @Test func aForcedPairIsNotCheckedAgain() throws {
+    try overwrite(with: authority.issue("localhost", from: Self.date(-9), until: Self.date(-1)))
+    #expect(try host.renew(source, as: .forced) == .success)
+    delete("key.pem")
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isLive(source))
   }
 
   @Test func aServedPairThatIsAlsoTheClientsIsRestored() throws {

@@ -1,0 +1,75 @@
+import Configuration
+import Sys
+import TLS
+
+/// The files that set-up has installed, that the present settings use, and that are gone or cannot
+/// be loaded. All share one remedy, since a run of set-up needs every copy.
+///
+/// Nothing restores a copy by itself: some people delete a key to make their agent issue a new one.
+struct InstalledFileCheck {
+  /// Each begins with its file.
+  private var problems: [String] = []
+  /// What each such copy is to be made from.
+  private var originals: [UpdateRemedy.Files] = []
+  private var cautions: [String] = []
+  private let update: UpdateRemedy
+
+  init(of invocation: Invocation, on host: any Host) throws(CommandError) {
+    let layout = host.layout
+    let records = try SourceRecords(on: host)
+    update = UpdateRemedy(on: host)
+    guard update.stored != nil else {
+      // Whoever has removed the command from the file manages the host by hand.
+      if host.hasLostEnvironmentFile { problems = ["\(layout.environmentFile) is missing"] }
+      return
+    }
+
+    let settings = invocation.settings
+    let sources = Source.all(in: invocation.environment, layout)
+    for copied in Copied.allCases
+    where copied.isRead(with: settings, invocation.environment, layout) {
+      let found = Self.problems(of: copied, on: host)
+      if found.isEmpty { continue }
+      problems += found
+      addOriginal(of: copied, from: sources.first { $0.copied == copied }, on: host)
+    }
+
+    let vaults = try host.units(SystemdUnit.vaultServices).filter(\.isLoaded)
+    let pauses = vaults.map { layout.pauseDropIn(ofUnit: $0.name) }
+    let missing = records.copied.byPath.keys.sorted().filter { path in
+      let isUsed =
+        layout.isPauseDropIn(path) ? pauses.contains(path) : layout.isManagedUnitFile(path)
+      return isUsed && !host.exists(path)
+    }
+    problems += missing.map { "\($0) is missing" }
+  }
+
+  static func problems(of copied: Copied, on host: any Host) -> [String] {
+    let paths = copied.paths(in: host.layout)
+    let missing = paths.filter { !host.exists($0) }.map { "\($0) is missing" }
+    return missing + copied.loadErrors(in: paths.map(host.namedBytes)).map(\.description)
+  }
+
+  private mutating func addOriginal(of copied: Copied, from source: Source?, on host: any Host) {
+    guard let source, let reading = try? host.read([source])[0].get(), !reading.lacksKey,
+      copied.loadErrors(in: zip(source.paths, reading.content).map(NamedBytes.init)).isEmpty
+    else {
+      let placeholder = UpdateRemedy.Files(askingFor: copied, in: host.layout)
+      originals.append(placeholder)
+      cautions.append(
+        "Put your own files in place of \(placeholder.words.joined(separator: " and "))")
+      return
+    }
+    originals.append(UpdateRemedy.Files(copied, at: source.paths))
+    let remainingChain = try? host.read(source.copies[0])
+    guard Copied.pairs.contains(copied), remainingChain != reading.content[0] else { return }
+    cautions.append(
+      "The source, \(source.files), may not be the certificate that was installed: name that "
+        + "certificate's files instead if you have them, or renew it again afterwards")
+  }
+
+  var results: [CheckResult] {
+    let remedy = ([update.instruction(naming: originals)] + cautions).joined(separator: ". ")
+    return problems.map { .fail("installed_file", $0, remedy: remedy) }
+  }
+}

@@ -1,0 +1,173 @@
+import Configuration
+import TestSupport
+
+@testable import Operator
+
+/// A host, and what its operator knows from its history. Every expected result comes from here, and
+/// never from the host's records or from the program's code.
+final class FollowingSite {
+  typealias Content = FollowingMaterial.Content
+
+  /// What the checks have found, which shows that the histories test something.
+  enum Outcome: CaseIterable {
+    case equal, installed, kept, refused, excepted
+    case rotated, wentBack, renewedByAgent, restored, blocked, retired
+  }
+
+  /// One source, and what it has had.
+  final class Followed {
+    let name: String
+    let sources: [String]
+    /// What events write into it.
+    let contents: [Content]
+    /// Nil unless this is a certificate.
+    let pairs: FollowingMaterial.Pairs?
+    var lastCopied: Content = []
+    var atLastCommand: Content = []
+    var lastEqual: Content = []
+
+    init(_ name: String, contents: [Content], pairs: FollowingMaterial.Pairs? = nil) {
+      self.name = name
+      self.contents = contents
+      self.pairs = pairs
+      sources = contents[0].indices.map { Scratch.file("\(name)-\($0)") }
+    }
+  }
+
+  let host = FakeHost()
+  let material: FollowingMaterial
+  let ecdsa: Followed
+  let rsa: Followed
+  let authorities: Followed
+  let token: Followed
+  /// That of `chain.pem`, and then that of `other-chain.pem`.
+  var certificates: [Followed] = []
+  var story: [String] = []
+  var outcomes: Set<Outcome> = []
+
+  init(_ material: FollowingMaterial) {
+    self.material = material
+    ecdsa = Followed("ecdsa", contents: material.ecdsa.all, pairs: material.ecdsa)
+    rsa = Followed("rsa", contents: material.rsa.all, pairs: material.rsa)
+    authorities = Followed("ca", contents: material.authorities)
+    token = Followed("token", contents: material.tokens)
+    host.unitVariables["OPTIONS"] =
+      "-S -c \(path("chain.pem")) -k \(path("key.pem")) 127.0.0.1:8500"
+  }
+
+  // MARK: Files
+
+  var all: [Followed] { certificates + [authorities, token] }
+  var unitFiles: [String] {
+    [host.layout.portDropIn, host.layout.socketsDropIn, host.layout.consulDropIn]
+  }
+  var journal: String { path("transaction.applying") }
+  var hasProcess: Bool { host.systemd.process != nil }
+
+  func path(_ name: String) -> String { "\(host.layout.directory)/\(name)" }
+  func read(_ paths: [String]) -> Content { paths.map { host[file: $0] } }
+
+  func write(_ content: Content, to paths: [String]) {
+    for (path, text) in zip(paths, content) { host[file: path] = text }
+  }
+
+  func copies(of one: Followed) -> [String] {
+    if one === authorities { return [path("ca.pem")] }
+    if one === token { return [path("consul-token")] }
+    let prefix = one === certificates[0] ? "" : "other-"
+    return [path(prefix + "chain.pem"), path(prefix + "key.pem")]
+  }
+
+  func copy(_ one: Followed) -> Content { read(copies(of: one)) }
+
+  /// Without a key among CAs.
+  func source(_ one: Followed) -> Content {
+    let texts = read(one.sources)
+    guard one === authorities, texts[0]?.contains("PRIVATE KEY") == true else { return texts }
+    return [certificates(in: texts).joined()]
+  }
+
+  func certificates(in texts: Content) -> [String] {
+    let end = "-----END CERTIFICATE-----\n"
+    return (texts[0] ?? "").split(separator: end).filter { $0.hasPrefix("-----BEGIN CERT") }
+      .map { $0 + end }
+  }
+
+  /// The copies that are missing or cut short, or else a key that is another certificate's.
+  func damagedCopies(of one: Followed) -> [String] {
+    let paths = copies(of: one)
+    let damaged = paths.filter { path in
+      let text = host[file: path] ?? ""
+      return one === token ? text.isEmpty : !text.hasSuffix("-----\n")
+    }
+    guard damaged.isEmpty, let pairs = one.pairs else { return damaged }
+    return (pairs.usable + [pairs.fresh]).contains(copy(one)) ? [] : [paths[1]]
+  }
+
+  /// The files because of which no source is installed.
+  var obstacles: [String] {
+    let environment = host.layout.environmentFile
+    return [journal].filter(host.exists) + (host.exists(environment) ? [] : [environment])
+  }
+
+  /// Whether a published refusal has a remedy, and names this file.
+  func isRefused(_ path: String) -> Bool {
+    host.refusals.lines.contains { $0.contains(path) && $0.contains("Remedy: ") }
+  }
+
+  /// No event edits the copy of the CAs or of the token, so each difference there is a change.
+  func isExcepted(_ one: Followed) -> Bool {
+    source(one).contains(nil)
+      || one.pairs != nil
+        && [one.lastCopied, one.atLastCommand, one.lastEqual].contains(source(one))
+  }
+
+  // MARK: Commands
+
+  /// Whether the last setup command has put its settings into effect, or has found them there.
+  var isApplied: Bool {
+    ["changed: the new settings", "unchanged: nothing", "changed: an interrupted"].contains {
+      host.output.last?.hasPrefix($0) == true
+    } && host.hasPrinted("running the diagnosis")
+  }
+
+  /// "Go back", up to its restart.
+  func installBackups(of one: Followed) throws -> ExitCode {
+    let backups = copies(of: one).map { $0 + "~" }
+    guard backups.allSatisfy(host.exists) else { return .noInput }
+    let pair = Authority.Pair(certificate: backups[0], key: backups[1])
+    let exitCode = try host.renew(pair)
+    let asksForForce = [.lostName, .unavailable].contains(exitCode)
+    return asksForForce ? try host.renew(pair, as: .forced) : exitCode
+  }
+
+  /// The arguments of the diagnosis's remedy for its files; nil if it has to ask for something.
+  func remedy(among failures: [CheckResult]) -> String? {
+    let remedy = failures.first { $0.check == "installed_file" }?.remedy ?? ""
+    let parts = remedy.split(separator: "`")
+    guard parts.count > 1, !parts[1].contains("/PATH/TO/") else { return nil }
+    return String(parts[1].trimmingPrefix("vault-redirector-setup "))
+  }
+
+  // MARK: Checks
+
+  /// Leaves the host as it was, so that two events can follow each other without any check's effects.
+  func onSnapshot(_ name: String, _ check: () throws -> Void) throws {
+    let snapshot = host.snapshot
+    let sources = certificates.map { read($0.sources) }
+    story.append("check: \(name)")
+    try check()
+    story.removeLast()
+    host.snapshot = snapshot
+    for (one, content) in zip(certificates, sources) where read(one.sources) != content {
+      write(content, to: one.sources)
+    }
+  }
+
+  func require(_ isKept: Bool, _ invariant: @autoclosure () -> String) throws {
+    if isKept { return }
+    let lines =
+      ["invariant: \(invariant())"] + story + ["output:"] + host.output + host.refusals.lines
+    throw SetupHistory.Violation(description: lines.joined(separator: "\n"))
+  }
+}
