@@ -1,7 +1,7 @@
 import Sys
 
 /// The slowest tests run all their seeds and variants only if `REDIRECTOR_ALL_SEEDS` is set, as by
-/// `scripts/test --ci`.
+/// `scripts/test --ci` and `--all`.
 package enum Seeds {
   package static let runsAll = processEnvironment()["REDIRECTOR_ALL_SEEDS", default: ""] != ""
 
