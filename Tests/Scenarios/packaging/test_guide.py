@@ -744,4 +744,6 @@ def test_every_command_of_the_guide_works_and_fails_no_call(site):
     # `monitor` has given the only block `yaml` to promtool.
     assert [(block.section, block.language) for block in site.deploy.untested()] == [
         (MONITOR, "yaml")]
-    assert site.certificates.untested() == []
+    # test_second_certificate.py runs the blocks of that section.
+    assert {block.section for block in site.certificates.untested()} == {
+        "Add or retire a second certificate"}
