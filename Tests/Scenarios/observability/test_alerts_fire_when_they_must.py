@@ -222,8 +222,13 @@ CASES = {
          for name, [part] in node_certificate("leaf", 3, 100).items()},
         {5: "NodeCertificateExpires warning", 6.25: "NodeCertificateExpires warning",
          7: "NodeCertificateExpires warning", 15: ""}),
-    "a node's expired leaf is gone after a minute": (
-        ending(1, node_certificate("leaf", 0, 100)), {5: "", 5.5: ""}),
+    "a node near its leaf's end misses one scrape in three minutes": (
+        {name: 7 * [Part(2.75, part.value), Part(0.25, None)]
+         for name, [part] in node_certificate("leaf", 0.9, 100).items()},
+        {4.75: "", 5: BOTH_NODE_STEPS, 5.75: BOTH_NODE_STEPS, 20: BOTH_NODE_STEPS}),
+    # The rule cannot tell a retired node from one that misses a probe.
+    "a node's expired leaf is gone after a minute, and alerts briefly": (
+        ending(1, node_certificate("leaf", 0, 100)), {4.75: "", 5: BOTH_NODE_STEPS, 6: ""}),
     "a node's expired leaf, and failed scrapes": (
         unscraped(node_certificate("leaf", 0, 100)), {5: BOTH_NODE_STEPS}),
     # test_missing_node_alerts.py has more histories of these two alerts.

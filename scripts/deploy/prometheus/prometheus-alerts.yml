@@ -12,7 +12,8 @@
 # last_over_time carries a value over failed scrapes: otherwise each would resolve the alert or
 # restart its `for`. But it also carries a series that has ended, such as that of a replaced
 # certificate. So the rules for such series look for vault_redirector_start_time_seconds, which every
-# successful scrape has.
+# successful scrape has. VaultRedirectorNodeCertificateExpires does not, because a node's series also
+# ends while the node misses a probe. It can therefore fire briefly for a certificate that is gone.
 #
 # A target label must not have the name of one of the redirector's labels, because Prometheus would
 # rename the redirector's. With honor_labels and a target label `state`, VaultRedirectorNodeMissing
@@ -169,16 +170,6 @@ groups:
             {{ $labels.instance }} rejects the certificate of {{ $value }} of the Vault nodes
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornodeuntrusted
 
-      # A node's series also ends while the node misses a probe. That resolves no firing alert.
-      - record: vault_redirector:node_certificate_left:seconds
-        expr: >-
-          (vault_redirector_node_certificate_not_after_timestamp_seconds
-          or (last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m])
-          unless ignoring (node, role, cn) vault_redirector_start_time_seconds)
-          or (last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m])
-          and on (instance, node, role, cn)
-          ALERTS{alertname="VaultRedirectorNodeCertificateExpires", alertstate="firing"})) - time()
-
       # Other tools renew the nodes' certificates, Vault Agent as late as at 95 % of the lifetime.
       # The status page and the log have the same two steps.
       #
@@ -191,7 +182,7 @@ groups:
       # If ca.pem has the old intermediate, replace that with its root.
       - alert: VaultRedirectorNodeCertificateExpires
         expr: >-
-          vault_redirector:node_certificate_left:seconds
+          last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
           <= clamp_max(last_over_time(vault_redirector_node_certificate_lifetime_seconds[5m]) * 0.04,
           60 * 86400)
         for: 5m
@@ -205,7 +196,7 @@ groups:
 
       - alert: VaultRedirectorNodeCertificateExpires
         expr: >-
-          vault_redirector:node_certificate_left:seconds
+          last_over_time(vault_redirector_node_certificate_not_after_timestamp_seconds[5m]) - time()
           <= clamp_max(last_over_time(vault_redirector_node_certificate_lifetime_seconds[5m]) * 0.01,
           7 * 86400)
         for: 5m
