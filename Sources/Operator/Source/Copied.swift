@@ -49,7 +49,9 @@ enum Copied: CaseIterable {
   func loadErrors(in files: [NamedBytes?]) -> [TLSError] {
     if Self.pairs.contains(self) { return TLS.loadErrors(chain: files[0], key: files[1]) }
     guard let file = files[0] else { return [] }
-    if Self.authorities.contains(self) { return TLS.loadErrors(authorities: file) }
+    if Self.authorities.contains(self) {
+      return TLS.loadErrors(authorities: file, verifiesClients: self == .clientAuthorities)
+    }
     let token = trimmed(String(decoding: file.bytes, as: UTF8.self))
     return token.isEmpty ? [.empty(path: file.name)] : []
   }

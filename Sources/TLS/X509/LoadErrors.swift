@@ -28,7 +28,9 @@ package func loadErrors(chain: NamedBytes?, key: NamedBytes?) -> [TLSError] {
 }
 
 /// The same for a file of CAs.
-package func loadErrors(authorities file: NamedBytes) -> [TLSError] {
-  do { _ = try PEMFile(file).certificates(skipsMisplaced: true) } catch { return [error] }
+package func loadErrors(authorities file: NamedBytes, verifiesClients: Bool) -> [TLSError] {
+  do { _ = try PEMFile(file).certificates(skipsMisplaced: !verifiesClients) } catch {
+    return [error]
+  }
   return []
 }
