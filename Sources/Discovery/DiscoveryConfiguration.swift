@@ -115,26 +115,8 @@ package struct DiscoveryConfiguration: Sendable {
     return warnings
   }
 
-  /// The files with the client certificates for Consul and the nodes.
-  package var certificateFiles: Set<String> {
-    Set([probeSettings?.security, consulSecurity].compactMap { $0?.certificateFile })
-  }
-
-  /// The configured CAs that verify the nodes, and those that verify Consul.
-  package var authoritiesInUse: [AuthoritySource] {
-    let nodeSecurity = probesUseTLS ? probeSettings?.security : nil
-    let verifying = [nodeSecurity, consulSecurity].compactMap(\.self).filter(\.verifies)
-    return verifying.compactMap(\.authoritySource)
-  }
-
   /// With Consul, only https nodes are probed.
   var probesUseTLS: Bool { urls?.addresses.contains { $0.target.scheme == .https } ?? true }
-
-  /// Nil unless Consul is queried over TLS.
-  private var consulSecurity: OutboundSecurity? {
-    guard case .consul(let source) = source else { return nil }
-    return source.access.endpoints.contains(where: \.usesTLS) ? source.access.security : nil
-  }
 
   /// Nil if probes are off.
   package var probeSettings: ProbeSettings? {

@@ -1,6 +1,7 @@
 import Configuration
 import Glibc
 import Sys
+import TLS
 import Telemetry
 import TestSupport
 import Testing
@@ -39,11 +40,13 @@ struct OutboundFileTests {
     return try DaemonConfiguration(Settings(arguments: arguments, environment: variables))
   }
 
-  private func reloader(_ line: String, _ variables: [String: String]) throws -> TLSReloader {
+  private func reloader(_ line: String, _ variables: [String: String], log: Log = .silent) throws
+    -> TLSReloader
+  {
     let style = LogWriter.styleOfStandardError(journalStream: nil)
     let writer = try LogWriter(descriptor: STDERR_FILENO, style: style, format: .logfmt)
     let loaded = try TLSReloader(
-      configuration(line, variables), log: .silent, logWriter: writer, metrics: MetricsRegistry())
+      configuration(line, variables), log: log, logWriter: writer, metrics: MetricsRegistry())
     let reloader = try #require(loaded)
     try reloader.start()
     return reloader
@@ -96,6 +99,52 @@ struct OutboundFileTests {
     #expect(problems.map { $0.hasPrefix(expected) } == (isReported ? [true] : []))
     #expect(failures(of: reloader) == (isReported ? [1] : nil))
     #expect(try configuration(line, paths).warnings.contains { $0.contains("is not the key of") })
+  }
+
+  @Test(arguments: variables)
+  func theStatusSaysThatEarlierContentIsInUse(variable: String) throws {
+    let reloader = try reloader("https://127.0.0.1:8501 -S --verify-target", paths)
+    try Scratch.write("", to: #require(paths[variable]))
+    try reloader.reloadAndWait()
+    let problems = reloader.status.load().fileProblems
+    #expect(problems.map { $0.hasSuffix(". The earlier content is still in use") } == [true])
+  }
+
+  @Test func aPairThatNeverWorkedHasNoEarlierContentAndNoDates() throws {
+    let key = try #require(paths["VAULT_CLIENT_KEY"])
+    try Scratch.write(Scratch.read(Authority("Other").pair.key), to: key)
+    let reloader = try reloader("--vault-addr https://a:8200", paths)
+    try reloader.reloadAndWait()
+    let status = reloader.status.load()
+    #expect(status.fileProblems.map { $0.contains("still in use") } == [false])
+    #expect(presentedNames(in: status) == [])
+  }
+
+  private func presentedNames(in status: TLSStatus) -> [String?] {
+    status.expiring.compactMap(\.certificate).filter { $0.0 == .outbound }.map(\.1.commonName)
+  }
+
+  @Test func theDatesAreThoseOfThePresentedCertificate() throws {
+    let reloader = try reloader("--vault-addr https://a:8200", paths)
+    let renewed = try Authority("Root").issue("renewed")
+    for (variable, file, name) in [
+      ("VAULT_CLIENT_CERT", renewed.certificate, "client"),
+      ("VAULT_CLIENT_KEY", renewed.key, "renewed"),
+    ] {
+      try Scratch.write(Scratch.read(file), to: #require(paths[variable]))
+      try reloader.reloadAndWait()
+      #expect(presentedNames(in: reloader.status.load()) == [name])
+    }
+  }
+
+  @Test func theLogSaysWhatAKeyOfAnotherCertificateMeansForTheNextProcess() throws {
+    let capture = LogCapture()
+    let reloader = try reloader("--vault-addr https://a:8200", paths, log: capture.log)
+    try Scratch.write(
+      Scratch.read(Authority("Other").pair.key), to: #require(paths["VAULT_CLIENT_KEY"]))
+    try reloader.reloadAndWait()
+    #expect(
+      capture.lines.contains { $0.contains("the next process could not connect to that service") })
   }
 
   @Test func aTokenAloneIsWatched() throws {

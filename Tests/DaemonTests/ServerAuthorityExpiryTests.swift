@@ -103,7 +103,10 @@ struct ServerAuthorityExpiryTests {
   func onlyCAsThatVerifySomethingAreWatched(
     line: String, variables: [String: String], options: [String]
   ) throws {
-    #expect(try status(line, variables).serverAuthorities.keys.sorted() == options)
+    let watched = try status(line, variables).expiring.compactMap { one in
+      if case .serverAuthority(let option, _, _) = one { option } else { nil }
+    }
+    #expect(watched.sorted() == options)
   }
 
   @Test func theLogWarnsOnceAtEachStage() throws {

@@ -36,8 +36,6 @@ final class TLSReloader: @unchecked Sendable {
 
   private let configuration: TLSConfiguration?
   private let outboundFiles: OutboundFiles
-  private let outboundPaths: Set<String>
-  private let serverAuthorities: [AuthoritySource]
   private let log: Log
   private let logWriter: LogWriter
   private let wakeup: Wakeup
@@ -68,8 +66,6 @@ final class TLSReloader: @unchecked Sendable {
   ) throws(CommandError) {
     configuration = daemon.tls
     outboundFiles = OutboundFiles(of: daemon.discovery)
-    outboundPaths = daemon.discovery.certificateFiles
-    serverAuthorities = daemon.discovery.authoritiesInUse
     if daemon.tls == nil, outboundFiles.isEmpty { return nil }
     self.log = log
     self.logWriter = logWriter
@@ -93,10 +89,11 @@ final class TLSReloader: @unchecked Sendable {
     }
     contexts = watch?.contexts
     status = Published(
-      TLSStatus(listener: contexts?.load().expiring, ticketKeysModified: watch?.ticketKeysModified))
+      TLSStatus(
+        listener: contexts?.load().expiring, outbound: outboundFiles.expiring,
+        ticketKeysModified: watch?.ticketKeysModified))
     metrics.register { [status] in status.load().families }
     watchDirectories()
-    readOutboundCertificates()
   }
 
   /// Logs what is wrong with the files, and starts the thread; call it once. The thread is never
@@ -188,21 +185,11 @@ final class TLSReloader: @unchecked Sendable {
   }
 
   private func checkOutboundFiles() {
-    readOutboundCertificates()
     let faults = outboundFiles.check()
-    status.update { $0.outboundFaults = faults }
-  }
-
-  /// Only for their dates: each outbound connection reads the files itself. An unusable file keeps
-  /// its last known dates.
-  private func readOutboundCertificates() {
-    for path in outboundPaths {
-      guard let found = try? Expiring.outbound(in: path) else { continue }
-      status.update { $0.outbound[path] = found }
-    }
-    for source in serverAuthorities {
-      guard let last = try? source.authorities.lastToExpire(option: source.name) else { continue }
-      status.update { $0.serverAuthorities[source.name] = last }
+    let expiring = outboundFiles.expiring
+    status.update {
+      $0.outboundFaults = faults
+      $0.outbound = expiring
     }
   }
 
@@ -289,7 +276,7 @@ final class TLSReloader: @unchecked Sendable {
         .outboundFileUnusable,
         fault.failsStart
           ? "a file is unusable, so the next start would fail"
-          : "a file is unusable, so the next process would have to do without it",
+          : "a file is unusable, so the next process could not connect to that service",
         metadata: ["reason": "\(fault.error.message)"])
     }
     loggedOutboundFaults = faults

@@ -13,13 +13,11 @@ struct TLSStatus: Sendable {
 
   /// The certificates and CRLs of the TLS listeners; nil without one.
   var listener: [Expiring]?
-  /// The outbound client certificates by path, as they could last be read.
-  var outbound: [String: [Expiring]] = [:]
-  /// For Consul and for the nodes, the CA that expires last, by the option that names it.
-  /// There is none for the system's CAs, with skipped verification, without probes, if every
-  /// `--vault-addr` or `--vault-seed` is `http://`, or for Consul without TLS. A replaced file is
-  /// noticed within a minute, or at once on SIGHUP.
-  var serverAuthorities: [String: Expiring] = [:]
+  /// The client certificates for Consul and the nodes, and for each the CA that expires last. There is
+  /// no CA for the system's, with skipped verification, without probes, if every `--vault-addr` or
+  /// `--vault-seed` is `http://`, or for Consul without TLS. A replaced file is noticed within a
+  /// minute, or at once on SIGHUP.
+  var outbound: [Expiring] = []
   /// Warnings about the files in effect, without expiries.
   var warnings: [TLSWarning] = []
   var rejections: [CertificateVerdict.Rejection] = []
@@ -39,9 +37,7 @@ struct TLSStatus: Sendable {
   private(set) var consecutiveFailures = 0
   private(set) var lastReload = WallClock.now()
 
-  var expiring: [Expiring] {
-    (listener ?? []) + outbound.values.joined() + serverAuthorities.values
-  }
+  var expiring: [Expiring] { (listener ?? []) + outbound }
 
   /// If so, a file's old content is in effect.
   var hasFailedReload: Bool { consecutiveFailures > 0 }
@@ -51,7 +47,8 @@ struct TLSStatus: Sendable {
     let stuck = "Reading a file is blocked, so no certificate is reloaded: look for a hung mount"
     let faults = outboundFaults.map { fault in
       let effect = fault.failsStart ? "The next start would fail" : "A file is unusable"
-      return "\(effect): \(fault.error.message)"
+      let inUse = fault.hasEarlierContent ? ". The earlier content is still in use" : ""
+      return "\(effect): \(fault.error.message)\(inUse)"
     }
     return (isStuck ? [stuck] : []) + faults
   }

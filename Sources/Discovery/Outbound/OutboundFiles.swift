@@ -1,12 +1,17 @@
+package import TLS
+
 /// Why a file for Consul or the nodes is unusable.
 package struct FileFault: Equatable, Sendable {
   package let error: DiscoveryError
   /// If not, a start only warns of it.
   package let failsStart: Bool
+  /// Whether this process has had usable content, which it then keeps using.
+  package let hasEarlierContent: Bool
 
-  package init(_ error: DiscoveryError, failsStart: Bool) {
+  init(_ error: DiscoveryError, failsStart: Bool, hasEarlierContent: Bool) {
     self.error = error
     self.failsStart = failsStart
+    self.hasEarlierContent = hasEarlierContent
   }
 
   /// Without the options that name the file.
@@ -36,17 +41,29 @@ package struct OutboundFiles: Sendable {
     tokenPath == nil && nodes?.readsFiles != true && consul?.security.readsFiles != true
   }
 
+  private var consulUsesTLS: Bool { consul?.endpoints.contains(where: \.usesTLS) ?? false }
+
+  /// The client certificates that connections present, and the last CA of each set that verifies a
+  /// server. It reads no file.
+  package var expiring: [Expiring] {
+    let consul = consulUsesTLS ? consul?.security : nil
+    let clients = [nodes, consul].flatMap { $0?.expiringClient ?? [] }
+    let authorities = [probesUseTLS ? nodes : nil, consul].compactMap { $0?.expiringAuthority }
+    // One certificate may serve for both Consul and the nodes.
+    var seen: Set<Expiring> = []
+    return (clients + authorities).filter { seen.insert($0).inserted }
+  }
+
   /// Reads all files. A fault that would harm neither a start nor a connection is left out.
   package func check() -> [FileFault] {
     var faults = (nodes?.checkFiles().faults ?? []).filter { $0.failsStart || probesUseTLS }
     if let consul {
-      let usesTLS = consul.endpoints.contains(where: \.usesTLS)
-      let found = consul.security.checkFiles(usesTLS: usesTLS).faults
-      faults += found.filter { $0.failsStart || usesTLS }
+      let found = consul.security.checkFiles(usesTLS: consulUsesTLS).faults
+      faults += found.filter { $0.failsStart || consulUsesTLS }
     }
     if let tokenPath {
       do { _ = try ConsulAccess.readToken(tokenPath) } catch {
-        faults.append(FileFault(error, failsStart: true))
+        faults.append(FileFault(error, failsStart: true, hasEarlierContent: true))
       }
     }
     // One file may serve for both Consul and the nodes.

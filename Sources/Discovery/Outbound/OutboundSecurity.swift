@@ -22,9 +22,18 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// Nil for the system's.
   package var authorities: ServerAuthorities? { credentials.authorities }
 
-  var authoritySource: AuthoritySource? {
-    guard let authorityOption, let authorities else { return nil }
-    return AuthoritySource(name: authorityOption, authorities: authorities)
+  /// Of the CAs that connections get, the one that expires last, after which no server is verified. A
+  /// server's own CA may expire earlier, but the files do not show which one that is.
+  var expiringAuthority: Expiring? {
+    let last = credentials.trustedAuthorities.max { $0.notAfter < $1.notAfter }
+    guard verifies, let authorityOption, let last else { return nil }
+    return .serverAuthority(option: authorityOption, path: authorities?.path, last)
+  }
+
+  /// Our certificate and its chain, as connections present them.
+  var expiringClient: [Expiring] {
+    guard let certificateFile else { return [] }
+    return credentials.presentedChain.map { .certificate(.outbound, path: certificateFile, $0) }
   }
 
   /// The PEM file with our certificate.
@@ -39,21 +48,26 @@ package struct OutboundSecurity: Hashable, Sendable {
     let now = WallClock.now()
     var warnings: [String] = []
     var faults: [FileFault] = []
-    func add(_ findings: OutboundCredentials.Findings, of options: (TLSError?) -> String) {
+    func add(
+      _ findings: OutboundCredentials.Findings, inUse: [CertificateFacts],
+      of options: (TLSError?) -> String
+    ) {
       warnings += findings.warnings.map { "\(options(nil)): \($0)" }
       for error in findings.errors + findings.lesserErrors {
         var failsStart = findings.errors.contains(error)
         if case .encryptedKey = error, !usesTLS { failsStart = false }
-        faults.append(
-          FileFault(.credentials(options: options(error), error), failsStart: failsStart))
+        let cause = DiscoveryError.credentials(options: options(error), error)
+        faults.append(FileFault(cause, failsStart: failsStart, hasEarlierContent: !inUse.isEmpty))
       }
     }
     if let authorityOption {
-      add(credentials.checkAuthorities(at: now)) { _ in authorityOption }
+      let findings = credentials.checkAuthorities(at: now)
+      add(findings, inUse: credentials.trustedAuthorities) { _ in authorityOption }
       if !verifies { warnings = [] }
     }
     if let client = credentials.client {
-      add(credentials.checkClient(at: now)) { error in
+      let findings = credentials.checkClient(at: now)
+      add(findings, inUse: credentials.presentedChain) { error in
         guard let error else { return clientVariables[0] }
         let files = zip(clientVariables, [client.certificate, client.key])
         let affected = files.filter { _, path in error.path == nil || error.path == path }

@@ -17,13 +17,13 @@ package final class OutboundCredentials: Sendable {
   }
 
   private struct Trust {
-    let byFile: [(path: String, certificates: [Certificate])]
+    let authorities: [CertificateFacts]
     let store: CertificateStore
   }
 
   private struct LastGood {
     var trust: Trust?
-    /// Of the CAs' files when they were last parsed; nil if that has failed.
+    /// Of the CAs' files when they were last parsed, whatever the result.
     var digest: Int?
     var client: TLSCredentials?
   }
@@ -50,40 +50,44 @@ package final class OutboundCredentials: Sendable {
   package func checkAuthorities(at now: Int64) -> Findings {
     guard let authorities else { return Findings() }
     let digest = authorities.digest
-    let previous = lastGood.withLock { $0.trust?.byFile } ?? []
+    // Only now, or another thread's connection would get the old CAs for the new files.
+    defer { lastGood.withLock { $0.digest = digest } }
     do {
       let contents = try authorities.read()
       var findings = Findings(warnings: Self.warnings(about: contents, in: authorities, at: now))
-      // To remove a CA from a directory, delete its file. A damaged file is no removal.
-      var byFile = contents.byFile
-      for (path, error) in contents.skipped {
-        guard let kept = previous.first(where: { $0.path == path }) else { continue }
-        byFile.append(kept)
-        findings.lesserErrors.append(error)
-      }
-      if byFile.isEmpty, !previous.isEmpty {
-        byFile = previous
-        findings.lesserErrors.append(.notPEM(path: authorities.name, expected: "certificate"))
+      if contents.certificates.isEmpty, !trustedAuthorities.isEmpty {
+        findings.lesserErrors = [.notPEM(path: authorities.name, expected: "certificate")]
+        return findings
       }
       // As with libcurl's own store, an intermediate CA is a trust anchor too.
       let store = try CertificateStore(
-        trusting: byFile.flatMap(\.certificates), flags: X509_V_FLAG_PARTIAL_CHAIN)
-      let trust = Trust(byFile: byFile, store: store)
-      lastGood.withLock {
-        $0.trust = trust
-        $0.digest = digest
-      }
+        trusting: contents.certificates, flags: X509_V_FLAG_PARTIAL_CHAIN)
+      let trust = Trust(authorities: contents.certificates.map(\.facts), store: store)
+      lastGood.withLock { $0.trust = trust }
       return findings
     } catch {
-      lastGood.withLock { $0.digest = nil }
       return Findings(errors: [error])
     }
+  }
+
+  /// For a new connection. An error that passes without a change ends at the periodic check.
+  ///
+  /// - Returns: nil if the files are as they were when they were last parsed.
+  func checkChangedAuthorities() -> Findings? {
+    let digest = authorities?.digest
+    let isKnown = lastGood.withLock { $0.digest == digest && $0.trust != nil }
+    return isKnown ? nil : checkAuthorities(at: WallClock.now())
+  }
+
+  /// Those that connections get.
+  package var trustedAuthorities: [CertificateFacts] {
+    lastGood.withLock { $0.trust?.authorities } ?? []
   }
 
   private static func warnings(
     about contents: ServerAuthorities.Contents, in authorities: ServerAuthorities, at now: Int64
   ) -> [TLSWarning] {
-    let warnings = contents.warnings + contents.skipped.map { .skippedFile("\($0.error)") }
+    let warnings = contents.warnings + contents.skipped.map { .skippedFile("\($0)") }
     let facts = contents.certificates.map(\.facts)
     if facts.isEmpty { return warnings + [.noAuthorities(path: authorities.name)] }
     guard facts.allSatisfy({ $0.notAfter < now }) else { return warnings }
@@ -97,9 +101,8 @@ package final class OutboundCredentials: Sendable {
   ///
   /// - Throws: why the CAs are unusable, if they have never been good.
   package func installAuthorities(in context: UnsafeMutableRawPointer) throws(TLSError) {
-    guard let digest = authorities?.digest else { return }
-    let hasChanged = lastGood.withLock { $0.digest != digest }
-    let errors = hasChanged ? checkAuthorities(at: WallClock.now()).errors : []
+    guard authorities != nil else { return }
+    let errors = checkChangedAuthorities()?.errors ?? []
     guard let store = lastGood.withLock({ $0.trust?.store }) else {
       throw errors.first ?? .library(reason: "no CA is loaded")
     }
@@ -136,6 +139,11 @@ package final class OutboundCredentials: Sendable {
     return Findings(warnings: warnings + expiring.compactMap { $0.warning(at: now) })
   }
 
+  /// The certificate that connections present, and its chain.
+  package var presentedChain: [CertificateFacts] {
+    lastGood.withLock { $0.client }?.chain.facts ?? []
+  }
+
   /// Only a context applies OpenSSL's security level.
   private static func tryInstalling(_ credentials: TLSCredentials) throws(TLSError) {
     // The context is created and freed here.
@@ -165,10 +173,4 @@ extension OutboundCredentials: Hashable {
   }
 
   package func hash(into hasher: inout Hasher) { hasher.combine(authorities) }
-}
-
-extension Expiring {
-  package static func outbound(in path: String) throws(TLSError) -> [Expiring] {
-    try PEMFile(path: path).certificates().facts.map { .certificate(.outbound, path: path, $0) }
-  }
 }

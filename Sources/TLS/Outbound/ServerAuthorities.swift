@@ -12,29 +12,18 @@ package enum ServerAuthorities: Hashable, Sendable {
 
   /// What the files had at one moment.
   struct Contents {
-    var byFile: [(path: String, certificates: [Certificate])] = []
-    /// The files of a directory that have no usable CA.
-    var skipped: [(path: String, error: TLSError)] = []
+    var certificates: [Certificate] = []
+    /// For the files of a directory that have no usable CA.
+    var skipped: [TLSError] = []
     var warnings: [TLSWarning] = []
 
-    var certificates: [Certificate] { byFile.flatMap(\.certificates) }
-
     fileprivate mutating func add(_ file: PEMFile) throws(TLSError) {
-      byFile.append((file.path, try file.certificates(skipsMisplaced: true).certificates))
+      certificates += try file.certificates(skipsMisplaced: true).certificates
       warnings += file.skipped(reading: [.certificate])
     }
   }
 
   private static let entriesMax = 4096
-
-  /// The CA that expires last, after which no server is verified; nil if there is none. A server's own
-  /// CA may expire earlier, but the files do not show which one that is.
-  ///
-  /// - Parameter option: the flag or variable that names these CAs.
-  package func lastToExpire(option: String) throws(TLSError) -> Expiring? {
-    let last = try read().certificates.map(\.facts).max { $0.notAfter < $1.notAfter }
-    return last.map { .serverAuthority(option: option, path: path, $0) }
-  }
 
   /// Changes with the files. Parsing a directory of public CAs takes 40 ms, and this 2 ms.
   var digest: Int {
@@ -60,7 +49,7 @@ package enum ServerAuthorities: Hashable, Sendable {
     }
   }
 
-  private var path: String? {
+  package var path: String? {
     switch self {
     case .file(let path), .tree(let path): path
     case .pem, .pending: nil
@@ -86,9 +75,7 @@ package enum ServerAuthorities: Hashable, Sendable {
     case .pending(let file): try contents.add(PEMFile(file))
     case .tree(let root) where FileContents.isSpecial(root):
       for path in try paths() {
-        do { try contents.add(PEMFile(path: path)) } catch {
-          contents.skipped.append((path, error))
-        }
+        do { try contents.add(PEMFile(path: path)) } catch { contents.skipped.append(error) }
       }
     case .file(let path), .tree(let path): try contents.add(PEMFile(path: path))
     }
