@@ -103,6 +103,13 @@ struct DeadlineTests {
     try expectEnd(of: client, in: fixture, after: sent.isEmpty ? 3 : 1, .proxyHeaderTimeout)
   }
 
+  @Test func aSilentHealthCheckHasAsLongAsWithoutProxyProtocol() throws {
+    let fixture = try fixture(proxyProtocol: ProxyPolicy(mode: .v2, sources: []).forHealthChecks)
+    let client = try RawClient(fixture)
+    try wait(.zero, in: fixture)
+    try expectEnd(of: client, in: fixture, after: 10, .headTimeout)
+  }
+
   @Test(arguments: [0, 1, 5, 60, RawClient.clientHello.count])
   func aHandshakeIsLeftUnfinished(afterBytes count: Int) throws {
     let fixture = try fixture(security: Listener.Security.tls.get())

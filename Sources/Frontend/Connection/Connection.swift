@@ -74,9 +74,16 @@ final class Connection {
     return transport.unsentBytes > 0 ? interest.subtracting(.read).union(.write) : interest
   }
 
+  /// Where a PROXY header is optional, a connection without one is waiting for its request.
+  private var timedPhase: ConnectionPhase {
+    let skipsHeader =
+      phase == .readingProxyHeader && opening.service.listener.proxyProtocol.skipsHeader
+    return skipsHeader ? .readingHead(.due) : phase
+  }
+
   /// A stop shortens the deadline only of a held request, or of a connection without a request.
   var deadline: MonotonicTime {
-    let usual = since + phase.timeout(context.limits.timeouts, hold: exchange.holdTimeout)
+    let usual = since + timedPhase.timeout(context.limits.timeouts, hold: exchange.holdTimeout)
     let drain = context.drain
     guard drain.isStopping else { return usual }
     if phase.isHolding { return min(usual, drain.holdsEnd) }
@@ -173,7 +180,7 @@ final class Connection {
     if phase.isClosed || extendDeadline() { return }
     let isStopping = context.drain.isStopping
     let step: Step =
-      switch phase {
+      switch timedPhase {
       case .readingProxyHeader: .close(.proxyHeaderTimeout)
       case .handshaking: .close(.handshakeTimeout)
       case .handshakeQueued: .close(.overload)
