@@ -6,8 +6,10 @@ extension Settings {
   /// and `1m` have the same text here.
   package func effectiveValues(of key: OptionKey) -> [String] {
     guard let options = try? Options(assigning: all) else { return values(of: key) }
-    // These defaults depend on other flags.
     return switch key {
+    // These are no declared flags, and have no default.
+    case .consulHostPort, .help: values(of: key)
+    // These defaults depend on other flags.
     case .target, .ip: ["\(options.redirect.chosenTarget)", options.redirect.targetTemplate ?? ""]
     case .select: ["\(options.consul.selector)"]
     case .tlsMin: [options.tls.policy.minimumVersion.label]

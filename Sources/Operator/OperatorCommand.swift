@@ -98,7 +98,9 @@ package struct OperatorCommand {
     case .tryStart, .tryStartAndDiscovery:
       let next = try RestartTrial.checkStart(arguments: arguments, environment: environment)
       if command == .tryStartAndDiscovery {
-        try RestartTrial.checkTarget(next, on: LinuxHost(commandName: "vault-redirector"))
+        try RestartTrial.checkTarget(
+          next, within: HostFacts.discoveryTimeLimit, on: LinuxHost(commandName: "vault-redirector")
+        )
       }
     }
     return .success

@@ -104,6 +104,7 @@ struct ErrorTests {
     let typed = FlagSpec.all.values.filter { flag in
       flag.valueType?.init(argument: value) == nil
     }
+    #expect(typed.contains { $0.name == "--port" })
     let lines = typed.flatMap { ["\($0.name)=\(value)", "\($0.name) \(value)"] }
     for line in lines + [value, "--token \(value)", "--token=\(value)", "-x\(value)"] {
       let errors = merge("\(consul) \(line)").errors

@@ -17,7 +17,7 @@ struct KeyRedactionTests {
 
   @Test(arguments: ["-P", "--bind", "--allow-target", ""], forms)
   func aKeyAsAValueIsAnErrorThatDoesNotShowIt(flag: String, key: String) throws {
-    let error = try #require(failure("-S \(flag) \(key) \(consul)"))
+    let error = try #require(failure(flag.isEmpty ? "-S \(key)" : "-S \(flag) \(key) \(consul)"))
     #expect(!error.description.contains(Self.marker), "\(error)")
   }
 }

@@ -73,8 +73,7 @@ import Testing
     try overwrite(copied, with: root, other)
     for _ in 1...2 {
       #expect(repeatSetUp() == .success && isEqual(copied))
-      #expect(
-        copied.isRead(with: try host.serviceInvocation().settings, host.variables, host.layout))
+      #expect(host.variables.values.contains(copy(copied)))
     }
   }
 

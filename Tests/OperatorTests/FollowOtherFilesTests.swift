@@ -24,7 +24,11 @@ import Testing
   }
 
   @Test func theEnvironmentFilesCommandKeepsEverySource() throws {
-    for (copied, path) in sources { #expect(host.variables[copied.sourceVariables[0]] == path) }
+    let names: [Copied: String] = [
+      .vaultAuthorities: "CA", .consulAuthorities: "CONSUL_CA", .clientAuthorities: "CLIENT_CA",
+      .consulToken: "CONSUL_TOKEN",
+    ]
+    #expect(names.compactMapValues { host.variables["REDIRECTOR_\($0)_SOURCE"] } == sources)
     let before = host.files
     let copies = Dictionary(uniqueKeysWithValues: sources.keys.map { ($0, copy($0)) })
     let slot = host.layout.slots[0]

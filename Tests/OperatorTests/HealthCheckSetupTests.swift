@@ -39,6 +39,18 @@ import Testing
     }
   }
 
+  @Test func aNewHostOnlyWarnsUnlessTheProxyVersionIsWrong() {
+    let new = FakeHost()
+    let play =
+      "\(seed) --balancer nlb -c \(source.certificate) -k \(source.key) --tls-min 1.3 "
+      + "--proxy-protocol-from ::1 --proxy-protocol"
+    #expect(new.setUp("\(play) v1") == .configuration && new.steps == 0)
+    #expect(new.setUp("\(play) v2") == .success && new.hasPrinted("warning: \(Self.problem)"))
+    #expect(new.hasPrinted("repeat this command with `--health-listen :8081`"))
+    #expect(!new.hasPrinted("--update --health-listen"))
+    #expect(new.setUp("\(play) v2") == .success && new.steps == 0)
+  }
+
   @Test(arguments: [
     "--client-ca CA --client-verify optional", "--tls-min 1.3 --balancer haproxy",
     "--tls-min 1.3 --unset proxy-protocol,proxy-protocol-from",

@@ -268,9 +268,10 @@ import Testing
 
   @Test func nothingIsWrittenOutsideTheServicesDirectory() throws {
     host[file: host.layout.environmentFile] = "OPTIONS=\(flags(first))\n"
-    let before = host.files
-    #expect(try host.renew(second) == .configuration)
-    #expect(host.files == before)
+    let paths = [first.certificate, first.key]
+    let before = try paths.map(Scratch.read)
+    #expect(try host.renew(second) == .configuration && host.steps == 0)
+    #expect(try paths.map(Scratch.read) == before)
   }
 
   /// The root's cross-certificate may be dropped only if the root is known.

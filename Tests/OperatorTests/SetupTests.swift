@@ -111,6 +111,7 @@ private let unprobed = ClusterFinding(
 
   @Test func probesCanBeTurnedOffAfterAPin() {
     host.setUp("--balancer nlb -S \(consul)")
+    #expect(host["CLUSTER_ID"] == "blue")
     host.finding = unprobed
     host.setUp("--balancer nlb -S --verify-target=false \(consul)")
     #expect([host["VERIFY_TARGET"], host["CLUSTER_ID"]] == ["false", nil])
@@ -452,6 +453,21 @@ private let unprobed = ClusterFinding(
         "start \(socket) \(service)",
       ])
     #expect([host[file: unit], host[file: unit + "~"]] == [nil, "python"])
+  }
+
+  @Test func aMaskedUnitMattersOnlyToACommandThatNeedsIt() throws {
+    let unit = host.layout.passthroughUnit
+    try TestSupport.Subprocess.run("mkdir", host.layout.unitDirectory)
+    try TestSupport.Subprocess.run("ln", "-s", "/dev/null", unit)
+    #expect(host.setUp(simplest) == .success && host.setUp("--update --hold 5") == .success)
+    #expect(host.setUp("--update --force --passthrough-listen :8082") == .noInput)
+    #expect(host.hasPrinted(unit) && host.resolvedPath(unit) == "/dev/null")
+  }
+
+  @Test func theTrialAnnouncesAsMuchTimeAsDiscoveryHas() {
+    #expect(host.setUp(simplest) == .success)
+    #expect(host.hasPrinted("looking for the active node: up to 15 s"))
+    #expect(host.hasPrinted("trying the new settings as the service: up to 15 s"))
   }
 
   @Test func anotherProgramsPortIsRefusedBesideARunningService() throws {

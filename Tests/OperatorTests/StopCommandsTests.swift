@@ -55,6 +55,14 @@ import Testing
     #expect(host.markers == [.permit: "1 \(isVerified ? "verified" : digest)"])
   }
 
+  @Test func onlyTheSameSettingsGetTheSamePermit() {
+    let permits = [15, 16, 15].map { seconds in
+      #expect(stop("\(seed) --drain-delay \(seconds)") == nil)
+      return host.markers?[.permit]
+    }
+    #expect(permits[0] != permits[1] && permits[0] == permits[2])
+  }
+
   @Test func aStopGetsNoPermitAndNoLine() {
     host.listedJobs = "7 vault-redirector.service stop running"
     #expect(stop() == nil)

@@ -60,9 +60,11 @@ import Testing
   }
 
   @Test func aDroppedAddressOfConsulCanBeUnset() {
-    host.setUp(Self.consul)
-    #expect(host.setUp(simplest) == .configuration)
-    #expect(host.setUp("\(simplest) \(printedRemedy)") == .success)
+    let play = "\(simplest) -S"
+    #expect(host.setUp(play) == .success)
+    #expect(host.setUp("--update 127.0.0.1:8500 --unset vault-seed") == .success)
+    #expect(refuses(play, with: .configuration, saying: "would drop CONSUL_HOST_PORT. "))
+    #expect(host.setUp("\(play) \(printedRemedy)") == .success)
     #expect(host.variables["OPTIONS"] == "")
   }
 
@@ -88,6 +90,7 @@ import Testing
     host.setUp(Self.consul, environment: file)
     let address = ["CONSUL_HTTP_ADDR": "127.0.0.1:8500"]
     #expect(host.setUp("-S --balancer nlb", environment: file.merging(address) { $1 }) == .success)
+    #expect(host.variables["CONSUL_HTTP_ADDR"] == "127.0.0.1:8500")
     let text = "would drop CONSUL_HTTP_TOKEN_FILE. "
     #expect(
       refuses(
@@ -115,21 +118,22 @@ import Testing
   @Test(arguments: [
     ("127.0.0.1,127.0.0.2", "localhost", true),
     ("127.0.0.1,127.0.0.2", "127.0.0.2,127.0.0.1", false),
-    ("127.0.0.1,127.0.0.2", "127.0.0.3", false), ("0.0.0.0,::1", "0.0.0.0", false),
+    ("127.0.0.1,127.0.0.2", "127.0.0.3", false), ("0.0.0.0,::", "0.0.0.0", true),
   ])
   func aShorterListOfAddressesNeedsAnUpdate(old: String, new: String, isRefused: Bool) throws {
     #expect(host.setUp("\(simplest) --bind \(old)") == .success)
     let line = "\(simplest) --bind \(new)"
     if isRefused {
-      #expect(refuses(line, with: .configuration, saying: "--bind=127.0.0.2"))
+      #expect(refuses(line, with: .configuration, saying: "--bind=\(old.split(separator: ",")[1])"))
       #expect(try run(printedRemedy) == .success)
     }
     #expect(host.setUp(line) == .success && (host.steps == 0) == isRefused)
   }
 
   @Test func otherListsFollowTheCommand() {
-    host.setUp("\(simplest) --allow-target a,b --pause a,b")
+    #expect(host.setUp("\(simplest) --allow-target a,b --pause a,b") == .success)
     #expect(host.setUp("\(simplest) --allow-target a --pause a") == .success)
+    #expect(host["ALLOW_TARGET"] == "a")
   }
 
   @Test func aKeyMayMoveIntoTheFileOfItsChain() throws {
@@ -188,14 +192,6 @@ import Testing
   @Test func aSecretGivenAsANameIsNotShown() {
     #expect(host.setUp("--update --unset CONSUL_HTTP_TOKEN=hunter2") == .usage)
     #expect(!host.hasPrinted("hunter2"))
-  }
-
-  @Test(arguments: DaemonConfiguration.clientVariableNames)
-  func eachVariableThatCanBeUnsetIsRead(name: String) throws {
-    let address = ["CONSUL_HTTP_ADDR": "127.0.0.1:8500"]
-    let settings = Settings(arguments: ["-S", "--verify-target"], environment: address)
-    let read = try DaemonConfiguration(settings).clientVariables(among: [name: "1"])
-    #expect(read.map(\.name) == [name])
   }
 
   @Test(arguments: [

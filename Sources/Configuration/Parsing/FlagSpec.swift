@@ -97,7 +97,10 @@ extension Options {
   func canonicalTexts(of key: OptionKey) -> [String] {
     let groups = Mirror(reflecting: self).children.compactMap { $0.value as? any Group }
     let member = groups.flatMap { $0.parsedMembers }.first { $0.label == "_" + key.rawValue }
-    return (member?.value as? any Declarable)?.canonicalTexts ?? []
+    guard let flag = member?.value as? any Declarable else {
+      preconditionFailure("Options declares no flag \(key)")
+    }
+    return flag.canonicalTexts
   }
 }
 

@@ -6,7 +6,7 @@ import Sys
 enum RestartTrial {
   static let command = "try-restart"
   /// Only a node that does not respond takes this long. Clients are served meanwhile.
-  private static let discoveryTimeLimit = Duration.seconds(5)
+  static let discoveryTimeLimit = Duration.seconds(5)
 
   /// The configuration, if a process would start with it.
   static func checkStart(
@@ -26,12 +26,12 @@ enum RestartTrial {
     return configuration
   }
 
-  static func checkTarget(_ configuration: DaemonConfiguration, on host: any Host)
+  static func checkTarget(
+    _ configuration: DaemonConfiguration, within timeLimit: Duration, on host: any Host
+  )
     throws(CommandError)
   {
-    guard let reason = host.discover(configuration, timeLimit: discoveryTimeLimit).reason else {
-      return
-    }
+    guard let reason = host.discover(configuration, timeLimit: timeLimit).reason else { return }
     throw CommandError(exitCode: .unavailable, message: "no active node is found: \(reason)")
   }
 }

@@ -42,7 +42,7 @@ struct StopCommands {
     do {
       next = try RestartTrial.checkStart(arguments: arguments, environment: environment)
       if next.drainDelay == .zero { return report(.noDrainDelay) }
-      try RestartTrial.checkTarget(next, on: host)
+      try RestartTrial.checkTarget(next, within: RestartTrial.discoveryTimeLimit, on: host)
     } catch {
       return report(.nextWouldNotServe("\(error)"))
     }

@@ -47,16 +47,23 @@ enum Balancer: String, CaseIterable {
 
   /// Nil unless the health check of `instructions` can never pass: an NLB's has no client certificate,
   /// and no TLS 1.3.
-  func checkProblem(with settings: Settings) -> String? {
+  ///
+  /// - Parameter isNewHost: it has no stored command, so `--update` cannot run there.
+  func checkProblem(with settings: Settings, isNewHost: Bool = false) -> String? {
     guard sendsProxyHeaderInChecks, settings.usesProxyProtocol, settings[.healthListen] == nil,
       let tls = try? settings.tlsConfiguration(),
       tls.clients?.mode == .required || tls.policy.minimumVersion == .tls13
     else { return nil }
+    let steps =
+      isNewHost
+      ? "Unless the NLB checks by TCP, repeat this command with `--health-listen :8081`, open that port "
+        + "to the NLB, and let the NLB check HTTP on that port"
+      : "First run `\(UpdateRemedy.command) --health-listen :8081` on every host, open that port to "
+        + "the NLB, and move the NLB's check to HTTP on that port. Then repeat this command, with "
+        + "that flag. A rollback must first undo these steps"
     return
       "an NLB's HTTPS check of the client port cannot pass with required client certificates, or "
-      + "with TLS 1.3 alone. First run `\(UpdateRemedy.command) --health-listen :8081` on every host, "
-      + "open that port to the NLB, and move the NLB's check to HTTP on that port. Then repeat this "
-      + "command, with that flag. A rollback must first undo these steps"
+      + "with TLS 1.3 alone. \(steps)"
   }
 
   /// Nil unless the load balancer hides the addresses of the passthrough port's clients. An NLB can

@@ -4,7 +4,7 @@ import TLS
 
 /// All that set-up has to ask of the host and of the cluster for its plan. It changes nothing.
 struct HostFacts {
-  private static let discoveryTimeLimit = Duration.seconds(15)
+  static let discoveryTimeLimit = Duration.seconds(15)
 
   let layout: Layout
   let finding: ClusterFinding
@@ -19,8 +19,9 @@ struct HostFacts {
   let isIPv6OnlyByDefault: Bool
   /// The longest that the running process takes to drain and stop.
   let stopSeconds: Int
-  /// By path, each existing file that a plan may replace or remove.
-  private(set) var contents: [String: [UInt8]] = [:]
+  /// By path, each file that a plan may replace or remove. One that cannot be read, such as a masked
+  /// unit, matters only if the plan does that.
+  private(set) var contents: [String: Result<[UInt8]?, CommandError>] = [:]
   /// How to keep each of them. A backup that cannot be read matters only if the plan needs another.
   private(set) var backups: [String: Result<[FileChange], CommandError>] = [:]
 
@@ -64,8 +65,7 @@ struct HostFacts {
       pause.dropIns.map(\.path) + placement.recorded.copied.byPath.keys.filter(layout.isPauseDropIn)
     let others = [layout.environmentFile, layout.localUnit] + placement.edited
     for path in Set(layout.unitFiles + pauses + others) {
-      guard let bytes = try host.read(path) else { continue }
-      contents[path] = bytes
+      contents[path] = Result { () throws(CommandError) in try host.read(path) }
       backups[path] = Result { () throws(CommandError) in try FileChange.backups(of: path, on: host)
       }
     }

@@ -1,3 +1,5 @@
+import Configuration
+
 /// A text that set-up writes.
 struct ManagedFile: Equatable {
   /// What has to start again after a change.
@@ -35,13 +37,13 @@ struct TextChanges {
   private(set) var scopes: Set<ManagedFile.Scope> = []
   private(set) var checksums: Checksums
 
-  init(wanted: [ManagedFile], recorded: Checksums, facts: HostFacts) {
+  init(wanted: [ManagedFile], recorded: Checksums, facts: HostFacts) throws(CommandError) {
     checksums = recorded
-    for file in wanted { write(file, over: facts.contents[file.path], facts.layout) }
+    for file in wanted { write(file, over: try facts.contents[file.path]?.get(), facts.layout) }
     // A copied file stays: the settings may name it now.
     let units = recorded.byPath.keys.filter(facts.layout.isManagedUnitFile)
     for path in units.sorted() where !wanted.contains(where: { $0.path == path }) {
-      remove(path, facts.contents[path])
+      remove(path, try facts.contents[path]?.get())
     }
   }
 

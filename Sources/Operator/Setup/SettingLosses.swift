@@ -90,13 +90,8 @@ struct SettingLosses {
         }
       }
     }
-    let hasWildcard = request.configuration.endpoints.contains {
-      $0.name == .public && $0.address.isUnspecified
-    }
-    if !hasWildcard,
-      Set(next.effectiveValues(of: .bind)).isStrictSubset(
-        of: stored.forDaemon().effectiveValues(of: .bind))
-    {
+    let addresses = Set(next.effectiveValues(of: .bind))
+    if addresses.isStrictSubset(of: stored.forDaemon().effectiveValues(of: .bind)) {
       words += next.values(of: .bind).flatMap { [OptionKey.bind.name, shellWord($0)] }
     }
     return words

@@ -136,7 +136,7 @@ final class Setup {
   private func tryService(_ plan: SetupPlan) throws(CommandError) {
     _ = try checkSockets(plan)
     guard plan.appliesSettings else { return }
-    host.say("trying the new settings as the service: up to 5 s")
+    host.say("trying the new settings as the service: up to 15 s")
     let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
     // The next process must not report what these files have corrected.
     guard result.exitCode != .success else {

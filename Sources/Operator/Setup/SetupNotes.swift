@@ -12,7 +12,7 @@ struct SetupNotes {
     let balancer = request.balancer
     let balancerProblems = [
       balancer.proxyProblem(with: configuration.proxyProtocol.mode),
-      balancer.checkProblem(with: configuration.settings),
+      balancer.checkProblem(with: configuration.settings, isNewHost: request.stored == nil),
       balancer.addressProblem(in: configuration),
     ]
     let instructions = balancer.instructions(for: configuration)

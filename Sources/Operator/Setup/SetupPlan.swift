@@ -28,8 +28,9 @@ struct SetupPlan {
     environmentFile = EnvironmentFile(settings.installed, clusterID: facts.clusterID)
     notes = SetupNotes(request, settings, facts)
 
-    let texts = TextChanges(wanted: wantedTexts, recorded: placement.records.copied, facts: facts)
-    let replacesUnit = facts.contents[layout.localUnit] != nil
+    let texts = try TextChanges(
+      wanted: wantedTexts, recorded: placement.records.copied, facts: facts)
+    let replacesUnit = try facts.contents[layout.localUnit]?.get() != nil
     let edited = placement.edited + texts.edited + (replacesUnit ? [layout.localUnit] : [])
     var backedUp = Set(edited)
     if losses.needsForce { backedUp.insert(layout.environmentFile) }

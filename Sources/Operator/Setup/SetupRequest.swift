@@ -82,9 +82,10 @@ struct SetupRequest {
   func refuseBalancerConflicts() throws(CommandError) {
     if arguments.isForced { return }
     var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
-    // A host that has the second kind has found a way, such as a TCP check.
-    let isKnown = stored.flatMap { $0.balancer?.checkProblem(with: $0.forDaemon()) } != nil
-    if !isKnown { problem = problem ?? balancer.checkProblem(with: configuration.settings) }
+    // A host that has the second kind has found a way, such as a TCP check. So may a new host's fleet.
+    if let stored, stored.balancer?.checkProblem(with: stored.forDaemon()) == nil {
+      problem = problem ?? balancer.checkProblem(with: configuration.settings)
+    }
     if let problem {
       throw CommandError(
         exitCode: .configuration, message: "\(problem). To apply it anyway, add --force")

@@ -19,10 +19,20 @@ struct RandomCommand {
       variables: variables.merging(change.variables) { $1 })
   }
 
-  func shortensAList(of old: RandomCommand) -> Bool {
-    let addresses = Set(options[.bind] ?? [])
-    return options[.certPath, default: []].count < old.options[.certPath, default: []].count
-      || (!addresses.isEmpty && addresses.isStrictSubset(of: old.options[.bind] ?? []))
+  /// Whether `smaller` lacks a setting whose value the service cannot have without being given it.
+  func hasSettingThatMatters(beside smaller: RandomCommand) -> Bool {
+    // From configuration.md and setup.md. Some of these are the default only beside other flags.
+    let defaults: [OptionKey: [String]] = [
+      .proxyProtocol: ["off"], .tlsPolicy: ["intermediate"], .tlsMin: ["1.2", "1.3"],
+      .certWatch: ["on"], .clientVerify: ["required"], .select: ["auto", "check"],
+      .accessLog: ["off"], .logFormat: ["logfmt"],
+      .verifyTarget: ["true", "false"], .adminAllowRemote: ["true", "false"],
+      .ip: ["true", "false"],
+    ]
+    let hasFlag = options.contains { key, values in
+      smaller.options[key] == nil && !values.allSatisfy((defaults[key] ?? ["false"]).contains)
+    }
+    return hasFlag || smaller.variables != variables || smaller.pause != pause
   }
 
   /// With variables in place of flags, and OpenBao's names in place of Vault's.
@@ -112,7 +122,7 @@ struct CommandMaker {
     "cidr": ["192.0.2.0/24", "::1"], "name": ["one", "two"],
   ]
   private static let byKey: [OptionKey: [String]] = [
-    .port: ["8443", "9443"], .bind: ["127.0.0.1", "127.0.0.2"],
+    .port: ["8443", "9443"], .bind: ["127.0.0.1", "127.0.0.2", "::"],
     .admin: ["127.0.0.1:9091", "127.0.0.1:9092"], .healthListen: [":8083", ":8084"],
     .passthroughListen: [":8085", ":8086"], .proxyProtocol: ["v2", "off"],
     .passthroughProxyProtocol: ["v1", "off"], .tlsPolicy: ["modern", "intermediate"],
@@ -125,7 +135,7 @@ struct CommandMaker {
     .vaultAddr: ["https://a:8200", "https://b:8200"],
     .vaultSeed: ["https://a:8200", "https://b:8200"],
     .allowTarget: ["vault-a", "*.example.com"], .accessLog: ["on", "off"], .logPath: ["off"],
-    .logFormat: ["json", "text"], .verbose: ["0", "2"], .maxConnections: ["700", "900"],
+    .logFormat: ["json", "logfmt"], .verbose: ["0", "2"], .maxConnections: ["700", "900"],
     .stateFile: awkward.map { "/run/\($0)" }, .ticketKeyState: awkward.map { "/run/keys \($0)" },
   ]
 
@@ -191,6 +201,14 @@ struct CommandMaker {
     return command
   }
 
+  /// The values from which commands choose, for a flag other than `--cert-path`.
+  func values(of key: OptionKey) -> [String] {
+    let ofType = key.flag.valueType.map { Self.byType[$0.valueName] ?? [] } ?? ["true", "false"]
+    let values = files[key] ?? Self.byKey[key] ?? ofType
+    precondition(!values.isEmpty, "no value for \(key)")
+    return values
+  }
+
   private func set(_ key: OptionKey, in command: inout RandomCommand, _ random: inout SplitMix) {
     if key == .certPath {
       let chosen = pairs.prefix(1 + random.below(2)).map { random.pick($0) }
@@ -198,11 +216,8 @@ struct CommandMaker {
       command.options[.keyPath] = chosen.map(\.key)
       return
     }
-    let ofType = key.flag.valueType.map { Self.byType[$0.valueName] ?? [] } ?? ["true", "false"]
-    let choices = files[key] ?? Self.byKey[key] ?? ofType
-    precondition(!choices.isEmpty, "no value for \(key)")
     command.options[key] = Array(
-      choices.shuffled(using: &random).prefix(key.isList ? 1 + random.below(2) : 1))
+      values(of: key).shuffled(using: &random).prefix(key.isList ? 1 + random.below(2) : 1))
     let needs: [OptionKey: OptionKey] = [
       .proxyProtocolFrom: .proxyProtocol, .proxyProtocol: .proxyProtocolFrom, .clientCrl: .clientCa,
     ]

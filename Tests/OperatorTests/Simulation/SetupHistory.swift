@@ -87,7 +87,9 @@ final class SetupHistory {
     // Parsing the options takes most of the time, and the same state gives the same plan.
     let arguments = try SetupArguments(line.split(separator: " ").map(String.init))
     let plan = try? Setup(arguments: [], environment: [:], host: host).makePlan(arguments)
+    let mustSucceed = host.files.isEmpty && !Self.mistakes.contains(where: words.contains)
     let exitCode = try runWithEveryFault { self.host.setUp(line, plan: $0 ? nil : plan) }
+    try require(!mustSucceed || exitCode == .success, "a correct first command succeeds")
     guard exitCode == .success else { return }
     repeatable = line
     try requireIdleStart("a start keeps what set-up has chosen")
@@ -277,8 +279,9 @@ final class SetupHistory {
       func unedited(_ lines: [String]) -> [String] { lines.filter { !$0.hasPrefix("EDIT") } }
       let settings = host.lines(in: host.layout.environmentFile)
       try require(unedited(process.settings) == unedited(settings), "the files' settings run")
-      let service = try #require(systemd.show(SystemdUnit.service))
-      try require(try MissingPort.all(of: service, on: host).isEmpty, "the process has each port")
+      let addresses = systemd.units.values.filter(\.isActive).flatMap(\.addresses)
+      let ports = addresses.compactMap { $0.split(separator: ":").last.flatMap { UInt16($0) } }
+      try require(process.ports.isSuperset(of: ports), "the process has each port")
     }
     try checkEdits()
   }

@@ -27,6 +27,6 @@ import Testing
       #expect(throws: Never.self) { try history.run(length: 10) }
       outcomes.formUnion(history.site.outcomes)
     }
-    #expect(count < 20 || outcomes == Set(FollowingSite.Outcome.allCases))
+    #expect(count < 8 || outcomes == Set(FollowingSite.Outcome.allCases))
   }
 }

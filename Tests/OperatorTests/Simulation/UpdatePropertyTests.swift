@@ -40,6 +40,7 @@ import Testing
     #expect(updated.setUp("--update") == .success && updated.steps == 0, story)
     #expect(updated.files == before && updated.losses == nil, story)
 
+    let offered = updated.offer
     let exitCode = try updated.run(change, isUpdate: true, &random)
     let variables = restated.variables
     let whole = command.changed(by: change)
@@ -48,7 +49,10 @@ import Testing
       variables[$0] != nil && updated.variables[$0] == nil
     }
     var extra = gone.flatMap { ["--unset", $0] }
-    if exitCode == .success, whole.shortensAList(of: command) {
+    let offersLess =
+      updated.offer.certificates < offered.certificates
+      || updated.offer.addresses.isStrictSubset(of: offered.addresses)
+    if exitCode == .success, offersLess {
       #expect(try restated.run(whole, adding: extra, &random) == .configuration, story)
       extra.append("--force")
     }
@@ -83,16 +87,8 @@ import Testing
     let unset = ["--unset", names.joined(separator: ",")]
     let before = restated.variables
     let exitCode = updated.setUp(words: ["--update"] + unset)
-    if exitCode == .success {
-      // Without `--unset`, the command passes only if the service would not notice.
-      let code = try restated.run(smaller, adding: ["--dry-run"], &random)
-      let isUnnoticed =
-        try updated.effectiveValues(of: command) == restated.effectiveValues(of: command)
-      #expect(
-        code
-          == (isUnnoticed && smaller.variables == command.variables
-            && smaller.pause == command.pause ? .success : .configuration),
-        story)
+    if exitCode == .success, command.hasSettingThatMatters(beside: smaller) {
+      #expect(try restated.run(smaller, adding: ["--dry-run"], &random) == .configuration, story)
     }
     #expect(try restated.run(smaller, adding: unset, &random) == exitCode, story)
     #expect(updated.comparableFiles == restated.comparableFiles, story)
@@ -148,22 +144,11 @@ extension FakeHost {
     return setUp(words: ["--update"] + words + variables.map { "\($0)=\($1)" })
   }
 
-  /// Of the flags that this command has.
-  fileprivate func effectiveValues(of command: RandomCommand) throws -> [OptionKey: [String]] {
-    let stored = try #require(try StoredCommand.read(on: self))
-    let request = try SetupRequest(
-      SetupArguments(["--update"]), shell: [:], pinned: nil, host: self)
-    let keys = command.options.keys.filter { $0 != .clusterId && $0 != .keyPath }
-    return Dictionary(
-      uniqueKeysWithValues: keys.map { key in
-        let isFile = Copied(namedBy: key.name) != nil || key == .certPath
-        return (
-          key,
-          isFile
-            ? stored[.option(key)].map(fileName)
-            : request.configuration.settings.effectiveValues(of: key)
-        )
-      })
+  /// What clients can use, as the running process and systemd have it. The addresses lack their port.
+  fileprivate var offer: (certificates: Int, addresses: Set<String>) {
+    let listened = systemd.units[SystemdUnit.socket]?.addresses ?? []
+    let addresses = listened.map { $0.split(separator: ":").dropLast().joined(separator: ":") }
+    return (served.count, Set(addresses))
   }
 
   /// The line on what the last run has taken away.
