@@ -54,3 +54,16 @@ def test_the_harmful_command_runs_only_after_a_success(calls_of, page, section, 
     block = handbook.blocks(page, section)[-1]
     assert harmful in calls_of(block, failing="nothing")
     assert harmful not in calls_of(block, failing)
+
+
+@pytest.mark.parametrize("directory", ["root", "root/redirector"])
+def test_the_token_is_rotated_from_any_directory(tmp_path, directory):
+    (block,) = handbook.blocks("certificates", "Rotate Consul's token")
+    source = tmp_path / "root/redirector/consul-token"
+    source.parent.mkdir(parents=True)
+    source.write_text("old")
+    (tmp_path / directory / "consul-token").write_text("new")
+    block = block.replace("/root/", f"{tmp_path}/root/").replace("vault-redirector-setup", "echo")
+    printed = subprocess.check_output([SHELL, "-c", block], cwd=tmp_path / directory, text=True)
+    assert printed == f"--update CONSUL_HTTP_TOKEN_FILE={source}\n"
+    assert list(tmp_path.rglob("consul-token")) == [source] and source.read_text() == "new"
