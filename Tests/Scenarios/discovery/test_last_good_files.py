@@ -2,10 +2,12 @@
 
 import shutil
 import signal
+import subprocess
 
 import pytest
 
 from harness.authority import CLIENT, Authority
+from harness.discovery import wait_for_node, wait_for_target
 from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.status import status
@@ -18,7 +20,8 @@ class Site:
     def __init__(self, directory, certificates):
         self.clients = Authority(directory / "clients")
         self.pair = self.clients.issue(extensions=CLIENT)
-        self.ca = directory / "cas/ca.pem"
+        # This name sorts after every hash, so the file is read through a link of `openssl rehash`.
+        self.ca = directory / "cas/vault.pem"
         self.ca.parent.mkdir()
         shutil.copy(certificates.ca, self.ca)
         self.other_ca = self.ca.with_name("other.pem")
@@ -40,6 +43,11 @@ def empty_the_directory(site):
     site.other_ca.unlink()
 
 
+def empty_every_file(site):
+    site.ca.write_text("")
+    site.other_ca.write_text("")
+
+
 def weaken(site):
     weak = site.clients.issue("weak", extensions=CLIENT, kind=("rsa:512",))
     shutil.copy(weak.certificate, site.pair.certificate)
@@ -47,12 +55,13 @@ def weaken(site):
 
 
 FAILS, STARTS = "The next start would fail: ", "A file is unusable: "
+IN_USE = ". The earlier content is still in use"
 DAMAGES = {
     "deleted CA": ("VAULT_CACERT", lambda site: site.ca.unlink(), FAILS),
     "empty CA": ("VAULT_CACERT", lambda site: site.ca.write_text(""), FAILS),
     "deleted directory": ("VAULT_CAPATH", lambda site: shutil.rmtree(site.ca.parent), FAILS),
     "empty directory": ("VAULT_CAPATH", empty_the_directory, STARTS),
-    "empty file in a directory": ("VAULT_CAPATH", lambda site: site.ca.write_text(""), STARTS),
+    "only empty files in a directory": ("VAULT_CAPATH", empty_every_file, STARTS),
     "deleted key": ("VAULT_CACERT", lambda site: site.pair.key.unlink(), FAILS),
     "empty certificate": ("VAULT_CACERT", lambda site: site.pair.certificate.write_text(""), FAILS),
     "another key": (
@@ -82,7 +91,7 @@ def test_a_failover_is_followed_and_the_file_is_named(probing, site, variable, d
     wait_until("the second node", lambda: watching.origin() == new.origin)
     run.signal(signal.SIGHUP)  # Otherwise the files are checked twice a minute.
     (problem,) = wait_until("the problem", lambda: file_problems(run))
-    assert problem.startswith(effect)
+    assert problem.startswith(effect) and problem.endswith(IN_USE), problem
     assert scrape(run)("tls_reload_consecutive_failures") == 1
 
     site.ca.parent.mkdir(exist_ok=True)
@@ -93,12 +102,45 @@ def test_a_failover_is_followed_and_the_file_is_named(probing, site, variable, d
     assert scrape(run)("tls_reload_consecutive_failures") == 0
 
 
-def test_a_ca_whose_file_leaves_the_directory_is_no_longer_trusted(probing, site):
+def comment_out(path):
+    path.write_text("".join(f"# {line}\n" for line in path.read_text().splitlines()))
+
+
+WITHDRAWALS = {
+    "deleted": lambda path: path.unlink(),
+    "emptied": lambda path: path.write_text(""),
+    "commented out": comment_out,
+}
+
+
+@pytest.mark.parametrize("has_links", [False, True], ids=["plain", "rehashed"])
+@pytest.mark.parametrize("withdraw", WITHDRAWALS.values(), ids=WITHDRAWALS)
+def test_a_ca_that_is_withdrawn_from_a_directory_is_no_longer_trusted(
+    probing, site, withdraw, has_links
+):
     node, _ = site.nodes
+    directory = site.ca.parent
+    if has_links:
+        subprocess.run(["openssl", "rehash", directory], check=True)
+        assert site.ca.resolve() in [link.resolve() for link in directory.glob("*.0")]
+    watching = probing("--vault-addr", node.origin, environment={
+        "VAULT_CACERT": "", "VAULT_CAPATH": str(directory),
+        "VAULT_CLIENT_CERT": str(site.pair.certificate), "VAULT_CLIENT_KEY": str(site.pair.key)})
+    wait_for_target(watching, node.origin)
+
+    content = site.ca.read_bytes()
+    withdraw(site.ca)
+    wait_for_node(watching, node.origin, "untrusted")
+
+    site.ca.write_bytes(content)
+    wait_for_node(watching, node.origin, "active")
+
+
+def test_a_file_that_was_never_good_has_no_earlier_content(probing, site):
+    node, _ = site.nodes
+    shutil.copy(site.clients.pair.key, site.pair.key)
     run = probing("--vault-addr", node.origin, environment={
-        "VAULT_CACERT": "", "VAULT_CAPATH": str(site.ca.parent),
         "VAULT_CLIENT_CERT": str(site.pair.certificate), "VAULT_CLIENT_KEY": str(site.pair.key),
     }).run
-    run.wait_for_event("active_node_changed")
-    site.ca.unlink()
-    assert "untrusted" in run.wait_for_event("discovery_failed")
+    (problem,) = wait_until("the problem", lambda: file_problems(run))
+    assert problem.startswith(STARTS) and IN_USE not in problem, problem
