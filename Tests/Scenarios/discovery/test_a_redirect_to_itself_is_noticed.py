@@ -13,6 +13,7 @@ import tempfile
 from harness import rights
 from harness.consul import entry
 from harness.hosts import NAME
+from harness.network import give_address
 from harness.preload import preload
 
 HERE = pathlib.Path(__file__).parents[1]
@@ -81,21 +82,6 @@ def in_a_network_of_its_own(binary: str):
             assert run.stop() == 0
         finally:
             run.kill()
-
-
-def give_address(interface: str, address: str, mask: str):
-    """Does what ifconfig(8) does, which is not installed everywhere."""
-    import fcntl
-    import socket
-    import struct
-
-    name = interface.encode().ljust(16, b"\0")
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
-        for request, value in ((0x8916, address), (0x891C, mask)):  # SIOCSIFADDR, SIOCSIFNETMASK
-            packed = struct.pack("16sHH4s8x", name, socket.AF_INET, 0, socket.inet_aton(value))
-            fcntl.ioctl(control, request, packed)
-        up = 0x1 | 0x40  # IFF_UP, IFF_RUNNING
-        fcntl.ioctl(control, 0x8914, struct.pack("16sh14x", name, up))  # SIOCSIFFLAGS
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ import pathlib
 import re
 
 from harness import handbook, logkeys
+from harness.logkeys import numeric_keys, rows
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 SOURCES = logkeys.source()
@@ -12,20 +13,6 @@ SOURCES = logkeys.source()
 def events() -> list[str]:
     declared = (ROOT / "Sources/Telemetry/Event.swift").read_text()
     return [raw or name for name, raw in re.findall(r'case (\w+)(?: = "(\w+)")?', declared)]
-
-
-def rows() -> dict[str, str]:
-    """The meaning of each key in the table, in lower case."""
-    described = [
-        (key, row["Meaning"].lower()) for row in handbook.table("metrics", "Log keys")
-        for key in re.findall(r"`(\w+)`", row["Key"])]
-    assert len(dict(described)) == len(described), "a key is there twice"
-    return dict(described)
-
-
-def numeric_keys() -> set[str]:
-    [listed] = re.findall(r"These keys are numbers in JSON:([^.]*)", handbook.text("metrics"))
-    return set(re.findall(r"`(\w+)`", listed))
 
 
 def test_the_table_has_every_key_and_no_other():

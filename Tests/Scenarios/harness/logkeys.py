@@ -1,7 +1,8 @@
-"""The log's keys, read from the places in the source that write them."""
+"""The log's keys, read from the places in the source that write them, and from the manual."""
 
 import re
 
+from . import handbook
 from .certs import REPOSITORY
 
 
@@ -26,3 +27,17 @@ def written(text: str) -> set[str]:
     found = {key for pair in pairs for key in re.findall(r'"(\w+)": ', pair)}
     found |= set(re.findall(r'metadata\["(\w+)"\] =', text))
     return found | set(re.findall(r'\bappend\("(\w+)", ', text)) | {"ts"}
+
+
+def rows() -> dict[str, str]:
+    """The meaning of each key in the manual's table, in lower case."""
+    described = [
+        (key, row["Meaning"].lower()) for row in handbook.table("metrics", "Log keys")
+        for key in re.findall(r"`(\w+)`", row["Key"])]
+    assert len(dict(described)) == len(described), "a key is there twice"
+    return dict(described)
+
+
+def numeric_keys() -> set[str]:
+    [listed] = re.findall(r"These keys are numbers in JSON:([^.]*)", handbook.text("metrics"))
+    return set(re.findall(r"`(\w+)`", listed))

@@ -2,6 +2,9 @@
 
 import contextlib
 import ctypes
+import fcntl
+import socket
+import struct
 import subprocess
 
 from . import rights
@@ -34,3 +37,14 @@ def private_network(**interfaces: list[str]):
         finally:
             if libc.setns(original.fileno(), CLONE_NEWNET) != 0:
                 raise OSError(ctypes.get_errno(), "setns")
+
+
+def give_address(interface: str, address: str, mask: str) -> None:
+    """Does what ifconfig(8) does, which is not installed everywhere."""
+    name = interface.encode().ljust(16, b"\0")
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+        for request, value in ((0x8916, address), (0x891C, mask)):  # SIOCSIFADDR, SIOCSIFNETMASK
+            packed = struct.pack("16sHH4s8x", name, socket.AF_INET, 0, socket.inet_aton(value))
+            fcntl.ioctl(control, request, packed)
+        up = 0x1 | 0x40  # IFF_UP, IFF_RUNNING
+        fcntl.ioctl(control, 0x8914, struct.pack("16sh14x", name, up))  # SIOCSIFFLAGS

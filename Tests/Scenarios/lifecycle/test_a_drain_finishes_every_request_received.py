@@ -4,57 +4,15 @@ A request counts as received when its head has arrived. The exit code is 0.
 """
 
 import signal
-import threading
 
 import pytest
 
-from harness.http import Connection, ConnectionEnded, ProtocolError
+from harness.http import Connection
+from harness.load import Client
 from harness.polling import wait_until
 
 CLIENTS = 8
 REQUEST = b"GET /v1/received HTTP/1.1\r\nHost: x\r\n\r\n"
-
-
-class Client(threading.Thread):
-    """Sends one request after the other, until the server closes the connection."""
-
-    def __init__(self, run, tls, keeps_alive):
-        super().__init__(daemon=True)
-        self.run_, self.tls, self.keeps_alive = run, tls, keeps_alive
-        self.answers = 0
-        self.failure = None
-        self.stopping = threading.Event()
-
-    def run(self):
-        connection = None
-        while True:
-            try:
-                connection = connection or Connection(self.run_.port, tls=self.tls)
-            except OSError:
-                # The server no longer listens, or the kernel reset a connection that was never
-                # accepted.
-                if not self.stopping.is_set():
-                    self.failure = "refused before the signal"
-                return
-            fields = {} if self.keeps_alive else {"Connection": "close"}
-            try:
-                response = connection.request("GET", "/v1/x", **fields)
-            except ConnectionEnded as error:
-                # The client gets a whole answer or none. Before the signal, none is a failure.
-                if error.received or not self.stopping.is_set():
-                    self.failure = f"cut off: {error}"
-                return
-            except (OSError, ProtocolError) as error:
-                if not self.stopping.is_set():
-                    self.failure = f"{error!r}"
-                return
-            if response.status != 307:
-                self.failure = f"status {response.status}"
-                return
-            self.answers += 1
-            if "Connection" in response and response["Connection"] == "close":
-                connection.socket.close()
-                connection = None
 
 
 @pytest.mark.parametrize("workers", [1, 3])

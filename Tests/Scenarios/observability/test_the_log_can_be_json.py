@@ -10,8 +10,8 @@ import pytest
 
 from harness.consul import StandInConsul, entry
 from harness.http import Connection
+from harness.logkeys import numeric_keys, rows
 from harness.metrics import wait_for_count
-from test_every_key_of_the_log_is_described import numeric_keys, rows
 
 JSON = ("--log-format", "json")
 

@@ -16,10 +16,10 @@ from harness import handbook
 from harness.alarms import run_tick, timer_state
 from harness.authority import Authority
 from harness.consul import StandInConsul, entry
+from harness.load import UnitClients
 from harness.polling import wait_until
 from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.tls import fetch
-from test_a_real_systemd_runs_the_unit import UnitClients
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
 UNITS = ("vault-redirector.socket", "vault-redirector.service")

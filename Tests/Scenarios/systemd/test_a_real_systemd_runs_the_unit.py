@@ -14,32 +14,12 @@ import pytest
 
 from harness import rights
 from harness.authority import Authority
-from harness.consul import StandInConsul, entry
 from harness.http import Connection
+from harness.load import UnitClients
 from harness.polling import wait_until
-from harness.systemd import FILES, Systemd, obstacle
+from harness.systemd import FILES, Systemd
 from harness.tls import client_context, fetch, leaf, leaf_of
-from test_a_drain_finishes_every_request_received import Client
-
-pytestmark = [
-    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
-
-
-@pytest.fixture
-def systemd(request, binary, certificates, tmp_path):
-    """systemd with the unit, which is not started, and the Consul that the unit asks."""
-    newest = getattr(request, "param", "") == "newest"
-    with Systemd(tmp_path, binary, certificates, newest) as systemd:
-        consul = StandInConsul()
-        consul.port = 8500  # Nobody else has it in this network.
-        with consul:
-            consul.set([entry("vault-a", address="192.0.2.1")])
-            yield systemd
-
-
-@pytest.fixture
-def tls(certificates):
-    return certificates.client_context()
+from harness.unit import pytestmark, systemd, tls
 
 
 def test_a_start_ends_when_clients_are_served(systemd, tls):
@@ -123,34 +103,6 @@ def test_a_reload_can_wait_until_the_files_are_loaded(systemd, tmp_path):
     (systemd.files / "chain.pem").write_text("nonsense")
     systemd.systemctl("reload")
     assert systemd.show("ActiveState", "NRestarts") == ["active", "0"]
-
-
-class UnitClients:
-    """Clients that send one request after the other, until the unit has stopped."""
-
-    def __init__(self, systemd: Systemd, tls, keep_alive: int = 4, count: int = 8):
-        self.clients = [
-            Client(systemd, tls, keeps_alive=index < keep_alive) for index in range(count)]
-        for client in self.clients:
-            client.start()
-        self.wait()
-
-    def wait(self):
-        """Waits until each client has three more answers."""
-        before = [client.answers for client in self.clients]
-        wait_until("more answers", lambda: all(
-            client.answers >= count + 3 for client, count in zip(self.clients, before)))
-
-    def stop(self, systemd: Systemd, *units: str):
-        """Stops the unit, and others. Each request was answered until it listened no more."""
-        for client in self.clients:
-            client.stopping.set()
-        systemd.systemctl("stop", *units)
-        for client in self.clients:
-            client.join(60)
-            assert client.failure is None
-        assert systemd.show("ActiveState", "Result", "ExecMainStatus") == [
-            "inactive", "success", "0"]
 
 
 def test_a_stop_fails_no_request(systemd, tls):

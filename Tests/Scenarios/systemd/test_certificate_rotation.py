@@ -9,10 +9,10 @@ import pytest
 from harness import handbook
 from harness.authority import AUTHORITY, CLIENT, LEAF, NAMELESS, RSA, Authority, join
 from harness.consul import StandInConsul, entry
+from harness.load import UnitClients
 from harness.systemd import Systemd, obstacle
 from harness.terminal import Terminal, steps
 from harness.tls import client_context, leaf, leaf_of
-from test_a_real_systemd_runs_the_unit import UnitClients
 
 pytestmark = [
     pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]

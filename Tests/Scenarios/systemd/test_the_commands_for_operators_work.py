@@ -6,7 +6,7 @@ from harness import handbook
 from harness.http import Connection
 from harness.polling import wait_until
 from harness.tls import fetch
-from test_a_real_systemd_runs_the_unit import pytestmark, systemd, tls
+from harness.unit import pytestmark, systemd, tls
 
 
 def quoted(beginning: str, page: str = "operations") -> str:

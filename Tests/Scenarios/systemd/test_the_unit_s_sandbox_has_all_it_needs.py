@@ -15,6 +15,7 @@ import tempfile
 
 import pytest
 
+from harness.network import give_address
 from harness.sandbox import KEY_GROUP, UNIT, USER, Sandbox, Sandboxed, Unit, obstacle
 
 pytestmark = pytest.mark.systemd
@@ -29,7 +30,7 @@ def in_a_network_of_its_own(binary: str, variant: str):
     """Runs `variant` below in a network in which 198.51.100.7 is this machine's address."""
     done = subprocess.run(
         ["unshare", "--net", sys.executable, "-B", __file__, binary, variant], capture_output=True,
-        text=True, timeout=300, env={**os.environ, "PYTHONPATH": f"{HERE}:{HERE}/discovery:{os.environ['PYTHONPATH']}"})
+        text=True, timeout=300, env={**os.environ, "PYTHONPATH": f"{HERE}:{os.environ['PYTHONPATH']}"})
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -249,8 +250,6 @@ def without_netlink(folder: pathlib.Path, binary: str):
 
 
 def main(binary: str, variant: str):
-    from test_a_redirect_to_itself_is_noticed import give_address
-
     give_address("lo", "127.0.0.1", "255.0.0.0")
     give_address("lo:1", OURS, "255.255.255.255")
     with tempfile.TemporaryDirectory() as folder:

@@ -8,11 +8,11 @@ import subprocess
 
 import pytest
 
+from harness.fetching import REQUEST, TARGET, check, client, go
 from harness.log import event
 from harness.metrics import wait_for_count
 from harness.openssl import HAS_POST_QUANTUM
 from harness.tls import fetch, s_client, versioned
-from test_every_client_fetches_a_redirect_by_both_versions import REQUEST, TARGET, check, client, go
 
 HYBRID, NIST_HYBRID = "X25519MLKEM768", "SecP256r1MLKEM768"
 LOGGED = ("--access-log", "on")
