@@ -44,11 +44,7 @@ def test_commands_name_this_release_and_the_rollback_the_previous_one(program_ve
 
 
 def test_the_changelog_begins_with_this_release_and_the_previous_one(program_version):
-    if "Unreleased" in handbook.sections("changelog"):
-        # The program keeps the last release's version until that entry gets its number.
-        assert releases.IN_CHANGELOG[0] == program_version == releases.PREVIOUS
-    else:
-        assert releases.IN_CHANGELOG[:2] == [program_version, releases.PREVIOUS]
+    assert releases.IN_CHANGELOG[:2] == [program_version, releases.PREVIOUS]
 
 
 @pytest.mark.parametrize(("text", "versions"), [
