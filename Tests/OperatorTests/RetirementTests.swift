@@ -127,11 +127,28 @@ import Testing
     #expect(host.setUp(play, environment: variables(naming: second)) == .success && host.steps == 0)
   }
 
+  @Test func aRetiredCertificateStaysTheClientsWhenTheOtherGetsItsKeyType() throws {
+    present(second)
+    #expect(host.setUp("--update \(flags(source))") == .success)
+    try overwrite(with: issueRSA())
+    #expect(host.reload() && host.setUp("--update --hold 7") == .success)
+    #expect(host.variables.filter { $0.key.contains("_CLIENT_") } == variables(naming: second))
+  }
+
+  /// The remedy of a refusal, the install command, could not replace that file.
+  @Test func aCertificateIsNotComparedWithOneInAnotherDirectory() throws {
+    let own = FakeHost()
+    own[file: own.layout.environmentFile] = "OPTIONS=\(flags(source))\n"
+    let other = try Authority("other").issue("mail", extensions: "subjectAltName=DNS:mail")
+    #expect(own.setUp("\(Self.consul) \(flags(other)) --force") == .success)
+  }
+
   @Test func aCertificateThatTakesOverFromTheClientsNeedsClientAuth() throws {
     try overwrite(rsa, with: issueRSA(Authority.leafExtensions + "\nextendedKeyUsage=serverAuth"))
     #expect(host.reload())
     present(first)
     #expect(retire() == .unavailable && host.hasPrinted("reissue it with clientAuth"))
+    #expect(host.discoveredWith.isEmpty)
     let withoutClient = "--unset CONSUL_CLIENT_CERT,CONSUL_CLIENT_KEY"
     #expect(try host.setUp("--update \(flags(rsa)) \(withoutClient)") == .success && isLive(rsa))
   }

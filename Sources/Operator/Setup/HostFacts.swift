@@ -38,6 +38,20 @@ struct HostFacts {
     let timeout = Duration.nanoseconds(running.limits.timeouts.shutdown.nanoseconds)
     stopSeconds = Int((running.drainDelay + timeout).components.seconds)
 
+    func requirements(of pair: NewPair) -> PairRequirements {
+      var service = candidate.settings.requirements(
+        ofPairAt: pair.slot.chain, resolve: host.resolvedPath)
+      // The candidate still names the new pair's source.
+      service.isClientCertificate = settings.installed.forDaemon().presentsPair(
+        at: pair.slot.chain, resolve: host.resolvedPath)
+      return service
+    }
+    // Discovery would fail with such a pair, and blame the client variables.
+    for pair in placement.newPairs {
+      try pair.checkTakeover(
+        for: requirements(of: pair), after: placement.present.settings, on: host)
+    }
+
     host.say("looking for the active node: up to 15 s")
     finding = host.discover(candidate, timeLimit: Self.discoveryTimeLimit)
     units = try host.units(SystemdUnit.managed)
@@ -46,14 +60,7 @@ struct HostFacts {
       try Self.checkTrust(finding, replacing: present, on: host)
     }
     pause = try PauseSetup(request, finding, recorded: placement.recorded.copied, host: host)
-    for pair in placement.newPairs {
-      var service = candidate.settings.requirements(
-        ofPairAt: pair.slot.chain, resolve: host.resolvedPath)
-      // The candidate still names the new pair's source.
-      service.isClientCertificate = settings.installed.forDaemon().presentsPair(
-        at: pair.slot.chain, resolve: host.resolvedPath)
-      try pair.check(for: service, after: placement.present.settings, on: host)
-    }
+    for pair in placement.newPairs { try pair.check(for: requirements(of: pair)) }
     portConflict = try Self.portConflict(
       of: request.configuration.endpoints, beside: units, on: host)
     if let service = units.service, service.isActive {

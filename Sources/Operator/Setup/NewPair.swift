@@ -14,15 +14,8 @@ struct NewPair {
 
   /// The verdict of a rotation.
   ///
-  /// - Parameters:
-  ///   - service: with the CAs that the service will have.
-  ///   - present: the settings before this run.
-  func check(for service: PairRequirements, after present: Settings, on host: any Host)
-    throws(CommandError)
-  {
-    if present.presentsPair(at: slot.chain, resolve: host.resolvedPath) {
-      try checkTakeover(of: try host.read(slot.chain), for: service)
-    }
+  /// - Parameter service: with the CAs that the service will have.
+  func check(for service: PairRequirements) throws(CommandError) {
     if isInUse { return }
     let check = ReplacementCheck(
       chain: chain, key: key, replacing: predecessor, for: service, by: .setUp(hasRecord: true))
@@ -36,9 +29,13 @@ struct NewPair {
   }
 
   /// A retired certificate may have been the client certificate too.
-  private func checkTakeover(of client: [UInt8]?, for service: PairRequirements)
+  ///
+  /// - Parameter present: the settings before this run.
+  func checkTakeover(for service: PairRequirements, after present: Settings, on host: any Host)
     throws(CommandError)
   {
+    guard present.presentsPair(at: slot.chain, resolve: host.resolvedPath) else { return }
+    let client = try host.read(slot.chain)
     guard client != predecessor,
       let replacement = try? Replacement(chain: chain, key: key, replacing: client, for: service)
     else { return }

@@ -55,7 +55,8 @@ struct PairsInUse {
     return ordered
   }
 
-  /// The pair with the type of key that `pair` has, or else one that the run drops.
+  /// The pair with the type of key that `pair` has, or else one that the run drops. Only one in the
+  /// service's directory counts, since a refusal's remedy is to install the new pair over it.
   ///
   /// - Parameters:
   ///   - given: all pairs of the command.
@@ -65,12 +66,14 @@ struct PairsInUse {
   )
     -> CertificateSlot?
   {
-    let readable = pairs.filter { $0.keyType != nil }
+    let replaceable = pairs.filter {
+      $0.keyType != nil && $0.slot.chain.hasPrefix(host.layout.directory + "/")
+    }
     let keyType = host.keyType(ofChainAt: pair.chain)
-    var candidates = readable.filter { $0.keyType == keyType }
+    var candidates = replaceable.filter { $0.keyType == keyType }
     if candidates.isEmpty {
       let givenTypes = given.map { host.keyType(ofChainAt: $0.chain) }
-      candidates = readable.filter { !givenTypes.contains($0.keyType) }
+      candidates = replaceable.filter { !givenTypes.contains($0.keyType) }
     }
     return candidates.contains { $0.slot == slot } ? slot : candidates.first?.slot
   }

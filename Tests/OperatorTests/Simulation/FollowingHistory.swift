@@ -126,8 +126,7 @@ final class FollowingHistory {
   // MARK: The setup command
 
   private func flags(naming certificates: [Followed]) -> String {
-    certificates.shuffled(using: &random).map { "-c \($0.sources[0]) -k \($0.sources[1])" }
-      .joined(separator: " ")
+    certificates.map { "-c \($0.sources[0]) -k \($0.sources[1])" }.joined(separator: " ")
   }
 
   /// The whole command, as a playbook has it.
@@ -137,8 +136,7 @@ final class FollowingHistory {
       environment["CONSUL_CLIENT_CERT"] = site.path("chain.pem")
       environment["CONSUL_CLIENT_KEY"] = site.path("key.pem")
     }
-    // Without the environment file, only the command's order says which certificate is the first.
-    let pairs = site.certificates.map { flags(naming: [$0]) }.joined(separator: " ")
+    let pairs = flags(naming: site.certificates)
     site.story.append("play")
     host.setUp(
       "https://127.0.0.1:8501 -S --balancer nlb --hold \(hold) \(pairs) "
@@ -169,14 +167,20 @@ final class FollowingHistory {
   private func addCertificate() throws {
     let second = site.certificates[0] === site.rsa ? site.ecdsa : site.rsa
     write(second.sources, of: second, choice: random.below(3))
-    guard update(flags(naming: site.certificates + [second])) else { return }
+    var both = site.certificates + [second]
+    // Exempt: without its chain, only the command's order says which certificate is the first.
+    if !site.damagedCopies(of: both[0]).contains(site.path("chain.pem")) {
+      both.shuffle(using: &random)
+    }
+    guard update(flags(naming: both)) else { return }
     site.certificates.append(second)
     try site.require(host.served.contains(site.source(second)), "an added certificate is served")
     noteSetUp(naming: site.certificates)
   }
 
   private func retire(_ retired: Followed) throws {
-    let remaining = site.certificates[site.certificates[0] === retired ? 1 : 0]
+    let isFirst = site.certificates[0] === retired
+    let remaining = site.certificates[isFirst ? 1 : 0]
     let isSettled = site.obstacles.isEmpty && site.damagedCopies(of: remaining).isEmpty
     let isUnchanged = isSettled && site.source(remaining) == remaining.lastCopied
     let renewal = site.copy(remaining)
@@ -197,6 +201,11 @@ final class FollowingHistory {
       let isRetired = retired.contents.joined().contains(host[file: path + "~"])
       if isRetired { host[file: path + "~"] = nil }
     }
+    guard isFirst, host.fault == nil else { return }
+    site.write(site.read(remaining.sources), to: retired.sources)
+    swap(&remaining.sources, &retired.sources)
+    site.write([nil, nil], to: retired.sources)
+    try site.require(update(flags(naming: [remaining])), "the source files can be renamed")
   }
 
   /// The run is killed, or fails and then fails again in its rollback.

@@ -17,7 +17,7 @@ final class FollowingSite {
   /// One source, and what it has had.
   final class Followed {
     let name: String
-    let sources: [String]
+    var sources: [String]
     /// What events write into it.
     let contents: [Content]
     /// Nil unless this is a certificate.
