@@ -26,6 +26,9 @@ from harness.selection import tiers_of
 from harness.vault import StandInVault
 from harness.watching import Watching
 
+# They hold checks of the tests, whose failures should show the values.
+pytest.register_assert_rewrite("harness.deployment", "harness.fetching", "harness.load")
+
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item, call):

@@ -29,6 +29,9 @@ from .systemd import FreshSystem
 from .terminal import Terminal
 
 ADDRESSES = {"vault-a.example.com": "192.0.2.1", "vault-b.example.com": "192.0.2.2"}
+# For redirectors that move to hosts without Vault.
+SPARE_ADDRESSES = {
+    "redirector-a.example.com": "192.0.2.11", "redirector-b.example.com": "192.0.2.12"}
 CONSUL_SERVER = "192.0.2.1"
 CONSUL_MASTER_TOKEN = "5f0c7a52-8d1e-4b39-9c64-2e7b1a3d8f90"
 ELB_NAME = "vault.example.com"
@@ -78,6 +81,8 @@ backend http
   http-check expect status 200
   server vault-a.example.com 192.0.2.1:{port} port {check_port}
   server vault-b.example.com 192.0.2.2:{port} port {check_port}
+  server redirector-a.example.com 192.0.2.11:{port} port {check_port} disabled
+  server redirector-b.example.com 192.0.2.12:{port} port {check_port} disabled
 listen passthrough
   bind :{relay_listener}
   server vault-a.example.com 192.0.2.1:{relay_port} no-check track http/vault-a.example.com
@@ -106,7 +111,7 @@ class Host(openbao.Node):
         self._has_acls = has_acls
         self._consul_https = {}
         directory.mkdir()
-        self.address = ADDRESSES[name]
+        self.address = (ADDRESSES | SPARE_ADDRESSES)[name]
         self.system = system
         self.shell = Terminal(system).type
 
@@ -139,7 +144,12 @@ class Host(openbao.Node):
         request = "curl -sS --cacert /etc/consul-ca.pem https://127.0.0.1:8501/v1/status/leader"
         wait("Consul's refusal", lambda: "curl: (" in self.shell(request, check=False))
 
-    def start_servers(self, has_registration_block):
+    def start_servers(self, has_registration_block, has_raft=False):
+        self.set_up_consul()
+        self._start_vault(has_registration_block, has_raft)
+
+    def set_up_consul(self) -> None:
+        """Returns when the host's agent has a leader."""
         names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
         is_server = self.address == CONSUL_SERVER
@@ -151,21 +161,36 @@ class Host(openbao.Node):
             "retry_join": [CONSUL_SERVER], "retry_interval": "1s", "bind_addr": self.address,
             "data_dir": "/opt/consul", "disable_update_check": True, **self._consul_https,
             "performance": {"raft_multiplier": 1}, **(acls if self._has_acls else {})}))
+        # With ACLs, a client agent of Consul 1.7 sometimes panics as it starts, and exits with 2.
+        self.shell("""
+            systemd-run --unit consul --property RestartForceExitStatus=2 \\
+              consul agent -config-file=/etc/consul.json
+            apt-get install --yes --no-install-recommends python3 curl""")
+        wait("Consul's leader", lambda: self.listed("consul"))
+
+    def _start_vault(self, has_registration_block: bool, has_raft: bool) -> None:
         token = {"token": CONSUL_MASTER_TOKEN} if self._has_acls else {}
         consul = {"consul": {"address": "127.0.0.1:8500", **token}}
         registration = {"service_registration": consul} if has_registration_block else {}
+        storage = self._raft_settings() if has_raft else {"storage": consul}
         self.write("/etc/vault.json", json.dumps({
             "api_addr": f"https://{self.name}:8200", "disable_mlock": True, "ui": True,
-            "storage": consul, **registration,
+            **storage, **registration,
             "listener": [{"tcp": {
                 "address": "0.0.0.0:8200", "tls_cert_file": "/etc/vault.d/chain.pem",
                 "tls_key_file": "/etc/vault.d/key.pem"}}]}))
         self.shell("""
-            systemd-run --unit consul consul agent -config-file=/etc/consul.json
-            apt-get install --yes --no-install-recommends python3 curl
-            install -D -t /etc/vault.d chain.pem key.pem""")
-        wait("Consul's leader", lambda: self.listed("consul"))
-        self.shell("systemd-run --unit vault --setenv HOME vault server -config=/etc/vault.json")
+            install -D -t /etc/vault.d chain.pem key.pem
+            systemd-run --unit vault --setenv HOME vault server -config=/etc/vault.json""")
+
+    def _raft_settings(self) -> dict[str, object]:
+        first, _ = ADDRESSES
+        raft: dict[str, object] = {"path": "/opt", "node_id": self.node_name}
+        if self.name != first:
+            raft["retry_join"] = [{
+                "leader_api_addr": f"https://{first}:8200",
+                "leader_ca_cert": self.shell("cat ca.pem")}]
+        return {"storage": {"raft": raft}, "cluster_addr": f"https://{self.address}:8201"}
 
     def listed(self, service):
         """The tags of each node that the local agent lists; None while the agent has no leader."""
@@ -215,6 +240,7 @@ class Elb:
     def __init__(self, directory):
         self._file = directory / "haproxy.cfg"
         self._check = "tcp"
+        self._members = set(ADDRESSES)
         self._map = directory / "backend.map"
         self._map.write_text(f"check {self._check}\n")
         self._file.write_text(HAPROXY.format(
@@ -247,6 +273,16 @@ class Elb:
         self._command(f"set server {self._check}/{host.name} state maint")
         wait("connections to finish", lambda: self._servers()[host.name]["scur"] == "0")
 
+    def add(self, host: Host) -> None:
+        """Registers a host of `SPARE_ADDRESSES`. The check must be by `http`."""
+        self._members.add(host.name)
+        self._command(f"set server {self._check}/{host.name} state ready")
+
+    def remove(self, host: Host) -> None:
+        """Deregisters a host for good, so that nothing waits for it any more."""
+        self.deregister(host)
+        self._members.remove(host.name)
+
     def register_with_nlb(self, host):
         """Returns when the host is healthy at the NLB, which sends PROXY protocol v2."""
         self._command(f"set server nlb/{host.name} state ready")
@@ -270,7 +306,7 @@ class Elb:
     def _servers(self, backend=None):
         rows = csv.DictReader(self._command("show stat").splitlines())
         return {row["svname"]: row for row in rows
-                if row["# pxname"] == (backend or self._check) and row["svname"] in ADDRESSES}
+                if row["# pxname"] == (backend or self._check) and row["svname"] in self._members}
 
     def _command(self, line):
         with socket.socket(socket.AF_UNIX) as connection:
@@ -395,7 +431,7 @@ def server_layer(layer):
 @contextlib.contextmanager
 def running_cluster(
     directory, certificates, system, layer, short_names, has_registration_block=False,
-    has_acls=False, other_hosts=None, consul_authority=None,
+    has_acls=False, other_hosts=None, consul_authority=None, has_raft=False,
 ):
     """Both hosts with an unsealed Vault, but without a redirector or the ELB.
 
@@ -403,7 +439,7 @@ def running_cluster(
     has, and no host resolves. With `has_registration_block`, a node stays in Consul at a SIGHUP.
     With `has_acls`, Consul denies by default, and Vault has `CONSUL_MASTER_TOKEN`. `other_hosts`
     are running systems, by address, that join the network. With `consul_authority`, Consul's agents
-    serve HTTPS as well as HTTP.
+    serve HTTPS as well as HTTP. With `has_raft`, Vault stores its data in Raft and not in Consul.
     """
     cluster = openbao.Cluster(directory, certificates, size=0)
     hosts = cluster.nodes
@@ -423,7 +459,7 @@ def running_cluster(
         for address, other in (other_hosts or {}).items():
             lan.connect(address, other.pid)
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            list(pool.map(lambda host: host.start_servers(has_registration_block), hosts))
+            list(pool.map(lambda host: host.start_servers(has_registration_block, has_raft), hosts))
         wait("Vault's start", lambda: all(map(cluster.health, hosts)))
         cluster.initialize()
         for host in hosts:
@@ -431,7 +467,14 @@ def running_cluster(
         active = wait("an active node", cluster.active)
         assert cluster.call(active, "POST", "sys/mounts/kv", {"type": "kv"}).status == 204
         wait("the active tag", lambda: "active" in active.listed("vault").get(active.node_name, []))
+        if has_raft:
+            wait("two voters", lambda: _voters(cluster, active) == len(hosts))
         yield cluster
+
+
+def _voters(cluster: openbao.Cluster, active: Host) -> int:
+    configuration = cluster.call(active, "GET", "sys/storage/raft/configuration")
+    return sum(server["voter"] for server in configuration.body["data"]["config"]["servers"])
 
 
 def save_journals(hosts, directory):
