@@ -1,4 +1,5 @@
 import Configuration
+import Handover
 import TestSupport
 
 @testable import Operator
@@ -7,6 +8,21 @@ import TestSupport
 /// `ManualProcedures` and `SyncRule` must hold.
 final class FollowingHistory {
   private typealias Followed = FollowingSite.Followed
+
+  /// All that the checks depend on.
+  private struct State: Equatable {
+    let files: [String: String]
+    let sources: [FollowingSite.Content]
+    let refusals: [String]
+    let servedPaths: [[String]]?
+
+    init(of site: FollowingSite) {
+      files = site.host.files
+      sources = site.all.map { site.read($0.sources) }
+      refusals = site.host.refusals.lines
+      servedPaths = site.host.systemd.process?.pairs
+    }
+  }
 
   let site: FollowingSite
   private var host: FakeHost { site.host }
@@ -27,8 +43,13 @@ final class FollowingHistory {
     for one in site.all { site.write(one.contents[0], to: one.sources) }
     play()
     try site.require(site.isApplied, "the first set-up succeeds")
+    var checked: State?
     for _ in 0..<length {
       try nextEvent()
+      // The checks take most of the time, and many events change nothing.
+      let state = State(of: site)
+      if state == checked { continue }
+      checked = state
       try ManualProcedures(site: site).check()
       try SyncRule(site: site).check()
     }

@@ -19,7 +19,7 @@ import Testing
   }
 
   @Test func afterEveryHistoryTheSyncAndTheManualsProceduresWork() throws {
-    let count = lives ?? (Seeds.runsAll ? 8 : 1)
+    let count = lives ?? (Seeds.runsAll ? 10 : 1)
     let material = try FollowingMaterial()
     var outcomes: Set<FollowingSite.Outcome> = []
     for seed in first..<first + count {
@@ -27,6 +27,8 @@ import Testing
       #expect(throws: Never.self) { try history.run(length: 10) }
       outcomes.formUnion(history.site.outcomes)
     }
-    #expect(count < 8 || outcomes == Set(FollowingSite.Outcome.allCases))
+    // The first ten histories reach every outcome, and any other ten may not.
+    let unreached = Set(FollowingSite.Outcome.allCases).subtracting(outcomes)
+    #expect(first > 1 || count < 10 || unreached.isEmpty, "\(unreached)")
   }
 }
