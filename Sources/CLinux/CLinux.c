@@ -95,7 +95,13 @@ void clinux_limit_arenas(int count) { mallopt(M_ARENA_MAX, count); }
 
 int32_t clinux_gettid(void) { return gettid(); }
 
-void clinux_return_free_memory(void) { malloc_trim(0); }
+void clinux_return_free_memory(void) {
+  // A sanitizer replaces malloc, so this call would be the one that initializes glibc's. That
+  // crashes if two threads do it at once.
+#if !__has_feature(address_sanitizer) && !__has_feature(thread_sanitizer)
+  malloc_trim(0);
+#endif
+}
 
 int getaddrinfo(const char *restrict name, const char *restrict service,
                 const struct addrinfo *restrict hints, struct addrinfo **restrict list) {
