@@ -171,14 +171,20 @@ import Testing
   }
 
   @Test(arguments: [
-    (consul, seed), (simplest, "127.0.0.1:8500"), (simplest, "--vault-addr https://a:8200"),
-    ("\(consul) --target service", "--ip"), ("\(consul) --checkid a", "--select tag"),
-    ("\(consul) --proxy-protocol v2 --proxy-protocol-from ::1", "--proxy-protocol off"),
+    (consul, seed, "--vault-seed: cannot be used with Consul's address"),
+    (simplest, "127.0.0.1:8500", "--vault-seed: cannot be used with Consul's address"),
+    (simplest, "--vault-addr https://a:8200", "--vault-seed: cannot be used with --vault-addr"),
+    ("\(consul) --target service", "--ip", "--target: cannot be used with --ip"),
+    ("\(consul) --checkid a", "--select tag", "--select: tag cannot be used with --checkid"),
+    (
+      "\(consul) --proxy-protocol v2 --proxy-protocol-from ::1", "--proxy-protocol off",
+      "--proxy-protocol-from: has no effect without --proxy-protocol"
+    ),
   ])
-  func aConflictSaysWhereTheWholeCommandStands(stored: String, given: String) {
+  func aConflictSaysWhereTheWholeCommandStands(stored: String, given: String, conflict: String) {
     #expect(host.setUp(stored + " --force") == .success)
     #expect(refuses("--update \(given)", saying: "stands at the top of \(file)"))
-    #expect(refuses("\(stored) \(given)", saying: ": "))
+    #expect(refuses("\(stored) \(given)", saying: conflict))
     #expect(!host.hasPrinted("--update"))
   }
 
