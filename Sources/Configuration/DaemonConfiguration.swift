@@ -24,7 +24,7 @@ package struct DaemonConfiguration {
   package let discovery: DiscoveryConfiguration
   /// How long the health check passes without an active node.
   package let healthGrace: Duration
-  /// How long it passes while Consul and Vault are unreachable; zero: as long as a node is in use.
+  /// How long it passes while nothing can confirm the node; zero: as long as a node is in use.
   package let healthStale: Duration
   package let hold: HoldPolicy
   /// Consul's address as configured, which the health check shows; nil if Consul is not used.

@@ -11,13 +11,13 @@ struct FailoverOptions: ParsableArguments {
   var holdMax = Count<1, 1_000_000>(value: 4096)
 
   @Option(
-    "How long the last active node is used while Consul and Vault are unreachable, at least 2s; "
-      + "0: no limit.")
+    "How long the last active node is used while neither Consul nor a probe can confirm it, at "
+      + "least 2s; 0: no limit.")
   var staleLimit = Delay(seconds: 300)
 
   @Option(
-    "How long /vault-redirector-health stays 200 while Consul and Vault are unreachable; 0: as "
-      + "long as clients are redirected.")
+    "How long /vault-redirector-health stays 200 while neither Consul nor a probe can confirm the "
+      + "active node; 0: as long as clients are redirected.")
   var healthStale = Delay(seconds: 30)
 
   @Option("How long /vault-redirector-health stays 200 without an active node.")

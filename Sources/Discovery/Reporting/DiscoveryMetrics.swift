@@ -187,7 +187,7 @@ final class DiscoveryMetrics: Sendable {
         } ?? []),
       MetricFamily(
         "discovery_stale", .gauge,
-        help: "1 while discovery is stuck or gets no valid response from Consul or any node.",
+        help: "1 while discovery is stuck or gets no valid response.",
         [MetricSample(isStale ? 1 : 0)]),
     ]
     families.append(
