@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} has no active Vault node{{ if $value }}, because it gets no valid
-            response from Consul or, without Consul, from any Vault node{{ end }}
+            response from Consul or, if Consul is not used, from any Vault node{{ end }}
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectornoactivenode
 
       # While only the warning fires, --verify-target still follows the active node among the known
@@ -128,8 +128,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} gets no valid response from Consul or, without Consul, from any
-            Vault node
+            {{ $labels.instance }} gets no valid response from Consul or, if Consul is not used,
+            from any Vault node
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordiscoverystale
 
       - alert: VaultRedirectorDiscoveryStale
