@@ -1,3 +1,4 @@
+import Synchronization
 import Sys
 import TestSupport
 import Testing
@@ -42,6 +43,37 @@ import Testing
     try Subprocess.run("rm", firstFile, secondFile)
     #expect(trusted(by: credentials) == ["first", "second"])
     #expect(credentials.checkAuthorities(at: WallClock.now()).lesserErrors.count == 1)
+  }
+
+  @Test(arguments: [(1, 1), (5, 3)])
+  func aDirectoryThatLosesAllCAsNamesItsFiles(files: Int, named: Int) throws {
+    let credentials = OutboundCredentials(authorities: .tree(directory))
+    #expect(trusted(by: credentials) == ["first", "second"])
+    let cutShort = String(try Scratch.read(firstFile).dropLast(40))
+    try Subprocess.run("rm", firstFile, secondFile)
+    let paths = (0..<files).map { "\(directory)/\($0).pem" }
+    for path in paths { try Scratch.write(cutShort, to: path) }
+    let errors = credentials.checkAuthorities(at: WallClock.now()).lesserErrors
+    #expect(errors.count == named)
+    for error in errors {
+      #expect(paths.contains { "\(error)".hasPrefix("\($0): is damaged: ") }, "\(error)")
+    }
+  }
+
+  /// Each round is one chance for the file to be whole at one read of a check, and empty at another.
+  @Test func aCAThatIsRewrittenDuringACheckIsTrustedOnceItIsWhole() throws {
+    let credentials = OutboundCredentials(authorities: .tree(directory))
+    let text = try Scratch.read(secondFile)
+    for _ in 0..<100 {
+      let isChecked = Atomic(false)
+      let writer = try NamedThread(named: "rewriter") {
+        while !isChecked.load(ordering: .relaxed) { try? Scratch.write(text, to: secondFile) }
+      }
+      _ = credentials.checkAuthorities(at: WallClock.now())
+      isChecked.store(true, ordering: .relaxed)
+      writer.join()
+      try #require(trusted(by: credentials) == ["first", "second"])
+    }
   }
 
   @Test func connectionsParseADamagedFileOnceAndTheCheckEachTime() throws {

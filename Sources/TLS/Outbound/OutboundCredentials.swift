@@ -28,6 +28,9 @@ package final class OutboundCredentials: Sendable {
     var client: TLSCredentials?
   }
 
+  /// How many files the errors name when a directory has lost all its CAs.
+  private static let skippedFilesMax = 3
+
   /// Nil for the system's.
   package let authorities: ServerAuthorities?
   package let client: TLSConfiguration.CredentialPaths?
@@ -49,21 +52,28 @@ package final class OutboundCredentials: Sendable {
   /// - Parameter now: Unix time.
   package func checkAuthorities(at now: Int64) -> Findings {
     guard let authorities else { return Findings() }
-    let digest = authorities.digest
-    // Only now, or another thread's connection would get the old CAs for the new files.
-    defer { lastGood.withLock { $0.digest = digest } }
+    var digest = Hasher()
+    var trust: Trust?
+    // Under one lock, or two threads could leave the digest of one content beside another's CAs.
+    defer {
+      lastGood.withLock {
+        $0.digest = digest.finalize()
+        if let trust { $0.trust = trust }
+      }
+    }
     do {
-      let contents = try authorities.read()
+      let contents = try authorities.read(addingTo: &digest)
       var findings = Findings(warnings: Self.warnings(about: contents, in: authorities, at: now))
       if contents.certificates.isEmpty, !trustedAuthorities.isEmpty {
-        findings.lesserErrors = [.notPEM(path: authorities.name, expected: "certificate")]
+        let causes = Array(contents.skipped.prefix(Self.skippedFilesMax))
+        findings.lesserErrors =
+          causes.isEmpty ? [.notPEM(path: authorities.name, expected: "certificate")] : causes
         return findings
       }
       // As with libcurl's own store, an intermediate CA is a trust anchor too.
       let store = try CertificateStore(
         trusting: contents.certificates, flags: X509_V_FLAG_PARTIAL_CHAIN)
-      let trust = Trust(authorities: contents.certificates.map(\.facts), store: store)
-      lastGood.withLock { $0.trust = trust }
+      trust = Trust(authorities: contents.certificates.map(\.facts), store: store)
       return findings
     } catch {
       return Findings(errors: [error])

@@ -27,15 +27,20 @@ package enum ServerAuthorities: Hashable, Sendable {
 
   /// Changes with the files. Parsing a directory of public CAs takes 40 ms, and this 2 ms.
   var digest: Int {
-    var hasher = Hasher()
-    for path in (try? paths()) ?? [] {
-      hasher.combine(path)
-      let file = try? FileContents(path: path, bytesMax: PEMFile.bytesMax)
-      hasher.combine(file?.count)
-      // The hasher only reads the bytes, during the call.
-      file?.withBytes { unsafe $0.withUnsafeBytes { unsafe hasher.combine(bytes: $0) } }
-    }
-    return hasher.finalize()
+    var digest = Hasher()
+    for path in (try? paths()) ?? [] { _ = try? Self.file(at: path, addingTo: &digest) }
+    return digest.finalize()
+  }
+
+  private static func file(at path: String, addingTo digest: inout Hasher) throws(TLSError)
+    -> FileContents
+  {
+    digest.combine(path)
+    let file = try PEMFile.contents(path: path)
+    digest.combine(file.count)
+    // The hasher only reads the bytes, during the call.
+    file.withBytes { unsafe $0.withUnsafeBytes { unsafe digest.combine(bytes: $0) } }
+    return file
   }
 
   private func paths() throws(TLSError) -> [String] {
@@ -65,6 +70,12 @@ package enum ServerAuthorities: Hashable, Sendable {
   var roots: [Certificate] { certificates.filter { $0.isSelfSigned || $0.hasSigned($0) } }
 
   func read() throws(TLSError) -> Contents {
+    var digest = Hasher()
+    return try read(addingTo: &digest)
+  }
+
+  /// - Parameter digest: gets what `self.digest` has for the parsed bytes, also after an error.
+  func read(addingTo digest: inout Hasher) throws(TLSError) -> Contents {
     var contents = Contents()
     switch self {
     case .pem(let text):
@@ -75,9 +86,14 @@ package enum ServerAuthorities: Hashable, Sendable {
     case .pending(let file): try contents.add(PEMFile(file))
     case .tree(let root) where FileContents.isSpecial(root):
       for path in try paths() {
-        do { try contents.add(PEMFile(path: path)) } catch { contents.skipped.append(error) }
+        do {
+          try contents.add(PEMFile(path: path, Self.file(at: path, addingTo: &digest)))
+        } catch {
+          contents.skipped.append(error)
+        }
       }
-    case .file(let path), .tree(let path): try contents.add(PEMFile(path: path))
+    case .file(let path), .tree(let path):
+      try contents.add(PEMFile(path: path, Self.file(at: path, addingTo: &digest)))
     }
     return contents
   }

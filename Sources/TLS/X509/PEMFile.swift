@@ -34,7 +34,7 @@ struct PEMFile {
     try self.init(path: file.name, contents)
   }
 
-  private init(path: String, _ contents: FileContents) throws(TLSError) {
+  init(path: String, _ contents: FileContents) throws(TLSError) {
     startOpenSSL()
     var scanner = PEMScanner()
     if contents.withBytes({ $0.isBinaryFormat }) {

@@ -90,9 +90,13 @@ def test_a_failover_is_followed_and_the_file_is_named(probing, site, variable, d
     old.status, new.status = 429, 200
     wait_until("the second node", lambda: watching.origin() == new.origin)
     run.signal(signal.SIGHUP)  # Otherwise the files are checked twice a minute.
-    (problem,) = wait_until("the problem", lambda: file_problems(run))
-    assert problem.startswith(effect) and problem.endswith(IN_USE), problem
-    assert scrape(run)("tls_reload_consecutive_failures") == 1
+    problems = wait_until("the problem", lambda: file_problems(run))
+    assert all(each.startswith(effect) and each.endswith(IN_USE) for each in problems), problems
+    if damage is empty_every_file:
+        assert all(f"{path}: is empty" in "".join(problems) for path in (site.ca, site.other_ca))
+    else:
+        assert len(problems) == 1, problems
+    assert scrape(run)("tls_reload_consecutive_failures") == len(problems)
 
     site.ca.parent.mkdir(exist_ok=True)
     for path, content in files.items():
