@@ -49,8 +49,8 @@ package enum Outcome: String, CaseIterable, Sendable {
       "they exceed a limit for one address; behind a load balancer, raise it or use --proxy-protocol"
     case .full: "the port is full or overloaded; raise --max-connections, or add redirectors"
     case .nodeClosed:
-      "the active node closes them without a byte; if Vault's listener has no "
-        + "proxy_protocol_behavior, add it, or set --passthrough-proxy-protocol off"
+      "the active node closes them without a byte; read its log, and if we send a PROXY header, "
+        + "check that its listener has proxy_protocol_behavior"
     case .nodeUnreachable:
       "they do not reach the active node; check its address, the route and the firewall"
     }

@@ -36,6 +36,12 @@ struct ListenerFailureDetectorTests {
     #expect(listener.run(seconds: 7, [.served: 1]) == nil)
   }
 
+  @Test("The advice for a node that closes relays also holds without a PROXY header")
+  func closingNode() {
+    let advice = Outcome.nodeClosed.explanation
+    #expect(advice.contains("if we send a PROXY header") && !advice.contains("protocol off"))
+  }
+
   @Test("Only frequent failures are critical", arguments: [(1, true), (29, false)])
   func severity(pause: Int, isCritical: Bool) {
     let listener = Listener()

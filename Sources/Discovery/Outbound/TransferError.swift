@@ -56,7 +56,9 @@ struct TransferError {
     // The cluster listener picks its certificate by ALPN, and has none for HTTP.
     case .helloRejected(Self.internalError) where isVault,
       .helloRejected(Self.noApplicationProtocol) where isVault:
-      return failure(.tls, "this may be Vault's cluster port (8201): use the API port (8200)")
+      return failure(
+        .tls,
+        "the node has no certificate for this name, or this is its cluster port, not its API port")
     case .helloRejected: return failure(.tls)
     default: break
     }

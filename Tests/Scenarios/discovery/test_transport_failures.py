@@ -92,6 +92,13 @@ def test_the_cluster_port(reason, certificates, tmp_path):
         assert "cluster port" in reason(cluster.serve().cluster_port)
 
 
+def test_a_node_without_a_certificate_for_the_name_is_not_sent_to_port_8200(reason):
+    internal_error = b"\x15\x03\x03\x00\x02\x02\x50"  # the alert that Go sends in that case
+    with server(lambda peer: (peer.recv(65536), peer.send(internal_error))) as port:
+        text = reason(port)
+    assert "no certificate for this name" in text and "(8200)" not in text
+
+
 def test_a_node_that_denies_us_the_proxy_protocol(reason, certificates, tmp_path):
     settings = 'proxy_protocol_behavior = "deny_unauthorized"\n'
     settings += 'proxy_protocol_authorized_addrs = "127.0.0.9"'
