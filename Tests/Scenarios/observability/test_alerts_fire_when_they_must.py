@@ -187,9 +187,21 @@ CASES = {
     "a stranger and a client, both seldom": (answers({"307": 3, "508": 3}), {16: ""}),
     "all clients come back": (
         answers({"307": 100, "508": 100}), {4.75: "", 5.5: "RedirectsLoop warning"}),
-    "a drain for a deploy": ({"draining": [Part(5, 0), Part(50, 1), *always(0)]}, {60: "", 70: ""}),
+    "a drain for a deploy": (
+        {'draining{instance="a"}': [Part(5, 0), Part(50, 1), *always(0)]},
+        {30: "", 60: "", 70: ""}),
     "a drain that was forgotten": (
-        {"draining": after(5, 1)}, {64: "", 65: "Drains warning"}),
+        {'draining{instance="a"}': after(5, 1)}, {64: "", 65: "Drains warning"}),
+    "one of two is drained, and the other dies": (
+        {'draining{instance="a"}': after(2, 1), 'draining{instance="b"}': after(5, None),
+         'up{instance="b"}': after(5, 0, before=1)},
+        {4.75: "", 6.75: "", 7: "Drains critical", 10: "Down warning, Drains critical"}),
+    "both are drained": (
+        {"draining": [Part(5, 0), Part(5, 1), *always(0)]},
+        {6.75: "", 7: "Drains critical", 10: ""}),
+    "the only redirector that is left is drained": (
+        {'draining{instance="a"}': after(5, 1), 'draining{instance="b"}': after(5, None),
+         'up{instance="b"}': GONE}, {7: "", 20: ""}),
     "two candidates": (
         {"active_candidates": after(5, 2, before=1)}, {7.75: "", 8: "SeveralActiveNodes warning"}),
     "a second cluster": (

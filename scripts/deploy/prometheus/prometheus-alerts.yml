@@ -288,6 +288,18 @@ groups:
             {{ $labels.instance }} has been draining for an hour
           runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordrains
 
+      # As when one host dies while the other is drained. The drain of an only redirector is planned.
+      - alert: VaultRedirectorDrains
+        expr: >-
+          min by (job) (vault_redirector_draining) == 1
+          and count by (job) (up and last_over_time(vault_redirector_start_time_seconds[7d])) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Every redirector of {{ $labels.job }} that responds is draining
+          runbook_url: file:///usr/share/doc/vault-redirector/docs/runbook.md#vaultredirectordrains
+
       # The cause is a second cluster under the same name, a clone, a stale registration, or a node
       # with two addresses. A running node registers again within 60 s after you deregister it.
       # --require-tag also separates clusters, and --verify-target skips dead nodes.
