@@ -22,6 +22,11 @@ import Testing
     #expect(host.setUp("--update --passthrough-listen :8082 --pause a") == .success)
   }
 
+  /// The whole command of this host.
+  private func play() -> ExitCode {
+    setUp(with: sources, pair: source, adding: "--passthrough-listen :8082 --pause a")
+  }
+
   /// Deletes the files whose paths end like this.
   @discardableResult
   private func delete(_ names: String...) -> [String] {
@@ -154,6 +159,52 @@ import Testing
     #expect(try host.renew(source, as: .forced) == .success)
     delete("key.pem")
     #expect(try run(commands(in: onlyRemedy())[0]) == .success && isLive(source))
+  }
+
+  @Test func aRefusedSourceIsCheckedAlthoughItsChainIsInPlace() throws {
+    try overwrite(with: authority.issue("localhost", from: Self.date(2)))
+    #expect(!host.reload())
+    host[file: host.layout.slots[0].chain] = host[file: source.certificate]
+    let files = host.files
+    let process = host.systemd.process
+    let remedy = try failures().first { $0.check == "installed_file" }?.remedy
+    #expect(try run(commands(in: remedy)[0]) == .unavailable)
+    #expect(host.hasPrinted("the certificate is refused"))
+    #expect(host.files == files && host.systemd.process == process)
+  }
+
+  @Test func aRenewalThatEndsDuringTheRunIsNotOverwritten() throws {
+    let slot = host.layout.slots[0]
+    let renewed = try authority.issue("localhost")
+    host[file: slot.chain] = host[file: renewed.certificate]
+    var files = host.files
+    files[slot.key] = host[file: renewed.key]
+    host.duringDiscovery = { [unowned host] in host[file: slot.key] = host[file: renewed.key] }
+    #expect(play() == .temporaryFailure)
+    #expect(host.output.last == "unchanged: nothing was changed")
+    #expect(host.files == files && host.systemctlCalls.isEmpty)
+
+    host.duringDiscovery = nil
+    #expect(play() == .success)
+    #expect(try isLive(renewed))
+  }
+
+  @Test(arguments: ["first-secret\nsecond-secret\n", "\u{FEFF}\r\n"])
+  func aTokenThatTheDaemonRefusesIsNoRenewal(content: String) throws {
+    host[file: copy(.consulToken)] = content
+    #expect(try failures().contains { $0.message.hasPrefix(copy(.consulToken)) })
+    #expect(!host.hasPrinted("-secret"))
+    #expect(play() == .success)
+    #expect(isEqual(.consulToken))
+  }
+
+  @Test func aTokenInUTF16IsARenewal() throws {
+    let bytes: [UInt8] = [0xFF, 0xFE] + "second-secret\r\n".utf8.flatMap { [$0, UInt8(0)] }
+    try host.perform(.remove(copy(.consulToken)))
+    try host.perform(.create(copy(.consulToken), FileContent(bytes: bytes, access: .service)))
+    #expect(try failures().isEmpty)
+    #expect(play() == .success)
+    #expect(try host.read(copy(.consulToken)) == bytes)
   }
 
   @Test func aServedPairThatIsAlsoTheClientsIsRestored() throws {

@@ -107,9 +107,10 @@ import Testing
     #expect(host.setUp("--update \(flags(source)) \(flags(rsa))") == .success)
     #expect(try isLive(rsa, slot: 1))
 
+    let wide = try issueRSA(Authority.leafExtensions + ",DNS:retired")
+    #expect(try host.renew(wide) == .success)
     #expect(host.setUp("--update \(flags(source))") == .success)
-    let narrow = try issueRSA("subjectAltName=DNS:localhost")
-    #expect(host.setUp("--update \(flags(source)) \(flags(narrow))") == .success)
+    #expect(try host.setUp("--update \(flags(source)) \(flags(issueRSA()))") == .success)
   }
 
   @Test func aCertificateInUseIsNotCheckedAgain() throws {

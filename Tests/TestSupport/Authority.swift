@@ -1,4 +1,5 @@
 import Synchronization
+import Sys
 
 /// A certificate authority that runs the `openssl` command. It can also issue certificates that
 /// have expired or are not valid yet.
@@ -19,6 +20,11 @@ package struct Authority: Sendable {
     basicConstraints=CA:FALSE
     subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1
     """
+
+  /// So many days from now, as `openssl ca` reads it.
+  package static func date(inDays days: Double) -> String {
+    WallClock.text(WallClock.now() + Int64(days * 86_400)).filter(\.isNumber) + "Z"
+  }
 
   package let pair: Pair
   private let configuration: String

@@ -103,14 +103,25 @@ package struct ConsulAccess: Hashable, Sendable {
   static func readToken(_ path: String) throws(DiscoveryError) -> String {
     let option = "CONSUL_HTTP_TOKEN_FILE"
     let token = trimmed(try readFile(path, option: option)[...])
-    guard !token.isEmpty else {
-      throw .invalidContent(
-        option: option, path: path, reason: "the file is empty; put the token into it")
-    }
-    if !isFieldValue(token), let mistake = mistake(inToken: token) {
-      throw .invalidContent(option: option, path: path, reason: mistake)
+    if let reason = whyUnusable(token) {
+      throw .invalidContent(option: option, path: path, reason: reason)
     }
     return token
+  }
+
+  /// Why `readToken` would refuse a file with this content; nil if it would not.
+  package static func whyUnusable(tokenFile bytes: [UInt8]) -> String? {
+    do {
+      let file = try FileContents(bytes: bytes, bytesMax: textFileBytesMax)
+      return whyUnusable(trimmed(file.editedText))
+    } catch {
+      return "\(error)"
+    }
+  }
+
+  private static func whyUnusable(_ token: String) -> String? {
+    if token.isEmpty { return "the file is empty; put the token into it" }
+    return isFieldValue(token) ? nil : mistake(inToken: token)
   }
 
   /// What is wrong with a token, without quoting it; nil if nothing is. One that can be sent is

@@ -73,10 +73,12 @@ package func leftoverSyntax(in value: String) -> String? {
   return hasComment ? "the # comment is part of the value: move it to its own line" : nil
 }
 
-/// Reads a text file of at most 1 MiB, which is also systemd's limit for credentials.
+/// Also systemd's limit for credentials.
+let textFileBytesMax = 1 << 20
+
 func readFile(_ path: String, option: String) throws(DiscoveryError) -> String {
   do {
-    return try FileContents(path: path, bytesMax: 1 << 20).editedText
+    return try FileContents(path: path, bytesMax: textFileBytesMax).editedText
   } catch {
     switch error {
     case .tooLarge, .untrustedLink:

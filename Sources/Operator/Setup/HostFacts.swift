@@ -60,7 +60,10 @@ struct HostFacts {
       try Self.checkTrust(finding, replacing: present, on: host)
     }
     pause = try PauseSetup(request, finding, recorded: placement.recorded.copied, host: host)
-    for pair in placement.newPairs { try pair.check(for: requirements(of: pair)) }
+    for pair in placement.newPairs {
+      try pair.check(for: requirements(of: pair))
+      if !request.arguments.isForced { try pair.checkNames(for: requirements(of: pair)) }
+    }
     portConflict = try Self.portConflict(
       of: request.configuration.endpoints, beside: units, on: host)
     if let service = units.service, service.isActive {

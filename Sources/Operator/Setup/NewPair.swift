@@ -7,9 +7,13 @@ struct NewPair {
   let chain: NamedBytes
   let key: NamedBytes
   let slot: CertificateSlot
+  /// The slot's files as the plan has read them; nil for one that is missing.
+  let replaced: [[UInt8]?]
   /// The chain that its clients get now.
   let predecessor: [UInt8]?
-  /// Whether the service already has this chain, in whichever file.
+  /// If this pair is added, the chain beside which it will be served.
+  let neighbour: NamedBytes?
+  /// Whether the service already has this pair, in whichever files.
   let isInUse: Bool
 
   /// The verdict of a rotation.
@@ -26,6 +30,28 @@ struct NewPair {
       exitCode: check.exitCode,
       message: "--cert-path: the certificate is refused\n"
         + (check.lines + [remedy]).joined(separator: "\n"))
+  }
+
+  /// An added certificate takes clients from its neighbour, whichever name they use.
+  func checkNames(for service: PairRequirements) throws(CommandError) {
+    guard !isInUse, let neighbour else { return }
+    let addition = try? Replacement(
+      chain: chain, key: key, replacing: neighbour.bytes, for: service)
+    guard let names = addition?.lostNames, !names.isEmpty else { return }
+    throw CommandError(
+      exitCode: .lostName,
+      message: "--cert-path: \(redacted(chain.name)) lacks "
+        + "\(names.joined(separator: ", ").clipped(to: 200)), which \(neighbour.name) has. Clients "
+        + "get a certificate by its type of key, so those that use such a name may fail. Issue it "
+        + "for every name, or add --force")
+  }
+
+  /// The plan may have read the slot between a tool's two writes, and taken that for damage.
+  func checkSlotIsUnchanged(on host: any Host) throws(CommandError) {
+    if try slot.paths.map(host.read) == replaced { return }
+    throw CommandError(
+      exitCode: .temporaryFailure,
+      message: "\(slot.files) changed during this run, as in a renewal; run this again")
   }
 
   /// A retired certificate may have been the client certificate too.

@@ -31,6 +31,17 @@ struct PairsInUse {
 
   func contains(chain: [UInt8]) -> Bool { pairs.contains { $0.chain == chain } }
 
+  /// The chain of a pair that cannot be loaded may never have been checked or served.
+  func containsIntactPair(withChain chain: [UInt8]) -> Bool {
+    pairs.contains { $0.chain == chain && host.canLoad($0.slot) }
+  }
+
+  /// The chain of the other copy, if that copy is in use and this one is not.
+  func neighbour(ofUnused slot: CertificateSlot) -> NamedBytes? {
+    if contains(slot) { return nil }
+    return host.layout.slots.first(where: contains).flatMap { host.namedBytes(at: $0.chain) }
+  }
+
   /// The given pairs, each in the position of the pair that it is or renews. A pair's position decides
   /// which copy it overwrites.
   func ordered(_ given: [CertificateSlot]) -> [CertificateSlot] {

@@ -86,7 +86,10 @@ final class Setup {
     // Without the socket unit, a process that a rollback has just started may not have bound yet.
     let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
-    try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace)
+    try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace) {
+      () throws(CommandError) in
+      for pair in plan.placement.newPairs { try pair.checkSlotIsUnchanged(on: host) }
+    }
     try report(plan)
   }
 

@@ -1,5 +1,5 @@
 import Configuration
-import Sys
+import Discovery
 import TLS
 
 /// What set-up can copy into the service's directory. The CAs come before the pairs, so that one
@@ -52,8 +52,8 @@ enum Copied: CaseIterable {
     if Self.authorities.contains(self) {
       return TLS.loadErrors(authorities: file, verifiesClients: self == .clientAuthorities)
     }
-    let token = trimmed(String(decoding: file.bytes, as: UTF8.self))
-    return token.isEmpty ? [.empty(path: file.name)] : []
+    guard let reason = ConsulAccess.whyUnusable(tokenFile: file.bytes) else { return [] }
+    return [.unusable(path: file.name, reason: reason)]
   }
 
   var sourceVariables: [String] { files.map(\.variable) }

@@ -43,6 +43,11 @@ package struct Replacement: Sendable {
   var isClientCertificate = false
 
   package var hasLiveChain: Bool { live != nil }
+
+  /// The live leaf's names whose clients would reject the new leaf.
+  package var lostNames: [String] {
+    live.map { new.leaf.namesLost(since: $0.leaf).map(\.description) } ?? []
+  }
 }
 
 extension Replacement {

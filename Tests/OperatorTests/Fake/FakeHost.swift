@@ -75,6 +75,8 @@ final class FakeHost: Host {
 
   /// What discovery finds with the service's present settings, if that differs from `finding`.
   var presentFinding: ClusterFinding?
+  /// What another tool does while set-up looks for the active node, after it has read the files.
+  var duringDiscovery: (() -> Void)?
   /// Whether systemd can expand the service's settings; not for a caller with few rights.
   var canRunUnits = true
   /// What a copy of the unit finds in `ExecStart=`.
@@ -534,6 +536,7 @@ final class FakeHost: Host {
   }
 
   func discover(_ configuration: DaemonConfiguration, timeLimit: Duration) -> ClusterFinding {
+    duringDiscovery?()
     // Set-up tries the new settings first.
     var finding = discoveredWith.isEmpty ? finding : presentFinding ?? finding
     discoveredWith.append(configuration)

@@ -12,10 +12,7 @@ protocol FollowedSite {
 }
 
 extension FollowedSite {
-  /// So many days from now, as `openssl ca` reads it.
-  static func date(_ days: Double) -> String {
-    WallClock.text(WallClock.now() + Int64(days * 86_400)).filter(\.isNumber) + "Z"
-  }
+  static func date(_ days: Double) -> String { Authority.date(inDays: days) }
 
   @discardableResult
   func setUp(_ flags: String = "", environment: [String: String] = [:]) -> ExitCode {

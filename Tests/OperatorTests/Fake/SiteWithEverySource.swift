@@ -18,9 +18,11 @@ extension SiteWithEverySource {
     return sources
   }
 
-  func setUp(with paths: [Copied: String], pair: Authority.Pair) -> ExitCode {
+  func setUp(with paths: [Copied: String], pair: Authority.Pair, adding more: String = "")
+    -> ExitCode
+  {
     let flags =
-      "-c \(pair.certificate) -k \(pair.key) --vault-cacert \(paths[.vaultAuthorities] ?? "")"
+      "-c \(pair.certificate) -k \(pair.key) --vault-cacert \(paths[.vaultAuthorities] ?? "") \(more)"
     return host.setUp(
       "https://127.0.0.1:8501 -S --balancer nlb \(flags) --client-ca \(paths[.clientAuthorities] ?? "")",
       environment: [
