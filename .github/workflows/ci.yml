@@ -62,6 +62,7 @@ jobs:
           - scripts/test --sanitize address
           - scripts/test --sanitize thread
           - scripts/fuzz 300
+          - scripts/simulate --setup 100 # with random seeds; .ci/run always has the same ten
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:

@@ -45,7 +45,10 @@ final class FollowingHistory {
     try site.require(site.isApplied, "the first set-up succeeds")
     var checked: State?
     for _ in 0..<length {
+      // Exempt: a sync installs any pair that loads over a chain that is missing or cut short.
+      let withoutChain = site.certificates.filter { site.material.traits(of: site.copy($0)) == nil }
       try nextEvent()
+      guard try site.requireNoRejectedCopy(except: withoutChain) else { return }
       // The checks take most of the time, and many events change nothing.
       let state = State(of: site)
       if state == checked { continue }
@@ -60,7 +63,7 @@ final class FollowingHistory {
     let one = random.pick([
       certificate, certificate, site.authorities, site.authorities, site.token,
     ])
-    switch random.below(25) {
+    switch random.below(27) {
     case 0...3: write(one.sources, of: one, choice: random.below(one.contents.count))
     case 4, 5:
       write(certificate.sources, of: certificate, choice: random.below(3))
@@ -81,6 +84,7 @@ final class FollowingHistory {
     case 23:
       site.story.append("boot")
       host.powerCycle()
+    case 24, 25: copyOnlyTheChain(of: certificate)
     default: try repair()
     }
   }
@@ -102,6 +106,17 @@ final class FollowingHistory {
     host[file: path] = host[file: path].map { String($0.dropLast(40)) }
   }
 
+  /// As someone may who wants a refused source served.
+  private func copyOnlyTheChain(of one: Followed) {
+    if !random.once(in: 3), let rejected = one.pairs?.rejected {
+      site.story.append("write the rejected \(one.name) to \(one.sources[0])")
+      site.write(rejected, to: one.sources)
+    }
+    guard let chain = site.source(one)[0] else { return }
+    site.story.append("copy only the chain of \(one.name) into place")
+    host[file: site.copies(of: one)[0]] = chain
+  }
+
   // MARK: Renewals
 
   private func observe(_ name: String, _ command: () -> Void) {
@@ -119,7 +134,7 @@ final class FollowingHistory {
   }
 
   private func installByHand(_ one: Followed) throws {
-    let choice = random.below(one.contents.count - 1)
+    let choice = random.below(one.pairs?.usable.count ?? 1)
     let mode = random.pick([FakeHost.RenewalMode.byHand, .forced, .hook])
     site.story.append("install \(one.name) \(choice), \(mode)")
     let pair = Authority.Pair(certificate: Scratch.file("chain"), key: Scratch.file("key"))
@@ -142,12 +157,17 @@ final class FollowingHistory {
   private func noteCommand(for one: Followed) {
     // The command cannot note what a missing source has.
     if !site.source(one).contains(nil) { one.atLastCommand = site.source(one) }
+    if site.source(one) == one.pairs?.rejected { one.wasRejectedAtCommand = true }
   }
 
   // MARK: The setup command
 
   private func flags(naming certificates: [Followed]) -> String {
-    certificates.map { "-c \($0.sources[0]) -k \($0.sources[1])" }.joined(separator: " ")
+    flags(naming: certificates.map(\.sources))
+  }
+
+  private func flags(naming pairs: [[String]]) -> String {
+    pairs.map { "-c \($0[0]) -k \($0[1])" }.joined(separator: " ")
   }
 
   /// The whole command, as a playbook has it.
@@ -186,17 +206,54 @@ final class FollowingHistory {
   }
 
   private func addCertificate() throws {
-    let second = site.certificates[0] === site.rsa ? site.ecdsa : site.rsa
+    let first = site.certificates[0]
+    let second = first === site.rsa ? site.ecdsa : site.rsa
     write(second.sources, of: second, choice: random.below(3))
-    var both = site.certificates + [second]
+    let namesCopy = random.once(in: 2)
+    var both = [namesCopy ? site.copies(of: first) : first.sources, second.sources]
     // Exempt: without its chain, only the command's order says which certificate is the first.
-    if !site.damagedCopies(of: both[0]).contains(site.path("chain.pem")) {
+    if !site.damagedCopies(of: first).contains(site.path("chain.pem")) {
       both.shuffle(using: &random)
     }
-    guard update(flags(naming: both)) else { return }
+    let isUnobstructed = site.isUnobstructed
+    let isFirstAcceptable =
+      namesCopy
+      || site.hasUsableSource(first) && !site.isWorse(site.source(first), than: site.copy(first))
+    let losesName = site.losesName(site.source(second), of: site.copy(first))
+    let isApplied = update(flags(naming: both))
+    if isUnobstructed, isFirstAcceptable {
+      try site.require(isApplied != losesName, "a certificate is added unless it lacks a name")
+    }
+    guard isApplied else { return }
     site.certificates.append(second)
     try site.require(host.served.contains(site.source(second)), "an added certificate is served")
-    noteSetUp(naming: site.certificates)
+    noteSetUp(naming: namesCopy ? [second] : site.certificates)
+    site.outcomes.insert(.added)
+  }
+
+  /// The command of a retirement, and on a host without an obstacle the remedy of its refusal.
+  ///
+  /// - Returns: whether the new settings are in effect.
+  private func keepOnly(_ remaining: Followed) throws -> Bool {
+    let command = flags(naming: [remaining])
+    guard site.isUnobstructed else { return update(command) }
+    let mayBeWorse = site.isWorse(site.source(remaining), than: site.copy(remaining))
+    if update(command) { return true }
+    if host.hasPrinted("in place of the source files") {
+      site.write(site.copy(remaining), to: remaining.sources)
+    } else if !site.hasUsableSource(remaining) {
+      try site.require(remaining.sources.contains(where: host.hasPrinted), "a bad source is named")
+      site.write(site.copy(remaining), to: remaining.sources)
+    } else {
+      try site.require(
+        mayBeWorse && site.hasOfferedOverride(for: remaining), "a retirement succeeds")
+      site.story.append("force the source of \(remaining.name)")
+      let source = Authority.Pair(certificate: remaining.sources[0], key: remaining.sources[1])
+      try site.require(try host.renew(source, as: .forced) == .success, "the override succeeds")
+      noteCommand(for: remaining)
+    }
+    try site.require(update(command), "a retirement succeeds after its remedy")
+    return true
   }
 
   private func retire(_ retired: Followed) throws {
@@ -205,16 +262,11 @@ final class FollowingHistory {
     let isSettled = site.obstacles.isEmpty && site.damagedCopies(of: remaining).isEmpty
     let isUnchanged = isSettled && site.source(remaining) == remaining.lastCopied
     let renewal = site.copy(remaining)
-    var isApplied = update(flags(naming: [remaining]))
-    if !isApplied, isSettled, host.hasPrinted("in place of the source files") {
-      site.write(renewal, to: remaining.sources)
-      isApplied = update(flags(naming: [remaining]))
-    }
-    guard isApplied else { return }
+    guard try keepOnly(remaining) else { return }
     site.certificates = [remaining]
     try site.require(!isUnchanged || host.served == [renewal], "a retirement loses no renewal")
     noteSetUp(naming: [remaining])
-    site.outcomes.insert(.retired)
+    site.outcomes.insert(isFirst ? .retiredFirst : .retiredSecond)
 
     let settings = host[file: host.layout.environmentFile] ?? ""
     for path in ["chain.pem", "key.pem", "other-chain.pem", "other-key.pem"].map(site.path) {

@@ -11,7 +11,8 @@ final class FollowingSite {
   /// What the checks have found, which shows that the histories test something.
   enum Outcome: CaseIterable {
     case equal, installed, kept, refused, excepted
-    case rotated, wentBack, renewedByAgent, restored, blocked, retired
+    case rotated, wentBack, renewedByAgent, restored, refusedRejectedSource
+    case blockedByJournal, blockedByMissingSettings, added, retiredFirst, retiredSecond
   }
 
   /// One source, and what it has had.
@@ -25,6 +26,9 @@ final class FollowingSite {
     var lastCopied: Content = []
     var atLastCommand: Content = []
     var lastEqual: Content = []
+    /// Exempt: the install command records whatever the source has then, as it does for `--force`. If
+    /// that source's chain is later copied into place, the setup command takes it for a forced one.
+    var wasRejectedAtCommand = false
 
     init(_ name: String, contents: [Content], pairs: FollowingMaterial.Pairs? = nil) {
       self.name = name
@@ -122,6 +126,48 @@ final class FollowingSite {
         && [one.lastCopied, one.atLastCommand, one.lastEqual].contains(source(one))
   }
 
+  /// Whether nothing but the certificates that it names can make a setup command fail.
+  var isUnobstructed: Bool {
+    host.fault == nil && obstacles.isEmpty && all.allSatisfy { damagedCopies(of: $0).isEmpty }
+  }
+
+  // MARK: Certificates
+
+  func losesName(_ new: Content, of old: Content) -> Bool {
+    guard let new = material.traits(of: new), let old = material.traits(of: old) else {
+      return false
+    }
+    return !new.names.isSuperset(of: old.names)
+  }
+
+  /// Whether `new` lacks a name of `old`, or is from another CA whose root may be unknown. A command
+  /// can replace the CAs as well, so both their copy and their source must have that root.
+  func isWorse(_ new: Content, than old: Content) -> Bool {
+    if losesName(new, of: old) { return true }
+    guard let new = material.traits(of: new), let old = material.traits(of: old) else {
+      return false
+    }
+    let isKnown = [copy(authorities), source(authorities)].allSatisfy {
+      !new.roots.isDisjoint(with: certificates(in: $0))
+    }
+    let canLoadRoots = damagedCopies(of: authorities).isEmpty
+    return new.roots != old.roots && !(isKnown && canLoadRoots)
+  }
+
+  func hasUsableSource(_ one: Followed) -> Bool { one.pairs?.usable.contains(source(one)) == true }
+
+  /// No event forces such a pair, so only a skipped check can install it.
+  ///
+  /// - Parameter exempt: further certificates for which that is known to happen.
+  /// - Returns: false after an exempt case, which ends the history.
+  func requireNoRejectedCopy(except exempt: [Followed] = []) throws -> Bool {
+    let rejected = certificates.filter { copy($0) == $0.pairs?.rejected }
+    for one in rejected where !one.wasRejectedAtCommand {
+      try require(exempt.contains { $0 === one }, "no command installs a pair that clients reject")
+    }
+    return rejected.isEmpty
+  }
+
   // MARK: Commands
 
   /// Whether the last setup command has put its settings into effect, or has found them there.
@@ -139,6 +185,12 @@ final class FollowingSite {
     let exitCode = try host.renew(pair)
     let asksForForce = [.lostName, .unavailable].contains(exitCode)
     return asksForForce ? try host.renew(pair, as: .forced) : exitCode
+  }
+
+  /// Whether the last command has refused this source, and printed how to override that.
+  func hasOfferedOverride(for one: Followed) -> Bool {
+    let files = one.sources.joined(separator: " ")
+    return host.hasPrinted("first run: vault-redirector-install-certificate --force \(files)")
   }
 
   /// The arguments of the diagnosis's remedy for its files; nil if it has to ask for something.

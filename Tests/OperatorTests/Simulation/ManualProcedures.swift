@@ -30,33 +30,51 @@ struct ManualProcedures {
     if obstacles == [host.layout.environmentFile], !host.exists(host.layout.socketsDropIn) {
       return
     }
-    let previous = host.served.first(where: pairs.usable.contains)
+    let previous = site.copy(one)
+    let wasIntact = site.damagedCopies(of: one).isEmpty
+    let backups = site.copies(of: one).map { $0 + "~" }
+    let oldBackups = site.read(backups)
     site.write(pairs.fresh, to: one.sources)
     let isReloaded = host.reload()
     guard host.served.contains(pairs.fresh) else {
       let isRefused = (obstacles + one.sources).contains(where: site.isRefused)
       try site.require(!isReloaded && isRefused, "a rotation is served, or its reload fails")
-      let isDoubtful = pairs.doubtful.contains { $0[0] == site.copy(one)[0] }
-      try site.require(isDoubtful || !obstacles.isEmpty, "an acceptable renewal is served")
-      if !obstacles.isEmpty { site.outcomes.insert(.blocked) }
+      if obstacles.contains(site.journal) {
+        site.outcomes.insert(.blockedByJournal)
+      } else if !obstacles.isEmpty {
+        site.outcomes.insert(.blockedByMissingSettings)
+      } else {
+        // Exempt: a rotation that is worse than the installed chain, or older, needs the remedy.
+        let isOlder = previous[0] == pairs.rejected[0]
+        try site.require(
+          isOlder || site.isWorse(pairs.fresh, than: previous), "an acceptable renewal is served")
+      }
       return
     }
     site.outcomes.insert(.rotated)
 
-    guard let previous else { return }
+    // Exempt: a damaged pair is nothing to go back to, so the `~` files keep an older certificate.
+    guard wasIntact else {
+      return try site.require(site.read(backups) == oldBackups, "a damaged pair is no backup")
+    }
     try site.require(try site.installBackups(of: one) == .success, "Go back succeeds")
-    // Exempt: while another file is damaged, the restart fails, and says why.
-    let canStart = site.all.allSatisfy { site.damagedCopies(of: $0).isEmpty }
-    if canStart { try site.require(host.restart(), "the restart after Go back succeeds") }
     try site.require(host.served.contains(previous), "Go back serves the previous certificate")
+    // Exempt: while another file is damaged, the restart fails, and says why.
+    if host.restart() {
+      try site.require(host.served.contains(previous), "a restart keeps the previous certificate")
+    } else {
+      let damaged = site.all.flatMap(site.damagedCopies)
+      let errors = host.loadSettings().errors
+      try site.require(
+        damaged.contains(where: errors.contains), "a failed restart names its file: \(errors)")
+    }
     site.outcomes.insert(.wentBack)
   }
 
   private func renewByAgent(_ one: FollowingSite.Followed) throws {
     guard let fresh = one.pairs?.fresh else { return }
     site.write(fresh, to: [site.path("chain.pem"), site.path("key.pem")])
-    let isPending = site.source(one) != one.lastCopied
-    if !isPending { host.tick() }
+    host.tick()
     try site.require(host.served.contains(fresh), "an agent's renewal is served")
     site.outcomes.insert(.renewedByAgent)
   }
@@ -80,6 +98,7 @@ struct ManualProcedures {
     let named = failures.map { String($0.message.prefix { $0 != " " && $0 != ":" }) }
     try site.require(
       Set(named).isSuperset(of: damaged), "each missing or unloadable file has a FAIL")
+    // Exempt: without the environment file, the other files are unknown, and so is the remedy's command.
     guard host.exists(environment) else { return }
     try site.require(Set(named) == Set(damaged), "no intact file has a FAIL")
     if damaged.isEmpty { return }
@@ -88,16 +107,25 @@ struct ManualProcedures {
     guard let remedy = site.remedy(among: failures) else {
       return try site.require(broken.contains(where: lacksUsableSource), "a usable source is named")
     }
-    // Exempt: the setup command refuses a source that is worse than the remaining chain, and says how
-    // to override that.
-    let mayBeRefused = broken.contains(where: hasDoubtfulChange)
+    let rejected = broken.filter { site.source($0) == $0.pairs?.rejected }
+    // Exempt: a chain that was copied into place alone is compared with itself, so a fault that needs
+    // a comparison, such as a lost name, passes.
+    let worse = broken.filter { site.isWorse(site.source($0), than: site.copy($0)) }
     let intact = site.all.filter { site.damagedCopies(of: $0).isEmpty }
     let backups = site.certificates.flatMap(site.copies).map { $0 + "~" }
     let untouched = intact.flatMap(site.copies) + backups
     let before = site.read(untouched)
     let halves = broken.flatMap(site.copy).compactMap(\.self).filter { $0.hasSuffix("-----\n") }
     let exitCode = host.setUp(remedy)
-    if mayBeRefused, !site.isApplied, [.lostName, .unavailable].contains(exitCode) { return }
+    guard try site.requireNoRejectedCopy() else { return }
+    // Exempt: the setup command refuses a source that clients reject, or that is worse than the
+    // remaining chain, and says how to override that.
+    if !site.isApplied, (rejected + worse).contains(where: site.hasOfferedOverride) {
+      try site.require([.lostName, .unavailable].contains(exitCode), "a refusal has its exit code")
+      let isChainInPlace = rejected.contains { site.copy($0)[0] == site.source($0)[0] }
+      if isChainInPlace { site.outcomes.insert(.refusedRejectedSource) }
+      return
+    }
 
     try site.require(site.isApplied && site.hasProcess, "the remedy works")
     let isWhole = site.all.allSatisfy { site.damagedCopies(of: $0).isEmpty }
@@ -112,10 +140,5 @@ struct ManualProcedures {
   private func lacksUsableSource(_ one: FollowingSite.Followed) -> Bool {
     let source = site.read(one.sources)
     return source.contains(nil) || one !== site.token && source == one.contents.last
-  }
-
-  private func hasDoubtfulChange(_ one: FollowingSite.Followed) -> Bool {
-    let chains = [site.source(one)[0], site.copy(one)[0]]
-    return chains[0] != chains[1] && one.pairs?.doubtful.contains { chains.contains($0[0]) } == true
   }
 }
