@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from harness import rights
+from harness import releases, rights
 from harness.authority import Authority
 from harness.certs import NO_SYSTEM_CAS, Certificates
 from harness.clock import Clock
@@ -37,6 +37,23 @@ def pytest_runtest_makereport(item, call):
     if report.skipped and "platform lacks" not in str(report.longrepr):
         report.outcome, report.longrepr = "failed", f"must not be skipped: {report.longrepr}"
     return report
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_protocol(item):
+    """The previous release's build must not count towards the time limit of a test."""
+    if "old_package" in item.fixturenames:
+        releases.wait_for_previous_package()
+    return (yield)
+
+
+@pytest.fixture(scope="session")
+def old_package() -> pathlib.Path:
+    """The previous release's Debian package."""
+    directory = releases.PREVIOUS_CHECKOUT / ".build/package"
+    packages = list(directory.glob(f"vault-redirector_{releases.PREVIOUS}-*.deb"))
+    assert packages, "the previous release has not been built: see the output of scripts/test"
+    return packages[0]
 
 
 @pytest.fixture(scope="session")

@@ -254,16 +254,22 @@ fresh_system() {
   echo "$system"
 }
 
-# Makes the package of the previous release with its own scripts, and prints its path. If
-# REDIRECTOR_OLD_BINARY names a program, that one is packed, and none is built.
+# Makes the package of the previous release with its own scripts, and prints its path. Its binary is
+# built once, and kept in .tools. If REDIRECTOR_OLD_BINARY names a program, that one is packed.
 old_package() {
-  local clone=$root/.build/old-release version commit
+  local clone=$root/.build/old-release version commit binary
   read -r version commit <"$root/scripts/lib/previous-release"
   [ -d "$clone" ] || quietly git clone --no-checkout "$root" "$clone"
   quietly git -C "$clone" fetch "$root" # The clone may be older than the release.
   quietly git -C "$clone" checkout --detach "$commit"
-  REDIRECTOR_BINARY=${REDIRECTOR_OLD_BINARY:+$(realpath "$REDIRECTOR_OLD_BINARY")} \
-    quietly "$clone/scripts/package"
+  rm -rf "$clone/.build/package"
+  binary=${REDIRECTOR_OLD_BINARY:-$root/.tools/releases/$commit}
+  if [ -z "${REDIRECTOR_OLD_BINARY:-}" ] && [ ! -f "$binary" ]; then
+    quietly "$clone/scripts/build"
+    quietly install -D "$("$clone/scripts/build" | tail -n 1)" "$binary.new"
+    mv "$binary.new" "$binary"
+  fi
+  REDIRECTOR_BINARY=$(realpath "$binary") quietly "$clone/scripts/package"
   ls "$clone/.build/package/vault-redirector_$version"-*.deb ||
     die "commit $commit or REDIRECTOR_OLD_BINARY is not $version: see scripts/lib/previous-release"
 }

@@ -6,7 +6,7 @@
 FROM swift:6.3-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN scripts/build && cp .build/release/vault-redirector /usr/bin/ && strip /usr/bin/vault-redirector
+RUN scripts/build && strip -o /usr/bin/vault-redirector .build-release/release/vault-redirector
 
 FROM debian:12-slim
 RUN apt-get update \

@@ -41,7 +41,6 @@ from .tarball import ENVIRONMENT
 from .tls import client_context
 
 PACKAGE = os.environ.get("REDIRECTOR_PACKAGE", "")
-OLD_PACKAGE = os.environ.get("REDIRECTOR_OLD_PACKAGE", "")
 SYSTEM = os.environ.get("REDIRECTOR_SYSTEM", "")
 
 SOURCES, NEXT = "/root/redirector", "/root/next"

@@ -32,7 +32,7 @@ from harness.sources import LIVE
 from harness.systemd import FreshSystem, fill_apt_cache, obstacle
 from harness.vault import StandInVault
 
-pytestmark = pytest.mark.packaging
+pytestmark = [pytest.mark.packaging, pytest.mark.independent]
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
 SETUP_WITHOUT_CONSUL, _ = handbook.commands("install", "Without Consul")
@@ -40,7 +40,7 @@ SETUP_WITHOUT_CONSUL, _ = handbook.commands("install", "Without Consul")
 (CLOSE_PASSTHROUGH,) = handbook.commands("passthrough", "Close the port")
 
 
-def test_playbook_changes_nothing_the_second_time(tmp_path):
+def test_playbook_changes_nothing_the_second_time(tmp_path, old_package):
     assert obstacle() is None
     fill_apt_cache(SYSTEM, "--no-install-recommends python3-apt curl")
     fill_apt_cache(SYSTEM, "--reinstall ssl-cert")
@@ -101,7 +101,7 @@ def test_playbook_changes_nothing_the_second_time(tmp_path):
         assert_no_alarm(host, has_one_node=True)
         assert host.show("MainPID") == process
 
-        shutil.copy(os.environ["REDIRECTOR_OLD_PACKAGE"], tmp_path / "files/vault-redirector.deb")
+        shutil.copy(old_package, tmp_path / "files/vault-redirector.deb")
         # The file and the package change, and the older set-up finds nothing to do.
         assert changes() == 2
         assert host.run("vault-redirector", "--version").split()[1] == releases.PREVIOUS

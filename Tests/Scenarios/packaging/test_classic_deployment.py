@@ -31,7 +31,7 @@ from harness.pebble import Pebble
 from harness.sources import LIVE, command_after
 from harness.systemd import UNIT, fill_apt_cache, obstacle
 
-pytestmark = pytest.mark.packaging
+pytestmark = [pytest.mark.packaging, pytest.mark.independent]
 
 PACKAGE = os.environ.get("REDIRECTOR_PACKAGE")
 SYSTEM = os.environ.get("REDIRECTOR_SYSTEM")
@@ -379,9 +379,8 @@ def stored_state(host):
 
 
 def test_readme_s_deployment_is_upgraded_and_rolled_back(
-    new_site, issuer, program_version, tmp_path
+    new_site, issuer, program_version, tmp_path, old_package
 ):
-    old_package = os.environ["REDIRECTOR_OLD_PACKAGE"]
     (roll_back,) = handbook.blocks("install", "Roll back")
     hosts, served = new_site.nodes, new_site.certificates
     for host in hosts:

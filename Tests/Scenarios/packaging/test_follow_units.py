@@ -1,11 +1,11 @@
 """The timer that follows set-up's sources, through each action of the real dpkg and rpm."""
 
 import os
-import pathlib
 import subprocess
 
 import pytest
 
+from harness import releases
 from harness.alarms import failed_units, refusals, run_tick, timer_state
 from harness.authority import Authority
 from harness.certs import REPOSITORY
@@ -71,15 +71,14 @@ def repack(checkout, package, directory):
 
 
 @pytest.fixture(scope="module")
-def packages(tmp_path_factory):
+def packages(tmp_path_factory, old_package):
     """By their names on a host. Each RPM has the scriptlets of its own release."""
     fill_apt_cache(SYSTEM, "--no-install-recommends rpm")
     directory = tmp_path_factory.mktemp("rpm")
-    old = pathlib.Path(os.environ["REDIRECTOR_OLD_PACKAGE"])
-    old_checkout = old.parents[2]  # The package is in its .build/package.
     return {
         "new.deb": PACKAGE, "new.rpm": repack(REPOSITORY, PACKAGE, directory / "new"),
-        "old.deb": old, "old.rpm": repack(old_checkout, old, directory / "old")}
+        "old.deb": old_package,
+        "old.rpm": repack(releases.PREVIOUS_CHECKOUT, old_package, directory / "old")}
 
 
 @pytest.fixture

@@ -7,7 +7,6 @@ import pytest
 
 from harness import releases
 from harness.deployment import (
-    OLD_PACKAGE,
     add_the_pause,
     deployed_site,
     install_package,
@@ -23,8 +22,8 @@ pytestmark = [pytest.mark.packaging, pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with deployed_site(tmp_path_factory.mktemp("site"), OLD_PACKAGE) as site:
+def site(tmp_path_factory, old_package):
+    with deployed_site(tmp_path_factory.mktemp("site"), str(old_package)) as site:
         with site.writing():
             add_the_pause(site)
         yield site
@@ -49,13 +48,13 @@ def upgrade(site, version):
     site.assert_no_alarm()
 
 
-def roll_back(site):
+def roll_back(site, old_package):
     """The previous package is still in root's home directory."""
     (downgrade,) = site.install["Roll back"]
     before = stored_and_served(site)
     for host, shell in site.one_at_a_time():
         shell.run("cd")
-        downgrade.run(shell, naming(OLD_PACKAGE, downgrade), "Setting up vault-redirector …")
+        downgrade.run(shell, naming(old_package, downgrade), "Setting up vault-redirector …")
         check_the_host(site, host, releases.PREVIOUS)
     assert stored_and_served(site) == before
     site.assert_no_alarm()
@@ -69,17 +68,17 @@ def do_routine_work(site):
     site.assert_no_alarm()
 
 
-def test_upgrade_and_roll_back_with_routine_work_after_each(site, program_version):
+def test_upgrade_and_roll_back_with_routine_work_after_each(site, program_version, old_package):
     with site.writing():
         upgrade(site, program_version)
         do_routine_work(site)
-        roll_back(site)
+        roll_back(site, old_package)
         do_routine_work(site)
 
 
-def test_upgrade_and_roll_back_with_a_passthrough_port(site, program_version):
+def test_upgrade_and_roll_back_with_a_passthrough_port(site, program_version, old_package):
     with site.writing():
         open_the_passthrough_port(site)
     with site.writing(is_relayed_too=True):
         upgrade(site, program_version)
-        roll_back(site)
+        roll_back(site, old_package)

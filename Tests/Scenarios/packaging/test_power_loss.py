@@ -125,8 +125,8 @@ def test_cut_in_the_removal_of_the_passthrough_port_keeps_that_port(host):
     assert host.state() == old
 
 
-def test_journal_of_the_last_release_is_rolled_back(host):
-    host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
+def test_journal_of_the_last_release_is_rolled_back(host, old_package):
+    host.install(old_package)
     host.set_up(SET_UP)
     old = host.type(f"cat {LIVE}/* /etc/systemd/system/*.socket.d/*")
     assert host.is_cut(CHANGE_PORTS, 4)
@@ -140,8 +140,8 @@ def test_journal_of_the_last_release_is_rolled_back(host):
 
 
 @pytest.mark.parametrize("number", [4, 7])
-def test_upgrade_of_a_serving_host_first_rolls_a_killed_run_back(host, number):
-    host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
+def test_upgrade_of_a_serving_host_first_rolls_a_killed_run_back(host, number, old_package):
+    host.install(old_package)
     host.set_up(f"{SET_UP} --port 8443")
     old = host.state()
     assert "8443\nserial=" in old
@@ -151,8 +151,8 @@ def test_upgrade_of_a_serving_host_first_rolls_a_killed_run_back(host, number):
     assert host.state() == old
 
 
-def test_upgrade_that_may_not_restart_the_service_recovers_nothing(host):
-    host.install(os.environ["REDIRECTOR_OLD_PACKAGE"])
+def test_upgrade_that_may_not_restart_the_service_recovers_nothing(host, old_package):
+    host.install(old_package)
     host.set_up(SET_UP)
     assert host.is_cut(CHANGE_PORTS, 4)
     process = host.system.show("MainPID")

@@ -670,9 +670,9 @@ def test_restart_of_one_host_with_a_wrong_discovery_address_fails_no_call(site):
 
 # With a passthrough port, the package restarts a service that drains.
 @differs_in("vault-relay")
-def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site):
+def test_rollback_and_upgrade_of_one_host_at_a_time_fail_no_call(site, old_package):
     host = site.standbys()[0]
-    host.system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/root/old.deb")
+    host.system.put(old_package, "/root/old.deb")
     with Load(site, "rollback and upgrade") as load:
         for package in ("old.deb", "package.deb"):
             host.shell(f"dpkg --force-confold --install {package}")

@@ -17,7 +17,6 @@ from harness.tarball import ENVIRONMENT
 pytestmark = pytest.mark.packaging
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
-OLD_PACKAGE = os.environ.get("REDIRECTOR_OLD_PACKAGE")
 
 SECTION = "Add or retire a second certificate"
 NAME = "vault.example.com"
@@ -177,11 +176,13 @@ def rotate_and_go_back(host, kind):
 
 
 @pytest.mark.parametrize("retired_on", ["this release", "the previous release"])
-def test_rotation_going_back_and_an_agent_work_after_a_move_to_ecdsa(host, retired_on):
+def test_rotation_going_back_and_an_agent_work_after_a_move_to_ecdsa(
+    host, retired_on, old_package
+):
     if retired_on == "this release":
         serials = serve_both(host, PACKAGE)
     else:
-        serials = serve_both(host, OLD_PACKAGE)
+        serials = serve_both(host, old_package)
         retire_the_first_and_upgrade(host)
     retire_the_first(host, serials[P256])
     assert host.pair_files() == {"chain.pem", "key.pem"}

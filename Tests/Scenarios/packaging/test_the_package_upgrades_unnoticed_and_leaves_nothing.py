@@ -98,11 +98,11 @@ def print_sizes(system: FreshSystem):
         print(f"{name}: {int(size) / 1024:.1f} MiB")
 
 
-def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
+def test_the_handbook_s_command_installs_it_and_starts_nothing(system, old_package):
     name = os.path.basename(PACKAGE)
     system.put(PACKAGE, f"/srv/{name}")
     # A package that was kept for a rollback. As text, this name sorts last.
-    system.put(os.environ["REDIRECTOR_OLD_PACKAGE"], "/srv/vault-redirector_1.9.0-1.deb")
+    system.put(old_package, "/srv/vault-redirector_1.9.0-1.deb")
     # The container has no network, so apt cannot fetch what the package only recommends.
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("deploy", "Install the package")))
@@ -112,10 +112,9 @@ def test_the_handbook_s_command_installs_it_and_starts_nothing(system):
 
 
 def test_the_upgrade_from_the_last_release_and_the_rollback_keep_state_and_tickets(
-    system, consul, certificates,
+    system, consul, certificates, old_package,
 ):
     """Consul fails during both, so the next process has its target only from the state file."""
-    old_package = pathlib.Path(os.environ["REDIRECTOR_OLD_PACKAGE"])
     old_version = re.search(r"_([\d.]+)-", old_package.name)[1]
     install(system, old_package)
     system.run("sh", "-c", f"echo VAULT_REDIRECTOR_HOLD=30 >>{DEFAULT}")
@@ -157,11 +156,10 @@ def set_up(system: FreshSystem, certificates, *options: str):
     return output
 
 
-def test_a_rollback_keeps_what_setup_wrote(system, certificates):
+def test_a_rollback_keeps_what_setup_wrote(system, certificates, old_package):
     install(system, PACKAGE)
     set_up(system, certificates)
     settings = system.run("cat", DEFAULT)
-    old_package = pathlib.Path(os.environ["REDIRECTOR_OLD_PACKAGE"])
     system.put(old_package, f"/srv/{old_package.name}")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
     system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
@@ -172,9 +170,9 @@ def test_a_rollback_keeps_what_setup_wrote(system, certificates):
 
 
 def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
-    system, certificates, tmp_path,
+    system, certificates, tmp_path, old_package,
 ):
-    install(system, os.environ["REDIRECTOR_OLD_PACKAGE"])
+    install(system, old_package)
     set_up(system, certificates)
     record = system.run("cat", "/etc/vault-redirector/setup.sha256").splitlines()
     pair = Authority(tmp_path / "next").issue(start=datetime.timedelta(0))
@@ -196,15 +194,16 @@ def test_a_host_of_the_last_release_is_taken_over_with_its_rotated_certificate(
 @pytest.mark.parametrize(
     "options", [(), ("--passthrough-listen", ":8082", "--passthrough-proxy-protocol", "off")],
     ids=["redirect", "passthrough"])
-def test_set_up_keeps_the_sockets_after_an_upgrade_or_a_rollback(system, certificates, options):
+def test_set_up_keeps_the_sockets_after_an_upgrade_or_a_rollback(
+    system, certificates, options, old_package
+):
     """A changed socket would drain the host, and automation may run set-up on all hosts at once."""
-    old_package = os.environ["REDIRECTOR_OLD_PACKAGE"]
     install(system, old_package)
     set_up(system, certificates, *options)
     load = UnitClients(system, certificates.client_context(), keep_alive=0)
     for package in (PACKAGE, old_package):
         install(system, package)
-        assert f"_{running_version(system)}-" in package
+        assert f"_{running_version(system)}-" in str(package)
         process = system.show("MainPID")
         assert "systemctl stop" not in set_up(system, certificates, *options)
         assert system.show("MainPID") == process
@@ -246,14 +245,16 @@ def test_an_overwritten_pair_is_served_after_a_boot(system, tmp_path):
     assert served_serial(system) == serial
 
 
-def test_the_last_release_restarts_quickly_with_the_source_s_variables(system, tmp_path):
+def test_the_last_release_restarts_quickly_with_the_source_s_variables(
+    system, tmp_path, old_package
+):
     authority = Authority(tmp_path / "authority")
     install(system, PACKAGE)
     overwrite(system, authority)
     follow_srv(system, "--drain-delay", "1h")
     serial = overwrite(system, authority)
     system.systemctl("restart")
-    install(system, os.environ["REDIRECTOR_OLD_PACKAGE"])
+    install(system, old_package)
     system.systemctl("restart")  # A drain would take an hour.
     assert served_serial(system) == serial
 
