@@ -55,7 +55,7 @@ let package = Package(
     .target(name: "TLS", dependencies: ["Sys", "COpenSSL"], swiftSettings: safety),
     .target(name: "ProxyProtocol", dependencies: ["Sys"], swiftSettings: safety),
     .target(name: "Handover", dependencies: ["Sys"], swiftSettings: safety),
-    .target(name: "Redirect", dependencies: ["HTTP1", "Sys"], swiftSettings: safety),
+    .target(name: "Redirect", dependencies: ["HTTP1", "Sys"], swiftSettings: simulated),
 
     // Layer 3
     .target(
@@ -183,5 +183,6 @@ if isSimulation {
         "Serving", "COpenSSL", "RelaySimulation", "TestSupport",
         .product(name: "Logging", package: "swift-log"),
       ],
-      path: "Tests/Simulation", exclude: ["defects", "Clusters/defects"], swiftSettings: safety))
+      path: "Tests/Simulation", exclude: ["defects", "Clusters/defects"],
+      swiftSettings: simulated))
 }

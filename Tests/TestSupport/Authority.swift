@@ -28,6 +28,12 @@ package struct Authority: Sendable {
 
   package let pair: Pair
   private let configuration: String
+  private let database = Database()
+
+  /// The copies of an authority share it.
+  private final class Database: Sendable {
+    let lock = Mutex(())
+  }
 
   /// Creates a root, or an intermediate that `issuer` signs.
   ///
@@ -85,14 +91,14 @@ package struct Authority: Sendable {
     try Self.openssl(
       ["req", "-new", "-nodes", "-config", "/dev/null", "-subj", subject, "-out", request]
         + keyOptions)
-    var arguments = ["ca", "-batch", "-notext", "-config", configuration, "-in", request]
+    var arguments = ["-batch", "-notext", "-in", request]
     arguments += [
       "-out", new.certificate, "-extfile", try Scratch.write(extensions, "\(name).ext"),
     ]
     arguments += ["-md", digest]
     if let start { arguments += ["-startdate", start] }
     if let end { arguments += ["-enddate", end] }
-    try Self.openssl(arguments)
+    try ca(arguments)
     return new
   }
 
@@ -108,7 +114,7 @@ package struct Authority: Sendable {
   }
 
   package func revoke(_ certificate: String) throws {
-    try Self.openssl(["ca", "-config", configuration, "-revoke", certificate])
+    try ca(["-revoke", certificate])
   }
 
   /// Writes the current revocation list to a new file and returns its path.
@@ -116,22 +122,25 @@ package struct Authority: Sendable {
     lastUpdate: String = "20200101000000Z", nextUpdate: String? = nil
   ) throws -> String {
     let path = Scratch.file("list.crl")
-    var arguments = ["ca", "-config", configuration, "-gencrl", "-out", path]
+    var arguments = ["-gencrl", "-out", path]
     if let nextUpdate {
       arguments += ["-crl_lastupdate", lastUpdate, "-crl_nextupdate", nextUpdate]
     }
-    try Self.openssl(arguments)
+    try ca(arguments)
     return path
   }
 
-  /// Lets only one command run at a time, because `openssl ca` does not lock its database.
-  private static let lock = Mutex(())
+  /// Runs `openssl ca`, which does not lock its database.
+  private func ca(_ arguments: [String]) throws {
+    try database.lock.withLock { _ in
+      try Self.openssl(["ca", "-config", configuration] + arguments)
+    }
+  }
 
   private static func openssl(_ arguments: [String]) throws {
-    let (status, output) = try lock.withLock { _ in
-      // The command spends most of its time loading the system's CAs, even where it verifies nothing.
-      try Subprocess(["env", "SSL_CERT_FILE=/dev/null", "openssl"] + arguments).wait()
-    }
+    // The command spends most of its time loading the system's CAs, even where it verifies nothing.
+    let command = ["env", "SSL_CERT_FILE=/dev/null", "openssl"] + arguments
+    let (status, output) = try Subprocess(command).wait()
     if status != 0 { throw Subprocess.Failed(description: output) }
   }
 }

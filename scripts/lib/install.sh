@@ -491,6 +491,7 @@ need_tiers() {
         ;;
       slow)
         need_program wrk
+        need_program jq
         install_hashicorp
         install_conda nomad
         install_conda postgresql

@@ -53,6 +53,7 @@ def cluster(tmp_path, certificates, example):
         yield cluster
 
 
+@pytest.mark.slow
 def test_the_registration_block_keeps_a_node_and_brings_one_back(agent, example, cluster, watch):
     _, block = example
     [command] = handbook.blocks(*REGISTRATION)

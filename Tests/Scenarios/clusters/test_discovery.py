@@ -124,6 +124,7 @@ def test_a_listed_stray_gets_no_request_during_a_reboot(probing, cluster, new_cl
 
 
 @pytest.mark.parametrize("is_one_late", [False, True], ids=["all-unsealed", "one-unsealed-late"])
+@pytest.mark.slow
 def test_a_clone_keeps_its_clients_from_the_source(
     probing, cluster, new_cluster, tmp_path, is_one_late
 ):
@@ -161,6 +162,7 @@ def test_a_clone_keeps_its_clients_from_the_source(
             assert not any(f"to={source.api}" in line for line in run.run.lines[count:])
 
 
+@pytest.mark.slow
 def test_a_dns_seed_survives_a_replacement_without_step_down(probing, new_cluster, hosts, tmp_path):
     named = Certificates.make(tmp_path / "named", NAME)
     with (
@@ -190,6 +192,7 @@ def test_http_to_a_tls_node_is_explained(probing, cluster):
     wait_for_reason(run, "https://")
 
 
+@pytest.mark.slow
 def test_a_seed_survives_the_replacement_of_every_node(probing, new_cluster):
     with new_cluster(3) as cluster:
         cluster.serve()

@@ -14,7 +14,7 @@ from harness.metrics import scrape
 from harness.polling import wait_until
 from harness.real import ConsulAgent, vault
 
-pytestmark = pytest.mark.vault
+pytestmark = [pytest.mark.vault, pytest.mark.slow]
 
 NAMES = ["bao-1", "bao-2", "bao-3"]
 

@@ -19,6 +19,8 @@ FILES = REPOSITORY / "scripts/deploy/systemd"
 UNIT = "vault-redirector.service"
 FOLLOW_SERVICE, FOLLOW_TIMER = "vault-redirector-follow.service", "vault-redirector-follow.timer"
 KEY_GROUP = 101
+# Each poll starts programs in the container, which take CPU time from what is awaited.
+POLL_SECONDS = 0.2
 # From systemd 253 on, `Type=notify-reload` exists. scripts/test unpacks one here if the machine's
 # own is older.
 NEWER = REPOSITORY / ".tools/systemd"
@@ -97,7 +99,8 @@ class Systemd:
 
     def _wait_for_start(self):
         wait_until("systemd's start", lambda: self.run(
-            "systemctl", "is-system-running", check=False).strip() in ("running", "degraded"))
+            "systemctl", "is-system-running", check=False).strip() in ("running", "degraded"),
+            interval=POLL_SECONDS)
 
     def _contents(self) -> list[object]:
         """What the container has, as arguments for harness.boot."""
@@ -140,7 +143,7 @@ class Systemd:
 
     def wait_for_line(self, words: str):
         """Waits until the journal has a line with these words."""
-        wait_until(words, lambda: words in self.journal())
+        wait_until(words, lambda: words in self.journal(), interval=POLL_SECONDS)
 
     def wait_for_event(self, name: str):
         self.wait_for_line(f"event={name} ")

@@ -10,7 +10,8 @@ from harness.systemd import FILES, UNIT, obstacle
 from harness.tarball import ENVIRONMENT, contents, shell
 
 pytestmark = [
-    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+    pytest.mark.systemd, pytest.mark.slow,
+    pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
 host, vault = tarball.host, tarball.vault
 

@@ -198,6 +198,7 @@ def test_a_taken_port_fails_the_diagnosis_until_the_service_is_stopped(host_with
     assert systemd.show("ActiveState") == ["active"]
 
 
+@pytest.mark.slow
 def test_a_service_that_does_not_serve_is_reported(host_with_vault):
     systemd, configure = host_with_vault
 

@@ -94,6 +94,7 @@ def test_a_series_of_starts_leaves_the_timer_active(site, host):
     assert (timer_state(host), failed_units(host)) == ("active", [])
 
 
+@pytest.mark.slow
 def test_a_tick_refuses_a_pair_that_the_service_s_openssl_conf_rejects(site):
     first = site.write("/root")
     site.set_up("/root")
@@ -147,6 +148,7 @@ def test_a_reload_follows_certbot_s_links_and_the_shell_s(site, host):
     assert site.after("restart") == moved
 
 
+@pytest.mark.slow
 def test_without_the_watch_a_pair_is_staged_and_a_tick_only_ends_refusals(site):
     first = site.write("/root")
     site.set_up("/root", "--cert-watch off")
@@ -212,6 +214,7 @@ def test_one_overwrite_brings_the_nodes_next_root_and_its_chain(
     ("/home/user/ca.pem", "chown -R 1000 /home/user; chmod 700 /home/user"),
     ("/root/shared/ca.pem", "chmod 755 /root /root/shared; chmod 666 /root/shared/ca.pem"),
 ], ids=["home", "mode-666"])
+@pytest.mark.slow
 def test_a_ca_source_that_others_may_write_needs_set_up(site, vault, certificates, source, access):
     site.write("/root")
     site.put(source, certificates.ca.read_text())
@@ -266,6 +269,7 @@ def test_a_ca_source_of_the_user_vault_is_followed(site, vault, tmp_path):
     "access",
     ["chown -R app /opt/vault", "chmod 770 /opt/vault/tls", f"chmod g+rw {VAULT_CA}"],
     ids=["another-user", "group-directory", "group-file"])
+@pytest.mark.slow
 def test_a_ca_source_in_vault_s_directory_is_refused_if_others_may_write(
     site, vault, tmp_path, access
 ):
@@ -283,6 +287,7 @@ def test_a_ca_source_in_vault_s_directory_is_refused_if_others_may_write(
     assert site.refusals() == []
 
 
+@pytest.mark.slow
 def test_a_ca_source_in_root_s_closed_home_is_followed_with_any_owner_and_mode(site, tmp_path):
     site.write("/root")
     site.run("chmod 700 /root; chown 1000:1000 ca.pem; chmod 666 ca.pem")
@@ -294,6 +299,7 @@ def test_a_ca_source_in_root_s_closed_home_is_followed_with_any_owner_and_mode(s
         assert (added.strip() in site.run(f"cat {LIVE}/ca.pem")) == is_followed, mode
 
 
+@pytest.mark.slow
 def test_a_source_in_tmp_is_not_recorded_and_raises_no_alarm(site):
     site.run("chmod 1777 /tmp")
     first = site.write("/tmp/mine")
@@ -314,6 +320,7 @@ def test_a_source_in_tmp_is_not_recorded_and_raises_no_alarm(site):
     site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_a_user_s_link_leads_only_to_that_user_s_files(site, host):
     def link(directory):
         site.run(f"ln -sfn {directory} /var/acme/live")
@@ -338,6 +345,7 @@ def test_a_user_s_link_leads_only_to_that_user_s_files(site, host):
     host.wait_for_line("a group or several users may write on its path")
 
 
+@pytest.mark.slow
 def test_a_hung_fuse_mount_gets_no_request(site, host):
     first = site.write("/root/pair")
     site.set_up("/root/pair")
@@ -355,6 +363,7 @@ def test_a_hung_fuse_mount_gets_no_request(site, host):
         assert requests == []
 
 
+@pytest.mark.slow
 def test_the_service_starts_with_a_fifo_for_its_source_or_without_one(site):
     first = site.write("/root/pair")
     site.set_up("/root/pair")
@@ -373,6 +382,7 @@ def test_the_service_starts_with_a_fifo_for_its_source_or_without_one(site):
     site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_a_default_acl_that_denies_the_group_does_not_lock_the_service_out(site, host):
     site.write("/root")
     site.set_up("/root")
@@ -388,6 +398,7 @@ def test_a_default_acl_that_denies_the_group_does_not_lock_the_service_out(site,
     assert site.run(f"getfacl -p {LIVE}") == directory
 
 
+@pytest.mark.slow
 def test_a_start_repairs_a_renewal_that_was_killed_between_its_renames(site, host, tmp_path):
     library = preload(tmp_path, KILL_BEFORE_THE_SECOND_RENAME)["LD_PRELOAD"]
     shutil.copy(library, tmp_path / "usr/local/lib/kill.so")

@@ -173,6 +173,7 @@ def failures(host):
     [f"{LIVE}/ca.pem", f"{LIVE}/consul-token"], [f"{LIVE}/key.pem"], [PORT_DROP_IN],
     ["/etc/systemd/system/vault-redirector-passthrough.socket", f"{LIVE}/consul-ca.pem"],
 ], ids=lambda paths: paths[0].rpartition("/")[2])
+@pytest.mark.slow
 def test_the_printed_command_restores_deleted_files(site, host, consul, certificates, paths):
     before = site.run(f"sha256sum {' '.join(paths)}")
     site.run(f"rm {' '.join(paths)}; systemctl daemon-reload")

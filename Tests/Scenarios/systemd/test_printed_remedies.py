@@ -11,7 +11,8 @@ from harness.tls import fetch
 from harness.vault import StandInVault
 
 pytestmark = [
-    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+    pytest.mark.systemd, pytest.mark.slow,
+    pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
 LIVE = "/etc/vault-redirector"
 VAULT_ID = 990

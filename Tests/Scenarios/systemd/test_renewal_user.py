@@ -14,7 +14,8 @@ from harness.systemd import obstacle
 from harness.tarball import ENVIRONMENT, command, set_up, shell
 
 pytestmark = [
-    pytest.mark.systemd, pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
+    pytest.mark.systemd, pytest.mark.slow,
+    pytest.mark.skipif(obstacle() is not None, reason=str(obstacle()))]
 
 host, vault = tarball.host, tarball.vault
 

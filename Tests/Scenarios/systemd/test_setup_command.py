@@ -54,6 +54,7 @@ def test_service_runs_and_later_runs_change_only_what_they_may(host, vault, cert
     assert fetch(host, certificates.client_context())[0].status == 307
 
 
+@pytest.mark.slow
 def test_port_that_an_update_has_added_stays_until_it_is_unset(host, vault, certificates):
     assert set_up(host, vault)[1] == 0
     for flags in (RELAY, "--hold 7"):
@@ -82,6 +83,7 @@ def test_port_that_an_update_has_added_stays_until_it_is_unset(host, vault, cert
     assert code == 0 and text.splitlines()[-1].startswith("unchanged"), text
 
 
+@pytest.mark.slow
 def test_printed_command_pins_a_cluster_that_replaces_the_first(host, vault, certificates):
     text, code = set_up(host, vault)
     assert code == 0, text
@@ -92,6 +94,7 @@ def test_printed_command_pins_a_cluster_that_replaces_the_first(host, vault, cer
 
 
 @pytest.mark.parametrize(("name", "exit_code"), [("start", 78), ("vault-redirector", 71)])
+@pytest.mark.slow
 def test_a_drop_in_that_runs_another_program_is_named(host, vault, name, exit_code):
     """The program rejects our arguments, as the Python program does."""
     drop_in = f"/etc/systemd/system/{UNIT}.d/old.conf"
@@ -152,6 +155,7 @@ def test_exit_code_is_75_until_vault_is_up_and_pinned(host, vault, certificates)
     assert serves(host, certificates)
 
 
+@pytest.mark.slow
 def test_nlb_s_drain_outlasts_a_daemon_reload(host, vault):
     """The reload discards the time that the process has asked for, so the unit's must suffice."""
     with_default_drain = command(vault).replace("--drain-delay 0", "")
@@ -164,6 +168,7 @@ def test_nlb_s_drain_outlasts_a_daemon_reload(host, vault):
     assert host.show("ActiveState", "Result", "ExecMainStatus") == ["inactive", "success", "0"]
 
 
+@pytest.mark.slow
 def test_vault_pauses_before_its_own_failing_stop_command(host, vault):
     def advice():
         report = json.loads(host.run("vault-redirector-diagnose", "--json"))
@@ -192,6 +197,7 @@ def test_failed_pause_does_not_fail_a_stop(host):
     assert shell(host, "vault-redirector-pause 127.0.0.1:1")[1] == 1
 
 
+@pytest.mark.slow
 def test_only_the_diagnosis_asks_for_the_storage(host, vault):
     vault.storage_type = "dynamodb"
     text, code = set_up(host, vault, "--dry-run")
@@ -219,6 +225,7 @@ def test_port_of_another_program_changes_nothing(host, vault):
 
 
 @pytest.mark.parametrize("flags", ["--health-listen :80", "--admin unix:/run/x.sock"])
+@pytest.mark.slow
 def test_what_only_root_may_do_is_rolled_back_without_a_restart(host, vault, certificates, flags):
     assert set_up(host, vault)[1] == 0
     before = contents(host), host.show("MainPID")
@@ -241,6 +248,7 @@ def test_service_that_does_not_start_is_rolled_back(host, vault, certificates):
     assert serves(host, certificates)
 
 
+@pytest.mark.slow
 def test_full_disk_changes_nothing(host, vault):
     host.run("sh", "-ec", """
         mkdir /run/small; mount -t tmpfs -o size=2m tmpfs /run/small
@@ -285,6 +293,7 @@ def test_run_after_a_kill_repairs_the_host(host, vault, certificates, draining):
     assert host.run("find", "/etc", "-name", "*~", "-o", "-name", "transaction*") == ""
 
 
+@pytest.mark.slow
 def test_second_run_and_a_renewal_wait_for_the_first(host, vault, certificates, draining):
     pool, first = draining
     lines = [command(vault, "--port 443"), "vault-redirector-install-certificate chain.pem key.pem"]
@@ -296,6 +305,7 @@ def test_second_run_and_a_renewal_wait_for_the_first(host, vault, certificates, 
     assert serves(host, certificates, 443)
 
 
+@pytest.mark.slow
 def test_directory_keeps_its_mode_and_a_pin_in_a_drop_in_is_kept(host, vault):
     shell(host, f"""install -d -m 750 -g ssl-cert /etc/vault-redirector
         mkdir -p /etc/systemd/system/{UNIT}.d
@@ -308,6 +318,7 @@ def test_directory_keeps_its_mode_and_a_pin_in_a_drop_in_is_kept(host, vault):
     assert host.run("stat", "--format=%a", "/etc/vault-redirector") == "750\n"
 
 
+@pytest.mark.slow
 def test_later_socket_drop_in_is_named(host, vault):
     shell(host, """cd /etc/systemd/system; mkdir vault-redirector.socket.d
         printf '[Socket]\\nListenStream=\\nListenStream=8443' >vault-redirector.socket.d/z.conf""")
@@ -325,6 +336,7 @@ def test_bind_means_what_it_means_to_the_daemon(host, vault, addresses):
 
 
 @rights.IPV6.mark
+@pytest.mark.slow
 def test_both_ports_take_both_families_despite_bindv6only(host, vault, certificates):
     pathlib.Path("/proc/sys/net/ipv6/bindv6only").write_text("1")  # In the container's network.
     on_all_addresses = command(vault).replace(
@@ -340,6 +352,7 @@ def test_both_ports_take_both_families_despite_bindv6only(host, vault, certifica
     assert snapshot(host) == before
 
 
+@pytest.mark.slow
 def test_stop_command_that_awaits_a_reload_follows_the_pause(host, vault):
     shell(host, """cd /etc/systemd/system; systemctl start vault; mkdir vault.service.d
         printf '[Service]\\nExecStop=/bin/echo new' >vault.service.d/override.conf""")
@@ -347,6 +360,7 @@ def test_stop_command_that_awaits_a_reload_follows_the_pause(host, vault):
     assert "/bin/echo new" in host.run("systemctl", "show", "--property=ExecStop", "vault")
 
 
+@pytest.mark.slow
 def test_stop_command_that_is_added_after_set_up_runs(host, vault):
     unit = "/etc/systemd/system/vault.service"
     host.run("sh", "-ec", f"""
@@ -402,6 +416,7 @@ def test_restart_of_service_and_sockets_keeps_every_port(host, vault, certificat
     assert shell(host, "vault-redirector-diagnose")[1] == 0
 
 
+@pytest.mark.slow
 def test_port_that_changed_at_a_reload_is_never_healthy(host, vault, certificates):
     assert set_up(host, vault, "--port 8443")[1] == 0
     shell(host, """sed -i s/8443/8444/ /etc/systemd/system/vault-redirector.socket.d/port.conf
@@ -421,6 +436,7 @@ def test_port_that_changed_at_a_reload_is_never_healthy(host, vault, certificate
 
 
 @pytest.mark.parametrize("repair", ["set-up", "restore"])
+@pytest.mark.slow
 def test_remedy_for_a_removed_port_names_the_next_port(host, vault, certificates, repair):
     drop_in = "/etc/systemd/system/vault-redirector.socket.d/port.conf"
     assert set_up(host, vault, "--port 8443")[1] == 0
@@ -440,6 +456,7 @@ def test_remedy_for_a_removed_port_names_the_next_port(host, vault, certificates
     assert serves(host, certificates, 8443)
 
 
+@pytest.mark.slow
 def test_rollback_after_a_lost_drop_in_names_the_closed_port(host, vault, certificates):
     failing = "--port 8443 --health-listen :80"
     assert set_up(host, vault, "--port 8443")[1] == 0
@@ -458,6 +475,7 @@ def test_rollback_after_a_lost_drop_in_names_the_closed_port(host, vault, certif
     assert serves(host, certificates, 8443)
 
 
+@pytest.mark.slow
 def test_port_of_a_hand_written_socket_is_refused(host, vault, certificates):
     flags = "--port 8443"
     assert set_up(host, vault)[1] == 0
@@ -487,6 +505,7 @@ def test_a_node_that_takes_no_proxy_header_gets_both_remedies(host, vault):
     assert set_up(host, vault, RELAY)[1] == 0
 
 
+@pytest.mark.slow
 def test_rollback_reopens_the_passthrough_port_that_was_to_be_removed(host, vault, certificates):
     assert set_up(host, vault, RELAY)[1] == 0
     unset = "--unset passthrough-listen,passthrough-proxy-protocol"
@@ -496,6 +515,7 @@ def test_rollback_reopens_the_passthrough_port_that_was_to_be_removed(host, vaul
     assert fetch(host, certificates.client_context())[0].status == 200
 
 
+@pytest.mark.slow
 def test_renewal_before_each_start_does_not_wait_for_set_up(host, vault, certificates):
     hook = "/usr/local/bin/vault-redirector-install-certificate /root/chain.pem /root/key.pem"
     shell(host, f"""mkdir -p /etc/systemd/system/{UNIT}.d
@@ -559,6 +579,7 @@ def test_an_unusable_node_name_offers_target_service(host, tmp_path):
         assert shell(host, consul_command(vault, consul.address))[1] == 0
 
 
+@pytest.mark.slow
 def test_consul_s_socket_needs_a_group(host, vault, agent, certificates):
     host.run("sh", "-ec", f"""
         echo consul-socket:x:870: >>/etc/group
@@ -583,6 +604,7 @@ def test_consul_s_socket_needs_a_group(host, vault, agent, certificates):
     assert serves(host, certificates)
 
 
+@pytest.mark.slow
 def test_a_restart_that_waits_for_consul_s_unit_is_announced(host, vault, agent):
     line = consul_command(vault, agent.address)
     assert shell(host, line)[1] == 0
@@ -605,6 +627,7 @@ def test_a_restart_that_waits_for_consul_s_unit_is_announced(host, vault, agent)
 
 
 @pytest.mark.parametrize("late", ["multi-user.target", "cloud-final.service", r"a\x2db.service"])
+@pytest.mark.slow
 def test_an_ordering_cycle_is_named_until_it_is_removed(host, vault, agent, late):
     line = consul_command(vault, agent.address)
     text, code = shell(host, line)

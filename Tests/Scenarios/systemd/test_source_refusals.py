@@ -88,6 +88,7 @@ def test_half_a_pair_shows_everywhere_until_its_key_arrives(site, host):
     assert host.journal().count("event=source_refused ") == 1
 
 
+@pytest.mark.slow
 def test_a_new_key_that_waits_for_its_certificate(site):
     first = site.write("/root")
     site.set_up("/root")
@@ -103,6 +104,7 @@ def test_a_new_key_that_waits_for_its_certificate(site):
     site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_a_renewed_chain_whose_key_is_deleted(site):
     def renew_the_chain():
         leaf = site.write(ODD_DIRECTORY, key=key)
@@ -133,6 +135,7 @@ def test_a_renewed_chain_whose_key_is_deleted(site):
     site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_a_rotation_that_is_repeated_after_an_undo(site):
     first = site.write(ODD_DIRECTORY)
     site.set_up(ODD_DIRECTORY)
@@ -177,6 +180,7 @@ def test_a_changed_token_is_refused_without_tls_until_set_up_runs(site, host):
         site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_one_command_ends_two_refusals_and_keeps_a_secret(site, vault, certificates):
     password = "CONSUL_HTTP_AUTH=user:my-password"
     site.write("/root")
@@ -203,6 +207,7 @@ def test_one_command_ends_two_refusals_and_keeps_a_secret(site, vault, certifica
         site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_the_diagnosis_prints_a_command_that_is_too_long_for_the_status(site):
     directory = "/root" + 3 * f"/{120 * 'x'}"
     site.write(directory)
@@ -217,6 +222,7 @@ def test_the_diagnosis_prints_a_command_that_is_too_long_for_the_status(site):
     site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_remedies_for_a_pair(site):
     site.write(ODD_DIRECTORY)
     site.set_up(ODD_DIRECTORY)
@@ -244,6 +250,7 @@ def test_remedies_for_a_pair(site):
     assert (site.served(), site.refusals()) == (renamed, [])
 
 
+@pytest.mark.slow
 def test_remedies_for_cas_and_a_second_pair(site, certificates, tmp_path):
     nodes = certificates.ca.read_text()
     old, new = (Authority(tmp_path / name, name).certificate.read_text() for name in ("Old", "New"))
@@ -281,6 +288,7 @@ def test_remedies_for_cas_and_a_second_pair(site, certificates, tmp_path):
 
 
 @pytest.mark.parametrize("refused_pair", ["first", "second"])
+@pytest.mark.slow
 def test_the_remedy_for_one_of_two_pairs_keeps_both(site, refused_pair):
     def served_by_key_type():
         return {name: site.run(
@@ -309,6 +317,7 @@ def test_the_remedy_for_one_of_two_pairs_keeps_both(site, refused_pair):
     wait_until("the other pair's renewal", lambda: served_by_key_type() == expected, interval=0.2)
 
 
+@pytest.mark.slow
 def test_remedies_for_the_host(site):
     first = site.write("/var/public")
     site.set_up("/var/public")
@@ -337,6 +346,7 @@ def test_remedies_for_the_host(site):
     site.assert_nothing_to_report()
 
 
+@pytest.mark.slow
 def test_remedies_for_the_warnings(site, host):
     site.write("/root")
     site.set_up("/root")

@@ -52,7 +52,7 @@ def openssl_connects(port, root):
 
 
 @pytest.mark.parametrize("cases", [
-    pytest.param(SAMPLE, marks=pytest.mark.vault, id="sample"),
+    pytest.param(SAMPLE, marks=[pytest.mark.vault, pytest.mark.slow], id="sample"),
     pytest.param(ALL, marks=[pytest.mark.slow, pytest.mark.timeout(1800)], id="all")])
 def test_each_trait(binary, serving, tmp_path, cases):
     programs = openbao.binary(), real.program("vault")
