@@ -254,6 +254,16 @@ fresh_system() {
   echo "$system"
 }
 
+# site_system PACKAGE: like fresh_system, but with the tools that every host of a site needs. Tests
+# boot some fifty such hosts, and would install those tools on each.
+site_system() {
+  local system
+  system=$(fresh_system 12-site bookworm "$1") || exit 1
+  quietly as_root env DEBIAN_FRONTEND=noninteractive chroot "$system" \
+    apt-get -qy install --no-install-recommends acl ca-certificates curl jq python3
+  echo "$system"
+}
+
 # Makes the package of the previous release with its own scripts, and prints its path. Its binary is
 # built once, and kept in .tools. If REDIRECTOR_OLD_BINARY names a program, that one is packed.
 old_package() {

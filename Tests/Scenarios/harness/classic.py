@@ -28,6 +28,8 @@ from .polling import wait_until
 from .systemd import FreshSystem
 from .terminal import Terminal
 
+# A fresh Debian that also has acl, ca-certificates, curl, jq and python3.
+SITE_SYSTEM = os.environ.get("REDIRECTOR_SITE_SYSTEM", "")
 ADDRESSES = {"vault-a.example.com": "192.0.2.1", "vault-b.example.com": "192.0.2.2"}
 # For redirectors that move to hosts without Vault.
 SPARE_ADDRESSES = {
@@ -164,8 +166,7 @@ class Host(openbao.Node):
         # With ACLs, a client agent of Consul 1.7 sometimes panics as it starts, and exits with 2.
         self.shell("""
             systemd-run --unit consul --property RestartForceExitStatus=2 \\
-              consul agent -config-file=/etc/consul.json
-            apt-get install --yes --no-install-recommends python3 curl""")
+              consul agent -config-file=/etc/consul.json""")
         wait("Consul's leader", lambda: self.listed("consul"))
 
     def _start_vault(self, has_registration_block: bool, has_raft: bool) -> None:
@@ -430,7 +431,7 @@ def server_layer(layer):
 
 @contextlib.contextmanager
 def running_cluster(
-    directory, certificates, system, layer, short_names, has_registration_block=False,
+    directory, certificates, layer, short_names, has_registration_block=False,
     has_acls=False, other_hosts=None, consul_authority=None, has_raft=False,
 ):
     """Both hosts with an unsealed Vault, but without a redirector or the ELB.
@@ -446,7 +447,7 @@ def running_cluster(
     with contextlib.ExitStack() as stack:
         for name in ADDRESSES:
             node_name = name.partition(".")[0] if short_names else name
-            booted = stack.enter_context(FreshSystem(system, layer))
+            booted = stack.enter_context(FreshSystem(SITE_SYSTEM, layer))
             hosts.append(Host(name, node_name, booted, directory / name, has_acls))
         stack.callback(save_journals, hosts, directory)
         stack.enter_context(private_network())

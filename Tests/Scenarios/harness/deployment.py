@@ -24,6 +24,7 @@ from .classic import (
     ELB_NAME,
     README_ELB,
     SEED_NAME,
+    SITE_SYSTEM,
     Clients,
     Elb,
     Host,
@@ -36,12 +37,11 @@ from .guide import Command, Page, Shell
 from .http import Connection
 from .metrics import Metrics
 from .sources import LIVE
-from .systemd import FreshSystem, fill_apt_cache, obstacle
+from .systemd import FreshSystem, obstacle
 from .tarball import ENVIRONMENT
 from .tls import client_context
 
 PACKAGE = os.environ.get("REDIRECTOR_PACKAGE", "")
-SYSTEM = os.environ.get("REDIRECTOR_SYSTEM", "")
 
 SOURCES, NEXT = "/root/redirector", "/root/next"
 RELOAD = "systemctl reload vault-redirector"
@@ -139,20 +139,18 @@ def deployed_site(
     Each of `other_addresses` gets a fresh system, which is in the site's `other_systems`.
     """
     assert obstacle() is None
-    fill_apt_cache(SYSTEM, "--no-install-recommends python3 curl jq acl")
     consul_authority = Authority(directory / "consul-ca", "Consul's Root")
     with contextlib.ExitStack() as stack:
         layer = stack.enter_context(server_layer(directory / "layer"))
         others = {
-            address: stack.enter_context(FreshSystem(SYSTEM, layer)) for address in other_addresses}
+            address: stack.enter_context(FreshSystem(SITE_SYSTEM, layer))
+            for address in other_addresses}
         cluster = stack.enter_context(running_cluster(
-            directory, Issuer(directory / "old-ca").issue("nodes"), SYSTEM, layer, short_names=True,
+            directory, Issuer(directory / "old-ca").issue("nodes"), layer, short_names=True,
             has_registration_block=True, has_acls=True, other_hosts=others,
             consul_authority=consul_authority, has_raft=has_raft))
         elb = stack.enter_context(Elb(directory))
         site = Site(cluster, elb, consul_authority, others, directory)
-        for host in site.hosts:
-            host.shell("apt-get install --yes --no-install-recommends jq acl")
         first, second = site.hosts
         _deploy(site, first, package)
         add_a_host(site, first, second, package)

@@ -4,6 +4,8 @@ The tests of a file stay together and in order, unless the file has a site for e
 is marked `independent`. The longest files start first, so that the workers end together.
 """
 
+import os
+
 import pytest
 
 LONGEST_FIRST = (
@@ -11,10 +13,22 @@ LONGEST_FIRST = (
     "test_ansible.py")
 
 
+def is_grouping_worker(config: pytest.Config) -> bool:
+    """xdist sets this option only in its workers."""
+    return bool(config.getoption("loadgroup", False))
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Linux shares the CPU among sessions first, and each container has its own. In one session,
+    the clients of all tests would share as much as one container gets, and their calls be late."""
+    if is_grouping_worker(config):
+        os.setsid()
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    # xdist sets this option in its workers, and reads the marks in its own hook.
-    if not config.getoption("loadgroup", False):
+    """It comes before xdist's hook, which reads the marks."""
+    if not is_grouping_worker(config):
         return
     items.sort(key=rank)
     for item in items:

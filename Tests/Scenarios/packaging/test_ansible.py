@@ -19,6 +19,7 @@ from harness.classic import (
     ELB_ADDRESS,
     ELB_NAME,
     RELAY_PORT,
+    SITE_SYSTEM,
     Clients,
     Elb,
     Issuer,
@@ -117,19 +118,19 @@ def issuer(tmp_path):
 def cluster(issuer, tmp_path):
     """The hosts of deploy.md, with Vault and Consul, and with what Ansible needs."""
     assert obstacle() is None
-    fill_apt_cache(SYSTEM, "--no-install-recommends python3-apt curl jq")
+    fill_apt_cache(SITE_SYSTEM, "--no-install-recommends python3-apt")
     certificates = issuer.issue("nodes")
     with (
         server_layer(tmp_path / "layer") as layer,
         running_cluster(
-            tmp_path, certificates, SYSTEM, layer, short_names=True, has_registration_block=True,
+            tmp_path, certificates, layer, short_names=True, has_registration_block=True,
             has_acls=True,
         ) as cluster,
     ):
         for host in cluster.nodes:
             # The hosts reach no mirror.
             host.shell("""
-                apt-get install -y --no-install-recommends python3-apt jq
+                apt-get install -y --no-install-recommends python3-apt
                 echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf
                 : >/etc/apt/sources.list""")
         yield cluster

@@ -19,6 +19,7 @@ from harness.classic import (
     ELB_NAME,
     NLB_LISTENER,
     README_ELB,
+    SITE_SYSTEM,
     Clients,
     Elb,
     Issuer,
@@ -34,7 +35,6 @@ from harness.systemd import UNIT, fill_apt_cache, obstacle
 pytestmark = [pytest.mark.packaging, pytest.mark.independent]
 
 PACKAGE = os.environ.get("REDIRECTOR_PACKAGE")
-SYSTEM = os.environ.get("REDIRECTOR_SYSTEM")
 UNIT_FILE = f"/etc/systemd/system/{UNIT}"
 
 README_SETUP, _ = handbook.blocks("../README", DEPLOYMENT)
@@ -68,8 +68,8 @@ WantedBy=multi-user.target
 
 @pytest.fixture
 def layer(tmp_path):
-    """Vault, Consul and 0.2.0, which the hosts share. Python and certbot are in apt's cache."""
-    fill_apt_cache(SYSTEM, "--no-install-recommends python3 certbot")
+    """Vault, Consul and 0.2.0, which the hosts share. certbot is in apt's cache."""
+    fill_apt_cache(SITE_SYSTEM, "--no-install-recommends certbot")
     layer = tmp_path / "layer"
     shutil.copytree(handbook.REPOSITORY / ".tools/seed", layer / "opt/seed")
     (layer / "usr/bin").mkdir(parents=True)
@@ -87,7 +87,7 @@ def issuer(tmp_path):
 @pytest.fixture
 def new_site(layer, issuer, tmp_path):
     assert obstacle() is None
-    with running_cluster(tmp_path, issuer.issue("first"), SYSTEM, layer, short_names=True) as site:
+    with running_cluster(tmp_path, issuer.issue("first"), layer, short_names=True) as site:
         yield site
 
 
@@ -95,7 +95,7 @@ def new_site(layer, issuer, tmp_path):
 def self_signed_site(layer, tmp_path):
     assert obstacle() is None
     with running_cluster(
-        tmp_path, self_signed(tmp_path / "first"), SYSTEM, layer, short_names=True,
+        tmp_path, self_signed(tmp_path / "first"), layer, short_names=True,
         has_registration_block=True,
     ) as site:
         yield site
@@ -106,7 +106,7 @@ def old_site(layer, issuer, tmp_path):
     """Before the migration. 0.2.0 sends clients to the nodes' names in Consul."""
     assert obstacle() is None
     certificates = issuer.issue("first")
-    with running_cluster(tmp_path, certificates, SYSTEM, layer, short_names=False) as site:
+    with running_cluster(tmp_path, certificates, layer, short_names=False) as site:
         for host in site.nodes:
             host.write(UNIT_FILE, OLD_UNIT)
             host.write(ENVIRONMENT_FILE, f"{OPTIONS}\n")

@@ -67,7 +67,6 @@ def client_shell(site):
     shell = Shell(system, VAULT_TOKEN=site.cluster.root_token)
     for name, address in {ELB_NAME: ELB_ADDRESS, **ADDRESSES}.items():
         shell.run(f"echo {address} {name} >>/etc/hosts")
-    shell.run("apt-get install --yes --no-install-recommends curl")
     return shell
 
 

@@ -30,7 +30,7 @@ import pytest
 from harness import handbook, openbao, real
 from harness.alarms import assert_no_alarm, failed_units, refusals, run_tick
 from harness.certs import Certificates
-from harness.classic import DEPLOYMENT
+from harness.classic import DEPLOYMENT, SITE_SYSTEM
 from harness.http import Connection
 from harness.lan import Lan
 from harness.network import private_network
@@ -425,15 +425,17 @@ def site(request, certificates, tmp_path_factory):
     assert obstacle() is None
     variant = SITES[request.param]
     directory = tmp_path_factory.mktemp(request.param)
+    # One site shows that apt installs all that the package needs.
+    debian = SYSTEM if request.param == WHOLE_VARIANT else SITE_SYSTEM
     with contextlib.ExitStack() as stack:
         layer = stack.enter_context(server_programs(variant, directory / "layer"))
         cluster = openbao.Cluster(directory, certificates, size=0)
         for name in ADDRESSES:
-            system = stack.enter_context(FreshSystem(SYSTEM, layer))
+            system = stack.enter_context(FreshSystem(debian, layer))
             cluster.nodes.append(Host(name, system, directory / name))
         spare = None
         if variant.has_spare:
-            spare = Host(SPARE, stack.enter_context(FreshSystem(SYSTEM, layer)), directory / SPARE)
+            spare = Host(SPARE, stack.enter_context(FreshSystem(debian, layer)), directory / SPARE)
         stack.enter_context(private_network())
         site = Site(variant, Lan(BALANCER), cluster, Balancer(directory, variant.port), spare)
         stack.callback(save_journals, site, directory)
