@@ -3,7 +3,7 @@ import Testing
 
 @testable import Discovery
 
-/// The steps of "A failover, step by step" in docs/design-discovery.md.
+/// The steps of "A failover, step by step" in docs/design/discovery-rules.md.
 struct WorkedFailoverTests {
   @Test func theLeadersHostLosesPower() throws {
     let hosts = ["a", "b", "c"]

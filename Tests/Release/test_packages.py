@@ -110,7 +110,7 @@ def test_notify_reload_names_the_program_of_its_package(prefixes, kind, director
 
 @pytest.mark.parametrize("kind", ["deb", "rpm", "tarball"])
 def test_links_of_the_installed_manual_resolve(prefixes, kind, checkout):
-    pages = ["README.md", *(f"docs/{page.name}" for page in sorted(checkout.glob("docs/*.md")))]
+    pages = ["README.md", *(page.relative_to(checkout) for page in checkout.glob("docs/**/*.md"))]
     broken = [
         f"{page}:{line}: {link} {fault}" for page in pages
         for line, link, fault in links.faults(prefixes[kind] / DOC / page, fetches=False)]

@@ -1,1 +1,1 @@
-"""The measurements behind docs/performance.md. `compare` builds on `bench`, never the reverse."""
+"""The measurements of the manual. `compare` builds on `bench`, never the reverse."""

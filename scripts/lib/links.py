@@ -74,7 +74,7 @@ def main() -> int:
     readmes = [
         "README.md", "certs/README.md", "Tests/README.md", "Tests/Scenarios/harness/README.md",
         "scripts/benchmarks/README.md"]
-    pages = [*(root / name for name in readmes), *sorted((root / CATALOG).glob("*.md"))]
+    pages = [*(root / name for name in readmes), *sorted((root / CATALOG).rglob("*.md"))]
     found = [
         f"{page.relative_to(root)}:{number}: {link} {fault}"
         for page in pages for number, link, fault in faults(page, "--fetch" in sys.argv[2:])]

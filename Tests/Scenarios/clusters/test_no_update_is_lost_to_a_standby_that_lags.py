@@ -1,4 +1,4 @@
-"""What docs/performance.md says about OpenBao's standbys, on a real cluster.
+"""What docs/design/performance.md says about OpenBao's standbys, on a real cluster.
 
 Raft reaches the third node through a relay. While that is stalled, the node learns of no write, but
 still answers reads and forwards writes. So no result depends on the speed of the machine.
@@ -83,7 +83,7 @@ def lost_in(page: str, section: str, *options: str) -> dict[str, str]:
 
 
 def test_the_page_s_command_counts():
-    lost = lost_in("performance", "Standby reads")
+    lost = lost_in("design/performance", "Standby reads")
     assert "round robin" in lost and lost["redirector"] == "0"
 
 

@@ -11,8 +11,8 @@ from harness.polling import wait_until
 
 pytestmark = pytest.mark.slow
 
-STATE, LIST_PEERS, _, REMOVE_PEER = handbook.commands("cluster-changes", "Replace a host")
-OLD_NODE_FIRST = handbook.sections("cluster-changes")["Replace a dead host, or reuse an address"]
+STATE, LIST_PEERS, _, REMOVE_PEER = handbook.commands("hosts", "Replace a host")
+OLD_NODE_FIRST = handbook.sections("hosts")["Replace a dead host, or reuse an address"]
 
 
 class Operator:

@@ -127,10 +127,10 @@ def test_a_rival_s_script_chooses_the_newer_of_two_active_nodes(kind, certificat
 
 
 def test_the_page_has_the_table_and_the_chart_of_the_raw_figures(tmp_path):
-    [command] = handbook.commands("performance", "Method")
+    [command] = handbook.commands("design/performance", "Method")
     chart = tmp_path / "chart.svg"
     table = subprocess.check_output([*command.split(), "--svg", chart], cwd=REPOSITORY, text=True)
-    assert "| Vault, freeze |" in table and table in handbook.text("performance")
+    assert "| Vault, freeze |" in table and table in handbook.text("design/performance")
     figures = lambda path: sorted(
         word for text in ElementTree.parse(path).getroot().itertext() for word in text.split()
         if word[0].isdigit())

@@ -9,8 +9,8 @@ from harness import handbook
 
 SHELL = shutil.which("bash")
 FAKES = (
-    "aws", "cat", "cp", "install", "mkdir", "nomad", "rm", "scripts/image", "sed", "setfacl",
-    "skopeo", "sudo", "systemctl", "vault-redirector", "vault-redirector-diagnose",
+    "awk", "aws", "cat", "cp", "install", "mkdir", "nomad", "rm", "scripts/image", "sed",
+    "setfacl", "skopeo", "sudo", "systemctl", "vault-redirector", "vault-redirector-diagnose",
     "vault-redirector-install-certificate", "vault-redirector-setup")
 
 
@@ -36,10 +36,11 @@ def calls_of(tmp_path):
 
 
 @pytest.mark.parametrize(("page", "section", "failing", "harmful"), [
-    ("aws", "The secret", "cat", "aws secretsmanager"),
+    ("aws", "The secret", "awk", "aws secretsmanager"),
     ("certificates", "Change the nodes' CA", "cp -vf", "cp new-ca.pem"),
     ("certificates", "Change the nodes' CA", "cp new-ca.pem", "vault-redirector-setup"),
     ("certificates", "Rotate Consul's token", "install", "rm"),
+    ("emergencies", "The nodes' CA is compromised", "cp", "systemctl restart"),
     ("fleet", "Container image", "scripts/image", "skopeo copy"),
     ("fleet", "Nomad", "nomad var put", "nomad job run"),
     ("fleet", "Rotate the certificate", "nomad var put", "nomad job run"),

@@ -11,11 +11,12 @@ FILES = {
     "Debian package": "vault-redirector_{}-1~deb12_amd64.deb",
     "RPM": "vault-redirector-{}-1.x86_64.rpm",
     "Tarball": "vault-redirector-{}-linux-amd64.tar.gz"}
+ELSEWHERE = {
+    "Debian package": ("deploy", "Install the package"), "Roll back": ("operations", "Roll back")}
 
 
 def selected_releases(section, file):
-    is_in_guide = section == "Debian package"
-    place = ("deploy", "Install the package") if is_in_guide else ("install", section)
+    place = ELSEWHERE.get(section, ("install", section))
     pattern = re.search(r"vault-redirector\S+", handbook.commands(*place)[0])[0]
     return [each for each in releases.IN_CHANGELOG if fnmatch.fnmatch(file.format(each), pattern)]
 

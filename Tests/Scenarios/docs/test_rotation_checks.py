@@ -11,7 +11,7 @@ import types
 
 import pytest
 
-from harness import handbook
+from harness import handbook, promtool
 from harness.authority import AUTHORITY, Authority, join
 from harness.vault import StandInVault
 
@@ -46,6 +46,22 @@ def test_confirm_compares_the_served_leaf_with_the_new_one(serving, shell, tmp_p
         assert shell(confirm) == (0, f"serial={served.serial}\nserial={new.serial}\n")
     assert shell(by_metric.replace(":9090", f":{run.admin_port}")) == (
         0, f'serial="{served.serial}"\n')
+
+
+def test_the_query_counts_the_hosts_of_each_serial_number(every_metric, tmp_path):
+    (query,) = handbook.blocks("certificates", "Confirm the rotation", "promql")
+    certificates = [
+        (name, labels) for name, labels, _ in promtool.series(every_metric) if "serial" in labels]
+    assert len({labels["role"] for _, labels in certificates}) > 1
+    hosts = {"a": "0A", "b": "0B", "c": "0B"}
+    assert promtool.play(tmp_path, 60, {
+        "interval": "1m",
+        "input_series": [
+            {"series": promtool.written(name, {**labels, "instance": host, "serial": serial}),
+             "values": "1"} for host, serial in hosts.items() for name, labels in certificates],
+        "promql_expr_test": [{"expr": query, "eval_time": "0m", "exp_samples": [
+            {"value": 1, "labels": '{serial="0A"}'}, {"value": 2, "labels": '{serial="0B"}'}]}],
+    }) == ""
 
 
 def test_trial_accepts_a_rotated_root_with_either_ca(redirector, shell, tmp_path, monkeypatch):

@@ -9,9 +9,9 @@ import pytest
 
 from harness import handbook
 
-RULES = [row for page in ("design-discovery", "design-following")
+RULES = [row for page in ("design/discovery-rules", "design/sync-rules")
          for row in handbook.table(page, "What each rule prevents")]
-FAILOVER = handbook.sections("design-discovery")["A failover, step by step"]
+FAILOVER = handbook.sections("design/discovery-rules")["A failover, step by step"]
 
 
 def read(*directories: str) -> str:

@@ -25,6 +25,18 @@ def test_each_alert_has_an_entry_and_each_such_entry_an_alert():
     assert quoted(r"### (VaultRedirector\w+)") == {name for name, _ in RULES}
 
 
+def test_the_table_of_urgencies_agrees_with_the_rules():
+    severities = {name: set() for name, _ in RULES}
+    for name, rule in RULES:
+        (line,) = quoted(r"severity: (.*)", rule.partition("annotations:")[0])
+        severities[name] |= quoted("warning|critical", line)
+    listed = [
+        (f"VaultRedirector{name}", quoted("warning|critical", row["Urgency"].lower()))
+        for row in handbook.table("runbook", "Alerts")
+        for name in quoted(r"\[(\w+)\]", row["Alerts"])]
+    assert sorted(listed) == sorted(severities.items())
+
+
 def test_each_alert_links_to_its_entry():
     page = "file:///usr/share/doc/vault-redirector/docs/runbook.md"
     for name, rule in RULES:

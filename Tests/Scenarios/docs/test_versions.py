@@ -9,7 +9,7 @@ from harness import handbook, releases
 # Neither a part of an IP address, nor a minimum.
 VERSION = r"(?P<name>vault-redirector[-_:]v?|image:)?(?<![\d.])(\d+\.\d+\.\d+)(?!\.?\d| or later)"
 CODE = rf"(?ms){handbook.FENCED}|`[^`]+`"
-ROLLBACK = "install.md, Roll back"
+ROLLBACK = "operations.md, Roll back"
 
 
 def our_versions(text):
@@ -20,7 +20,8 @@ def our_versions(text):
 
 def texts():
     """Each block and span of code in the manual, and each file to deploy, with its place."""
-    pages = {path.stem for path in handbook.CATALOG.glob("*.md")} - {"changelog"}
+    pages = {str(path.relative_to(handbook.CATALOG).with_suffix(""))
+             for path in handbook.CATALOG.rglob("*.md")} - {"changelog"}
     for page in sorted({"../README", *pages}):
         for section, body in handbook.sections(page).items():
             for code in re.finditer(CODE, body):

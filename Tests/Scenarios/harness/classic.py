@@ -53,7 +53,7 @@ README_ELB = re.search(
 
 RELAY_LISTENER, RELAY_PORT = re.search(
     r"listener from (\d+) to (\d+)",
-    handbook.sections("passthrough")["Open the port"].replace("\n", " ")).groups()
+    handbook.sections("deploy")["Open the passthrough port"].replace("\n", " ")).groups()
 
 # It has another port in place of another address.
 NLB_LISTENER = 444

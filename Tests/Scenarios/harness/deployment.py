@@ -18,6 +18,7 @@ from . import handbook, openbao
 from .alarms import assert_no_alarm
 from .authority import NAMELESS, Authority, join
 from .background import repeating
+from .certs import Certificates
 from .classic import (
     ADDRESSES,
     CONSUL_MASTER_TOKEN,
@@ -60,6 +61,7 @@ class Site:
         self.prepare, self.install = Page("prepare"), Page("install")
         self.passthrough, self.operations = Page("passthrough"), Page("operations")
         self.cluster_changes, self.tls = Page("cluster-changes"), Page("tls")
+        self.hosts_page, self.emergencies = Page("hosts"), Page("emergencies")
         self.consul_authority, self.other_systems = consul_authority, other_systems
         self.cluster, self.elb, self.directory = cluster, elb, directory
         # Those that run a redirector.
@@ -238,10 +240,10 @@ def _deploy(site: Site, host: Host, package: str) -> None:
 def add_a_host(
     site: Site, working: Host, new: Host, package: str = PACKAGE, has_certbot: bool = False
 ) -> None:
-    find_sources, pack, unpack = site.deploy["Add a host"]
+    find_sources, pack, unpack = site.hosts_page["Add a host"]
     source = f"{SOURCES}/chain.pem"
     if has_certbot:
-        (pack,) = site.deploy["Add a host, with certbot"]
+        (pack,) = site.hosts_page["Add a host, with certbot"]
         source, _ = _certbot_files(site)
     find_sources.run(site.shells[working], shown=f"REDIRECTOR_CERT_SOURCE={source}")
     pack.run(site.shells[working])
@@ -265,7 +267,7 @@ def add_the_pause(site: Site) -> None:
 
 def open_the_passthrough_port(site: Site) -> None:
     """From now on, each restart drains for 20 s."""
-    (update,) = site.passthrough["Open the port"]
+    (update,) = site.deploy["Open the passthrough port"]
     for _, shell in site.one_at_a_time():
         printed = update.run(shell, shown=CHANGED)
         for report in (printed, shell.run("vault-redirector-diagnose")):
@@ -286,7 +288,7 @@ def step_down(site: Site, redirectors: str = " ".join(ADDRESSES)) -> Host:
 
 def drain(site: Site, host: Host) -> None:
     (command,) = from_prose(
-        r"`(systemctl kill [^`]+)`", handbook.sections("operations")["Drain a host"])
+        r"`(systemctl kill [^`]+)`", handbook.sections("hosts")["Drain a host"])
     site.shells[host].run(command)
 
 
@@ -318,9 +320,9 @@ def is_confirmed(site: Site, shell: Shell) -> bool:
     return served == new
 
 
-def rotate(site: Site, leaf: bytes, section: str = "Rotate the certificate") -> None:
+def rotate(site: Site, leaf: bytes, command: Command | None = None) -> None:
     """On all hosts at once, as the page allows for a reload."""
-    overwrite_and_reload = site.certificates[section][0]
+    overwrite_and_reload = command or site.certificates["Rotate the certificate"][0]
     processes = [host.invocation() for host in site.hosts]
     for shell in site.shells.values():
         assert not is_confirmed(site, shell)
@@ -354,3 +356,17 @@ def follow_certbot(site: Site) -> None:
             touch renewal/{ELB_NAME}.conf archive/node/privkey1.pem""")
         update.run(shell, shown=f"The service follows {chain} and {key}…\n{CHANGED}")
         assert f"REDIRECTOR_CERT_SOURCE={chain}" in host.shell(f"cat {ENVIRONMENT}")
+
+
+def renew_vault(host: Host, renewed: Certificates) -> None:
+    def is_served() -> bool:
+        tls = renewed.client_context()
+        with (contextlib.suppress(ssl.SSLCertVerificationError),
+              Connection(host.port, host.address, tls, server_hostname=host.name)):
+            return True
+        return False
+
+    host.system.put(renewed.chain, "/etc/vault.d/chain.pem")
+    host.system.put(renewed.key, "/etc/vault.d/key.pem")
+    host.shell("systemctl kill --signal HUP vault")
+    wait("Vault's new certificate", is_served)

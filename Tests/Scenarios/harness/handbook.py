@@ -1,6 +1,6 @@
 """Reads commands and tables from the manual in docs/, so that tests run what a reader would type.
 
-A page is named without `.md`, and a section by the text of its heading. A section ends at the next
+A page is named by its path in docs/, without `.md`, and a section by the text of its heading. A section ends at the next
 heading of any level.
 """
 

@@ -3,7 +3,7 @@
     python3 -m harness.interface BINARY
 
 Run from Tests/Scenarios, this adds the binary's names to cli/released-interface.json, and removes
-none. See "Release" in docs/contributing.md.
+none. See "Release" in docs/design/contributing.md.
 """
 
 import base64

@@ -37,7 +37,7 @@ pytestmark = [pytest.mark.packaging, pytest.mark.independent]
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
 SETUP_WITHOUT_CONSUL, _ = handbook.commands("install", "Without Consul")
-(ADD_PASSTHROUGH,) = handbook.commands("passthrough", "Open the port")
+(ADD_PASSTHROUGH,) = handbook.commands("deploy", "Open the passthrough port")
 (CLOSE_PASSTHROUGH,) = handbook.commands("passthrough", "Close the port")
 
 

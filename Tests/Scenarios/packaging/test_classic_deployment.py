@@ -381,7 +381,7 @@ def stored_state(host):
 def test_readme_s_deployment_is_upgraded_and_rolled_back(
     new_site, issuer, program_version, tmp_path, old_package
 ):
-    (roll_back,) = handbook.blocks("install", "Roll back")
+    (roll_back,) = handbook.blocks("operations", "Roll back")
     hosts, served = new_site.nodes, new_site.certificates
     for host in hosts:
         host.system.put(old_package, f"/root/{os.path.basename(old_package)}")

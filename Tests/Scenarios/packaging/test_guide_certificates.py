@@ -1,13 +1,11 @@
-"""The procedures of certificates.md work, and fail no call.
+"""The procedures of certificates.md, and the one for a leaked key, work and fail no call.
 
 The tests share one site, and run in order. Those with a passthrough port come last, because each
 restart then drains.
 """
 
-import contextlib
 import json
 import re
-import ssl
 
 import pytest
 
@@ -26,6 +24,7 @@ from harness.deployment import (
     open_the_passthrough_port,
     prepare_pair,
     reload_failures,
+    renew_vault,
     rotate,
     trusted_roots,
 )
@@ -38,7 +37,6 @@ pytestmark = [pytest.mark.packaging, pytest.mark.timeout(900)]
 
 INSTALL = "vault-redirector-install-certificate"
 THIRD_NAME = {f"DNS:{ELB_NAME}": f"DNS:{ELB_NAME},DNS:third.example.com"}
-LEAK = "If the key has leaked"
 
 
 @pytest.fixture(scope="module")
@@ -154,7 +152,7 @@ class Session:
 @pytest.mark.usefixtures("passthrough_port")
 def test_replace_a_leaked_key(site):
     with site.writing(is_relayed_too=True):
-        _, delete_stop_and_start = site.certificates[LEAK]
+        overwrite_and_reload, delete_stop_and_start = site.emergencies["The key has leaked"]
         # The line before this one is almost the same in all P-256 keys.
         secret = site.hosts[0].shell(f"cat {LIVE}/key.pem").splitlines()[2]
         sessions = {host: Session(site, host) for host in site.hosts}
@@ -163,7 +161,7 @@ def test_replace_a_leaked_key(site):
             return host.shell(f"grep -rlF '{secret}' /etc /root", check=False).split()
 
         leaf = prepare_pair(site, THIRD_NAME)
-        rotate(site, leaf, LEAK)
+        rotate(site, leaf, overwrite_and_reload)
         for host, shell in site.one_at_a_time():
             assert sessions[host].resumes()
             assert f"{LIVE}/key.pem~" in copies(host)
@@ -172,20 +170,6 @@ def test_replace_a_leaked_key(site):
             assert copies(host) == []
             assert site.served(host) == leaf
         site.assert_no_alarm()
-
-
-def renew_vault(host, renewed):
-    def is_served():
-        tls = renewed.client_context()
-        with (contextlib.suppress(ssl.SSLCertVerificationError),
-              Connection(host.port, host.address, tls, server_hostname=host.name)):
-            return True
-        return False
-
-    host.system.put(renewed.chain, "/etc/vault.d/chain.pem")
-    host.system.put(renewed.key, "/etc/vault.d/key.pem")
-    host.shell("systemctl kill --signal HUP vault")
-    wait("Vault's new certificate", is_served)
 
 
 def drop_the_old_root_too_early(site, host, needed_by):
@@ -280,6 +264,5 @@ def test_follow_certbot(site):
 
 
 def test_the_tests_above_ran_every_block_of_the_page(site):
-    # test_second_certificate.py runs the blocks of that section.
-    assert {block.section for block in site.certificates.untested()} == {
-        "Add or retire a second certificate"}
+    # test_rotation_checks.py gives the query to promtool.
+    assert [block.language for block in site.certificates.untested()] == ["promql"]

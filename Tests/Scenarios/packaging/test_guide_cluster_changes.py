@@ -1,4 +1,4 @@
-"""The redirectors move to hosts of their own, as cluster-changes.md says, and no call fails."""
+"""The redirectors move to hosts of their own, as hosts.md says, and no call fails."""
 
 import re
 
@@ -55,8 +55,8 @@ def paused(printed):
 
 
 def test_move_the_redirectors_to_hosts_of_their_own(site, new_hosts):
-    rename, try_pause = site.cluster_changes["Move the redirectors to hosts of their own"]
-    disable, _, delete = site.operations["Retire a host"]
+    rename, try_pause = site.hosts_page["Move the redirectors to hosts of their own"]
+    disable, _, delete = site.hosts_page["Retire a host"]
     old_hosts = list(site.hosts)
     new_addresses = set(SPARE_ADDRESSES.values())
     with site.writing():

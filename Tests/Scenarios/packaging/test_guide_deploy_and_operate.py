@@ -1,4 +1,4 @@
-"""The commands of deploy.md, passthrough.md and operations.md work, and fail no call.
+"""The commands of deploy.md, passthrough.md, operations.md and hosts.md work, and fail no call.
 
 `deployed_site` runs those that install the hosts. The tests share that site, and run in order, so
 the operations meet hosts with a history. The last ones leave Consul, and the ELB's port.
@@ -126,7 +126,7 @@ def test_write_through_the_passthrough_port(site, client_shell):
 
 
 def retire(site, host):
-    disable, uninstall, delete = site.operations["Retire a host"]
+    disable, uninstall, delete = site.hosts_page["Retire a host"]
     shell = site.shells[host]
     token = host.shell(f"cat {LIVE}/consul-token").strip()
     shell.run("cd")

@@ -50,7 +50,7 @@ def upgrade(site, version):
 
 def roll_back(site, old_package):
     """The previous package is still in root's home directory."""
-    (downgrade,) = site.install["Roll back"]
+    (downgrade,) = site.operations["Roll back"]
     before = stored_and_served(site)
     for host, shell in site.one_at_a_time():
         shell.run("cd")

@@ -838,7 +838,7 @@ def test_power_loss_that_stalls_the_storage_sends_at_most_five_calls_to_the_dead
 
 def add_host(site, working, new, certificates):
     """Step 3 of "Replace a host"."""
-    _, pack, unpack = handbook.blocks("deploy", "Add a host")
+    _, pack, unpack = handbook.blocks("hosts", "Add a host")
     prepare_host(site, new, certificates)
     new.install_vault(site.variant)
     working.shell(pack)
@@ -854,9 +854,9 @@ def add_host(site, working, new, certificates):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("site", ["spare"], indirect=True, scope="module")
 def test_replacing_the_leader_s_host_fails_no_call(site, certificates):
-    state, list_peers, stop, remove_peer = handbook.commands("cluster-changes", "Replace a host")
-    drain = re.search(r"`(systemctl kill [^`]+)`", handbook.sections("operations")["Drain a host"])
-    disable, uninstall, delete = handbook.blocks("operations", "Retire a host")
+    state, list_peers, stop, remove_peer = handbook.commands("hosts", "Replace a host")
+    drain = re.search(r"`(systemctl kill [^`]+)`", handbook.sections("hosts")["Drain a host"])
+    disable, uninstall, delete = handbook.blocks("hosts", "Retire a host")
     new, desk = site.spare, site.standbys()[0]
 
     def vault(command):

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from harness import openbao, real, releases
+from harness import openbao, real
 from harness.alarms import assert_no_alarm
 from harness.authority import NAMELESS, P256, RSA, Authority, join
 from harness.classic import server_layer
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.packaging
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
 
-SECTION = "Add or retire a second certificate"
+ADD, RETIRE_FIRST = "Add a second certificate", "Retire the first certificate"
 NAME = "vault.example.com"
 SOURCES, NEXT = "/root/redirector", "/root/next"
 FIRST, SECOND = f"{SOURCES}/", f"{SOURCES}/second-"
@@ -43,6 +43,7 @@ class Host:
 
     def __init__(self, system, cluster, authority):
         self.system, self.shell, self.page = system, Shell(system), Page("certificates")
+        self.second_page = Page("second-certificate")
         self._cluster, self._node, self._authority = cluster, cluster.serve(), authority
         self.shell.run(f"install -d -m 700 {SOURCES} {NEXT}")
         system.put(cluster.certificates.ca, f"{SOURCES}/ca.pem")
@@ -129,9 +130,10 @@ def serve_both(host, package):
     host.issue(RSA, FIRST)
     host.play()
     serials = {RSA: rotate(host, RSA), P256: host.issue(P256, SECOND)}
-    add, *_ = host.page[SECTION]
+    (add,) = host.second_page[ADD]
     add.run(host.shell, shown=CHANGED)
     assert host.served() == serials
+    assert f"REDIRECTOR_CERT_SOURCE={FIRST}chain.pem\n" in host.shell.run(f"cat {ENVIRONMENT}")
     return serials
 
 
@@ -144,22 +146,16 @@ def rotate(host, kind):
 
 
 def retire_the_first(host, remaining):
-    _, update, delete, rename = host.page[SECTION]
+    update, delete, rename = host.second_page[RETIRE_FIRST]
     update.run(host.shell, shown=CHANGED)
     assert host.served() == {P256: remaining}
     delete.run(host.shell)
+    refused = rename.edited({"--update": "--update --no-such-flag"})
+    assert host.shell.attempt(refused).status == 64
     rename.run(host.shell, shown=CHANGED)
     assert host.served() == {P256: remaining}
-    assert all(command.has_run for command in host.page[SECTION])
+    assert host.shell.run(f"ls {SOURCES}").split() == ["ca.pem", "chain.pem", "key.pem"]
     assert_playbook_changes_nothing(host)
-
-
-def retire_the_first_and_upgrade(host):
-    _, update, _, _ = host.page[SECTION]
-    update.run(host.shell, shown=CHANGED)
-    host.install(PACKAGE)
-    if releases.PREVIOUS == "4.1.0":
-        assert f"CERT_PATH={LIVE}/other-chain.pem\n" in host.shell.run(f"cat {ENVIRONMENT}")
 
 
 def assert_playbook_changes_nothing(host):
@@ -175,15 +171,8 @@ def rotate_and_go_back(host, kind):
     assert host.served() == before
 
 
-@pytest.mark.parametrize("retired_on", ["this release", "the previous release"])
-def test_rotation_going_back_and_an_agent_work_after_a_move_to_ecdsa(
-    host, retired_on, old_package
-):
-    if retired_on == "this release":
-        serials = serve_both(host, PACKAGE)
-    else:
-        serials = serve_both(host, old_package)
-        retire_the_first_and_upgrade(host)
+def test_rotation_going_back_and_an_agent_work_after_a_move_to_ecdsa(host):
+    serials = serve_both(host, PACKAGE)
     retire_the_first(host, serials[P256])
     assert host.pair_files() == {"chain.pem", "key.pem"}
 
@@ -194,8 +183,15 @@ def test_rotation_going_back_and_an_agent_work_after_a_move_to_ecdsa(
     host.wait_until_served({P256: host.issue_by_agent()})
 
 
+def test_a_second_certificate_of_the_previous_release_can_remain_alone(host, old_package):
+    serials = serve_both(host, old_package)
+    host.install(PACKAGE)
+    retire_the_first(host, serials[P256])
+    rotate_and_go_back(host, P256)
+
+
 def test_retirement_is_refused_until_the_source_has_the_second_copy_s_renewal(host):
-    _, update, delete, _ = host.page[SECTION]
+    update, delete, _ = host.second_page[RETIRE_FIRST]
     serials = serve_both(host, PACKAGE)
     serials[P256] = host.issue(P256, f"{NEXT}/")
     host.shell.run(f"vault-redirector-install-certificate {NEXT}/chain.pem {NEXT}/key.pem"
@@ -216,10 +212,10 @@ def test_retirement_is_refused_until_the_source_has_the_second_copy_s_renewal(ho
 
 
 def test_retiring_the_second_certificate_keeps_the_first_one_s_backups(host):
-    _, update, delete, _ = host.page[SECTION]
+    update, delete = host.second_page["Retire the second certificate"]
     serials = serve_both(host, PACKAGE)
-    update.run(host.shell, {"second-chain.pem": "chain.pem", "second-key.pem": "key.pem"}, CHANGED)
-    delete.run(host.shell, {"/{chain,key}.pem~": "/other-{chain,key}.pem~"})
+    update.run(host.shell, shown=CHANGED)
+    delete.run(host.shell)
     assert host.served() == {RSA: serials[RSA]}
     assert host.pair_files() == {"chain.pem", "key.pem", "chain.pem~", "key.pem~"}
     assert_playbook_changes_nothing(host)

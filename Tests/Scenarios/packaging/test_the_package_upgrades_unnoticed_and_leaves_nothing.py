@@ -135,7 +135,7 @@ def test_the_upgrade_from_the_last_release_and_the_rollback_keep_state_and_ticke
     consul.status(500)
     system.put(old_package, f"/srv/{old_package.name}")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
-    rollback = "cd /srv\n" + "".join(handbook.blocks("install", "Roll back"))
+    rollback = "cd /srv\n" + "".join(handbook.blocks("operations", "Roll back"))
     assert_upgrade_is_unnoticed(system, certificates, lambda: system.run("sh", "-ec", rollback))
     system.run("systemctl", "start", *UNITS)
     assert running_version(system) == old_version
@@ -162,7 +162,7 @@ def test_a_rollback_keeps_what_setup_wrote(system, certificates, old_package):
     settings = system.run("cat", DEFAULT)
     system.put(old_package, f"/srv/{old_package.name}")
     system.run("sh", "-c", "echo 'APT::Install-Recommends 0;' >/etc/apt/apt.conf")
-    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("install", "Roll back")))
+    system.run("sh", "-ec", "cd /srv\n" + "".join(handbook.blocks("operations", "Roll back")))
     assert system.run("cat", DEFAULT) == settings
     wait_until("a redirect", lambda: fetch(system, certificates.client_context())[0].status == 307)
     # The older set-up knows the newer one's files by their record.

@@ -1,4 +1,4 @@
-"""The commands in operations.md, configuration.md and runbook.md work under a real systemd."""
+"""The commands in the prose of the manual work under a real systemd."""
 
 import re
 
@@ -26,7 +26,7 @@ def test_a_drain_begins_and_ends(systemd, tls):
 
     start(systemd, "VAULT_REDIRECTOR_ADMIN=127.0.0.1:9090")
     wait_until("an active node", lambda: health() == 200)
-    for begin in (quoted("systemctl kill"), quoted("curl -X POST")):
+    for begin in (quoted("systemctl kill", "hosts"), quoted("curl -X POST", "hosts")):
         end = begin.replace("RTMIN+1", "RTMIN+2").replace("/drain", "/undrain")
         for command, status in ((begin, 503), (end, 200)):
             systemd.run("sh", "-c", command)

@@ -40,7 +40,7 @@ BY_DEFAULT = [name for name in SCENARIOS if name not in ON_REQUEST]
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/bench", description=__doc__,
-        epilog="docs/performance.md and scripts/benchmarks/README.md have the method.")
+        epilog="docs/design/performance.md and scripts/benchmarks/README.md have the method.")
     parser.add_argument("--quick", action="store_true", help="few short rounds: only hints")
     parser.add_argument("--rounds", type=int, default=21)
     parser.add_argument("--seconds", type=float, default=1, help="of a round")

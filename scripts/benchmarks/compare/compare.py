@@ -21,7 +21,7 @@ def parse_options() -> argparse.Namespace:
     known = list(trials.ALL)
     file = {"type": pathlib.Path, "metavar": "FILE"}
     parser = argparse.ArgumentParser(
-        prog="scripts/compare", description=__doc__, epilog="docs/performance.md has the method.")
+        prog="scripts/compare", description=__doc__, epilog="docs/design/performance.md has the method.")
     parser.add_argument("--quick", action="store_true", help="one round: rough figures")
     parser.add_argument("--rounds", type=int, default=3, help="of 10 elections; 3 by default")
     parser.add_argument(
