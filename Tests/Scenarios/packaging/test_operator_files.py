@@ -104,7 +104,7 @@ def test_the_news_has_the_steps_before_each_breaking_upgrade(shell):
     shell(INSTALL["deb"])
     news = shell("zcat /usr/share/doc/vault-redirector/NEWS.Debian.gz")
     versions = re.findall(r"(?m)^vault-redirector \((.*)-1~deb\d+\) \w+;", news)
-    assert versions == ["4.1.1", "4.1.0", "4.0.0", "3.2.0", "3.1.0", "3.0.0", "2.0.0"]
+    assert versions == ["4.1.2", "4.1.1", "4.1.0", "4.0.0", "3.2.0", "3.1.0", "3.0.0", "2.0.0"]
     assert "--passthrough-proxy-protocol off" in news and "@MAINTAINER@" not in news
 
 
