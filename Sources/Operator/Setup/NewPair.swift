@@ -48,7 +48,8 @@ struct NewPair {
 
   /// The plan may have read the slot between a tool's two writes, and taken that for damage.
   func checkSlotIsUnchanged(on host: any Host) throws(CommandError) {
-    if try slot.paths.map(host.read) == replaced { return }
+    let present = [try host.read(slot.chain), try host.read(slot.key)]
+    if present == replaced { return }
     throw CommandError(
       exitCode: .temporaryFailure,
       message: "\(slot.files) changed during this run, as in a renewal; run this again")
