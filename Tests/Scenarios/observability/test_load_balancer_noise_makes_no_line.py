@@ -31,7 +31,9 @@ def quiet(serving):
     runs = []
 
     def start(*arguments, tls):
-        runs.append(serving(*arguments, tls=tls))
+        # A busy machine can keep the burst queued beyond the default, which is logged as overload.
+        patience = ["--handshake-delay-target", "60"] if tls else []
+        runs.append(serving(*arguments, *patience, tls=tls))
         return runs[-1]
 
     yield start
