@@ -26,8 +26,8 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var lastKnown: Moment?
   /// When that confirmation is older than `--stale-limit`; nil if never.
   package var staleAt: MonotonicTime?
-  /// Why the last attempt failed, or what was unusual about the last response: one line of at
-  /// most `errorBytesMax` bytes, without tokens and query strings.
+  /// Why the last attempt failed, or what was unusual about the last response. Discovery passes
+  /// the text through `sanitized`, so it is one short line without query strings.
   package var lastError: String?
   /// Consul's index in the last response, if it had one.
   package var index: UInt64?
@@ -40,8 +40,6 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var routeError: String?
   /// Whether a node is probed before it becomes the target.
   package let isVerified: Bool
-
-  package static let errorBytesMax = 256
 
   package init(
     source: Source, state: State = .starting, lastError: String? = nil, isVerified: Bool = true

@@ -42,6 +42,26 @@ import Testing
     #expect(host.setUp("--update \(second) \(flags(mail))") == .lostName)
   }
 
+  /// The install command would put the added certificate in place of the first one.
+  @Test(arguments: ["", "--force"])
+  func aRefusedAdditionMustBeCorrected(force: String) throws {
+    #expect(setUp() == .success)
+    let files = host.files
+    let forClients = try authority.issue(
+      "localhost",
+      extensions: "subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1\nextendedKeyUsage=clientAuth",
+      existingKey: narrow.key)
+    #expect(setUp("\(flags(forClients)) \(force)") == .unavailable && host.files == files)
+    #expect(host.hasPrinted("correct it or have it issued again"))
+    #expect(!host.hasPrinted("vault-redirector-install-certificate"))
+  }
+
+  @Test func theHelpSaysThatForceAddsFewerNamesAndKeepsTheActiveNodeTrusted() {
+    let help = SetupArguments.help.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+    #expect(help.contains("add a second certificate with fewer names"))
+    #expect(help.contains("stop trusting a standby (but not the active node)"))
+  }
+
   @Test func onlyNamesAreCompared() throws {
     #expect(setUp() == .success)
     let other = try Authority("other").issue("localhost", existingKey: narrow.key)

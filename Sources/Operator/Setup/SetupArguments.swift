@@ -23,9 +23,10 @@ struct SetupArguments {
       --update               Keep this host's settings, and change only the given ones
       --unset <name>         Return a flag or a variable to its default; a list
       --dry-run              Print the files and commands, and change nothing
-      --force                Replace files that were edited, and keep each as FILE~. Also accept
-                             a dropped setting, settings that no longer trust a node, and
-                             settings that the load balancer cannot work with
+      --force                Replace files that were edited, and keep each as FILE~. Also drop
+                             settings, stop trusting a standby (but not the active node), add a
+                             second certificate with fewer names, or apply settings that the load
+                             balancer cannot work with
 
     Without --update, a run states all settings, and keeps only the pinned --cluster-id.
     If it leaves out a setting that the host has, it exits with 78 and changes nothing.

@@ -94,6 +94,7 @@ def test_a_failover_is_followed_and_the_file_is_named(probing, site, variable, d
     assert all(each.startswith(effect) and each.endswith(IN_USE) for each in problems), problems
     if damage is empty_every_file:
         assert all(f"{path}: is empty" in "".join(problems) for path in (site.ca, site.other_ca))
+        assert len(problems) == 3 and f"{site.ca.parent}: " in problems[0], problems
     else:
         assert len(problems) == 1, problems
     assert scrape(run)("tls_reload_consecutive_failures") == len(problems)

@@ -74,3 +74,16 @@ def test_copy_starts_despite_an_exit_type(systemd, units):
     add_drop_in(systemd, units, "[Service]\nExitType=cgroup")
     assert "OK    certificate" in diagnose(systemd)[0]
     assert "warning: cannot" not in Terminal(systemd).type(RENEWAL)
+
+
+def test_a_host_without_network_namespaces_is_told_the_limit(systemd):
+    """The container has a user namespace, and so a limit of its own."""
+    systemd.install(SOCKET)
+    systemd.run("systemctl", "enable", "--runtime", SOCKET)
+    limit = "mkdir -p /run/proc; mount -t proc proc /run/proc; echo $0 >/run/proc/sys/user/$1"
+    systemd.run("unshare", "--mount", "sh", "-ec", limit, "0", "max_net_namespaces")
+    text, code = diagnose(systemd)
+    assert code == 71 and "sysctl user.max_net_namespaces" in text, text
+
+    systemd.run("unshare", "--mount", "sh", "-ec", limit, "100", "max_net_namespaces")
+    assert "OK    certificate" in diagnose(systemd)[0]
