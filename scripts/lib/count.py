@@ -1,11 +1,13 @@
 """Adds up JUnit reports: prints a line for each, and then `N passed, N failed[, N skipped]`.
 
-    count.py NAME=REPORT ...
+    count.py [--status STATUS] NAME=REPORT ...
 
-A report that cannot be read counts as one failure. The exit code is 1 if a test failed, or if no
-test ran. The lines before the last say how many tests ran in no report, for lack of rights or IPv6.
+A report that cannot be read counts as one failure. So does a run without a failed test, if no test
+passed or if STATUS is not 0, as after a compile error. The exit code is 1 if there is a failure.
+The lines before the last say how many tests ran in no report, for lack of rights or IPv6.
 """
 
+import argparse
 import sys
 import xml.etree.ElementTree
 
@@ -54,9 +56,13 @@ def closing_line(passed: int, failed: int, skipped: int) -> str:
 
 
 def main() -> int:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--status", type=int, default=0)
+    parser.add_argument("reports", nargs="*")
+    arguments = parser.parse_args()
     total = (0, 0, 0)
     readable: list[str] = []
-    for argument in sys.argv[1:]:
+    for argument in arguments.reports:
         name, report = argument.split("=", 1)
         try:
             counts = count(report)
@@ -70,8 +76,12 @@ def main() -> int:
     for cause, remedy in REMEDIES.items():
         if skipped := sum(cause in reason for reason in reasons):
             print(f"{skipped} skipped for lack of {remedy}")
-    print(closing_line(*total))
-    return 1 if total[1] or not total[0] else 0
+    passed, failed, skipped = total
+    if not failed and (arguments.status or not passed):
+        print("a step failed outside the tests: see above" if arguments.status else "no test ran")
+        failed = 1
+    print(closing_line(passed, failed, skipped))
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":
