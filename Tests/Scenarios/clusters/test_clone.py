@@ -10,7 +10,7 @@ from harness.polling import wait_until
 from harness.watching import Watching
 from harness.writes import Writer
 
-pytestmark = [pytest.mark.vault, pytest.mark.slow]
+pytestmark = pytest.mark.vault
 
 WRITES_PER_SECOND = 20
 

@@ -120,7 +120,6 @@ def is_whole(snapshot):
     return subprocess.run(words, capture_output=True, check=False).returncode == 0
 
 
-@pytest.mark.slow
 def test_a_failing_seal_fails_the_save_and_spares_the_previous_snapshot(site, keys):
     assert site.run("save") == 0
     previous = site.snapshot.read_bytes()
@@ -134,7 +133,6 @@ def test_a_failing_seal_fails_the_save_and_spares_the_previous_snapshot(site, ke
     site.assert_restores()
 
 
-@pytest.mark.slow
 def test_an_address_may_end_in_a_slash_and_the_snapshot_is_private(site):
     assert site.run("save", suffix="/") == 0
     assert stat.S_IMODE(site.snapshot.stat().st_mode) == 0o600

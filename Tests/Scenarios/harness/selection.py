@@ -80,6 +80,6 @@ def tiers_of(item: pytest.Item) -> set[str]:
 def tools_of(item: pytest.Item) -> set[str]:
     """The tiers whose tools the test needs."""
     if item.get_closest_marker("ci"):
-        return {"vault"}
+        return {"vault"} | (tiers_of(item) & {"systemd"})
     # A test of these tiers that is also slow needs only more time.
     return tiers_of(item) - {"slow"} if tiers_of(item) & {"vault", "systemd"} else tiers_of(item)

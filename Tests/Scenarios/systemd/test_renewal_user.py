@@ -168,6 +168,7 @@ END""")
     assert all(cause in text for cause in ("RestrictSUIDSGID=", "CAP_SETUID", "5.6")), text
 
 
+@pytest.mark.ci
 def test_process_is_not_dumpable_after_it_has_followed_a_link(linked, tmp_path):
     library = pathlib.Path(preload(tmp_path, SUID_DUMPABLE)["LD_PRELOAD"])
     encoded = base64.b64encode(gzip.compress(library.read_bytes())).decode()
