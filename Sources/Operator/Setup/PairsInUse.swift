@@ -1,7 +1,10 @@
 import TLS
 
-/// The pairs that the service's present settings name, whether or not it runs, and which of them a
-/// pair of set-up's command succeeds. A service has only one pair for each type of key.
+/// The certificates and keys ("pairs") that the service's settings name before the setup command
+/// changes them, whether or not the service is running.
+///
+/// `FilePlacement` uses this to find out which of them each pair on the command line renews. The
+/// service can have only one pair per key type, so the key type identifies a pair.
 struct PairsInUse {
   private struct Pair {
     let slot: CertificateSlot
@@ -15,6 +18,8 @@ struct PairsInUse {
   init(of present: Invocation, on host: any Host) {
     self.host = host
     var slots = present.settings.pairs
+    // Without the environment file, or behind a wrapper that hides the arguments, either installed
+    // copy may be the service's, so both count.
     let areSettingsUnknown =
       !host.exists(host.layout.environmentFile) || (present.hasWrapper && slots.isEmpty)
     if areSettingsUnknown { slots += host.layout.slots.filter { !slots.contains($0) } }
@@ -31,19 +36,21 @@ struct PairsInUse {
 
   func contains(chain: [UInt8]) -> Bool { pairs.contains { $0.chain == chain } }
 
-  /// The chain of a pair that cannot be loaded may never have been checked or served.
+  /// Whether a pair with this chain can be loaded. A chain without a matching key may never have
+  /// been checked or served.
   func containsIntactPair(withChain chain: [UInt8]) -> Bool {
     pairs.contains { $0.chain == chain && host.canLoad($0.slot) }
   }
 
-  /// The chain of the other copy, if that copy is in use and this one is not.
+  /// The chain beside which a certificate added in `slot` will be served: that of the other
+  /// installed copy. Nil unless the settings name that copy and not `slot`.
   func neighbour(ofUnused slot: CertificateSlot) -> NamedBytes? {
     if contains(slot) { return nil }
     return host.layout.slots.first(where: contains).flatMap { host.namedBytes(at: $0.chain) }
   }
 
-  /// The given pairs, each in the position of the pair that it is or renews. A pair's position decides
-  /// which copy it overwrites.
+  /// Sorts the command's pairs so that each has the position of the pair that it renews. The
+  /// position decides which installed copy a pair overwrites, and the order of the flags must not.
   func ordered(_ given: [CertificateSlot]) -> [CertificateSlot] {
     guard given.count > 1 else { return given }
     let copies = host.layout.slots.map(\.chain)
@@ -59,19 +66,23 @@ struct PairsInUse {
       else { continue }
       move(pair, to: copies.firstIndex(of: pairs[index].slot.chain) ?? index)
     }
-    // A copy that the command names must never be overwritten, so this comes last.
+    // A pair that names an installed copy takes that copy's position, or another pair would
+    // overwrite it. This overrides the key type, so it comes last.
     for pair in given {
       if let position = copies.firstIndex(of: pair.chain) { move(pair, to: position) }
     }
     return ordered
   }
 
-  /// The pair with the type of key that `pair` has, or else one that the run drops. Only one in the
-  /// service's directory counts, since a refusal's remedy is to install the new pair over it.
+  /// The present pair that `pair` replaces, and is checked against: the one with the same key type,
+  /// or else one whose key type the command drops.
+  ///
+  /// Only pairs in the service's directory count. The remedy for a refused certificate is the
+  /// install command, which cannot write anywhere else.
   ///
   /// - Parameters:
-  ///   - given: all pairs of the command.
-  ///   - slot: where `pair` goes. Of several candidates, that one counts.
+  ///   - given: All of the command's pairs.
+  ///   - slot: Where `pair` will be installed. It is preferred among several candidates.
   func predecessor(
     of pair: CertificateSlot, among given: [CertificateSlot], in slot: CertificateSlot
   )
