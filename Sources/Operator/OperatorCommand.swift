@@ -21,7 +21,7 @@ package struct OperatorCommand {
 
   package func run() throws(CommandError) -> ExitCode {
     // A tick first looks up the service's environment.
-    if name != FollowSource.Occasion.tick.rawValue { try requireOpenSSL() }
+    if name != SourceSync.Occasion.tick.rawValue { try requireOpenSSL() }
     if let command = ServiceCommand(rawValue: name) { return try run(command) }
     let host = LinuxHost(commandName: "vault-redirector-\(name)")
     do throws(CommandError) {
@@ -33,9 +33,9 @@ package struct OperatorCommand {
         if try Transaction(withoutWaitingOn: host) == nil {
           host.say("a set-up or renewal is running, so there is nothing to recover")
         }
-      case FollowSource.Occasion.tick.rawValue: try FollowSource(tickOn: host).run()
-      case FollowSource.Occasion.job.rawValue:
-        try FollowSource(Invocation(arguments: arguments, environment: environment), on: host).run()
+      case SourceSync.Occasion.tick.rawValue: try SourceSync(tickOn: host).run()
+      case SourceSync.Occasion.job.rawValue:
+        try SourceSync(Invocation(arguments: arguments, environment: environment), on: host).run()
       case "signal-reload": try signalReload(environment: environment)
       case "check-restart": StopCommands(environment: environment, host: host).checkRestart()
       case RestartTrial.command:

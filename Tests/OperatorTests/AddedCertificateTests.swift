@@ -5,7 +5,7 @@ import Testing
 @testable import Operator
 
 /// A second certificate must have the names of the one in use, but only when it is added.
-@Suite struct AddedCertificateTests: FollowedSite {
+@Suite struct AddedCertificateTests: SiteWithSource {
   private static let rsaKey = ["rsa:2048"]
 
   let host = FakeHost()

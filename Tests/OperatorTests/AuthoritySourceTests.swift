@@ -82,14 +82,14 @@ import Testing
       ("vault", 0o600, true), ("openbao", 0o644, true), ("consul", 0o640, true),
       ("vault", 0o660, false), ("vault", 0o606, false), ("deploy", 0o600, false),
     ] as [(String, UInt32, Bool)])
-  func aServersUserMayOwnASource(user: String, mode: UInt32, isFollowed: Bool) throws {
+  func aServersUserMayOwnASource(user: String, mode: UInt32, isSynced: Bool) throws {
     let path = try #require(sources[nodes])
     host.users[user] = (998, [998])
     host.sourceWriters[path] = FileWriters(owner: 998, mode: mode)
-    #expect(repeatSetUp() == .success && host.hasPrinted("follows \(path)") == isFollowed)
+    #expect(repeatSetUp() == .success && host.hasPrinted("follows \(path)") == isSynced)
     try overwrite(nodes, with: root, other)
-    #expect(try ticks(with: first) && isEqual(nodes) == isFollowed)
-    #expect(isAtRest(refusals: isFollowed ? 0 : 1))
+    #expect(try ticks(with: first) && isEqual(nodes) == isSynced)
+    #expect(isAtRest(refusals: isSynced ? 0 : 1))
   }
 
   @Test(arguments: Copied.authorities, [false, true])
@@ -268,7 +268,7 @@ import Testing
   // MARK: A key among the CAs
 
   @Test(arguments: Copied.authorities)
-  func followingCopiesNoKey(copied: Copied) throws {
+  func aSyncCopiesNoKey(copied: Copied) throws {
     try overwrite(copied, with: root, authority.pair.key, other)
     #expect(try ticks(with: first) && has(copied, root, other) && isAtRest())
     #expect(repeatSetUp() == .success && host.steps == 0)
@@ -334,7 +334,7 @@ import Testing
     #expect(try ticks(with: first) && host.refusals.lines.count == 1)
   }
 
-  @Test func theCopyCanMoveToAnotherCAAfterAFollowedExtension() throws {
+  @Test func theCopyCanMoveToAnotherCAAfterASyncedExtension() throws {
     let extended = try extendedRoot()
     try overwrite(nodes, with: extended)
     #expect(try ticks(with: first))

@@ -7,7 +7,7 @@ import Testing
 @testable import Operator
 
 /// A journal that is left over, or a missing environment file, keeps every source from being installed.
-@Suite struct BlockedSyncTests: FollowedSite {
+@Suite struct BlockedSyncTests: SiteWithSource {
   let host = FakeHost()
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let first: Authority.Pair

@@ -5,7 +5,7 @@ import Testing
 @testable import Operator
 
 /// Behind an NLB with PROXY protocol, the default health check goes to the client port.
-@Suite struct HealthCheckSetupTests: FollowedSite {
+@Suite struct HealthCheckSetupTests: SiteWithSource {
   let host = FakeHost()
   let source: Authority.Pair
   let authority: Authority

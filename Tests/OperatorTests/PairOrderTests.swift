@@ -5,7 +5,7 @@ import Testing
 @testable import Operator
 
 /// The order of two pairs in a command does not decide which copy is overwritten.
-@Suite struct PairOrderTests: FollowedSite {
+@Suite struct PairOrderTests: SiteWithSource {
   let host = FakeHost()
   let source: Authority.Pair
   let rsa: Authority.Pair

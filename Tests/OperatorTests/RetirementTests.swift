@@ -5,7 +5,7 @@ import Testing
 @testable import Operator
 
 /// A host with two certificates retires the first, `source`, and keeps the second, `rsa`.
-@Suite struct RetirementTests: FollowedSite {
+@Suite struct RetirementTests: SiteWithSource {
   private static let rsaKey = ["rsa:2048"]
   private static let consul = "https://127.0.0.1:8501 -S --balancer nlb"
 

@@ -6,7 +6,7 @@ import Testing
 @testable import Operator
 
 /// Set-up removes a setting only when it is told to, and every run says what it takes away.
-@Suite struct UnsetTests: FollowedSite {
+@Suite struct UnsetTests: SiteWithSource {
   let host = FakeHost()
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let authority: Authority

@@ -197,11 +197,11 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try renewal(new.files, of: old.files, knowing: old.root).action == .install)
   }
 
-  @Test func `following takes an unknown root only in the last day`() throws {
+  @Test func `a sync takes an unknown root only in the last day`() throws {
     let old = try Hierarchy.of(depth: 2)
     let new = try Hierarchy.of(depth: 3).files
     let lastDay = try chain(old.files).leaf.facts.notAfter - 86_400
-    let caller = PairDecision.Caller.following(isLiveFromSource: true)
+    let caller = PairDecision.Caller.sync(isLiveFromSource: true)
     #expect(
       try renewal(new, of: old.files, system: [old.root], at: lastDay - 1, by: caller).refusal
         == .lostSystemTrust)
@@ -210,17 +210,17 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
         == .install)
   }
 
-  @Test func `following waives nothing beside a live leaf that is not valid yet`() throws {
+  @Test func `a sync waives nothing beside a live leaf that is not valid yet`() throws {
     let hierarchy = try Hierarchy.of(depth: 1)
     let live = try hierarchy.files(changing: 0, dates: future)
     let expired = try hierarchy.files(changing: 0, dates: past)
     #expect(
-      try renewal(expired, of: live, by: .following(isLiveFromSource: true)).refusal
+      try renewal(expired, of: live, by: .sync(isLiveFromSource: true)).refusal
         == .leafValidity)
   }
 
   @Test(arguments: [
-    PairDecision.Caller.command(isForced: false), .following(isLiveFromSource: false),
+    PairDecision.Caller.command(isForced: false), .sync(isLiveFromSource: false),
   ])
   func `appending the missing issuers is no change of the CA`(caller: PairDecision.Caller) throws {
     let hierarchy = try Hierarchy.of(depth: 3)

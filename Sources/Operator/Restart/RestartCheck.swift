@@ -21,7 +21,7 @@ struct RestartCheck {
       return .startChanged
     }
     let packaged = [
-      [program, "--operator", FollowSource.Occasion.job.rawValue, "$OPTIONS"],
+      [program, "--operator", SourceSync.Occasion.job.rawValue, "$OPTIONS"],
       [program, "--check-config", "$OPTIONS"],
     ]
     for key in ["ExecStopPost", "ExecCondition", "ExecStartPre"] {

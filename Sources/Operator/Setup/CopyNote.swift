@@ -1,10 +1,10 @@
 /// What set-up says of one copy and its source.
 enum CopyNote {
-  case followed(Source)
+  case synced(Source)
   case token(Source)
   /// A source of CAs that a user whom set-up does not trust may write.
   case sharedAuthorities(Source)
-  case unfollowed(UpdateRemedy.Files, reason: String)
+  case notSynced(UpdateRemedy.Files, reason: String)
   /// - Parameter replacement: the command that would replace the copy.
   case renewed(copy: String, replacement: String? = nil)
 
@@ -13,14 +13,14 @@ enum CopyNote {
       "after a change, \(update.instruction(naming: [.init(source.copied, at: source.paths)]))"
     }
     switch self {
-    case .followed(let source):
+    case .synced(let source):
       return "The service follows \(source.files), and serves a renewal within about a minute."
     case .token(let source):
       return "The service reads a copy of \(source.files); \(afterChange(of: source))."
     case .sharedAuthorities(let source):
       return "The service reads a copy of \(source.files), which other users than root may write; "
         + "\(afterChange(of: source))."
-    case .unfollowed(let files, let reason):
+    case .notSynced(let files, let reason):
       let copies = files.copied.paths(in: update.layout).joined(separator: " and ")
       return "The source of \(copies) cannot be followed: \(reason). After a renewal, "
         + "\(update.instruction(naming: [files])); or give it files in a local directory that only "

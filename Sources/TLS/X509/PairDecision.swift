@@ -29,7 +29,7 @@ package struct PairDecision: Sendable {
     /// For set-up's source, whose path another program may have come to use.
     ///
     /// - Parameter isLiveFromSource: an older pair in the source is then the operator's undo.
-    case following(isLiveFromSource: Bool)
+    case sync(isLiveFromSource: Bool)
     case command(isForced: Bool)
     /// - Parameter hasRecord: without a record of an earlier copy, only the dates show whether the
     ///   live pair is a renewal of the given one.
@@ -101,7 +101,7 @@ private struct Rules {
     let verdict = CertificateVerdict(
       live, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
     liveRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
-    if isFollowing {
+    if isSync {
       // It tries again each minute, and its refusal raises an alert, so its waivers can wait.
       isLiveUseless = now > leaf.notAfter
       isUrgent = now >= max(leaf.lastSixthStart, leaf.notAfter - Self.day)
@@ -114,11 +114,11 @@ private struct Rules {
   var isAttended: Bool {
     switch caller {
     case .command, .setUp: true
-    case .reload, .hook, .following: false
+    case .reload, .hook, .sync: false
     }
   }
 
-  private var isFollowing: Bool { if case .following = caller { true } else { false } }
+  private var isSync: Bool { if case .sync = caller { true } else { false } }
 
   func objects(to fault: PairFault) -> Bool {
     if caller == .command(isForced: true) { return false }
@@ -126,13 +126,13 @@ private struct Rules {
     // Even beside an expired leaf: once it was live, the real renewal would share no name with it.
     case .noSharedName: return true
     case .older:
-      return [.following(isLiveFromSource: false), .setUp(hasRecord: false)].contains(caller)
+      return [.sync(isLiveFromSource: false), .setUp(hasRecord: false)].contains(caller)
     case _ where isAttended: return true
     case _ where isLiveUseless: return false
     // This host may just lack a new public root.
     case .rejected(let rejection) where rejection.cause == .lostSystemTrust: return !isUrgent
     case .rejected(let rejection): return !liveRejections.contains(rejection.cause)
-    case .lostNames, .otherAuthority: return isFollowing && !isUrgent
+    case .lostNames, .otherAuthority: return isSync && !isUrgent
     // Outbound connections read the files themselves, so a reload's refusal would protect nothing.
     case .lostClientAuth: return caller != .reload
     }

@@ -187,16 +187,16 @@ final class FakeHost: Host {
 
   /// The unit's command before a start, a reload or a stop.
   @discardableResult
-  func followSource() -> ExitCode {
+  func syncSources() -> ExitCode {
     run { () throws(CommandError) in
-      try FollowSource(expandedInvocation() ?? Invocation(), on: self).run()
+      try SourceSync(expandedInvocation() ?? Invocation(), on: self).run()
     }
   }
 
   /// The timer's command.
   @discardableResult
   func tick() -> ExitCode {
-    run { () throws(CommandError) in try FollowSource(tickOn: self).run() }
+    run { () throws(CommandError) in try SourceSync(tickOn: self).run() }
   }
 
   /// The unit's `ExecReload=` lines.
@@ -204,7 +204,7 @@ final class FakeHost: Host {
   /// - Returns: whether `systemctl reload` succeeds.
   func reload() -> Bool {
     guard systemd.process != nil else { return false }
-    followSource()
+    syncSources()
     return refusals.lines.isEmpty
   }
 
@@ -213,8 +213,8 @@ final class FakeHost: Host {
   /// - Returns: whether `systemctl restart` succeeds.
   @discardableResult
   func restart() -> Bool {
-    if systemd.process != nil { followSource() }
-    followSource()
+    if systemd.process != nil { syncSources() }
+    syncSources()
     return (try? systemctl(["restart", SystemdUnit.service])) != nil
   }
 

@@ -51,7 +51,7 @@ struct FakeSystemd: Equatable {
   private var isBooting = false
 
   func show(_ name: String) -> SystemdUnit? {
-    if name == FollowSource.timer {
+    if name == SourceSync.timer {
       let state = isTimerActive && process != nil ? "active" : "inactive"
       return SystemdUnit(properties: [
         "Id": [name], "LoadState": ["loaded"], "ActiveState": [state],

@@ -5,7 +5,7 @@ import Testing
 @testable import Operator
 
 /// A host on which set-up also copies the three files of CAs, and Consul's token.
-protocol SiteWithEverySource: FollowedSite {
+protocol SiteWithEverySource: SiteWithSource {
   var sources: [Copied: String] { get }
 }
 

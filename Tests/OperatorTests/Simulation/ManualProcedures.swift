@@ -5,7 +5,7 @@ import Configuration
 /// The procedures of docs/certificates.md and of the runbook, which must work as typed, or fail and
 /// say why. Each comment that begins with "Exempt" names a history in which they promise less.
 struct ManualProcedures {
-  let site: FollowingSite
+  let site: SyncSite
   private var host: FakeHost { site.host }
 
   func check() throws {
@@ -22,7 +22,7 @@ struct ManualProcedures {
 
   // MARK: Certificates
 
-  private func rotateAndGoBack(_ one: FollowingSite.Followed) throws {
+  private func rotateAndGoBack(_ one: SyncSite.SyncedSource) throws {
     guard let pairs = one.pairs else { return }
     let obstacles = site.obstacles
     // Exempt: without both the environment file and sockets.conf, the host looks like one that has
@@ -71,7 +71,7 @@ struct ManualProcedures {
     site.outcomes.insert(.wentBack)
   }
 
-  private func renewByAgent(_ one: FollowingSite.Followed) throws {
+  private func renewByAgent(_ one: SyncSite.SyncedSource) throws {
     guard let fresh = one.pairs?.fresh else { return }
     site.write(fresh, to: [site.path("chain.pem"), site.path("key.pem")])
     host.tick()
@@ -137,7 +137,7 @@ struct ManualProcedures {
     site.outcomes.insert(.restored)
   }
 
-  private func lacksUsableSource(_ one: FollowingSite.Followed) -> Bool {
+  private func lacksUsableSource(_ one: SyncSite.SyncedSource) -> Bool {
     let source = site.read(one.sources)
     return source.contains(nil) || one !== site.token && source == one.contents.last
   }

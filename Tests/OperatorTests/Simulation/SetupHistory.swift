@@ -125,7 +125,7 @@ final class SetupHistory {
     let checksum = try #require(try host.checksum(source.certificate))
     let isNew = !host.files.values.contains { $0.contains(checksum) }
     story.append("start")
-    _ = try runWithEveryFault { _ in self.host.followSource() }
+    _ = try runWithEveryFault { _ in self.host.syncSources() }
     let isInstalled = host[file: slot.chain] == host[file: source.certificate]
     if let live, number > live, isNew, host.variables["REDIRECTOR_CERT_SOURCE"] != nil {
       try require(isInstalled, "a start installs a later pair that no command has seen")
@@ -137,7 +137,7 @@ final class SetupHistory {
   }
 
   private func requireIdleStart(_ invariant: String) throws {
-    try require(host.followSource() == .success && host.steps == 0, invariant)
+    try require(host.syncSources() == .success && host.steps == 0, invariant)
   }
 
   private func renewAuthority() {

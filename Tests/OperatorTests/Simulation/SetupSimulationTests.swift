@@ -23,14 +23,14 @@ import Testing
     // The ten histories from this seed on reach every outcome, and any other ten may not.
     let first = givenSeed ?? 31
     let count = lives ?? (Seeds.runsAll ? 10 : 1)
-    let material = try FollowingMaterial()
-    var outcomes: Set<FollowingSite.Outcome> = []
+    let material = try SyncMaterial()
+    var outcomes: Set<SyncSite.Outcome> = []
     for seed in first..<first + count {
-      let history = FollowingHistory(seed: seed, material: material)
+      let history = SyncHistory(seed: seed, material: material)
       #expect(throws: Never.self) { try history.run(length: 10) }
       outcomes.formUnion(history.site.outcomes)
     }
-    let unreached = Set(FollowingSite.Outcome.allCases).subtracting(outcomes)
+    let unreached = Set(SyncSite.Outcome.allCases).subtracting(outcomes)
     #expect(givenSeed != nil || count < 10 || unreached.isEmpty, "\(unreached)")
   }
 }

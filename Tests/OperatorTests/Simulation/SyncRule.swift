@@ -6,7 +6,7 @@ import Handover
 /// The next tick must leave every copy equal to its source, or publish a refusal. A copy of CAs has no
 /// key, and may also keep the certificates that the source has renewed.
 struct SyncRule {
-  let site: FollowingSite
+  let site: SyncSite
   private var host: FakeHost { site.host }
 
   func check() throws {
@@ -22,8 +22,7 @@ struct SyncRule {
     }
   }
 
-  private func check(_ one: FollowingSite.Followed, whoseCopyWas old: FollowingSite.Content) throws
-  {
+  private func check(_ one: SyncSite.SyncedSource, whoseCopyWas old: SyncSite.Content) throws {
     let source = site.source(one)
     let copy = site.copy(one)
     let isRefused = host.refusals.lines.contains {

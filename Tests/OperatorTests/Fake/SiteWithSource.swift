@@ -6,12 +6,12 @@ import Testing
 @testable import Operator
 
 /// A host on which set-up copies a pair from `source`.
-protocol FollowedSite {
+protocol SiteWithSource {
   var host: FakeHost { get }
   var source: Authority.Pair { get }
 }
 
-extension FollowedSite {
+extension SiteWithSource {
   static func date(_ days: Double) -> String { Authority.date(inDays: days) }
 
   @discardableResult
@@ -36,7 +36,7 @@ extension FollowedSite {
 
   /// Whether this pair is live after a start.
   func starts(with pair: Authority.Pair) throws -> Bool {
-    #expect(host.followSource() == .success && host.systemctlCalls.isEmpty)
+    #expect(host.syncSources() == .success && host.systemctlCalls.isEmpty)
     return try isLive(pair)
   }
 

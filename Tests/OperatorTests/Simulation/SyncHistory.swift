@@ -6,17 +6,17 @@ import TestSupport
 
 /// A random sequence of the manual's procedures and of mishaps on one host. After each event,
 /// `ManualProcedures` and `SyncRule` must hold.
-final class FollowingHistory {
-  private typealias Followed = FollowingSite.Followed
+final class SyncHistory {
+  private typealias SyncedSource = SyncSite.SyncedSource
 
   /// All that the checks depend on.
   private struct State: Equatable {
     let files: [String: String]
-    let sources: [FollowingSite.Content]
+    let sources: [SyncSite.Content]
     let refusals: [String]
     let servedPaths: [[String]]?
 
-    init(of site: FollowingSite) {
+    init(of site: SyncSite) {
       files = site.host.files
       sources = site.all.map { site.read($0.sources) }
       refusals = site.host.refusals.lines
@@ -24,15 +24,15 @@ final class FollowingHistory {
     }
   }
 
-  let site: FollowingSite
+  let site: SyncSite
   private var host: FakeHost { site.host }
   private var random: SplitMix
   /// Whether the service presents `chain.pem` to Consul too.
   private let hasClientCertificate: Bool
   private var hold = 5
 
-  init(seed: UInt64, material: FollowingMaterial) {
-    site = FollowingSite(material)
+  init(seed: UInt64, material: SyncMaterial) {
+    site = SyncSite(material)
     site.story = ["seed \(seed)"]
     random = SplitMix(seed: seed)
     hasClientCertificate = random.once(in: 3)
@@ -91,7 +91,7 @@ final class FollowingHistory {
 
   // MARK: Files
 
-  private func write(_ paths: [String], of one: Followed, choice: Int) {
+  private func write(_ paths: [String], of one: SyncedSource, choice: Int) {
     site.story.append("write \(one.name) \(choice) to \(paths[0])")
     site.write(one.contents[choice], to: paths)
   }
@@ -107,7 +107,7 @@ final class FollowingHistory {
   }
 
   /// As someone may who wants a refused source served.
-  private func copyOnlyTheChain(of one: Followed) {
+  private func copyOnlyTheChain(of one: SyncedSource) {
     if !random.once(in: 3), let rejected = one.pairs?.rejected {
       site.story.append("write the rejected \(one.name) to \(one.sources[0])")
       site.write(rejected, to: one.sources)
@@ -133,7 +133,7 @@ final class FollowingHistory {
     }
   }
 
-  private func installByHand(_ one: Followed) throws {
+  private func installByHand(_ one: SyncedSource) throws {
     let choice = random.below(one.pairs?.usable.count ?? 1)
     let mode = random.pick([FakeHost.RenewalMode.byHand, .forced, .hook])
     site.story.append("install \(one.name) \(choice), \(mode)")
@@ -144,7 +144,7 @@ final class FollowingHistory {
     }
   }
 
-  private func goBack(_ one: Followed) throws {
+  private func goBack(_ one: SyncedSource) throws {
     // The manual allows it only after a rotation of this certificate.
     let backups = site.read(site.copies(of: one).map { $0 + "~" })
     guard one.contents.contains(backups) else { return }
@@ -154,7 +154,7 @@ final class FollowingHistory {
     observe("restart") { host.restart() }
   }
 
-  private func noteCommand(for one: Followed) {
+  private func noteCommand(for one: SyncedSource) {
     // The command cannot note what a missing source has.
     if !site.source(one).contains(nil) { one.atLastCommand = site.source(one) }
     if site.source(one) == one.pairs?.rejected { one.wasRejectedAtCommand = true }
@@ -162,7 +162,7 @@ final class FollowingHistory {
 
   // MARK: The setup command
 
-  private func flags(naming certificates: [Followed]) -> String {
+  private func flags(naming certificates: [SyncedSource]) -> String {
     flags(naming: certificates.map(\.sources))
   }
 
@@ -198,7 +198,7 @@ final class FollowingHistory {
     update("--hold \(hold)")
   }
 
-  private func noteSetUp(naming named: [Followed]) {
+  private func noteSetUp(naming named: [SyncedSource]) {
     // Set-up keeps a copy only for the same exceptions, so its source counts as copied.
     for one in named where site.source(one) == site.copy(one) || site.isExcepted(one) {
       one.lastCopied = site.source(one)
@@ -234,7 +234,7 @@ final class FollowingHistory {
   /// The command of a retirement, and on a host without an obstacle the remedy of its refusal.
   ///
   /// - Returns: whether the new settings are in effect.
-  private func keepOnly(_ remaining: Followed) throws -> Bool {
+  private func keepOnly(_ remaining: SyncedSource) throws -> Bool {
     let command = flags(naming: [remaining])
     guard site.isUnobstructed else { return update(command) }
     let mayBeWorse = site.isWorse(site.source(remaining), than: site.copy(remaining))
@@ -256,7 +256,7 @@ final class FollowingHistory {
     return true
   }
 
-  private func retire(_ retired: Followed) throws {
+  private func retire(_ retired: SyncedSource) throws {
     let isFirst = site.certificates[0] === retired
     let remaining = site.certificates[isFirst ? 1 : 0]
     let isSettled = site.obstacles.isEmpty && site.damagedCopies(of: remaining).isEmpty

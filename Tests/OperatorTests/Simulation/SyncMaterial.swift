@@ -1,7 +1,7 @@
 import TestSupport
 
-/// The files of `FollowingHistory`. Certificates take long to issue, so all histories share them.
-struct FollowingMaterial {
+/// The files of `SyncHistory`. Certificates take long to issue, so all histories share them.
+struct SyncMaterial {
   /// The text of each file; nil for one that is missing.
   typealias Content = [String?]
 

@@ -7,7 +7,7 @@ import Handover
 /// systemd runs it as root at each start, reload and stop of the service, and from a timer. The
 /// service may be waiting for it, so it never waits for the lock or queues a systemd job. It sends
 /// no signal either, since the daemon watches its files.
-struct FollowSource {
+struct SourceSync {
   /// What started the sync. The raw value is the command's name after `--operator`.
   enum Occasion: String {
     /// A start, reload or stop of the service.

@@ -5,8 +5,8 @@ import TestSupport
 
 /// A host, and what its operator knows from its history. Every expected result comes from here, and
 /// never from the host's records or from the program's code.
-final class FollowingSite {
-  typealias Content = FollowingMaterial.Content
+final class SyncSite {
+  typealias Content = SyncMaterial.Content
 
   /// What the checks have found, which shows that the histories test something.
   enum Outcome: CaseIterable {
@@ -16,13 +16,13 @@ final class FollowingSite {
   }
 
   /// One source, and what it has had.
-  final class Followed {
+  final class SyncedSource {
     let name: String
     var sources: [String]
     /// What events write into it.
     let contents: [Content]
     /// Nil unless this is a certificate.
-    let pairs: FollowingMaterial.Pairs?
+    let pairs: SyncMaterial.Pairs?
     var lastCopied: Content = []
     var atLastCommand: Content = []
     var lastEqual: Content = []
@@ -30,7 +30,7 @@ final class FollowingSite {
     /// that source's chain is later copied into place, the setup command takes it for a forced one.
     var wasRejectedAtCommand = false
 
-    init(_ name: String, contents: [Content], pairs: FollowingMaterial.Pairs? = nil) {
+    init(_ name: String, contents: [Content], pairs: SyncMaterial.Pairs? = nil) {
       self.name = name
       self.contents = contents
       self.pairs = pairs
@@ -39,29 +39,29 @@ final class FollowingSite {
   }
 
   let host = FakeHost()
-  let material: FollowingMaterial
-  let ecdsa: Followed
-  let rsa: Followed
-  let authorities: Followed
-  let token: Followed
+  let material: SyncMaterial
+  let ecdsa: SyncedSource
+  let rsa: SyncedSource
+  let authorities: SyncedSource
+  let token: SyncedSource
   /// That of `chain.pem`, and then that of `other-chain.pem`.
-  var certificates: [Followed] = []
+  var certificates: [SyncedSource] = []
   var story: [String] = []
   var outcomes: Set<Outcome> = []
 
-  init(_ material: FollowingMaterial) {
+  init(_ material: SyncMaterial) {
     self.material = material
-    ecdsa = Followed("ecdsa", contents: material.ecdsa.all, pairs: material.ecdsa)
-    rsa = Followed("rsa", contents: material.rsa.all, pairs: material.rsa)
-    authorities = Followed("ca", contents: material.authorities)
-    token = Followed("token", contents: material.tokens)
+    ecdsa = SyncedSource("ecdsa", contents: material.ecdsa.all, pairs: material.ecdsa)
+    rsa = SyncedSource("rsa", contents: material.rsa.all, pairs: material.rsa)
+    authorities = SyncedSource("ca", contents: material.authorities)
+    token = SyncedSource("token", contents: material.tokens)
     host.unitVariables["OPTIONS"] =
       "-S -c \(path("chain.pem")) -k \(path("key.pem")) 127.0.0.1:8500"
   }
 
   // MARK: Files
 
-  var all: [Followed] { certificates + [authorities, token] }
+  var all: [SyncedSource] { certificates + [authorities, token] }
   var unitFiles: [String] {
     [host.layout.portDropIn, host.layout.socketsDropIn, host.layout.consulDropIn]
   }
@@ -75,17 +75,17 @@ final class FollowingSite {
     for (path, text) in zip(paths, content) { host[file: path] = text }
   }
 
-  func copies(of one: Followed) -> [String] {
+  func copies(of one: SyncedSource) -> [String] {
     if one === authorities { return [path("ca.pem")] }
     if one === token { return [path("consul-token")] }
     let prefix = one === certificates[0] ? "" : "other-"
     return [path(prefix + "chain.pem"), path(prefix + "key.pem")]
   }
 
-  func copy(_ one: Followed) -> Content { read(copies(of: one)) }
+  func copy(_ one: SyncedSource) -> Content { read(copies(of: one)) }
 
   /// Without a key among CAs.
-  func source(_ one: Followed) -> Content {
+  func source(_ one: SyncedSource) -> Content {
     let texts = read(one.sources)
     guard one === authorities, texts[0]?.contains("PRIVATE KEY") == true else { return texts }
     return [certificates(in: texts).joined()]
@@ -98,7 +98,7 @@ final class FollowingSite {
   }
 
   /// The copies that are missing or cut short, or else a key that is another certificate's.
-  func damagedCopies(of one: Followed) -> [String] {
+  func damagedCopies(of one: SyncedSource) -> [String] {
     let paths = copies(of: one)
     let damaged = paths.filter { path in
       let text = host[file: path] ?? ""
@@ -120,7 +120,7 @@ final class FollowingSite {
   }
 
   /// No event edits the copy of the CAs or of the token, so each difference there is a change.
-  func isExcepted(_ one: Followed) -> Bool {
+  func isExcepted(_ one: SyncedSource) -> Bool {
     source(one).contains(nil)
       || one.pairs != nil
         && [one.lastCopied, one.atLastCommand, one.lastEqual].contains(source(one))
@@ -154,13 +154,15 @@ final class FollowingSite {
     return new.roots != old.roots && !(isKnown && canLoadRoots)
   }
 
-  func hasUsableSource(_ one: Followed) -> Bool { one.pairs?.usable.contains(source(one)) == true }
+  func hasUsableSource(_ one: SyncedSource) -> Bool {
+    one.pairs?.usable.contains(source(one)) == true
+  }
 
   /// No event forces such a pair, so only a skipped check can install it.
   ///
   /// - Parameter exempt: further certificates for which that is known to happen.
   /// - Returns: false after an exempt case, which ends the history.
-  func requireNoRejectedCopy(except exempt: [Followed] = []) throws -> Bool {
+  func requireNoRejectedCopy(except exempt: [SyncedSource] = []) throws -> Bool {
     let rejected = certificates.filter { copy($0) == $0.pairs?.rejected }
     for one in rejected where !one.wasRejectedAtCommand {
       try require(exempt.contains { $0 === one }, "no command installs a pair that clients reject")
@@ -178,7 +180,7 @@ final class FollowingSite {
   }
 
   /// "Go back", up to its restart.
-  func installBackups(of one: Followed) throws -> ExitCode {
+  func installBackups(of one: SyncedSource) throws -> ExitCode {
     let backups = copies(of: one).map { $0 + "~" }
     guard backups.allSatisfy(host.exists) else { return .noInput }
     let pair = Authority.Pair(certificate: backups[0], key: backups[1])
@@ -188,7 +190,7 @@ final class FollowingSite {
   }
 
   /// Whether the last command has refused this source, and printed how to override that.
-  func hasOfferedOverride(for one: Followed) -> Bool {
+  func hasOfferedOverride(for one: SyncedSource) -> Bool {
     let files = one.sources.joined(separator: " ")
     return host.hasPrinted("first run: vault-redirector-install-certificate --force \(files)")
   }

@@ -6,7 +6,7 @@ import Testing
 @testable import Operator
 
 /// The sources of the CAs and of Consul's token.
-@Suite struct FollowOtherFilesTests: SiteWithEverySource {
+@Suite struct OtherFileSyncTests: SiteWithEverySource {
   let host = FakeHost()
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let old: Authority

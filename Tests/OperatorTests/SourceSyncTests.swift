@@ -8,7 +8,7 @@ import Testing
 
 /// Following, set-up, the install command and the diagnosis, after the pair that set-up has copied was
 /// overwritten.
-@Suite struct FollowSourceTests: FollowedSite {
+@Suite struct SourceSyncTests: SiteWithSource {
   let host = FakeHost()
   let authority: Authority
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
@@ -242,7 +242,7 @@ import Testing
     #expect(try starts(with: change == .otherNames || daysLeft > 1 ? ending : new))
   }
 
-  @Test func anotherCAWhoseRootTheHostKnowsIsFollowed() throws {
+  @Test func anotherCAWhoseRootTheHostKnowsIsSynced() throws {
     let other = try Authority("known")
     setUp("--vault-cacert \(other.pair.certificate)")
     let new = try other.issue("localhost")
@@ -349,7 +349,7 @@ import Testing
   }
 
   @Test(arguments: [SourceFailure.timedOut, .fileSystem("FUSE"), nil])
-  func setUpRecordsNoSourceThatCannotBeFollowed(failure: SourceFailure?) throws {
+  func setupRecordsNoSourceThatCannotBeSynced(failure: SourceFailure?) throws {
     host.sourceFailure = failure
     host.sourceDistrust = .everyoneMayWrite(directory: "/tmp")
     #expect(setUp() == .success)
