@@ -13,13 +13,13 @@ import Testing
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let authority: Authority
   let first: Authority.Pair
-  let sources: [Copied: String]
+  let sources: [FileKind: String]
   let other: String
 
   private static let aGroup = FileWriters(owner: 0, mode: 0o664)
 
   private var root: String { authority.pair.certificate }
-  private var nodes: Copied { .vaultAuthorities }
+  private var nodes: FileKind { .vaultAuthorities }
 
   init() throws {
     authority = try Authority("root")
@@ -47,9 +47,9 @@ import Testing
 
   // MARK: Other writers
 
-  @Test(arguments: Copied.authorities)
-  func aFileThatOthersMayWriteNeedsSetUp(copied: Copied) throws {
-    let path = try #require(sources[copied])
+  @Test(arguments: FileKind.authorities)
+  func aFileThatOthersMayWriteNeedsSetUp(kind: FileKind) throws {
+    let path = try #require(sources[kind])
     for file in [path, source.certificate] { host.sourceWriters[file] = Self.aGroup }
     #expect(repeatSetUp() == .success)
     #expect(host.hasPrinted("\(path), which other users than root may write; after a change, run"))
@@ -57,23 +57,23 @@ import Testing
 
     let renewed = try authority.issue("localhost")
     try overwrite(with: renewed)
-    try overwrite(copied, with: root, other)
-    #expect(try ticks(with: renewed) && has(copied, root))
+    try overwrite(kind, with: root, other)
+    #expect(try ticks(with: renewed) && has(kind, root))
     #expect(host.refusals.lines.first?.contains("other users than root may write it") == true)
     #expect(try run(commands(in: host.refusals.lines.first)[0]) == .success)
-    #expect(isEqual(copied) && isAtRest())
+    #expect(isEqual(kind) && isAtRest())
   }
 
-  @Test(arguments: Copied.authorities, [false, true])
-  func aSourceThatIsNamedAgainIsNotUsedInPlace(copied: Copied, everyoneMayWrite: Bool) throws {
-    let path = try #require(sources[copied])
+  @Test(arguments: FileKind.authorities, [false, true])
+  func aSourceThatIsNamedAgainIsNotUsedInPlace(kind: FileKind, everyoneMayWrite: Bool) throws {
+    let path = try #require(sources[kind])
     host.readable.insert(path)
     host.sourceWriters[path] = Self.aGroup
     if everyoneMayWrite { host.sourceDistrust = .everyoneMayWrite(directory: "/srv") }
-    try overwrite(copied, with: root, other)
+    try overwrite(kind, with: root, other)
     for _ in 1...2 {
-      #expect(repeatSetUp() == .success && isEqual(copied))
-      #expect(host.variables.values.contains(copy(copied)))
+      #expect(repeatSetUp() == .success && isEqual(kind))
+      #expect(host.variables.values.contains(copy(kind)))
     }
   }
 
@@ -92,29 +92,29 @@ import Testing
     #expect(isAtRest(refusals: isSynced ? 0 : 1))
   }
 
-  @Test(arguments: Copied.authorities, [false, true])
-  func aNamedFileIsUsedInPlaceOnlyIfNoOtherUserMayWriteIt(copied: Copied, isShared: Bool) throws {
+  @Test(arguments: FileKind.authorities, [false, true])
+  func aNamedFileIsUsedInPlaceOnlyIfNoOtherUserMayWriteIt(kind: FileKind, isShared: Bool) throws {
     let path = try Scratch.write(Scratch.read(root), "shared.pem")
     host.readable.insert(path)
     if isShared { host.sourceWriters[path] = Self.aGroup }
     for _ in 1...2 {
-      #expect(setUp(with: sources.merging([copied: path]) { $1 }, pair: source) == .success)
-      #expect(host.variables.values.contains(copy(copied)) == isShared)
+      #expect(setUp(with: sources.merging([kind: path]) { $1 }, pair: source) == .success)
+      #expect(host.variables.values.contains(copy(kind)) == isShared)
     }
     #expect(host.steps == 0)
   }
 
-  @Test(arguments: Copied.authorities)
-  func anUpdateLeavesASharedFileInPlaceAndTheDiagnosisWarns(copied: Copied) throws {
+  @Test(arguments: FileKind.authorities)
+  func anUpdateLeavesASharedFileInPlaceAndTheDiagnosisWarns(kind: FileKind) throws {
     let path = try Scratch.write(Scratch.read(root), "shared.pem")
     host.readable.insert(path)
-    #expect(setUp(with: sources.merging([copied: path]) { $1 }, pair: source) == .success)
+    #expect(setUp(with: sources.merging([kind: path]) { $1 }, pair: source) == .success)
     host.sourceWriters[path] = Self.aGroup
     #expect(host.setUp("--update") == .success && host.steps == 0)
     let warning = try #require(try diagnosis().first { $0.status == .warn })
     #expect(warning.message.hasPrefix("\(path) is used in place"))
     #expect(try run(commands(in: warning.remedy)[0]) == .success)
-    #expect(try host.variables.values.contains(copy(copied)) && Set(statuses()) == [.ok])
+    #expect(try host.variables.values.contains(copy(kind)) && Set(statuses()) == [.ok])
   }
 
   @Test func aFileInTheServicesDirectoryIsUsedInPlaceWhoeverWritesIt() throws {
@@ -128,19 +128,19 @@ import Testing
 
   // MARK: A renewed CA
 
-  @Test(arguments: [Copied.vaultAuthorities, .consulAuthorities])
-  func anExtendedRootIsInstalledAfterTheOldRoot(copied: Copied) throws {
+  @Test(arguments: [FileKind.vaultAuthorities, .consulAuthorities])
+  func anExtendedRootIsInstalledAfterTheOldRoot(kind: FileKind) throws {
     let extended = try extendedRoot()
-    try overwrite(copied, with: extended)
-    #expect(try ticks(with: first) && has(copied, root, extended) && isAtRest())
+    try overwrite(kind, with: extended)
+    #expect(try ticks(with: first) && has(kind, root, extended) && isAtRest())
     #expect(try Set(statuses()) == [.ok])
-    #expect(repeatSetUp() == .success && isEqual(copied))
+    #expect(repeatSetUp() == .success && isEqual(kind))
     #expect(repeatSetUp() == .success && host.steps == 0)
   }
 
   @Test(arguments: [true, false])
   func aKeptAuthorityOfClientsLeavesTheSourceRefused(isRoot: Bool) throws {
-    let clients = Copied.clientAuthorities
+    let clients = FileKind.clientAuthorities
     if isRoot {
       try overwrite(clients, with: extendedRoot())
     } else {
@@ -212,7 +212,7 @@ import Testing
   }
 
   @Test func aCertificateOfClientsThatAnEarlierReleaseHasKeptIsReported() throws {
-    let clients = Copied.clientAuthorities
+    let clients = FileKind.clientAuthorities
     let extended = try extendedRoot()
     try overwrite(clients, with: extended)
     #expect(try ticks(with: first) && has(clients, root, extended))
@@ -267,10 +267,10 @@ import Testing
 
   // MARK: A key among the CAs
 
-  @Test(arguments: Copied.authorities)
-  func aSyncCopiesNoKey(copied: Copied) throws {
-    try overwrite(copied, with: root, authority.pair.key, other)
-    #expect(try ticks(with: first) && has(copied, root, other) && isAtRest())
+  @Test(arguments: FileKind.authorities)
+  func aSyncCopiesNoKey(kind: FileKind) throws {
+    try overwrite(kind, with: root, authority.pair.key, other)
+    #expect(try ticks(with: first) && has(kind, root, other) && isAtRest())
     #expect(repeatSetUp() == .success && host.steps == 0)
   }
 

@@ -11,7 +11,7 @@ import Testing
   let host = FakeHost()
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let authority: Authority
-  let sources: [Copied: String]
+  let sources: [FileKind: String]
 
   init() throws {
     authority = try Authority("root")

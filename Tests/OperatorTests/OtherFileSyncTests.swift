@@ -12,7 +12,7 @@ import Testing
   let old: Authority
   let new: Authority
   let first: Authority.Pair
-  let sources: [Copied: String]
+  let sources: [FileKind: String]
 
   init() throws {
     old = try Authority("old")
@@ -24,7 +24,7 @@ import Testing
   }
 
   @Test func theEnvironmentFilesCommandKeepsEverySource() throws {
-    let names: [Copied: String] = [
+    let names: [FileKind: String] = [
       .vaultAuthorities: "CA", .consulAuthorities: "CONSUL_CA", .clientAuthorities: "CLIENT_CA",
       .consulToken: "CONSUL_TOKEN",
     ]
@@ -37,17 +37,17 @@ import Testing
     #expect(try statuses() == Array(repeating: .ok, count: 5) && check().advice == [])
   }
 
-  @Test(arguments: Copied.authorities)
-  func aRootIsAddedByItselfAndRemovedOnlyBySetUp(copied: Copied) throws {
-    try overwrite(copied, with: old.pair.certificate, new.pair.certificate)
-    #expect(try ticks(with: first) && isEqual(copied))
+  @Test(arguments: FileKind.authorities)
+  func aRootIsAddedByItselfAndRemovedOnlyBySetUp(kind: FileKind) throws {
+    try overwrite(kind, with: old.pair.certificate, new.pair.certificate)
+    #expect(try ticks(with: first) && isEqual(kind))
     #expect(setUp(with: sources, pair: source) == .success && host.steps == 0)
 
-    try overwrite(copied, with: new.pair.certificate)
-    #expect(try ticks(with: first) && !isEqual(copied))
+    try overwrite(kind, with: new.pair.certificate)
+    #expect(try ticks(with: first) && !isEqual(kind))
     #expect(host.refusals.lines.first?.contains("lacks: `CN=old`") == true)
     #expect(setUp(with: sources, pair: source) == .success)
-    #expect(isEqual(copied) && host.refusals.lines == [])
+    #expect(isEqual(kind) && host.refusals.lines == [])
   }
 
   @Test func anExpiredCAMayBeDropped() throws {
@@ -59,11 +59,11 @@ import Testing
     #expect(try ticks(with: first) && isEqual(.vaultAuthorities))
   }
 
-  @Test(arguments: Copied.authorities)
-  func aTruncatedFileIsRefused(copied: Copied) throws {
-    let path = try #require(sources[copied])
+  @Test(arguments: FileKind.authorities)
+  func aTruncatedFileIsRefused(kind: FileKind) throws {
+    let path = try #require(sources[kind])
     host[file: path]? += String(try Scratch.read(new.pair.certificate).dropLast(60))
-    #expect(try ticks(with: first) && !isEqual(copied))
+    #expect(try ticks(with: first) && !isEqual(kind))
     #expect(host.refusals.lines.first?.contains("\(path): is damaged") == true)
   }
 

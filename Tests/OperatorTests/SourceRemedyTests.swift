@@ -13,7 +13,7 @@ import Testing
   let authority: Authority
   let first: Authority.Pair
   let end = Self.date(20)
-  let sources: [Copied: String]
+  let sources: [FileKind: String]
 
   private var slot: CertificateSlot { host.layout.slots[0] }
   private var token: String { sources[.consulToken] ?? "" }
@@ -36,8 +36,8 @@ import Testing
   @Test func oneCommandEndsTheRefusalsOfSeveralSources() throws {
     host[file: token] = "second-secret\n"
     let other = try Authority("other").pair.certificate
-    for copied in [Copied.vaultAuthorities, .clientAuthorities] {
-      try overwrite(copied, with: other)
+    for kind in [FileKind.vaultAuthorities, .clientAuthorities] {
+      try overwrite(kind, with: other)
     }
     let settings = host.variables
     let command = try commands(in: firstLine())

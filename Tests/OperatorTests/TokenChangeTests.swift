@@ -9,7 +9,7 @@ import Testing
   let token = Scratch.file("token")
   let signal = "kill --kill-who=main --signal=HUP vault-redirector.service"
 
-  private var copy: String? { host[file: Copied.consulToken.paths(in: host.layout)[0]] }
+  private var copy: String? { host[file: FileKind.consulToken.paths(in: host.layout)[0]] }
 
   init() throws {
     host[file: token] = "first\n"

@@ -50,7 +50,7 @@ import Testing
   @Test func theRefusalAlsoNamesWhatWouldBeReplaced() {
     let variables = ["CONSUL_CACERT": authority.pair.certificate, "CONSUL_HTTP_TOKEN": "hunter2"]
     host.setUp("https://127.0.0.1:8501 -S --balancer nlb", environment: variables)
-    let copy = Copied.consulAuthorities.paths(in: host.layout)[0]
+    let copy = FileKind.consulAuthorities.paths(in: host.layout)[0]
     let text =
       "would drop CONSUL_CACERT. In all, it would replace or drop: CONSUL_CACERT=\(copy), "
       + "CONSUL_HTTP_TOKEN=..., https://127.0.0.1:8501, the source \(authority.pair.certificate). "

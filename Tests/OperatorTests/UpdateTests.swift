@@ -11,7 +11,7 @@ import Testing
   let source = Authority.Pair(certificate: Scratch.file("chain.pem"), key: Scratch.file("key.pem"))
   let authority: Authority
   let first: Authority.Pair
-  let sources: [Copied: String]
+  let sources: [FileKind: String]
 
   private static let consul = "127.0.0.1:8500 -S --balancer nlb --force"
   private var file: String { host.layout.environmentFile }
@@ -35,7 +35,7 @@ import Testing
   @Test func onlyTheSourceThatIsNamedIsTaken() throws {
     let settings = host.variables
     let other = try Authority("other").pair.certificate
-    for copied in Copied.authorities { try overwrite(copied, with: other) }
+    for kind in FileKind.authorities { try overwrite(kind, with: other) }
     host[file: try #require(sources[.consulToken])] = "second-secret\n"
 
     // The other three stay refused, which fails the diagnosis.

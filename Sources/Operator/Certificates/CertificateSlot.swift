@@ -63,12 +63,12 @@ struct CertificateSlot: Equatable {
     let pairs = settings.pairs
     let credentials =
       pairs.flatMap(\.paths).contains(where: Credentials.isCopy) ? try Credentials(on: host) : nil
-    func source(_ path: String) -> String {
+    func credentialSource(_ path: String) -> String {
       Credentials.isCopy(path) ? credentials?.source(of: path) ?? path : path
     }
     return pairs.map { pair in
       CertificateSlot(
-        chain: source(pair.chain), key: source(pair.key),
+        chain: credentialSource(pair.chain), key: credentialSource(pair.key),
         isChainCredential: Credentials.isCopy(pair.chain),
         isKeyCredential: Credentials.isCopy(pair.key))
     }

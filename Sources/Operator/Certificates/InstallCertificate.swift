@@ -89,7 +89,7 @@ struct InstallCertificate {
     let sources = Source.all(in: invocation?.environment ?? [:], host.layout)
     try write(
       chain: chain.bytes, key: key.bytes, to: slot, of: service,
-      superseding: sources.first { $0.copies == slot.paths },
+      superseding: sources.first { $0.copyPaths == slot.paths },
       in: transaction,
       refusesUnreadable: protectsService && !isSlotAssumed)
     host.endRefusals(of: invocation)
@@ -152,7 +152,7 @@ struct InstallCertificate {
     case .success(let reading):
       let recorded = try SourceRecords(on: host)
       var records = recorded
-      records.supersede(reading.content, for: source.copies)
+      records.supersede(reading.content, for: source.copyPaths)
       return records.changes(since: recorded, in: host.layout)
     case .failure(let failure):
       if failure.mayBeReadableLater {

@@ -10,7 +10,7 @@ struct Layout {
 
   /// Where set-up copies the first and the second pair.
   var slots: [CertificateSlot] {
-    Copied.pairs.map { $0.paths(in: self) }.map { CertificateSlot(chain: $0[0], key: $0[1]) }
+    FileKind.pairs.map { $0.paths(in: self) }.map { CertificateSlot(chain: $0[0], key: $0[1]) }
   }
 
   var portDropIn: String { "\(unitDirectory)/\(SystemdUnit.socket).d/port.conf" }

@@ -10,7 +10,7 @@ enum CopyNote {
 
   func text(with update: UpdateRemedy) -> String {
     func afterChange(of source: Source) -> String {
-      "after a change, \(update.instruction(naming: [.init(source.copied, at: source.paths)]))"
+      "after a change, \(update.instruction(naming: [.init(source.kind, at: source.paths)]))"
     }
     switch self {
     case .synced(let source):
@@ -21,8 +21,8 @@ enum CopyNote {
       return "The service reads a copy of \(source.files), which other users than root may write; "
         + "\(afterChange(of: source))."
     case .notSynced(let files, let reason):
-      let copies = files.copied.paths(in: update.layout).joined(separator: " and ")
-      return "The source of \(copies) cannot be followed: \(reason). After a renewal, "
+      let copyPaths = files.kind.paths(in: update.layout).joined(separator: " and ")
+      return "The source of \(copyPaths) cannot be followed: \(reason). After a renewal, "
         + "\(update.instruction(naming: [files])); or give it files in a local directory that only "
         + "root may write."
     case .renewed(let copy, let replacement):

@@ -66,7 +66,7 @@ struct TextChanges {
 
   /// Only following reads the sources' paths.
   private static func forDaemon(_ assignments: [String]) -> [String] {
-    let names = Copied.allCases.flatMap(\.sourceVariables)
+    let names = FileKind.allCases.flatMap(\.sourceVariables)
     return assignments.filter { line in !names.contains { line.hasPrefix($0 + "=") } }
   }
 

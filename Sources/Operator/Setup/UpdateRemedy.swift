@@ -5,7 +5,7 @@ import Sys
 struct UpdateRemedy {
   /// The files that a copy is to be made from.
   struct Files {
-    let copied: Copied
+    let kind: FileKind
     /// A word of the shell for each file.
     let words: [String]
   }
@@ -31,16 +31,16 @@ struct UpdateRemedy {
   }
 
   /// The same for files whose paths only the operator knows.
-  func instruction(askingFor copies: [Copied]) -> String {
-    instruction(naming: copies.map { Files(askingFor: $0, in: layout) })
+  func instruction(askingFor kinds: [FileKind]) -> String {
+    instruction(naming: kinds.map { Files(askingFor: $0, in: layout) })
   }
 
   /// Nil unless the stored command has each of these files. It may not after an edit of the file.
   private func arguments(naming files: [Files]) -> [String]? {
     guard let stored else { return nil }
-    let pairs = files.filter { Copied.pairs.contains($0.copied) }
+    let pairs = files.filter { FileKind.pairs.contains($0.kind) }
     var arguments: [String] = []
-    for file in files where !Copied.pairs.contains(file.copied) {
+    for file in files where !FileKind.pairs.contains(file.kind) {
       guard let argument = argument(naming: file, in: stored) else { return nil }
       arguments.append(argument)
     }
@@ -50,7 +50,7 @@ struct UpdateRemedy {
 
   /// With the flag or the variable that the stored command has for this copy.
   private func argument(naming file: Files, in stored: HostSettings) -> String? {
-    let name = stored.names.first { Copied(namedBy: "\($0)") == file.copied }
+    let name = stored.names.first { FileKind(namedBy: "\($0)") == file.kind }
     return name.map { "\($0)\($0.isClientVariable ? "=" : " ")\(file.words[0])" }
   }
 
@@ -59,7 +59,7 @@ struct UpdateRemedy {
     let stored = settings.forDaemon().pairs.map(\.paths)
     var words = stored.map { $0.map(Source.word) }
     for pair in pairs {
-      guard let index = stored.firstIndex(of: pair.copied.paths(in: layout)) else { return nil }
+      guard let index = stored.firstIndex(of: pair.kind.paths(in: layout)) else { return nil }
       words[index] = pair.words
     }
     return words.map { "\(OptionKey.certPath) \($0[0]) \(OptionKey.keyPath) \($0[1])" }
@@ -73,12 +73,12 @@ extension UpdateRemedy {
 }
 
 extension UpdateRemedy.Files {
-  init(_ copied: Copied, at paths: [String]) {
-    self.init(copied: copied, words: paths.map(Source.word))
+  init(_ kind: FileKind, at paths: [String]) {
+    self.init(kind: kind, words: paths.map(Source.word))
   }
 
   /// With placeholders for paths that only the operator knows.
-  init(askingFor copied: Copied, in layout: Layout) {
-    self.init(copied, at: copied.paths(in: layout).map { "/PATH/TO/\(fileName(of: $0))" })
+  init(askingFor kind: FileKind, in layout: Layout) {
+    self.init(kind, at: kind.paths(in: layout).map { "/PATH/TO/\(fileName(of: $0))" })
   }
 }

@@ -98,20 +98,20 @@ struct SourceSync {
       switch verdict {
       case .accepted(let contents, let remainder) where installs:
         plan.accepted.append((source, contents.copy))
-        records.recordCopy(of: contents.copy, to: source.copies)
+        records.recordCopy(of: contents.copy, to: source.copyPaths)
         // A source that is still refused stays unrecorded. Otherwise an edit of the copy would make
         // it count as unchanged, and silence the refusal.
-        if remainder == nil { records.markLatest(contents.source, for: source.copies) }
+        if remainder == nil { records.markLatest(contents.source, for: source.copyPaths) }
       case .equalsCopy(let contents):
         // Someone may have written the same content to both files. For CAs and the token, that
         // counts as copied, so that restoring the earlier source file is noticed as a change.
-        if !Copied.pairs.contains(source.copied) {
-          records.recordCopy(of: contents.copy, to: source.copies)
+        if !FileKind.pairs.contains(source.kind) {
+          records.recordCopy(of: contents.copy, to: source.copyPaths)
         }
         // Unless it is recorded, this content would look new after the copy's next renewal, and
         // could overwrite that renewal.
-        records.markLatest(contents.source, for: source.copies)
-      case .ignored(.covered(let content)): records.markLatest(content, for: source.copies)
+        records.markLatest(contents.source, for: source.copyPaths)
+      case .ignored(.covered(let content)): records.markLatest(content, for: source.copyPaths)
       case .accepted, .notRead, .ignored, .refused: break
       }
     }
@@ -148,12 +148,12 @@ struct SourceSync {
     // If a drop-in runs the service as a user outside the key's group, the files need their present
     // permissions.
     let keepsAccess = (try? host.unit(SystemdUnit.service)).map(host.lacksKeyGroup) ?? false
-    guard Copied.pairs.contains(source.copied) else {
+    guard FileKind.pairs.contains(source.kind) else {
       let file = try ReplacedFile(
-        source.copies[0], with: content[0], keepsAccess: keepsAccess, host)
+        source.copyPaths[0], with: content[0], keepsAccess: keepsAccess, host)
       return [file.replacement]
     }
-    let slot = CertificateSlot(chain: source.copies[0], key: source.copies[1])
+    let slot = CertificateSlot(chain: source.copyPaths[0], key: source.copyPaths[1])
     return try PairInstallation(
       chain: content[0], key: content[1], in: slot, keepsAccess: keepsAccess, on: host
     ).changes
@@ -167,7 +167,7 @@ struct SourceSync {
     for (source, verdict) in plan.verdicts {
       if verdict == .ignored(.putBack) {
         host.say(
-          "\(source.files): earlier content has been put back, and \(source.copies[0]) stays")
+          "\(source.files): earlier content has been put back, and \(source.copyPaths[0]) stays")
       }
       if verdict == .ignored(.newer) {
         let pair = HeldBackPair(source: source)

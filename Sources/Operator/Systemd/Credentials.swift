@@ -10,7 +10,7 @@ struct Credentials {
 
   /// If it is a directory, it stands for the files in and below it, each as `NAME_PATH` with `_` for
   /// `/`.
-  private struct Source {
+  private struct CredentialSource {
     /// Unless it is absolute, it is the name of one file in systemd's credential stores.
     let path: String
     let isEncrypted: Bool
@@ -19,7 +19,7 @@ struct Credentials {
   }
 
   /// By the credential's name.
-  private var sources: [String: Source] = [:]
+  private var sources: [String: CredentialSource] = [:]
   private let host: any Host
 
   /// A copy of the unit has a directory of its own, which its `%d` gives.
@@ -45,7 +45,7 @@ struct Credentials {
     }
     let name = value.prefix { $0 != ":" }
     let path = String(value.dropFirst(name.count + 1))
-    sources[String(name)] = Source(path: path, isEncrypted: !isPlain)
+    sources[String(name)] = CredentialSource(path: path, isEncrypted: !isPlain)
   }
 
   /// Nil if the unit does not name a plain file for that copy, or if that cannot be known.
@@ -83,7 +83,7 @@ struct Credentials {
   /// systemd follows a link in the source's own path.
   ///
   /// - Throws: that a directory on the way is closed to this user.
-  private func isDirectory(_ source: Source) throws(CommandError) -> Bool {
+  private func isDirectory(_ source: CredentialSource) throws(CommandError) -> Bool {
     guard source.isAbsolute, try exists(source.path) else { return false }
     return host.resolvedPath(source.path).map(host.isDirectory) == true
   }

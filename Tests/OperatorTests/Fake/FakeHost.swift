@@ -483,7 +483,7 @@ final class FakeHost: Host {
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult {
     if command == .diagnose {
       // As the real one, which needs the files for Consul and the nodes to begin.
-      let needed = [Copied.vaultAuthorities, .consulAuthorities, .consulToken].flatMap {
+      let needed = [FileKind.vaultAuthorities, .consulAuthorities, .consulToken].flatMap {
         $0.paths(in: layout)
       }
       if let path = needed.first(where: { variables.values.contains($0) && !exists($0) }) {

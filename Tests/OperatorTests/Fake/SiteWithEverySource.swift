@@ -6,19 +6,19 @@ import Testing
 
 /// A host on which set-up also copies the three files of CAs, and Consul's token.
 protocol SiteWithEverySource: SiteWithSource {
-  var sources: [Copied: String] { get }
+  var sources: [FileKind: String] { get }
 }
 
 extension SiteWithEverySource {
-  static func writeSources(trusting authority: Authority) throws -> [Copied: String] {
-    var sources = [Copied.consulToken: try Scratch.write("first-secret\n", "token")]
-    for copied in Copied.authorities {
-      sources[copied] = try Scratch.write(Scratch.read(authority.pair.certificate), "ca.pem")
+  static func writeSources(trusting authority: Authority) throws -> [FileKind: String] {
+    var sources = [FileKind.consulToken: try Scratch.write("first-secret\n", "token")]
+    for kind in FileKind.authorities {
+      sources[kind] = try Scratch.write(Scratch.read(authority.pair.certificate), "ca.pem")
     }
     return sources
   }
 
-  func setUp(with paths: [Copied: String], pair: Authority.Pair, adding more: String = "")
+  func setUp(with paths: [FileKind: String], pair: Authority.Pair, adding more: String = "")
     -> ExitCode
   {
     let flags =
@@ -31,22 +31,22 @@ extension SiteWithEverySource {
       ])
   }
 
-  func copy(_ copied: Copied) -> String { copied.paths(in: host.layout)[0] }
+  func copy(_ kind: FileKind) -> String { kind.paths(in: host.layout)[0] }
 
-  func isEqual(_ copied: Copied) -> Bool {
-    host[file: copy(copied)] == sources[copied].flatMap { host[file: $0] }
+  func isEqual(_ kind: FileKind) -> Bool {
+    host[file: copy(kind)] == sources[kind].flatMap { host[file: $0] }
   }
 
-  func overwrite(_ copied: Copied, with certificates: String...) throws {
-    try Scratch.write(certificates.map(Scratch.read).joined(), to: #require(sources[copied]))
+  func overwrite(_ kind: FileKind, with certificates: String...) throws {
+    try Scratch.write(certificates.map(Scratch.read).joined(), to: #require(sources[kind]))
   }
 
   /// The operator's first command again.
   func repeatSetUp() -> ExitCode { setUp(with: sources, pair: source) }
 
   /// Whether the copy has exactly these files' content, in this order.
-  func has(_ copied: Copied, _ certificates: String...) throws -> Bool {
-    try host[file: copy(copied)] == certificates.map(Scratch.read).joined()
+  func has(_ kind: FileKind, _ certificates: String...) throws -> Bool {
+    try host[file: copy(kind)] == certificates.map(Scratch.read).joined()
   }
 
   /// Whether a tick does nothing, and leaves so many refusals.

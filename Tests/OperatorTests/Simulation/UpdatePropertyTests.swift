@@ -115,7 +115,7 @@ import Testing
     var expected = old.pause.filter { !new.pause.contains($0) }.map { "--pause=\($0)" }
     if old.balancer != new.balancer { expected.append("--balancer=\(old.balancer ?? "")") }
     for (key, values) in old.options where key != .clusterId {
-      let isCopied = Copied(namedBy: key.name) != nil || key == .certPath || key == .keyPath
+      let isCopied = FileKind(namedBy: key.name) != nil || key == .certPath || key == .keyPath
       for value in values where !isCopied && new.options[key]?.contains(value) != true {
         expected.append(key == .consulHostPort ? value : "\(key)=\(value)")
       }

@@ -7,7 +7,7 @@ import TLS
 ///
 /// A sync judges the sources in the order of these cases. CAs must come before pairs, so that a new
 /// root and a chain that needs it can be installed together.
-enum Copied: CaseIterable {
+enum FileKind: CaseIterable {
   case vaultAuthorities, consulAuthorities, clientAuthorities, consulToken, pair, otherPair
 
   /// The kind of file that this flag or variable names. Nil for anything but a CA file or the
