@@ -30,7 +30,7 @@ import Testing
     let first = host.layout.slots[0].chain
     #expect(host.hasPrinted("\(narrow.certificate) lacks IP:127.0.0.1, IP:"))
     #expect(host.hasPrinted("which \(first) has"))
-    #expect(try setUp("\(flags(narrow)) --force") == .success && isLive(narrow, slot: 1))
+    #expect(try setUp("\(flags(narrow)) --force") == .success && isInstalled(narrow, slot: 1))
     #expect(setUp(flags(narrow)) == .success && host.steps == 0)
   }
 
@@ -65,12 +65,12 @@ import Testing
   @Test func onlyNamesAreCompared() throws {
     #expect(setUp() == .success)
     let other = try Authority("other").issue("localhost", existingKey: narrow.key)
-    #expect(try setUp(flags(other)) == .success && isLive(other, slot: 1))
+    #expect(try setUp(flags(other)) == .success && isInstalled(other, slot: 1))
   }
 
   @Test func aNewHostAndARestoredCopyAreNoAddition() throws {
     #expect(setUp(flags(narrow)) == .success)
     for path in host.layout.slots[1].paths { host[file: path] = nil }
-    #expect(try setUp(flags(narrow)) == .success && isLive(narrow, slot: 1))
+    #expect(try setUp(flags(narrow)) == .success && isInstalled(narrow, slot: 1))
   }
 }

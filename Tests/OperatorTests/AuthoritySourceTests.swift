@@ -231,7 +231,7 @@ import Testing
     try overwrite(with: old)
     try overwrite(nodes, with: old.certificate)
     try host.renew(old, as: .forced)
-    #expect(try repeatSetUp() == .success && isLive(old))
+    #expect(try repeatSetUp() == .success && isInstalled(old))
 
     let new = try Authority.selfSigned("localhost", existingKey: keepsKey ? old.key : nil)
     #expect(try host.renew(new) == .unavailable && host.hasPrinted("another CA"))
@@ -257,12 +257,12 @@ import Testing
   }
 
   @Test(arguments: [true, false])
-  func aLossBesideTrustSettingsInstallsNothing(areLive: Bool) throws {
-    let live = areLive ? try withTrustSettings(root) : root
-    try overwrite(nodes, with: live)
+  func aLossBesideTrustSettingsInstallsNothing(areInstalled: Bool) throws {
+    let installed = areInstalled ? try withTrustSettings(root) : root
+    try overwrite(nodes, with: installed)
     #expect(try ticks(with: first) && isEqual(nodes))
-    try overwrite(nodes, with: areLive ? extendedRoot() : withTrustSettings(extendedRoot()))
-    #expect(try ticks(with: first) && has(nodes, live) && isAtRest(refusals: 1))
+    try overwrite(nodes, with: areInstalled ? extendedRoot() : withTrustSettings(extendedRoot()))
+    #expect(try ticks(with: first) && has(nodes, installed) && isAtRest(refusals: 1))
   }
 
   // MARK: A key among the CAs
@@ -363,7 +363,7 @@ import Testing
     #expect(try ticks(with: back) && isAtRest())
   }
 
-  @Test func withoutTheLiveRootAmongTheNodesCAsTheNameDecides() throws {
+  @Test func withoutTheInstalledRootAmongTheNodesCAsTheNameDecides() throws {
     try overwrite(nodes, with: other)
     #expect(repeatSetUp() == .success)
     let pair = try Authority("root").issue("localhost")

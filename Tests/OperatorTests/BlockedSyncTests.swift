@@ -43,7 +43,7 @@ import Testing
       ])
     #expect(host.tick() == .success && host.output == [] && refusedFiles == [journal])
     #expect(host.recover() == .success && refusedFiles == [])
-    #expect(try host.reload() && isLive(second))
+    #expect(try host.reload() && isInstalled(second))
   }
 
   @Test func aDamagedJournalFailsTheReloadUntilItIsRemoved() {
@@ -65,7 +65,7 @@ import Testing
     let staged = "\(host.layout.directory)/transaction.staged"
     host[file: staged] = jsonLine(Journal(files: [], service: service))
     try overwrite(with: second)
-    #expect(try host.reload() && isLive(second) && !host.exists(staged))
+    #expect(try host.reload() && isInstalled(second) && !host.exists(staged))
     #expect(host.systemctlCalls == [])
   }
 

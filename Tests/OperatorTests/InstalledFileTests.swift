@@ -98,7 +98,7 @@ import Testing
     delete(name)
     let remedy = try onlyRemedy()
     #expect(remedy.contains("\(source.key), may not be the certificate that was installed"))
-    #expect(try run(commands(in: remedy)[0]) == .success && isLive(source))
+    #expect(try run(commands(in: remedy)[0]) == .success && isInstalled(source))
   }
 
   @Test func theRemedySaysThatItMayUndoGoingBack() throws {
@@ -149,7 +149,7 @@ import Testing
     let key = try Scratch.read(authority.issue("localhost").key)
     host[file: slot.key] = key
     delete("chain.pem")
-    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isLive(source))
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isInstalled(source))
     #expect(host[file: slot.key + "~.~1~"] == key && !host.exists(slot.key + "~"))
     #expect(try Disk.file(at: slot.key + "~.~1~")?.permissions?.mode == 0o640)
   }
@@ -158,7 +158,7 @@ import Testing
     try overwrite(with: authority.issue("localhost", from: Self.date(-9), until: Self.date(-1)))
     #expect(try host.renew(source, as: .forced) == .success)
     delete("key.pem")
-    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isLive(source))
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isInstalled(source))
   }
 
   @Test func aRefusedSourceIsCheckedAlthoughItsChainIsInPlace() throws {
@@ -186,7 +186,7 @@ import Testing
 
     host.duringDiscovery = nil
     #expect(play() == .success)
-    #expect(try isLive(renewed))
+    #expect(try isInstalled(renewed))
   }
 
   @Test(arguments: ["first-secret\nsecond-secret\n", "\u{FEFF}\r\n"])
@@ -212,7 +212,7 @@ import Testing
     let variables = "CONSUL_CLIENT_CERT=\(slot.chain) CONSUL_CLIENT_KEY=\(slot.key)"
     #expect(host.setUp("--update \(variables)") == .success)
     delete("key.pem")
-    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isLive(source))
+    #expect(try run(commands(in: onlyRemedy())[0]) == .success && isInstalled(source))
   }
 
   @Test func aMissingEnvironmentFileNeedsTheWholeCommand() throws {

@@ -144,7 +144,7 @@ import Testing
   }
 
   @Test(.enabled(if: TestACL.isSupported), arguments: ["User=front", "User=member"])
-  func onlyALiveFileInheritsADefaultACL(unit: String) throws {
+  func onlyAnInstalledCopyInheritsADefaultACL(unit: String) throws {
     site.setUnit(unit)
     let target = "\(host.layout.directory)/closed/key.pem"
     try site.place(first.key, at: target, mode: 0o644)

@@ -30,21 +30,21 @@ import Testing
   @Test func aRenewedPairMayComeBeforeTheCopyThatStays() throws {
     let renewed = try authority.issue("localhost", existingKey: rsa.key)
     #expect(host.setUp("--update \(flags(renewed, copy(0)))") == .success)
-    #expect(try isLive(source) && isLive(renewed, slot: 1))
+    #expect(try isInstalled(source) && isInstalled(renewed, slot: 1))
     #expect(host.variables["REDIRECTOR_CERT_SOURCE"] == source.certificate)
   }
 
   @Test func aRenewedPairMayComeAfterTheCopyThatStays() throws {
     let renewed = try authority.issue("localhost")
     #expect(host.setUp("--update \(flags(copy(1), renewed))") == .success)
-    #expect(try isLive(renewed) && isLive(rsa, slot: 1))
+    #expect(try isInstalled(renewed) && isInstalled(rsa, slot: 1))
   }
 
   @Test func swappedSourcesChangeNothingAndKeepARenewal() throws {
     let renewed = try authority.issue("localhost")
     #expect(try host.renew(renewed) == .success)
     #expect(host.setUp("\(simplest) \(flags(rsa, source))") == .success && host.steps == 0)
-    #expect(try isLive(renewed))
+    #expect(try isInstalled(renewed))
   }
 
   @Test func aCommandWithFewerPairsNeedsAnUpdateOrForce() throws {
@@ -60,6 +60,6 @@ import Testing
   @Test func aPairThatIsAddedLeavesTheSecondCopy() throws {
     #expect(host.setUp("--update \(flags(copy(1)))") == .success)
     #expect(host.setUp("--update \(flags(copy(1), source))") == .success)
-    #expect(try isLive(source) && isLive(rsa, slot: 1))
+    #expect(try isInstalled(source) && isInstalled(rsa, slot: 1))
   }
 }

@@ -68,7 +68,7 @@ import Testing
     #expect(try host.renew(site.second) == .configuration)
   }
 
-  @Test func aPairThatIsLiveIsTriedInPlace() throws {
+  @Test func aPairThatIsInstalledIsTriedInPlace() throws {
     host.openErrors = [site.key: EACCES]
     #expect(try host.renew(site.first) == .configuration)
     #expect(Set(host.triedFiles.keys) == [site.chain, site.key])

@@ -20,19 +20,21 @@ import Testing
   }
 
   private func flags(_ pair: Authority.Pair) -> String { "-c \(pair.certificate) -k \(pair.key)" }
-  private func live(_ name: String) -> String? { host[file: "\(host.layout.directory)/\(name)"] }
+  private func installed(_ name: String) -> String? {
+    host[file: "\(host.layout.directory)/\(name)"]
+  }
 
   @Test func theFirstCommandKeepsARotatedPairUntilItsSourceChanges() throws {
     host.setUp("\(simplest) \(flags(first))")
     try host.renew(second)
     #expect(host.setUp("\(simplest) \(flags(first)) --hold 5") == .success)
-    #expect(try live("chain.pem") == Scratch.read(second.certificate))
+    #expect(try installed("chain.pem") == Scratch.read(second.certificate))
     #expect(host.hasPrinted("To replace it: vault-redirector-install-certificate"))
 
     let third = try authority.issue("localhost", from: "20240101000000Z")
     host.setUp("\(simplest) \(flags(third)) --hold 5")
-    #expect(try live("key.pem") == Scratch.read(third.key))
-    #expect(try live("key.pem~") == Scratch.read(second.key))
+    #expect(try installed("key.pem") == Scratch.read(third.key))
+    #expect(try installed("key.pem~") == Scratch.read(second.key))
   }
 
   @Test(arguments: [FakeHost.RenewalMode.byHand, .hook])
@@ -52,7 +54,7 @@ import Testing
   @Test(arguments: [true, false]) func withoutARecordTheLaterPairWins(isSourceLater: Bool) throws {
     try host.renew(isSourceLater ? first : second)
     #expect(host.setUp("\(simplest) \(flags(isSourceLater ? second : first))") == .success)
-    #expect(try live("chain.pem") == Scratch.read(second.certificate))
+    #expect(try installed("chain.pem") == Scratch.read(second.certificate))
     #expect(host.hasPrinted("is kept") == !isSourceLater)
   }
 
@@ -60,7 +62,7 @@ import Testing
     try host.renew(first)
     let chain = try Scratch.join(first.certificate, authority.pair.certificate)
     #expect(host.setUp("\(simplest) -c \(chain) -k \(first.key)") == .success)
-    #expect(try live("chain.pem") == Scratch.read(chain))
+    #expect(try installed("chain.pem") == Scratch.read(chain))
     #expect(!host.hasPrinted("is kept"))
   }
 
@@ -75,15 +77,15 @@ import Testing
     if settings == "shown" {
       key = "rsa key.pem"
       let directory = host.layout.directory
-      host[file: "\(directory)/\(key)"] = live("other-key.pem")
+      host[file: "\(directory)/\(key)"] = installed("other-key.pem")
       host.systemd.serviceProperties["Environment"] = [
         "VAULT_REDIRECTOR_CERT_PATH=\(directory)/chain.pem,\(directory)/other-chain.pem "
           + "\"VAULT_REDIRECTOR_KEY_PATH=\(directory)/key.pem,\(directory)/\(key)\""
       ]
     }
     #expect(try host.renew(rsa[1]) == .success)
-    #expect(try live(key) == Scratch.read(rsa[1].key))
-    #expect(try live("key.pem") == Scratch.read(first.key))
+    #expect(try installed(key) == Scratch.read(rsa[1].key))
+    #expect(try installed("key.pem") == Scratch.read(first.key))
     #expect(try host.renew(authority.issue("localhost", key: ["ed25519"])) == .configuration)
   }
 
@@ -105,9 +107,9 @@ import Testing
       "[Service]\n" + lines.replacing("DIRECTORY", with: directory)
     host[file: host.layout.environmentFile] = "OPTIONS=-c \(directory)/chain.pem -k cred:\(name)"
     #expect(try host.renew(second) == (installs ? .success : .configuration))
-    #expect(try live("private.key") == (installs ? Scratch.read(second.key) : nil))
-    #expect((live("chain.pem") != nil) == installs)
-    #expect(live("key.pem") == nil)
+    #expect(try installed("private.key") == (installs ? Scratch.read(second.key) : nil))
+    #expect((installed("chain.pem") != nil) == installs)
+    #expect(installed("key.pem") == nil)
   }
 
   /// Beside it, the plain directory `vault_tls` has the key.
@@ -143,7 +145,7 @@ import Testing
     host[file: host.layout.environmentFile] =
       "OPTIONS=-c \(directory)/chain.pem -k cred:vault_tls_key.pem"
     #expect(try host.renew(second) == (installs ? .success : .configuration))
-    #expect(try live("tls/key.pem") == (installs ? Scratch.read(second.key) : "old"))
+    #expect(try installed("tls/key.pem") == (installs ? Scratch.read(second.key) : "old"))
     #expect(host.hasPrinted("whose source is encrypted") == !installs)
   }
 
@@ -156,7 +158,7 @@ import Testing
     host[file: host.layout.environmentFile] =
       "OPTIONS=-c \(directory)/chain.pem -k cred:tls_key.pem"
     #expect(try host.renew(second) == .success)
-    #expect(try live("v1/key.pem") == Scratch.read(second.key))
+    #expect(try installed("v1/key.pem") == Scratch.read(second.key))
   }
 
   @Test func aMissingDirectoryIsNotCalledOutside() throws {
@@ -205,17 +207,17 @@ import Testing
     host.unreadable = [host.layout.environmentFile]
     #expect(try host.renew(second) == (missing == nil ? .success : .configuration))
     #expect(host.hasPrinted("warning: cannot read the service's settings"))
-    #expect(try (live("key.pem") == Scratch.read(second.key)) == (missing == nil))
+    #expect(try (installed("key.pem") == Scratch.read(second.key)) == (missing == nil))
   }
 
   @Test func aFirstInstallationInAnImageCreatesSetUpsPair() throws {
     host.canRunUnits = false
     #expect(try host.renew(first) == .success)
-    #expect(try live("key.pem") == Scratch.read(first.key))
+    #expect(try installed("key.pem") == Scratch.read(first.key))
     #expect(!host.hasPrinted("cannot read"))
   }
 
-  @Test func theLivePairIsReadThroughTheHost() throws {
+  @Test func theInstalledPairIsReadThroughTheHost() throws {
     try host.renew(first)
     let other = try authority.issue("other", extensions: "subjectAltName=DNS:other.example.com")
     host.shadowed[host.layout.slots[0].chain] = try Scratch.read(other.certificate)
@@ -229,7 +231,7 @@ import Testing
     #expect(host.hasPrinted("skipped") && host.files.isEmpty)
     host.isLocked = false
     #expect(try host.renew(first) == .success)
-    #expect(try live("key.pem") == Scratch.read(first.key))
+    #expect(try installed("key.pem") == Scratch.read(first.key))
   }
 
   @Test func discoveryUsesTheRenewedCA() throws {
@@ -252,8 +254,8 @@ import Testing
     let rsa = try (0..<2).map { _ in try authority.issue("localhost", key: ["rsa:2048"]) }
     host.setUp("\(simplest) \(flags(first)) \(flags(rsa[0]))")
     #expect(try host.renew(rsa[1]) == .success)
-    #expect(try live("other-key.pem") == Scratch.read(rsa[1].key))
-    #expect(try live("key.pem") == Scratch.read(first.key))
+    #expect(try installed("other-key.pem") == Scratch.read(rsa[1].key))
+    #expect(try installed("key.pem") == Scratch.read(first.key))
     #expect(try host.renew(authority.issue("localhost", key: ["ed25519"])) == .configuration)
   }
 
@@ -263,7 +265,7 @@ import Testing
     host.setUp("\(simplest) -c \(path)")
     #expect(try host.renew(second) == .success)
     #expect(try host[file: path] == Scratch.read(Scratch.join(second.certificate, second.key)))
-    #expect(live("chain.pem") == nil)
+    #expect(installed("chain.pem") == nil)
   }
 
   @Test func nothingIsWrittenOutsideTheServicesDirectory() throws {
@@ -297,6 +299,6 @@ import Testing
     host.setUp("\(simplest) -c \(chain) -k \(first.key) --vault-cacert \(older.pair.certificate)")
     let line = "\(simplest) \(flags(second)) --vault-cacert \(authority.pair.certificate)"
     #expect(host.setUp(line) == .success)
-    #expect(try live("chain.pem") == Scratch.read(second.certificate))
+    #expect(try installed("chain.pem") == Scratch.read(second.certificate))
   }
 }

@@ -52,7 +52,7 @@ import Testing
   @Test(arguments: [false, true])
   func theRemainingCertificateGetsTheFirstCopy(hasKeptTheSecondCopy: Bool) throws {
     if hasKeptTheSecondCopy { #expect(retireByNamingTheCopy() == .success) }
-    #expect(try retire() == .success && isLive(rsa) && isServed(rsa))
+    #expect(try retire() == .success && isInstalled(rsa) && isServed(rsa))
     #expect(!host.hasPrinted("the source \(rsa.certificate)"))
     #expect(host.variables["REDIRECTOR_CERT_SOURCE"] == rsa.certificate)
     #expect(retire() == .success && host.steps == 0)
@@ -66,10 +66,10 @@ import Testing
     #expect(host.setUp("\(command) \(flags(rsa))") == .configuration && host.files == files)
     #expect(host.hasPrinted("Put \(second.chain) and \(second.key) in place of the source files"))
     try overwrite(rsa, with: renewed)
-    #expect(try host.setUp("\(command) \(flags(rsa))") == .success && isLive(renewed))
+    #expect(try host.setUp("\(command) \(flags(rsa))") == .success && isInstalled(renewed))
   }
 
-  @Test func withoutAnEnvironmentFileBothCopiesAreInUse() throws {
+  @Test func withoutAnEnvironmentFileBothCopiesCountAsConfigured() throws {
     #expect(try host.renew(issueRSA()) == .success)
     host[file: host.layout.environmentFile] = nil
     #expect(host.setUp("\(Self.consul) \(flags(rsa))") == .configuration)
@@ -78,13 +78,13 @@ import Testing
   @Test func aDamagedSecondCopyIsNoRenewal() throws {
     #expect(try host.renew(issueRSA()) == .success)
     host[file: second.key] = ""
-    #expect(try retire() == .success && isLive(rsa))
+    #expect(try retire() == .success && isInstalled(rsa))
   }
 
   /// Without a record, only the dates would tell, and the retired certificate is the newer one.
   @Test func theRetiredCertificateIsNoRenewalOfTheRemainingOne() throws {
     host[file: "\(host.layout.directory)/setup.sha256"] = nil
-    #expect(try host.setUp("--update --force \(flags(rsa))") == .success && isLive(rsa))
+    #expect(try host.setUp("--update --force \(flags(rsa))") == .success && isInstalled(rsa))
   }
 
   @Test func aNewCertificateIsComparedWithTheOneOfItsKeyType() throws {
@@ -101,11 +101,11 @@ import Testing
     #expect(host.setUp("--update \(flags(narrow))") == .lostName)
   }
 
-  @Test func aCopyThatIsNotInUseCountsAsAbsent() throws {
+  @Test func aCopyThatIsNotConfiguredCountsAsAbsent() throws {
     #expect(try host.renew(issueRSA()) == .success)
     #expect(host.setUp("--update \(flags(source))") == .success)
     #expect(host.setUp("--update \(flags(source)) \(flags(rsa))") == .success)
-    #expect(try isLive(rsa, slot: 1))
+    #expect(try isInstalled(rsa, slot: 1))
 
     let wide = try issueRSA(Authority.leafExtensions + ",DNS:retired")
     #expect(try host.renew(wide) == .success)
@@ -113,11 +113,11 @@ import Testing
     #expect(try host.setUp("--update \(flags(source)) \(flags(issueRSA()))") == .success)
   }
 
-  @Test func aCertificateInUseIsNotCheckedAgain() throws {
+  @Test func aConfiguredCertificateIsNotCheckedAgain() throws {
     let expired = try authority.issue(
       "localhost", from: Self.date(-9), until: Self.date(-1), existingKey: rsa.key)
     #expect(try host.renew(expired, as: .forced) == .success)
-    #expect(try host.setUp("--update \(flags(expired))") == .success && isLive(expired))
+    #expect(try host.setUp("--update \(flags(expired))") == .success && isInstalled(expired))
   }
 
   @Test func clientVariablesFollowTheSecondCertificate() throws {
@@ -151,7 +151,8 @@ import Testing
     #expect(retire() == .unavailable && host.hasPrinted("reissue it with clientAuth"))
     #expect(host.discoveredWith.isEmpty)
     let withoutClient = "--unset CONSUL_CLIENT_CERT,CONSUL_CLIENT_KEY"
-    #expect(try host.setUp("--update \(flags(rsa)) \(withoutClient)") == .success && isLive(rsa))
+    #expect(
+      try host.setUp("--update \(flags(rsa)) \(withoutClient)") == .success && isInstalled(rsa))
   }
 
   @Test func aNamedCopyStaysAlthoughTheServiceCannotReadIt() throws {

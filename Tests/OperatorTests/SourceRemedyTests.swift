@@ -87,7 +87,8 @@ import Testing
     let command = try commands(in: firstLine())[0]
     host.sourceDistrust = nil
     #expect(try run(command) == .success && host.variables == settings)
-    #expect(try isLive(renewed, slot: slot) && isLive(slot == 0 ? rsa : first, slot: 1 - slot))
+    #expect(
+      try isInstalled(renewed, slot: slot) && isInstalled(slot == 0 ? rsa : first, slot: 1 - slot))
   }
 
   @Test func setUpsNoteOnTheTokenHasItsCommand() throws {
@@ -139,7 +140,7 @@ import Testing
     host[file: source.certificate] = try Scratch.read(renewed.certificate)
     let line = try firstLine()
     #expect(line.contains("the key's file is missing"))
-    #expect(try run(commands(in: line)[0]) == .success && isLive(renewed) && isAtRest())
+    #expect(try run(commands(in: line)[0]) == .success && isInstalled(renewed) && isAtRest())
 
     // The chain is unchanged, and no longer the live one.
     #expect(try host.renew(first) == .success && isAtRest())
@@ -156,7 +157,7 @@ import Testing
     host[file: source.key] = try Scratch.read(next.key)
     let command = try commands(in: firstLine())
     #expect(command == ["vault-redirector-install-certificate \(slot.chain) \(slot.key)"])
-    #expect(try run(command[0]) == .success && isLive(first) && isAtRest())
+    #expect(try run(command[0]) == .success && isInstalled(first) && isAtRest())
     try overwrite(with: next)
     #expect(try ticks(with: next))
   }
@@ -183,10 +184,10 @@ import Testing
     #expect(try ticks(with: second) && host.renew(first) == .success)
     #expect(isAtRest() && host.output == [])
     #expect(try starts(with: first) && host.hasPrinted("newer than the live pair"))
-    #expect(try repeatSetUp() == .success && isLive(first))
+    #expect(try repeatSetUp() == .success && isInstalled(first))
     let result = try #require(try diagnosis().last)
     #expect(result.status == .warn)
-    #expect(try run(commands(in: result.remedy)[0]) == .success && isLive(second))
+    #expect(try run(commands(in: result.remedy)[0]) == .success && isInstalled(second))
     #expect(try Set(statuses()) == [.ok])
   }
 

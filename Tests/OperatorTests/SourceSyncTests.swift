@@ -26,7 +26,7 @@ import Testing
   private var supersededPath: String { Checksums.Record.superseded.path(in: host.layout) }
 
   /// As an agent's template does.
-  private func writeLiveFiles(with pair: Authority.Pair) throws {
+  private func writeInstalledFiles(with pair: Authority.Pair) throws {
     host[file: host.layout.slots[0].chain] = try Scratch.read(pair.certificate)
     host[file: host.layout.slots[0].key] = try Scratch.read(pair.key)
   }
@@ -98,7 +98,7 @@ import Testing
     if let mode {
       try host.renew(second, as: mode)
     } else {
-      try writeLiveFiles(with: second)
+      try writeInstalledFiles(with: second)
     }
     #expect(try starts(with: second))
     #expect(try statuses() == [.ok])
@@ -137,17 +137,17 @@ import Testing
 
   @Test func aSourceThatOnceEqualledItsCopyIsNoChange() throws {
     try overwrite(with: second)
-    try writeLiveFiles(with: second)
+    try writeInstalledFiles(with: second)
     #expect(try ticks(with: second))
     let third = try authority.issue("localhost", from: Self.date(-1))
-    try writeLiveFiles(with: third)
+    try writeInstalledFiles(with: third)
     #expect(try starts(with: third) && host.output == [])
     #expect(try statuses() == [.ok])
-    #expect(try setUp() == .success && isLive(third))
+    #expect(try setUp() == .success && isInstalled(third))
   }
 
   /// Each renewal would change one half of the source.
-  @Test func aLiveFileBecomesNoSource() throws {
+  @Test func anInstalledCopyBecomesNoSource() throws {
     #expect(host.setUp("\(simplest) -c \(host.layout.slots[0].chain) -k \(source.key)") == .success)
     #expect(host.hasPrinted("cannot be followed: the service's own files are no source"))
     try host.renew(second)
@@ -170,7 +170,7 @@ import Testing
 
   @Test func theCommandWarnsIfItCannotReadTheSource() throws {
     host.sourceFailure = .unreadable(path: source.key, .unreadable(EACCES))
-    #expect(try host.renew(second) == .success && isLive(second))
+    #expect(try host.renew(second) == .success && isInstalled(second))
     #expect(host.hasPrinted("may be installed in place"))
     host.sourceFailure = .gone
     #expect(
@@ -225,7 +225,7 @@ import Testing
     #expect(try ticks(with: new) && host.refusals.lines == [])
   }
 
-  @Test func setUpWithCopiesOfTheLiveFilesEndsARefusal() throws {
+  @Test func setupWithCopiesOfTheInstalledFilesEndsARejection() throws {
     try overwrite(with: pair(with: .otherNames))
     #expect(try ticks(with: first) && host.refusals.lines.count == 1)
     let process = host.systemd.process
@@ -234,7 +234,7 @@ import Testing
   }
 
   @Test(arguments: [Change.lostName, .otherAuthority, .otherNames], [0.9, 1.1])
-  func onlyInTheLastDayAnyPairWithALiveNameIsInstalled(change: Change, daysLeft: Double) throws {
+  func onlyInTheLastDayAnyPairWithACurrentNameIsInstalled(change: Change, daysLeft: Double) throws {
     let ending = try authority.issue("localhost", from: Self.date(-20), until: Self.date(daysLeft))
     try host.renew(ending)
     let new = try pair(with: change)
@@ -257,14 +257,14 @@ import Testing
     add("VAULT_REDIRECTOR_TLS_CIPHERS=DEFAULT:@SECLEVEL=3")
     #expect(try starts(with: first))
     #expect(host.hasPrinted("too small"), "\(host.output)")
-    #expect(try host.renew(rsa, as: .forced) == .configuration && isLive(first))
+    #expect(try host.renew(rsa, as: .forced) == .configuration && isInstalled(first))
     host[file: host.layout.environmentFile] = settings
     #expect(try starts(with: rsa))
   }
 
   @Test func anInvalidPolicyDoesNotStopTheCommand() throws {
     add("VAULT_REDIRECTOR_TLS_CIPHERS=NONSENSE")
-    #expect(try host.renew(second, as: .hook) == .success && isLive(second))
+    #expect(try host.renew(second, as: .hook) == .success && isInstalled(second))
   }
 
   @Test(arguments: [("VAULT", true), ("BAO", true), ("CONSUL", false)])
@@ -282,22 +282,23 @@ import Testing
     #expect(
       setUp("--force", environment: variables) == .unavailable && host.hasPrinted("clientAuth"))
     for mode in [FakeHost.RenewalMode.hook, .byHand] {
-      #expect(try host.renew(forServers, as: mode) == .unavailable && isLive(first))
+      #expect(try host.renew(forServers, as: mode) == .unavailable && isInstalled(first))
     }
-    #expect(try host.renew(forServers, as: .forced) == .success && isLive(forServers))
+    #expect(try host.renew(forServers, as: .forced) == .success && isInstalled(forServers))
     let next = try authority.issue("localhost", extensions: extensions)
-    #expect(try host.renew(next, as: .hook) == .success && isLive(next))
+    #expect(try host.renew(next, as: .hook) == .success && isInstalled(next))
   }
 
   @Test(arguments: [false, true], [false, true])
-  func aClientPairThatIsAlsoServedUsesTheLiveFiles(namesLiveChain: Bool, namesLiveKey: Bool) throws
-  {
+  func aClientPairThatIsAlsoServedUsesTheInstalledFiles(
+    namesInstalledChain: Bool, namesInstalledKey: Bool
+  ) throws {
     let fresh = FakeHost()
     let slot = fresh.layout.slots[0]
     fresh.hiddenDirectories = [source.certificate, source.key].map(parentDirectory)
     let variables = [
-      "VAULT_CLIENT_CERT": namesLiveChain ? slot.chain : source.certificate,
-      "VAULT_CLIENT_KEY": namesLiveKey ? slot.key : source.key,
+      "VAULT_CLIENT_CERT": namesInstalledChain ? slot.chain : source.certificate,
+      "VAULT_CLIENT_KEY": namesInstalledKey ? slot.key : source.key,
     ]
     let command = "\(simplest) -c \(source.certificate) -k \(source.key)"
     #expect(fresh.setUp(command, environment: variables) == .success, "\(fresh.output)")
@@ -320,7 +321,7 @@ import Testing
     let third = try authority.issue("localhost")
     try overwrite(with: second)
     try overwrite(other, with: third)
-    #expect(try starts(with: second) && isLive(rsa[0], slot: 1))
+    #expect(try starts(with: second) && isInstalled(rsa[0], slot: 1))
     #expect(host.hasPrinted("two pairs with one type of key"))
     #expect(try statuses() == [.ok, .fail])
 
@@ -329,7 +330,7 @@ import Testing
 
     try overwrite(other, with: third)
     try overwrite(with: rsa[1])
-    #expect(try starts(with: rsa[1]) && isLive(third, slot: 1))
+    #expect(try starts(with: rsa[1]) && isInstalled(third, slot: 1))
   }
 
   @Test func aSlotThatTheServiceNoLongerReadsIsLeftAlone() throws {
@@ -363,7 +364,7 @@ import Testing
 
   @Test func aRecordedSourceThatOthersMayWriteIsRefusedOnlyIfItHasChanged() throws {
     host.sourceDistrust = .everyoneMayWrite(directory: "/tmp")
-    try writeLiveFiles(with: second)
+    try writeInstalledFiles(with: second)
     #expect(try starts(with: second) && host.output == [] && statuses() == [.ok])
     let third = try authority.issue("localhost")
     try overwrite(with: third)
@@ -393,7 +394,7 @@ import Testing
   @Test func aFailedInstallationIsARefusal() throws {
     try overwrite(with: second)
     host.fault = (.fullDisk, 1)
-    #expect(try host.tick() == .osError && isLive(first))
+    #expect(try host.tick() == .osError && isInstalled(first))
     #expect(host.refusals.lines.first?.contains("cannot write") == true)
     #expect(try statuses() == [.fail])
     host.fault = nil
@@ -455,7 +456,7 @@ import Testing
     try overwrite(with: second)
     #expect(try ticks(with: first))
     host.unitWhoseQueryFails = SystemdUnit.service
-    #expect(try host.tick() == .osError && isLive(first))
+    #expect(try host.tick() == .osError && isInstalled(first))
   }
 
   @Test func aTickStartsOpenSSLAsTheServiceDoes() throws {

@@ -57,13 +57,13 @@ private func chain(_ files: [String]) throws -> CertificateChain {
 }
 
 private func renewal(
-  _ new: [String], of live: [String], knowing roots: String? = nil, system: [String] = [],
+  _ new: [String], of current: [String], knowing roots: String? = nil, system: [String] = [],
   at time: Int64? = nil, by caller: PairDecision.Caller = .reload
 ) throws -> PairDecision {
   let roots = KnownRoots(
     authorities: roots.map { .file($0) }, system: try chain(system).certificates)
   let replacement = Replacement(
-    new: try chain(new), file: "new", live: try chain(live), roots: roots)
+    new: try chain(new), file: "new", current: try chain(current), roots: roots)
   return PairDecision(replacement, by: caller, at: time ?? now)
 }
 
@@ -201,7 +201,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let old = try Hierarchy.of(depth: 2)
     let new = try Hierarchy.of(depth: 3).files
     let lastDay = try chain(old.files).leaf.facts.notAfter - 86_400
-    let caller = PairDecision.Caller.sync(isLiveFromSource: true)
+    let caller = PairDecision.Caller.sync(isCurrentFromSource: true)
     #expect(
       try renewal(new, of: old.files, system: [old.root], at: lastDay - 1, by: caller).refusal
         == .lostSystemTrust)
@@ -210,17 +210,17 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
         == .install)
   }
 
-  @Test func `a sync waives nothing beside a live leaf that is not valid yet`() throws {
+  @Test func `a sync waives nothing beside a current leaf that is not valid yet`() throws {
     let hierarchy = try Hierarchy.of(depth: 1)
-    let live = try hierarchy.files(changing: 0, dates: future)
+    let current = try hierarchy.files(changing: 0, dates: future)
     let expired = try hierarchy.files(changing: 0, dates: past)
     #expect(
-      try renewal(expired, of: live, by: .sync(isLiveFromSource: true)).refusal
+      try renewal(expired, of: current, by: .sync(isCurrentFromSource: true)).refusal
         == .leafValidity)
   }
 
   @Test(arguments: [
-    PairDecision.Caller.command(isForced: false), .sync(isLiveFromSource: false),
+    PairDecision.Caller.command(isForced: false), .sync(isCurrentFromSource: false),
   ])
   func `appending the missing issuers is no change of the CA`(caller: PairDecision.Caller) throws {
     let hierarchy = try Hierarchy.of(depth: 3)
@@ -271,7 +271,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try renewal(fitting + [spare], of: hierarchy.files).refusal == .tooLarge)
   }
 
-  @Test func `takes an unknown root once the live leaf is in its last sixth`() throws {
+  @Test func `takes an unknown root once the current leaf is in its last sixth`() throws {
     let old = try Hierarchy.of(depth: 2)
     let new = try Hierarchy.of(depth: 3)
     let end = try chain(old.files).leaf.facts.notAfter
@@ -288,7 +288,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     (curve("brainpoolP256r1"), GoRule.curve), (curve("secp256k1"), .curve), (["ed448"], .leafKey),
     (["rsa-pss"], .leafKey), (curve("P-224"), .leafKey),
   ])
-  func `refuses a leaf key that Go rejects, unless the live leaf has one`(
+  func `refuses a leaf key that Go rejects, unless the current leaf has one`(
     key: [String], rule: GoRule
   ) throws {
     let hierarchy = try Hierarchy.of(depth: 2)
@@ -386,21 +386,21 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 
   @Test func `lets a valid cross-certificate go only if the host knows the new root`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
-    let live = try hierarchy.files + [crossCertificate(of: hierarchy)]
-    #expect(try renewal(hierarchy.files, of: live).refusal != nil)
-    #expect(try renewal(hierarchy.files, of: live, knowing: hierarchy.root).action == .install)
-    #expect(try renewal(live + [hierarchy.root], of: live).action == .install)
+    let current = try hierarchy.files + [crossCertificate(of: hierarchy)]
+    #expect(try renewal(hierarchy.files, of: current).refusal != nil)
+    #expect(try renewal(hierarchy.files, of: current, knowing: hierarchy.root).action == .install)
+    #expect(try renewal(current + [hierarchy.root], of: current).action == .install)
   }
 
   @Test func `asks for a lost cross-certificate, and not for the root that the file has`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let new = hierarchy.files + [hierarchy.root]
-    let live = try new + [crossCertificate(of: hierarchy)]
-    let rejection = try #require(try renewal(new, of: live).rejection)
+    let current = try new + [crossCertificate(of: hierarchy)]
+    let rejection = try #require(try renewal(new, of: current).rejection)
     #expect("\(rejection.warning)".contains("cross-certificate of `CN=Root 2`"))
     #expect(rejection.remedy.contains("keep the cross-certificate"))
     #expect(rejection.remedy.contains("--vault-cacert"))
-    #expect(try renewal(new, of: live, knowing: hierarchy.root).action == .install)
+    #expect(try renewal(new, of: current, knowing: hierarchy.root).action == .install)
   }
 
   @Test func `does not take a known intermediate for one that clients have`() throws {
@@ -424,17 +424,18 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 
   @Test func `waits up to an hour for a leaf`() throws {
     let hierarchy = try Hierarchy.of(depth: 1)
-    let live = try hierarchy.files(changing: 0, dates: (past.from, future.until))
+    let current = try hierarchy.files(changing: 0, dates: (past.from, future.until))
     let new = try hierarchy.files(changing: 0, dates: future)
-    #expect(try renewal(new, of: live, at: futureStart - 3601).refusal != nil)
-    #expect(try renewal(new, of: live, at: futureStart - 3600).action == .wait(until: futureStart))
-    #expect(try renewal(new, of: live, at: futureStart).action == .install)
+    #expect(try renewal(new, of: current, at: futureStart - 3601).refusal != nil)
+    #expect(
+      try renewal(new, of: current, at: futureStart - 3600).action == .wait(until: futureStart))
+    #expect(try renewal(new, of: current, at: futureStart).action == .install)
     let faulty = try hierarchy.files(
       changing: 0, extensions: names + "extendedKeyUsage=clientAuth", dates: future)
-    #expect(try renewal(faulty, of: live, at: futureStart - 8).refusal != nil)
+    #expect(try renewal(faulty, of: current, at: futureStart - 8).refusal != nil)
   }
 
-  @Test func `refuses only what is worse than the live chain`() throws {
+  @Test func `refuses only what is worse than the current chain`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let expired = try hierarchy.files(changing: 0, dates: past)
     let forClients = try Fault.forClients.files(of: hierarchy, at: 0)
@@ -449,9 +450,9 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   ) throws {
     let hierarchy = try Hierarchy.of(depth: 1)
     let new = try hierarchy.files(changing: 0, extensions: "subjectAltName=DNS:\(name)")
-    for live in [hierarchy.files, try hierarchy.files(changing: 0, dates: past)] {
+    for current in [hierarchy.files, try hierarchy.files(changing: 0, dates: past)] {
       let warning = TLSWarning.lostNames(path: "new", names: ["vault.example.com", "vault"])
-      let decision = try renewal(new, of: live)
+      let decision = try renewal(new, of: current)
       #expect(decision.action == (isSkipped ? .skip : .install))
       #expect(decision.objections.first == (isSkipped ? .noSharedName(warning) : nil))
     }
@@ -499,7 +500,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 
 @Suite struct SignatureStrengthTests {
   @Test(arguments: ["sha1", "sha224"], 0...2)
-  func `another digest is refused, unless the live chain has it`(digest: String, level: Int) throws
+  func `another digest is refused, unless the current chain has it`(digest: String, level: Int)
+    throws
   {
     let hierarchy = try Hierarchy.of(depth: 3)
     let weak = try hierarchy.files(changing: level, digest: digest)
@@ -600,11 +602,11 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 }
 
 @Suite struct AddressRenewalTests {
-  private func compare(live: String, new: String) throws -> (
+  private func compare(current: String, new: String) throws -> (
     lost: [TLSWarning], renewal: PairDecision.Action
   ) {
     let root = try Hierarchy.of(depth: 1).authorities[0]
-    let files = try [live, new].map {
+    let files = try [current, new].map {
       [
         try root.issue("leaf", extensions: "subjectAltName=\($0)").certificate,
         root.pair.certificate,
@@ -620,14 +622,14 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 
   @Test(
     arguments: ["IP:192.0.2.7", "IP:192.0.2.7,DNS:192.0.2.7"], ["DNS:192.0.2.7", "DNS:*.0.2.7"])
-  func `no DNS name replaces the only address`(live: String, new: String) throws {
-    let result = try compare(live: live, new: new)
+  func `no DNS name replaces the only address`(current: String, new: String) throws {
+    let result = try compare(current: current, new: new)
     #expect(result.lost == [lostAddress])
     #expect(result.renewal == .skip)
   }
 
   @Test func `is installed with a warning if another name remains`() throws {
-    let result = try compare(live: "DNS:vault,IP:192.0.2.7", new: "DNS:vault,DNS:192.0.2.7")
+    let result = try compare(current: "DNS:vault,IP:192.0.2.7", new: "DNS:vault,DNS:192.0.2.7")
     #expect(result.lost == [lostAddress])
     #expect(result.renewal == .install)
   }
@@ -636,8 +638,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     ("DNS:192.0.2.7", "IP:192.0.2.7"), ("DNS:2001:db8::7", "IP:2001:db8::7"),
     ("DNS:192.0.2.7,IP:192.0.2.7", "IP:192.0.2.7"), ("DNS:192.0.2.7", "DNS:192.0.2.7"),
   ])
-  func `a correction or the same mistake loses nothing`(live: String, new: String) throws {
-    let result = try compare(live: live, new: new)
+  func `a correction or the same mistake loses nothing`(current: String, new: String) throws {
+    let result = try compare(current: current, new: new)
     #expect(result.lost == [])
     #expect(result.renewal == .install)
   }

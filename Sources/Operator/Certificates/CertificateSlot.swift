@@ -35,8 +35,10 @@ struct CertificateSlot: Equatable {
     }
     var meant: CertificateSlot? = slots[0]
     if slots.count > 1, let keyType {
-      let liveTypes = slots.map { host.keyType(ofChainAt: $0.chain) }
-      meant = (liveTypes.firstIndex(of: keyType) ?? liveTypes.firstIndex(of: nil)).map { slots[$0] }
+      let installedTypes = slots.map { host.keyType(ofChainAt: $0.chain) }
+      meant = (installedTypes.firstIndex(of: keyType) ?? installedTypes.firstIndex(of: nil)).map {
+        slots[$0]
+      }
     }
     guard let meant else {
       throw CommandError(

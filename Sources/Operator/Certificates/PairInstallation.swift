@@ -46,8 +46,8 @@ struct PairInstallation {
     pathsToTry = files.filter(\.keepsAccess).map(\.path)
     createsFile = files.contains { $0.old == nil }
 
-    let isLive = files.allSatisfy { $0.old?.bytes == $0.newBytes }
-    if isLive {
+    let isInstalled = files.allSatisfy { $0.old?.bytes == $0.newBytes }
+    if isInstalled {
       // The key's group is no repair for a service that lacks it.
       files.removeAll { $0.keepsAccess || $0.newPermissions != nil }
       if files.allSatisfy({ host.isReadableByService($0.path) }) { return }

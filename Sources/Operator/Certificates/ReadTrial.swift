@@ -60,12 +60,14 @@ struct ReadTrial {
 
   /// The live paths of the files that the copy may not open; nil if no copy can run.
   private func deniedPaths() throws(CommandError) -> [String]? {
-    let live = installation.pathsToTry
-    let tried = live.map { path in
+    let installedPaths = installation.pathsToTry
+    let tried = installedPaths.map { path in
       installation.changes.first { $0.path == path }?.stagedPath ?? path
     }
     guard let codes = try host.openAsService(tried) else { return nil }
-    let denied = zip(live, codes).filter { _, code in code == EACCES }.map { path, _ in path }
+    let denied = zip(installedPaths, codes).filter { _, code in code == EACCES }.map { path, _ in
+      path
+    }
     // A sandbox that mounts single files does not show the staged ones, for example.
     if denied.isEmpty, let index = codes.firstIndex(where: { $0 != 0 }) {
       throw CommandError(

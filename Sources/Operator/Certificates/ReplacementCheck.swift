@@ -6,17 +6,17 @@ package import TLS
 ///
 /// The exit code is the command's, for a person. The last line is the hook's action, for scripts.
 package func printReplacementCheck(
-  _ tls: TLSConfiguration, livePath: String, isClientCertificate: Bool
+  _ tls: TLSConfiguration, currentPath: String, isClientCertificate: Bool
 ) throws(CommandError) -> ExitCode {
   let replacements = Result { () throws(TLSError) in
     try tls.load(tickets: TicketKeyRing()).replacements(
-      of: livePath, isClientCertificate: isClientCertificate)
+      of: currentPath, isClientCertificate: isClientCertificate)
   }
   let check = ReplacementCheck(replacements, in: tls, by: .command(isForced: false))
   let actions = ReplacementCheck(replacements, in: tls, by: .hook).actions.map(\.word)
   // With several certificates, the gravest action applies.
   let word = ["refuse", "skip", "wait"].first(where: actions.contains) ?? "install"
-  let lines = check.lines + check.approval(for: livePath) + ["renewal: \(word)"]
+  let lines = check.lines + check.approval(for: currentPath) + ["renewal: \(word)"]
   try Console.print(lines.joined(separator: "\n") + "\n")
   return check.exitCode
 }
@@ -50,13 +50,13 @@ struct ReplacementCheck {
     }
   }
 
-  /// - Parameter live: nil if there is no such file.
+  /// - Parameter current: nil if there is no such file.
   init(
-    chain: NamedBytes, key: NamedBytes, replacing live: [UInt8]?, for service: PairRequirements,
+    chain: NamedBytes, key: NamedBytes, replacing current: [UInt8]?, for service: PairRequirements,
     by caller: PairDecision.Caller
   ) {
     let replacements = Result { () throws(TLSError) in
-      [try Replacement(chain: chain, key: key, replacing: live, for: service)]
+      [try Replacement(chain: chain, key: key, replacing: current, for: service)]
     }
     let tls = TLSConfiguration(credentials: [.init(certificate: chain.name, key: key.name)])
     self.init(replacements, in: tls, by: caller)
@@ -69,13 +69,13 @@ struct ReplacementCheck {
 
   /// One line if the pair has no fault, and otherwise none.
   ///
-  /// - Parameter liveFiles: where the live pair was looked for.
-  func approval(for liveFiles: String) -> [String] {
+  /// - Parameter currentFiles: where the live pair was looked for.
+  func approval(for currentFiles: String) -> [String] {
     if hasFault { return [] }
-    if (try? replacements.get())?.first?.hasLiveChain == true {
+    if (try? replacements.get())?.first?.hasCurrentChain == true {
       return ["the certificate can replace the live one"]
     }
-    return ["the certificate is usable; \(redacted(liveFiles)) had no pair to compare it with"]
+    return ["the certificate is usable; \(redacted(currentFiles)) had no pair to compare it with"]
   }
 
   private mutating func report(_ decision: PairDecision) {

@@ -13,16 +13,16 @@ package struct KeyTypes {
     return nil
   }
 
-  /// The pairs that must stay as they are in `live`, each with the pair whose type it would have.
-  package func refusedChanges(since live: KeyTypes) -> [(index: Int, other: Int)] {
+  /// The pairs that must stay as they are in `current`, each with the pair whose type it would have.
+  package func refusedChanges(since current: KeyTypes) -> [(index: Int, other: Int)] {
     guard let (first, second) = conflict else { return [] }
     let changes = [(index: second, other: first), (index: first, other: second)]
-    guard let refused = changes.first(where: { types[$0.index] != live.types[$0.index] }) else {
+    guard let refused = changes.first(where: { types[$0.index] != current.types[$0.index] }) else {
       return []
     }
     var rest = types
-    rest[refused.index] = live.types[refused.index]
-    return [refused] + KeyTypes(rest).refusedChanges(since: live)
+    rest[refused.index] = current.types[refused.index]
+    return [refused] + KeyTypes(rest).refusedChanges(since: current)
   }
 }
 

@@ -88,8 +88,8 @@ final class TLSCredentials: Sendable {
       chain, file: certificatePath, replacing: previousChain, roots: roots, now: now)
   }
 
-  func replacement(of live: CertificateChain?) -> Replacement {
-    Replacement(new: chain, file: certificatePath, live: live, roots: roots)
+  func replacement(of current: CertificateChain?) -> Replacement {
+    Replacement(new: chain, file: certificatePath, current: current, roots: roots)
   }
 
   func warnings(at now: Int64) -> [TLSWarning] {

@@ -26,7 +26,7 @@ package enum TLSError: Error, Equatable, Sendable {
   case weakChainCertificate(path: String, subject: String, serial: String, reason: String)
   case unusable(path: String, reason: String)
   /// Why a reload keeps the old chain.
-  case worseThanLive(PairFault)
+  case worseThanServed(PairFault)
   case policy(option: String, value: String)
   /// A policy option lowers OpenSSL's security level below 2, or allows ciphers without
   /// authentication or encryption.
@@ -56,7 +56,7 @@ package enum TLSError: Error, Equatable, Sendable {
       .weakChainCertificate(let path, _, _, _),
       .ticketKeys(let path, _), .tooWeak(let path, _), .unusable(let path, _):
       path
-    case .worseThanLive, .policy, .weakPolicy, .library: nil
+    case .worseThanServed, .policy, .weakPolicy, .library: nil
     }
   }
 }
@@ -90,9 +90,9 @@ extension TLSError: CustomStringConvertible {
         + "certificate, remove it from the file. Otherwise have the CA replace it, or check the "
         + "security level in openssl.cnf"
     case .unusable(let path, let reason): "\(path): cannot be used: \(reason)"
-    case .worseThanLive(.noSharedName(let warning)):
+    case .worseThanServed(.noSharedName(let warning)):
       "\(warning); it is no renewal; if the names have changed, restart to serve it"
-    case .worseThanLive(let fault): "\(fault)"
+    case .worseThanServed(let fault): "\(fault)"
     case .policy(let option, let value):
       "\(option): \(openSSLVersionText()) does not accept `\(value)`"
     case .weakPolicy(let option, let value):

@@ -160,7 +160,7 @@ package struct CredentialWatch {
       case .install: continue
       case .wait(let start):
         result.warnings.append(.renewalWaits(path: new.certificatePath, until: start))
-      case .skip, .refuse: result.errors.append(.worseThanLive(decision.objections[0]))
+      case .skip, .refuse: result.errors.append(.worseThanServed(decision.objections[0]))
       }
       next.credentials[index] = old
       // At each of these, the decision can change.

@@ -28,8 +28,8 @@ package struct PairDecision: Sendable {
     case hook
     /// For set-up's source, whose path another program may have come to use.
     ///
-    /// - Parameter isLiveFromSource: an older pair in the source is then the operator's undo.
-    case sync(isLiveFromSource: Bool)
+    /// - Parameter isCurrentFromSource: an older pair in the source is then the operator's undo.
+    case sync(isCurrentFromSource: Bool)
     case command(isForced: Bool)
     /// - Parameter hasRecord: without a record of an earlier copy, only the dates show whether the
     ///   live pair is a renewal of the given one.
@@ -88,25 +88,25 @@ private struct Rules {
 
   private let caller: PairDecision.Caller
   /// No client accepts the live pair, so nothing is worse than keeping it.
-  private var isLiveUseless = true
+  private var isCurrentUseless = true
   /// The live leaf is about to expire, so a doubt about the new CA or a dropped name must not stop
   /// its renewal.
   private var isUrgent = true
-  private var liveRejections: [CertificateVerdict.Rejection.Cause] = []
+  private var currentRejections: [CertificateVerdict.Rejection.Cause] = []
 
   init(_ caller: PairDecision.Caller, _ replacement: Replacement, now: Int64) {
     self.caller = caller
-    guard !isAttended, let live = replacement.live else { return }
-    let leaf = live.leaf.facts
+    guard !isAttended, let current = replacement.current else { return }
+    let leaf = current.leaf.facts
     let verdict = CertificateVerdict(
-      live, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
-    liveRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
+      current, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
+    currentRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
     if isSync {
       // It tries again each minute, and its refusal raises an alert, so its waivers can wait.
-      isLiveUseless = now > leaf.notAfter
+      isCurrentUseless = now > leaf.notAfter
       isUrgent = now >= max(leaf.lastSixthStart, leaf.notAfter - Self.day)
     } else {
-      isLiveUseless = !live.leaf.isValid(at: now)
+      isCurrentUseless = !current.leaf.isValid(at: now)
       isUrgent = now >= leaf.lastSixthStart
     }
   }
@@ -126,12 +126,12 @@ private struct Rules {
     // Even beside an expired leaf: once it was live, the real renewal would share no name with it.
     case .noSharedName: return true
     case .older:
-      return [.sync(isLiveFromSource: false), .setUp(hasRecord: false)].contains(caller)
+      return [.sync(isCurrentFromSource: false), .setUp(hasRecord: false)].contains(caller)
     case _ where isAttended: return true
-    case _ where isLiveUseless: return false
+    case _ where isCurrentUseless: return false
     // This host may just lack a new public root.
     case .rejected(let rejection) where rejection.cause == .lostSystemTrust: return !isUrgent
-    case .rejected(let rejection): return !liveRejections.contains(rejection.cause)
+    case .rejected(let rejection): return !currentRejections.contains(rejection.cause)
     case .lostNames, .otherAuthority: return isSync && !isUrgent
     // Outbound connections read the files themselves, so a reload's refusal would protect nothing.
     case .lostClientAuth: return caller != .reload

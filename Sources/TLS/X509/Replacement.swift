@@ -38,41 +38,41 @@ package struct Replacement: Sendable {
   /// Where the new chain is from, for messages.
   let file: String
   /// Nil if the live file is missing, or has no usable certificate.
-  let live: CertificateChain?
+  let current: CertificateChain?
   let roots: KnownRoots
   var isClientCertificate = false
 
-  package var hasLiveChain: Bool { live != nil }
+  package var hasCurrentChain: Bool { current != nil }
 
   /// The live leaf's names whose clients would reject the new leaf.
   package var lostNames: [String] {
-    live.map { new.leaf.namesLost(since: $0.leaf).map(\.description) } ?? []
+    current.map { new.leaf.namesLost(since: $0.leaf).map(\.description) } ?? []
   }
 }
 
 extension Replacement {
   /// For a caller that installs these bytes afterwards, and so must not have them read twice.
   ///
-  /// - Parameter live: nil if there is no such file.
+  /// - Parameter current: nil if there is no such file.
   /// - Throws: why the service could not start with the pair.
   package init(
-    chain: NamedBytes, key: NamedBytes, replacing live: [UInt8]?, for service: PairRequirements
+    chain: NamedBytes, key: NamedBytes, replacing current: [UInt8]?, for service: PairRequirements
   ) throws(TLSError) {
     let keyFile = try PEMFile(key)
     let new = try TLSCredentials(
       try PEMFile(chain), keyFile: keyFile, replacing: nil,
       roots: KnownRoots(authorities: service.knownRoots))
     try TLSContext.check(new, under: service.policy)
-    self = new.replacement(of: live.flatMap(CertificateChain.init(leafFirstIn:)))
+    self = new.replacement(of: current.flatMap(CertificateChain.init(leafFirstIn:)))
     isClientCertificate = service.isClientCertificate
   }
 
   /// For a chain whose key may never be used. Nil unless both files have a certificate.
-  package init?(chain: NamedBytes, replacing live: [UInt8]) {
+  package init?(chain: NamedBytes, replacing current: [UInt8]) {
     guard let new = CertificateChain(leafFirstIn: chain.bytes),
-      let live = CertificateChain(leafFirstIn: live)
+      let current = CertificateChain(leafFirstIn: current)
     else { return nil }
-    self.init(new: new, file: chain.name, live: live, roots: KnownRoots(authorities: nil))
+    self.init(new: new, file: chain.name, current: current, roots: KnownRoots(authorities: nil))
   }
 }
 

@@ -28,7 +28,7 @@ extension SiteWithSource {
     try Scratch.write(try Scratch.read(pair.key), to: (files ?? source).key)
   }
 
-  func isLive(_ pair: Authority.Pair, slot number: Int = 0) throws -> Bool {
+  func isInstalled(_ pair: Authority.Pair, slot number: Int = 0) throws -> Bool {
     let slot = host.layout.slots[number]
     return try host[file: slot.chain] == Scratch.read(pair.certificate)
       && host[file: slot.key] == Scratch.read(pair.key)
@@ -37,13 +37,13 @@ extension SiteWithSource {
   /// Whether this pair is live after a start.
   func starts(with pair: Authority.Pair) throws -> Bool {
     #expect(host.syncSources() == .success && host.systemctlCalls.isEmpty)
-    return try isLive(pair)
+    return try isInstalled(pair)
   }
 
   /// Whether this pair is live after a tick.
   func ticks(with pair: Authority.Pair) throws -> Bool {
     #expect(host.tick() == .success && host.systemctlCalls.isEmpty)
-    return try isLive(pair)
+    return try isInstalled(pair)
   }
 
   /// The commands that a remedy has between backticks.

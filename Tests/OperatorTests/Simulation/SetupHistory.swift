@@ -118,7 +118,7 @@ final class SetupHistory {
   private func overwriteAndStart() throws {
     let slot = host.layout.slots[0]
     let command = repeatable
-    let live = try material.pairs.firstIndex {
+    let installedNumber = try material.pairs.firstIndex {
       try Scratch.read($0.certificate) == host[file: slot.chain]
     }
     let number = try overwriteSource()
@@ -127,7 +127,9 @@ final class SetupHistory {
     story.append("start")
     _ = try runWithEveryFault { _ in self.host.syncSources() }
     let isInstalled = host[file: slot.chain] == host[file: source.certificate]
-    if let live, number > live, isNew, host.variables["REDIRECTOR_CERT_SOURCE"] != nil {
+    if let installedNumber, number > installedNumber, isNew,
+      host.variables["REDIRECTOR_CERT_SOURCE"] != nil
+    {
       try require(isInstalled, "a start installs a later pair that no command has seen")
       repeatable = command
     }

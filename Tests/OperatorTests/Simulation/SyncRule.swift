@@ -67,8 +67,8 @@ struct SyncRule {
   /// of which the source has one too.
   private func keeps(only renewed: Set<String>) -> Bool {
     let wanted = Set(site.certificates(in: site.source(site.authorities)))
-    let live = Set(site.certificates(in: site.copy(site.authorities)))
-    return live.isSuperset(of: wanted) && live.subtracting(wanted).isSubset(of: renewed)
+    let installed = Set(site.certificates(in: site.copy(site.authorities)))
+    return installed.isSuperset(of: wanted) && installed.subtracting(wanted).isSubset(of: renewed)
       && !renewed.isDisjoint(with: wanted)
   }
 }
