@@ -67,7 +67,7 @@ final class SystemdNotifier {
     let now = MonotonicTime.now()
     flush()
     var line = readiness.statusLine
-    if hasFailedReload { line += "; \(TLSReloadResult.refusalText)" }
+    if hasFailedReload { line += "; \(TLSReloadResult.rejectionText)" }
     for problem in problems { line += "; \(problem)" }
     if line != lastStatus || now >= nextStatus {
       if send(["STATUS=\(line); \(connections) connections"]) {

@@ -23,7 +23,7 @@ import Testing
 
   private func flags(_ pair: Authority.Pair) -> String { "-c \(pair.certificate) -k \(pair.key)" }
 
-  @Test func aMissingNameIsRefusedUnlessForced() throws {
+  @Test func aMissingNameIsRejectedUnlessForced() throws {
     #expect(setUp() == .success)
     let files = host.files
     #expect(setUp(flags(narrow)) == .lostName && host.files == files)
@@ -34,7 +34,7 @@ import Testing
     #expect(setUp(flags(narrow)) == .success && host.steps == 0)
   }
 
-  @Test func aMissingNameIsRefusedBesideTheSecondCopyToo() throws {
+  @Test func aMissingNameIsRejectedBesideTheSecondCopyToo() throws {
     let rsa = try authority.issue("localhost", existingKey: narrow.key)
     let second = "-c \(host.layout.slots[1].chain) -k \(host.layout.slots[1].key)"
     #expect(setUp(flags(rsa)) == .success && host.setUp("--update \(second)") == .success)
@@ -44,7 +44,7 @@ import Testing
 
   /// The install command would put the added certificate in place of the first one.
   @Test(arguments: ["", "--force"])
-  func aRefusedAdditionMustBeCorrected(force: String) throws {
+  func aRejectedAdditionMustBeCorrected(force: String) throws {
     #expect(setUp() == .success)
     let files = host.files
     let forClients = try authority.issue(

@@ -139,7 +139,7 @@ import Testing
   }
 
   @Test(arguments: [true, false])
-  func aKeptAuthorityOfClientsLeavesTheSourceRefused(isRoot: Bool) throws {
+  func aKeptAuthorityOfClientsLeavesTheSourceRejected(isRoot: Bool) throws {
     let clients = FileKind.clientAuthorities
     if isRoot {
       try overwrite(clients, with: extendedRoot())
@@ -274,7 +274,7 @@ import Testing
     #expect(repeatSetUp() == .success && host.steps == 0)
   }
 
-  @Test func aKeyBesideTrustSettingsIsRefusedUntilSetUpCopiesTheCertificates() throws {
+  @Test func aKeyBesideTrustSettingsIsRejectedUntilSetupCopiesTheCertificates() throws {
     let trusted = try withTrustSettings(other)
     try overwrite(nodes, with: root, trusted, authority.pair.key)
     #expect(try ticks(with: first) && has(nodes, root))
@@ -326,7 +326,7 @@ import Testing
     #expect(repeatSetUp() == .success && isEqual(.consulToken))
   }
 
-  @Test func aSourceThatIsStillRefusedIsNotDealtWithByAnEditOfTheCopy() throws {
+  @Test func aSourceThatIsStillRejectedIsNotDealtWithByAnEditOfTheCopy() throws {
     let namesake = try Authority("root").pair.certificate
     try overwrite(nodes, with: namesake)
     #expect(try ticks(with: first) && has(nodes, root, namesake))

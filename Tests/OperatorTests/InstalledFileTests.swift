@@ -161,7 +161,7 @@ import Testing
     #expect(try run(commands(in: onlyRemedy())[0]) == .success && isInstalled(source))
   }
 
-  @Test func aRefusedSourceIsCheckedAlthoughItsChainIsInPlace() throws {
+  @Test func aRejectedSourceIsCheckedAlthoughItsChainIsInPlace() throws {
     try overwrite(with: authority.issue("localhost", from: Self.date(2)))
     #expect(!host.reload())
     host[file: host.layout.slots[0].chain] = host[file: source.certificate]
@@ -190,7 +190,7 @@ import Testing
   }
 
   @Test(arguments: ["first-secret\nsecond-secret\n", "\u{FEFF}\r\n"])
-  func aTokenThatTheDaemonRefusesIsNoRenewal(content: String) throws {
+  func aTokenThatTheDaemonRejectsIsNoRenewal(content: String) throws {
     host[file: copy(.consulToken)] = content
     #expect(try failures().contains { $0.message.hasPrefix(copy(.consulToken)) })
     #expect(!host.hasPrinted("-secret"))

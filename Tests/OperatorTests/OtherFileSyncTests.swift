@@ -60,7 +60,7 @@ import Testing
   }
 
   @Test(arguments: FileKind.authorities)
-  func aTruncatedFileIsRefused(kind: FileKind) throws {
+  func aTruncatedFileIsRejected(kind: FileKind) throws {
     let path = try #require(sources[kind])
     host[file: path]? += String(try Scratch.read(new.pair.certificate).dropLast(60))
     #expect(try ticks(with: first) && !isEqual(kind))
@@ -77,7 +77,7 @@ import Testing
     #expect(host.operations.filter(renames.contains) == renames)
   }
 
-  @Test func aChangedTokenIsRefusedUntilSetUpCopiesIt() throws {
+  @Test func aChangedTokenIsRejectedUntilSetupCopiesIt() throws {
     let path = try #require(sources[.consulToken])
     host[file: path] = "second-secret\n"
     #expect(try starts(with: first) && !isEqual(.consulToken))

@@ -245,7 +245,7 @@ import Testing
     #expect(host.hasPrinted("is kept") && !host.hasPrinted("To replace it"))
   }
 
-  @Test func anExpiredCertificateIsRefused() throws {
+  @Test func anExpiredCertificateIsRejected() throws {
     let pair = try authority.issue("localhost", from: "20200101000000Z", until: "20200102000000Z")
     #expect(host.setUp("\(simplest) \(flags(pair))") == .unavailable)
   }

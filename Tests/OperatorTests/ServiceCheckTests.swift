@@ -31,7 +31,7 @@ private let service = SystemdUnit.service
     #expect(host.sleptSeconds == 0)
   }
 
-  @Test func aServiceThatRefusesItsFilesFails() throws {
+  @Test func aServiceThatRejectsItsFilesFails() throws {
     let status = "redirecting to a node; refuses changed TLS files; 0 connections"
     host.systemd.serviceProperties = ["StatusText": [status]]
     #expect(try result("FAIL", exitCode: .unavailable).contains("refuses its changed TLS files"))

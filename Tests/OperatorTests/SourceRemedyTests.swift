@@ -33,7 +33,7 @@ import Testing
 
   // MARK: Set-up
 
-  @Test func oneCommandEndsTheRefusalsOfSeveralSources() throws {
+  @Test func oneCommandEndsTheRejectionsOfSeveralSources() throws {
     host[file: token] = "second-secret\n"
     let other = try Authority("other").pair.certificate
     for kind in [FileKind.vaultAuthorities, .clientAuthorities] {
@@ -131,7 +131,7 @@ import Testing
 
   // MARK: Half a pair
 
-  @Test func aRenewedChainForADeletedKeyIsRefused() throws {
+  @Test func aRenewedChainForADeletedKeyIsRejected() throws {
     host[file: source.key] = nil
     #expect(try isAtRest() && !statuses().contains(.fail))
     #expect(try check().advice.map { $0.message.hasPrefix(source.certificate) } == [true])
@@ -177,7 +177,7 @@ import Testing
   // MARK: After an undo
 
   @Test(arguments: [true, false])
-  func aRotationThatWasUndoneIsAWarningAndNoRefusal(keepsEnd: Bool) throws {
+  func aRotationThatWasUndoneIsAWarningAndNoRejection(keepsEnd: Bool) throws {
     let second = try authority.issue(
       "localhost", from: Self.date(-2), until: keepsEnd ? end : Self.date(30))
     try overwrite(with: second)

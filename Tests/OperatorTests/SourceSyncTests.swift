@@ -209,7 +209,7 @@ import Testing
     (.otherAuthority, "another CA, `CN=unknown`"), (.notValidYet, "not valid"),
     (.expired, "expired"),
   ])
-  func whatIsNoRenewalIsRefusedUntilTheCommandForcesIt(change: Change, cause: String) throws {
+  func whatIsNoRenewalIsRejectedUntilTheCommandForcesIt(change: Change, cause: String) throws {
     let new = try pair(with: change)
     try overwrite(with: new)
     #expect(try starts(with: first) && host.steps == 0)
@@ -362,7 +362,7 @@ import Testing
     #expect(try check().advice.map(\.check) == ["source"])
   }
 
-  @Test func aRecordedSourceThatOthersMayWriteIsRefusedOnlyIfItHasChanged() throws {
+  @Test func aRecordedSourceThatOthersMayWriteIsRejectedOnlyIfItHasChanged() throws {
     host.sourceDistrust = .everyoneMayWrite(directory: "/tmp")
     try writeInstalledFiles(with: second)
     #expect(try starts(with: second) && host.output == [] && statuses() == [.ok])
@@ -376,7 +376,7 @@ import Testing
   @Test(arguments: [
     (SourceFailure.timedOut, CheckResult.Status.fail), (.fileSystem("FUSE"), .warn),
   ])
-  func aSourceThatCannotBeReadIsRefusedUnlessItIsOnFUSE(
+  func aSourceThatCannotBeReadIsRejectedUnlessItIsOnFUSE(
     failure: SourceFailure, status: CheckResult.Status
   ) throws {
     host.sourceFailure = failure
@@ -384,14 +384,14 @@ import Testing
     #expect(host.refusals.lines.count == (status == .fail ? 1 : 0))
   }
 
-  @Test func invalidSettingsRefuseAChangedSource() throws {
+  @Test func invalidSettingsRejectAChangedSource() throws {
     add("VAULT_REDIRECTOR_NONSENSE=1")
     #expect(try ticks(with: first) && host.refusals.lines == [])
     try overwrite(with: second)
     #expect(try ticks(with: first) && host.refusals.lines.first?.contains("NONSENSE") == true)
   }
 
-  @Test func aFailedInstallationIsARefusal() throws {
+  @Test func aFailedInstallationIsARejection() throws {
     try overwrite(with: second)
     host.fault = (.fullDisk, 1)
     #expect(try host.tick() == .osError && isInstalled(first))
@@ -467,7 +467,7 @@ import Testing
       host.openSSLVariables == ["OPENSSL_CONF": "/etc/fips.cnf", "SSL_CERT_DIR": "/etc/roots"])
   }
 
-  @Test func withoutTheWatchATickOnlyClearsRefusals() throws {
+  @Test func withoutTheWatchATickOnlyClearsRejections() throws {
     #expect(setUp("--cert-watch off") == .success)
     try Scratch.write(try Scratch.read(second.certificate), to: source.certificate)
     #expect(try ticks(with: first) && host.refusals.lines == [])

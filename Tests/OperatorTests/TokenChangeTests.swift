@@ -31,7 +31,7 @@ import Testing
     #expect(update() == .success && host.steps == 0)
   }
 
-  @Test func aTokenThatFindsNoActiveNodeIsRefused() {
+  @Test func aTokenThatFindsNoActiveNodeIsRejected() {
     host.finding = FakeHost.down
     #expect(update() == .unavailable && host.steps == 0 && copy == "first\n")
   }

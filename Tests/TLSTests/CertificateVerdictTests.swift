@@ -85,10 +85,10 @@ private var now: Int64 { Int64(time(nil)) }
 extension PairDecision {
   /// The first objection, if it refuses what clients reject.
   fileprivate var rejection: CertificateVerdict.Rejection? {
-    if action == .refuse, case .rejected(let rejection) = objections[0] { rejection } else { nil }
+    if action == .reject, case .rejected(let rejection) = objections[0] { rejection } else { nil }
   }
 
-  fileprivate var refusal: CertificateVerdict.Rejection.Cause? { rejection?.cause }
+  fileprivate var rejectionCause: CertificateVerdict.Rejection.Cause? { rejection?.cause }
 }
 
 private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen_curve:\(name)"] }
@@ -148,11 +148,11 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   }
 
   @Test(arguments: faults)
-  func `refuses each fault at each level`(fault: Fault, depth: Int, level: Int) throws {
+  func `rejects each fault at each level`(fault: Fault, depth: Int, level: Int) throws {
     let hierarchy = try Hierarchy.of(depth: depth)
     let files = try fault.files(of: hierarchy, at: level)
     for new in [files, files + [hierarchy.root]] {
-      #expect(try renewal(new, of: hierarchy.files).refusal == fault.cause(at: level))
+      #expect(try renewal(new, of: hierarchy.files).rejectionCause == fault.cause(at: level))
     }
   }
 
@@ -187,9 +187,10 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(try renewal(new.files, of: old.files, system: system).action == .install)
     for length in 1..<to {
       let short = Array(new.files.prefix(length))
-      #expect(try renewal(short, of: old.files, system: system).refusal == .lostSystemTrust)
+      #expect(try renewal(short, of: old.files, system: system).rejectionCause == .lostSystemTrust)
     }
-    #expect(try renewal(new.files, of: old.files, system: [old.root]).refusal == .lostSystemTrust)
+    #expect(
+      try renewal(new.files, of: old.files, system: [old.root]).rejectionCause == .lostSystemTrust)
     #expect(
       try renewal(new.files, of: old.files, knowing: new.root, system: [old.root]).action
         == .install)
@@ -203,7 +204,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let lastDay = try chain(old.files).leaf.facts.notAfter - 86_400
     let caller = PairDecision.Caller.sync(isCurrentFromSource: true)
     #expect(
-      try renewal(new, of: old.files, system: [old.root], at: lastDay - 1, by: caller).refusal
+      try renewal(new, of: old.files, system: [old.root], at: lastDay - 1, by: caller)
+        .rejectionCause
         == .lostSystemTrust)
     #expect(
       try renewal(new, of: old.files, system: [old.root], at: lastDay, by: caller).action
@@ -215,7 +217,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let current = try hierarchy.files(changing: 0, dates: future)
     let expired = try hierarchy.files(changing: 0, dates: past)
     #expect(
-      try renewal(expired, of: current, by: .sync(isCurrentFromSource: true)).refusal
+      try renewal(expired, of: current, by: .sync(isCurrentFromSource: true)).rejectionCause
         == .leafValidity)
   }
 
@@ -268,7 +270,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
       .certificate
     let fitting = hierarchy.files + Array(repeating: spare, count: 10)
     #expect(try renewal(fitting, of: hierarchy.files).action == .install)
-    #expect(try renewal(fitting + [spare], of: hierarchy.files).refusal == .tooLarge)
+    #expect(try renewal(fitting + [spare], of: hierarchy.files).rejectionCause == .tooLarge)
   }
 
   @Test func `takes an unknown root once the current leaf is in its last sixth`() throws {
@@ -277,23 +279,24 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let end = try chain(old.files).leaf.facts.notAfter
     let sixth: Int64 = 5 * 86_400
     let early = try renewal(new.files, of: old.files, system: [old.root], at: end - sixth - 60)
-    #expect(early.refusal == .lostSystemTrust)
+    #expect(early.rejectionCause == .lostSystemTrust)
     #expect(
       try renewal(new.files, of: old.files, system: [old.root], at: end - sixth).action == .install)
     let faulty = try Fault.forClients.files(of: new, at: 0)
-    #expect(try renewal(faulty, of: old.files, system: [old.root], at: end - sixth).refusal != nil)
+    #expect(
+      try renewal(faulty, of: old.files, system: [old.root], at: end - sixth).rejectionCause != nil)
   }
 
   @Test(arguments: [
     (curve("brainpoolP256r1"), GoRule.curve), (curve("secp256k1"), .curve), (["ed448"], .leafKey),
     (["rsa-pss"], .leafKey), (curve("P-224"), .leafKey),
   ])
-  func `refuses a leaf key that Go rejects, unless the current leaf has one`(
+  func `rejects a leaf key that Go rejects, unless the current leaf has one`(
     key: [String], rule: GoRule
   ) throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let new = try hierarchy.files(changing: 0, key: key)
-    #expect(try renewal(new, of: hierarchy.files).refusal == .go(rule, isLeaf: true))
+    #expect(try renewal(new, of: hierarchy.files).rejectionCause == .go(rule, isLeaf: true))
     #expect(try renewal(new, of: hierarchy.files(changing: 0, key: key)).action == .install)
   }
 
@@ -355,9 +358,9 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     #expect(isWarned == !hasIdentifier && verdict.rejections == [])
   }
 
-  @Test func `refuses a new leaf with the old CA's intermediate`() throws {
+  @Test func `rejects a new leaf with the old CA's intermediate`() throws {
     let old = try Hierarchy.of(depth: 2).files
-    #expect(try renewal([Hierarchy.of(depth: 3).leaf, old[1]], of: old).refusal != nil)
+    #expect(try renewal([Hierarchy.of(depth: 3).leaf, old[1]], of: old).rejectionCause != nil)
   }
 
   /// The root of `hierarchy`, signed by an older one.
@@ -387,7 +390,7 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   @Test func `lets a valid cross-certificate go only if the host knows the new root`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let current = try hierarchy.files + [crossCertificate(of: hierarchy)]
-    #expect(try renewal(hierarchy.files, of: current).refusal != nil)
+    #expect(try renewal(hierarchy.files, of: current).rejectionCause != nil)
     #expect(try renewal(hierarchy.files, of: current, knowing: hierarchy.root).action == .install)
     #expect(try renewal(current + [hierarchy.root], of: current).action == .install)
   }
@@ -406,7 +409,8 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
   @Test func `does not take a known intermediate for one that clients have`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let bundle = try Scratch.join(hierarchy.files[1], hierarchy.root)
-    #expect(try renewal([hierarchy.leaf], of: hierarchy.files, knowing: bundle).refusal != nil)
+    #expect(
+      try renewal([hierarchy.leaf], of: hierarchy.files, knowing: bundle).rejectionCause != nil)
   }
 
   @Test func `raises no alarm for an expired root beside its reissue`() throws {
@@ -426,22 +430,22 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
     let hierarchy = try Hierarchy.of(depth: 1)
     let current = try hierarchy.files(changing: 0, dates: (past.from, future.until))
     let new = try hierarchy.files(changing: 0, dates: future)
-    #expect(try renewal(new, of: current, at: futureStart - 3601).refusal != nil)
+    #expect(try renewal(new, of: current, at: futureStart - 3601).rejectionCause != nil)
     #expect(
       try renewal(new, of: current, at: futureStart - 3600).action == .wait(until: futureStart))
     #expect(try renewal(new, of: current, at: futureStart).action == .install)
     let faulty = try hierarchy.files(
       changing: 0, extensions: names + "extendedKeyUsage=clientAuth", dates: future)
-    #expect(try renewal(faulty, of: current, at: futureStart - 8).refusal != nil)
+    #expect(try renewal(faulty, of: current, at: futureStart - 8).rejectionCause != nil)
   }
 
-  @Test func `refuses only what is worse than the current chain`() throws {
+  @Test func `rejects only what is worse than the current chain`() throws {
     let hierarchy = try Hierarchy.of(depth: 2)
     let expired = try hierarchy.files(changing: 0, dates: past)
     let forClients = try Fault.forClients.files(of: hierarchy, at: 0)
     #expect(try renewal([hierarchy.leaf], of: expired).action == .install)
     #expect(try renewal(forClients, of: forClients).action == .install)
-    #expect(try renewal(expired, of: forClients).refusal != nil)
+    #expect(try renewal(expired, of: forClients).rejectionCause != nil)
   }
 
   @Test(arguments: [("other.example.org", true), ("vault", false), ("*.example.com", false)])
@@ -500,18 +504,18 @@ private func curve(_ name: String) -> [String] { ["ec", "-pkeyopt", "ec_paramgen
 
 @Suite struct SignatureStrengthTests {
   @Test(arguments: ["sha1", "sha224"], 0...2)
-  func `another digest is refused, unless the current chain has it`(digest: String, level: Int)
+  func `another digest is rejected, unless the current chain has it`(digest: String, level: Int)
     throws
   {
     let hierarchy = try Hierarchy.of(depth: 3)
     let weak = try hierarchy.files(changing: level, digest: digest)
     let cause = CertificateVerdict.Rejection.Cause.go(.signatureAlgorithm, isLeaf: level == 0)
     #expect(try verdict(weak).rejections.map(\.cause) == [cause])
-    #expect(try renewal(weak, of: hierarchy.files).refusal == cause)
+    #expect(try renewal(weak, of: hierarchy.files).rejectionCause == cause)
     #expect(
       try renewal(weak, of: hierarchy.files(changing: level, digest: digest)).action == .install)
     let weakElsewhere = try hierarchy.files(changing: level == 0 ? 1 : 0, digest: digest)
-    #expect(try renewal(weak, of: weakElsewhere).refusal == cause)
+    #expect(try renewal(weak, of: weakElsewhere).rejectionCause == cause)
   }
 
   @Test func `a root and a spare certificate do not count`() throws {

@@ -100,7 +100,7 @@ struct InstallCertificate {
     case .install: break
     case .wait:
       host.say("the running service serves it once it is valid; do not restart before that")
-    case .skip, .refuse:
+    case .skip, .reject:
       host.say("a reload refuses it; to serve it: systemctl restart vault-redirector")
     }
   }

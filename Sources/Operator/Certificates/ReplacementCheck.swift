@@ -26,7 +26,7 @@ struct ReplacementCheck {
   private(set) var lines: [String] = []
   /// Of the objections.
   private(set) var exitCode = ExitCode.success
-  /// One for each pair; `refuse` alone if one cannot be loaded.
+  /// One for each pair; `reject` alone if one cannot be loaded.
   private(set) var actions: [PairDecision.Action] = []
   private let replacements: Result<[Replacement], TLSError>
   private let tls: TLSConfiguration
@@ -45,7 +45,7 @@ struct ReplacementCheck {
     } catch {
       lines = ["error: \(error.withRemedy)"]
       exitCode = CommandError(tls: error, in: tls).exitCode
-      actions = [.refuse]
+      actions = [.reject]
       hasFault = true
     }
   }
@@ -82,15 +82,15 @@ struct ReplacementCheck {
     actions.append(decision.action)
     lines += decision.warnings.map { "warning: \($0)" }
     // A pair that waits is installed.
-    var isRefused = true
-    if case .wait = decision.action { isRefused = false }
+    var isPairRejected = true
+    if case .wait = decision.action { isPairRejected = false }
     let faults = decision.objections + decision.tolerated
-    let isRejected = faults.contains { if case .rejected = $0 { true } else { false } }
+    let isRejectedByClients = faults.contains { if case .rejected = $0 { true } else { false } }
     for fault in faults where fault != .older {
       // A broken chain explains why it reaches no known root.
-      if case .otherAuthority = fault, isRejected { continue }
+      if case .otherAuthority = fault, isRejectedByClients { continue }
       hasFault = true
-      let isError = isRefused && decision.objections.contains(fault)
+      let isError = isPairRejected && decision.objections.contains(fault)
       lines.append("\(isError ? "error" : "warning"): \(fault)")
       if isError, exitCode != .unavailable { exitCode = fault.exitCode }
     }
@@ -112,7 +112,7 @@ extension PairDecision.Action {
     case .install: "install"
     case .wait: "wait"
     case .skip: "skip"
-    case .refuse: "refuse"
+    case .reject: "refuse"
     }
   }
 }

@@ -16,7 +16,7 @@ struct ServiceCheck {
   /// - Parameter expectsTarget: whether the diagnosis has found an active node.
   func run(expectsTarget: Bool) throws(CommandError) -> [CheckResult] {
     if expectsTarget { try wait(while: \.reportsNoTarget, seconds: Self.targetWaitSeconds) }
-    try wait(while: \.refusesFiles, seconds: Self.reloadWaitSeconds)
+    try wait(while: \.rejectsFiles, seconds: Self.reloadWaitSeconds)
     guard let service = try host.unit(SystemdUnit.service) else { return [] }
     return [try check(service, expectsTarget: expectsTarget), drain(of: service)].compactMap(\.self)
   }
@@ -33,7 +33,7 @@ struct ServiceCheck {
   private func check(_ service: SystemdUnit, expectsTarget: Bool) throws(CommandError)
     -> CheckResult?
   {
-    if service.refusesFiles {
+    if service.rejectsFiles {
       return .fail(
         "service",
         "\(service.name) refuses its changed TLS files, and keeps their previous content; a restart "

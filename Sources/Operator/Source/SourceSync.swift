@@ -87,7 +87,7 @@ struct SourceSync {
     var recordChanges: [FileChange] = []
     var hasWork = false
 
-    var refusals: [SourceRefusal] { verdicts.compactMap(\.verdict.refusal) }
+    var rejections: [SourceRejection] { verdicts.compactMap(\.verdict.rejection) }
   }
 
   private func makePlan() throws(CommandError) -> Plan {
@@ -112,21 +112,21 @@ struct SourceSync {
         // could overwrite that renewal.
         records.markLatest(contents.source, for: source.copyPaths)
       case .ignored(.covered(let content)): records.markLatest(content, for: source.copyPaths)
-      case .accepted, .notRead, .ignored, .refused: break
+      case .accepted, .notRead, .ignored, .rejected: break
       }
     }
     plan.recordChanges = records.changes(since: recorded, in: host.layout)
     plan.hasWork =
       !plan.accepted.isEmpty || !plan.recordChanges.isEmpty
-      || host.refusals != host.refusals(updatedTo: plan.refusals, adds: installs)
+      || host.refusals != host.refusals(updatedTo: plan.rejections, adds: installs)
     return plan
   }
 
   // MARK: Acting
 
   private func carryOut(_ plan: Plan, in transaction: Transaction) throws(CommandError) {
-    var refusals = plan.refusals
-    defer { host.publishIfPossible(host.refusals(updatedTo: refusals, adds: installs)) }
+    var rejections = plan.rejections
+    defer { host.publishIfPossible(host.refusals(updatedTo: rejections, adds: installs)) }
     do {
       var changes: [FileChange] = []
       for (source, content) in plan.accepted {
@@ -135,8 +135,8 @@ struct SourceSync {
       try transaction.run(changes + plan.recordChanges)
     } catch {
       let failed = plan.accepted.map(\.source)
-      refusals.removeAll { failed.contains($0.source) }
-      refusals += failed.map { SourceRefusal($0, .obstacle("\(error)")) }
+      rejections.removeAll { failed.contains($0.source) }
+      rejections += failed.map { SourceRejection($0, .obstacle("\(error)")) }
       throw error
     }
     for (source, _) in plan.accepted { host.say("installed the renewal in \(source.files)") }
@@ -160,8 +160,8 @@ struct SourceSync {
   }
 
   private func log(_ plan: Plan) {
-    let remedies = SourceRemedies(for: plan.refusals, on: host)
-    for line in host.refusalsOfHost + plan.refusals.map(remedies.line) {
+    let remedies = SourceRemedies(for: plan.rejections, on: host)
+    for line in host.refusalsOfHost + plan.rejections.map(remedies.line) {
       host.complain("warning: \(line)")
     }
     for (source, verdict) in plan.verdicts {

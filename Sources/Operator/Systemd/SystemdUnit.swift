@@ -80,7 +80,7 @@ struct SystemdUnit: Equatable {
   /// False for a unit without `Type=notify`, whose status text is empty.
   var reportsNoTarget: Bool { isActive && self["StatusText"].contains(Readiness.noTargetText) }
   var isDraining: Bool { isActive && self["StatusText"].hasPrefix(Readiness.drainText) }
-  var refusesFiles: Bool { isActive && self["StatusText"].contains(TLSReloadResult.refusalText) }
+  var rejectsFiles: Bool { isActive && self["StatusText"].contains(TLSReloadResult.rejectionText) }
 
   /// Whether the service runs, and has not reported that it lacks a target.
   var mayHaveTarget: Bool { isActive && !reportsNoTarget }

@@ -14,15 +14,15 @@ package struct KeyTypes {
   }
 
   /// The pairs that must stay as they are in `current`, each with the pair whose type it would have.
-  package func refusedChanges(since current: KeyTypes) -> [(index: Int, other: Int)] {
+  package func rejectedChanges(since current: KeyTypes) -> [(index: Int, other: Int)] {
     guard let (first, second) = conflict else { return [] }
     let changes = [(index: second, other: first), (index: first, other: second)]
-    guard let refused = changes.first(where: { types[$0.index] != current.types[$0.index] }) else {
+    guard let rejected = changes.first(where: { types[$0.index] != current.types[$0.index] }) else {
       return []
     }
     var rest = types
-    rest[refused.index] = current.types[refused.index]
-    return [refused] + KeyTypes(rest).refusedChanges(since: current)
+    rest[rejected.index] = current.types[rejected.index]
+    return [rejected] + KeyTypes(rest).rejectedChanges(since: current)
   }
 }
 

@@ -160,7 +160,7 @@ package struct CredentialWatch {
       case .install: continue
       case .wait(let start):
         result.warnings.append(.renewalWaits(path: new.certificatePath, until: start))
-      case .skip, .refuse: result.errors.append(.worseThanServed(decision.objections[0]))
+      case .skip, .reject: result.errors.append(.worseThanServed(decision.objections[0]))
       }
       next.credentials[index] = old
       // At each of these, the decision can change.
@@ -176,7 +176,7 @@ package struct CredentialWatch {
   private func makeContext(
     _ next: inout CredentialFiles, _ trust: ClientTrust?, _ result: inout TLSReloadResult
   ) throws(TLSError) -> TLSContext {
-    for (index, other) in next.credentials.keyTypes.refusedChanges(
+    for (index, other) in next.credentials.keyTypes.rejectedChanges(
       since: files.credentials.keyTypes)
     {
       result.errors.append(next.credentials.sameKeyTypeError(of: index, beside: other))
@@ -209,7 +209,7 @@ package struct CredentialWatch {
 
 package struct TLSReloadResult: Equatable, Sendable {
   /// In the status for systemd while the last reload has errors. The diagnosis looks for it there.
-  package static let refusalText = "refuses changed TLS files"
+  package static let rejectionText = "refuses changed TLS files"
 
   /// The server certificate of one pair before and after the reload.
   package struct Replacement: Equatable, Sendable {

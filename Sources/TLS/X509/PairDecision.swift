@@ -42,7 +42,7 @@ package struct PairDecision: Sendable {
     case wait(until: Int64)
     /// It is not meant to replace the live pair.
     case skip
-    case refuse
+    case reject
   }
 
   /// Far more than the clocks of a CA and of this host should differ by.
@@ -73,7 +73,7 @@ package struct PairDecision: Sendable {
     {
       action = .wait(until: start)
     } else {
-      action = .refuse
+      action = .reject
     }
   }
 

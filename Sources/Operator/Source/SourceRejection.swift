@@ -3,7 +3,7 @@ import TLS
 
 /// Why a sync does not bring an installed copy in line with its source. The manual calls such a
 /// source file "rejected". `SourceRemedies` says what the operator can do about it.
-struct SourceRefusal: Equatable {
+struct SourceRejection: Equatable {
   enum Cause: Equatable {
     /// The host is at fault rather than the source, as with invalid settings or a full disk.
     case obstacle(String)
@@ -49,7 +49,7 @@ struct SourceRefusal: Equatable {
   }
 }
 
-extension SourceRefusal.Cause {
+extension SourceRejection.Cause {
   static let sameKeyType = unusable(
     "the service would have two pairs with one type of key, and could not start")
 
@@ -65,7 +65,7 @@ extension SourceRefusal.Cause {
     case _ where !canForce:
       self = .unusable("it has another type of key than its copy, and \(objections.text)")
     case .skip: self = .noSharedName(decision.objections[0])
-    case .refuse, .install: self = objections
+    case .reject, .install: self = objections
     }
   }
 
