@@ -26,7 +26,7 @@ package struct OperatorCommand {
     let host = LinuxHost(commandName: "vault-redirector-\(name)")
     do throws(CommandError) {
       switch name {
-      case "setup": return try setUp(host)
+      case "setup": return try runSetupCommand(host)
       case "diagnose": return try diagnose(host)
       case "install-certificate": return try installCertificate(host)
       case "recover":
@@ -56,7 +56,7 @@ package struct OperatorCommand {
     return .success
   }
 
-  private func setUp(_ host: LinuxHost) throws(CommandError) -> ExitCode {
+  private func runSetupCommand(_ host: LinuxHost) throws(CommandError) -> ExitCode {
     if wantsHelp { return try show(SetupArguments.help) }
     if !arguments.contains("--dry-run") {
       try host.requireRoot()

@@ -27,7 +27,7 @@ import Testing
     first = try authority.issue("localhost", from: Self.date(-1))
     sources = try Self.writeSources(trusting: authority)
     try overwrite(with: first)
-    #expect(repeatSetUp() == .success)
+    #expect(repeatSetup() == .success)
   }
 
   private func editCopy(to certificates: String...) throws {
@@ -48,10 +48,10 @@ import Testing
   // MARK: Other writers
 
   @Test(arguments: FileKind.authorities)
-  func aFileThatOthersMayWriteNeedsSetUp(kind: FileKind) throws {
+  func aFileThatOthersMayWriteNeedsSetup(kind: FileKind) throws {
     let path = try #require(sources[kind])
     for file in [path, source.certificate] { host.sourceWriters[file] = Self.aGroup }
-    #expect(repeatSetUp() == .success)
+    #expect(repeatSetup() == .success)
     #expect(host.hasPrinted("\(path), which other users than root may write; after a change, run"))
     #expect(host.hasPrinted("follows \(source.certificate)"))
 
@@ -72,7 +72,7 @@ import Testing
     if everyoneMayWrite { host.sourceDistrust = .everyoneMayWrite(directory: "/srv") }
     try overwrite(kind, with: root, other)
     for _ in 1...2 {
-      #expect(repeatSetUp() == .success && isEqual(kind))
+      #expect(repeatSetup() == .success && isEqual(kind))
       #expect(host.variables.values.contains(copy(kind)))
     }
   }
@@ -86,7 +86,7 @@ import Testing
     let path = try #require(sources[nodes])
     host.users[user] = (998, [998])
     host.sourceWriters[path] = FileWriters(owner: 998, mode: mode)
-    #expect(repeatSetUp() == .success && host.hasPrinted("follows \(path)") == isSynced)
+    #expect(repeatSetup() == .success && host.hasPrinted("follows \(path)") == isSynced)
     try overwrite(nodes, with: root, other)
     #expect(try ticks(with: first) && isEqual(nodes) == isSynced)
     #expect(isAtRest(refusals: isSynced ? 0 : 1))
@@ -134,8 +134,8 @@ import Testing
     try overwrite(kind, with: extended)
     #expect(try ticks(with: first) && has(kind, root, extended) && isAtRest())
     #expect(try Set(statuses()) == [.ok])
-    #expect(repeatSetUp() == .success && isEqual(kind))
-    #expect(repeatSetUp() == .success && host.steps == 0)
+    #expect(repeatSetup() == .success && isEqual(kind))
+    #expect(repeatSetup() == .success && host.steps == 0)
   }
 
   @Test(arguments: [true, false])
@@ -231,7 +231,7 @@ import Testing
     try overwrite(with: old)
     try overwrite(nodes, with: old.certificate)
     try host.renew(old, as: .forced)
-    #expect(try repeatSetUp() == .success && isInstalled(old))
+    #expect(try repeatSetup() == .success && isInstalled(old))
 
     let new = try Authority.selfSigned("localhost", existingKey: keepsKey ? old.key : nil)
     #expect(try host.renew(new) == .unavailable && host.hasPrinted("another CA"))
@@ -271,7 +271,7 @@ import Testing
   func aSyncCopiesNoKey(kind: FileKind) throws {
     try overwrite(kind, with: root, authority.pair.key, other)
     #expect(try ticks(with: first) && has(kind, root, other) && isAtRest())
-    #expect(repeatSetUp() == .success && host.steps == 0)
+    #expect(repeatSetup() == .success && host.steps == 0)
   }
 
   @Test func aKeyBesideTrustSettingsIsRejectedUntilSetupCopiesTheCertificates() throws {
@@ -279,11 +279,11 @@ import Testing
     try overwrite(nodes, with: root, trusted, authority.pair.key)
     #expect(try ticks(with: first) && has(nodes, root))
     #expect(host.refusals.lines.first?.contains("private key beside a TRUSTED") == true)
-    #expect(try repeatSetUp() == .success && has(nodes, root, trusted) && isAtRest())
+    #expect(try repeatSetup() == .success && has(nodes, root, trusted) && isAtRest())
   }
 
   @Test(arguments: [true, false], [true, false])
-  func setUpCopiesNoKey(isInCopy: Bool, isShared: Bool) throws {
+  func setupCopiesNoKey(isInCopy: Bool, isShared: Bool) throws {
     let path = try #require(sources[nodes])
     if isShared { host.sourceWriters[path] = Self.aGroup }
     try overwrite(nodes, with: authority.pair.key, root)
@@ -291,12 +291,12 @@ import Testing
       try editCopy(to: authority.pair.key, root)
       #expect(try ticks(with: first))
     }
-    #expect(try repeatSetUp() == .success && has(nodes, root) && isAtRest())
+    #expect(try repeatSetup() == .success && has(nodes, root) && isAtRest())
     #expect(!host.files.contains { $0.key.contains("ca.pem") && $0.value.contains("PRIVATE") })
-    #expect(repeatSetUp() == .success && host.steps == 0 && host.hasPrinted("unchanged: nothing"))
+    #expect(repeatSetup() == .success && host.steps == 0 && host.hasPrinted("unchanged: nothing"))
   }
 
-  @Test func setUpLosesNoKeyOfAFileThatIsItsOwnSource() throws {
+  @Test func setupLosesNoKeyOfAFileThatIsItsOwnSource() throws {
     try editCopy(to: authority.pair.key, root)
     let combined = host[file: copy(nodes)]
     // chmod(2) only reads the string.
@@ -314,7 +314,7 @@ import Testing
     #expect(try ticks(with: first))
     try overwrite(nodes, with: root)
     #expect(try ticks(with: first) && host.refusals.lines.first?.contains("`CN=other`") == true)
-    #expect(try repeatSetUp() == .success && has(nodes, root) && isAtRest())
+    #expect(try repeatSetup() == .success && has(nodes, root) && isAtRest())
   }
 
   @Test func aTokenThatIsPutBackIsAChange() throws {
@@ -323,7 +323,7 @@ import Testing
     #expect(try ticks(with: first))
     host[file: path] = "first-secret\n"
     #expect(try ticks(with: first) && host.refusals.lines.count == 1)
-    #expect(repeatSetUp() == .success && isEqual(.consulToken))
+    #expect(repeatSetup() == .success && isEqual(.consulToken))
   }
 
   @Test func aSourceThatIsStillRejectedIsNotDealtWithByAnEditOfTheCopy() throws {
@@ -341,9 +341,9 @@ import Testing
     try editCopy(to: root, extended, other)
     #expect(try isAtRest() && has(nodes, root, extended, other))
     try editCopy(to: other)
-    #expect(try isAtRest() && repeatSetUp() == .success && has(nodes, other))
+    #expect(try isAtRest() && repeatSetup() == .success && has(nodes, other))
     try overwrite(nodes, with: other)
-    #expect(try repeatSetUp() == .success && has(nodes, other) && isAtRest())
+    #expect(try repeatSetup() == .success && has(nodes, other) && isAtRest())
   }
 
   // MARK: A pair from a namesake
@@ -365,7 +365,7 @@ import Testing
 
   @Test func withoutTheInstalledRootAmongTheNodesCAsTheNameDecides() throws {
     try overwrite(nodes, with: other)
-    #expect(repeatSetUp() == .success)
+    #expect(repeatSetup() == .success)
     let pair = try Authority("root").issue("localhost")
     try overwrite(with: pair)
     #expect(try ticks(with: pair))

@@ -53,7 +53,7 @@ import Testing
     #expect(host.tick() == .success && refusedFiles == [])
   }
 
-  @Test func aSetUpDoesNotCountItsOwnJournal() {
+  @Test func aSetupDoesNotCountItsOwnJournal() {
     leaveJournal()
     #expect(refusedFiles == [journal])
     #expect(host.setUp("--update --hold 6") == .success && refusedFiles == [])
@@ -69,7 +69,7 @@ import Testing
     #expect(host.systemctlCalls == [])
   }
 
-  @Test func aMissingEnvironmentFileFailsTheReloadUntilSetUpWritesIt() throws {
+  @Test func aMissingEnvironmentFileFailsTheReloadUntilSetupWritesIt() throws {
     let file = host.layout.environmentFile
     host[file: file] = nil
     #expect(!host.reload() && refusedFiles == [file])
@@ -77,7 +77,7 @@ import Testing
     #expect(setUp() == .success && host.reload())
   }
 
-  @Test func aHostThatHasLeftSetUpNeedsNoEnvironmentFile() throws {
+  @Test func aHostThatHasLeftSetupNeedsNoEnvironmentFile() throws {
     host[file: host.layout.environmentFile] = nil
     host[file: host.layout.socketsDropIn] = nil
     #expect(try host.reload() && host.failedChecks().isEmpty)

@@ -18,7 +18,7 @@ import Testing
     sources = try Self.writeSources(trusting: authority)
     try overwrite(with: authority.issue("localhost", from: Self.date(-1)))
     host.vaultUnits = [SystemdUnit(properties: ["Id": ["vault.service"], "LoadState": ["loaded"]])]
-    #expect(repeatSetUp() == .success)
+    #expect(repeatSetup() == .success)
     #expect(host.setUp("--update --passthrough-listen :8082 --pause a") == .success)
   }
 

@@ -95,7 +95,7 @@ import Testing
     #expect(warnedFiles == [])
   }
 
-  @Test func setUpGivesItsCopiesToTheKeyGroup() throws {
+  @Test func setupGivesItsCopiesToTheKeyGroup() throws {
     host[file: host.layout.environmentFile] = nil
     #expect(host.setUp("\(simplest) --force -c \(second.certificate) -k \(second.key)") == .success)
     #expect(try host[file: key] == Scratch.read(second.key))

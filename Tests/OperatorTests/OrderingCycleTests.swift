@@ -36,7 +36,7 @@ import Testing
   }
 
   @Test(arguments: [false, true])
-  func setUpWarnsUnlessAQueryFails(queryFails: Bool) {
+  func setupWarnsUnlessAQueryFails(queryFails: Bool) {
     let host = FakeHost()
     host.systemd.serviceProperties = ["After": ["consul.service"]]
     host.systemd.otherUnits = [

@@ -38,7 +38,7 @@ import Testing
   }
 
   @Test(arguments: FileKind.authorities)
-  func aRootIsAddedByItselfAndRemovedOnlyBySetUp(kind: FileKind) throws {
+  func aRootIsAddedByItselfAndRemovedOnlyBySetup(kind: FileKind) throws {
     try overwrite(kind, with: old.pair.certificate, new.pair.certificate)
     #expect(try ticks(with: first) && isEqual(kind))
     #expect(setUp(with: sources, pair: source) == .success && host.steps == 0)

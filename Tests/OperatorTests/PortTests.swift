@@ -30,7 +30,7 @@ import Testing
     #expect(host.systemd.process?.ports == [8080, 8082])
   }
 
-  @Test func aPortThatTheProcessLacksFailsTheDiagnosisAndSetUpReopensIt() throws {
+  @Test func aPortThatTheProcessLacksFailsTheDiagnosisAndSetupReopensIt() throws {
     let line = "\(simplest) --passthrough-listen :8082"
     host.setUp(line)
     #expect(try diagnose() == .success)
@@ -43,7 +43,7 @@ import Testing
     #expect(host.systemd.process?.ports == [8080, 8082])
   }
 
-  @Test func setUpRestoresAPortThatOnlyTheProcessStillHas() throws {
+  @Test func setupRestoresAPortThatOnlyTheProcessStillHas() throws {
     let line = "\(simplest) --port 8443"
     host.setUp(line)
     host.listeners = [8443: [0]]

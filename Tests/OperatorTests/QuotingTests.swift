@@ -7,7 +7,7 @@ import Testing
   @Test(arguments: [
     "", "plain", "it's", " a b ", #"\"$a`\"#, "a\nB=c", "#;", "e\u{301}\"\u{301}", "a\\\nb",
   ])
-  func whatSetUpWritesIsReadBack(value: String) {
+  func whatSetupWritesIsReadBack(value: String) {
     let variables = [
       EnvironmentFile.Variable(name: "A", value: value, comment: "it's A=1"),
       .init(name: "Z", value: "z"),

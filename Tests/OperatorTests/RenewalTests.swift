@@ -197,7 +197,7 @@ import Testing
   }
 
   @Test(arguments: [nil, "chain.pem", "key.pem"])
-  func withUnreadableSettingsOnlySetUpsWholePairIsRenewed(missing: String?) throws {
+  func withUnreadableSettingsOnlySetupsWholePairIsRenewed(missing: String?) throws {
     host.setUp("\(simplest) \(flags(first))")
     if let missing { host[file: "\(host.layout.directory)/\(missing)"] = nil }
     host.canRunUnits = false
@@ -210,7 +210,7 @@ import Testing
     #expect(try (installed("key.pem") == Scratch.read(second.key)) == (missing == nil))
   }
 
-  @Test func aFirstInstallationInAnImageCreatesSetUpsPair() throws {
+  @Test func aFirstInstallationInAnImageCreatesSetupsPair() throws {
     host.canRunUnits = false
     #expect(try host.renew(first) == .success)
     #expect(try installed("key.pem") == Scratch.read(first.key))
@@ -224,7 +224,7 @@ import Testing
     #expect(try host.renew(second) == .lostName)
   }
 
-  @Test func aRenewalInsideTheServiceDoesNotWaitForASetUp() throws {
+  @Test func aRenewalInsideTheServiceDoesNotWaitForASetup() throws {
     host.isInsideService = true
     host.isLocked = true
     #expect(try host.renew(first) == .success)

@@ -28,7 +28,7 @@ import Testing
       ("ssh.socket.d/pause-redirectors.conf", nil),
       ("sshd.service", "sshd.service\0.service.d/pause-redirectors.conf"),
     ] as [(String, String?)])
-  func aLineForAFileThatSetUpCannotWriteIsIgnored(name: String, recorded: String?) {
+  func aLineForAFileThatSetupCannotWriteIsIgnored(name: String, recorded: String?) {
     host.setUp(simplest)
     let path = plant(name, recordedAs: recorded)
     #expect(host.setUp("\(simplest) --force") == .success)
@@ -41,7 +41,7 @@ import Testing
     "snap.vault.vaultd.service.d/pause-redirectors.conf",
     #"bao@a\x2db.service.d/pause-redirectors.conf"#,
   ])
-  func setUpStillRemovesItsOwnFiles(name: String) {
+  func setupStillRemovesItsOwnFiles(name: String) {
     host.setUp(simplest)
     let path = plant(name)
     #expect(host.setUp(simplest) == .success)

@@ -25,7 +25,7 @@ private let service = SystemdUnit.service
     return lines.drop { !$0.hasPrefix("\(status)  service: ") }.prefix(2).joined()
   }
 
-  @Test func anOrdinarySetUpNeitherWarnsNorWaits() throws {
+  @Test func anOrdinarySetupNeitherWarnsNorWaits() throws {
     #expect(!host.hasPrinted("WARN"))
     #expect(try warning() == "")
     #expect(host.sleptSeconds == 0)

@@ -23,7 +23,7 @@ import Testing
     first = try authority.issue("localhost", from: Self.date(-3), until: end)
     sources = try Self.writeSources(trusting: authority)
     try overwrite(with: first)
-    #expect(repeatSetUp() == .success)
+    #expect(repeatSetup() == .success)
   }
 
   private func firstLine() throws -> String {
@@ -91,7 +91,7 @@ import Testing
       try isInstalled(renewed, slot: slot) && isInstalled(slot == 0 ? rsa : first, slot: 1 - slot))
   }
 
-  @Test func setUpsNoteOnTheTokenHasItsCommand() throws {
+  @Test func setupsNoteOnTheTokenHasItsCommand() throws {
     let note = host.output.joined().split(separator: "\n").first { $0.contains("copy of \(token)") }
     host[file: token] = "second-secret\n"
     #expect(try run(commands(in: note.map(String.init))[0]) == .success && isEqual(.consulToken))
@@ -184,7 +184,7 @@ import Testing
     #expect(try ticks(with: second) && host.renew(first) == .success)
     #expect(isAtRest() && host.output == [])
     #expect(try starts(with: first) && host.hasPrinted("newer than the live pair"))
-    #expect(try repeatSetUp() == .success && isInstalled(first))
+    #expect(try repeatSetup() == .success && isInstalled(first))
     let result = try #require(try diagnosis().last)
     #expect(result.status == .warn)
     #expect(try run(commands(in: result.remedy)[0]) == .success && isInstalled(second))

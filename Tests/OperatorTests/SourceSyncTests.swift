@@ -33,7 +33,7 @@ import Testing
 
   // MARK: Set-up
 
-  @Test func setUpRecordsAndPrintsTheSource() {
+  @Test func setupRecordsAndPrintsTheSource() {
     #expect(host.variables["REDIRECTOR_CERT_SOURCE"] == source.certificate)
     #expect(host.variables["REDIRECTOR_KEY_SOURCE"] == source.key)
     #expect(host.hasPrinted("follows \(source.certificate) and \(source.key)"))
@@ -409,7 +409,7 @@ import Testing
     #expect(host.refusals.lines.count == 1)
   }
 
-  @Test func aRunningSetUpIsNotAwaited() throws {
+  @Test func aRunningSetupIsNotAwaited() throws {
     try overwrite(with: second)
     host.isLocked = true
     #expect(try ticks(with: first) && host.output == [] && host.refusals.lines == [])

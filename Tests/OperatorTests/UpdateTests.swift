@@ -21,7 +21,7 @@ import Testing
     first = try authority.issue("localhost", from: Self.date(-1))
     sources = try Self.writeSources(trusting: authority)
     try overwrite(with: first)
-    #expect(repeatSetUp() == .success)
+    #expect(repeatSetup() == .success)
   }
 
   /// Whether the run exits with 64, says this, and leaves all files as they are.

@@ -70,7 +70,7 @@ extension SourceRejection.Cause {
   }
 
   /// Whether the source may well be correct, and the remedy is to run the setup command with it.
-  var needsSetUp: Bool {
+  var needsSetupCommand: Bool {
     switch self {
     case .changedToken, .otherWriters, .wouldLoseAuthorities, .leftoverAuthorities, .distrust: true
     case .obstacle, .unreadable, .unusable, .missingKey, .notValid, .noSharedName, .objections:

@@ -11,7 +11,7 @@
 /// | loses the system's trust | 69 | refuse until the last sixth | refuse until the last day |
 /// | ends at an unknown CA | 69 | install | refuse until the last day |
 /// | loses a needed clientAuth | 69 | refuse, but a reload installs | refuse |
-/// | is older | 0; see `Caller.setUp` | install | refuse, unless live came from this source |
+/// | is older | 0; see `Caller.setupCommand` | install | refuse, unless live came from this source |
 /// | is valid within an hour | 69 | wait | refuse until then |
 ///
 /// The last sixth and the last day are those of the live leaf's lifetime, and the last day is at
@@ -33,7 +33,7 @@ package struct PairDecision: Sendable {
     case command(isForced: Bool)
     /// - Parameter hasRecord: without a record of an earlier copy, only the dates show whether the
     ///   live pair is a renewal of the given one.
-    case setUp(hasRecord: Bool)
+    case setupCommand(hasRecord: Bool)
   }
 
   package enum Action: Equatable, Sendable {
@@ -113,7 +113,7 @@ private struct Rules {
 
   var isAttended: Bool {
     switch caller {
-    case .command, .setUp: true
+    case .command, .setupCommand: true
     case .reload, .hook, .sync: false
     }
   }
@@ -126,7 +126,7 @@ private struct Rules {
     // Even beside an expired leaf: once it was live, the real renewal would share no name with it.
     case .noSharedName: return true
     case .older:
-      return [.sync(isCurrentFromSource: false), .setUp(hasRecord: false)].contains(caller)
+      return [.sync(isCurrentFromSource: false), .setupCommand(hasRecord: false)].contains(caller)
     case _ where isAttended: return true
     case _ where isCurrentUseless: return false
     // This host may just lack a new public root.

@@ -42,7 +42,7 @@ extension SiteWithEverySource {
   }
 
   /// The operator's first command again.
-  func repeatSetUp() -> ExitCode { setUp(with: sources, pair: source) }
+  func repeatSetup() -> ExitCode { setUp(with: sources, pair: source) }
 
   /// Whether the copy has exactly these files' content, in this order.
   func has(_ kind: FileKind, _ certificates: String...) throws -> Bool {

@@ -79,7 +79,7 @@ final class SyncHistory {
     case 18: delete(random.pick(site.copies(of: one)))
     case 19: delete(random.pick(site.unitFiles + [host.layout.environmentFile]))
     case 20: cutShort(random.pick(site.copies(of: one)))
-    case 21: try interruptSetUp()
+    case 21: try interruptSetup()
     case 22: try updateWhileStartsFail()
     case 23:
       site.story.append("boot")
@@ -182,7 +182,7 @@ final class SyncHistory {
     host.setUp(
       "https://127.0.0.1:8501 -S --balancer nlb --hold \(hold) \(pairs) "
         + "--vault-cacert \(site.authorities.sources[0])", environment: environment)
-    if site.isApplied { noteSetUp(naming: site.all) }
+    if site.isApplied { noteSetup(naming: site.all) }
   }
 
   /// - Returns: whether the new settings are in effect.
@@ -198,7 +198,7 @@ final class SyncHistory {
     update("--hold \(hold)")
   }
 
-  private func noteSetUp(naming named: [SyncedSource]) {
+  private func noteSetup(naming named: [SyncedSource]) {
     // Set-up keeps a copy only for the same exceptions, so its source counts as copied.
     for one in named where site.source(one) == site.copy(one) || site.isExcepted(one) {
       one.lastCopied = site.source(one)
@@ -227,7 +227,7 @@ final class SyncHistory {
     guard isApplied else { return }
     site.certificates.append(second)
     try site.require(host.served.contains(site.source(second)), "an added certificate is served")
-    noteSetUp(naming: namesCopy ? [second] : site.certificates)
+    noteSetup(naming: namesCopy ? [second] : site.certificates)
     site.outcomes.insert(.added)
   }
 
@@ -265,7 +265,7 @@ final class SyncHistory {
     guard try keepOnly(remaining) else { return }
     site.certificates = [remaining]
     try site.require(!isUnchanged || host.served == [renewal], "a retirement loses no renewal")
-    noteSetUp(naming: [remaining])
+    noteSetup(naming: [remaining])
     site.outcomes.insert(isFirst ? .retiredFirst : .retiredSecond)
 
     let settings = host[file: host.layout.environmentFile] ?? ""
@@ -282,7 +282,7 @@ final class SyncHistory {
   }
 
   /// The run is killed, or fails and then fails again in its rollback.
-  private func interruptSetUp() throws {
+  private func interruptSetup() throws {
     let step = 1 + random.below(24)
     let isKilled = random.once(in: 2)
     site.story.append("the next run \(isKilled ? "is killed" : "fails twice") at step \(step)")
@@ -318,6 +318,6 @@ final class SyncHistory {
     let broken = site.all.filter { !site.damagedCopies(of: $0).isEmpty }
     guard let remedy = site.remedy(among: try host.failedChecks()) else { return }
     host.setUp(remedy)
-    if site.isApplied { noteSetUp(naming: broken) }
+    if site.isApplied { noteSetup(naming: broken) }
   }
 }
