@@ -1,8 +1,8 @@
 import Sys
 import TLS
 
-/// Why a sync does not bring an installed copy in line with its source. The manual calls such a
-/// source file "rejected". `SourceRemedies` says what the operator can do about it.
+/// Why a sync does not bring an installed copy in line with its source. `SourceRemedies` says what
+/// the operator can do about it.
 struct SourceRejection: Equatable {
   enum Cause: Equatable {
     /// The host is at fault rather than the source, as with invalid settings or a full disk.

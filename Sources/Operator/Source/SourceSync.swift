@@ -1,8 +1,9 @@
 import Configuration
 import Handover
 
-/// A sync, which the code calls "following": installs each changed source file that is acceptable,
-/// and publishes why the others are refused.
+/// A sync: installs each changed source file that is acceptable, and publishes why the others are
+/// rejected. The timer's unit, the two commands of `Occasion` and some messages say "follow" for a
+/// sync.
 ///
 /// systemd runs it as root at each start, reload and stop of the service, and from a timer. The
 /// service may be waiting for it, so it never waits for the lock or queues a systemd job. It sends
