@@ -3,13 +3,14 @@ import ProxyProtocol
 import Sys
 import TLS
 
-/// The kind of load balancer in front of the redirectors, and what follows from it.
+/// The value of `--balancer`: the kind of load balancer in front of the redirectors. It selects
+/// defaults, checks of the settings, and the instructions for the operator.
 enum Balancer: String, CaseIterable {
   case nlb
   case classicELB = "classic-elb"
   case haproxy
 
-  /// Follows an error about `--balancer`.
+  /// The remedy for a missing or invalid `--balancer`.
   static let choices =
     "give nlb for an AWS Network Load Balancer, classic-elb for a Classic ELB, and haproxy for any "
     + "other TCP load balancer with an HTTP health check, or for none. An ALB terminates TLS, so "
@@ -18,8 +19,8 @@ enum Balancer: String, CaseIterable {
   static let missing = CommandError.usage(
     "--balancer", "missing; \(choices). To keep this host's settings, add --update")
 
-  /// Longer than the load balancer takes to stop sending connections to a target whose health check
-  /// fails, with the health check of `instructions`.
+  /// The default of `--drain-delay`. It is longer than the load balancer takes to stop using an
+  /// unhealthy host, if the health check is configured as `instructions` says.
   var drainSeconds: Int {
     switch self {
     case .nlb: 60
@@ -28,14 +29,16 @@ enum Balancer: String, CaseIterable {
     }
   }
 
-  /// Whether the load balancer still sends connections when all targets are unhealthy.
+  /// Whether the load balancer still sends connections when all redirectors are unhealthy.
   var failsOpen: Bool { self == .nlb }
 
-  /// Whether its health checks begin with a PROXY header too. By default, such a load balancer checks
-  /// the client port over HTTPS, since a health port before 4.1.0 accepts no header.
+  /// Whether the load balancer's health checks also begin with a PROXY header when PROXY protocol
+  /// is on. The setup command then opens no health port by default, because before release 4.1.0
+  /// that port accepts no header. The load balancer checks the client port instead.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
-  /// Nil if the load balancer can send a PROXY header that this mode accepts.
+  /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else
+  /// nil.
   func proxyProblem(with mode: ProxyProtocolMode) -> String? {
     switch (self, mode) {
     case (.nlb, .v1): "--proxy-protocol: an NLB sends only v2, so every client would be rejected"
@@ -45,10 +48,11 @@ enum Balancer: String, CaseIterable {
     }
   }
 
-  /// Nil unless the health check of `instructions` can never pass: an NLB's has no client certificate,
-  /// and no TLS 1.3.
+  /// A message if the health check that `instructions` recommends can never pass, or else nil. An
+  /// NLB's HTTPS check sends no client certificate, and does not support TLS 1.3.
   ///
-  /// - Parameter isNewHost: it has no stored command, so `--update` cannot run there.
+  /// - Parameter isNewHost: Whether the host has no stored command, so that the remedy cannot use
+  ///   `--update`.
   func checkProblem(with settings: Settings, isNewHost: Bool = false) -> String? {
     guard sendsProxyHeaderInChecks, settings.usesProxyProtocol, settings[.healthListen] == nil,
       let tls = try? settings.tlsConfiguration(),
@@ -66,9 +70,10 @@ enum Balancer: String, CaseIterable {
       + "with TLS 1.3 alone. \(steps)"
   }
 
-  /// Nil unless the load balancer hides the addresses of the passthrough port's clients. An NLB can
-  /// preserve them without a PROXY header. If we send Vault no header, it sees this host's address
-  /// whatever the load balancer does.
+  /// A warning if the PROXY header that we send to Vault would have the load balancer's address
+  /// instead of the passthrough client's, or else nil. An NLB is exempt, because it can preserve
+  /// client addresses without PROXY protocol. If we send no header, Vault sees this host's address
+  /// with any load balancer.
   func addressProblem(in configuration: DaemonConfiguration) -> String? {
     guard self != .nlb, configuration.passthrough?.outbound != nil,
       configuration.proxyProtocol.mode == .off
@@ -78,23 +83,25 @@ enum Balancer: String, CaseIterable {
       + "in passthrough.md"
   }
 
-  /// What is left to do at the load balancer.
+  /// The lines that tell the operator how to configure the load balancer.
   ///
-  /// The reasons for an NLB's settings:
+  /// The settings for an NLB have these reasons:
   ///
-  /// - The default timeouts do not fit an interval of 5 s.
-  /// - New connections arrive for 30 to 40 s after the unhealthy threshold, and for about 120 s
-  ///   after a deregistration.
+  /// - The default timeouts do not fit a check interval of 5 s.
+  /// - New connections still arrive for 30 to 40 s after a host becomes unhealthy, and for about
+  ///   120 s after it is deregistered.
   /// - The default healthy threshold of 5 prolongs each restart.
-  /// - The default range of success codes includes 307.
+  /// - The default success codes include 307, so a redirect would count as healthy.
   /// - With the default draining interval of 0, a drain may lose connections.
   ///
   /// Both AWS load balancers need cross-zone balancing, because a zone's only redirector may be
-  /// draining. It is off in a Classic ELB that was made by the API or the CLI. By user reports, a
-  /// Classic ELB's HTTPS and SSL checks offer no ECDHE cipher, and so fail.
+  /// draining. Cross-zone balancing is off in a Classic ELB that was created by the API or the CLI.
+  /// Users report that a Classic ELB's HTTPS and SSL checks fail, because they offer no ECDHE
+  /// cipher.
   ///
-  /// HAProxy's `option ssl-hello-chk` counts as a failed handshake, so with few clients the status
-  /// reports a failing listener. HAProxy 2.6 ignores `tcp-ut` in `default-server`.
+  /// For HAProxy, do not recommend `option ssl-hello-chk`. The daemon counts each such check as a
+  /// failed handshake, and with few clients it would report a failing listener. Do not put `tcp-ut`
+  /// in `default-server` either, where HAProxy 2.6 ignores it.
   func instructions(for configuration: DaemonConfiguration) -> [String] {
     let port = configuration.port(of: .public) ?? 0
     let healthPort = configuration.port(of: .health)

@@ -1,26 +1,31 @@
 import Configuration
 
-/// A file with a checksum for each of some paths.
+/// The content of setup.sha256 or superseded.sha256 in /etc/vault-redirector: checksums by path.
+/// Commands use them to tell whether a file has been edited or renewed. See `SourceRecords`.
 ///
-/// This is a stored format, in /etc/vault-redirector: the record's `versionLine`, and then the
-/// lines of sha256sum(1). Each has the path of an installed file, also in superseded.sha256.
+/// This is a stored format: the record's `versionLine`, and then lines as sha256sum(1) prints them.
+/// Each line has the path of an installed file, even where the checksum is a source file's. A line
+/// for a path that the setup command never writes is ignored.
 ///
-/// A text that setup.sha256 does not list counts as edited, and a copy with another checksum has
-/// been renewed. A line for a file that set-up cannot write is ignored.
-///
-/// A user who may write the directory can forge these files. The setup command and the purge still
-/// remove only the settings and units that the setup command writes, but a forged checksum can make
-/// them discard an edit there.
+/// A user who may write the directory can forge these files. A forged checksum can make the setup
+/// command or a purge of the package discard an edit, but only in the settings and units that the
+/// setup command writes.
 struct Checksums: Equatable {
-  /// The raw value is the file's name.
+  /// Which of the two files this is. The raw value is the file's name.
   enum Record: String {
-    /// What set-up, or following, last put at each path. For a text, another checksum means an edit. For
-    /// a copy, this is usually its source's checksum too, so another checksum of the source means that
-    /// the source has changed.
+    /// What the setup command or a sync last wrote to each path. If the setup command keeps a
+    /// renewed copy, it records the content that it would have written.
+    ///
+    /// A `ManagedFile` with another checksum, or with no line here, counts as edited. An installed
+    /// copy with another checksum has been renewed. A copy usually equals its source file, so the
+    /// line also shows whether the source file has changed.
     case setup = "setup.sha256"
-    /// What the source of each copy had when `vault-redirector-install-certificate` last ran, or when
-    /// it was last seen equal to its copy, or when a copy was made that differs from it.
-    /// A source of CAs is also recorded when all of its CAs were last found in the copy.
+    /// Content of a source file that needs no copying. A source file is recorded here when:
+    ///
+    /// - `vault-redirector-install-certificate` runs;
+    /// - it is found equal to its installed copy;
+    /// - a copy is made that differs from it, such as a CA file without its private keys;
+    /// - it is a CA file, and the copy already has all of its CAs.
     case superseded = "superseded.sha256"
 
     func path(in layout: Layout) -> String { "\(layout.directory)/\(rawValue)" }
@@ -36,7 +41,8 @@ struct Checksums: Equatable {
   let record: Record
   var byPath: [String: String] = [:]
 
-  /// Empty unless the file is of this version, so that every file counts as edited.
+  /// Reads the file. A missing file, or one of another version, gives no checksums, so the managed
+  /// files count as edited.
   init(_ record: Record, on host: any Host) throws(CommandError) {
     self.record = record
     let lines = (try host.text(record.path(in: host.layout)) ?? "").split(
@@ -48,7 +54,7 @@ struct Checksums: Equatable {
     }
   }
 
-  /// Nil unless all of these files are listed.
+  /// The checksums of these paths, in order. Nil if any path has none.
   subscript(paths: [String]) -> [String]? {
     get {
       let checksums = paths.compactMap { byPath[$0] }
@@ -59,7 +65,8 @@ struct Checksums: Equatable {
     }
   }
 
-  /// What turns the file into this; empty if it has that content.
+  /// The change that writes these checksums, or removes the file if there are none. Empty if they
+  /// equal `old`.
   func changes(since old: Checksums, in layout: Layout) -> [FileChange] {
     if self == old { return [] }
     let path = record.path(in: layout)
@@ -67,7 +74,8 @@ struct Checksums: Equatable {
     let lines = byPath.sorted(by: <).map { path, checksum in "\(checksum)  \(path)" }
     let file = ManagedFile(path, lines: [record.versionLine] + lines, affects: .nothing)
     if record == .setup { return [file.change] }
-    // A renewal's user can replace only a file of a group that it has.
+    // Give superseded.sha256 the key's group. The install command may run as a user other than
+    // root, and can then replace only files that belong to one of that user's groups.
     return [.copy(Array(file.text.utf8), to: path, "write \(path)")]
   }
 }

@@ -1,13 +1,15 @@
-/// A file of the client certificate for Vault or Consul. Its variable may have been meant for the
-/// operator's own CLI.
+/// The file that a `_CLIENT_CERT` or `_CLIENT_KEY` variable names, for connections to Vault or
+/// Consul. The operator may have set the variable only for their own CLI, so errors say where it
+/// came from.
 struct ClientFile {
-  /// Where set-up has the variable from.
+  /// Where the setup command found the variable.
   enum Origin { case environment, argument, storedCommand }
 
   let variable: String
   let path: String
   var origin = Origin.environment
 
+  /// The error message for a file that the service cannot use, with how to remove the variable.
   func refusal(_ reason: String) -> String {
     let program = variable.prefix { $0 != "_" }
     let (source, remedy) =
@@ -25,7 +27,7 @@ struct ClientFile {
   }
 }
 
-/// The two files of such a certificate.
+/// The certificate and key that a `_CLIENT_CERT` variable and its `_CLIENT_KEY` variable name.
 struct ClientPair {
   let chain: ClientFile
   let key: ClientFile
@@ -42,9 +44,9 @@ struct ClientPair {
     }
   }
 
-  /// Whether each of its files is that of one of these pairs.
+  /// Whether `pairs` include this chain's path and this key's path, not necessarily in one pair.
   ///
-  /// - Parameter normalized: applied to each path before the comparison.
+  /// - Parameter normalized: Applied to each path before the comparison.
   func isAny(of pairs: [CertificateSlot], normalized: (String) -> String = { $0 }) -> Bool {
     pairs.map(\.chain).map(normalized).contains(normalized(chain.path))
       && pairs.map(\.key).map(normalized).contains(normalized(key.path))
@@ -52,7 +54,8 @@ struct ClientPair {
 }
 
 extension [ClientFile] {
-  /// Nil if the service can open them all, or if that cannot be tried.
+  /// The first file that the service cannot open. Nil if it can open all, or if the test cannot
+  /// run.
   func firstUnreadable(on host: any Host) -> ClientFile? {
     guard !isEmpty, let codes = try? host.openAsService(map(\.path)) else { return nil }
     return zip(self, codes).first { _, code in code != 0 }?.0

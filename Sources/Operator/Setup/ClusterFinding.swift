@@ -3,9 +3,10 @@ import Discovery
 import Redirect
 import Sys
 
-/// What one run of discovery has shown, as far as set-up decides by it.
+/// The result of running discovery once. The setup command uses it to choose the cluster to pin,
+/// and to tell wrong settings from a Vault that is not up yet.
 struct ClusterFinding {
-  /// Where clients would be sent; nil if nowhere.
+  /// Where clients would be sent, or nil if no target was found.
   var target: String?
   /// Why there is no target.
   var reason: String?
@@ -17,10 +18,11 @@ struct ClusterFinding {
   var seeds: [String] = []
   var nodeNameRemedy: NodeNameRemedy?
 
-  /// The cluster to pin; nil if there is none yet, or more than one.
+  /// The ID of the cluster to pin: `pinned`, or else that of the only cluster found. Nil if nothing
+  /// is pinned, and discovery found no cluster or several.
   ///
-  /// - Parameter pinned: the cluster ID that discovery ran with.
-  /// - Throws: if something responds, and these settings still give no target.
+  /// - Parameter pinned: The cluster ID that discovery ran with.
+  /// - Throws: If the nodes belong to another cluster, or if a `mistake` leaves no target.
   func cluster(pinned: String?) throws(CommandError) -> String? {
     if let pinned, let other = clusters.first, !clusters.contains(pinned.lowercased()) {
       throw CommandError(
@@ -33,19 +35,22 @@ struct ClusterFinding {
     return pinned ?? (clusters.count == 1 ? clusters[0] : nil)
   }
 
-  /// Whether the active node has responded without a cluster ID. No later run could pin it.
+  /// Whether the active node has responded without a cluster ID. Repeating the setup command would
+  /// not pin a cluster either.
   var hasNothingToPin: Bool { clusters.isEmpty && nodes.contains { $0.state == .active } }
 
-  /// What a later run of set-up has to supply; nil if this run is complete.
+  /// A message that says why the operator must run the setup command again, or nil if this run is
+  /// complete.
   ///
-  /// - Parameter pin: the cluster ID that this run writes.
+  /// - Parameter pin: The cluster ID that this run writes.
   func remainingWork(pin: String?, probesNodes: Bool) -> String? {
     if target == nil { return "no active node was found; run this again once one can be reached" }
     guard probesNodes, pin == nil, !hasNothingToPin else { return nil }
     return "no cluster is pinned; run this again with --cluster-id"
   }
 
-  /// Why waiting for Vault would not give a target; nil if Vault is just not up.
+  /// A message about a problem that waiting for Vault will not solve, such as an untrusted
+  /// certificate. Nil if Vault may simply not be up yet.
   private var mistake: String? {
     let reason = reason ?? "see --diagnose"
     let states = nodes.map(\.state)
@@ -71,7 +76,8 @@ struct ClusterFinding {
     return faults.contains(.consulToken) ? "Consul runs, but shows no node: \(reason)" : nil
   }
 
-  /// Whether the seeds have led to loopback, although none of them is there.
+  /// Whether this node has a loopback address although no seed has one. A remote seed has then
+  /// reported its leader's `api_addr` as loopback.
   private func isLoopbackLeader(_ node: NodeReport) -> Bool {
     func isLoopback(_ text: String) -> Bool {
       let authority = text.split(separator: "/").first { !$0.hasSuffix(":") } ?? ""
@@ -91,7 +97,7 @@ extension ClusterFinding {
 }
 
 extension NodeState {
-  /// Whether a probe has got a response over a connection whose certificate it has accepted.
+  /// Whether the node has responded to a probe, which shows that its certificate was accepted.
   var hasResponded: Bool {
     switch self {
     case .active, .standby, .sealed, .uninitialized, .removed, .performanceStandby,

@@ -1,11 +1,14 @@
-/// What set-up says of one copy and its source.
+/// A note for the operator about one installed copy: whether its source file is synced, and how to
+/// update the copy otherwise.
 enum CopyNote {
   case synced(Source)
+  /// Consul's token, which only the setup command copies.
   case token(Source)
-  /// A source of CAs that a user whom set-up does not trust may write.
+  /// A CA source file that an untrusted user may write, so a sync does not install its changes.
   case sharedAuthorities(Source)
   case notSynced(UpdateRemedy.Files, reason: String)
-  /// - Parameter replacement: the command that would replace the copy.
+  /// The installed copy has been renewed, and this run keeps it. `replacement` is the command that
+  /// would overwrite it with the source files.
   case renewed(copy: String, replacement: String? = nil)
 
   func text(with update: UpdateRemedy) -> String {

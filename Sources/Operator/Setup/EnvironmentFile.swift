@@ -1,7 +1,8 @@
 import Configuration
 import Sys
 
-/// The service's settings, in the syntax of `EnvironmentFile=` in systemd.exec(5).
+/// Generates the service's environment file, which has the stored command and the settings. The
+/// syntax is that of `EnvironmentFile=` in systemd.exec(5).
 struct EnvironmentFile {
   struct Variable: Equatable {
     let name: String
@@ -11,13 +12,13 @@ struct EnvironmentFile {
     var isSecret: Bool { DaemonConfiguration.secretVariables.contains(name) }
   }
 
-  /// Has the service's command line.
+  /// The variable that holds the daemon's command-line arguments.
   static let optionsVariable = "OPTIONS"
   private static let heading =
     "# Written by vault-redirector-setup. To change a setting, run it again:"
   private static let commandPrefix = "#   "
 
-  /// The set-up command that writes this file.
+  /// The stored command. See `StoredCommand`.
   let command: String
   let variables: [Variable]
 
@@ -42,7 +43,8 @@ struct EnvironmentFile {
     return lines.joined(separator: "\n") + "\n"
   }
 
-  /// Nil for a file that set-up has not written, or whose comments were removed.
+  /// The stored command in an environment file's text. Nil if the setup command did not write the
+  /// file, or if someone has removed the comments.
   static func command(in text: String) -> String? {
     let lines = text.split { $0 == "\n" || $0 == "\r\n" }
     let line = lines.drop { $0 != heading }.dropFirst().first
@@ -50,12 +52,14 @@ struct EnvironmentFile {
     return String(line.dropFirst(commandPrefix.count))
   }
 
-  /// A line break would end the comment, and make a setting of the rest.
+  /// Replaces control characters with spaces, so that `text` fits in a comment. After a line break,
+  /// systemd would read the rest as a setting.
   static func oneLine(_ text: String) -> String {
     text.unicodeScalars.map { $0.value < 0x20 ? " " : String($0) }.joined()
   }
 
-  /// By scalar: with a combining mark after it, a quote is another `Character`.
+  /// Quotes a value for systemd if necessary. It escapes Unicode scalars, not `Character`s: a quote
+  /// followed by a combining mark is a different `Character`, and would be missed.
   private static func quoted(_ value: String) -> String {
     if isPlainWord(value) { return value }
     let special = "\"\\`$".unicodeScalars
@@ -63,7 +67,7 @@ struct EnvironmentFile {
     return "\"" + escaped.joined() + "\""
   }
 
-  /// The lines that are neither empty nor comments. Unit files have the same comments.
+  /// The lines that are neither empty nor comments. This works for unit files too.
   static func assignments(in text: String) -> [String] {
     let lines = text.split(whereSeparator: \.isNewline).map(trimmed)
     return lines.filter { !$0.isEmpty && !$0.hasPrefix("#") && !$0.hasPrefix(";") }
@@ -71,7 +75,8 @@ struct EnvironmentFile {
 }
 
 extension EnvironmentFile {
-  /// The given settings come first, then the defaults with their reasons, the sources and the pin.
+  /// Lists the variables in this order: the operator's settings, the defaults with their reasons,
+  /// the paths of the source files, and the pin.
   init(_ settings: HostSettings, clusterID: String?) {
     let consul = settings[.option(.consulHostPort)].flatMap { listItems($0) }.joined(separator: ",")
     var given = [

@@ -1,37 +1,40 @@
 import Configuration
 import Sys
 
-/// What a command of set-up states about the service, whether it was typed, stored, or both.
+/// A host's settings: the daemon's flags, the client variables, `--balancer` and `--pause`. Each
+/// setting records whether it was typed, stored or implied.
 struct HostSettings {
   enum Origin: Equatable {
-    /// The operator has given it to this run, or to an earlier one.
+    /// The operator gave the setting to this run (`typed`), or to an earlier run (`stored`).
     case typed, stored
+    /// The setting is one of the setup command's defaults.
     case implied(SetupDefault)
   }
 
   struct Entry {
-    /// As a variable would have them: a boolean is `true` or `false`.
+    /// The values in the form of an environment variable, so a boolean is `true` or `false`.
     var values: [String]
     let origin: Origin
   }
 
   var entries: [SettingName: Entry] = [:]
-  /// Of the copies that the values name.
+  /// The source files of the installed copies that the settings name.
   var sources: [Source] = []
 
   subscript(name: SettingName) -> [String] { entries[name]?.values ?? [] }
 
   var balancer: Balancer? { self[.balancer].first.flatMap(Balancer.init) }
 
-  /// In the order of the stored command.
+  /// The settings' names, in the order of the stored command.
   var names: [SettingName] { entries.keys.sorted() }
 
-  /// In the order of the environment file.
+  /// The settings' names, in the order of the environment file.
   var optionsFirst: [SettingName] {
     names.filter { !$0.isClientVariable } + names.filter(\.isClientVariable)
   }
 
-  /// The name under which these settings have the setting of `name`, if they have it.
+  /// The spelling of `name` that these settings use, such as `VAULT_CACERT` for `--vault-cacert`.
+  /// Nil if they lack the setting.
   func spelling(of name: SettingName) -> SettingName? {
     name.spellings.first { entries[$0] != nil }
   }
@@ -44,16 +47,18 @@ struct HostSettings {
     HostSettings(entries: entries.filter { isKept($0.key, $0.value.origin) }, sources: sources)
   }
 
-  /// What a command has to state: no default, and not the pin, which the host keeps by itself.
+  /// The settings that a whole command must state. They exclude the defaults, and the pin, which a
+  /// run carries over by itself.
   var stated: HostSettings {
     filter { name, origin in
       if case .implied = origin { false } else { name != .option(.clusterId) }
     }
   }
 
-  /// The daemon's view of these settings.
+  /// These settings as the daemon would parse them.
   ///
-  /// - Parameter typed: stands for the typed settings, so that an error can say where one was written.
+  /// - Parameter typed: The operator's original arguments and variables. If given, they replace the
+  ///   `.typed` entries, so that an error can say where the operator wrote a setting.
   func forDaemon(typed: (arguments: [String], variables: [String: String])? = nil) -> Settings {
     var arguments: [String] = []
     var variables: [String: String] = [:]
@@ -68,7 +73,7 @@ struct HostSettings {
 }
 
 extension HostSettings {
-  /// The daemon's flags and these variables.
+  /// Takes the daemon's flags from `settings`, and the client variables from `variables`.
   init(
     _ settings: Settings, variables: [String: String], origin: (SettingName) -> Origin
   ) {

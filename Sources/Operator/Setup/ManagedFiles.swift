@@ -1,17 +1,17 @@
 import Configuration
 
-/// A text that set-up writes.
+/// A text file that the setup command generates, such as the environment file, a unit or a drop-in.
 struct ManagedFile: Equatable {
-  /// What has to start again after a change.
+  /// What must restart when the file changes.
   enum Scope {
     case service, sockets
-    /// A drop-in that applies from the next stop or boot on.
+    /// No restart is needed, as for a drop-in that only affects later starts and stops.
     case nothing
   }
 
   let path: String
   let text: String
-  /// The text with secrets masked. If the two texts differ, only root may read the file.
+  /// The text with secrets masked, for `--dry-run`. A file with secrets is readable only by root.
   let shownText: String
   let affects: Scope
 
@@ -29,18 +29,20 @@ extension ManagedFile {
   }
 }
 
-/// The difference between the texts that are wanted and those on the host.
+/// Compares the wanted `ManagedFile`s with the host's files, and lists what to write and remove.
 struct TextChanges {
   private(set) var changes: [FileChange] = []
-  /// The files to be replaced or removed whose content is not set-up's own.
+  /// The paths of files that would be replaced or removed, and that were written or edited by hand.
   private(set) var edited: [String] = []
   private(set) var scopes: Set<ManagedFile.Scope> = []
+  /// The content of setup.sha256 after these changes.
   private(set) var checksums: Checksums
 
   init(wanted: [ManagedFile], recorded: Checksums, facts: HostFacts) throws(CommandError) {
     checksums = recorded
     for file in wanted { write(file, over: try facts.contents[file.path]?.get(), facts.layout) }
-    // A copied file stays: the settings may name it now.
+    // Remove the units and drop-ins that are no longer wanted. Installed copies are recorded too,
+    // but are not removed, because the settings may name them directly.
     let units = recorded.byPath.keys.filter(facts.layout.isManagedUnitFile)
     for path in units.sorted() where !wanted.contains(where: { $0.path == path }) {
       remove(path, try facts.contents[path]?.get())
@@ -54,17 +56,19 @@ struct TextChanges {
     if present != new { changes.append(file.change) }
 
     let lines = EnvironmentFile.assignments(in: String(decoding: old ?? [], as: UTF8.self))
-    // A comment needs no restart. A file that is not the recorded one may never have been loaded.
+    // Restart if an assignment changes, but not if only comments do. Also restart if the host's
+    // file differs from its record, because that content may never have been loaded.
     let wanted = EnvironmentFile.assignments(in: file.text)
     if present != recorded || Self.forDaemon(lines) != Self.forDaemon(wanted) {
       scopes.insert(file.affects)
     }
-    // The packages' environment file has only comments.
+    // The environment file that the package installs has only comments, and is not an edit.
     let isExample = file.path == layout.environmentFile && lines.isEmpty
     if ![nil, new, recorded].contains(present), !isExample { edited.append(file.path) }
   }
 
-  /// Only following reads the sources' paths.
+  /// Drops the `*_SOURCE` variables. The daemon does not read them, so changing them needs no
+  /// restart.
   private static func forDaemon(_ assignments: [String]) -> [String] {
     let names = FileKind.allCases.flatMap(\.sourceVariables)
     return assignments.filter { line in !names.contains { line.hasPrefix($0 + "=") } }

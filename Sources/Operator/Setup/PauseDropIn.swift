@@ -1,18 +1,21 @@
 import Configuration
 import Sys
 
-/// The drop-in with which Vault's unit pauses the redirectors before it stops.
+/// The drop-in that makes Vault's unit pause the redirectors before Vault stops.
 ///
-/// systemd appends a drop-in's `ExecStop=` to the unit's own, and ends the list at a command that
-/// fails. So if a command would run before the pause, the drop-in resets the list, and repeats the
-/// unit's commands after its own. It resets no empty list, which would hide a command added later.
+/// The pause must be the first `ExecStop=` command, because systemd skips the rest once a command
+/// fails. But systemd appends a drop-in's commands to the unit's own. So if the unit has commands,
+/// the drop-in resets the list, adds the pause, and repeats them. Otherwise it resets nothing,
+/// since a reset would hide a command that the unit gains later.
 struct PauseDropIn {
   static let fileName = "pause-redirectors.conf"
   static let program = "vault-redirector-pause"
 
   let file: ManagedFile
 
-  /// - Parameter redirectors: each as `NAME:PORT`.
+  /// Builds the drop-in from the unit's files. Throws if a later drop-in would remove the pause.
+  ///
+  /// - Parameter redirectors: Each redirector as `NAME:PORT`.
   init(for unit: SystemdUnit, redirectors: [String], host: any Host) throws(CommandError) {
     var ownCommands: [String] = []
     let unitFile = unit["FragmentPath"]
@@ -34,7 +37,7 @@ struct PauseDropIn {
       resetsList: !ownCommands.isEmpty, repeating: ownCommands)
   }
 
-  /// Takes the unit's own commands from the `text` of the present drop-in.
+  /// Updates the redirectors in an existing drop-in, whose `text` supplies the unit's own commands.
   init(updating text: String, at path: String, redirectors: [String]) {
     let values = UnitFile(text).values(of: "ExecStop")
     self.init(

@@ -2,17 +2,17 @@ import Configuration
 import Redirect
 import Sys
 
-/// `--pause`: whether a pause can work, and the drop-ins that call it.
+/// Handles `--pause`: checks that a pause can work, and builds the drop-ins for Vault's units.
 struct PauseSetup {
-  /// Vault's API and cluster ports, unless it is configured otherwise.
+  /// Vault's default API and cluster ports.
   private static let vaultPorts: [UInt16] = [8200, 8201]
 
-  /// Each as `NAME:PORT`; empty without the flag.
+  /// The redirectors to pause, each as `NAME:PORT`. Empty without `--pause`.
   private(set) var redirectors: [String] = []
   private(set) var dropIns: [ManagedFile] = []
   private(set) var warnings: [String] = []
-  /// Whether a Vault on this host runs, or will after a boot. Vault's package has both the CLI and
-  /// the unit, so an unused unit is common.
+  /// Whether a Vault unit on this host gets the drop-in, and is started or enabled. An unused unit
+  /// is common, because the package with Vault's CLI also installs the unit.
   private(set) var pausesHere = false
 
   init(_ request: SetupRequest, _ finding: ClusterFinding, recorded: Checksums, host: any Host)
@@ -36,7 +36,8 @@ struct PauseSetup {
     for unit in units where unit.isLoaded {
       dropIns.append(try PauseDropIn(for: unit, redirectors: redirectors, host: host).file)
     }
-    // systemd does not show the files of a unit that is masked or gone, but that unit may come back.
+    // Also update the drop-ins of units that are masked or gone, since those units may come back.
+    // systemd does not list such a unit's files, so start from the existing drop-in.
     for path in recorded.byPath.keys.filter(host.layout.isPauseDropIn).sorted() {
       guard !hasDropIn(at: path), let text = try host.text(path) else { continue }
       dropIns.append(PauseDropIn(updating: text, at: path, redirectors: redirectors).file)
@@ -61,7 +62,7 @@ struct PauseSetup {
     let addresses = host.addresses(of: name.bareHost)
     if addresses.isEmpty {
       let problem = "--pause: \(name.host) does not resolve, so nothing there would pause"
-      // An image is built before the nodes and their names exist.
+      // Only warn if Vault is not up either: an image may be built before the nodes' names exist.
       guard finding.target == nil else {
         throw CommandError(exitCode: .unavailable, message: problem)
       }

@@ -1,7 +1,8 @@
 import Configuration
 import Sys
 
-/// One spelling of a setting. `--unset` takes these.
+/// The name of a setting, as a flag or a variable. One setting may have several names, or
+/// *spellings*, such as `--vault-cacert`, `VAULT_CACERT` and `BAO_CACERT`.
 enum SettingName: Hashable, Comparable, CustomStringConvertible {
   /// A flag of the daemon, or its `VAULT_REDIRECTOR_` variable.
   case option(OptionKey)
@@ -9,7 +10,7 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
   /// A variable of the Consul and Vault CLIs.
   case clientVariable(String)
 
-  /// Nil for a variable that the daemon does not read.
+  /// Returns nil if `name` is neither a client variable nor the variable of a flag.
   init?(variable name: String) {
     if DaemonConfiguration.clientVariableNames.contains(name) {
       self = .clientVariable(name)
@@ -20,7 +21,7 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
     }
   }
 
-  /// - Parameter word: a flag, with or without its dashes, or a variable.
+  /// Parses one name of `--unset`: a variable, or a flag with or without its dashes.
   init(toUnset word: String) throws(CommandError) {
     let bare = String(word.drop { $0 == "-" })
     if bare == "balancer" {
@@ -54,7 +55,7 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
 
   var withoutDashes: String { String(description.drop { $0 == "-" }) }
 
-  /// All spellings of this setting.
+  /// All spellings of this setting, including this one.
   var spellings: [SettingName] {
     let settings = ClientSetting.all.map { setting in
       (setting.flag.map { [Self.option($0)] } ?? []) + setting.variables.map(Self.clientVariable)
@@ -64,7 +65,8 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
 
   var isClientVariable: Bool { if case .clientVariable = self { true } else { false } }
 
-  /// The environment file's variable that has the value; nil for set-up's own flags.
+  /// The variable that holds this setting in the environment file. Nil for `--balancer` and
+  /// `--pause`.
   var variable: String? {
     switch self {
     case .option(let key): key.variable ?? EnvironmentFile.optionsVariable
@@ -73,11 +75,13 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
     }
   }
 
+  /// The setting as `NAME=VALUE`. Consul's address is positional, so it has no name.
   func argument(_ value: String) -> String {
     self == .option(.consulHostPort) ? value : "\(self)=\(value)"
   }
 
-  /// The same for a command of one line, which anybody may see.
+  /// Like `argument`, but quoted for the shell and safe to print. A client variable's value becomes
+  /// `...` if it is secret or has several lines.
   func word(_ value: String) -> String {
     guard case .clientVariable(let name) = self else { return shellWord(argument(value)) }
     let isSecret = DaemonConfiguration.secretVariables.contains(name)
@@ -85,7 +89,8 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
       isSecret || value.contains(where: \.isNewline) ? StoredCommand.mask : shellWord(value))
   }
 
-  /// Variables come before the program's name, and its own flags before the daemon's.
+  /// Sorts as in the stored command: client variables, the setup command's flags, and then the
+  /// daemon's flags.
   static func < (left: SettingName, right: SettingName) -> Bool {
     (left.rank, left.description) < (right.rank, right.description)
   }

@@ -1,31 +1,50 @@
 import Configuration
 
-/// `vault-redirector-setup`: plans, runs the transaction, and reports.
+/// The setup command, `vault-redirector-setup`, which configures, starts and checks the service on
+/// one host. `OperatorCommand` calls `run`. The manual page is docs/setup.md.
 ///
-/// Beside invalid input, these end a run with 69 and leave the host as it was:
+/// This folder works out what the command must change, in these steps:
 ///
-/// - Vault or Consul responds, but no node would get clients, or the nodes are not of the pinned
-///   cluster.
+/// 1. `SetupArguments` and `SetupRequest` parse and validate the requested settings.
+/// 2. `FilePlacement` and `ServiceSettings` decide where the service will read each file.
+/// 3. `SettingLosses` finds the settings that the host would lose.
+/// 4. `HostFacts` examines the host and the cluster.
+/// 5. `SetupPlan` lists the changes, which a `Transaction` then applies.
+///
+/// The folder uses these terms:
+///
+/// - A *run* is one execution of the setup command. The *present* settings are those before it.
+/// - A *whole command* states every setting, whereas `--update` states only changes.
+/// - The *stored command* is the last run's settings, as a command line in the environment file.
+/// - A *client variable* is a variable of the Consul or Vault CLI, such as `CONSUL_CACERT`.
+/// - The *trial* tests the new settings as the service, before the old process stops.
+///
+/// Invalid input leaves the host unchanged. So do these problems, which exit with 69:
+///
+/// - Vault or Consul responds, but no node would get clients, or none is in the pinned cluster.
 /// - A name of `--pause` does not resolve although Vault is up, or Consul's address is Vault's.
-/// - There is no token and Consul lists no Vault, which ACLs may hide. If the agent reports the
-///   default policy `allow`, the run goes on and ends with 75.
-/// - The service has a target, and the new settings find none. Stopping the service overrides that.
-/// - The new settings reject a node's certificate that the present ones accept, unless forced.
+/// - There is no token and Consul lists no Vault, so ACLs may be hiding it. If the agent reports
+///   the default policy `allow`, the run continues instead, and exits with 75.
+/// - The service has a target, and the new settings find none. Stopping the service overrides this.
+/// - The new settings reject a node's certificate that the present settings accept. `--force`
+///   overrides this.
 ///
-/// A failed final diagnosis (69), or a failure of systemd during it (71), comes after the commit.
-/// If the rollback fails too, the exit code is that of the first error. Without root, systemd or
-/// the key's group, the run ends before it begins, and prints no last line.
+/// The final diagnosis runs after the commit, so the new settings stay if it fails (69), or if
+/// systemd fails during it (71). If a rollback fails, the exit code is that of the original error.
+/// Without root, systemd or the key's group, `OperatorCommand` exits early and prints no summary.
 final class Setup {
   private let arguments: [String]
   private let environment: [String: String]
   private let host: any Host
   /// Nil in a dry run.
   private var transaction: Transaction?
-  /// The result of a dry run that has reached its end.
+  /// Whether a real run would change the host. Nil unless a dry run has finished.
   private var wouldChange: Bool?
-  /// The service's TCP ports before the transaction; nil if they cannot be compared afterwards.
+  /// The service's TCP ports before the transaction. Nil if they are unknown, or if the socket unit
+  /// was inactive.
   private var portsBefore: Set<UInt16>?
-  /// Reported also after an error, which such a variable may explain.
+  /// The shell's variables that `--update` has ignored. They are printed even after an error,
+  /// because they may explain it.
   private var unusedVariables: [String] = []
 
   init(arguments: [String], environment: [String: String], host: any Host) {
@@ -34,9 +53,10 @@ final class Setup {
     self.host = host
   }
 
-  /// The last line of output says whether anything has changed, also after an error.
+  /// Runs the command. The last line of output says whether the host has changed, even after an
+  /// error.
   ///
-  /// - Parameter known: for the simulation, which runs one plan many times.
+  /// - Parameter known: A ready-made plan, for the simulation test, which runs one plan many times.
   func run(plan known: SetupPlan? = nil) -> ExitCode {
     var exitCode = ExitCode.success
     do { try setUp(known) } catch {
@@ -67,7 +87,8 @@ final class Setup {
   private func setUp(_ known: SetupPlan?) throws(CommandError) {
     let arguments = try SetupArguments(arguments)
     if !arguments.isDryRun { transaction = try Transaction(on: host) }
-    // Only now is the stored command read: another run may have ended, or been rolled back.
+    // Plan only after `Transaction` has taken the lock. Until then, another run or its rollback may
+    // still change the stored command.
     let plan = if let known { known } else { try makePlan(arguments) }
     if let line = plan.losses.line { host.say(line) }
     for line in plan.request.settingsThatStay { host.say("note: \(line)") }
@@ -83,7 +104,8 @@ final class Setup {
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
         reloadCommands: plan.reloadCommands, stopSeconds: plan.facts.stopSeconds)
     }
-    // Without the socket unit, a process that a rollback has just started may not have bound yet.
+    // Compare the ports after a rollback only if the socket unit holds them. Otherwise the
+    // restarted process may not have bound its ports yet, and they would look closed.
     let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace) {
@@ -111,14 +133,15 @@ final class Setup {
     return try SetupPlan(request, settings, losses, HostFacts(for: request, settings, on: host))
   }
 
-  /// Nil without a process, or if its ports cannot be read.
+  /// The service's TCP ports. Nil if it has no process, or if the ports cannot be read.
   private func servicePorts() -> Set<UInt16>? {
     guard let service = try? host.unit(SystemdUnit.service) else { return nil }
     return host.listeningPorts(of: service)
   }
 
-  /// A rollback restores the files, so it loses a port that only the old process still had. The health
-  /// check does not show that.
+  /// Warns of each port that a rollback has closed, since the health check may still pass. This
+  /// happens if the old process listened on a port that the restored files do not name, as after
+  /// port.conf was deleted.
   private func warnOfClosedPorts() {
     guard let portsBefore, let portsAfter = servicePorts() else { return }
     for port in portsBefore.subtracting(portsAfter).sorted() {
@@ -128,20 +151,22 @@ final class Setup {
     }
   }
 
-  /// - Returns: warnings.
+  /// Runs `SocketUnits.check` on the units that systemd has loaded, and returns its warnings.
   private func checkSockets(_ plan: SetupPlan) throws(CommandError) -> [String] {
     let sockets = try host.units([SystemdUnit.socket, SystemdUnit.passthroughSocket])
     return try SocketUnits.check(sockets, against: plan.request.configuration)
   }
 
-  /// Root may do what the service may not, and other drop-ins may override these settings. So the
-  /// new files are tried as the service, while the old process still serves.
+  /// Runs the trial: tests the new files as the service, while the old process still serves.
+  /// Planning cannot replace this test, because root has more rights than the service, and other
+  /// drop-ins may override the settings.
   private func tryService(_ plan: SetupPlan) throws(CommandError) {
     _ = try checkSockets(plan)
     guard plan.appliesSettings else { return }
     host.say("trying the new settings as the service: up to 15 s")
     let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
-    // The next process must not report what these files have corrected.
+    // On success, update the refusals file before the restart. Otherwise the new process would
+    // report rejections that this run has resolved.
     guard result.exitCode != .success else {
       return host.endRefusals(of: try? Invocation(estimatedOn: host))
     }
@@ -152,6 +177,8 @@ final class Setup {
     throw CommandError(exitCode: result.exitCode, message: message)
   }
 
+  /// Runs the final diagnosis after the commit, and prints the notes. Throws if the diagnosis
+  /// fails, or if the service still lacks a target or a pin.
   private func report(_ plan: SetupPlan) throws(CommandError) {
     let invocation = try host.serviceInvocation()
     try SourceSurvey(of: invocation, on: host).publishRefusals(adds: true)
@@ -163,7 +190,7 @@ final class Setup {
     host.say(plan.notes.text(namesTarget: diagnosis == .success && mayHaveTarget))
     for warning in warnings { host.say("warning: \(warning)") }
     let finding = plan.facts.finding
-    // Without a target, a failed diagnosis is no surprise.
+    // If planning found no target, the diagnosis is expected to fail, and the run exits with 75.
     if diagnosis != .success, finding.target != nil {
       throw CommandError(
         exitCode: .unavailable,

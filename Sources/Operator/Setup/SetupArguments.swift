@@ -2,7 +2,7 @@ import Configuration
 import Redirect
 import Sys
 
-/// The command line of `vault-redirector-setup`: its own flags, and the rest for the daemon.
+/// The setup command's arguments, split into its own flags, the daemon's flags, and variables.
 struct SetupArguments {
   static let help = """
     usage: vault-redirector-setup --balancer KIND [--pause NAME] [--unset NAMES]
@@ -53,7 +53,7 @@ struct SetupArguments {
   private(set) var isDryRun = false
   private(set) var isForced = false
   private(set) var daemonArguments: [String] = []
-  /// Each `NAME=VALUE`, which only `--update` takes.
+  /// The `NAME=VALUE` arguments, which only `--update` accepts.
   private(set) var variables: [String: String] = [:]
 
   init(_ arguments: [String]) throws(CommandError) {
@@ -70,7 +70,7 @@ struct SetupArguments {
           redirectors.append(try RedirectorName(item))
         }
       case "--unset":
-        // The value may be written as a flag.
+        // Take the next word even if it looks like a flag, as in `--unset --hold`.
         let list = name == word ? words.popFirst() ?? "" : String(word.dropFirst(name.count + 1))
         if listItems(list).isEmpty { throw .usage(name, "needs a value") }
         for item in listItems(list) { unset.insert(try SettingName(toUnset: item)) }
@@ -87,7 +87,7 @@ struct SetupArguments {
     if balancer == nil { throw Balancer.missing }
   }
 
-  /// Those that are not the daemon's.
+  /// The settings that belong to the setup command itself: `--balancer` and `--pause`.
   func ownSettings(origin: HostSettings.Origin) -> HostSettings {
     var settings = HostSettings()
     if let balancer { settings.append(balancer.rawValue, to: .balancer, origin: origin) }
@@ -103,7 +103,7 @@ struct SetupArguments {
         "other users can read an argument; write a secret in front of the whole command, or give a "
           + "token's file as CONSUL_HTTP_TOKEN_FILE")
     }
-    // As in `--require-tag zone=a`.
+    // A flag's value can look like a variable, as in `--require-tag zone=a`.
     if let last = daemonArguments.last, Settings.needsValue(last) {
       daemonArguments.append(word)
     } else {
@@ -111,6 +111,7 @@ struct SetupArguments {
     }
   }
 
+  /// The value of the flag `word`, written as `--flag=value` or `--flag value`.
   private static func value(
     of word: String, from words: inout ArraySlice<String>
   ) throws(CommandError) -> String {
@@ -137,12 +138,12 @@ struct Assignment {
   }
 }
 
-/// `NAME[:PORT]`, as `vault-redirector-pause` takes it.
+/// One value of `--pause`: `NAME[:PORT]`, as `vault-redirector-pause` takes it.
 struct RedirectorName {
-  /// An IPv6 address has its brackets.
+  /// The name or address, with brackets around an IPv6 address. `bareHost` has no brackets.
   let host: String
   let bareHost: String
-  /// Nil for the port of this host's `--admin`.
+  /// Nil if no port was given, which means the port of this host's `--admin`.
   let port: UInt16?
 
   init(_ text: String) throws(CommandError) {

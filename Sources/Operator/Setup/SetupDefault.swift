@@ -1,18 +1,22 @@
 import Configuration
 
-/// Why set-up gives a flag a value that the operator has not given.
+/// The explanation of a default: a value that the setup command gives to a flag that the operator
+/// has left out.
 struct SetupDefault: Equatable {
   static let pinReason =
     "Only this cluster gets clients. If you replace it, run set-up with --cluster-id NEW_ID."
 
-  /// What implies the value.
+  /// What implies the default, as messages name it: a flag such as `--pause`, or "the setup
+  /// command".
   let option: String
-  /// The flags that turn the setting off; nil if there are none.
+  /// The arguments that turn the setting off, or nil if it cannot be turned off.
   let offSwitch: String?
-  /// Becomes a comment in the environment file.
+  /// The comment above the setting in the environment file.
   let reason: String
 
-  /// What a production service needs beside the `given` settings.
+  /// The defaults that suit the `given` settings. The caller lets given values override them.
+  ///
+  /// - Parameter pinned: The service's present `--cluster-id`, or nil if it has none.
   static func all(for given: Settings, behind balancer: Balancer, pauses: Bool, pinned: String?)
     -> HostSettings
   {
@@ -56,7 +60,8 @@ struct SetupDefault: Equatable {
         "Clients resume their TLS sessions after a restart.")
     }
     if given[.passthroughListen] != nil {
-      // Written although it is the default, so that a rollback keeps it.
+      // Write `v2` although it is the daemon's default, so that the setting survives a downgrade to
+      // a release with another default.
       add(
         .passthroughProxyProtocol, "v2", by: "--passthrough-listen",
         off: "--passthrough-proxy-protocol off",
@@ -65,7 +70,7 @@ struct SetupDefault: Equatable {
 
     var probesNodes = given[.vaultAddr] != nil || given[.vaultSeed] != nil
     if !probesNodes {
-      // `--verify-target` verifies a certificate, which an http target does not have.
+      // Turn `--verify-target` on only for an https target, since it verifies a certificate.
       let template = given[.targetTemplate]?.value?.lowercased()
       let canVerify = template?.hasPrefix("https:") ?? (given[.https] != nil)
       if canVerify {
@@ -77,7 +82,8 @@ struct SetupDefault: Equatable {
       let explicit = given.all.first { $0.key == .verifyTarget }
       probesNodes = explicit.map { !$0.isOff } ?? canVerify
     }
-    // A later run must not follow the addresses to another cluster, or forget it while it is down.
+    // Keep the present pin. Otherwise this run would lose the pin while Vault is down, or would pin
+    // another cluster that has taken over the nodes' addresses.
     if probesNodes, let pinned { add(.clusterId, pinned, by: command, pinReason) }
     return defaults
   }

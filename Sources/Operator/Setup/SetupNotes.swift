@@ -1,6 +1,7 @@
 import Configuration
 
-/// What set-up prints last: the state that it leaves, and what the operator still has to do.
+/// The notes that the setup command prints at the end: the resulting state, and what the operator
+/// still has to do.
 struct SetupNotes {
   private let paragraphs: [[String]]
   private let target: String?
@@ -29,8 +30,9 @@ struct SetupNotes {
     warnings = problems.map { "warning: \($0)" }
   }
 
-  /// - Parameter namesTarget: false if the service does not work. Set-up has found the target as
-  ///   root, which may reach what the service cannot.
+  /// - Parameter namesTarget: Whether to say where clients are redirected. Pass false if the
+  ///   service does not work: the setup command found the target as root, and the service may be
+  ///   unable to reach it.
   func text(namesTarget: Bool) -> String {
     var state = cluster
     if namesTarget, let target { state.insert("Clients are redirected to \(target).", at: 0) }

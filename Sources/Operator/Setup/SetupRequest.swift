@@ -1,28 +1,30 @@
 import Configuration
 import Sys
 
-/// The settings that a run of `vault-redirector-setup` asks for, with their defaults, and validated.
+/// The validated settings that a run asks for. They combine the typed arguments, the shell's
+/// variables (or, for `--update`, the stored command) and the setup command's defaults.
 struct SetupRequest {
+  /// The flags that make `vault-redirector` do one task and exit, and so cannot be settings.
   static let commandFlags: [OptionKey] = [
     .checkConfig, .checkReplacement, .printTarget, .diagnose, .json, .version,
   ]
 
   let arguments: SetupArguments
-  /// Those of the last run; nil if there is none.
+  /// The settings of the stored command, or nil if the host has none.
   let stored: HostSettings?
-  /// Those that are in effect, with the paths as they were given.
+  /// The requested settings, without variables that have no effect. Paths are still as given.
   let settings: HostSettings
   let configuration: DaemonConfiguration
   let balancer: Balancer
 
-  /// - Parameter pinned: the cluster that the service is pinned to now.
+  /// - Parameter pinned: The service's present `--cluster-id`, or nil if it has none.
   init(_ arguments: SetupArguments, shell: [String: String], pinned: String?, host: any Host)
     throws(CommandError)
   {
     self.arguments = arguments
     stored = try StoredCommand.read(on: host)
     let update = arguments.isUpdate ? try SetupUpdate(arguments, of: stored, host.layout) : nil
-    // Other variables describe this process, and not the service.
+    // Take only these prefixes from the shell. Other variables are not meant for the service.
     let ofShell = shell.filter { ["VAULT_", "BAO_", "CONSUL_"].contains(where: $0.key.hasPrefix) }
     let typed = (
       arguments: arguments.daemonArguments, variables: update == nil ? ofShell : arguments.variables
@@ -47,6 +49,7 @@ struct SetupRequest {
     } catch {
       throw update?.explaining(error) ?? error
     }
+    // The substitutes were only for validation, so restore the paths that were given.
     var inEffect = Dictionary(uniqueKeysWithValues: configuration.clientVariables)
     for name in substitutes.keys where inEffect[name] != nil {
       inEffect[name] = flags.environment[name]
@@ -57,14 +60,15 @@ struct SetupRequest {
     try checkUnset()
   }
 
-  /// Otherwise an `--unset` that was left in a playbook would silently undo a later setting.
+  /// Refuses a command that both sets and unsets a setting. Otherwise an `--unset` that was
+  /// forgotten in a playbook would silently cancel a setting that someone adds later.
   private func checkUnset() throws(CommandError) {
     guard let name = settings.stated.names.first(where: arguments.unset.contains) else { return }
     let place = arguments.isUpdate ? "this command" : "this command, or its environment,"
     throw .usage("--unset", "\(place) also sets \(name); leave one of the two out")
   }
 
-  /// A sentence for each name of `--unset` whose setting the service will still have.
+  /// A note for each `--unset` name whose setting remains, as a default or under another spelling.
   var settingsThatStay: [String] {
     arguments.unset.sorted().compactMap { name in
       guard let spelling = settings.spelling(of: name) else { return nil }
@@ -78,11 +82,13 @@ struct SetupRequest {
     }
   }
 
-  /// With these, the load balancer would fail every client or every health check.
+  /// Refuses settings with which every client or every health check of the load balancer would
+  /// fail, unless `--force` is given.
   func refuseBalancerConflicts() throws(CommandError) {
     if arguments.isForced { return }
     var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
-    // A host that has the second kind has found a way, such as a TCP check. So may a new host's fleet.
+    // Refuse a health check problem only if this run adds it to a configured host. If the host is
+    // new or already has the problem, the load balancer may use another check, such as TCP.
     if let stored, stored.balancer?.checkProblem(with: stored.forDaemon()) == nil {
       problem = problem ?? balancer.checkProblem(with: configuration.settings)
     }
@@ -92,10 +98,11 @@ struct SetupRequest {
     }
   }
 
-  /// A client pair may name a copy that this run restores. Any served pair can stand in for that copy
-  /// here, since `ServiceSettings.candidate` validates what the service will get.
+  /// Substitute paths, by variable, for validating `_CLIENT_CERT` and `_CLIENT_KEY`.
   ///
-  /// - Returns: by variable.
+  /// These variables may name a missing or damaged installed copy that this run will restore.
+  /// Validation would fail on that copy, so it gets the first pair of `--cert-path` instead.
+  /// `ServiceSettings.candidate` validates the real files later.
   private static func clientSubstitutes(in given: Settings, host: any Host) -> [String: String] {
     guard let served = given.pairs.first else { return [:] }
     var paths: [String: String] = [:]

@@ -1,10 +1,11 @@
 import Configuration
 import Sys
 
-/// `--update`: the stored settings, with only the given flags and variables changed. It takes nothing
-/// from the shell, where an admin's own `CONSUL_HTTP_TOKEN` would replace the service's.
+/// Implements `--update`, which applies the given flags and variables to the stored command.
 ///
-/// A whole command cannot ignore the shell, which is its only safe way to get a secret.
+/// An update ignores the shell's variables. Otherwise an administrator's own `CONSUL_HTTP_TOKEN`
+/// would replace the service's. A whole command must read the shell's variables, because other
+/// users could see a secret that was passed as an argument.
 struct SetupUpdate {
   private let arguments: SetupArguments
   private let stored: HostSettings
@@ -25,10 +26,12 @@ struct SetupUpdate {
     }
   }
 
+  /// The stored settings, without those of `--unset`, and with `changes` applied.
   func applying(_ changes: HostSettings) throws(CommandError) -> HostSettings {
     var removed = arguments.unset.intersection(stored.names)
     let touched = removed.union(changes.names)
-    // The stored key belongs to the stored chain. A new chain without a key has it in its own file.
+    // A change of `--cert-path` drops the stored `--key-path`, which belongs to the old chain. If
+    // no new `--key-path` is given, the key is read from the chain's file.
     if touched.contains(.option(.certPath)) {
       removed.insert(.option(.keyPath))
     } else if touched.contains(.option(.keyPath)) {
@@ -37,14 +40,15 @@ struct SetupUpdate {
     return stored.filter { name, _ in !removed.contains(name) }.merging(changes)
   }
 
-  /// For an error in the changed settings.
+  /// If the error is a conflict between settings, adds how to remove a stored setting.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     if error.isConflict { explained.message += ". \(howToRemove)" }
     return explained
   }
 
-  /// A whole command ignores the variables that it does not need, since they are the shell's.
+  /// Refuses a `NAME=VALUE` argument that would have no effect. A whole command ignores such
+  /// variables instead, because the shell may have them for other programs.
   func checkVariables(in given: HostSettings, against configuration: DaemonConfiguration)
     throws(CommandError)
   {
@@ -56,15 +60,16 @@ struct SetupUpdate {
         "would have no effect: it is misspelt, or this host does not use it, or another setting "
           + "outranks it. \(howToRemove)")
     }
-    // Otherwise a seed would take Consul's address away, and its token too.
+    // With `--vault-seed` or `--vault-addr`, the daemon ignores Consul's variables. Refuse that
+    // combination, or the update would drop Consul's stored address and token.
     let address = "CONSUL_HTTP_ADDR"
     if !given[.clientVariable(address)].isEmpty, configuration.consulHostPort == nil {
       throw .conflict(address, "cannot be used with --vault-seed or --vault-addr")
     }
   }
 
-  /// The names of the shell's variables that a whole command would take, and that differ from the
-  /// request's settings.
+  /// The names of the shell's variables that this update ignores, although a whole command would
+  /// use them. Variables that agree with the request's settings are left out.
   static func unusedVariables(in shell: [String: String], beside request: SetupRequest) -> [String]
   {
     let variables = Dictionary(

@@ -1,9 +1,10 @@
 import Configuration
 import Sys
 
-/// The files with which systemd listens on the client ports, so that a restart refuses nobody.
+/// Generates the units and drop-ins that make systemd listen on the client ports. The ports then
+/// stay open while the daemon restarts.
 enum SocketUnits {
-  /// The flags that these files take the place of.
+  /// The flags whose values go into these files instead of the environment file.
   static let flags: [OptionKey] = [.port, .bind, .passthroughListen]
 
   static func files(for configuration: DaemonConfiguration, _ facts: HostFacts) -> [ManagedFile] {
@@ -20,17 +21,18 @@ enum SocketUnits {
         }
       }
       if hasIPv6Wildcard {
-        // For the daemon, `::` has no IPv4 clients. For systemd, it has them by default.
+        // The daemon treats `::` as IPv6 only, but by default systemd accepts IPv4 there too.
         lines.append("BindIPv6Only=ipv6-only")
       } else if facts.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
-        // Not on other hosts: a changed file reopens the sockets, so a repeated set-up would drain.
-        // So if `net.ipv6.bindv6only` is set later, the passthrough port refuses IPv4 until
+        // Write this line only on hosts that need it. Elsewhere, adding it would change the file,
+        // so a repeated setup command would reopen the sockets and drain. The drawback: if
+        // `net.ipv6.bindv6only` is set later, the passthrough port refuses IPv4 until
         // `vault-redirector-setup --update` has run.
         lines.append("BindIPv6Only=both")
       }
       return lines
     }
-    // At boot, sockets are bound before the network has its addresses.
+    // At boot, systemd binds the sockets before the host has its addresses.
     let freeBind = "FreeBind=yes"
 
     var port = ["# Written by vault-redirector-setup, from --port and --bind.", "[Socket]"]
@@ -52,13 +54,15 @@ enum SocketUnits {
     return files + [serviceDropIn(wanting: sockets, in: layout)]
   }
 
-  /// systemd refuses to start a socket while its service runs, so a restart of both would leave the
-  /// port closed. `Requires=` would let one socket stop everything, and can leave the service down.
+  /// The drop-in that starts the sockets whenever the service starts.
   ///
-  /// If the socket's port.conf was deleted and is restored by hand, `daemon-reload` is not enough:
-  /// systemd has closed its own descriptor, so the socket and the service must both be restarted.
-  /// Until then the diagnosis passes, although the next start would get no socket. `--update` does
-  /// all of that.
+  /// Without `Wants=`, a restart of both units would leave the port closed, because systemd refuses
+  /// to start a socket while its service runs. `Requires=` is too strong: stopping one socket would
+  /// stop the service, and could leave it down.
+  ///
+  /// After a deleted port.conf is restored by hand, both the socket and the service need a restart,
+  /// because systemd has closed its descriptor. After only a `daemon-reload`, the diagnosis passes,
+  /// but the next start would get no socket. `--update` restores the file and restarts both units.
   private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
     let lines = [
       "# Written by vault-redirector-setup.",
@@ -73,10 +77,10 @@ enum SocketUnits {
     return ManagedFile(layout.socketsDropIn, lines: lines, affects: .nothing)
   }
 
-  /// Compares the addresses that systemd has with those of the flags.
+  /// Compares the addresses of the socket units, as systemd has loaded them, with the flags.
   ///
-  /// - Returns: a warning for each address that another drop-in has added.
-  /// - Throws: that another drop-in has removed an address.
+  /// - Returns: A warning for each address that another drop-in has added.
+  /// - Throws: If another drop-in has removed an address.
   static func check(
     _ units: [SystemdUnit], against configuration: DaemonConfiguration
   ) throws(CommandError) -> [String] {
@@ -104,8 +108,8 @@ enum SocketUnits {
 }
 
 extension Endpoint {
-  /// How `SystemdUnit.listenAddresses` may spell this address. A bare port is IPv4 on a host
-  /// without IPv6.
+  /// The forms in which `SystemdUnit.listenAddresses` may show this address. On a host without
+  /// IPv6, systemd shows a dual-stack port as `0.0.0.0:PORT`.
   fileprivate var spellings: [String] {
     let host = address.host.prefix { $0 != "%" }
     let own = address.family == .ipv6 ? "[\(host)]:\(address.port)" : "\(host):\(address.port)"

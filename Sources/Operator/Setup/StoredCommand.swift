@@ -1,14 +1,15 @@
 import Configuration
 import Sys
 
-/// The command at the top of the environment file, which gives the same files. It names the
-/// copies, so it works without the originals, and lacks set-up's defaults. This is a stored format.
+/// Writes and reads the stored command: a comment at the top of the environment file, with a setup
+/// command that reproduces the host's settings. It names the installed copies, so it works without
+/// the source files. It leaves out the setup command's defaults.
 ///
-/// Version 1 is the line after `EnvironmentFile.heading`: `#`, three spaces, and shell words that
-/// are quoted without backslashes, in this order:
+/// This is a stored format. Version 1 is the line after `EnvironmentFile.heading`: `#`, three
+/// spaces, and shell words that are quoted without backslashes, in this order:
 ///
-/// - `NAME=VALUE` for each variable of the Consul and Vault CLIs. `...` stands for a secret or a
-///   value of several lines, which the file's variable of that name has.
+/// - `NAME=VALUE` for each client variable. A secret or a value of several lines is written as
+///   `...`, and is read back from the file's variable of that name.
 /// - `vault-redirector-setup --balancer KIND`, and each `--pause NAME`.
 /// - `--FLAG=VALUE`, one word for each item of a list, and Consul's address. A pinned cluster ID is
 ///   left out.
@@ -28,7 +29,7 @@ enum StoredCommand {
     return words.joined(separator: " ")
   }
 
-  /// Nil if set-up has not written the environment file, or its command is gone.
+  /// The stored command's settings. Nil if the environment file has no valid stored command.
   static func read(on host: any Host) throws(CommandError) -> HostSettings? {
     let text = try host.text(host.layout.environmentFile) ?? ""
     guard let words = EnvironmentFile.command(in: text).flatMap(shellWords),
@@ -50,7 +51,8 @@ enum StoredCommand {
         ? word : String(decoding: word.utf8.dropFirst(flag.utf8.count + 1), as: UTF8.self)
       settings.append(value, to: .option(key ?? .consulHostPort), origin: .stored)
     }
-    // The comment has a space in place of a tab. The file's variables have the values as they were.
+    // In the stored command, control characters such as tabs have become spaces. Restore the exact
+    // values from the file's variables.
     for name in settings.names {
       guard let value = name.variable.flatMap({ variables[$0] }) else { continue }
       let exact = settings[name].count > 1 ? value.split(separator: ",").map(String.init) : [value]

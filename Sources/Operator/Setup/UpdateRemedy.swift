@@ -1,24 +1,26 @@
 import Configuration
 import Sys
 
-/// Words the `--update` that gives copies other sources, and keeps all else.
+/// Builds the remedy that tells the operator to run `vault-redirector-setup --update` with certain
+/// source files. The suggested command keeps all other settings.
 struct UpdateRemedy {
-  /// The files that a copy is to be made from.
+  /// The source files of one CA file, token or pair.
   struct Files {
     let kind: FileKind
-    /// A word of the shell for each file.
+    /// Each file's path, quoted for the shell.
     let words: [String]
   }
 
   static let command = "\(StoredCommand.program) --update"
 
-  /// Nil if `--update` would find none.
+  /// The stored command's settings. If nil, `--update` cannot work, so the remedy asks for a whole
+  /// command.
   let stored: HostSettings?
   let layout: Layout
 
-  /// A clause that begins with "run".
+  /// The remedy, as a clause that begins with "run".
   ///
-  /// - Parameter preparation: a command that must succeed first.
+  /// - Parameter preparation: A command that must succeed first.
   func instruction(naming files: [Files], after preparation: String? = nil) -> String {
     guard let arguments = arguments(naming: files) else {
       let first = preparation.map { "`\($0)`, and then " } ?? ""
@@ -30,12 +32,13 @@ struct UpdateRemedy {
     return "run `\([preparation, update].compactMap(\.self).joined(separator: " && "))`"
   }
 
-  /// The same for files whose paths only the operator knows.
+  /// The remedy, with placeholders for paths that only the operator knows.
   func instruction(askingFor kinds: [FileKind]) -> String {
     instruction(naming: kinds.map { Files(askingFor: $0, in: layout) })
   }
 
-  /// Nil unless the stored command has each of these files. It may not after an edit of the file.
+  /// The `--update` arguments that name these source files. Nil if the stored command lacks a
+  /// setting for one of them, as it can after an edit of the environment file.
   private func arguments(naming files: [Files]) -> [String]? {
     guard let stored else { return nil }
     let pairs = files.filter { FileKind.pairs.contains($0.kind) }
@@ -48,13 +51,15 @@ struct UpdateRemedy {
     return self.arguments(namingPairs: pairs, in: stored).map { arguments + $0 }
   }
 
-  /// With the flag or the variable that the stored command has for this copy.
+  /// The argument that names a CA file or the token, by the same flag or variable as the stored
+  /// command. Nil if the stored command has no such setting.
   private func argument(naming file: Files, in stored: HostSettings) -> String? {
     let name = stored.names.first { FileKind(namedBy: "\($0)") == file.kind }
     return name.map { "\($0)\($0.isClientVariable ? "=" : " ")\(file.words[0])" }
   }
 
-  /// A list replaces the whole list, so the other pairs are named too.
+  /// The `--cert-path` and `--key-path` arguments. They name the unchanged pairs too, because
+  /// `--update` replaces a whole list. Nil if the stored command lacks a slot of `pairs`.
   private func arguments(namingPairs pairs: [Files], in settings: HostSettings) -> [String]? {
     let stored = settings.forDaemon().pairs.map(\.paths)
     var words = stored.map { $0.map(Source.word) }
@@ -77,7 +82,7 @@ extension UpdateRemedy.Files {
     self.init(kind: kind, words: paths.map(Source.word))
   }
 
-  /// With placeholders for paths that only the operator knows.
+  /// Uses placeholders such as `/PATH/TO/ca.pem` for paths that only the operator knows.
   init(askingFor kind: FileKind, in layout: Layout) {
     self.init(kind, at: kind.paths(in: layout).map { "/PATH/TO/\(fileName(of: $0))" })
   }

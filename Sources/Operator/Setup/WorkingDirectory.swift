@@ -1,11 +1,12 @@
 import Configuration
 import Sys
 
-/// Where the relative paths of a command line begin.
+/// The directory in which the setup command was run, for making relative paths absolute.
 struct WorkingDirectory {
-  /// Nil if the directory has been deleted.
+  /// The directory with symbolic links resolved, or nil if it has been deleted.
   private let physical: String?
-  /// The shell's `$PWD`, which keeps the links that led here. A renewal may move such a link.
+  /// The shell's `$PWD` if it is correct, or else `physical`. `$PWD` leaves symbolic links
+  /// unresolved, which matters because a renewal may repoint a link.
   private let logical: String?
 
   init(environment: [String: String], on host: any Host) {
@@ -14,7 +15,7 @@ struct WorkingDirectory {
     logical = shells.hasPrefix("/") && host.resolvedPath(shells) == physical ? shells : physical
   }
 
-  /// Resolves no link in `file`.
+  /// The absolute path of `file`. Symbolic links in `file` stay unresolved.
   func absolute(_ file: String) throws(CommandError) -> String {
     if file.hasPrefix("/") { return file }
     guard let physical, let logical else {
@@ -22,7 +23,8 @@ struct WorkingDirectory {
         exitCode: .noInput,
         message: "\(redacted(file)): the working directory is gone; give an absolute path")
     }
-    // The service may be unable to enter the directories that a leading `..` leaves.
+    // Resolve each leading `..` here. The service may be unable to enter the working directory, and
+    // so could not open a path that leads through it.
     let names = pathNames(in: file)
     let levels = names.prefix { $0 == ".." }.count
     let start = pathNames(in: levels == 0 ? logical : physical).dropLast(levels)
