@@ -19,8 +19,8 @@ enum Balancer: String, CaseIterable {
   static let missing = CommandError.usage(
     "--balancer", "missing; \(choices). To keep this host's settings, add --update")
 
-  /// The default of `--drain-delay`. It is longer than the load balancer takes to stop using an
-  /// unhealthy host, if the health check is configured as `instructions` says.
+  /// The setup command's default for `--drain-delay`. It is longer than the load balancer takes to
+  /// stop using an unhealthy host, if the health check is configured as `instructions` says.
   var drainSeconds: Int {
     switch self {
     case .nlb: 60

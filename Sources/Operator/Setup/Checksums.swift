@@ -20,7 +20,7 @@ struct Checksums: Equatable {
     /// copy with another checksum has been renewed. A copy usually equals its source file, so the
     /// line also shows whether the source file has changed.
     case setup = "setup.sha256"
-    /// Content of a source file that needs no copying. A source file is recorded here when:
+    /// Content of a source file that needs no copying. A source file can be recorded here when:
     ///
     /// - `vault-redirector-install-certificate` runs;
     /// - it is found equal to its installed copy;

@@ -76,8 +76,8 @@ struct ClusterFinding {
     return faults.contains(.consulToken) ? "Consul runs, but shows no node: \(reason)" : nil
   }
 
-  /// Whether this node has a loopback address although no seed has one. A remote seed has then
-  /// reported its leader's `api_addr` as loopback.
+  /// Whether `--vault-seed` names only remote hosts, and yet this node has a loopback address. A
+  /// seed has then reported a leader whose `api_addr` is loopback.
   private func isLoopbackLeader(_ node: NodeReport) -> Bool {
     func isLoopback(_ text: String) -> Bool {
       let authority = text.split(separator: "/").first { !$0.hasSuffix(":") } ?? ""

@@ -4,7 +4,7 @@ import Sys
 /// The validated settings that a run asks for. They combine the typed arguments, the shell's
 /// variables (or, for `--update`, the stored command) and the setup command's defaults.
 struct SetupRequest {
-  /// The flags that make `vault-redirector` do one task and exit, and so cannot be settings.
+  /// The flags of the one-shot commands, such as `--diagnose`. They cannot be settings.
   static let commandFlags: [OptionKey] = [
     .checkConfig, .checkReplacement, .printTarget, .diagnose, .json, .version,
   ]
@@ -60,8 +60,8 @@ struct SetupRequest {
     try checkUnset()
   }
 
-  /// Refuses a command that both sets and unsets a setting. Otherwise an `--unset` that was
-  /// forgotten in a playbook would silently cancel a setting that someone adds later.
+  /// Refuses a command that both sets and unsets a setting. This exposes an `--unset` that was
+  /// forgotten in a playbook, when someone later adds the setting to that playbook.
   private func checkUnset() throws(CommandError) {
     guard let name = settings.stated.names.first(where: arguments.unset.contains) else { return }
     let place = arguments.isUpdate ? "this command" : "this command, or its environment,"

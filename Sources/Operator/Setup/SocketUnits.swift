@@ -62,7 +62,8 @@ enum SocketUnits {
   ///
   /// After a deleted port.conf is restored by hand, both the socket and the service need a restart,
   /// because systemd has closed its descriptor. After only a `daemon-reload`, the diagnosis passes,
-  /// but the next start would get no socket. `--update` restores the file and restarts both units.
+  /// but the next start would get no socket. Restoring the file with `--update` avoids this,
+  /// because that restarts both units.
   private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
     let lines = [
       "# Written by vault-redirector-setup.",
