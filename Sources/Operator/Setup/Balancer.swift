@@ -32,9 +32,9 @@ enum Balancer: String, CaseIterable {
   /// Whether the load balancer still sends connections when all redirectors are unhealthy.
   var failsOpen: Bool { self == .nlb }
 
-  /// Whether the load balancer's health checks also begin with a PROXY header when PROXY protocol
-  /// is on. The setup command then opens no health port by default, because before release 4.1.0
-  /// that port accepts no header. The load balancer checks the client port instead.
+  /// Whether the load balancer, with PROXY protocol on, also sends the header in its health checks.
+  /// The health port of releases before 4.1.0 accepts no header. So by default the setup command
+  /// opens no health port for such a load balancer, which checks the client port instead.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else
@@ -51,8 +51,8 @@ enum Balancer: String, CaseIterable {
   /// A message if the health check that `instructions` recommends can never pass, or else nil. An
   /// NLB's HTTPS check sends no client certificate, and does not support TLS 1.3.
   ///
-  /// - Parameter isNewHost: Whether the host has no stored command, so that the remedy cannot use
-  ///   `--update`.
+  /// - Parameter isNewHost: Whether the setup command has yet to configure this host. The remedy
+  ///   then cannot use `--update`.
   func checkProblem(with settings: Settings, isNewHost: Bool = false) -> String? {
     guard sendsProxyHeaderInChecks, settings.usesProxyProtocol, settings[.healthListen] == nil,
       let tls = try? settings.tlsConfiguration(),
@@ -70,10 +70,10 @@ enum Balancer: String, CaseIterable {
       + "with TLS 1.3 alone. \(steps)"
   }
 
-  /// A warning if the PROXY header that we send to Vault would have the load balancer's address
-  /// instead of the passthrough client's, or else nil. An NLB is exempt, because it can preserve
-  /// client addresses without PROXY protocol. If we send no header, Vault sees this host's address
-  /// with any load balancer.
+  /// A warning if the load balancer hides the addresses of passthrough clients, or else nil. The
+  /// PROXY header that we send to Vault would then have the load balancer's address. There is no
+  /// warning for an NLB, which can preserve client addresses without PROXY protocol. Nor is there
+  /// one if we send no header, because Vault then sees this host's address anyway.
   func addressProblem(in configuration: DaemonConfiguration) -> String? {
     guard self != .nlb, configuration.passthrough?.outbound != nil,
       configuration.proxyProtocol.mode == .off

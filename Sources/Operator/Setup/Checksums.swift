@@ -4,8 +4,8 @@ import Configuration
 /// Commands use them to tell whether a file has been edited or renewed. See `SourceRecords`.
 ///
 /// This is a stored format: the record's `versionLine`, and then lines as sha256sum(1) prints them.
-/// Each line has the path of an installed file, even where the checksum is a source file's. A line
-/// for a path that the setup command never writes is ignored.
+/// A source file's checksum is listed under the path of its installed copy. A line for a path that
+/// the setup command never writes is ignored.
 ///
 /// A user who may write the directory can forge these files. A forged checksum can make the setup
 /// command or a purge of the package discard an edit, but only in the settings and units that the
@@ -13,14 +13,16 @@ import Configuration
 struct Checksums: Equatable {
   /// Which of the two files this is. The raw value is the file's name.
   enum Record: String {
-    /// What the setup command or a sync last wrote to each path. If the setup command keeps a
-    /// renewed copy, it records the content that it would have written.
+    /// The checksum of what the setup command or a sync last wrote to each path. If the setup
+    /// command leaves a renewed copy in place, it still records the content that it would have
+    /// copied.
     ///
     /// A `ManagedFile` with another checksum, or with no line here, counts as edited. An installed
     /// copy with another checksum has been renewed. A copy usually equals its source file, so the
     /// line also shows whether the source file has changed.
     case setup = "setup.sha256"
-    /// Content of a source file that needs no copying. A source file can be recorded here when:
+    /// Checksums of source file content that a sync need not install. A source file can be recorded
+    /// here when:
     ///
     /// - `vault-redirector-install-certificate` runs;
     /// - it is found equal to its installed copy;
@@ -74,8 +76,9 @@ struct Checksums: Equatable {
     let lines = byPath.sorted(by: <).map { path, checksum in "\(checksum)  \(path)" }
     let file = ManagedFile(path, lines: [record.versionLine] + lines, affects: .nothing)
     if record == .setup { return [file.change] }
-    // Give superseded.sha256 the key's group. The install command may run as a user other than
-    // root, and can then replace only files that belong to one of that user's groups.
+    // Write superseded.sha256 like an installed copy, with the group `Layout.group`. The install
+    // command updates this file. If that command does not run as root, it can replace only files
+    // that belong to one of its user's groups.
     return [.copy(Array(file.text.utf8), to: path, "write \(path)")]
   }
 }

@@ -22,7 +22,8 @@ struct ClusterFinding {
   /// is pinned, and discovery found no cluster or several.
   ///
   /// - Parameter pinned: The cluster ID that discovery ran with.
-  /// - Throws: If the nodes belong to another cluster, or if a `mistake` leaves no target.
+  /// - Throws: If the nodes belong to another cluster, or if there is no target and waiting for
+  ///   Vault would not help.
   func cluster(pinned: String?) throws(CommandError) -> String? {
     if let pinned, let other = clusters.first, !clusters.contains(pinned.lowercased()) {
       throw CommandError(
@@ -35,8 +36,8 @@ struct ClusterFinding {
     return pinned ?? (clusters.count == 1 ? clusters[0] : nil)
   }
 
-  /// Whether the active node has responded without a cluster ID. Repeating the setup command would
-  /// not pin a cluster either.
+  /// Whether the active node has responded without a cluster ID. There is then no ID to pin, and
+  /// repeating the setup command would not help.
   var hasNothingToPin: Bool { clusters.isEmpty && nodes.contains { $0.state == .active } }
 
   /// A message that says why the operator must run the setup command again, or nil if this run is

@@ -7,8 +7,8 @@ enum CopyNote {
   /// A CA source file that an untrusted user may write, so a sync does not install its changes.
   case sharedAuthorities(Source)
   case notSynced(UpdateRemedy.Files, reason: String)
-  /// The installed copy has been renewed, and this run keeps it. `replacement` is the command that
-  /// would overwrite it with the source files.
+  /// The installed copy has been renewed, and the setup command keeps it. `replacement` is the
+  /// command that would overwrite it with the source files.
   case renewed(copy: String, replacement: String? = nil)
 
   func text(with update: UpdateRemedy) -> String {

@@ -18,7 +18,7 @@ struct EnvironmentFile {
     "# Written by vault-redirector-setup. To change a setting, run it again:"
   private static let commandPrefix = "#   "
 
-  /// The stored command. See `StoredCommand`.
+  /// The setup command line that reproduces these settings. See `StoredCommand`.
   let command: String
   let variables: [Variable]
 

@@ -1,8 +1,8 @@
 import Configuration
 import Sys
 
-/// A host's settings: the daemon's flags, the client variables, `--balancer` and `--pause`. Each
-/// setting records whether it was typed, stored or implied.
+/// A host's settings: the daemon's flags, the variables of the Consul and Vault CLIs, `--balancer`
+/// and `--pause`. Each setting records whether it was typed, stored or implied.
 struct HostSettings {
   enum Origin: Equatable {
     /// The operator gave the setting to this run (`typed`), or to an earlier run (`stored`).
@@ -25,7 +25,7 @@ struct HostSettings {
 
   var balancer: Balancer? { self[.balancer].first.flatMap(Balancer.init) }
 
-  /// The settings' names, in the order of the stored command.
+  /// The settings' names, in the order in which `StoredCommand` writes them.
   var names: [SettingName] { entries.keys.sorted() }
 
   /// The settings' names, in the order of the environment file.
@@ -33,8 +33,8 @@ struct HostSettings {
     names.filter { !$0.isClientVariable } + names.filter(\.isClientVariable)
   }
 
-  /// The spelling of `name` that these settings use, such as `VAULT_CACERT` for `--vault-cacert`.
-  /// Nil if they lack the setting.
+  /// Looks up `name` under all of its spellings, and returns the one that these settings use, or
+  /// nil. For example, `--vault-cacert` may be set as `VAULT_CACERT`.
   func spelling(of name: SettingName) -> SettingName? {
     name.spellings.first { entries[$0] != nil }
   }
@@ -47,8 +47,8 @@ struct HostSettings {
     HostSettings(entries: entries.filter { isKept($0.key, $0.value.origin) }, sources: sources)
   }
 
-  /// The settings that a whole command must state. They exclude the defaults, and the pin, which a
-  /// run carries over by itself.
+  /// The settings that a setup command without `--update` must state. They exclude the defaults,
+  /// and also `--cluster-id`, which is kept automatically.
   var stated: HostSettings {
     filter { name, origin in
       if case .implied = origin { false } else { name != .option(.clusterId) }
@@ -73,7 +73,8 @@ struct HostSettings {
 }
 
 extension HostSettings {
-  /// Takes the daemon's flags from `settings`, and the client variables from `variables`.
+  /// Takes the daemon's flags from `settings`, and the Consul and Vault CLIs' variables from
+  /// `variables`.
   init(
     _ settings: Settings, variables: [String: String], origin: (SettingName) -> Origin
   ) {

@@ -41,8 +41,8 @@ struct TextChanges {
   init(wanted: [ManagedFile], recorded: Checksums, facts: HostFacts) throws(CommandError) {
     checksums = recorded
     for file in wanted { write(file, over: try facts.contents[file.path]?.get(), facts.layout) }
-    // Remove the units and drop-ins that are no longer wanted. Installed copies are recorded too,
-    // but are not removed, because the settings may name them directly.
+    // Remove the units and drop-ins that are no longer wanted. `recorded` also lists installed
+    // copies. Those stay, because the settings may name them directly.
     let units = recorded.byPath.keys.filter(facts.layout.isManagedUnitFile)
     for path in units.sorted() where !wanted.contains(where: { $0.path == path }) {
       remove(path, try facts.contents[path]?.get())
@@ -57,12 +57,12 @@ struct TextChanges {
 
     let lines = EnvironmentFile.assignments(in: String(decoding: old ?? [], as: UTF8.self))
     // Restart if an assignment changes, but not if only comments do. Also restart if the host's
-    // file differs from its record, because that content may never have been loaded.
+    // file differs from its recorded checksum, because that content may never have been loaded.
     let wanted = EnvironmentFile.assignments(in: file.text)
     if present != recorded || Self.forDaemon(lines) != Self.forDaemon(wanted) {
       scopes.insert(file.affects)
     }
-    // The environment file that the package installs has only comments, and is not an edit.
+    // The package installs an environment file with only comments. Do not count it as edited.
     let isExample = file.path == layout.environmentFile && lines.isEmpty
     if ![nil, new, recorded].contains(present), !isExample { edited.append(file.path) }
   }

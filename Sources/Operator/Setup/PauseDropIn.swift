@@ -4,9 +4,9 @@ import Sys
 /// The drop-in that makes Vault's unit pause the redirectors before Vault stops.
 ///
 /// The pause must be the first `ExecStop=` command, because systemd skips the rest once a command
-/// fails. But systemd appends a drop-in's commands to the unit's own. So if the unit has commands,
-/// the drop-in resets the list, adds the pause, and repeats them. Otherwise it resets nothing,
-/// since a reset would hide a command that the unit gains later.
+/// fails. But systemd appends a drop-in's commands to the unit's own. So if the unit has its own
+/// commands, the drop-in resets the list, adds the pause, and then repeats those commands. If the
+/// unit has none, the drop-in does not reset the list, since that would hide a command added later.
 struct PauseDropIn {
   static let fileName = "pause-redirectors.conf"
   static let program = "vault-redirector-pause"
@@ -37,7 +37,8 @@ struct PauseDropIn {
       resetsList: !ownCommands.isEmpty, repeating: ownCommands)
   }
 
-  /// Updates the redirectors in an existing drop-in, whose `text` supplies the unit's own commands.
+  /// Rebuilds an existing drop-in with new `redirectors`. The unit's own `ExecStop=` commands are
+  /// taken from `text`, the drop-in's present content.
   init(updating text: String, at path: String, redirectors: [String]) {
     let values = UnitFile(text).values(of: "ExecStop")
     self.init(

@@ -11,8 +11,9 @@ struct PauseSetup {
   private(set) var redirectors: [String] = []
   private(set) var dropIns: [ManagedFile] = []
   private(set) var warnings: [String] = []
-  /// Whether a Vault unit on this host gets the drop-in, and is started or enabled. An unused unit
-  /// is common, because the package with Vault's CLI also installs the unit.
+  /// Whether a Vault on this host will pause the redirectors: its unit gets the drop-in, and is
+  /// started or enabled. Many hosts have an unused unit, which comes in one package with Vault's
+  /// CLI.
   private(set) var pausesHere = false
 
   init(_ request: SetupRequest, _ finding: ClusterFinding, recorded: Checksums, host: any Host)
@@ -62,7 +63,8 @@ struct PauseSetup {
     let addresses = host.addresses(of: name.bareHost)
     if addresses.isEmpty {
       let problem = "--pause: \(name.host) does not resolve, so nothing there would pause"
-      // Only warn if Vault is not up either: an image may be built before the nodes' names exist.
+      // If no active node was found either, warn instead of failing. A machine image may be built
+      // before the nodes and their DNS names exist.
       guard finding.target == nil else {
         throw CommandError(exitCode: .unavailable, message: problem)
       }

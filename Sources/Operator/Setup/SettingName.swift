@@ -10,7 +10,7 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
   /// A variable of the Consul and Vault CLIs.
   case clientVariable(String)
 
-  /// Returns nil if `name` is neither a client variable nor the variable of a flag.
+  /// Returns nil if `name` is neither a flag's variable nor a CLI variable that the daemon reads.
   init?(variable name: String) {
     if DaemonConfiguration.clientVariableNames.contains(name) {
       self = .clientVariable(name)
@@ -80,8 +80,8 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
     self == .option(.consulHostPort) ? value : "\(self)=\(value)"
   }
 
-  /// Like `argument`, but quoted for the shell and safe to print. A client variable's value becomes
-  /// `...` if it is secret or has several lines.
+  /// Like `argument`, but quoted for the shell and safe to print. A variable's value becomes `...`
+  /// if it is secret or has several lines.
   func word(_ value: String) -> String {
     guard case .clientVariable(let name) = self else { return shellWord(argument(value)) }
     let isSecret = DaemonConfiguration.secretVariables.contains(name)
@@ -89,7 +89,7 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
       isSecret || value.contains(where: \.isNewline) ? StoredCommand.mask : shellWord(value))
   }
 
-  /// Sorts as in the stored command: client variables, the setup command's flags, and then the
+  /// Sorts in the order of a command line: variables, the setup command's flags, and then the
   /// daemon's flags.
   static func < (left: SettingName, right: SettingName) -> Bool {
     (left.rank, left.description) < (right.rank, right.description)

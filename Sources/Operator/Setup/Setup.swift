@@ -23,7 +23,7 @@ import Configuration
 ///
 /// - Vault or Consul responds, but no node would get clients, or none is in the pinned cluster.
 /// - A name of `--pause` does not resolve although Vault is up, or Consul's address is Vault's.
-/// - There is no token and Consul lists no Vault, so ACLs may be hiding it. If the agent reports
+/// - Consul lists no Vault and no token is set, so ACLs may be hiding Vault. If the agent reports
 ///   the default policy `allow`, the run continues instead, and exits with 75.
 /// - The service has a target, and the new settings find none. Stopping the service overrides this.
 /// - The new settings reject a node's certificate that the present settings accept. `--force`
@@ -87,8 +87,8 @@ final class Setup {
   private func setUp(_ known: SetupPlan?) throws(CommandError) {
     let arguments = try SetupArguments(arguments)
     if !arguments.isDryRun { transaction = try Transaction(on: host) }
-    // Plan only after `Transaction` has taken the lock. Until then, another run or its rollback may
-    // still change the stored command.
+    // Plan only after `Transaction` has taken the lock. Planning reads the stored settings, which
+    // another run or its rollback could change until then.
     let plan = if let known { known } else { try makePlan(arguments) }
     if let line = plan.losses.line { host.say(line) }
     for line in plan.request.settingsThatStay { host.say("note: \(line)") }
@@ -104,8 +104,9 @@ final class Setup {
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
         reloadCommands: plan.reloadCommands, stopSeconds: plan.facts.stopSeconds)
     }
-    // Compare the ports after a rollback only if the socket unit holds them. Otherwise the
-    // restarted process may not have bound its ports yet, and they would look closed.
+    // Note the ports, to warn if a rollback closes one. Skip this without an active socket unit: a
+    // process that the rollback has just restarted may not have bound its ports yet, and they would
+    // look closed.
     let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace) {
@@ -140,8 +141,8 @@ final class Setup {
   }
 
   /// Warns of each port that a rollback has closed, since the health check may still pass. This
-  /// happens if the old process listened on a port that the restored files do not name, as after
-  /// port.conf was deleted.
+  /// happens if the old process listened on a port that the restored files do not name, as when
+  /// someone has deleted the socket's drop-in, port.conf.
   private func warnOfClosedPorts() {
     guard let portsBefore, let portsAfter = servicePorts() else { return }
     for port in portsBefore.subtracting(portsAfter).sorted() {
@@ -157,9 +158,9 @@ final class Setup {
     return try SocketUnits.check(sockets, against: plan.request.configuration)
   }
 
-  /// Runs the trial: tests the new files as the service, while the old process still serves.
-  /// Planning cannot replace this test, because root has more rights than the service, and other
-  /// drop-ins may override the settings.
+  /// Runs the trial, which tests the new settings with the service's own user and sandbox, while
+  /// the old process still serves. Planning cannot replace this test, because root has more rights
+  /// than the service, and other drop-ins may override the settings.
   private func tryService(_ plan: SetupPlan) throws(CommandError) {
     _ = try checkSockets(plan)
     guard plan.appliesSettings else { return }

@@ -1,6 +1,6 @@
 import Configuration
 
-/// The explanation of a default: a value that the setup command gives to a flag that the operator
+/// Explains one of the setup command's defaults: a value that it gives to a flag that the operator
 /// has left out.
 struct SetupDefault: Equatable {
   static let pinReason =

@@ -24,7 +24,8 @@ struct SetupRequest {
     self.arguments = arguments
     stored = try StoredCommand.read(on: host)
     let update = arguments.isUpdate ? try SetupUpdate(arguments, of: stored, host.layout) : nil
-    // Take only these prefixes from the shell. Other variables are not meant for the service.
+    // Take only the shell's variables with these prefixes. The others are not meant for the
+    // service.
     let ofShell = shell.filter { ["VAULT_", "BAO_", "CONSUL_"].contains(where: $0.key.hasPrefix) }
     let typed = (
       arguments: arguments.daemonArguments, variables: update == nil ? ofShell : arguments.variables
@@ -49,7 +50,8 @@ struct SetupRequest {
     } catch {
       throw update?.explaining(error) ?? error
     }
-    // The substitutes were only for validation, so restore the paths that were given.
+    // The substitute paths of client certificates were only for validation. Restore the given
+    // paths.
     var inEffect = Dictionary(uniqueKeysWithValues: configuration.clientVariables)
     for name in substitutes.keys where inEffect[name] != nil {
       inEffect[name] = flags.environment[name]
@@ -68,7 +70,8 @@ struct SetupRequest {
     throw .usage("--unset", "\(place) also sets \(name); leave one of the two out")
   }
 
-  /// A note for each `--unset` name whose setting remains, as a default or under another spelling.
+  /// A note for each setting that remains despite `--unset`, because a default or another flag or
+  /// variable still sets it.
   var settingsThatStay: [String] {
     arguments.unset.sorted().compactMap { name in
       guard let spelling = settings.spelling(of: name) else { return nil }
@@ -87,8 +90,9 @@ struct SetupRequest {
   func refuseBalancerConflicts() throws(CommandError) {
     if arguments.isForced { return }
     var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
-    // Refuse a health check problem only if this run adds it to a configured host. If the host is
-    // new or already has the problem, the load balancer may use another check, such as TCP.
+    // Refuse a health check problem only if the host has stored settings, and those did not have
+    // the problem. If the host is new or already has the problem, its load balancer may use another
+    // kind of check, such as TCP.
     if let stored, stored.balancer?.checkProblem(with: stored.forDaemon()) == nil {
       problem = problem ?? balancer.checkProblem(with: configuration.settings)
     }
@@ -101,7 +105,7 @@ struct SetupRequest {
   /// Substitute paths, by variable, for validating `_CLIENT_CERT` and `_CLIENT_KEY`.
   ///
   /// These variables may name a missing or damaged installed copy that this run will restore.
-  /// Validation would fail on that copy, so it gets the first pair of `--cert-path` instead.
+  /// Validation would fail on that copy, so the first pair of `--cert-path` stands in for it.
   /// `ServiceSettings.candidate` validates the real files later.
   private static func clientSubstitutes(in given: Settings, host: any Host) -> [String: String] {
     guard let served = given.pairs.first else { return [:] }

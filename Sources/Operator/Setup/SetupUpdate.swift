@@ -1,11 +1,12 @@
 import Configuration
 import Sys
 
-/// Implements `--update`, which applies the given flags and variables to the stored command.
+/// Implements `--update`, which applies the given flags and variables to the host's stored
+/// settings.
 ///
 /// An update ignores the shell's variables. Otherwise an administrator's own `CONSUL_HTTP_TOKEN`
-/// would replace the service's. A whole command must read the shell's variables, because other
-/// users could see a secret that was passed as an argument.
+/// would replace the service's. Without `--update`, the setup command does read them. That is its
+/// only safe way to get a secret, since other users can see arguments.
 struct SetupUpdate {
   private let arguments: SetupArguments
   private let stored: HostSettings
@@ -40,15 +41,16 @@ struct SetupUpdate {
     return stored.filter { name, _ in !removed.contains(name) }.merging(changes)
   }
 
-  /// If the error is a conflict between settings, adds how to remove a stored setting.
+  /// Adds a hint about `--unset` to an error that reports conflicting settings.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     if error.isConflict { explained.message += ". \(howToRemove)" }
     return explained
   }
 
-  /// Refuses a `NAME=VALUE` argument that would have no effect. A whole command ignores such
-  /// variables instead, because the shell may have them for other programs.
+  /// Refuses a `NAME=VALUE` argument that would have no effect. Without `--update`, unused
+  /// variables are simply ignored, because they come from the shell, which may have them for other
+  /// programs.
   func checkVariables(in given: HostSettings, against configuration: DaemonConfiguration)
     throws(CommandError)
   {
@@ -68,8 +70,8 @@ struct SetupUpdate {
     }
   }
 
-  /// The names of the shell's variables that this update ignores, although a whole command would
-  /// use them. Variables that agree with the request's settings are left out.
+  /// The names of the shell's variables that this update ignores, although a command without
+  /// `--update` would use them. Variables that agree with the request's settings are left out.
   static func unusedVariables(in shell: [String: String], beside request: SetupRequest) -> [String]
   {
     let variables = Dictionary(

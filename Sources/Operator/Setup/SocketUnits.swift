@@ -24,15 +24,15 @@ enum SocketUnits {
         // The daemon treats `::` as IPv6 only, but by default systemd accepts IPv4 there too.
         lines.append("BindIPv6Only=ipv6-only")
       } else if facts.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
-        // Write this line only on hosts that need it. Elsewhere, adding it would change the file,
-        // so a repeated setup command would reopen the sockets and drain. The drawback: if
-        // `net.ipv6.bindv6only` is set later, the passthrough port refuses IPv4 until
+        // Write this line only if the host has `net.ipv6.bindv6only` set. On other hosts it would
+        // needlessly change existing files, which reopens the sockets and drains the service. The
+        // drawback: if that sysctl is set later, the passthrough port refuses IPv4 until
         // `vault-redirector-setup --update` has run.
         lines.append("BindIPv6Only=both")
       }
       return lines
     }
-    // At boot, systemd binds the sockets before the host has its addresses.
+    // `FreeBind=` lets systemd bind the sockets at boot, before the host has its addresses.
     let freeBind = "FreeBind=yes"
 
     var port = ["# Written by vault-redirector-setup, from --port and --bind.", "[Socket]"]
@@ -60,10 +60,10 @@ enum SocketUnits {
   /// to start a socket while its service runs. `Requires=` is too strong: stopping one socket would
   /// stop the service, and could leave it down.
   ///
-  /// After a deleted port.conf is restored by hand, both the socket and the service need a restart,
-  /// because systemd has closed its descriptor. After only a `daemon-reload`, the diagnosis passes,
-  /// but the next start would get no socket. Restoring the file with `--update` avoids this,
-  /// because that restarts both units.
+  /// If the socket's drop-in, port.conf, was deleted and is restored by hand, both the socket and
+  /// the service need a restart, because systemd has closed its descriptor of the port. After only
+  /// a `daemon-reload`, the diagnosis passes, but the next start would get no socket. Restoring the
+  /// file with `--update` avoids this, because that restarts both units.
   private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
     let lines = [
       "# Written by vault-redirector-setup.",

@@ -8,8 +8,8 @@ import Sys
 /// This is a stored format. Version 1 is the line after `EnvironmentFile.heading`: `#`, three
 /// spaces, and shell words that are quoted without backslashes, in this order:
 ///
-/// - `NAME=VALUE` for each client variable. A secret or a value of several lines is written as
-///   `...`, and is read back from the file's variable of that name.
+/// - `NAME=VALUE` for each variable of the Consul and Vault CLIs. A secret or a value of several
+///   lines is written as `...`, and is read back from the file's variable of that name.
 /// - `vault-redirector-setup --balancer KIND`, and each `--pause NAME`.
 /// - `--FLAG=VALUE`, one word for each item of a list, and Consul's address. A pinned cluster ID is
 ///   left out.

@@ -13,8 +13,8 @@ struct UpdateRemedy {
 
   static let command = "\(StoredCommand.program) --update"
 
-  /// The stored command's settings. If nil, `--update` cannot work, so the remedy asks for a whole
-  /// command.
+  /// The host's stored settings. If nil, `--update` cannot work, so the remedy asks the operator to
+  /// give all flags again.
   let stored: HostSettings?
   let layout: Layout
 
@@ -59,7 +59,8 @@ struct UpdateRemedy {
   }
 
   /// The `--cert-path` and `--key-path` arguments. They name the unchanged pairs too, because
-  /// `--update` replaces a whole list. Nil if the stored command lacks a slot of `pairs`.
+  /// `--update` replaces a whole list. Nil if `settings` do not name the installed copy of one of
+  /// `pairs`.
   private func arguments(namingPairs pairs: [Files], in settings: HostSettings) -> [String]? {
     let stored = settings.forDaemon().pairs.map(\.paths)
     var words = stored.map { $0.map(Source.word) }
